@@ -1,5 +1,5 @@
 //! Prints the plan that the agents make for a large mesh: one edge per line, as two node numbers. For the simulation in
-//! `xtask/system/mesh_simulation.py`.
+//! `benches/mesh/mesh_simulation.py`.
 //!
 //! Usage: `plan NODES ZONES`
 use metlog_mesh::plan::{Place, Plan};

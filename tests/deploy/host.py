@@ -4,7 +4,7 @@ from pathlib import Path
 
 from metlog_process import until
 
-ROOT, CACHE = Path(__file__).resolve().parents[3], Path(sys.argv[2]).resolve()
+ROOT, CACHE = Path(__file__).resolve().parents[2], Path(sys.argv[2]).resolve()
 DOCKER = ROOT / "docker"
 WORK = Path(tempfile.mkdtemp(prefix="metlog-deploy-"))
 atexit.register(shutil.rmtree, WORK, ignore_errors=True)

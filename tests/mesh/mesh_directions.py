@@ -24,7 +24,7 @@ def within(namespace, *command):
 
 def need():
     if os.geteuid() != 0:
-        sys.exit("mesh_directions: network namespaces need root: run `sudo cargo xtask test`")
+        sys.exit("mesh_directions: network namespaces need root: run `sudo cargo xtask test directions`")
     for program, package in (("ip", "iproute2"), ("nft", "nftables")):
         if not shutil.which(program):
             sys.exit(f"mesh_directions: {program} is missing: `apt-get install {package}`")

@@ -3,7 +3,7 @@ was acknowledged over TCP survives `kill -9`; the samplers of clients follow wha
 
     python3 tracers.py BINARY NODE_MODULES
 
-Runs in the environment of old tracing clients: see `xtask/src/setup.rs`.
+Runs in the environment of old tracing clients: see `tests/environments`.
 """
 import collections, contextlib, http.client, json, os, pathlib, random, socket, struct, subprocess, sys, threading, time, urllib.error, urllib.request, zlib
 import grpc

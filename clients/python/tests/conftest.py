@@ -6,4 +6,4 @@ import sys
 import apps.patient  # noqa: F401
 
 # For `metlog_process`.
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3] / "xtask" / "system"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3] / "tests" / "support"))

@@ -2,7 +2,7 @@
 //
 //     node send.js CLIENT PORT [PORT]
 //
-// Finds its packages by NODE_PATH: see `xtask/src/setup.rs`.
+// Finds its packages by NODE_PATH: see `tests/environments`.
 "use strict";
 const [client, port, second] = [process.argv[2], Number(process.argv[3]), Number(process.argv[4])];
 const wait = (ms) => new Promise((done) => setTimeout(done, ms));

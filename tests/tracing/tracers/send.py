@@ -2,7 +2,7 @@
 
     send.py CLIENT PORT [PORT]
 
-Runs in the environment of old tracing clients: see `xtask/src/setup.rs`."""
+Runs in the environment of old tracing clients: see `tests/environments`."""
 import json, logging, os, pathlib, sys
 sys.path.insert(0, str(pathlib.Path(__file__).parent.parent))
 from metlog_process import until

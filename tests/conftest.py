@@ -1,0 +1,56 @@
+"""Fixtures of the system tests: the binary under test, running instances of it, and installed tools."""
+
+import os
+from pathlib import Path
+
+import pytest
+from metlog_process import Metlog, balanced
+
+
+def path_from(variable):
+    if variable not in os.environ:
+        pytest.fail(f"{variable} is not set: run `cargo xtask pytest`", pytrace=False)
+    return Path(os.environ[variable])
+
+
+@pytest.fixture(scope="session")
+def binary():
+    return str(path_from("METLOG_BINARY"))
+
+
+@pytest.fixture(scope="session")
+def node_modules():
+    """Returns the directory of the packages that `environments/node/NAME/package.json` lists."""
+    return lambda name: path_from("METLOG_CACHE") / "node" / name / "node_modules"
+
+
+@pytest.fixture(scope="session")
+def conda_program():
+    """Returns the path of a program that the stage installed from conda-forge."""
+    return lambda package, program: path_from("METLOG_CACHE") / "conda" / package / "bin" / program
+
+
+@pytest.fixture
+def start_metlog(binary, tmp_path_factory):
+    """Starts `metlog up` on its own ports and in its own directory, with the options of `Metlog`.
+
+    An instance that still runs when the test ends must have a balanced ledger with nothing set aside: a ledger also
+    balances when good data is set aside. A test that expects some passes `sets_aside=True`.
+    """
+    started = []
+
+    def start(*, sets_aside=False, **options):
+        metlog = Metlog(binary, tmp_path_factory.mktemp("metlog"), **options)
+        started.append((metlog, sets_aside))
+        return metlog
+
+    yield start
+    try:
+        for metlog, sets_aside in started:
+            if metlog.process.poll() is None:
+                ledger = metlog.ledger()
+                balanced(ledger)
+                assert sets_aside or ledger["set_aside"] == 0, metlog.log()
+    finally:
+        for metlog, _ in started:
+            metlog.kill()
