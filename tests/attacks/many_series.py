@@ -1,9 +1,9 @@
 """100,000 live series that close at the end of each window, beside messages: the close must not stop intake."""
 import ctypes, pathlib, sys, time
 sys.path.insert(0, str(pathlib.Path(__file__).parent.parent))
-from attack import BEYOND_MIB, IS_SHARED, MEMORY_MIB, Sender, accounted, attacked, compiled, in_background, kept_up, main
+from attack import BEYOND_MIB, MEMORY_MIB, Sender, accounted, attacked, compiled, in_background, kept_up, main
 
-SERIES, VALUES_PER_SECOND, SECONDS = 100_000, 40_000 if IS_SHARED else 200_000, 12
+SERIES, VALUES_PER_SECOND, SECONDS = 100_000, 200_000, 12
 # One value a datagram, which Python cannot send this fast.
 FLOOD = r"""
 #include <stdio.h>

@@ -2,6 +2,8 @@
 of Jaeger and Zipkin, Explore and its files, reports and messages of the page, and Flight SQL. Each is answered or refused in time
 and in words, beside an intake that loses nothing."""
 import json, pathlib, sys, threading, time, urllib.error, urllib.parse, urllib.request
+import adbc_driver_flightsql.dbapi as flight
+import adbc_driver_manager
 sys.path.insert(0, str(pathlib.Path(__file__).parent.parent))
 from attack import BEYOND_MIB, MEMORY_MIB, Sender, accounted, attacked, in_background, kept_up, main
 from metlog_process import free_port, until
@@ -82,11 +84,6 @@ def told(port, path, form):
 
 def by_flight(port, ended):
     """The same engine by another way, for as long as it lasts."""
-    try:
-        import adbc_driver_flightsql.dbapi as flight
-        import adbc_driver_manager
-    except ImportError:
-        return None
     failures = []
     with flight.connect(f"grpc://127.0.0.1:{port}") as connection:
         while not ended:
@@ -153,6 +150,7 @@ def attack(binary):
         ended.append(True)
         sending.join()
         flying.join(60)
+        assert flown, "the queries over Flight did not finish"
         assert not faults, "\n".join(faults)
         assert not any(thread.is_alive() for thread in threads), "questions without an end"
         until("the permits are back", lambda: in_time(metlog, "select 1") == 1)
@@ -160,7 +158,7 @@ def attack(binary):
         kept_up(ledger["dropped_by_kernel"], sender.sent)
         assert ledger["dropped"] == 0, f"of {sender.sent}: {ledger}"
         return (f"{answers.count('refused')} refused, {answers.count('answered')} answered, "
-                f"{'not asked' if flown[-1] is None else f'{len(flown[-1])} ended'} over Flight, "
+                f"{len(flown[-1])} ended over Flight, "
                 f"{sender.sent} messages beside them, {metlog.peak_mib()} MiB")
 
 

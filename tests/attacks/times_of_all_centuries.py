@@ -2,13 +2,12 @@
 comes beside them is stored in time, a query of all stays fast, and no row is lost or changed."""
 import pathlib, random, sys, time
 sys.path.insert(0, str(pathlib.Path(__file__).parent.parent))
-from attack import IS_SHARED, Sender, accounted, attacked, main, objects, stored
+from attack import Sender, accounted, attacked, main, objects, stored
 from metlog_process import until
 
 COUNT, PER_SECOND, SEED = 50_000, 20_000, 8
 OBJECTS_MAX = 1_000
-# Each object takes several syncs, which are slow on a shared disk.
-QUERY_SECONDS_MAX, STORED_SECONDS_MAX = (30, 120) if IS_SHARED else (10, 30)
+QUERY_SECONDS_MAX, STORED_SECONDS_MAX = 10, 30
 
 
 def times(chance):

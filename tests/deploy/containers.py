@@ -15,7 +15,7 @@ Image = namedtuple("Image", "root config mounts")
 def stand_in(*entrypoint, mounts=()):
     """Takes the place of a third party's image: this machine's programs, with the tools of the tests in /opt."""
     system = {path: path for path in ("/usr", "/bin", "/lib", "/lib64", "/etc") if os.path.exists(path)}
-    tools = {"/opt/conda": CACHE / "deploy-conda", "/opt/kafka": CACHE / "kafka-jars", "/opt/bin/node": shutil.which("node")}
+    tools = {"/opt/conda": CACHE / "conda/deploy", "/opt/kafka": CACHE / "java/kafka", "/opt/bin/node": shutil.which("node")}
     root = folder()
     (root / "tmp").mkdir()
     config = {"Entrypoint": list(entrypoint), "Env": ["PATH=/opt/bin:/opt/conda/bin:/usr/bin"]}

@@ -8,7 +8,7 @@ ROOT, CACHE = Path(__file__).resolve().parents[2], Path(sys.argv[2]).resolve()
 DOCKER = ROOT / "docker"
 WORK = Path(tempfile.mkdtemp(prefix="metlog-deploy-"))
 atexit.register(shutil.rmtree, WORK, ignore_errors=True)
-os.environ["PATH"] = f"{CACHE}/deploy/bin:{CACHE}/deploy-conda/bin:{os.environ['PATH']}:/usr/sbin"
+os.environ["PATH"] = f"{CACHE}/python/deploy/bin:{CACHE}/conda/deploy/bin:{os.environ['PATH']}:/usr/sbin"
 
 
 def sh(*command, **options):

@@ -1,7 +1,7 @@
 """What the attacks in `attacks` share: a metlog with a bound on its memory, a fast sender, and what must hold afterwards.
 
 An attack is a file with a function `attack(binary)`, which returns what it measured, in words, and raises
-AssertionError where a promise does not hold. Each can be run alone: `python3 attacks/NAME.py BINARY`.
+AssertionError where a promise does not hold. Each can be run alone: `cargo xtask attack NAME`.
 """
 import contextlib, os, pathlib, resource, shutil, socket, subprocess, sys, tempfile, threading, time
 from metlog_process import Metlog, balanced, until
@@ -13,8 +13,6 @@ MEMORY_MIB = 256
 BEYOND_MIB = 256
 # Where the machine itself must be protected from what is attacked.
 KILLED_AT_MIB = 6 * 1024
-# Set by the test command: other work may take the cores at any time.
-IS_SHARED = "METLOG_SHARED_MACHINE" in os.environ
 
 
 def family(process):
@@ -155,8 +153,8 @@ def accounted(metlog, sent, seconds=60):
 
 
 def kept_up(dropped, sent):
-    """Fails if the kernel dropped any of `sent` datagrams; on a shared machine, if it dropped more than a fifth."""
-    assert dropped <= (sent // 5 if IS_SHARED else 0), f"the kernel dropped {dropped} of {sent} datagrams"
+    """Fails if the kernel dropped any of `sent` datagrams."""
+    assert dropped == 0, f"the kernel dropped {dropped} of {sent} datagrams"
     return dropped
 
 

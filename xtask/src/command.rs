@@ -20,7 +20,7 @@ pub fn run(command: &mut Command) -> Result<(), String> {
     let words: Vec<_> = std::iter::once(command.get_program()).chain(command.get_args()).collect();
     let line = words.join(OsStr::new(" ")).to_string_lossy().into_owned();
     eprintln!("+ {line}");
-    command.current_dir(crate::root());
+    command.current_dir(crate::paths::root());
     let ended = if std::io::stdout().is_terminal() {
         command.status().map(|status| (status, Vec::new()))
     } else {
@@ -28,6 +28,33 @@ pub fn run(command: &mut Command) -> Result<(), String> {
     };
     let (status, output) = ended.map_err(|error| format!("{line}: {error}"))?;
     if status.success() { Ok(()) } else { Err(format!("failed, {status}: {line}{}", quote(&output))) }
+}
+
+/// Runs a command in the workspace root and returns its standard output.
+pub fn output(command: &mut Command) -> Result<String, String> {
+    let (is_success, output) = output_of_any_status(command)?;
+    if is_success { Ok(output) } else { Err(format!("{} failed:\n{output}", command.get_program().display())) }
+}
+
+/// Whether the command succeeded, and its standard output; after a failure, its standard error as well.
+pub fn output_of_any_status(command: &mut Command) -> Result<(bool, String), String> {
+    let output = command.current_dir(crate::paths::root()).output();
+    let mut output = output.map_err(|error| format!("{}: {error}", command.get_program().display()))?;
+    if !output.status.success() {
+        output.stdout.append(&mut output.stderr);
+    }
+    Ok((output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned()))
+}
+
+/// Appends a command, with its environment, to the arguments of a script that will run it.
+pub fn wrap<'a>(script: &'a mut Command, inner: &Command) -> &'a mut Command {
+    for (name, value) in inner.get_envs() {
+        match value {
+            Some(value) => script.env(name, value),
+            None => script.env_remove(name),
+        };
+    }
+    script.arg(inner.get_program()).args(inner.get_args())
 }
 
 /// Copies the command's output to `to`, and returns its lines.

@@ -1,6 +1,6 @@
 //! `cargo xtask instructions`: decoder instruction counts, from valgrind. Unlike timings, these are stable on a busy
 //! machine, so even a one percent regression shows.
-use std::process::Command;
+use crate::workspace::cargo;
 
 /// The cases used from `schemas/benches/decode.rs` decode this many messages or lines, or nearly so.
 const ROWS: u64 = 8_192;
@@ -21,7 +21,7 @@ const NOTHING: &str = "no such case";
 ///
 /// # Errors
 /// If valgrind is missing, or the benchmark cannot be run.
-pub fn run(cargo: impl Fn(&[&str]) -> Command) -> Result<(), String> {
+pub fn run() -> Result<(), String> {
     let count = |case: &str| {
         let mut bench =
             cargo(&["bench", "--locked", "--quiet", "--package", "metlog-schemas", "--bench", "decode", "--"]);

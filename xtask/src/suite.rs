@@ -1,85 +1,75 @@
-//! `cargo xtask test`: the stages of the test command, and their order.
-use crate::setup::{self, Tools};
-use crate::{
-    WORKSPACE, attack, cache, cargo, clients, deploy, kafka, mesh, otlp, packages, page, release, root, run, tidy,
-};
-use std::path::Path;
-use std::process::Command;
+//! `cargo xtask test`: selects stages, installs what they need, and runs them.
+use crate::arguments::Arguments;
+use crate::stages::{Context, Lane, STAGES, Stage, Tier};
+use crate::workspace::{development_binary, release_binary};
+use crate::{Outcome, tools};
+use std::path::PathBuf;
 use std::time::Instant;
 
-type Outcome = Result<(), String>;
-/// A name for the command line, and the work.
-type Stage<'a> = (&'static str, &'a (dyn Fn() -> Outcome + Sync));
-
-/// Runs the named stages, or all. `binary` replaces the release binary in the system tests.
+/// Runs the named stages, or all of the tier.
 ///
 /// # Errors
-/// The stages that failed, or a name that no stage has.
-pub fn test(names: &[String], binary: Option<&Path>) -> Outcome {
-    tidy::check(&root())?;
-    run(&mut cargo(&["fmt", "--all", "--check"]))?;
+/// The stages that failed or could not run, or a name that no stage has.
+pub fn test(arguments: &Arguments) -> Outcome {
+    let stages = select(arguments)?;
+    let needs_binary = stages.iter().any(|stage| stage.lane != Lane::Source);
+    let build = || if needs_binary { binary_for(&stages, arguments) } else { Ok(PathBuf::new()) };
     // Installing mostly waits for the network, so it runs while the compiler does.
-    let (tools, binary) =
-        both(|| setup::install(&cache()), || binary.map_or_else(release, |binary| Ok(binary.to_owned())));
-    let (tools, binary) = (tools?, binary?);
-    let (root, cache, python) = (root(), cache(), tools.venv.join("bin/python"));
-    let script_in = |venv: &Path, name: &str, more: &[&Path]| {
-        run(Command::new(venv.join("bin/python")).arg(root.join("xtask/system").join(name)).arg(&binary).args(more))
+    let (installed, binary) =
+        both(|| stages.iter().map(|stage| tools::install(stage.needs)).collect::<Vec<_>>(), build);
+    let context = Context { binary: binary?, arguments: Arguments::default() };
+    let failures_in = |lane: Lane| -> Vec<String> {
+        let selected = stages.iter().zip(&installed).filter(|(stage, _)| stage.lane == lane);
+        selected
+            .filter_map(|(stage, installed)| {
+                timed(stage, || installed.clone().and_then(|()| (stage.run)(&context))).err()
+            })
+            .collect()
     };
-    let script = |name: &str, more: &[&Path]| script_in(&tools.venv, name, more);
-    let source: &[Stage] = &[
-        ("lint", &|| lint(&tools)),
-        ("rust", &|| run(cargo(&["test", "--no-fail-fast"]).args(WORKSPACE).env("METLOG_TEST_VENV", &tools.venv))),
-        ("toy", &toy),
-        ("crates", &|| packages::check(cargo, run)),
-    ];
-    // These mostly wait for windows and timeouts. They install nothing and use no default port, so they can run beside the rest.
-    let waiting: &[Stage] = &[
-        ("kills", &|| script("kills.py", &[])),
-        ("alerts", &|| script("alerts.py", &[])),
-        ("attacks", &|| attack::run(&root, &python, &binary, &[], attack::Machine::Shared)),
-        ("flight", &|| script("flight.py", &[&tools.jdbc])),
-        ("openapi", &|| script("openapi.py", &[&tools.schemathesis.join("bin/schemathesis")])),
-        ("engines", &|| script("engines.py", &[])),
-    ];
-    let system: &[Stage] = &[
-        ("page", &|| page::test(&root, &binary, &tools.node_modules)),
-        ("notebook", &|| script("notebook.py", &[])),
-        ("kafka", &|| kafka::test(&root, &cache, &binary, &[])),
-        ("deploy", &|| deploy::test(&root, &cache, &binary, &[])),
-        ("otlp", &|| otlp::test(&root, &cache, &binary)),
-        ("clients", &|| clients::test(&root, &cache, &binary, &[])),
-        ("mesh", &|| mesh::test(&root, &cache, &binary)),
-        ("statsd", &|| script("second_opinion.py", &[&tools.node_modules])),
-        ("graphite", &|| script_in(&tools.graphite, "graphite_oracle.py", &[])),
-        ("tracers", &|| script_in(&tools.tracers, "tracers.py", &[&tools.tracers_node_modules])),
-        ("directions", &|| mesh::directions(&root, &python, &binary)),
-        ("fabric", &|| mesh::measure(&root, &cache, &binary, "fabric", None, &["--short".to_owned()])),
-        ("acceptance", &|| acceptance(&python, &binary)),
-    ];
-    let known: Vec<&str> = [source, waiting, system].concat().iter().map(|(name, _)| *name).collect();
-    if let Some(unknown) = names.iter().find(|name| !known.contains(&name.as_str())) {
-        return Err(format!("unknown stage `{unknown}`; expected one of: {}", known.join(", ")));
-    }
-    let first = failures(source, names);
-    let (second, third) = both(|| failures(waiting, names), || failures(system, names));
-    let failures = [first, second, third].concat();
+    let source = failures_in(Lane::Source);
+    let (first, second) = both(|| failures_in(Lane::First), || failures_in(Lane::Second));
+    let failures = [source, first, second, failures_in(Lane::Alone)].concat();
+    println!("stages: {} passed, {} failed", stages.len() - failures.len(), failures.len());
     if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
 }
 
-/// Runs the selected stages one after another, even if some fail, and returns the errors.
-fn failures(stages: &[Stage], names: &[String]) -> Vec<String> {
-    let selected = stages.iter().filter(|(name, _)| names.is_empty() || names.iter().any(|wanted| wanted == name));
-    let failure = |(name, work): &Stage| {
-        let (begun, outcome) = (Instant::now(), work());
-        eprintln!(
-            "stage {name}: {} after {} s",
-            if outcome.is_ok() { "ok" } else { "FAILED" },
-            begun.elapsed().as_secs()
-        );
-        outcome.err().map(|why| format!("{name}: {why}"))
-    };
-    selected.filter_map(failure).collect()
+/// Runs one stage, which interprets the arguments itself.
+pub fn run_one(name: &str, arguments: Arguments) -> Outcome {
+    let stage = find(name)?;
+    tools::install(stage.needs)?;
+    (stage.run)(&Context { binary: binary_for(&[stage], &arguments)?, arguments })
+}
+
+/// Installs what the named stages need, or all of the tier.
+pub fn install(arguments: &Arguments) -> Outcome {
+    select(arguments)?.iter().try_for_each(|stage| tools::install(stage.needs))
+}
+
+fn find(name: &str) -> Result<&'static Stage, String> {
+    STAGES.iter().find(|stage| stage.name == name).ok_or_else(|| {
+        let known: Vec<&str> = STAGES.iter().map(|stage| stage.name).collect();
+        format!("unknown stage `{name}`; expected one of: {}", known.join(", "))
+    })
+}
+
+fn select(arguments: &Arguments) -> Result<Vec<&'static Stage>, String> {
+    arguments.names.iter().try_for_each(|name| find(name).map(drop))?;
+    let is_any_tier = arguments.has("--full") || !arguments.names.is_empty();
+    Ok(STAGES.iter().filter(|stage| arguments.selects(stage.name) && (is_any_tier || stage.tier == Tier::Ci)).collect())
+}
+
+/// The full tier tests the binary that users get; the other reuses the build of the Rust tests.
+fn binary_for(stages: &[&Stage], arguments: &Arguments) -> Result<PathBuf, String> {
+    let is_full =
+        arguments.has("--full") || stages.iter().any(|stage| stage.tier == Tier::Full && stage.lane != Lane::Source);
+    arguments.binary_or(if is_full { release_binary } else { development_binary })
+}
+
+fn timed(stage: &Stage, work: impl FnOnce() -> Outcome) -> Outcome {
+    let (start, outcome) = (Instant::now(), work());
+    let verdict = if outcome.is_ok() { "ok" } else { "FAILED" };
+    eprintln!("stage {}: {verdict} after {} s", stage.name, start.elapsed().as_secs());
+    outcome.map_err(|why| format!("{}: {why}", stage.name))
 }
 
 fn both<A: Send, B>(first: impl FnOnce() -> A + Send, second: impl FnOnce() -> B) -> (A, B) {
@@ -89,24 +79,36 @@ fn both<A: Send, B>(first: impl FnOnce() -> A + Send, second: impl FnOnce() -> B
     })
 }
 
-fn lint(tools: &Tools) -> Outcome {
-    page::lint(&root(), &tools.node_modules)?;
-    page::vendor(&root(), true)?;
-    let fuzz_targets = ["--features", "metlog-schemas-fuzz/targets,metlog-listener-fuzz/targets"];
-    run(cargo(&["clippy"]).args(WORKSPACE).args(fuzz_targets).args(["--all-targets", "--", "-D", "warnings"]))
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tools::Tool;
 
-/// The tests with one more table and format than users get; see `xtask/src/registries.rs`.
-fn toy() -> Outcome {
-    let mut test = cargo(&["test", "-p", "metlog-schemas", "-p", "metlog-sink", "-p", "metlog-cli"]);
-    // Without the client's features `log` would have other features too, and all of DataFusion would be built again.
-    test.args(["-p", "metlog"]).args(&WORKSPACE[1..]);
-    run(test.args(["--features", "metlog-cli/toy,metlog-sink/toy", "--lib", "--test", "binary", "toy"]))
-}
+    fn selected(words: &[&str]) -> Result<Vec<&'static str>, String> {
+        let arguments = Arguments::parse(words.iter().map(|word| (*word).to_owned()), &["--full"])?;
+        Ok(select(&arguments)?.iter().map(|stage| stage.name).collect())
+    }
 
-/// Black-box checks that may live beside a developer's clone; the project does not depend on them.
-fn acceptance(python: &Path, binary: &Path) -> Outcome {
-    let checks = ["run.py", "traces.py"].map(|name| root().join("../shared/acceptance").join(name));
-    let mut present = checks.iter().filter(|check| check.exists());
-    present.try_for_each(|check| run(Command::new(python).arg(check).arg("--binary").arg(binary)))
+    #[test]
+    fn full_tier_adds_to_the_default_and_names_select_from_both() {
+        let default = selected(&[]).unwrap();
+        assert!(default.contains(&"rust") && !default.contains(&"attacks"));
+        assert_eq!(selected(&["--full"]).unwrap().len(), STAGES.len());
+        assert_eq!(selected(&["attacks", "rust"]).unwrap(), ["rust", "attacks"]);
+        assert!(selected(&["rsut"]).unwrap_err().starts_with("unknown stage `rsut`"));
+    }
+
+    #[test]
+    fn rust_tests_install_nothing_and_only_the_full_tier_needs_root() {
+        assert!(find("rust").unwrap().needs.is_empty());
+        assert!(STAGES.iter().all(|stage| stage.tier == Tier::Full || !stage.needs.contains(&Tool::Root)));
+    }
+
+    #[test]
+    fn contributing_guide_lists_every_stage() {
+        let guide = crate::paths::read("CONTRIBUTING.md").unwrap();
+        let missing: Vec<_> =
+            STAGES.iter().map(|stage| stage.name).filter(|name| !guide.contains(&format!("| `{name}` |"))).collect();
+        assert_eq!(missing, [""; 0]);
+    }
 }

@@ -1,20 +1,19 @@
 //! Checks that the user-facing packages can be published, and that their documentation has no broken links.
-use std::process::Command;
+use crate::command::run;
+use crate::paths::target;
+use crate::workspace::cargo;
 
 /// The published packages, in publication order.
 const PACKAGES: [&str; 2] = ["metlog-wire", "metlog"];
 
 /// Packages each crate and builds it with all features from the packages alone, as users will; also builds its
 /// documentation.
-pub fn check(
-    cargo: impl Fn(&[&str]) -> Command,
-    run: impl Fn(&mut Command) -> Result<(), String>,
-) -> Result<(), String> {
+pub fn check() -> crate::Outcome {
     let named: Vec<&str> = PACKAGES.iter().flat_map(|package| ["--package", package]).collect();
     // Cargo serves `metlog-wire` to `metlog` from a registry in the target folder, and caches it by that folder and its
     // version. A new folder each time keeps it from using an earlier run's code.
     let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let folder = crate::target().join(format!("package-{}", now.as_micros()));
+    let folder = target().join(format!("package-{}", now.as_micros()));
     // Includes the developer's local changes.
     let mut package = cargo(&[&["package", "--locked", "--all-features", "--allow-dirty"][..], &named].concat());
     let packaged = run(package.env("CARGO_TARGET_DIR", &folder));

@@ -1,20 +1,24 @@
 //! The clients in other languages: each is linted, tested against a running metlog, and packaged as for publication.
-use crate::run;
-use crate::setup::{node, once};
+use super::Context;
+use crate::command::run;
+use crate::paths::{cache, root};
+use crate::tools::{self, Tool, once};
 use std::path::Path;
 use std::process::Command;
 
+const RUNTIMES: Tool = Tool::Node("runtimes");
+pub const NEEDS: &[Tool] = &[tools::PYTHON, RUNTIMES, tools::CHROMIUM, Tool::System("memcached", "memcached")];
+
 /// Runs the tests for all clients, or for the named ones: `python`, `js`.
-///
-/// # Errors
-/// The command that failed.
-pub fn test(root: &Path, cache: &Path, binary: &Path, names: &[String]) -> Result<(), String> {
-    let is_wanted = |name: &str| names.is_empty() || names.iter().any(|one| one == name);
-    if is_wanted("python") {
-        python(&root.join("clients/python"), cache, binary)?;
+pub fn test(context: &Context) -> Result<(), String> {
+    if let Some(unknown) = context.arguments.names.iter().find(|name| !["python", "js"].contains(&name.as_str())) {
+        return Err(format!("no client is named `{unknown}`; there are python and js"));
     }
-    if is_wanted("js") {
-        javascript(&root.join("clients/js"), cache, binary)?;
+    if context.arguments.selects("python") {
+        python(&root().join("clients/python"), &cache(), &context.binary)?;
+    }
+    if context.arguments.selects("js") {
+        javascript(&root().join("clients/js"), &cache(), &context.binary)?;
     }
     Ok(())
 }
@@ -43,7 +47,7 @@ fn javascript(client: &Path, cache: &Path, binary: &Path) -> Result<(), String> 
     let _ = std::fs::remove_dir_all(&schemas);
     std::fs::create_dir_all(&schemas).map_err(failed)?;
     replace(&client.join("../../schemas/examples"), &schemas)?;
-    once(&cache.join("js-client.installed"), &pins, || {
+    once(&inside.join("node_modules"), &pins, || {
         run(Command::new("npm").args(["ci", "--no-audit", "--no-fund", "--prefix"]).arg(&inside))
     })?;
     // These tools search their working directory.
@@ -55,7 +59,7 @@ fn javascript(client: &Path, cache: &Path, binary: &Path) -> Result<(), String> 
     tool("eslint/bin/eslint.js", &["."])?;
     tool("typescript/bin/tsc", &["-p", "test"])?;
     run(Command::new("node").arg("--test").args(tests(&inside.join("test"))?).env("METLOG_BINARY", binary))?;
-    other_runtimes(&inside, cache, binary)?;
+    other_runtimes(&inside, binary)?;
     tool("publint/src/cli.js", &["--strict"])?;
     tool(
         "@arethetypeswrong/cli/dist/index.js",
@@ -64,11 +68,9 @@ fn javascript(client: &Path, cache: &Path, binary: &Path) -> Result<(), String> 
 }
 
 /// The core's tests under Bun and Deno.
-fn other_runtimes(inside: &Path, cache: &Path, binary: &Path) -> Result<(), String> {
-    // Their binaries are npm packages. Whether npm runs their scripts depends on its version; Bun's script moves the
-    // binary to where its command expects it.
-    node(cache, "js-runtimes", &["--ignore-scripts"], &["bun@1.4.5", "deno@2.9.6"])?;
-    let modules = cache.join("js-runtimes/node_modules");
+fn other_runtimes(inside: &Path, binary: &Path) -> Result<(), String> {
+    // Packages are installed without their scripts, and Bun's script moves the binary to where its command expects it.
+    let modules = RUNTIMES.path();
     // The script moves the binary, so it can run only once.
     if modules.join("@oven/bun-linux-x64/bin/bun").exists() {
         run(Command::new("env").arg("--chdir").arg(modules.join("bun")).args(["node", "install.js"]))?;
@@ -97,15 +99,9 @@ fn tests(folder: &Path) -> Result<Vec<std::path::PathBuf>, String> {
 }
 
 fn python(client: &Path, cache: &Path, binary: &Path) -> Result<(), String> {
-    let requirements = client.join("requirements-test.txt");
-    let pins =
-        std::fs::read_to_string(&requirements).map_err(|error| format!("{}: {error}", requirements.display()))?;
-    let venv = cache.join("python-client");
+    let venv = cache.join("python/client");
     let tool = |name: &str| venv.join("bin").join(name);
-    once(&cache.join("python-client.installed"), &pins, || {
-        run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&venv))?;
-        run(Command::new(tool("pip")).args(["install", "--quiet", "-r"]).arg(&requirements))
-    })?;
+    tools::virtual_environment(&venv, &client.join("requirements-test.txt"))?;
     let inside = |mut command: Command| {
         // Import from this folder, not from what an earlier clone installed.
         command.env("PYTHONPATH", client.join("src")).env("PYTHONDONTWRITEBYTECODE", "1");
@@ -141,9 +137,7 @@ fn python(client: &Path, cache: &Path, binary: &Path) -> Result<(), String> {
 /// Checks what a user gets from the wheel: a typed package that works without dependencies.
 fn python_wheel(client: &Path, cache: &Path, mypy: &Path, files: &[std::path::PathBuf]) -> Result<(), String> {
     let venv = cache.join("python-wheel");
-    once(&cache.join("python-wheel.installed"), "venv", || {
-        run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&venv))
-    })?;
+    once(&venv, "empty", || run(Command::new("python3").args(["-m", "venv"]).arg(&venv)))?;
     let wheels = files.iter().filter(|file| file.extension().is_some_and(|extension| extension == "whl"));
     let mut install = Command::new(venv.join("bin/pip"));
     run(install.args(["install", "--quiet", "--force-reinstall", "--no-deps"]).args(wheels))?;

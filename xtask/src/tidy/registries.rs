@@ -2,6 +2,7 @@
 //!
 //! A toy table and format, behind a Cargo feature, go through the whole binary in `cli/tests/binary/toy.rs`. This
 //! checks that they need no code elsewhere, and that no other code matches on tables or formats.
+use super::{is_test, without_tests};
 use std::path::Path;
 
 /// The registries, and the files that they list.
@@ -13,9 +14,7 @@ pub fn check(file: &Path, text: &str, breaches: &mut Vec<String>) {
     if is_exempt(file) {
         return;
     }
-    // The rest of the file is tests, which may name anything.
-    let code = text.split("\n#[cfg(test)]\nmod ").next().unwrap_or_default();
-    for (line, content) in code.lines().enumerate().map(|(at, content)| (at + 1, content.trim())) {
+    for (line, content) in without_tests(text).lines().enumerate().map(|(at, content)| (at + 1, content.trim())) {
         if content.starts_with("//") {
             continue;
         }
@@ -34,10 +33,9 @@ pub fn check(file: &Path, text: &str, breaches: &mut Vec<String>) {
 
 /// Registries, tests, and this program.
 fn is_exempt(file: &Path) -> bool {
-    let is_test = file.iter().any(|part| part == "tests" || part == "tests.rs" || part == "benches");
     let is_registry = [TABLES, FORMATS, "xtask"].iter().any(|folder| file.starts_with(folder));
     // The client has no registry, but its own type for statsd values shares a format's name.
-    is_test || is_registry || file.starts_with("schemas/fuzz") || file.starts_with("metlog")
+    is_test(file) || is_registry || file.starts_with("schemas/fuzz") || file.starts_with("metlog")
 }
 
 fn has_word(text: &str, word: &str) -> bool {

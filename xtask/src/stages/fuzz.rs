@@ -1,13 +1,16 @@
-//! `cargo xtask fuzz`: the fuzz targets of the decoders, built with the stable compiler and run for a while each.
-use crate::{Choice, cache, cargo, root, run, setup, target};
-use std::process::Command;
+//! The fuzz targets of the decoders, built with the stable compiler and run for a while each.
+use super::Context;
+use crate::command::run;
+use crate::paths::target;
+use crate::tools::Tool::{Node, Python};
+use crate::workspace::cargo;
 
 /// The coverage that guides libFuzzer. There is no sanitizer: the decoders' few `unsafe` helpers have their own tests, and
 /// debug assertions check their preconditions.
 const COVERAGE: &str = r#"["-Cpasses=sancov-module", "-Cllvm-args=-sanitizer-coverage-level=4", "-Cllvm-args=-sanitizer-coverage-inline-8bit-counters", "-Cllvm-args=-sanitizer-coverage-pc-table", "-Cllvm-args=-sanitizer-coverage-trace-compares"]"#;
 
-pub fn all(choice: &Choice) -> Result<(), String> {
-    let (tools, binary) = (setup::install(&cache())?, choice.binary()?);
+/// Runs the named targets, or all, for `seconds` each.
+pub fn run_targets(context: &Context, seconds: &str) -> crate::Outcome {
     let built = target().join("fuzz");
     // Only our own crates are instrumented, and flags by package are an unstable feature of Cargo.
     let mut build =
@@ -18,8 +21,6 @@ pub fn all(choice: &Choice) -> Result<(), String> {
         build.arg("--config").arg(format!("profile.dev.package.{package}.opt-level=1"));
     }
     run(&mut build)?;
-    run(Command::new(tools.tracers.join("bin/python"))
-        .args([root().join("xtask/system/fuzz.py"), binary, tools.tracers_node_modules, built.join("debug")])
-        .arg(choice.option("--seconds").unwrap_or("60"))
-        .args(&choice.names))
+    let mut script = context.script(Python("tracers"), "tests/pipeline/fuzz.py");
+    run(script.args([Node("tracers").path(), built.join("debug")]).arg(seconds).args(&context.arguments.names))
 }

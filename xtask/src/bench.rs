@@ -1,0 +1,31 @@
+//! `cargo xtask bench`: benchmarks of the whole process, on the release binary.
+use crate::Outcome;
+use crate::arguments::Arguments;
+use crate::command::run;
+use crate::stages::{NOTEBOOK, script};
+use crate::tools::{self, PYTHON, Tool};
+use crate::workspace::{cargo, release_binary};
+
+/// Name, environment, script, and what precedes the binary among its arguments. Any other name is a shape of the flood.
+const SCRIPTS: [(&str, Tool, &str, &[&str]); 4] = [
+    ("reports", NOTEBOOK, "benches/query/bench_reports.py", &[]),
+    ("fresh", PYTHON, "benches/pipeline/bench_fresh.py", &[]),
+    ("traces", NOTEBOOK, "benches/query/bench_traces.py", &["--binary"]),
+    ("lookup", NOTEBOOK, "benches/query/bench_lookup.py", &["--binary"]),
+];
+
+pub fn measure(arguments: &Arguments) -> Outcome {
+    if let Some((_, python, file, before)) =
+        SCRIPTS.iter().find(|(name, ..)| arguments.names.iter().any(|named| named == name))
+    {
+        tools::install(&[*python])?;
+        return run(script(*python, file).args(*before).arg(arguments.binary_or(release_binary)?));
+    }
+    let mut flood = cargo(&["bench", "--locked", "--package", "metlog-cli", "--bench", "flood", "--"]);
+    for option in ["--binary", "--against"] {
+        if let Some(binary) = arguments.file(option)? {
+            flood.arg(option).arg(binary);
+        }
+    }
+    run(flood.args(arguments.forward("--turns")).args(&arguments.names))
+}

@@ -1,0 +1,74 @@
+//! Builds the Debian package and the wheel, and tests everything in `docker/` without a Docker engine.
+use super::{Context, kafka};
+use crate::Outcome;
+use crate::command::run;
+use crate::paths::{cache, target};
+use crate::tools::Tool::{self, System};
+use crate::tools::{self, IP, ZOOKEEPER};
+use crate::workspace::cargo;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const PYTHON: Tool = Tool::Python("deploy");
+const PACKAGING: Tool = Tool::Python("packaging");
+const CONDA: &[&str] =
+    &["kubernetes-helm=4.2.0", "kubernetes-server=1.34.3", "etcd=3.4.16", "seaweedfs=4.18", "docker-compose=5.5.1"];
+pub const NEEDS: &[Tool] = &[
+    Tool::Root,
+    System("buildah", "buildah"),
+    System("runc", "runc"),
+    System("mmdebstrap", "mmdebstrap"),
+    System("systemd-nspawn", "systemd-container"),
+    System("lintian", "lintian"),
+    System("/usr/bin/openssl", "openssl"),
+    System("/usr/bin/python3", "python3"),
+    IP,
+    ZOOKEEPER,
+    PYTHON,
+    Tool::Conda("deploy", CONDA),
+    kafka::BROKER,
+];
+
+/// Writes the packages that are named, or both, into `directory`.
+pub fn package(binary: &Path, directory: &Path, names: &[String]) -> Outcome {
+    if names != ["wheel"] {
+        tools::install(&[System("dh", "debhelper")])?;
+    }
+    tools::install(&[PACKAGING])?;
+    run(PACKAGING.command("python").arg("docker/package.py").args([binary, directory]).args(names))
+}
+
+/// Runs all checks, or those named.
+pub fn test(context: &Context) -> Outcome {
+    let (cache, arguments) = (cache(), &context.arguments);
+    debian(&cache.join("debian.tar"))?;
+    if arguments.selects("deb") || arguments.selects("wheel") {
+        let packages = cache.join("packages");
+        _ = std::fs::remove_dir_all(&packages);
+        package(&context.binary, &packages, &[])?;
+    }
+    let mut script = context.script(PYTHON, "tests/deploy");
+    if arguments.selects("compose") {
+        script.env("METLOG_TEST_RUST_DEMO", rust_demo()?);
+    }
+    run(script.arg(cache).args(&arguments.names))
+}
+
+fn rust_demo() -> Result<PathBuf, String> {
+    run(&mut cargo(&["build", "--workspace", "--locked", "--example", "axum"]))?;
+    Ok(target().join("debug/examples/axum"))
+}
+
+/// A minimal Debian with systemd: the base of the image's build stage, and the machine on which the package is installed.
+fn debian(archive: &Path) -> Outcome {
+    let arguments = [
+        "--quiet",
+        "--variant=apt",
+        "--include=systemd,systemd-sysv,ca-certificates",
+        // So that it works behind a caching proxy, whose release files may be past their date.
+        "--aptopt=Acquire::Check-Valid-Until false",
+        "--aptopt=Acquire::Check-Date false",
+        "bookworm",
+    ];
+    tools::once(archive, &arguments.join(" "), || run(Command::new("mmdebstrap").args(arguments).arg(archive)))
+}

@@ -1,0 +1,17 @@
+//! The Kafka sink against a real broker.
+use super::Context;
+use crate::Outcome;
+use crate::command::{run, wrap};
+use crate::tools::Tool;
+use crate::workspace::cargo_test;
+
+pub const BROKER: Tool = Tool::Jars("kafka");
+const PYTHON: Tool = Tool::Python("kafka");
+pub const NEEDS: &[Tool] = &[BROKER, PYTHON];
+
+/// Runs the usual checks, or those named.
+pub fn test(context: &Context) -> Outcome {
+    let mut script = context.script(PYTHON, "tests/pipeline/kafka_sink.py");
+    script.arg(BROKER.path()).args(&context.arguments.names).arg("--");
+    run(wrap(&mut script, &cargo_test(&["--test", "kafka", "--", "--ignored"])))
+}

@@ -1,0 +1,134 @@
+//! Linters and type checkers for Rust, Python and JavaScript, and the policy for dependencies.
+use super::page;
+use crate::Outcome;
+use crate::command::{output_of_any_status, run};
+use crate::paths::read;
+use crate::tools::Tool;
+use crate::workspace::{cargo, files};
+use std::path::{Path, PathBuf};
+
+const PYTHON: Tool = Tool::Python("lint");
+const NODE: Tool = Tool::Node("lint");
+pub const NEEDS: &[Tool] = &[PYTHON, NODE];
+pub const CARGO_DENY: Tool = Tool::Conda("cargo-deny", &["cargo-deny=0.19.0"]);
+
+/// Scripts that predate these checks.
+const EXEMPT: &str = "xtask/lint/exempt.txt";
+/// The stage `clients` checks these with the packages that they import.
+const TYPE_CHECKED_WITH_CLIENT: [&str; 1] = ["clients/python/src"];
+const LINTED_WITH_CLIENT: [&str; 3] = ["clients/js/benchmarks", "clients/js/lib", "clients/js/test"];
+
+pub fn check() -> Outcome {
+    let scripts = checked(files()?, &read(EXEMPT)?)?;
+    let fuzz_targets = "metlog-schemas-fuzz/targets,metlog-listener-fuzz/targets";
+    let clippy =
+        ["clippy", "--workspace", "--locked", "--all-targets", "--features", fuzz_targets, "--", "-D", "warnings"];
+    let outcomes = [python(&scripts), javascript(&scripts), web_ui(), run(&mut cargo(&clippy))];
+    let failures: Vec<String> = outcomes.into_iter().filter_map(Result::err).collect();
+    if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
+}
+
+/// Licences, sources and duplicate versions.
+pub fn dependencies() -> Outcome {
+    let check = ["--workspace", "--locked", "check", "--config", "xtask/lint/deny.toml", "--hide-inclusion-graph"];
+    run(CARGO_DENY.command("cargo-deny").args(check).args(["bans", "licenses", "sources"]))
+}
+
+fn python(scripts: &[PathBuf]) -> Outcome {
+    // The Python client has its own configuration.
+    let files = outside(with_extension(scripts, &["py", "pyi"]), &["clients/python"]);
+    if !files.is_empty() {
+        for action in [&["check"][..], &["format", "--check"]] {
+            run(PYTHON
+                .command("ruff")
+                .args(action)
+                .args(["--no-cache", "--config", "xtask/lint/ruff.toml"])
+                .args(&files))?;
+        }
+    }
+    let source = outside(with_extension(scripts, &["py", "pyi"]), &TYPE_CHECKED_WITH_CLIENT);
+    // One at a time, since scripts in different directories may have the same module name.
+    source.into_iter().filter(|file| !is_test(file)).try_for_each(|file| {
+        let options = ["--strict", "--cache-dir=/dev/null", "--ignore-missing-imports", "--follow-imports=skip"];
+        run(PYTHON.command("mypy").args(options).arg(file))
+    })
+}
+
+fn javascript(scripts: &[PathBuf]) -> Outcome {
+    let files = outside(with_extension(scripts, &["js", "mjs", "cjs"]), &LINTED_WITH_CLIENT);
+    if !files.is_empty() {
+        let options = ["--config", "xtask/lint/eslint.config.mjs", "--max-warnings", "0"];
+        run(NODE.command("eslint").args(options).args(&files).env("METLOG_NODE_MODULES", NODE.path()))?;
+    }
+    let mut source = with_extension(scripts, &["js", "mjs", "cjs", "ts", "mts", "cts"]);
+    source.retain(|file| !is_test(file));
+    if source.is_empty() {
+        return Ok(());
+    }
+    let mut tsc = NODE.command("tsc");
+    tsc.args(["--noEmit", "--strict", "--allowJs", "--checkJs", "--pretty", "false", "--module", "nodenext"]);
+    tsc.args(["--target", "es2022", "--types", "node", "--typeRoots"]).arg(NODE.path().join("@types"));
+    let (is_clean, report) = output_of_any_status(tsc.args(&source))?;
+    if !is_clean && !report.contains("error TS") {
+        return Err(format!("tsc failed:\n{report}"));
+    }
+    let errors = type_errors(&report, &source);
+    if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
+}
+
+/// tsc also checks the exempt files that `source` imports. Only errors in `source`, or in no file, count.
+fn type_errors<'a>(report: &'a str, source: &[&Path]) -> Vec<&'a str> {
+    let is_in_source = |line: &str| line.split_once('(').is_some_and(|(file, _)| source.contains(&Path::new(file)));
+    report.lines().filter(|line| line.starts_with("error") || is_in_source(line)).collect()
+}
+
+/// The web UI's scripts have rules of their own, which keep its content policy strict.
+fn web_ui() -> Outcome {
+    let scripts = ["web/assets", "web/vendor/editor.js", "web/vendor/vendor.mjs", "tests/page"];
+    run(NODE.command("eslint").args(["--config", "web/eslint.config.mjs", "--max-warnings", "0"]).args(scripts))?;
+    page::vendor(true)
+}
+
+/// The files that are not exempt. An entry without a file is an error, since it would exempt a new file of that name.
+fn checked(mut files: Vec<PathBuf>, exempt: &str) -> Result<Vec<PathBuf>, String> {
+    for entry in exempt.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let at = files.iter().position(|file| file == Path::new(entry));
+        files.remove(at.ok_or_else(|| format!("{EXEMPT}: {entry} is gone; remove its line"))?);
+    }
+    Ok(files)
+}
+
+fn with_extension<'a>(files: &'a [PathBuf], extensions: &[&str]) -> Vec<&'a Path> {
+    let has_extension = |file: &&Path| extensions.iter().any(|extension| file.extension() == Some(extension.as_ref()));
+    files.iter().map(PathBuf::as_path).filter(has_extension).collect()
+}
+
+fn outside<'a>(mut files: Vec<&'a Path>, directories: &[&str]) -> Vec<&'a Path> {
+    files.retain(|file| !directories.iter().any(|directory| file.starts_with(directory)));
+    files
+}
+
+fn is_test(file: &Path) -> bool {
+    file.iter().any(|part| part == "tests" || part == "test")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_listed_files_are_exempt() {
+        let files = || ["tests/old.py", "tests/new.py"].map(PathBuf::from).to_vec();
+        assert_eq!(checked(files(), "# why\n\ntests/old.py\n").unwrap(), [Path::new("tests/new.py")]);
+        assert!(checked(files(), "tests/gone.py").unwrap_err().contains("tests/gone.py is gone"));
+    }
+
+    #[test]
+    fn type_errors_of_imported_exempt_files_do_not_count() {
+        let report = "lib/old.js(1,2): error TS7006: any\nlib/new.js(3,4): error TS2322: no\nerror TS2688: no types";
+        assert_eq!(
+            type_errors(report, &[Path::new("lib/new.js")]),
+            ["lib/new.js(3,4): error TS2322: no", "error TS2688: no types"]
+        );
+    }
+}

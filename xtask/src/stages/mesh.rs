@@ -1,0 +1,35 @@
+//! Mesh tests and measurements that need other programs.
+use super::{Context, script};
+use crate::Outcome;
+use crate::command::{run, wrap};
+use crate::paths::target;
+use crate::tools::{self, IP, NFTABLES, Tool};
+use crate::workspace::{cargo, cargo_test};
+
+pub const PYTHON: Tool = Tool::Python("mesh");
+pub const FABRIC: &str = "tests/mesh/mesh_fabric.py";
+
+/// Verdicts over synthetic windows, and discovery beside a real ZooKeeper.
+pub fn test(context: &Context) -> Outcome {
+    run(&mut context.script(PYTHON, "tests/mesh/mesh_verdicts.py"))?;
+    let tests = cargo_test(&["--lib", "zookeeper_real", "--", "--include-ignored"]);
+    run(wrap(&mut script(PYTHON, "tests/mesh/mesh_zookeeper.py"), &tests))
+}
+
+/// Runs a measurement, which puts its table into the document that `--write` names.
+pub fn measure(context: &Context, name: &str) -> Outcome {
+    let (file, needs): (_, &[Tool]) = match name {
+        "fabric" => (FABRIC, &[Tool::Root, PYTHON, IP, NFTABLES]),
+        "compare" => ("benches/mesh/mesh_compare.py", &[Tool::Root, PYTHON, IP, NFTABLES]),
+        "cost" => ("benches/mesh/mesh_cost.py", &[PYTHON]),
+        "simulation" => ("benches/mesh/mesh_simulation.py", &[PYTHON]),
+        _ => return Err(format!("no measurement `{name}`: there are fabric, cost, simulation and compare")),
+    };
+    tools::install(needs)?;
+    let mut script = context.script(PYTHON, file);
+    if name == "simulation" {
+        run(&mut cargo(&["build", "--release", "--locked", "--package", "metlog-mesh", "--example", "plan"]))?;
+        script.arg(target().join("release/examples/plan"));
+    }
+    run(script.args(&context.arguments.names).args(context.arguments.forward("--write")))
+}

@@ -1,0 +1,165 @@
+//! The stages of `cargo xtask test`: what each needs, and what it runs. `CONTRIBUTING.md` describes them.
+mod attack;
+mod clients;
+pub mod deploy;
+mod fuzz;
+mod kafka;
+mod lint;
+pub mod mesh;
+mod packages;
+pub mod page;
+mod tracing;
+
+use crate::Outcome;
+use crate::arguments::Arguments;
+use crate::command::run;
+use crate::paths::{cache, root};
+use crate::tools::Tool::{Conda, Jars, Node, Python, Root};
+use crate::tools::{CHROMIUM, IP, JAVA, NFTABLES, PYTHON, Tool, ZOOKEEPER};
+use crate::workspace::{cargo, cargo_test};
+use Lane::{Alone, First, Second, Source};
+use std::path::PathBuf;
+use std::process::Command;
+
+pub struct Stage {
+    pub name: &'static str,
+    pub tier: Tier,
+    pub lane: Lane,
+    pub needs: &'static [Tool],
+    pub run: fn(&Context) -> Outcome,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Tier {
+    /// Deterministic, and needs no root.
+    Ci,
+    /// Needs root, a quiet machine, another build or minutes of waiting.
+    Full,
+}
+
+/// When a stage runs. The stages of a lane run one after another.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Lane {
+    /// Before the others; needs no binary.
+    Source,
+    /// Beside `Second`: system tests mostly wait. Stages that use default ports must all be in `Second`.
+    First,
+    /// Beside `First`.
+    Second,
+    /// Last, with the machine to itself.
+    Alone,
+}
+
+/// What a running stage is given.
+pub struct Context {
+    pub binary: PathBuf,
+    /// Empty unless the stage runs as a command of its own.
+    pub arguments: Arguments,
+}
+
+impl Context {
+    /// A script whose first argument is the binary.
+    fn script(&self, python: Tool, file: &str) -> Command {
+        let mut command = script(python, file);
+        command.arg(&self.binary);
+        command
+    }
+}
+
+/// Directories whose modules the scripts import from each other.
+const SCRIPT_MODULES: [&str; 4] = ["tests/support", "tests/mesh", "tests/tracing", "benches/pipeline"];
+
+/// A Python script of the repository, in one of the environments.
+pub fn script(python: Tool, file: &str) -> Command {
+    let mut command = python.command("python3");
+    let modules = std::env::join_paths(SCRIPT_MODULES.map(|directory| root().join(directory))).unwrap_or_default();
+    command.arg(root().join(file)).env("PYTHONPATH", modules);
+    command
+}
+
+pub const GRAPHITE: Tool = Python("graphite");
+pub const NOTEBOOK: Tool = Python("notebook");
+const PYTEST: Tool = Python("pytest");
+const SEAWEEDFS: Tool = Conda("seaweedfs", &["seaweedfs=4.18"]);
+
+const fn ci(name: &'static str, lane: Lane, needs: &'static [Tool], run: fn(&Context) -> Outcome) -> Stage {
+    Stage { name, tier: Tier::Ci, lane, needs, run }
+}
+
+const fn full(name: &'static str, lane: Lane, needs: &'static [Tool], run: fn(&Context) -> Outcome) -> Stage {
+    Stage { tier: Tier::Full, ..ci(name, lane, needs, run) }
+}
+
+#[rustfmt::skip]
+pub const STAGES: &[Stage] = &[
+    ci("tidy", Source, &[], |_| crate::tidy::check().and_then(|()| run(&mut cargo(&["fmt", "--all", "--check"])))),
+    ci("lint", Source, lint::NEEDS, |_| lint::check()),
+    ci("dependencies", Source, &[lint::CARGO_DENY], |_| lint::dependencies()),
+    ci("rust", Source, &[], |_| run(&mut cargo_test(&["--no-fail-fast"]))),
+    full("toy", Source, &[], |_| toy()),
+    full("crates", Source, &[], |_| packages::check()),
+
+    ci("kills", First, &[PYTHON], |it| run(&mut it.script(PYTHON, "tests/pipeline/kills.py"))),
+    ci("alerts", First, &[PYTHON], |it| run(&mut it.script(PYTHON, "tests/query/alerts.py"))),
+    ci("flight", First, &[NOTEBOOK, Jars("jdbc")], flight),
+    ci("openapi", First, &[Python("schemathesis")], openapi),
+    ci("engines", First, &[Python("engines"), JAVA], |it| run(&mut it.script(Python("engines"), "tests/query/engines.py"))),
+    ci("notebook", First, &[NOTEBOOK], |it| run(&mut it.script(NOTEBOOK, "tests/query/notebook.py"))),
+    ci("pytest", First, &[PYTEST, Node("otlp"), page::BROWSER, CHROMIUM], |it| pytest(it, "not full")),
+    ci("statsd", First, &[GRAPHITE, Node("statsd")], statsd),
+    ci("graphite", First, &[GRAPHITE], |it| run(&mut it.script(GRAPHITE, "tests/graphite/graphite_oracle.py"))),
+
+    ci("page", Second, &[page::BROWSER, CHROMIUM], page::test),
+    ci("carbon", Second, &[GRAPHITE], |_| carbon()),
+    ci("kafka", Second, kafka::NEEDS, kafka::test),
+    ci("otlp", Second, tracing::OTLP_NEEDS, tracing::otlp),
+    ci("tracers", Second, tracing::TRACERS_NEED, tracing::tracers),
+    ci("clients", Second, clients::NEEDS, clients::test),
+    ci("mesh", Second, &[mesh::PYTHON, JAVA, ZOOKEEPER], mesh::test),
+
+    full("pytest-full", Alone, &[PYTEST, SEAWEEDFS], |it| pytest(it, "full")),
+    full("attacks", Alone, &[NOTEBOOK], attack::test),
+    full("directions", Alone, &[Root, PYTHON, IP, NFTABLES], |it| run(&mut it.script(PYTHON, "tests/mesh/mesh_directions.py"))),
+    full("fabric", Alone, &[Root, mesh::PYTHON, IP, NFTABLES], |it| run(it.script(mesh::PYTHON, mesh::FABRIC).arg("--short"))),
+    full("deploy", Alone, deploy::NEEDS, deploy::test),
+    full("fuzz", Alone, tracing::TRACERS_NEED, |it| fuzz::run_targets(it, "10")),
+];
+
+/// `cargo xtask fuzz`: longer than the stage.
+pub fn fuzz(context: &Context) -> Outcome {
+    crate::tools::install(tracing::TRACERS_NEED)?;
+    fuzz::run_targets(context, context.arguments.option("--seconds").unwrap_or("60"))
+}
+
+/// The tests with one more table and format than users get; see `xtask/src/tidy/registries.rs`.
+fn toy() -> Outcome {
+    let mut test = cargo(&["test", "--locked", "-p", "metlog-schemas", "-p", "metlog-sink", "-p", "metlog-cli"]);
+    test.args(["-p", "metlog-test-features", "--features", "metlog-cli/toy,metlog-sink/toy"]);
+    run(test.args(["--lib", "--test", "binary", "toy"]))
+}
+
+fn carbon() -> Outcome {
+    run(cargo_test(&["--test", "carbon", "--", "--ignored"]).env("METLOG_TEST_VENV", GRAPHITE.path()))
+}
+
+fn flight(context: &Context) -> Outcome {
+    let driver = Jars("jdbc").path().join("flight-sql-jdbc-driver-18.3.0.jar");
+    run(context.script(NOTEBOOK, "tests/query/flight.py").arg(driver))
+}
+
+fn openapi(context: &Context) -> Outcome {
+    let python = Python("schemathesis");
+    run(context.script(python, "tests/query/openapi.py").arg(python.path().join("bin/schemathesis")))
+}
+
+fn statsd(context: &Context) -> Outcome {
+    run(context.script(GRAPHITE, "tests/graphite/second_opinion.py").arg(Node("statsd").path()))
+}
+
+/// The system tests named `test_*.py` that match a marker expression.
+fn pytest(context: &Context, markers: &str) -> Outcome {
+    let mut pytest = PYTEST.command("pytest");
+    pytest.args(["-q", "-c", "tests/pytest.ini", "-m", markers]).args(&context.arguments.names);
+    pytest.args(context.arguments.names.is_empty().then_some("tests"));
+    run(pytest.env("METLOG_BINARY", &context.binary).env("METLOG_CACHE", cache()))
+}

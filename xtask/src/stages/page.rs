@@ -1,0 +1,20 @@
+//! The web UI: its vendored scripts, and its views in a browser.
+use super::Context;
+use crate::Outcome;
+use crate::command::run;
+use crate::tools::Tool;
+use std::process::Command;
+
+pub const BROWSER: Tool = Tool::Node("browser");
+
+/// Regenerates or verifies `web/assets/vendor` and its table.
+pub fn vendor(is_check: bool) -> Outcome {
+    run(Command::new("node").arg("web/vendor/vendor.mjs").args(is_check.then_some("--check")))
+}
+
+/// Tests the named views, or all, and saves screenshots in the directory that `--shots` names.
+pub fn test(context: &Context) -> Outcome {
+    let mut test = Command::new("node");
+    test.arg("tests/page/page.mjs").arg(&context.binary).arg(BROWSER.path());
+    run(test.args(context.arguments.forward("--shots")).args(&context.arguments.names))
+}

@@ -1,0 +1,161 @@
+//! The rule that the top-level modules of a crate import each other in one direction only.
+//!
+//! It reads paths from the text, which is enough for formatted code: `crate::a`, `crate::{a, b}`, a chain of `super` that
+//! reaches the root, and names that the root re-exports. Tests may import anything.
+use super::{is_test, without_tests};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+/// For each module, the modules that it imports, with one file that does.
+type Graph<'a> = BTreeMap<&'a str, BTreeMap<&'a str, &'a Path>>;
+
+/// Reports the shortest cycle through each module of each crate, once.
+pub fn check(sources: &[(PathBuf, String)], breaches: &mut Vec<String>) {
+    let is_root = |file: &Path| file.ends_with("src/lib.rs") || file.ends_with("src/main.rs");
+    for (root, text) in sources.iter().filter(|(file, _)| is_root(file)) {
+        let graph = graph(root, text, sources);
+        let mut seen = BTreeSet::new();
+        for cycle in graph.keys().filter_map(|module| shortest_cycle(&graph, module)) {
+            if seen.insert(cycle.iter().copied().collect::<BTreeSet<_>>()) {
+                let steps =
+                    cycle.windows(2).map(|step| format!("{} imports {}", graph[step[0]][step[1]].display(), step[1]));
+                breaches.push(format!("import cycle: {}", steps.collect::<Vec<_>>().join(", ")));
+            }
+        }
+    }
+}
+
+fn graph<'a>(root: &Path, root_text: &'a str, sources: &'a [(PathBuf, String)]) -> Graph<'a> {
+    let directory = root.parent().unwrap_or(root);
+    let test_modules: Vec<PathBuf> = sources.iter().flat_map(|(file, text)| test_modules(file, text)).collect();
+    let exported = reexports(without_tests(root_text));
+    let mut graph = Graph::new();
+    for (file, text) in sources.iter().filter(|(file, _)| file != root && !is_test(file)) {
+        let Ok(inside) = file.strip_prefix(directory) else { continue };
+        if test_modules.iter().any(|module| file.with_extension("").starts_with(module)) {
+            continue;
+        }
+        let module = inside.iter().next().and_then(|first| first.to_str()).unwrap_or_default().trim_end_matches(".rs");
+        let to_root = "super::".repeat(inside.iter().count() - usize::from(inside.ends_with("mod.rs")));
+        for name in ["crate::", &to_root].iter().flat_map(|prefix| names_after(without_tests(text), prefix)) {
+            let imported = exported.get(name).copied().unwrap_or(name);
+            if imported != module {
+                graph.entry(module).or_default().entry(imported).or_insert(file);
+            }
+        }
+    }
+    graph
+}
+
+/// The paths, without extension, of the modules that a file declares for tests only.
+fn test_modules<'a>(file: &'a Path, text: &'a str) -> impl Iterator<Item = PathBuf> + 'a {
+    let owns_directory = ["mod.rs", "lib.rs", "main.rs"].iter().any(|name| file.ends_with(name));
+    let directory = if owns_directory { file.with_file_name("") } else { file.with_extension("") };
+    let declarations = text.split("#[cfg(test)]\n").skip(1).filter_map(|rest| rest.lines().next());
+    declarations.filter_map(move |line| Some(directory.join(line.split_once("mod ")?.1.strip_suffix(';')?)))
+}
+
+/// For each name that the root imports, the first segment of its path.
+fn reexports(root: &str) -> BTreeMap<&str, &str> {
+    let mut exported = BTreeMap::new();
+    for start in ["\nuse ", "\npub use ", "\npub(crate) use "] {
+        for statement in root.split(start).skip(1).filter_map(|rest| rest.split(';').next()) {
+            let path = statement.trim_start_matches("crate::").trim_start_matches("self::");
+            let names = path.split(',').filter_map(|item| item.rsplit(|c| !is_name(c)).find(|word| !word.is_empty()));
+            exported.extend(names.map(|name| (name, leading_name(path))));
+        }
+    }
+    exported
+}
+
+/// The first segment of each path that follows `prefix` outside comments.
+fn names_after<'a>(code: &'a str, prefix: &str) -> Vec<&'a str> {
+    let mut names = Vec::new();
+    for (at, _) in code.match_indices(prefix) {
+        let line = code[..at].rsplit('\n').next().unwrap_or_default();
+        if line.contains("//") || line.ends_with(|c| is_name(c) || c == ':') {
+            continue;
+        }
+        let rest = &code[at + prefix.len()..];
+        names.push(leading_name(rest));
+        let mut depth = 0;
+        for (at, c) in rest.char_indices() {
+            depth += i32::from(c == '{') - i32::from(c == '}');
+            match (depth, c) {
+                (..=0, _) => break,
+                (1, '{' | ',') => names.push(leading_name(rest[at + 1..].trim_start())),
+                _ => (),
+            }
+        }
+    }
+    names
+}
+
+fn is_name(c: char) -> bool {
+    c.is_alphanumeric() || c == '_'
+}
+
+fn leading_name(text: &str) -> &str {
+    text.split(|c| !is_name(c)).next().unwrap_or_default()
+}
+
+/// A path from `start` back to it, both ends included.
+fn shortest_cycle<'a>(graph: &Graph<'a>, start: &'a str) -> Option<Vec<&'a str>> {
+    let (mut paths, mut reached) = (std::collections::VecDeque::from([vec![start]]), BTreeSet::new());
+    while let Some(path) = paths.pop_front() {
+        for &next in graph.get(path.last()?).into_iter().flat_map(BTreeMap::keys) {
+            let longer = [&path[..], &[next]].concat();
+            if next == start {
+                return Some(longer);
+            }
+            if reached.insert(next) {
+                paths.push_back(longer);
+            }
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The breaches of a crate in which `a` imports `b`.
+    fn breaches(file: &str, text: &str) -> Vec<String> {
+        let root = "//! x\nmod a;\nmod b;\npub use a::{Engine, inner::Old as New};\n";
+        let b = "#[cfg(test)]\nmod simulation;\n";
+        let sources = [("x/src/lib.rs", root), ("x/src/a.rs", "use crate::b::B;"), ("x/src/b.rs", b), (file, text)];
+        let mut breaches = Vec::new();
+        check(&sources.map(|(file, text)| (file.into(), text.to_owned())), &mut breaches);
+        breaches
+    }
+
+    #[test]
+    fn finds_a_cycle_however_the_import_is_written() {
+        let imports = [
+            "use crate::a::A;",
+            "use crate::{\n    c::{C, D},\n    a::A,\n};",
+            "fn f() { super::super::a::f() }",
+            "use crate::Engine;",
+            "use crate::New;",
+        ];
+        for import in imports {
+            let expected = "import cycle: x/src/a.rs imports b, x/src/b/c.rs imports a";
+            assert_eq!(breaches("x/src/b/c.rs", import), [expected], "{import}");
+        }
+    }
+
+    #[test]
+    fn ignores_tests_comments_and_other_paths() {
+        let harmless = [
+            ("x/src/b/tests.rs", "use crate::a::A;"),
+            ("x/src/b/simulation.rs", "use crate::a::A;"),
+            ("x/src/b/c.rs", "fn f() {}\n#[cfg(test)]\nmod tests {\n    use crate::a::A;\n}"),
+            ("x/src/b/c.rs", "/// See [`crate::a::A`].\nuse super::a::A;\nuse crate::c::{a, b};"),
+            ("y/src/b/c.rs", "use crate::a::A;"),
+        ];
+        for (file, text) in harmless {
+            assert_eq!(breaches(file, text), [""; 0], "{text}");
+        }
+    }
+}

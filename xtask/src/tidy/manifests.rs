@@ -1,0 +1,104 @@
+//! Rules about Cargo's view of the workspace: who may depend on whom, one set of features, and one Rust version.
+use crate::Outcome;
+use crate::command::output;
+use crate::paths::read;
+use crate::workspace::cargo;
+use std::collections::BTreeSet;
+
+/// The allowed dependencies between our packages. An unlisted package is rejected.
+const MAY_IMPORT: &[(&str, &[&str])] = &[
+    ("metlog-wire", &[]),
+    ("metlog-schemas", &["metlog-wire"]),
+    ("metlog", &["metlog-wire"]),
+    ("metlog-sink", &["metlog-schemas"]),
+    ("metlog-listener", &["metlog-schemas", "metlog-sink"]),
+    ("metlog-warehouse", &["metlog-schemas", "metlog-sink"]),
+    ("metlog-query", &["metlog-schemas", "metlog-warehouse"]),
+    ("metlog-web", &["metlog-query", "metlog-schemas"]),
+    ("metlog-server", &["metlog-listener", "metlog-query", "metlog-schemas", "metlog-web"]),
+    ("metlog-mesh", &["metlog", "metlog-schemas"]),
+    ("xtask", &[]),
+    ("metlog-test-features", &["metlog"]),
+    ("metlog-schemas-fuzz", &["metlog-wire", "metlog-schemas"]),
+    ("metlog-listener-fuzz", &["metlog-listener"]),
+];
+/// The composition root, which may import everything.
+const BINARY: &str = "metlog-cli";
+
+pub fn check(breaches: &mut Vec<String>) -> Outcome {
+    let direct = ["--workspace", "--all-features", "--edges", "normal,build", "--depth", "1", "--prefix", "depth"];
+    imports(&tree(&[&direct[..], &["--no-dedupe"]].concat())?, breaches);
+    let with_features =
+        |selection: &[&str]| tree(&[selection, &["--prefix", "none", "--format", "{p} [{f}]"]].concat());
+    shared_build(&with_features(&["--edges", "normal,build"])?, &with_features(&["--workspace"])?, breaches);
+    rust_version(breaches)
+}
+
+fn tree(arguments: &[&str]) -> Result<String, String> {
+    output(cargo(&["tree", "--locked", "--color", "never"]).args(arguments))
+}
+
+/// `tree` has a line for each of our packages, followed by one for each dependency, with depth, name and (for ours) path.
+fn imports(tree: &str, breaches: &mut Vec<String>) {
+    let mut importer = None;
+    for line in tree.lines().filter(|line| line.contains(" (/")) {
+        let (depth, rest) = line.split_at(1);
+        let name = rest.split(' ').next().unwrap_or_default();
+        if depth == "0" {
+            importer = MAY_IMPORT.iter().find(|(package, _)| *package == name);
+            if importer.is_none() && name != BINARY {
+                breaches.push(format!("{name}: list its allowed dependencies in {}", file!()));
+            }
+        } else if let Some((package, _)) = importer.filter(|(_, allowed)| !allowed.contains(&name)) {
+            breaches.push(format!("{package} must not import {name}"));
+        }
+    }
+}
+
+/// Every package of the demo has the same features in the tests, so that it is compiled once.
+fn shared_build(demo: &str, tests: &str, breaches: &mut Vec<String>) {
+    let packages = |tree: &str| -> BTreeSet<String> { tree.lines().map(|line| line.replace(" (*)", "")).collect() };
+    for package in packages(demo).difference(&packages(tests)) {
+        breaches.push(format!("{package}: the tests turn on more features; add them to xtask/features/Cargo.toml"));
+    }
+}
+
+/// The pinned toolchain is the declared minimum and the one that builds the images, so that both are tested.
+fn rust_version(breaches: &mut Vec<String>) -> Outcome {
+    let manifest = read("Cargo.toml")?;
+    let version =
+        manifest.lines().find_map(|line| line.strip_prefix("rust-version = ")).unwrap_or_default().trim_matches('"');
+    let image = format!("/rust:{version}-");
+    let channel = format!("channel = \"{version}.");
+    for (file, expected) in
+        [("rust-toolchain.toml", &channel), ("docker/Dockerfile", &image), ("docker/demo/Dockerfile", &image)]
+    {
+        if !read(file)?.contains(expected) {
+            breaches.push(format!("{file}: does not use Rust {version}, the rust-version of Cargo.toml"));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reports_imports_against_the_layers_and_unknown_packages() {
+        let tree = "0metlog-sink v1 (/a)\n1metlog-schemas v1 (/b)\n1tokio v1\n1metlog-query v1 (/c)\n0other v1 (/d)\n";
+        let mut breaches = Vec::new();
+        imports(tree, &mut breaches);
+        assert_eq!(breaches.len(), 2);
+        assert_eq!(breaches[0], "metlog-sink must not import metlog-query");
+        assert!(breaches[1].starts_with("other: list"));
+    }
+
+    #[test]
+    fn reports_features_that_only_the_tests_turn_on() {
+        let mut breaches = Vec::new();
+        shared_build("a v1 [x]\nb v1 [] (*)", "a v1 [x,y]\nb v1 []\nc v1 []", &mut breaches);
+        assert_eq!(breaches.len(), 1);
+        assert!(breaches[0].starts_with("a v1 [x]: "));
+    }
+}

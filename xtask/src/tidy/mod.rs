@@ -1,0 +1,94 @@
+//! House rules as tests: a rule that is not enforced automatically decays.
+mod cycles;
+mod manifests;
+mod registries;
+
+use crate::Outcome;
+use crate::paths::{read, root};
+use crate::workspace::files;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// Maximum lines per source file.
+const LINES_MAX: usize = 500;
+/// A directory with more Rust files has more than one subject.
+const DIRECTORY_FILES_MAX: usize = 20;
+
+/// Checks all rules and reports every violation.
+pub fn check() -> Outcome {
+    let (mut breaches, mut sources) = (Vec::new(), Vec::new());
+    for file in files()? {
+        match file.extension().and_then(|extension| extension.to_str()) {
+            Some("rs") => {
+                let text = read(&file)?;
+                source(&file, &text, &mut breaches);
+                registries::check(&file, &text, &mut breaches);
+                sources.push((file, text));
+            }
+            Some("md") => document(&root(), &file, &read(&file)?, &mut breaches),
+            _ => (),
+        }
+    }
+    directories(&sources, &mut breaches);
+    cycles::check(&sources, &mut breaches);
+    manifests::check(&mut breaches)?;
+    if breaches.is_empty() { Ok(()) } else { Err(format!("untidy:\n{}", breaches.join("\n"))) }
+}
+
+fn is_test(file: &Path) -> bool {
+    file.iter().any(|part| part == "tests" || part == "tests.rs" || part == "benches")
+}
+
+/// The text before the file's inline test module.
+fn without_tests(text: &str) -> &str {
+    let is_inline = |(at, _): &(usize, &str)| text[*at..].lines().nth(2).is_some_and(|line| line.ends_with('{'));
+    text.match_indices("\n#[cfg(test)]\nmod ").find(is_inline).map_or(text, |(at, _)| &text[..at])
+}
+
+fn directories(sources: &[(PathBuf, String)], breaches: &mut Vec<String>) {
+    let mut counts = BTreeMap::new();
+    for directory in sources.iter().filter_map(|(file, _)| file.parent()) {
+        *counts.entry(directory).or_insert(0) += 1;
+    }
+    for (directory, count) in counts.into_iter().filter(|(_, count)| *count > DIRECTORY_FILES_MAX) {
+        breaches.push(format!("{}: {count} source files, at most {DIRECTORY_FILES_MAX}", directory.display()));
+    }
+}
+
+fn source(file: &Path, text: &str, breaches: &mut Vec<String>) {
+    let head = text.lines().find(|line| !line.starts_with("#![") && !line.trim().is_empty()).unwrap_or_default();
+    if !head.starts_with("//!") {
+        breaches.push(format!("{}: does not begin by saying what it owns", file.display()));
+    }
+    let lines = text.lines().count();
+    if lines > LINES_MAX {
+        breaches.push(format!("{}: {lines} lines, at most {LINES_MAX}", file.display()));
+    }
+    for word in ["manager", "handler", "processor", "helper", "util", "common", "core"] {
+        if file
+            .iter()
+            .any(|part| Path::new(part).file_stem().is_some_and(|stem| stem == word || *stem == *format!("{word}s")))
+        {
+            breaches.push(format!("{}: a name that says nothing", file.display()));
+        }
+    }
+}
+
+/// Relative links, and backticked words that look like repository files, must refer to existing files.
+fn document(root: &Path, file: &Path, text: &str, breaches: &mut Vec<String>) {
+    for link in text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next()) {
+        let is_relative = !link.is_empty() && !link.contains([':', ' ', '"', '\'']) && !link.starts_with('/');
+        if is_relative && !root.join(file).with_file_name(link).exists() {
+            breaches.push(format!("{}: links to {link}, which is not there", file.display()));
+        }
+    }
+    for quoted in text.split('`').skip(1).step_by(2) {
+        let named = quoted.split_once('/').is_some_and(|(first, _)| root.join(first).is_dir() && !first.is_empty());
+        let plain = quoted.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte));
+        // Relative to the root, or to the package's own folder, as its users see it.
+        let is_there = file.ancestors().skip(1).any(|folder| root.join(folder).join(quoted).exists());
+        if named && plain && !quoted.starts_with("data/") && !is_there {
+            breaches.push(format!("{}: names `{quoted}`, which is not there", file.display()));
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Installs what stages need besides Rust, into the cache directory. Versions are pinned in `tests/environments`, so that
+//! tests fail because of our changes and not upstream's.
+use crate::Outcome;
+use crate::command::{output, run};
+use crate::paths::{cache, read, root};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// Something that a stage needs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Tool {
+    /// A program on the PATH or an absolute path, and the Debian package that has it.
+    System(&'static str, &'static str),
+    /// A virtual environment with the packages of `tests/environments/python/NAME.txt`.
+    Python(&'static str),
+    /// The packages of `tests/environments/node/NAME/package.json`.
+    Node(&'static str),
+    /// The jars that `tests/environments/java/NAME/pom.xml` depends on.
+    Jars(&'static str),
+    /// A named directory with these packages from conda-forge.
+    Conda(&'static str, &'static [&'static str]),
+    /// Not something to install: the stage must run as root.
+    Root,
+}
+
+pub const PYTHON: Tool = Tool::System("python3", "python3-venv");
+pub const NODE: Tool = Tool::System("node", "nodejs");
+pub const NPM: Tool = Tool::System("npm", "npm");
+pub const JAVA: Tool = Tool::System("javac", "default-jdk-headless");
+pub const CHROMIUM: Tool = Tool::System("chromium", "chromium");
+pub const ZOOKEEPER: Tool = Tool::System("/usr/share/java/zookeeper.jar", "zookeeper");
+pub const IP: Tool = Tool::System("ip", "iproute2");
+pub const NFTABLES: Tool = Tool::System("nft", "nftables");
+
+/// Installs whichever of these is missing.
+pub fn install(tools: &[Tool]) -> Outcome {
+    tools.iter().try_for_each(|tool| tool.install())
+}
+
+impl Tool {
+    /// Where it is once installed.
+    pub fn path(self) -> PathBuf {
+        match self {
+            Tool::System(program, _) => program.into(),
+            Tool::Python(name) => cache().join("python").join(name),
+            Tool::Node(name) => cache().join("node").join(name).join("node_modules"),
+            Tool::Jars(name) => cache().join("java").join(name),
+            Tool::Conda(name, _) => cache().join("conda").join(name),
+            Tool::Root => PathBuf::new(),
+        }
+    }
+
+    /// A command for one of its programs.
+    pub fn command(self, program: &str) -> Command {
+        Command::new(match self {
+            Tool::System(..) => program.into(),
+            Tool::Node(_) => self.path().join(".bin").join(program),
+            _ => self.path().join("bin").join(program),
+        })
+    }
+
+    fn install(self) -> Outcome {
+        let path = self.path();
+        match self {
+            Tool::System(program, _) if is_installed(program) => Ok(()),
+            Tool::System(_, package) => apt(package),
+            Tool::Python(name) => {
+                virtual_environment(&path, &root().join(format!("tests/environments/python/{name}.txt")))
+            }
+            Tool::Node(name) => {
+                install(&[NODE, NPM])?;
+                let (source, directory) =
+                    (root().join("tests/environments/node").join(name), cache().join("node").join(name));
+                once(&directory, &read(source.join("package.json"))?, || {
+                    run(Command::new("cp").arg("-RT").args([&source, &directory]))?;
+                    let options = ["install", "--ignore-scripts", "--no-audit", "--no-fund", "--prefix"];
+                    run(Command::new("npm").args(options).arg(&directory))
+                })
+            }
+            Tool::Jars(name) => {
+                install(&[JAVA, Tool::System("mvn", "maven")])?;
+                let pom = format!("tests/environments/java/{name}/pom.xml");
+                once(&path, &read(&pom)?, || {
+                    let into = format!("-DoutputDirectory={}", path.display());
+                    run(Command::new("mvn").args(["-q", "-B", "-f", &pom, "dependency:copy-dependencies", &into]))
+                })
+            }
+            Tool::Conda(_, packages) => once(&path, &packages.join(" "), || {
+                if !is_installed("micromamba") {
+                    return Err(format!("install micromamba, which installs {} from conda-forge", packages.join(", ")));
+                }
+                let create = ["create", "-q", "-y", "-c", "conda-forge", "-p"];
+                run(Command::new("micromamba").args(create).arg(&path).args(packages))
+            }),
+            Tool::Root if is_root() => Ok(()),
+            Tool::Root => Err("this stage needs root".to_owned()),
+        }
+    }
+}
+
+/// Creates a Python environment with the packages of a requirements file.
+pub fn virtual_environment(directory: &Path, requirements: &Path) -> Outcome {
+    PYTHON.install()?;
+    once(directory, &read(requirements)?, || {
+        run(Command::new("python3").args(["-m", "venv"]).arg(directory))?;
+        // Most modules of these packages are never imported, so compiling all of them would only cost time.
+        let options = ["install", "--quiet", "--no-compile", "--disable-pip-version-check", "-r"];
+        run(Command::new(directory.join("bin/pip")).args(options).arg(requirements))
+    })
+}
+
+/// Removes `directory` and runs `install`, unless the stamp beside it shows that exactly these `pins` are installed.
+pub fn once(directory: &Path, pins: &str, install: impl FnOnce() -> Outcome) -> Outcome {
+    let stamp = directory.with_extension("installed");
+    if directory.exists() && std::fs::read_to_string(&stamp).is_ok_and(|installed| installed == pins) {
+        return Ok(());
+    }
+    let failed = |error: std::io::Error| format!("{}: {error}", stamp.display());
+    _ = std::fs::remove_file(&stamp);
+    _ = std::fs::remove_dir_all(directory);
+    directory.parent().map_or(Ok(()), std::fs::create_dir_all).map_err(failed)?;
+    install()?;
+    std::fs::write(&stamp, pins).map_err(failed)
+}
+
+fn is_installed(program: &str) -> bool {
+    // Debian leaves `/usr/sbin` off an ordinary user's PATH. Joining an absolute path gives that path.
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).chain(["/usr/sbin".into()]).any(|directory| directory.join(program).exists())
+}
+
+fn is_root() -> bool {
+    output(Command::new("id").arg("-u")).is_ok_and(|user| user.trim() == "0")
+}
+
+/// Installs a system package for root on Debian; anyone else is told the command.
+fn apt(package: &str) -> Outcome {
+    let advice = format!("install it with: sudo apt-get install {package}");
+    if !is_root() || !is_installed("apt-get") {
+        return Err(format!("{package} is missing; {advice}"));
+    }
+    let apt =
+        |arguments: &[&str]| run(Command::new("apt-get").args(arguments).env("DEBIAN_FRONTEND", "noninteractive"));
+    apt(&["update", "-qq"])
+        .and_then(|()| apt(&["install", "-y", "-qq", package]))
+        .map_err(|why| format!("{why}\n{advice}"))
+}
