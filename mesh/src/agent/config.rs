@@ -1,6 +1,6 @@
 //! Agent configuration.
 use crate::discovery::Identity;
-use crate::plan::{Floors, PAYLOAD_BYTES_MAX};
+use crate::plan::{PAYLOAD_BYTES_MAX, ProbeLimits};
 use crate::probe::packet::{PAYLOAD_BYTES_MIN, TRAIN_MAX};
 use crate::probe::udp::QUERIES_MAX;
 use std::net::SocketAddr;
@@ -85,20 +85,20 @@ impl Default for Probing {
 }
 
 impl Probing {
-    /// The effective settings for this many peers, clamped to the floors.
-    pub(super) fn kept(&self, peers: usize) -> Floors {
+    /// The effective settings for this many peers, clamped to the limits.
+    pub(super) fn kept(&self, peers: usize) -> ProbeLimits {
         // The worst case: all queries of a train, and about six packets for each connection.
         let packets: u32 = self
             .kinds
             .iter()
             .map(|kind| if *kind == ProbeKind::Udp { u32::from(self.count()) + QUERIES_MAX } else { 6 })
             .sum();
-        let floors = Floors {
+        let limits = ProbeLimits {
             interval: self.interval,
             packets_per_pair: packets,
             payload_bytes: self.payload_bytes.clamp(PAYLOAD_BYTES_MIN, PAYLOAD_BYTES_MAX),
         };
-        floors.kept(peers)
+        limits.kept(peers)
     }
 
     /// Whether several trains can leave back to back without filling a socket's buffer or a switch's queue.

@@ -10,7 +10,7 @@ pub use config::{Config, ProbeKind, Probing};
 use crate::discovery::Discovery;
 use crate::discovery::introduced::{Introduced, Introduction};
 use crate::node::View;
-use crate::plan::{AGENT_PACKETS_PER_SECOND_MAX, Floors, Plan};
+use crate::plan::{AGENT_PACKETS_PER_SECOND_MAX, Plan, ProbeLimits};
 use crate::probe::socket::Stamped;
 use crate::probe::udp::Prober;
 use crate::respond;
@@ -49,7 +49,7 @@ struct Running {
     /// When the view was last current, on a monotonic clock.
     seen: Instant,
     schedule: Schedule,
-    floors: Floors,
+    limits: ProbeLimits,
     rounds: JoinSet<()>,
     budget: Budget,
     is_blind: bool,
@@ -146,7 +146,7 @@ async fn logged(task: impl Future<Output = io::Result<()>>) {
 impl Running {
     fn new(shared: Arc<Shared>, probes_lost_nodes: bool) -> Running {
         let Config { own, probing, .. } = &shared.config;
-        let (schedule, floors) = (Schedule::new(&own.name).batched(probing.can_batch()), probing.kept(0));
+        let (schedule, limits) = (Schedule::new(&own.name).batched(probing.can_batch()), probing.kept(0));
         let now = Instant::now();
         Running {
             shared,
@@ -155,7 +155,7 @@ impl Running {
             view: None,
             seen: now,
             schedule,
-            floors,
+            limits,
             rounds: JoinSet::new(),
             budget: Budget::new(now),
             is_blind: false,
@@ -180,15 +180,15 @@ impl Running {
             places.push(crate::plan::Place { name: &own.name, zone: &own.zone });
         }
         let peers = Plan::default().peers(&own.name, &places);
-        self.floors = probing.kept(peers.len());
+        self.limits = probing.kept(peers.len());
         let before = self.schedule.peers();
-        self.schedule.set(&peers, self.floors.interval, (Instant::now(), SystemTime::now()));
+        self.schedule.set(&peers, self.limits.interval, (Instant::now(), SystemTime::now()));
         if self.schedule.peers() != before {
             tracing::info!(
                 "mesh: {} of {} nodes are probed every {:?}",
                 peers.len(),
                 view.nodes.len(),
-                self.floors.interval
+                self.limits.interval
             );
         }
         self.view = Some(view);
@@ -197,7 +197,7 @@ impl Running {
     /// Starts every round that is due, unless the view is stale.
     fn begin_due(&mut self) {
         let now = Instant::now();
-        let is_blind = self.floors.is_blind(now.saturating_duration_since(self.seen));
+        let is_blind = self.limits.is_blind(now.saturating_duration_since(self.seen));
         if is_blind && !self.is_blind {
             tracing::warn!(
                 "mesh: discovery has said nothing for {:?}: nobody is probed until it does",
@@ -210,7 +210,7 @@ impl Running {
                 continue;
             }
             let has_room =
-                self.rounds.len() < ROUNDS_MAX && self.budget.take(self.floors.packets_per_pair, Instant::now());
+                self.rounds.len() < ROUNDS_MAX && self.budget.take(self.limits.packets_per_pair, Instant::now());
             if has_room {
                 self.begin(round, now);
             } else {
@@ -226,7 +226,7 @@ impl Running {
 
     fn begin(&mut self, round: Round, now: Instant) {
         if let Some(node) = self.view.as_ref().and_then(|view| view.node(&round.target)) {
-            self.rounds.spawn(round::run(self.shared.clone(), node.clone(), round, self.floors, now));
+            self.rounds.spawn(round::run(self.shared.clone(), node.clone(), round, self.limits, now));
         }
     }
 }

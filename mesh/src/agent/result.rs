@@ -1,6 +1,6 @@
 //! A round's results: one `pings` row, plus `probes` rows for noteworthy probes.
 use super::config::ProbeKind;
-use crate::probe::outcome::{Outcome, Single};
+use crate::probe::outcome::{Outcome, ProbeResult};
 use metlog::{Client, Pair, Ping, Probe};
 use sketches_ddsketch::{Config, DDSketch};
 use std::time::Duration;
@@ -27,13 +27,13 @@ fn micros(time: Duration) -> u64 {
 }
 
 /// Sends a round's results.
-pub fn send(client: &Client, round: &Round<'_>, kind: ProbeKind, singles: &[Single]) {
+pub fn send(client: &Client, round: &Round<'_>, kind: ProbeKind, singles: &[ProbeResult]) {
     if singles.is_empty() {
         return;
     }
     let pair = Pair { kind: kind.name(), ..round.pair };
     let mut sketch = DDSketch::new(Config::defaults());
-    singles.iter().filter_map(Single::network_rtt).for_each(|rtt| sketch.add(rtt.as_nanos() as f64 / 1_000.0));
+    singles.iter().filter_map(ProbeResult::network_rtt).for_each(|rtt| sketch.add(rtt.as_nanos() as f64 / 1_000.0));
     let sketch = if sketch.count() == 0 { Vec::new() } else { sketch.to_java_bytes() };
     client.ping(&Ping { pair, sketch: &sketch, ..summed(round, singles) });
     for (number, single) in singles.iter().enumerate() {
@@ -44,7 +44,7 @@ pub fn send(client: &Client, round: &Round<'_>, kind: ProbeKind, singles: &[Sing
 }
 
 /// Adds a row to `probes` for the queries that confirmed a black hole on the 5-tuple of this train.
-pub fn send_black_hole(client: &Client, round: &Round<'_>, train: &[Single]) {
+pub fn send_black_hole(client: &Client, round: &Round<'_>, train: &[ProbeResult]) {
     if let Some(last) = train.last() {
         let pair = Pair { kind: ProbeKind::Udp.name(), ..round.pair };
         client.probe(&Probe { outcome: "black_hole", ..row(round, pair, train.len(), last) });
@@ -52,11 +52,11 @@ pub fn send_black_hole(client: &Client, round: &Round<'_>, train: &[Single]) {
 }
 
 /// Fills in everything except the pair and sketch.
-fn summed(round: &Round<'_>, singles: &[Single]) -> Ping<'static> {
-    let count = |is: &dyn Fn(&Single) -> bool| singles.iter().filter(|single| is(single)).count() as u64;
+fn summed(round: &Round<'_>, singles: &[ProbeResult]) -> Ping<'static> {
+    let count = |is: &dyn Fn(&ProbeResult) -> bool| singles.iter().filter(|single| is(single)).count() as u64;
     // A connection established after a lost SYN counts as received, and also as a loss.
     let lost = |way| count(&|single| single.outcome == way || single.lost_on_the_way == Some(way));
-    let rtts: Vec<u64> = singles.iter().filter_map(Single::network_rtt).map(micros).collect();
+    let rtts: Vec<u64> = singles.iter().filter_map(ProbeResult::network_rtt).map(micros).collect();
     let port = singles.first().map_or(0, |single| single.source_port);
     let has_one_port = singles.iter().all(|single| single.source_port == port);
     Ping {
@@ -73,7 +73,7 @@ fn summed(round: &Round<'_>, singles: &[Single]) -> Ping<'static> {
         timeouts: count(&|single| !matches!(single.outcome, Outcome::Received | Outcome::Refused)),
         refused: count(&|single| single.outcome == Outcome::Refused),
         syn_retransmits: singles.iter().map(|single| u64::from(single.syn_retransmits)).sum(),
-        host_late: count(&Single::is_host_late),
+        host_late: count(&ProbeResult::is_host_late),
         rtt_count: rtts.len() as u64,
         rtt_min: rtts.iter().copied().min().unwrap_or_default(),
         rtt_max: rtts.iter().copied().max().unwrap_or_default(),
@@ -82,7 +82,7 @@ fn summed(round: &Round<'_>, singles: &[Single]) -> Ping<'static> {
     }
 }
 
-fn row<'a>(round: &Round<'_>, pair: Pair<'a>, number: usize, single: &Single) -> Probe<'a> {
+fn row<'a>(round: &Round<'_>, pair: Pair<'a>, number: usize, single: &ProbeResult) -> Probe<'a> {
     Probe {
         timestamp: single.sent_at,
         pair,
@@ -118,12 +118,12 @@ mod tests {
     #[test]
     fn every_probe_is_counted_and_only_the_networks_time_measured() {
         let received =
-            Single { outcome: Outcome::Received, rtt: Some(Duration::from_micros(100)), ..Single::default() };
-        let late = Single { target_late: Duration::from_millis(30), ..received };
-        let of = |outcome| Single { outcome, ..Single::default() };
+            ProbeResult { outcome: Outcome::Received, rtt: Some(Duration::from_micros(100)), ..ProbeResult::default() };
+        let late = ProbeResult { target_late: Duration::from_millis(30), ..received };
+        let of = |outcome| ProbeResult { outcome, ..ProbeResult::default() };
         let singles = [
             received,
-            Single { rtt: Some(Duration::from_nanos(300_499)), ..received },
+            ProbeResult { rtt: Some(Duration::from_nanos(300_499)), ..received },
             late,
             of(Outcome::LostForward),
             of(Outcome::LostReverse),
@@ -141,9 +141,13 @@ mod tests {
     #[test]
     fn a_connection_that_lost_a_syn_is_received_and_has_lost() {
         let way = Some(Outcome::LostReverse);
-        let single =
-            Single { outcome: Outcome::Received, lost_on_the_way: way, syn_retransmits: 2, ..Single::default() };
-        let single = Single { rtt: Some(Duration::from_secs(2)), ..single };
+        let single = ProbeResult {
+            outcome: Outcome::Received,
+            lost_on_the_way: way,
+            syn_retransmits: 2,
+            ..ProbeResult::default()
+        };
+        let single = ProbeResult { rtt: Some(Duration::from_secs(2)), ..single };
         let ping = summed(&round(), &[single]);
         assert_eq!((ping.sent, ping.received, ping.timeouts, ping.lost_reverse, ping.syn_retransmits), (1, 1, 0, 1, 2));
         assert_eq!((ping.rtt_count, single.is_remarkable()), (0, true));

@@ -3,8 +3,8 @@ use super::config::{Config, ProbeKind};
 use super::result;
 use super::schedule::Round;
 use crate::node::Node;
-use crate::plan::{Floors, Walk};
-use crate::probe::outcome::Single;
+use crate::plan::{ProbeLimits, Walk};
+use crate::probe::outcome::ProbeResult;
 use crate::probe::tcp::Connecting;
 use crate::probe::udp::{InFlight, Order, Prober};
 use crate::probe::{grpc, http, icmp};
@@ -33,13 +33,13 @@ struct Probes<'a> {
 }
 
 /// Probes `node` and reports. Rounds with the same `began` poll at the same time.
-pub async fn run(shared: Arc<Shared>, node: Node, round: Round, floors: Floors, began: Instant) {
+pub async fn run(shared: Arc<Shared>, node: Node, round: Round, limits: ProbeLimits, began: Instant) {
     let Config { own, probing, .. } = &shared.config;
     let order = Order {
         to: node.address,
         socket: Walk::new(&own.name, &node.name, 0, probing.ports).port(round.sequence).into(),
         count: probing.count(),
-        payload_bytes: floors.payload_bytes,
+        payload_bytes: limits.payload_bytes,
         timeout: probing.timeout,
         late: round.late,
     };
@@ -54,9 +54,9 @@ pub async fn run(shared: Arc<Shared>, node: Node, round: Round, floors: Floors, 
             kind: "",
         },
         interval_start: round.interval_start,
-        interval: floors.interval,
+        interval: limits.interval,
         sequence: round.sequence,
-        payload_bytes: floors.payload_bytes,
+        payload_bytes: limits.payload_bytes,
         share: probing.share,
     };
     let probes = Probes { shared: &shared, order, results };
@@ -101,7 +101,7 @@ impl Probes<'_> {
         }
     }
 
-    fn report(&self, kind: ProbeKind, singles: &[Single]) {
+    fn report(&self, kind: ProbeKind, singles: &[ProbeResult]) {
         let payload_bytes = if matches!(kind, ProbeKind::Udp | ProbeKind::Icmp) { self.order.payload_bytes } else { 0 };
         self.shared.probes.fetch_add(singles.len() as u64, Ordering::Relaxed);
         result::send(&self.shared.client, &result::Round { payload_bytes, ..self.results }, kind, singles);

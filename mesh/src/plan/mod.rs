@@ -6,14 +6,15 @@
 //! the slots that it takes or held.
 //!
 //! **Invariant.** Each edge is probed from both ends: comparing the two shows the direction of a loss.
-mod floors;
 mod hash;
+mod limits;
 mod ports;
 #[cfg(test)]
 mod tests;
 
-pub use floors::{
-    AGENT_PACKETS_PER_SECOND_MAX, Floors, PAIR_INTERVAL_MIN, PAYLOAD_BYTES_MAX, VIEW_CONFIRMED, VIEW_INTERVALS_MAX,
+pub use limits::{
+    AGENT_PACKETS_PER_SECOND_MAX, Floors, PAIR_INTERVAL_MIN, PAYLOAD_BYTES_MAX, ProbeLimits, VIEW_CONFIRMED,
+    VIEW_INTERVALS_MAX,
 };
 pub use ports::{PORTS_MAX, Walk, ports_for};
 

@@ -115,8 +115,8 @@ proptest! {
     }
 
     #[test]
-    fn no_configuration_passes_the_floors(millis in 0_u64..20_000, peers in 0_usize..20_000, packets in 0_u32..100, bytes in any::<usize>()) {
-        let asked = Floors { interval: Duration::from_millis(millis), packets_per_pair: packets, payload_bytes: bytes };
+    fn no_configuration_passes_the_limits(millis in 0_u64..20_000, peers in 0_usize..20_000, packets in 0_u32..100, bytes in any::<usize>()) {
+        let asked = ProbeLimits { interval: Duration::from_millis(millis), packets_per_pair: packets, payload_bytes: bytes };
         let kept = asked.kept(peers);
         prop_assert!(kept.interval >= PAIR_INTERVAL_MIN && kept.interval >= asked.interval && kept.payload_bytes <= PAYLOAD_BYTES_MAX);
         let rate = peers as f64 * f64::from(packets) / kept.interval.as_secs_f64();

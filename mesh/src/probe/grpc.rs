@@ -1,5 +1,5 @@
 //! `PingNode` over gRPC, as the older system's agents call it: a new connection per call.
-use super::outcome::{Outcome, Single};
+use super::outcome::{Outcome, ProbeResult};
 use super::socket::wall_nanos;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -30,13 +30,13 @@ pub struct PingMsgResp {
 }
 
 /// Makes the call and returns the outcome.
-pub async fn ping(to: SocketAddr, timeout: Duration, late: Duration) -> Single {
+pub async fn ping(to: SocketAddr, timeout: Duration, late: Duration) -> ProbeResult {
     let sent_at = i64::try_from(wall_nanos() / 1_000).unwrap_or(i64::MAX);
-    let single = Single { sent_at, source_late: late, ..Single::default() };
+    let single = ProbeResult { sent_at, source_late: late, ..ProbeResult::default() };
     let started = Instant::now();
     match tokio::time::timeout(timeout, call(to)).await {
-        Ok(Ok(true)) => Single { outcome: Outcome::Received, rtt: Some(started.elapsed()), ..single },
-        Ok(_) => Single { outcome: Outcome::Refused, ..single },
+        Ok(Ok(true)) => ProbeResult { outcome: Outcome::Received, rtt: Some(started.elapsed()), ..single },
+        Ok(_) => ProbeResult { outcome: Outcome::Refused, ..single },
         Err(_) => single,
     }
 }

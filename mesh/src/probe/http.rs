@@ -1,5 +1,5 @@
 //! `GET /` over HTTP, on a fresh connection: the measured time includes the responding program as well as the network.
-use super::outcome::{Outcome, Single};
+use super::outcome::{Outcome, ProbeResult};
 use super::socket::wall_nanos;
 use std::net::SocketAddr;
 use std::sync::LazyLock;
@@ -10,14 +10,14 @@ static CLIENT: LazyLock<Option<reqwest::Client>> =
     LazyLock::new(|| reqwest::Client::builder().no_proxy().pool_max_idle_per_host(0).build().ok());
 
 /// Sends the request and returns the outcome; any response counts.
-pub async fn get(to: SocketAddr, timeout: Duration, late: Duration) -> Single {
+pub async fn get(to: SocketAddr, timeout: Duration, late: Duration) -> ProbeResult {
     let sent_at = i64::try_from(wall_nanos() / 1_000).unwrap_or(i64::MAX);
-    let single = Single { sent_at, source_late: late, ..Single::default() };
+    let single = ProbeResult { sent_at, source_late: late, ..ProbeResult::default() };
     let Some(client) = CLIENT.as_ref() else { return single };
     let started = Instant::now();
     match client.get(format!("http://{to}/")).timeout(timeout).send().await {
-        Ok(_) => Single { outcome: Outcome::Received, rtt: Some(started.elapsed()), ..single },
-        Err(error) if error.is_connect() && !error.is_timeout() => Single { outcome: Outcome::Refused, ..single },
+        Ok(_) => ProbeResult { outcome: Outcome::Received, rtt: Some(started.elapsed()), ..single },
+        Err(error) if error.is_connect() && !error.is_timeout() => ProbeResult { outcome: Outcome::Refused, ..single },
         Err(_) => single,
     }
 }

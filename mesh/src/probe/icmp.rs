@@ -1,5 +1,5 @@
 //! ICMP echo requests, answered by the target's kernel. Available if this process may send them without privileges.
-use super::outcome::{Outcome, Single};
+use super::outcome::{Outcome, ProbeResult};
 use super::socket::{Event, Stamped, wall_nanos};
 use std::io;
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ const HEADER_BYTES: usize = 8;
 ///
 /// # Errors
 /// [`NOT_ALLOWED`] if this process may not send one.
-pub async fn echo(to: SocketAddr, payload_bytes: usize, timeout: Duration, late: Duration) -> io::Result<Single> {
+pub async fn echo(to: SocketAddr, payload_bytes: usize, timeout: Duration, late: Duration) -> io::Result<ProbeResult> {
     let socket = Stamped::icmp(to.is_ipv4()).map_err(|error| match error.kind() {
         io::ErrorKind::PermissionDenied => io::Error::new(error.kind(), NOT_ALLOWED),
         _ => error,
@@ -25,8 +25,11 @@ pub async fn echo(to: SocketAddr, payload_bytes: usize, timeout: Duration, late:
     let mut bytes = vec![0; HEADER_BYTES + payload_bytes];
     bytes[0] = if to.is_ipv4() { ECHO_REQUEST_V4 } else { ECHO_REQUEST_V6 };
     let at = wall_nanos();
-    let single =
-        Single { sent_at: i64::try_from(at / 1_000).unwrap_or(i64::MAX), source_late: late, ..Single::default() };
+    let single = ProbeResult {
+        sent_at: i64::try_from(at / 1_000).unwrap_or(i64::MAX),
+        source_late: late,
+        ..ProbeResult::default()
+    };
     if socket.send(&bytes, SocketAddr::new(to.ip(), 0)).is_err() {
         return Ok(single);
     }
@@ -50,7 +53,7 @@ pub async fn echo(to: SocketAddr, payload_bytes: usize, timeout: Duration, late:
     let _ = tokio::time::timeout(timeout, reply).await;
     let Some(came) = came else { return Ok(single) };
     let rtt = came.checked_sub(left.unwrap_or(at)).map(Duration::from_nanos).filter(|rtt| *rtt <= timeout);
-    Ok(Single { outcome: Outcome::Received, rtt, ..single })
+    Ok(ProbeResult { outcome: Outcome::Received, rtt, ..single })
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ impl Outcome {
 
 /// One probe, as known at the end of its interval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Single {
+pub struct ProbeResult {
     /// When it was sent, µs since 1970 UTC.
     pub sent_at: i64,
     /// Source port; 0 if none.
@@ -54,7 +54,10 @@ pub struct Single {
     pub target_late: Duration,
 }
 
-impl Single {
+/// Another name for [`ProbeResult`].
+pub type Single = ProbeResult;
+
+impl ProbeResult {
     /// True if either host delayed it.
     pub fn is_host_late(&self) -> bool {
         self.source_late.max(self.target_late) >= HOST_LATE_MIN

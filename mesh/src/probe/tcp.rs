@@ -2,7 +2,7 @@
 //!
 //! A clean handshake involves only the target's kernel. Otherwise the prober greets the responder, which reports how often it
 //! retransmitted its SYN-ACK and how long the greeting waited for it.
-use super::outcome::{Outcome, Single};
+use super::outcome::{Outcome, ProbeResult};
 use super::socket::wall_nanos;
 use super::tcp_info::{TcpInfo, tcp_info};
 use socket2::{Domain, Protocol, Socket, Type};
@@ -24,7 +24,7 @@ const RETRANSMITTED_MICROS: u32 = 900_000;
 #[derive(Debug)]
 pub struct Connecting {
     socket: io::Result<Socket>,
-    single: Single,
+    single: ProbeResult,
     started: Instant,
 }
 
@@ -42,13 +42,13 @@ impl Connecting {
         let socket = begin(to);
         let from = socket.as_ref().ok().and_then(|socket| socket.local_addr().ok()?.as_socket());
         let source_port = from.map_or(0, |from| from.port());
-        let single = Single { sent_at, source_port, source_late: late, ..Single::default() };
+        let single = ProbeResult { sent_at, source_port, source_late: late, ..ProbeResult::default() };
         Connecting { socket, single, started: Instant::now() }
     }
 
     /// Waits for the handshake until `limit` after the SYN. `is_responsive`: the target's process is known to be running, so that
     /// a clean handshake needs no greeting.
-    pub async fn finish(self, limit: Duration, is_responsive: bool) -> Single {
+    pub async fn finish(self, limit: Duration, is_responsive: bool) -> ProbeResult {
         let Connecting { socket, mut single, started } = self;
         let measured = async {
             let socket = socket?;
@@ -61,7 +61,7 @@ impl Connecting {
         };
         match measured.await {
             Ok(()) => single,
-            Err(error) => Single { outcome: of_error(&error), ..single },
+            Err(error) => ProbeResult { outcome: of_error(&error), ..single },
         }
     }
 }
@@ -77,7 +77,7 @@ fn begin(to: SocketAddr) -> io::Result<Socket> {
 }
 
 /// Waits for the handshake, and greets the responder.
-async fn follow(mut socket: TcpStream, started: Instant, limit: Duration, single: &mut Single) -> io::Result<()> {
+async fn follow(mut socket: TcpStream, started: Instant, limit: Duration, single: &mut ProbeResult) -> io::Result<()> {
     let _ = timeout(limit.saturating_sub(started.elapsed()), socket.writable()).await;
     let info = tcp_info(&socket)?;
     single.source_late = single.source_late.max(started.elapsed().saturating_sub(limit));
@@ -97,9 +97,9 @@ async fn follow(mut socket: TcpStream, started: Instant, limit: Duration, single
     Ok(())
 }
 
-fn connected(single: Single, info: TcpInfo, response: Option<Response>) -> Single {
+fn connected(single: ProbeResult, info: TcpInfo, response: Option<Response>) -> ProbeResult {
     let lost_on_the_way = direction(info, response.map(|response| response.retransmits));
-    Single {
+    ProbeResult {
         outcome: Outcome::Received,
         lost_on_the_way,
         rtt: lost_on_the_way.is_none().then(|| Duration::from_micros(info.rtt_micros.into())),
@@ -163,7 +163,7 @@ mod tests {
         assert_eq!([of(0, 1, Some(0)), of(0, 1, Some(1))], [forward, reverse], "without TCP timestamps");
     }
 
-    async fn connect(to: SocketAddr, limit: Duration, late: Duration) -> Single {
+    async fn connect(to: SocketAddr, limit: Duration, late: Duration) -> ProbeResult {
         Connecting::start(to, late).finish(limit, false).await
     }
 

@@ -1,5 +1,5 @@
 //! A train on the prober's side: what was sent, what came back, and each probe's resulting outcome.
-use super::outcome::{Outcome, Single};
+use super::outcome::{Outcome, ProbeResult};
 use super::packet::{Head, Heard, PacketKind};
 use std::time::{Duration, Instant};
 
@@ -90,7 +90,7 @@ impl Train {
     /// The outcome of each probe.
     ///
     /// Without a report, a probe that no reply acknowledges has no direction: it may have arrived out of order.
-    pub fn singles(&self, source_port: u16, source_late: Duration) -> Vec<Single> {
+    pub fn singles(&self, source_port: u16, source_late: Duration) -> Vec<ProbeResult> {
         let single = |(number, probe): (usize, &Sent)| {
             let outcome = match probe.came {
                 Some(_) => Outcome::Received,
@@ -98,14 +98,14 @@ impl Train {
                 None if probe.is_refused || self.has_report => Outcome::LostForward,
                 None => Outcome::LostUnknown,
             };
-            Single {
+            ProbeResult {
                 sent_at: i64::try_from(probe.at / 1_000).unwrap_or(i64::MAX),
                 source_port,
                 outcome,
                 rtt: probe.rtt(),
                 source_late,
                 target_late: probe.stay.unwrap_or_default(),
-                ..Single::default()
+                ..ProbeResult::default()
             }
         };
         self.probes.iter().enumerate().map(single).collect()

@@ -1,7 +1,7 @@
 //! Trains over UDP: one set of sockets for all peers, each with a source port of its own.
 //!
 //! The kernel timestamps replies, so they can wait in their socket: a train polls for them instead of being woken by each.
-use super::outcome::Single;
+use super::outcome::ProbeResult;
 use super::packet::{self, Head, PacketKind};
 use super::socket::{Event, Stamped, wall_nanos};
 use super::train::Train;
@@ -51,7 +51,7 @@ pub struct Order {
 #[derive(Debug, Default)]
 pub struct Finished {
     /// One for each probe.
-    pub singles: Vec<Single>,
+    pub singles: Vec<ProbeResult>,
     /// The target answers on another source port, and before and after that not on this one.
     pub is_black_holed: bool,
 }

@@ -20,7 +20,7 @@ use tempfile::TempDir;
 
 /// The server's contents and behaviour.
 #[derive(Default)]
-struct Shelf {
+struct Receiver {
     /// Keyed by logger and uuid; a retry overwrites.
     documents: Mutex<BTreeMap<(String, String), Vec<Value>>>,
     /// Each request's response status and message count.
@@ -35,7 +35,7 @@ struct Shelf {
     headers: Mutex<HeaderMap>,
 }
 
-impl Shelf {
+impl Receiver {
     fn answer(&self, key: (String, String), headers: HeaderMap, body: &[u8]) -> (u16, String) {
         let mut json = String::new();
         if headers.get("content-encoding").is_some_and(|encoding| encoding == "gzip") {
@@ -65,19 +65,19 @@ impl Shelf {
 }
 
 async fn submit(
-    State(shelf): State<Arc<Shelf>>,
+    State(receiver): State<Arc<Receiver>>,
     Path(key): Path<(String, String)>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
-    let (status, after) = shelf.answer(key, headers, &body);
+    let (status, after) = receiver.answer(key, headers, &body);
     let status = StatusCode::from_u16(status).unwrap();
     (status, [("retry-after", after)], "said the server").into_response()
 }
 
 struct Server {
     address: SocketAddr,
-    shelf: Arc<Shelf>,
+    receiver: Arc<Receiver>,
     folder: TempDir,
     server: tokio::task::JoinHandle<()>,
 }
@@ -89,15 +89,15 @@ impl Drop for Server {
 }
 
 impl Server {
-    fn new(shelf: Shelf) -> Server {
+    fn new(receiver: Receiver) -> Server {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap();
-        let shelf = Arc::new(shelf);
-        let routes = Router::new().route("/submit/{logger}/{uuid}", post(submit)).with_state(shelf.clone());
+        let receiver = Arc::new(receiver);
+        let routes = Router::new().route("/submit/{logger}/{uuid}", post(submit)).with_state(receiver.clone());
         let listener = tokio::net::TcpListener::from_std(listener).unwrap();
         let server = tokio::spawn(async move { axum::serve(listener, routes).await.unwrap() });
-        Server { address, shelf, folder: tempfile::tempdir().unwrap(), server }
+        Server { address, receiver, folder: tempfile::tempdir().unwrap(), server }
     }
 
     fn config(&self, address: SocketAddr) -> Config {
@@ -112,11 +112,11 @@ impl Server {
     }
 
     fn answered(&self) -> Vec<(u16, usize)> {
-        std::mem::take(&mut *self.shelf.answered.lock().unwrap())
+        std::mem::take(&mut *self.receiver.answered.lock().unwrap())
     }
 
     fn stored(&self) -> usize {
-        self.shelf.documents.lock().unwrap().values().map(Vec::len).sum()
+        self.receiver.documents.lock().unwrap().values().map(Vec::len).sum()
     }
 
     /// The set-aside documents, each with its reason.
@@ -145,30 +145,30 @@ impl Place for Server {
     }
 
     async fn contents(&self) -> Vec<String> {
-        let documents = self.shelf.documents.lock().unwrap();
+        let documents = self.receiver.documents.lock().unwrap();
         documents.iter().map(|(key, messages)| format!("{key:?} {}", json!(messages))).collect()
     }
 
     fn fail_part_way(&self, failing: bool) {
-        *self.shelf.failing.lock().unwrap() = failing;
+        *self.receiver.failing.lock().unwrap() = failing;
     }
 }
 
 #[tokio::test]
 async fn it_keeps_the_contract() {
-    assert_eq!(conformance::check(|| Server::new(Shelf::default())).await, Ok(()));
+    assert_eq!(conformance::check(|| Server::new(Receiver::default())).await, Ok(()));
 }
 
 #[tokio::test]
 async fn messages_go_as_metlog_json_by_logger() {
-    let server = Server::new(Shelf::default());
+    let server = Server::new(Receiver::default());
     let mut sink = server.sink_with(|config| {
         config.bearer_token = Some("t0ken".into());
         config.headers = vec![("X-Team".into(), "ops".into())];
     });
     let receipt = sink.write(&sample_batch().unwrap()).await.unwrap();
     assert_eq!(receipt, Receipt { written: 6, set_aside: 0 });
-    let documents = server.shelf.documents.lock().unwrap();
+    let documents = server.receiver.documents.lock().unwrap();
     let loggers: Vec<_> = documents.iter().map(|((logger, _), messages)| (logger.as_str(), messages.len())).collect();
     assert_eq!(loggers, [("none", 4), ("web", 2)]);
     let web = documents.iter().find(|((logger, _), _)| logger == "web").map(|(_, messages)| messages).unwrap();
@@ -178,7 +178,7 @@ async fn messages_go_as_metlog_json_by_logger() {
         "metlog_hostname": "host.example", "tokens": ["browserid", "token 0"],
     });
     assert_eq!(web[0], first);
-    let headers = server.shelf.headers.lock().unwrap();
+    let headers = server.receiver.headers.lock().unwrap();
     let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     assert_eq!(header("authorization"), Some("Bearer t0ken"));
     assert_eq!(header("x-team"), Some("ops"));
@@ -188,7 +188,7 @@ async fn messages_go_as_metlog_json_by_logger() {
 
 #[tokio::test]
 async fn a_document_that_is_too_large_is_halved() {
-    let server = Server::new(Shelf { messages_max: Some(1), ..Shelf::default() });
+    let server = Server::new(Receiver { messages_max: Some(1), ..Receiver::default() });
     let receipt = server.sink().write(&sample_batch().unwrap()).await.unwrap();
     assert_eq!(receipt, Receipt { written: 6, set_aside: 0 });
     let answered = server.answered();
@@ -198,7 +198,7 @@ async fn a_document_that_is_too_large_is_halved() {
 
 #[tokio::test]
 async fn our_own_bounds_are_kept_without_asking() {
-    let server = Server::new(Shelf::default());
+    let server = Server::new(Receiver::default());
     let mut sink = server.sink_with(|config| (config.batch_messages, config.gzip) = (3, false));
     sink.write(&sample_batch().unwrap()).await.unwrap();
     assert_eq!(server.answered(), [(201, 2), (201, 3), (201, 1)]);
@@ -209,7 +209,7 @@ async fn our_own_bounds_are_kept_without_asking() {
 
 #[tokio::test]
 async fn a_single_message_that_is_too_large_is_set_aside() {
-    let server = Server::new(Shelf { messages_max: Some(0), ..Shelf::default() });
+    let server = Server::new(Receiver { messages_max: Some(0), ..Receiver::default() });
     let receipt = server.sink().write(&sample_batch().unwrap()).await.unwrap();
     assert_eq!(receipt, Receipt { written: 0, set_aside: 6 });
     assert_eq!(server.set_aside().len(), 6);
@@ -222,7 +222,7 @@ async fn a_single_message_that_is_too_large_is_set_aside() {
 
 async fn check_status(status: u16, after: &'static str, expected: Result<Receipt, Next>) {
     let payload_answers = Mutex::new(vec![("payload \"0\"\n", status, after)]);
-    let server = Server::new(Shelf { payload_answers, ..Shelf::default() });
+    let server = Server::new(Receiver { payload_answers, ..Receiver::default() });
     let written = server.sink().write(&sample_batch().unwrap()).await.map_err(|error| error.next);
     assert_eq!(written, expected, "{status}");
     let set_aside = server.set_aside();
@@ -266,11 +266,11 @@ fn retry_after_is_seconds_or_a_date() {
 async fn a_retry_goes_on_where_it_stopped() {
     let batch = sample_batch().unwrap();
     let payload_answers = Mutex::new(vec![("payload \"5\"\n", 503, "")]);
-    let server = Server::new(Shelf { payload_answers, messages_max: Some(2), ..Shelf::default() });
+    let server = Server::new(Receiver { payload_answers, messages_max: Some(2), ..Receiver::default() });
     let mut sink = server.sink();
     assert!(sink.write(&batch).await.is_err());
     assert_eq!(server.answered(), [(201, 2), (413, 4), (201, 2), (503, 2)]);
-    server.shelf.payload_answers.lock().unwrap().clear();
+    server.receiver.payload_answers.lock().unwrap().clear();
     assert_eq!(sink.write(&batch).await.unwrap().written, 6);
     assert_eq!(server.answered(), [(201, 2)], "only what had failed");
     let contents = server.contents().await;
@@ -282,7 +282,7 @@ async fn a_retry_goes_on_where_it_stopped() {
 /// Batches with identical content stay distinct, as do identical documents within a batch.
 #[tokio::test]
 async fn what_is_said_twice_is_there_twice() {
-    let server = Server::new(Shelf::default());
+    let server = Server::new(Receiver::default());
     let mut batch = sample_batch().unwrap();
     let again = batch.rows[Table::Messages][0].clone();
     batch.rows[Table::Messages].push(again);
@@ -307,7 +307,7 @@ fn what_cannot_be_sent_is_refused_at_the_start() {
 /// Guarantees: the check delivers nothing, any response counts as reachable, and a refused token is reported.
 #[tokio::test]
 async fn a_receiver_is_checked_without_a_document() {
-    let server = Server::new(Shelf::default());
+    let server = Server::new(Receiver::default());
     // It has no route for OPTIONS, and says so.
     server.sink().probe().await.unwrap();
     assert!(server.answered().is_empty());

@@ -28,21 +28,21 @@ use futures::future::BoxFuture;
 use metlog_schemas::object_path::Partition;
 use metlog_schemas::table::Table;
 use objects::OrderedRows;
-use put::Putter;
+use put::ObjectWriter;
 use std::sync::Arc;
 
 /// See the module.
 #[derive(Debug)]
 pub struct Parquet {
     config: Config,
-    putter: Putter,
+    writer: ObjectWriter,
     has_introduced: bool,
 }
 
 impl Parquet {
     /// Writes under `store`.
     pub fn new(config: Config, store: Store) -> Parquet {
-        Parquet { putter: Putter::new(store, config.put_timeout), config, has_introduced: false }
+        Parquet { writer: ObjectWriter::new(store, config.put_timeout), config, has_introduced: false }
     }
 
     async fn write_all(&mut self, batch: &Batch) -> Result<Receipt, SinkError> {
@@ -60,13 +60,13 @@ impl Parquet {
                 let (rows, batch, config) = (rows.clone(), shared.clone(), self.config.clone());
                 let encoded = in_background(move || encode(&rows, at, &batch, &config));
                 if let Some((key, bytes)) = encoded.await? {
-                    self.putter.put(&key, bytes).await?;
+                    self.writer.put(&key, bytes).await?;
                 }
             }
             // The index is written after the objects, so everything it refers to exists.
             let (batch, config) = (shared.clone(), self.config.clone());
             if let Some((key, bytes)) = in_background(move || traces::of_batch(&rows, &batch, &config)).await? {
-                self.putter.put(&key, bytes).await?;
+                self.writer.put(&key, bytes).await?;
                 self.merge_index(&shared.listener).await;
             }
         }
@@ -84,7 +84,7 @@ impl Parquet {
         let config = self.config.clone();
         let objects = in_background(move || summaries::of_batch(&batch, &config).map_err(SinkError::set_aside));
         for (key, bytes) in objects.await? {
-            self.putter.put(&key, bytes).await?;
+            self.writer.put(&key, bytes).await?;
         }
         Ok(())
     }
@@ -92,7 +92,7 @@ impl Parquet {
     /// Keeps the number of index objects low. A failure loses nothing, so it is not an error.
     async fn merge_index(&mut self, listener: &str) {
         loop {
-            let merging = traces::merge(&self.putter, listener, &self.config);
+            let merging = traces::merge(&self.writer, listener, &self.config);
             let late = |_| SinkError::retry(format!("not merged within {:?}", self.config.put_timeout));
             match tokio::time::timeout(self.config.put_timeout, merging).await.map_err(late).flatten() {
                 Ok(true) => (),
@@ -113,10 +113,10 @@ impl Parquet {
         }
         for table in Table::ALL.into_iter().filter(|table| batch.row_count(*table) == 0) {
             let none = || encode(&OrderedRows::none(table, partition), 0, batch, &self.config);
-            let introduced = match self.putter.has_any(table.name()).await {
+            let introduced = match self.writer.has_any(table.name()).await {
                 Ok(true) => Ok(()),
                 Ok(false) => match none() {
-                    Ok(Some((key, bytes))) => self.putter.put(&key, bytes).await,
+                    Ok(Some((key, bytes))) => self.writer.put(&key, bytes).await,
                     other => other.map(drop),
                 },
                 Err(error) => Err(error),
@@ -171,6 +171,6 @@ impl Sink for Parquet {
     }
 
     fn probe(&mut self) -> BoxFuture<'_, Result<(), SinkError>> {
-        Box::pin(self.putter.probe())
+        Box::pin(self.writer.probe())
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The object is in a folder beside the tables, where no reader looks: the readers of this project list only the folders
 //! of tables, and Hive and Spark skip names that begin with `_`.
-use super::put::Putter;
+use super::put::ObjectWriter;
 use crate::SinkError;
 use bytes::Bytes;
 use futures::TryStreamExt;
@@ -14,7 +14,7 @@ const FOLDER: &str = "_probe";
 /// The content of such an object, for anyone who finds one.
 const CONTENT: &[u8] = b"Written by metlog to test this store. It can be deleted.\n";
 
-impl Putter {
+impl ObjectWriter {
     /// Puts an object, lists and reads it, and deletes it.
     ///
     /// # Errors

@@ -19,17 +19,17 @@ const PART_BYTES: usize = 16 * 1024 * 1024;
 
 /// Puts objects into a store.
 #[derive(Debug, Clone)]
-pub struct Putter {
+pub struct ObjectWriter {
     store: Store,
     timeout: Duration,
     /// Held while writing a file, since an abandoned write may still be running when it is retried.
     writing: Arc<Mutex<()>>,
 }
 
-impl Putter {
+impl ObjectWriter {
     /// `timeout` applies per object.
-    pub fn new(store: Store, timeout: Duration) -> Putter {
-        Putter { store, timeout, writing: Arc::default() }
+    pub fn new(store: Store, timeout: Duration) -> ObjectWriter {
+        ObjectWriter { store, timeout, writing: Arc::default() }
     }
 
     /// True if a warehouse folder contains anything.

@@ -291,7 +291,7 @@ async fn what_can_never_be_encoded_is_set_aside() {
 async fn a_large_object_goes_up_in_parts() {
     let (objects, store) = in_memory("p");
     let bytes = Bytes::from((0..40_000_000_u32).map(|n| (n % 251) as u8).collect::<Vec<_>>());
-    Putter::new(store, Duration::from_secs(60)).put("a/b.parquet", bytes.clone()).await.unwrap();
+    ObjectWriter::new(store, Duration::from_secs(60)).put("a/b.parquet", bytes.clone()).await.unwrap();
     let found = objects_in(objects.as_ref()).await;
     assert!(found == [("p/a/b.parquet".to_owned(), bytes)]);
 }
@@ -300,8 +300,8 @@ async fn a_large_object_goes_up_in_parts() {
 #[tokio::test]
 async fn files_are_written_one_at_a_time() {
     let folder = Folder::new();
-    let putter = Putter::new(folder.store(), Duration::from_secs(60));
-    let puts = (0..8).map(|_| putter.put("x/y.parquet", Bytes::from(vec![7; 1_000_000])));
+    let writer = ObjectWriter::new(folder.store(), Duration::from_secs(60));
+    let puts = (0..8).map(|_| writer.put("x/y.parquet", Bytes::from(vec![7; 1_000_000])));
     let results = futures::future::join_all(puts).await;
     assert!(results.iter().any(Result::is_ok));
     assert!(results.iter().flat_map(|result| result.as_ref().err()).all(|error| error.next == Next::Retry(None)));

@@ -6,7 +6,7 @@
 use super::config::Config;
 use super::in_background;
 use super::objects::OrderedRows;
-use super::put::Putter;
+use super::put::ObjectWriter;
 use crate::{Batch, SinkError};
 use arrow::array::{ArrayRef, AsArray, Int64Array, RecordBatch, StringArray};
 use arrow::buffer::OffsetBuffer;
@@ -121,8 +121,8 @@ fn writer(level: u32, config: &Config) -> Result<ArrowWriter<Vec<u8>>, ParquetEr
 }
 
 /// Merges a listener's eligible objects. Returns `true` if there may be more.
-pub(super) async fn merge(putter: &Putter, listener: &str, config: &Config) -> Result<bool, SinkError> {
-    let store = putter.store();
+pub(super) async fn merge(destination: &ObjectWriter, listener: &str, config: &Config) -> Result<bool, SinkError> {
+    let store = destination.store();
     let folder = Path::from_iter(store.prefix.parts().chain(Path::from(FOLDER).parts()));
     let listed: Vec<_> = store.objects.list(Some(&folder)).try_collect().await.map_err(SinkError::retry)?;
     let parsed = listed.into_iter().filter_map(|meta| {
@@ -142,7 +142,7 @@ pub(super) async fn merge(putter: &Putter, listener: &str, config: &Config) -> R
     }
     let (level, config) = (merged.level, config.clone());
     let merging = in_background(move || merged_bytes(bytes, level, &config).map_err(SinkError::retry));
-    putter.put(&merged.key(), merging.await?).await?;
+    destination.put(&merged.key(), merging.await?).await?;
     for input in &inputs {
         delete(store.objects.as_ref(), &folder, input).await;
     }

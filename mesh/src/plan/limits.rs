@@ -18,7 +18,7 @@ pub const VIEW_INTERVALS_MAX: u32 = 3;
 
 /// The requested settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Floors {
+pub struct ProbeLimits {
     /// Interval between trains for a pair.
     pub interval: Duration,
     /// Packets that the agent sends to one peer per interval, across all kinds of probes.
@@ -27,13 +27,16 @@ pub struct Floors {
     pub payload_bytes: usize,
 }
 
-impl Floors {
+/// Another name for [`ProbeLimits`].
+pub type Floors = ProbeLimits;
+
+impl ProbeLimits {
     /// The effective settings for this many peers: the interval is at least [`PAIR_INTERVAL_MIN`], and is lengthened if
     /// the agent would otherwise exceed [`AGENT_PACKETS_PER_SECOND_MAX`]; the payload is capped.
-    pub fn kept(self, peers: usize) -> Floors {
+    pub fn kept(self, peers: usize) -> ProbeLimits {
         let packets = peers as f64 * f64::from(self.packets_per_pair);
         let needed = Duration::from_secs_f64(packets / f64::from(AGENT_PACKETS_PER_SECOND_MAX));
-        Floors {
+        ProbeLimits {
             interval: self.interval.max(PAIR_INTERVAL_MIN).max(needed),
             payload_bytes: self.payload_bytes.min(PAYLOAD_BYTES_MAX),
             ..self
