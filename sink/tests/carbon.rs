@@ -1,7 +1,7 @@
 //! Against the real carbon: what we send in both protocols is read back from its whisper files.
 //!
 //! Needs a Python environment with the packages `carbon` and `whisper`, whose folder is in `METLOG_TEST_VENV`;
-//! `cargo xtask setup` makes one.
+//! `cargo xtask setup` makes one. Run these tests with `--ignored`.
 use metlog_schemas::window::Window;
 use metlog_sink::conformance::sample_batch;
 use metlog_sink::graphite::{Config, Graphite, Protocol};
@@ -207,16 +207,19 @@ async fn check(protocol: Protocol, legacy_namespace: bool, counters: &[(&str, f6
 }
 
 #[tokio::test]
+#[ignore = "needs carbon and whisper in the Python environment METLOG_TEST_VENV"]
 async fn plaintext() {
     check(Protocol::Plaintext, false, &COUNTERS).await;
 }
 
 #[tokio::test]
+#[ignore = "needs carbon and whisper in the Python environment METLOG_TEST_VENV"]
 async fn pickle() {
     check(Protocol::Pickle, false, &COUNTERS).await;
 }
 
 #[tokio::test]
+#[ignore = "needs carbon and whisper in the Python environment METLOG_TEST_VENV"]
 async fn legacy_namespace() {
     check(Protocol::Plaintext, true, &LEGACY_COUNTERS).await;
 }
@@ -224,6 +227,7 @@ async fn legacy_namespace() {
 /// Guarantees: after carbon is killed and restarted, every window is present with its own timestamp, including the one
 /// written successfully just before.
 #[tokio::test]
+#[ignore = "needs carbon and whisper in the Python environment METLOG_TEST_VENV"]
 async fn windows_survive_an_outage() {
     for protocol in [Protocol::Plaintext, Protocol::Pickle] {
         let mut carbon = Carbon::start();

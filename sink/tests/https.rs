@@ -68,7 +68,7 @@ async fn run_client(port: u16, trusted: PathBuf) -> Output {
 #[tokio::test]
 #[ignore = "the other tests run it, in a process of its own"]
 async fn client() {
-    let Ok(url) = std::env::var(URL) else { return };
+    let url = std::env::var(URL).expect("only the other tests of this file can run it");
     let folder = tempfile::tempdir().expect("a folder");
     let url = UrlTemplate::parse(&url).expect("a URL");
     let mut sink = Http::new(Config::new(url, folder.path())).expect("a sink");

@@ -1,5 +1,5 @@
 //! Tests against a real ZooKeeper, which a script starts and names in `METLOG_TEST_ZOOKEEPER`; the script also
-//! simulates the older system's agents. Without it, tests the behaviour when there is no server.
+//! simulates the older system's agents. One test needs no server.
 use super::*;
 use crate::discovery::zookeeper::{Config, PROTOCOL_GRPC, PROTOCOL_LABEL, ZooKeeper};
 use tokio::net::{TcpListener, TcpStream};
@@ -43,9 +43,10 @@ async fn without_a_server_nothing_is_yielded() {
 /// Guarantees: all agents see each other, the lost session is re-established and re-registered, and the registration is
 /// removed as soon as the agent leaves.
 #[tokio::test]
+#[ignore = "needs ZooKeeper: `cargo xtask test mesh` runs it"]
 async fn old_and_new_agents_see_each_other_in_a_real_zookeeper() {
-    let Ok(servers) = std::env::var("METLOG_TEST_ZOOKEEPER") else { return };
-    let root = std::env::var("METLOG_TEST_ZOOKEEPER_ROOT").unwrap();
+    let servers = std::env::var("METLOG_TEST_ZOOKEEPER").expect("METLOG_TEST_ZOOKEEPER names a server");
+    let root = std::env::var("METLOG_TEST_ZOOKEEPER_ROOT").expect("METLOG_TEST_ZOOKEEPER_ROOT names a znode");
     let (relayed, is_cut) = relay(servers.clone()).await;
     let (short, long) = (Duration::from_secs(10), Duration::from_secs(60));
     let config = Config { servers: servers.clone(), root: root.clone(), session_timeout: long, ..Config::default() };
