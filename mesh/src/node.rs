@@ -1,8 +1,12 @@
 //! Mesh nodes and views of them, with timestamped states: produced by discovery and read by the plan.
-use crate::discovery::zookeeper::{PROTOCOL_GRPC, PROTOCOL_LABEL};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::SystemTime;
+
+/// The label for a node's protocol, if it supports fewer than metlog agents do.
+pub const PROTOCOL_LABEL: &str = "protocol";
+/// It answers `WorkerService.PingNode`, and nothing else.
+pub const PROTOCOL_GRPC: &str = "grpc";
 
 /// A node's liveness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -7,7 +7,7 @@
 mod record;
 mod session;
 
-pub use record::{PROTOCOL_GRPC, PROTOCOL_LABEL};
+pub use crate::node::{PROTOCOL_GRPC, PROTOCOL_LABEL};
 
 use super::{Discovery, Identity, Roster, Sighting};
 use crate::node::View;

@@ -1,13 +1,9 @@
 //! Encodes and decodes a node's registration data.
 use super::Config;
 use crate::discovery::{Identity, Sighting};
+use crate::node::{PROTOCOL_GRPC, PROTOCOL_LABEL};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// The label for a node's protocol, if it supports fewer than metlog agents do.
-pub const PROTOCOL_LABEL: &str = "protocol";
-/// It answers `WorkerService.PingNode`, and nothing else.
-pub const PROTOCOL_GRPC: &str = "grpc";
 
 /// The older system's response timeout, in milliseconds.
 const POLL_TIMEOUT_MS: i32 = 5_000;
