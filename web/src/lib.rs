@@ -9,19 +9,17 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod alert;
-mod ask;
 mod assets;
 pub mod cell;
 pub mod headers;
-mod layout;
 mod live;
-mod login;
 pub mod number;
-mod page;
 pub mod parameter;
 pub mod part;
 mod partial;
+mod query;
 pub mod range;
+pub mod request;
 mod site;
 #[cfg(test)]
 mod tests;
@@ -29,17 +27,25 @@ pub mod text;
 #[cfg(test)]
 mod vendored;
 mod view;
-pub mod visit;
 mod watch;
 
-pub use ask::{Fault, ResultSet};
+pub use query::{ResultSet, ViewError};
 pub use live::{Journal, Ledger, Live, LiveRows, Rejected, Sender, Sink, Status};
-pub use login::{LOGIN_POLICY, Notice, Session, login_page};
-pub use page::Page;
+pub use view::login::{LOGIN_POLICY, Notice, login_page};
+pub use view::page::Page;
 pub use range::{Micros, Range, Zone};
 pub use site::Site;
-pub use visit::Visit;
+pub use request::{RequestContext, Session};
 pub use watch::{Sample, Watch};
+
+#[doc(hidden)]
+pub use {query::ViewError as Fault, request::RequestContext as Visit};
+
+/// The former path of [`request`].
+#[doc(hidden)]
+pub mod visit {
+    pub use crate::request::{RequestContext as Visit, address, pairs, segment};
+}
 
 use axum::Router;
 

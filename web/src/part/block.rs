@@ -1,5 +1,5 @@
 //! Placeholders for when there is nothing else to show: loading, empty, failed, truncated.
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::text::visible;
 use maud::{Markup, html};
 
@@ -14,22 +14,34 @@ pub fn empty(what: &str, advice: &str) -> Markup {
 }
 
 /// Something failed.
-pub fn fault(fault: &Fault) -> Markup {
+pub fn error(error: &ViewError) -> Markup {
     html! {
         div.fault role="alert" {
-            p { strong { "This could not be loaded. " } (visible(&fault.message)) }
-            @if let Some((line, column)) = fault.position { p.note { "Line " (line) ", column " (column) } }
-            @if fault.is_temporary { p.note { "Choose a shorter time range, or reload the page." } }
+            p { strong { "This could not be loaded. " } (visible(&error.message)) }
+            @if let Some((line, column)) = error.position { p.note { "Line " (line) ", column " (column) } }
+            @if error.is_temporary { p.note { "Choose a shorter time range, or reload the page." } }
         }
     }
 }
 
+#[doc(hidden)]
+pub use self::error as fault;
+
 /// The classes that identify a [`partial`] banner.
-pub(crate) const PARTIAL: &str = "banner warn partial";
+const PARTIAL: &str = "banner warn partial";
 
 /// The result is partial.
 pub fn partial(why: Option<&str>) -> Markup {
     html! { @if let Some(why) = why { p class=(PARTIAL) { "Partial result: " (visible(why)) } } }
+}
+
+/// Builds a part, preceded by any reason that its queries recorded, unless the part shows that itself.
+pub(crate) async fn with_partial_banner(part: impl Future<Output = Markup>) -> Markup {
+    let (part, reason) = crate::partial::collect(part).await;
+    if reason.is_none() || part.0.contains(PARTIAL) {
+        return part;
+    }
+    html! { (partial(reason.as_deref())) (part) }
 }
 
 /// More was found than is shown.
@@ -40,5 +52,31 @@ pub fn truncated(shown: usize, of: Option<u64>) -> Markup {
             @if let Some(of) = of { " of " (crate::number::grouped(of)) }
             " rows."
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::partial::note;
+
+    #[tokio::test]
+    async fn partial_banner_appears_once_in_its_own_part() {
+        let forgetful = |reason: Option<&'static str>| async move {
+            note(reason);
+            html! { p { "rows" } }
+        };
+        let part = with_partial_banner(forgetful(Some("the <store> is away"))).await.into_string();
+        assert!(part.contains("Partial result: the &lt;store&gt; is away") && part.ends_with("<p>rows</p>"), "{part}");
+        assert_eq!(with_partial_banner(forgetful(None)).await.into_string(), "<p>rows</p>");
+        let careful = async {
+            note(Some("away"));
+            html! { (partial(Some("away"))) p { "rows" } }
+        };
+        assert_eq!(with_partial_banner(careful).await.into_string().matches("Partial result").count(), 1);
+        // Parts are built concurrently in one task.
+        let (one, two) = futures::join!(with_partial_banner(forgetful(Some("one"))), with_partial_banner(forgetful(None)));
+        assert!(one.into_string().contains("one") && !two.into_string().contains("one"));
+        note(Some("nobody asks"));
     }
 }

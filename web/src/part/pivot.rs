@@ -1,5 +1,5 @@
 //! Pivots rows of time, name and value into chart series.
-use crate::ask::{Fault, ResultSet};
+use crate::query::{ViewError, ResultSet};
 use crate::part::chart::{Chart, Series};
 use crate::range::Range;
 use std::collections::BTreeMap;
@@ -36,13 +36,13 @@ impl Pivot<'_> {
     ///
     /// # Errors
     /// If a column is missing, or the first one does not hold times.
-    pub fn chart(&self, rows: &ResultSet, range: &Range) -> Result<Chart, Fault> {
-        let missing = |name: &str| Fault::new(format!("the result has no column `{name}` to plot"));
+    pub fn chart(&self, rows: &ResultSet, range: &Range) -> Result<Chart, ViewError> {
+        let missing = |name: &str| ViewError::new(format!("the result has no column `{name}` to plot"));
         let position = |name: &str| rows.column(name).ok_or_else(|| missing(name));
         let time = position(self.time)?;
         let name = self.name.map(position).transpose()?;
         let values =
-            self.values.iter().map(|value| Ok((*value, position(value)?))).collect::<Result<Vec<_>, Fault>>()?;
+            self.values.iter().map(|value| Ok((*value, position(value)?))).collect::<Result<Vec<_>, ViewError>>()?;
         let mut found: BTreeMap<String, BTreeMap<i64, f64>> = BTreeMap::new();
         for row in rows.iter() {
             let Some(at) = row[time].time() else { continue };

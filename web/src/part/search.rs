@@ -1,6 +1,6 @@
 //! The message search box: its input, errors, removable terms and SQL.
 use crate::text::{visible, visible_plain};
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_query::filter::{Filter, FilterError, term};
 use metlog_schemas::table::Table;
@@ -21,8 +21,8 @@ pub(crate) struct Search {
 }
 
 impl Search {
-    pub(crate) fn of(visit: &Visit, path: &'static str) -> Search {
-        let text = visit.get("filter").unwrap_or_default().to_owned();
+    pub(crate) fn of(request: &RequestContext, path: &'static str) -> Search {
+        let text = request.get("filter").unwrap_or_default().to_owned();
         match Filter::parse(Table::Messages, &text) {
             Ok(filter) => Search { path, text, filter, error: None },
             Err(error) => Search { path, text, filter: Filter::all(Table::Messages), error: Some(error) },
@@ -30,36 +30,36 @@ impl Search {
     }
 
     /// The SQL condition for messages that are in the range and match the search.
-    pub(crate) fn condition(&self, visit: &Visit) -> String {
-        format!("{} and ({})", visit.range.condition("timestamp"), self.filter.to_sql())
+    pub(crate) fn condition(&self, request: &RequestContext) -> String {
+        format!("{} and ({})", request.range.condition("timestamp"), self.filter.to_sql())
     }
 
     /// This view's URL with a term added to the filter.
-    pub(crate) fn with(&self, visit: &Visit, column: &str, operator: &str, value: &str) -> String {
+    pub(crate) fn with(&self, request: &RequestContext, column: &str, operator: &str, value: &str) -> String {
         let part = Filter::parse(Table::Messages, &term(column, operator, value));
         let filter = part.map_or_else(|_| self.filter.clone(), |part| self.filter.clone().and(part));
-        self.here(visit, &filter.to_string())
+        self.here(request, &filter.to_string())
     }
 
-    fn here(&self, visit: &Visit, filter: &str) -> String {
-        let columns = visit.get("columns").unwrap_or_default();
-        let by = visit.get("by").unwrap_or_default();
-        visit.link(self.path, &[("filter", filter), ("by", by), ("columns", columns)])
+    fn here(&self, request: &RequestContext, filter: &str) -> String {
+        let columns = request.get("columns").unwrap_or_default();
+        let by = request.get("by").unwrap_or_default();
+        request.link(self.path, &[("filter", filter), ("by", by), ("columns", columns)])
     }
 
-    pub(crate) fn form(&self, visit: &Visit) -> Markup {
+    pub(crate) fn form(&self, request: &RequestContext) -> Markup {
         html! {
             form.search method="get" action=(self.path) role="search" {
                 label.sr for="filter" { "Filter" }
                 input #filter name="filter" type="search" value=(self.text) autocomplete="off" spellcheck="false" maxlength="4096"
                     placeholder="type=login and severity<=warning, or any text"
                     aria-invalid=[self.error.is_some().then_some("true")] aria-describedby=[self.error.is_some().then_some("filter-error")];
-                @for (key, value) in &visit.parameters {
+                @for (key, value) in &request.parameters {
                     @if matches!(key.as_str(), "from" | "to" | "zone" | "by" | "columns") && !value.is_empty() { input type="hidden" name=(key) value=(value); }
                 }
                 button.primary type="submit" { "Search" }
             }
-            @if let Some(error) = &self.error { (self.wrong(visit, error)) } @else { (self.chips(visit)) }
+            @if let Some(error) = &self.error { (self.wrong(request, error)) } @else { (self.chips(request)) }
             details.help {
                 summary { "Filter syntax" }
                 (help())
@@ -68,7 +68,7 @@ impl Search {
     }
 
     /// The text with the invalid word highlighted, and a suggested correction as a link.
-    fn wrong(&self, visit: &Visit, error: &FilterError) -> Markup {
+    fn wrong(&self, request: &RequestContext, error: &FilterError) -> Markup {
         let at = self.text.char_indices().nth(error.position).map_or(self.text.len(), |(at, _)| at);
         let (before, rest) = self.text.split_at(at);
         let word = rest.split(char::is_whitespace).next().unwrap_or_default();
@@ -80,29 +80,29 @@ impl Search {
             div.fault #filter-error role="alert" {
                 p { strong { "Invalid filter. " } (visible(&error.message)) "." }
                 p.mono { (visible(before)) mark.wrong { @if word.is_empty() { "…" } @else { (visible(word)) } } (visible(&rest[word.len()..])) }
-                @if let Some(meant) = meant { p { "Did you mean " a href=(self.here(visit, &meant)) { code { (visible(&meant)) } } "?" } }
+                @if let Some(meant) = meant { p { "Did you mean " a href=(self.here(request, &meant)) { code { (visible(&meant)) } } "?" } }
             }
         }
     }
 
-    fn chips(&self, visit: &Visit) -> Markup {
+    fn chips(&self, request: &RequestContext) -> Markup {
         let parts = self.filter.parts();
         let without = |at: usize| {
             let others = parts.iter().enumerate().filter(|(other, _)| *other != at).map(|(_, part)| part.clone());
             others.reduce(Filter::and).map(|filter| filter.to_string()).unwrap_or_default()
         };
         let sql =
-            format!("select *\nfrom messages\nwhere {}\norder by timestamp desc\nlimit 100", self.condition(visit));
+            format!("select *\nfrom messages\nwhere {}\norder by timestamp desc\nlimit 100", self.condition(request));
         html! {
             div.chips {
                 @for (at, part) in parts.iter().enumerate() {
-                    span.chip { code { (visible(&part.to_string())) } a href=(self.here(visit, &without(at))) title="Remove this condition" { "×" span.sr { " Remove " (visible_plain(&part.to_string())) } } }
+                    span.chip { code { (visible(&part.to_string())) } a href=(self.here(request, &without(at))) title="Remove this condition" { "×" span.sr { " Remove " (visible_plain(&part.to_string())) } } }
                 }
-                @if self.path != LIVE { a.watch href=(visit.link(LIVE, &[("filter", &self.text)])) { "Watch live" } }
+                @if self.path != LIVE { a.watch href=(request.link(LIVE, &[("filter", &self.text)])) { "Watch live" } }
                 details.sql {
                     summary { "SQL" }
                     pre tabindex="0" { code { (visible_lines(&sql)) } }
-                    p { a href=(visit.link("/explore", &[("sql", &sql)])) { "Open in Explore" } }
+                    p { a href=(request.link("/explore", &[("sql", &sql)])) { "Open in Explore" } }
                 }
             }
         }

@@ -1,5 +1,5 @@
 //! Suggests a chart from a result's shape: a time and numbers become lines; a name and a number become bars.
-use crate::ask::ResultSet;
+use crate::query::ResultSet;
 use crate::number::short;
 use crate::part::bars::{Bar, bars};
 use crate::part::chart::Shape;

@@ -1,5 +1,5 @@
 //! A table of result rows. The header stays visible, and wide tables scroll independently of the page.
-use crate::ask::ResultSet;
+use crate::query::ResultSet;
 use crate::cell::Cell;
 use crate::part::block;
 use crate::text::visible;

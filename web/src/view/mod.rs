@@ -1,4 +1,8 @@
-//! The view registry: one folder and one line per view.
+//! The view registry: one folder and one line per view, and the frame that they share.
+mod layout;
+pub(crate) mod login;
+pub(crate) mod page;
+
 use crate::site::Site;
 use axum::Router;
 

@@ -1,7 +1,7 @@
 //! Exports results as files. The CSV variant opens in a spreadsheet without executing any cell.
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::parameter::{fill, of_range};
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use axum::body::{Body, Bytes};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -16,18 +16,18 @@ pub(super) const FORMATS: [(&str, &str); 5] =
     [("csv", "CSV"), ("json", "JSON"), ("ndjson", "NDJSON"), ("arrow", "Arrow"), ("parquet", "Parquet")];
 
 /// `GET /explore/export?format=csv&sql=…`.
-pub(super) async fn download(visit: Visit) -> Response {
+pub(super) async fn download(request: RequestContext) -> Response {
     let refused = |status: StatusCode, why: String| {
         (status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], why).into_response()
     };
-    let format = visit.get("format").unwrap_or("csv");
+    let format = request.get("format").unwrap_or("csv");
     let known = FORMATS.iter().find(|(name, _)| *name == format);
     let Some((name, format)) = known.and_then(|(name, _)| Some((*name, format_of(name)?))) else {
         return refused(StatusCode::BAD_REQUEST, "format must be csv, json, ndjson, arrow or parquet\n".to_owned());
     };
-    match file(&visit, name, format).await {
+    match file(&request, name, format).await {
         Ok(response) => response,
-        Err(fault) => refused(StatusCode::BAD_REQUEST, format!("{}\n", fault.message)),
+        Err(error) => refused(StatusCode::BAD_REQUEST, format!("{}\n", error.message)),
     }
 }
 
@@ -36,12 +36,12 @@ fn format_of(name: &str) -> Option<Format> {
     if name == "csv" { Some(Format::Spreadsheet) } else { name.parse().ok() }
 }
 
-async fn file(visit: &Visit, name: &str, format: Format) -> Result<Response, Fault> {
-    let pool = visit.site.pool.as_ref().ok_or_else(|| Fault::new("SQL is not available"))?;
-    let filled = fill(visit.get("sql").unwrap_or_default(), &of_range(&visit.range));
-    let streamed = pool.stream(Query::streamed(filled.sql.as_str(), &visit.rights), watch::Sender::default()).await?;
+async fn file(request: &RequestContext, name: &str, format: Format) -> Result<Response, ViewError> {
+    let pool = request.site.pool.as_ref().ok_or_else(|| ViewError::new("SQL is not available"))?;
+    let filled = fill(request.get("sql").unwrap_or_default(), &of_range(&request.range));
+    let streamed = pool.stream(Query::streamed(filled.sql.as_str(), &request.rights), watch::Sender::default()).await?;
     let out = Shared::default();
-    let writer = Writer::new(format, &streamed.schema, out.clone()).map_err(|error| Fault::new(error.to_string()))?;
+    let writer = Writer::new(format, &streamed.schema, out.clone()).map_err(|error| ViewError::new(error.to_string()))?;
     let state = Some(State { streamed, writer, out, format });
     let chunks = futures::stream::unfold(state, |state| async {
         let mut state = state?;

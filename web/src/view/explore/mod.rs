@@ -7,9 +7,9 @@ mod export;
 mod result;
 mod schema;
 
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::site::Site;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use axum::Router;
 use axum::routing::get;
 use maud::{Markup, html};
@@ -29,30 +29,30 @@ pub(crate) fn routes() -> Router<Site> {
         .route("/explore/export", get(export::download))
 }
 
-async fn show(visit: Visit) -> Page {
-    let mut page = visit.page("Explore");
+async fn show(request: RequestContext) -> Page {
+    let mut page = request.page("Explore");
     page.script("explore.js");
-    let sql = visit.get("sql").map(str::to_owned);
+    let sql = request.get("sql").map(str::to_owned);
     page.begin("explore");
-    page.now(editor(&visit, sql.as_deref().unwrap_or(EXAMPLE)));
+    page.now(editor(&request, sql.as_deref().unwrap_or(EXAMPLE)));
     page.begin("side");
-    page.now(schema::tables(&visit));
-    let asking = visit.clone();
+    page.now(schema::tables(&request));
+    let asking = request.clone();
     page.later("Functions", async move { schema::functions(&asking).await });
     page.now(html! { section.card #history hidden { div.card-head { h2 { "History" } button type="button" data-clear { "Clear" } } ol {} } });
     page.end();
     match sql {
-        Some(sql) => page.stream("result", result::stream(visit, sql)),
+        Some(sql) => page.stream("result", result::stream(request, sql)),
         None => page.now(html! { section #result { p.empty { "Run a query to see its rows here." } } }),
     }
     page.end();
     page
 }
 
-fn editor(visit: &Visit, sql: &str) -> Markup {
+fn editor(request: &RequestContext, sql: &str) -> Markup {
     html! {
         form.query method="get" action="/explore" {
-            @for (key, value) in &visit.parameters {
+            @for (key, value) in &request.parameters {
                 @if matches!(key.as_str(), "from" | "to" | "zone") { input type="hidden" name=(key) value=(value); }
             }
             textarea name="sql" rows="9" spellcheck="false" autocapitalize="off" autocomplete="off" aria-label="SQL" { (sql) }

@@ -2,7 +2,7 @@
 //!
 //! These are sent as they become known but displayed in a different order: the style sheet puts the summary and chart
 //! above the rows.
-use crate::ask::{Fault, ResultSet};
+use crate::query::{ViewError, ResultSet};
 use crate::cell::Cell;
 use crate::number::{bytes, grouped, span};
 use crate::parameter::{Filled, fill, of_range};
@@ -10,7 +10,7 @@ use crate::part::block;
 use crate::part::suggest::suggest;
 use crate::part::table::kind;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use axum::body::{Body, Bytes};
@@ -36,17 +36,17 @@ const TELL_INTERVAL: Duration = Duration::from_millis(250);
 const PIECES_MAX: usize = 8;
 
 /// The standalone result, for the script.
-pub(super) async fn alone(visit: Visit) -> Response {
-    let sql = visit.get("sql").unwrap_or_default().to_owned();
-    let pieces = stream(visit, sql).map(|piece| Ok::<_, Infallible>(Bytes::from(piece)));
+pub(super) async fn alone(request: RequestContext) -> Response {
+    let sql = request.get("sql").unwrap_or_default().to_owned();
+    let pieces = stream(request, sql).map(|piece| Ok::<_, Infallible>(Bytes::from(piece)));
     let headers = [(header::CONTENT_TYPE, "text/html; charset=utf-8"), (header::CACHE_CONTROL, "no-store")];
     (headers, Body::from_stream(pieces)).into_response()
 }
 
 /// Runs a query and streams its output. Dropping the stream cancels the query.
-pub(super) fn stream(visit: Visit, sql: String) -> BoxStream<'static, String> {
+pub(super) fn stream(request: RequestContext, sql: String) -> BoxStream<'static, String> {
     let (pieces, told) = mpsc::channel(PIECES_MAX);
-    let running = async move { run(&visit, &sql, &pieces).await };
+    let running = async move { run(&request, &sql, &pieces).await };
     // The query is polled by the reader of its chunks, and dropped with it.
     let running = futures::stream::once(running).filter_map(|()| async { None });
     let told = futures::stream::unfold(told, |mut told| async { told.recv().await.map(|piece| (piece, told)) });
@@ -55,11 +55,11 @@ pub(super) fn stream(visit: Visit, sql: String) -> BoxStream<'static, String> {
 
 type Pieces = mpsc::Sender<String>;
 
-async fn run(visit: &Visit, sql: &str, pieces: &Pieces) {
-    let filled = fill(sql, &of_range(&visit.range));
+async fn run(request: &RequestContext, sql: &str, pieces: &Pieces) {
+    let filled = fill(sql, &of_range(&request.range));
     let began = Instant::now();
-    if let Err(fault) = try_run(visit, sql, &filled, began, pieces).await {
-        say(pieces, failed(&filled, fault, began.elapsed())).await;
+    if let Err(error) = try_run(request, sql, &filled, began, pieces).await {
+        say(pieces, failed(&filled, error, began.elapsed())).await;
     }
 }
 
@@ -72,14 +72,14 @@ async fn say_text(pieces: &Pieces, text: String) {
     let _ = pieces.send(text).await;
 }
 
-async fn try_run(visit: &Visit, sql: &str, filled: &Filled, began: Instant, pieces: &Pieces) -> Result<(), Fault> {
-    let Some(pool) = &visit.site.pool else {
-        return Err(Fault::new("SQL is not available: this server was started with `metlog listen`"));
+async fn try_run(request: &RequestContext, sql: &str, filled: &Filled, began: Instant, pieces: &Pieces) -> Result<(), ViewError> {
+    let Some(pool) = &request.site.pool else {
+        return Err(ViewError::new("SQL is not available: this server was started with `metlog listen`"));
     };
     let (told, progress) = watch::channel(Scanned::default());
     let mut ticks = tokio::time::interval(TELL_INTERVAL);
     ticks.tick().await;
-    let mut beginning = std::pin::pin!(pool.stream(Query::streamed(filled.sql.as_str(), &visit.rights), told));
+    let mut beginning = std::pin::pin!(pool.stream(Query::streamed(filled.sql.as_str(), &request.rights), told));
     let mut streamed = loop {
         tokio::select! {
             begun = &mut beginning => break begun?,
@@ -129,7 +129,7 @@ async fn try_run(visit: &Visit, sql: &str, filled: &Filled, began: Instant, piec
         say_text(pieces, FOOT.to_owned()).await;
     }
     let scanned = *progress.borrow();
-    say(pieces, done(visit, sql, &kept, count, began.elapsed(), scanned)).await;
+    say(pieces, done(request, sql, &kept, count, began.elapsed(), scanned)).await;
     Ok(())
 }
 
@@ -163,8 +163,8 @@ fn body(batch: &RecordBatch) -> Markup {
     } } }
 }
 
-fn done(visit: &Visit, sql: &str, kept: &ResultSet, count: usize, took: Duration, scanned: Scanned) -> Markup {
-    let file = |format: &str| visit.link("/explore/export", &[("format", format), ("sql", sql)]);
+fn done(request: &RequestContext, sql: &str, kept: &ResultSet, count: usize, took: Duration, scanned: Scanned) -> Markup {
+    let file = |format: &str| request.link("/explore/export", &[("format", format), ("sql", sql)]);
     html! {
         div.sum role="status" data-rows=(count) data-ms=(took.as_millis()) {
             p {
@@ -176,7 +176,7 @@ fn done(visit: &Visit, sql: &str, kept: &ResultSet, count: usize, took: Duration
         (block::partial(kept.partial.as_deref()))
         @if count > SHOWN_MAX { p.banner.warn.cut { "Showing the first " (grouped(SHOWN_MAX as u64)) " of " (grouped(count as u64)) " rows. Downloads include all of them." } }
         @if count == 0 { (block::empty("The query returned no rows.", "Check the time range and the conditions.")) }
-        @if let Some(chart) = suggest(kept, &visit.range) { div.suggested { (chart) } }
+        @if let Some(chart) = suggest(kept, &request.range) { div.suggested { (chart) } }
     }
 }
 
@@ -194,13 +194,13 @@ fn read(scanned: Scanned) -> String {
 }
 
 /// An error, with its position in the original SQL.
-fn failed(filled: &Filled, fault: Fault, took: Duration) -> Markup {
-    let place = fault.position.map(|(line, column)| filled.place(line, column));
+fn failed(filled: &Filled, error: ViewError, took: Duration) -> Markup {
+    let place = error.position.map(|(line, column)| filled.place(line, column));
     html! {
         div.fault role="alert" data-line=[place.map(|(line, _)| line)] data-column=[place.map(|(_, column)| column)] data-ms=(took.as_millis()) {
-            p { strong { "Query failed. " } span.message { (visible(&fault.message)) } }
+            p { strong { "Query failed. " } span.message { (visible(&error.message)) } }
             @if let Some((line, column)) = place { p.note { "Line " (line) ", column " (column) } }
-            @if fault.is_temporary { p.note { "Choose a shorter time range, narrow the query, or run it again." } }
+            @if error.is_temporary { p.note { "Choose a shorter time range, narrow the query, or run it again." } }
         }
     }
 }

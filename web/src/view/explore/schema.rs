@@ -1,8 +1,8 @@
 //! The schema browser: tables with their columns, types and descriptions, and functions.
-use crate::ask::{Fault, ResultSet};
+use crate::query::{ViewError, ResultSet};
 use crate::part::table::kind;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
@@ -36,8 +36,8 @@ struct Listed {
     columns: Vec<(String, String, String)>,
 }
 
-fn listed(visit: &Visit) -> Vec<Listed> {
-    let seen = Table::ALL.into_iter().filter(|table| visit.rights.sees_table(*table));
+fn listed(request: &RequestContext) -> Vec<Listed> {
+    let seen = Table::ALL.into_iter().filter(|table| request.rights.sees_table(*table));
     let mut all: Vec<Listed> = seen
         .map(|table| {
             let definition = table.definition();
@@ -47,7 +47,7 @@ fn listed(visit: &Visit) -> Vec<Listed> {
             Listed { name: table.name(), row: definition.row, sample, columns: own.chain(of_path).collect() }
         })
         .collect();
-    if visit.site.live.is_some() {
+    if request.site.live.is_some() {
         let columns = SENDERS.map(|(name, kind, meaning)| (name.to_owned(), kind.to_owned(), meaning.to_owned()));
         all.push(Listed { name: "senders", row: "One row per sender known to the running server; not stored.", sample: "select * from senders order by lost desc limit 20".to_owned(), columns: columns.into() });
     }
@@ -60,14 +60,14 @@ fn plain(markdown: &str) -> String {
 }
 
 /// The tables panel.
-pub(super) fn tables(visit: &Visit) -> Markup {
+pub(super) fn tables(request: &RequestContext) -> Markup {
     html! {
         section.card.schema #tables {
             div.card-head { h2 { "Tables" } }
-            @for table in listed(visit) {
+            @for table in listed(request) {
                 details {
                     summary { code { (table.name) } }
-                    p.note { (plain(table.row)) " " a href=(visit.link("/explore", &[("sql", &table.sample)])) { "Sample" } }
+                    p.note { (plain(table.row)) " " a href=(request.link("/explore", &[("sql", &table.sample)])) { "Sample" } }
                     dl { @for (name, kind, meaning) in &table.columns {
                         dt { button type="button" data-insert=(name) title=(format!("Insert {name}")) { (name) } " " span.note { (kind) } }
                         dd { (meaning) }
@@ -79,8 +79,8 @@ pub(super) fn tables(visit: &Visit) -> Markup {
 }
 
 /// The functions panel.
-pub(super) async fn functions(visit: &Visit) -> Result<Markup, Fault> {
-    let rows = visit.ask(FUNCTIONS).await?;
+pub(super) async fn functions(request: &RequestContext) -> Result<Markup, ViewError> {
+    let rows = request.query(FUNCTIONS).await?;
     Ok(html! {
         p { input.find type="search" placeholder="Find a function" aria-label="Find a function"; }
         dl.functions { @for row in rows.iter() {
@@ -94,15 +94,15 @@ pub(super) async fn functions(visit: &Visit) -> Result<Markup, Fault> {
 }
 
 /// The same data, for completion in the editor.
-pub(super) async fn as_json(visit: Visit) -> Response {
-    let tables: Vec<_> = listed(&visit)
+pub(super) async fn as_json(request: RequestContext) -> Response {
+    let tables: Vec<_> = listed(&request)
         .into_iter()
         .map(|table| {
             let columns: Vec<_> = table.columns.iter().map(|(name, kind, meaning)| json!({"name": name, "type": kind, "meaning": meaning})).collect();
             json!({"name": table.name, "columns": columns})
         })
         .collect();
-    let functions = visit.ask(FUNCTIONS).await.map(|rows| names(&rows)).unwrap_or_default();
+    let functions = request.query(FUNCTIONS).await.map(|rows| names(&rows)).unwrap_or_default();
     Json(json!({"tables": tables, "functions": functions})).into_response()
 }
 

@@ -1,11 +1,11 @@
 //! Live: messages as they arrive, filtered on the server and limited to a readable rate.
 //!
 //! The page is only a frame; its script reads `/api/tail` and keeps at most [`ROWS`] rows.
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::part::block;
 use crate::part::search::Search;
 use crate::site::Site;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use axum::Router;
 use axum::routing::get;
 use maud::{Markup, html};
@@ -21,26 +21,26 @@ pub(crate) fn routes() -> Router<Site> {
     Router::new().route(PATH, get(show))
 }
 
-async fn show(visit: Visit) -> Page {
-    let mut page = visit.page("Live");
-    if visit.site.live.is_none() {
+async fn show(request: RequestContext) -> Page {
+    let mut page = request.page("Live");
+    if request.site.live.is_none() {
         page.now(block::empty(
             "No live messages on this server.",
             "This server only reads a warehouse. Open the live view on a server started with `metlog up`.",
         ));
         return page;
     }
-    let search = Search::of(&visit, PATH);
-    page.now(search.form(&visit));
+    let search = Search::of(&request, PATH);
+    page.now(search.form(&request));
     if search.error.is_none() {
         page.script("live.js");
-        page.now(stream(&visit, &search));
+        page.now(stream(&request, &search));
     }
     page
 }
 
-fn stream(visit: &Visit, search: &Search) -> Markup {
-    let rate = visit.get("rate").and_then(|rate| rate.parse().ok()).filter(|rate| RATES.contains(rate)).unwrap_or(DEFAULT_RATE);
+fn stream(request: &RequestContext, search: &Search) -> Markup {
+    let rate = request.get("rate").and_then(|rate| rate.parse().ok()).filter(|rate| RATES.contains(rate)).unwrap_or(DEFAULT_RATE);
     html! {
         section.card.live #live data-filter=(search.text) data-rate=(rate) data-rows=(ROWS) {
             div.live-head {
@@ -49,7 +49,7 @@ fn stream(visit: &Visit, search: &Search) -> Markup {
                 span.waiting role="status" {}
                 span.counts.note {}
                 span.switch { @for other in RATES {
-                    a href=(visit.here_with(&[("rate", &other.to_string())])) aria-current=[(other == rate).then_some("true")] title=(format!("At most {other} messages per second")) { "≤ " (other) "/s" }
+                    a href=(request.here_with(&[("rate", &other.to_string())])) aria-current=[(other == rate).then_some("true")] title=(format!("At most {other} messages per second")) { "≤ " (other) "/s" }
                 } }
             }
             noscript { p.banner.warn { "This view needs JavaScript. In a terminal, " code { "metlog tail" } " shows the same." } }
@@ -60,7 +60,7 @@ fn stream(visit: &Visit, search: &Search) -> Markup {
                     tbody {}
                 }
             }
-            p.note { "The newest " (ROWS) " rows are kept here; " a href=(visit.link("/messages", &[("filter", &search.text)])) { "Messages" } " has the rest." }
+            p.note { "The newest " (ROWS) " rows are kept here; " a href=(request.link("/messages", &[("filter", &search.text)])) { "Messages" } " has the rest." }
         }
     }
 }

@@ -1,27 +1,27 @@
 //! What the agents cost: CPU, memory, packets, bytes and rows of each, and how often a host was too busy to measure.
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::part::block;
 use crate::part::table::Table;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 
 /// Maximum agents listed, busiest first.
 const AGENTS_MAX: usize = 50;
 
-pub(super) async fn part(visit: &Visit) -> Result<Markup, Fault> {
+pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> {
     let sql = format!(
         "select source as agent, count(distinct target) as peers, \
            1.0 * sum(sent) / greatest(1, (cast(max(timestamp) as bigint) - cast(min(timestamp) as bigint)) / 1000000 + max(interval_seconds)) as probes_per_second, \
            8.0 * sum(sent * (payload_bytes + 42)) / 1000 / greatest(1, (cast(max(timestamp) as bigint) - cast(min(timestamp) as bigint)) / 1000000 + max(interval_seconds)) as kbit_per_second, \
            count(*) as rows, 1.0 * count(*) / nullif(sum(sent), 0) as rows_per_probe, 100.0 * sum(host_late) / nullif(sum(sent), 0) as host_late_percent \
          from pings where {} group by 1 order by sum(sent) desc, 1 limit {AGENTS_MAX}",
-        visit.range.condition("timestamp")
+        request.range.condition("timestamp")
     );
-    let rows = visit.ask(&sql).await?;
+    let rows = request.query(&sql).await?;
     if rows.is_empty() {
         return Ok(block::empty("No agent has reported in this time range.", ""));
     }
-    let usage = visit.ask(&usage_sql(visit)).await?;
+    let usage = request.query(&usage_sql(request)).await?;
     Ok(html! {
         @if !usage.is_empty() {
             p.note { "CPU and memory of the whole process, which under " code { "metlog up" } " includes the listener." }
@@ -33,13 +33,13 @@ pub(super) async fn part(visit: &Visit) -> Result<Markup, Fault> {
 }
 
 /// Sums the reports that agents send about themselves.
-fn usage_sql(visit: &Visit) -> String {
+fn usage_sql(request: &RequestContext) -> String {
     let [cpu, seconds, probes, resident] =
         ["cpu_micros", "seconds", "probes", "resident_bytes"].map(|name| format!("try_cast(fields['{name}'] as double)"));
     format!(
         "select hostname as agent, round(sum({cpu}) / nullif(sum({seconds}), 0) / 1e4, 2) as cpu_percent, \
            round(sum({cpu}) / nullif(sum({probes}), 0), 1) as cpu_us_per_probe, round(max({resident}) / 1e6, 1) as resident_mb \
          from messages where {} and logger = 'mesh' and type = 'mesh.agent' group by 1 order by 2 desc, 1 limit {AGENTS_MAX}",
-        visit.range.condition("timestamp")
+        request.range.condition("timestamp")
     )
 }

@@ -2,11 +2,11 @@
 use super::matrix::{Cell, Grade, Matrix, Measure, Measured};
 use super::pattern::patterns;
 use super::{PAIR, PATH};
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::number::short;
 use crate::part::block;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 
 /// Maximum groups per map, so that adjacent cells stay readable.
@@ -19,25 +19,25 @@ const LEVELS: [(&str, &str, &str); 3] = [
     ("node", "nodes", ":side"),
 ];
 
-fn level(visit: &Visit) -> (&'static str, &'static str, &'static str) {
-    let asked = visit.get("by").unwrap_or("rack");
+fn level(request: &RequestContext) -> (&'static str, &'static str, &'static str) {
+    let asked = request.get("by").unwrap_or("rack");
     LEVELS.into_iter().find(|(name, ..)| *name == asked).unwrap_or(LEVELS[1])
 }
 
 /// The cell that was drilled into: the SQL of its level, and its two groups.
-fn selection(visit: &Visit) -> Option<(&'static str, &str, &str)> {
-    let (.., group) = LEVELS.into_iter().find(|(name, ..)| Some(*name) == visit.get("within"))?;
-    Some((group, visit.get("source")?, visit.get("target")?))
+fn selection(request: &RequestContext) -> Option<(&'static str, &str, &str)> {
+    let (.., group) = LEVELS.into_iter().find(|(name, ..)| Some(*name) == request.get("within"))?;
+    Some((group, request.get("source")?, request.get("target")?))
 }
 
 /// The form for choosing the measure and grouping.
-pub(super) fn form(visit: &Visit) -> Markup {
-    let (by, ..) = level(visit);
-    let (shown, ..) = Measure::of(visit.get("show").unwrap_or_default()).named();
-    let kind = visit.get("kind").unwrap_or_default();
+pub(super) fn form(request: &RequestContext) -> Markup {
+    let (by, ..) = level(request);
+    let (shown, ..) = Measure::of(request.get("show").unwrap_or_default()).named();
+    let kind = request.get("kind").unwrap_or_default();
     html! {
         form.inline method="get" action=(PATH) {
-            @for name in ["from", "to", "zone", "within", "source", "target"] { @if let Some(value) = visit.get(name) { input type="hidden" name=(name) value=(value); } }
+            @for name in ["from", "to", "zone", "within", "source", "target"] { @if let Some(value) = request.get(name) { input type="hidden" name=(name) value=(value); } }
             label { "By " select name="by" { @for (name, ..) in LEVELS { option value=(name) selected[name == by] { (name) } } } }
             label { "Show " select name="show" { @for (_, key, title, _) in Measure::ALL { option value=(key) selected[key == shown] { (title) } } } }
             label { "Probes " select name="kind" {
@@ -47,21 +47,21 @@ pub(super) fn form(visit: &Visit) -> Markup {
             } }
             button { "Draw" }
         }
-        @if let Some((_, source, target)) = selection(visit) {
+        @if let Some((_, source, target)) = selection(request) {
             p.note {
                 "Only " (visible(source)) @if source != target { " and " (visible(target)) } ". "
-                a href=(visit.link(PATH, &[("by", by), ("show", shown), ("kind", kind)])) { "Show the whole mesh" }
+                a href=(request.link(PATH, &[("by", by), ("show", shown), ("kind", kind)])) { "Show the whole mesh" }
             }
         }
     }
 }
 
 /// The map, its patterns and its legend.
-pub(super) async fn part(visit: &Visit) -> Result<Markup, Fault> {
-    let (by, plural, group) = level(visit);
-    let measure = Measure::of(visit.get("show").unwrap_or_default());
+pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> {
+    let (by, plural, group) = level(request);
+    let measure = Measure::of(request.get("show").unwrap_or_default());
     let (_, title, unit) = measure.named();
-    let rows = visit.ask(&sql(visit, group, measure)).await?;
+    let rows = request.query(&sql(request, group, measure)).await?;
     if rows.is_empty() {
         return Ok(block::empty(
             "No node has measured anything in this time range.",
@@ -79,18 +79,18 @@ pub(super) async fn part(visit: &Visit) -> Result<Markup, Fault> {
             interval: (number(&row[4]).unwrap_or_default() * 1e6) as i64,
         })
         .collect();
-    let matrix = Matrix::of(&measured, visit.range.end);
+    let matrix = Matrix::of(&measured, request.range.end);
     let caption = format!("{title} from each to each of the {plural}, {unit}");
     Ok(html! {
         (block::partial(rows.partial.as_deref()))
         @for pattern in patterns(&matrix, measure, by) { p.banner { (visible(&pattern)) } }
         @if matrix.names.len() > GROUPS_MAX { p.banner.warn { "Showing " (GROUPS_MAX) " of " (matrix.names.len()) " " (plural) ". Choose a coarser level, then a cell of it." } }
-        (table(visit, &matrix, measure, by, &caption))
+        (table(request, &matrix, measure, by, &caption))
         (legend(measure))
     })
 }
 
-fn table(visit: &Visit, matrix: &Matrix, measure: Measure, by: &str, caption: &str) -> Markup {
+fn table(request: &RequestContext, matrix: &Matrix, measure: Measure, by: &str, caption: &str) -> Markup {
     let names = &matrix.names[..matrix.names.len().min(GROUPS_MAX)];
     html! {
         div.scroll tabindex="0" role="region" aria-label=(caption) {
@@ -99,21 +99,21 @@ fn table(visit: &Visit, matrix: &Matrix, measure: Measure, by: &str, caption: &s
                 thead { tr { th scope="col" { "from \\ to" } @for name in names { th scope="col" { (visible(name)) } } } }
                 tbody { @for (source, row) in names.iter().zip(&matrix.cells) { tr {
                     th scope="row" { (visible(source)) }
-                    @for (target, cell) in names.iter().zip(row) { (drawn(visit, (source, target), *cell, measure, by)) }
+                    @for (target, cell) in names.iter().zip(row) { (drawn(request, (source, target), *cell, measure, by)) }
                 } } }
             }
         }
     }
 }
 
-fn drawn(visit: &Visit, (source, target): (&String, &String), cell: Cell, measure: Measure, by: &str) -> Markup {
+fn drawn(request: &RequestContext, (source, target): (&String, &String), cell: Cell, measure: Measure, by: &str) -> Markup {
     let (_, title, unit) = measure.named();
     let link = match by {
-        "node" => visit.link(PAIR, &[("source", source), ("target", target)]),
+        "node" => request.link(PAIR, &[("source", source), ("target", target)]),
         _ => {
-            let (finer, kind) = (if by == "zone" { "rack" } else { "node" }, visit.get("kind").unwrap_or_default());
+            let (finer, kind) = (if by == "zone" { "rack" } else { "node" }, request.get("kind").unwrap_or_default());
             let drawing = [("by", finer), ("show", measure.named().0), ("kind", kind)];
-            visit.link(PATH, &[drawing, [("within", by), ("source", source), ("target", target)]].concat())
+            request.link(PATH, &[drawing, [("within", by), ("source", source), ("target", target)]].concat())
         }
     };
     let (class, words) = match cell {
@@ -150,14 +150,14 @@ fn legend(measure: Measure) -> Markup {
 
 /// Loss is directional: loss from one node to another is known from both nodes' probes, forward and reverse. Only a
 /// node's own measurements show that it is reporting.
-fn sql(visit: &Visit, group: &str, measure: Measure) -> String {
+fn sql(request: &RequestContext, group: &str, measure: Measure) -> String {
     let of = |side: &str| group.replace(":side", side);
-    let kind = visit.get("kind").map_or_else(String::new, |kind| format!(" and kind = {}", super::quoted(kind)));
-    let selected = selection(visit).map_or_else(String::new, |(group, source, target)| {
+    let kind = request.get("kind").map_or_else(String::new, |kind| format!(" and kind = {}", super::quoted(kind)));
+    let selected = selection(request).map_or_else(String::new, |(group, source, target)| {
         let groups = format!("({}, {})", super::quoted(source), super::quoted(target));
         ["source", "target"].map(|side| format!(" and {} in {groups}", group.replace(":side", side))).concat()
     });
-    let condition = format!("{}{kind}{selected}", visit.range.condition("timestamp"));
+    let condition = format!("{}{kind}{selected}", request.range.condition("timestamp"));
     let (value, from) = match measure {
         Measure::Median => ("sketch_quantile(sketch_merge(sketch), 0.5) / 1000", "pings"),
         Measure::P99 => ("sketch_quantile(sketch_merge(sketch), 0.99) / 1000", "pings"),

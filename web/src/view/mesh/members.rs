@@ -1,21 +1,21 @@
 //! Changes of membership: which nodes joined, left or were lost, when, and how many agents saw it.
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::part::block;
 use crate::part::table::Table;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::Markup;
 
 /// Rows of the table; the newest come first.
 const CHANGES_MAX: usize = 20;
 
-pub(super) async fn part(visit: &Visit) -> Result<Markup, Fault> {
+pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> {
     let sql = format!(
         "select fields['node'] as node, fields['state'] as state, min(timestamp) as first_seen, max(timestamp) as last_seen, \
            count(distinct hostname) as seen_by \
          from messages where {} and logger = 'mesh' and type = 'mesh.node' group by 1, 2 order by 4 desc, 1 limit {CHANGES_MAX}",
-        visit.range.condition("timestamp")
+        request.range.condition("timestamp")
     );
-    let rows = visit.ask(&sql).await?;
+    let rows = request.query(&sql).await?;
     if rows.is_empty() {
         return Ok(block::empty("No node joined, left or was lost in this time range.", ""));
     }

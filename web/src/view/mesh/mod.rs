@@ -10,9 +10,9 @@ mod pair;
 mod pattern;
 mod verdicts;
 
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::site::Site;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use axum::Router;
 use axum::routing::get;
 use maud::html;
@@ -24,22 +24,22 @@ pub(crate) fn routes() -> Router<Site> {
     Router::new().route(PATH, get(show)).route(PAIR, get(pair::show))
 }
 
-async fn show(visit: Visit) -> Page {
-    let mut page = visit.page("Mesh");
-    page.now(heat::form(&visit));
-    let asking = visit.clone();
+async fn show(request: RequestContext) -> Page {
+    let mut page = request.page("Mesh");
+    page.now(heat::form(&request));
+    let asking = request.clone();
     page.later("From and to", async move { heat::part(&asking).await });
-    let asking = visit.clone();
+    let asking = request.clone();
     page.later("Verdicts", async move { verdicts::part(&asking, None).await });
-    let asking = visit.clone();
+    let asking = request.clone();
     page.later("Membership", async move { members::part(&asking).await });
-    page.later("What the agents cost", async move { cost::part(&visit).await });
+    page.later("What the agents cost", async move { cost::part(&request).await });
     page.now(html! { p.note { "Rows of " code { "pings" } ": see them in " a href=(visit_explore()) { "Explore" } "." } });
     page
 }
 
 fn visit_explore() -> String {
-    crate::visit::address("/explore", [("sql", "select * from pings where timestamp >= :from order by timestamp desc limit 100")].into_iter())
+    crate::request::address("/explore", [("sql", "select * from pings where timestamp >= :from order by timestamp desc limit 100")].into_iter())
 }
 
 /// Quotes a string as a SQL literal.

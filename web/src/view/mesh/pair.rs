@@ -1,12 +1,12 @@
 //! A node pair: probes over time in both directions, individual probes, and what both hosts logged and did meanwhile.
 use super::{PATH, quoted, verdicts};
-use crate::ask::Fault;
-use crate::page::Page;
+use crate::query::ViewError;
+use crate::view::page::Page;
 use crate::part::block;
 use crate::part::pivot::{Missing, Pivot};
 use crate::part::table::Table;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use axum::http::StatusCode;
 use maud::{Markup, html};
 use metlog_query::filter::term;
@@ -16,34 +16,34 @@ const BUCKETS: i64 = 100;
 /// Maximum rows per table.
 const ROWS_MAX: usize = 50;
 
-pub(super) async fn show(visit: Visit) -> Page {
-    let named = |name: &str| visit.get(name).map(str::to_owned);
+pub(super) async fn show(request: RequestContext) -> Page {
+    let named = |name: &str| request.get(name).map(str::to_owned);
     let (Some(source), Some(target)) = (named("source"), named("target")) else {
-        let mut page = visit.page("Pair of nodes");
+        let mut page = request.page("Pair of nodes");
         page.status(StatusCode::BAD_REQUEST);
         page.now(block::empty("Which pair?", "Choose a cell of the heat map by node."));
         return page;
     };
-    let mut page = visit.page(format!("{source} and {target}"));
-    page.now(links(&visit, &source, &target));
+    let mut page = request.page(format!("{source} and {target}"));
+    page.now(links(&request, &source, &target));
     page.begin("grid");
     for (title, value, unit) in [
         ("Lost", "100.0 * sum(lost_forward + lost_reverse + lost_unknown + refused) / nullif(sum(sent), 0)", "%"),
         ("99th percentile of round trips", "sketch_quantile(sketch_merge(sketch), 0.99) / 1000", "ms"),
     ] {
-        let (asking, pair) = (visit.clone(), both(&source, &target));
+        let (asking, pair) = (request.clone(), both(&source, &target));
         page.later(title, async move { course(&asking, &pair, title, value, unit).await });
     }
     page.end();
-    let (asking, pair) = (visit.clone(), (source.clone(), target.clone()));
+    let (asking, pair) = (request.clone(), (source.clone(), target.clone()));
     page.later("Verdicts", async move { verdicts::part(&asking, Some((&pair.0, &pair.1))).await });
-    let (asking, pair) = (visit.clone(), both(&source, &target));
+    let (asking, pair) = (request.clone(), both(&source, &target));
     page.later("In each direction", async move { directions(&asking, &pair).await });
-    let (asking, pair) = (visit.clone(), both(&source, &target));
+    let (asking, pair) = (request.clone(), both(&source, &target));
     page.later("Probes", async move { probes(&asking, &pair).await });
     let hosts = format!("hostname in ({}, {})", quoted(&source), quoted(&target));
     page.begin("grid");
-    let (asking, of) = (visit.clone(), hosts.clone());
+    let (asking, of) = (request.clone(), hosts.clone());
     page.later("Messages of both hosts", async move {
         let sql = "select timestamp, hostname, severity, type, logger, payload from messages";
         list(&asking, sql, &of, "Messages of both hosts").await
@@ -51,7 +51,7 @@ pub(super) async fn show(visit: Visit) -> Page {
     let of = format!("coalesce(resource_attributes['host.name'], '') in ({}, {})", quoted(&source), quoted(&target));
     page.later("Spans of both hosts", async move {
         let sql = "select timestamp, service, name, duration_nanos / 1000000.0 as ms, status, trace_id from spans";
-        list(&visit, sql, &of, "Spans of both hosts").await
+        list(&request, sql, &of, "Spans of both hosts").await
     });
     page.end();
     page
@@ -62,62 +62,62 @@ fn both(source: &str, target: &str) -> String {
     format!("((source = {source} and target = {target}) or (source = {target} and target = {source}))")
 }
 
-fn links(visit: &Visit, source: &str, target: &str) -> Markup {
-    let messages = |host: &str| visit.link("/messages", &[("filter", &term("hostname", "=", host))]);
+fn links(request: &RequestContext, source: &str, target: &str) -> Markup {
+    let messages = |host: &str| request.link("/messages", &[("filter", &term("hostname", "=", host))]);
     html! {
-        p { a href=(visit.link(PATH, &[("by", "node")])) { "← Mesh" } }
+        p { a href=(request.link(PATH, &[("by", "node")])) { "← Mesh" } }
         p.actions {
-            a.button href=(visit.here_with(&[("source", target), ("target", source)])) { "The other way round" }
+            a.button href=(request.here_with(&[("source", target), ("target", source)])) { "The other way round" }
             a.button href=(messages(source)) { "Messages of " (visible(source)) }
             a.button href=(messages(target)) { "Messages of " (visible(target)) }
         }
     }
 }
 
-async fn course(visit: &Visit, pair: &str, title: &str, value: &str, unit: &str) -> Result<Markup, Fault> {
-    let condition = format!("{} and {pair}", visit.range.condition("timestamp"));
-    let interval = visit.ask(&format!("select max(interval_seconds) from pings where {condition}")).await?;
+async fn course(request: &RequestContext, pair: &str, title: &str, value: &str, unit: &str) -> Result<Markup, ViewError> {
+    let condition = format!("{} and {pair}", request.range.condition("timestamp"));
+    let interval = request.query(&format!("select max(interval_seconds) from pings where {condition}")).await?;
     let interval = interval.iter().next().and_then(|row| row.first()?.number()).unwrap_or_default();
     // An empty bucket is a gap, so buckets must be at least as long as the interval between rows.
-    let bucket = visit.range.bucket_seconds(BUCKETS).max(interval.ceil() as i64);
+    let bucket = request.range.bucket_seconds(BUCKETS).max(interval.ceil() as i64);
     let sql = format!(
         "select time_bucket(interval '{bucket} seconds', timestamp) as at, source || ' → ' || target || ' ' || kind as what, {value} as value \
          from pings where {condition} group by 1, 2"
     );
-    let rows = visit.ask(&sql).await?;
+    let rows = request.query(&sql).await?;
     // Leave gaps where nothing was measured: an outage must not look like a straight line.
     let pivot = Pivot { time: "at", name: Some("what"), values: vec!["value"], bucket_seconds: bucket, missing: Missing::Gap };
-    let mut chart = pivot.chart(&rows, &visit.range)?;
+    let mut chart = pivot.chart(&rows, &request.range)?;
     (chart.caption, chart.unit) = (title.to_owned(), unit.to_owned());
     Ok(html! { (block::partial(rows.partial.as_deref())) (chart.show()) })
 }
 
-async fn directions(visit: &Visit, pair: &str) -> Result<Markup, Fault> {
+async fn directions(request: &RequestContext, pair: &str) -> Result<Markup, ViewError> {
     let sql = format!(
         "select source, target, kind, sum(sent) as sent, sum(received) as received, sum(lost_forward) as lost_forward, \
            sum(lost_reverse) as lost_reverse, sum(lost_unknown) as lost_unknown, sum(refused) as refused, sum(host_late) as host_late, \
            sum(syn_retransmits) as syn_retransmits, min(rtt_min) as rtt_min_us, \
            sketch_quantile(sketch_merge(sketch), 0.5) as rtt_p50_us, sketch_quantile(sketch_merge(sketch), 0.99) as rtt_p99_us, max(rtt_max) as rtt_max_us \
          from pings where {} and {pair} group by 1, 2, 3 order by 1, 2, 3",
-        visit.range.condition("timestamp")
+        request.range.condition("timestamp")
     );
-    Ok(Table::new(&visit.ask(&sql).await?, "Totals in each direction").show())
+    Ok(Table::new(&request.query(&sql).await?, "Totals in each direction").show())
 }
 
-async fn probes(visit: &Visit, pair: &str) -> Result<Markup, Fault> {
+async fn probes(request: &RequestContext, pair: &str) -> Result<Markup, ViewError> {
     let sql = format!(
         "select timestamp, source, target, kind, source_port, outcome, rtt as rtt_us, syn_retransmits, host_late, source_late, target_late \
          from probes where {} and {pair} order by timestamp desc limit {ROWS_MAX}",
-        visit.range.condition("timestamp")
+        request.range.condition("timestamp")
     );
-    let rows = visit.ask(&sql).await?;
+    let rows = request.query(&sql).await?;
     Ok(html! {
         p.note { "Every lost, refused or late probe, and a sample of the others; the newest " (ROWS_MAX) "." }
         (Table::new(&rows, "Single probes").show())
     })
 }
 
-async fn list(visit: &Visit, sql: &str, of: &str, caption: &str) -> Result<Markup, Fault> {
-    let sql = format!("{sql} where {} and {of} order by timestamp desc limit {ROWS_MAX}", visit.range.condition("timestamp"));
-    Ok(Table::new(&visit.ask(&sql).await?, caption).show())
+async fn list(request: &RequestContext, sql: &str, of: &str, caption: &str) -> Result<Markup, ViewError> {
+    let sql = format!("{sql} where {} and {of} order by timestamp desc limit {ROWS_MAX}", request.range.condition("timestamp"));
+    Ok(Table::new(&request.query(&sql).await?, caption).show())
 }

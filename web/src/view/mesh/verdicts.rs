@@ -1,11 +1,11 @@
 //! The verdict timeline: the built-in report, with each subject shown from its first window to its last.
 use crate::alert::Rule;
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::cell::time;
 use crate::parameter::{Value, fill, of_range};
 use crate::part::block;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 
@@ -32,17 +32,17 @@ struct Blamed {
 }
 
 /// All verdicts in the time range. If a pair is given, pair and node verdicts are limited to those two nodes.
-pub(super) async fn part(visit: &Visit, pair: Option<(&str, &str)>) -> Result<Markup, Fault> {
-    let seconds = (visit.range.end - visit.range.start) / 1_000_000;
+pub(super) async fn part(request: &RequestContext, pair: Option<(&str, &str)>) -> Result<Markup, ViewError> {
+    let seconds = (request.range.end - request.range.start) / 1_000_000;
     let window = WINDOWS.into_iter().find(|(most, _)| seconds <= *most).map_or(60, |(_, window)| window);
-    let whole = timeline(visit, pair, visit.range.start, window).await;
-    let start = visit.range.end - RECENT_MINUTES * 60_000_000;
+    let whole = timeline(request, pair, request.range.start, window).await;
+    let start = request.range.end - RECENT_MINUTES * 60_000_000;
     match whole {
         // A long fault on all pairs can exceed a query's limits, just when the verdict is needed most.
-        Err(fault) if start > visit.range.start => {
-            let recent = timeline(visit, pair, start, 60).await?;
+        Err(error) if start > request.range.start => {
+            let recent = timeline(request, pair, start, 60).await?;
             Ok(html! {
-                p.banner.warn { "Showing only the last " (RECENT_MINUTES) " minutes. The whole time range failed: " (visible(&fault.message)) }
+                p.banner.warn { "Showing only the last " (RECENT_MINUTES) " minutes. The whole time range failed: " (visible(&error.message)) }
                 (recent)
             })
         }
@@ -51,8 +51,8 @@ pub(super) async fn part(visit: &Visit, pair: Option<(&str, &str)>) -> Result<Ma
 }
 
 /// The verdicts from `start` (µs since 1970 UTC) to the end of the time range, in windows of so many seconds.
-async fn timeline(visit: &Visit, pair: Option<(&str, &str)>, start: i64, window: i64) -> Result<Markup, Fault> {
-    let rows = visit.ask(&sql(visit, start, window)?).await?;
+async fn timeline(request: &RequestContext, pair: Option<(&str, &str)>, start: i64, window: i64) -> Result<Markup, ViewError> {
+    let rows = request.query(&sql(request, start, window)?).await?;
     let mut blamed: BTreeMap<(String, String, String), Blamed> = BTreeMap::new();
     for row in rows.iter() {
         let [at, verdict, level, subject, confidence, sent, lost, _, evidence] = row.as_slice() else { continue };
@@ -72,7 +72,7 @@ async fn timeline(visit: &Visit, pair: Option<(&str, &str)>, start: i64, window:
         known.lost += lost.number().unwrap_or_default();
         known.sent += sent.number().unwrap_or_default();
     }
-    let report = visit.link_with_range("/reports/mesh-verdicts", &[]);
+    let report = request.link_with_range("/reports/mesh-verdicts", &[]);
     if blamed.is_empty() {
         return Ok(html! {
             (block::empty("Nothing is to blame in the closed windows of this time range.", "A window is closed 30 seconds after its end."))
@@ -90,7 +90,7 @@ async fn timeline(visit: &Visit, pair: Option<(&str, &str)>, start: i64, window:
                 th.n scope="col" { "confidence" } th.n scope="col" { "affected, %" } th scope="col" { "evidence" }
             } }
             tbody { @for ((verdict, level, subject), found) in &blamed { tr {
-                td.t { (time(found.first)) (course(visit, found, window)) }
+                td.t { (time(found.first)) (course(request, found, window)) }
                 td.t { (time(found.last + window * 1_000_000)) }
                 td { span.badge.bad[verdict != "host"].warn[verdict == "host"] { (visible(&verdict.replace('_', " "))) } }
                 td { @if level != "spine" { (visible(level)) " " } strong { (visible(subject)) } }
@@ -104,11 +104,11 @@ async fn timeline(visit: &Visit, pair: Option<(&str, &str)>, start: i64, window:
 }
 
 /// The time range as a bar, filled in the windows that have the verdict.
-fn course(visit: &Visit, found: &Blamed, window: i64) -> Markup {
-    let percent = |micros: i64| format!("{:.2}", 100.0 * micros as f64 / (visit.range.end - visit.range.start).max(1) as f64);
+fn course(request: &RequestContext, found: &Blamed, window: i64) -> Markup {
+    let percent = |micros: i64| format!("{:.2}", 100.0 * micros as f64 / (request.range.end - request.range.start).max(1) as f64);
     html! {
         svg.track viewBox="0 0 100 8" preserveAspectRatio="none" shape-rendering="crispEdges" aria-hidden="true" {
-            @for at in &found.windows { rect.fill x=(percent(at - visit.range.start)) y="0" width=(percent(window * 1_000_000)) height="8" {} }
+            @for at in &found.windows { rect.fill x=(percent(at - request.range.start)) y="0" width=(percent(window * 1_000_000)) height="8" {} }
         }
     }
 }
@@ -124,10 +124,10 @@ fn concerns(level: &str, subject: &str, source: &str, target: &str) -> bool {
     }
 }
 
-fn sql(visit: &Visit, start: i64, window: i64) -> Result<String, Fault> {
-    let broken = || Fault::new("the shipped report of verdicts is no rule");
-    let rule = Rule::read("mesh-verdicts", REPORT).map_err(|error| Fault::new(error.message))?.ok_or_else(broken)?;
-    let mut range = visit.range.clone();
+fn sql(request: &RequestContext, start: i64, window: i64) -> Result<String, ViewError> {
+    let broken = || ViewError::new("the shipped report of verdicts is no rule");
+    let rule = Rule::read("mesh-verdicts", REPORT).map_err(|error| ViewError::new(error.message))?.ok_or_else(broken)?;
+    let mut range = request.range.clone();
     range.start = start;
     let mut values = of_range(&range);
     values.push(("window".to_owned(), Value::Seconds(window)));

@@ -4,13 +4,13 @@
 //! since a field may have as many values as there are messages.
 use crate::part::search::Search;
 use super::rows::toggled;
-use crate::ask::{Fault, ResultSet};
+use crate::query::{ViewError, ResultSet};
 use crate::number::grouped;
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::part::bars::track;
 use crate::part::block;
 use crate::text::{visible, visible_plain};
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use futures::join;
 use maud::{Markup, html};
 use metlog_schemas::wire::Severity;
@@ -28,27 +28,27 @@ const GROUPS_MAX: usize = 5_000;
 const VALUE_CHARACTERS_MAX: usize = 60;
 const COLUMNS: [&str; 4] = ["type", "logger", "severity", "hostname"];
 
-pub(super) fn part(page: &mut Page, visit: &Visit, search: &Search) {
-    let (asking, searching) = (visit.clone(), search.clone());
+pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
+    let (asking, searching) = (request.clone(), search.clone());
     page.later("Fields", async move {
         let (columns, tokens, fields) = join!(columns(&asking, &searching), tokens(&asking, &searching), fields(&asking, &searching));
-        Ok(html! { @for part in [columns, tokens, fields] { (part.unwrap_or_else(|fault| block::fault(&fault))) } })
+        Ok(html! { @for part in [columns, tokens, fields] { (part.unwrap_or_else(|error| block::error(&error))) } })
     });
 }
 
-async fn columns(visit: &Visit, search: &Search) -> Result<Markup, Fault> {
+async fn columns(request: &RequestContext, search: &Search) -> Result<Markup, ViewError> {
     let list = COLUMNS.join(", ");
     let sql = format!(
         "select {list}, count(*) as n from messages where {} group by {list} order by n desc limit {GROUPS_MAX}",
-        search.condition(visit)
+        search.condition(request)
     );
-    let rows = visit.ask(&sql).await?;
+    let rows = request.query(&sql).await?;
     let is_cut = rows.len() == GROUPS_MAX;
     let each = COLUMNS.iter().enumerate().map(|(at, column)| (*column, counted(&rows, at, COLUMNS.len())));
     let each: Vec<_> = each.collect();
     Ok(html! {
         @if is_cut { p.note { "Too many combinations: counts cover the most frequent " (grouped(GROUPS_MAX as u64)) "." } }
-        @for (column, values) in &each { (list_of(visit, search, column, values, values.len())) }
+        @for (column, values) in &each { (list_of(request, search, column, values, values.len())) }
     })
 }
 
@@ -63,24 +63,24 @@ fn counted(rows: &ResultSet, column: usize, count: usize) -> Vec<(String, u64)> 
     values
 }
 
-async fn tokens(visit: &Visit, search: &Search) -> Result<Markup, Fault> {
+async fn tokens(request: &RequestContext, search: &Search) -> Result<Markup, ViewError> {
     let sql = format!(
         "select token, count(*) as n from (select unnest(tokens) as token from messages where {}) \
          group by token order by n desc, token limit {GROUPS_MAX}",
-        search.condition(visit)
+        search.condition(request)
     );
-    let rows = visit.ask(&sql).await?;
+    let rows = request.query(&sql).await?;
     let values = counted(&rows, 0, 1);
-    Ok(if values.is_empty() { html! {} } else { list_of(visit, search, "token", &values, values.len()) })
+    Ok(if values.is_empty() { html! {} } else { list_of(request, search, "token", &values, values.len()) })
 }
 
-async fn fields(visit: &Visit, search: &Search) -> Result<Markup, Fault> {
+async fn fields(request: &RequestContext, search: &Search) -> Result<Markup, ViewError> {
     let sql = format!(
         "select entry['key'] as k, entry['value'] as v, count(*) as n from (select unnest(map_entries(fields)) as entry from \
          (select fields from messages where {} order by timestamp desc limit {SAMPLE})) group by 1, 2 order by n desc limit {GROUPS_MAX}",
-        search.condition(visit)
+        search.condition(request)
     );
-    let rows = visit.ask(&sql).await?;
+    let rows = request.query(&sql).await?;
     let mut of_key: HashMap<String, Vec<(String, u64)>> = HashMap::new();
     for row in rows.iter() {
         let count = row[2].number().unwrap_or_default() as u64;
@@ -93,26 +93,26 @@ async fn fields(visit: &Visit, search: &Search) -> Result<Markup, Fault> {
     Ok(html! {
         @if count > 0 { p.note.apart { "Fields in the newest " (grouped(SAMPLE)) " messages:" } }
         @for (key, values) in keys.iter().take(FIELDS_MAX) {
-            (list_of(visit, search, &format!("fields.{key}"), values, values.len()))
+            (list_of(request, search, &format!("fields.{key}"), values, values.len()))
         }
         @if count > FIELDS_MAX { p.note { (count - FIELDS_MAX) " more" } }
     })
 }
 
 /// One column: expanded if it has few values, collapsed if it has many.
-fn list_of(visit: &Visit, search: &Search, column: &str, values: &[(String, u64)], distinct: usize) -> Markup {
+fn list_of(request: &RequestContext, search: &Search, column: &str, values: &[(String, u64)], distinct: usize) -> Markup {
     let most = values.first().map_or(1, |(_, n)| *n).max(1) as f64;
     let shown = column.strip_prefix("fields.").unwrap_or(column);
     let listed = if column == "token" { "tokens" } else { column };
     html! {
         details.facet open[!column.starts_with("fields.")] {
             summary { span.name { (visible(shown)) } span.note { (grouped(distinct as u64)) } }
-            a.column href=(visit.here_with(&[("columns", &toggled(visit, listed)), ("skip", "")])) { "column" }
+            a.column href=(request.here_with(&[("columns", &toggled(request, listed)), ("skip", "")])) { "column" }
             ul { @for (value, count) in values.iter().take(VALUES_MAX) { li {
-                a.in href=(search.with(visit, column, "=", value)) title=(format!("Only {}", visible_plain(&label(column, value)))) {
+                a.in href=(search.with(request, column, "=", value)) title=(format!("Only {}", visible_plain(&label(column, value)))) {
                     span.value { (value_of(column, value)) } span.count { (grouped(*count)) } (track(*count as f64 / most))
                 }
-                a.out href=(search.with(visit, column, "!=", value)) title=(format!("Without {}", visible_plain(&label(column, value)))) { "−" span.sr { " Without " (visible_plain(&label(column, value))) } }
+                a.out href=(search.with(request, column, "!=", value)) title=(format!("Without {}", visible_plain(&label(column, value)))) { "−" span.sr { " Without " (visible_plain(&label(column, value))) } }
             } } }
             @if values.len() > VALUES_MAX { p.note { (grouped((values.len() - VALUES_MAX) as u64)) " more" } }
         }

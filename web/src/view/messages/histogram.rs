@@ -1,12 +1,12 @@
 //! Message counts over time, by type or severity. Dragging selects a range.
 use crate::part::search::Search;
-use crate::ask::{Fault, ResultSet};
+use crate::query::{ViewError, ResultSet};
 use crate::number::grouped;
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::part::block;
 use crate::part::chart::{Chart, Series, Shape};
 use crate::part::pivot::{Missing, Pivot};
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_schemas::wire::Severity;
 
@@ -14,26 +14,26 @@ const BUCKETS: i64 = 90;
 /// Maximum series shown individually; the rest are merged into one.
 const SERIES_MAX: usize = 7;
 
-pub(super) fn part(page: &mut Page, visit: &Visit, search: &Search) {
-    let by = if visit.get("by") == Some("severity") { "severity" } else { "type" };
+pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
+    let by = if request.get("by") == Some("severity") { "severity" } else { "type" };
     let choice = html! {
         span.switch { @for other in ["type", "severity"] {
-            a href=(visit.here_with(&[("by", other)])) aria-current=[(other == by).then_some("true")] { "by " (other) }
+            a href=(request.here_with(&[("by", other)])) aria-current=[(other == by).then_some("true")] { "by " (other) }
         } }
     };
-    let (asking, condition) = (visit.clone(), search.condition(visit));
+    let (asking, condition) = (request.clone(), search.condition(request));
     page.card("Over time", choice, async move { over_time(&asking, &condition, by).await });
 }
 
-async fn over_time(visit: &Visit, condition: &str, by: &'static str) -> Result<Markup, Fault> {
-    let bucket = visit.range.bucket_seconds(BUCKETS);
+async fn over_time(request: &RequestContext, condition: &str, by: &'static str) -> Result<Markup, ViewError> {
+    let bucket = request.range.bucket_seconds(BUCKETS);
     let sql = format!(
         "select time_bucket(interval '{bucket} seconds', timestamp) as at, {by}, count(*) as messages from messages \
          where {condition} group by 1, 2"
     );
-    let rows = visit.ask(&sql).await?;
+    let rows = request.query(&sql).await?;
     let total: f64 = rows.iter().filter_map(|row| row[2].number()).sum();
-    let chart = chart(visit, &rows, bucket, by)?;
+    let chart = chart(request, &rows, bucket, by)?;
     Ok(html! {
         (block::partial(rows.partial.as_deref()))
         @if total > 0.0 {
@@ -43,10 +43,10 @@ async fn over_time(visit: &Visit, condition: &str, by: &'static str) -> Result<M
     })
 }
 
-fn chart(visit: &Visit, rows: &ResultSet, bucket: i64, by: &'static str) -> Result<Chart, Fault> {
+fn chart(request: &RequestContext, rows: &ResultSet, bucket: i64, by: &'static str) -> Result<Chart, ViewError> {
     let pivot =
         Pivot { time: "at", name: Some(by), values: vec!["messages"], bucket_seconds: bucket, missing: Missing::Zero };
-    let mut chart = pivot.chart(rows, &visit.range)?;
+    let mut chart = pivot.chart(rows, &request.range)?;
     match by {
         "severity" => {
             // Most severe first.

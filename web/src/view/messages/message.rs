@@ -1,5 +1,5 @@
 //! A message as the page reads it from a result, and how its columns are shown.
-use crate::ask::{Fault, ResultSet};
+use crate::query::{ViewError, ResultSet};
 use crate::cell::{Cell, time};
 use crate::text::{cell, visible};
 use arrow::array::{AsArray, RecordBatch};
@@ -33,9 +33,9 @@ pub(super) struct Message {
 const PLAIN: [&str; 8] = ["type", "logger", "severity", "hostname", "pid", "payload", "received_at", "env_version"];
 
 /// All rows.
-pub(super) fn of(rows: &ResultSet) -> Result<Vec<Message>, Fault> {
+pub(super) fn of(rows: &ResultSet) -> Result<Vec<Message>, ViewError> {
     let each = rows.batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |row| read(batch, row)));
-    each.collect::<Option<_>>().ok_or_else(|| Fault::new("the result does not have the columns of `messages`"))
+    each.collect::<Option<_>>().ok_or_else(|| ViewError::new("the result does not have the columns of `messages`"))
 }
 
 fn read(batch: &RecordBatch, row: usize) -> Option<Message> {

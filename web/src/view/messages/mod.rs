@@ -8,9 +8,9 @@ mod message;
 mod row;
 mod rows;
 
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::site::Site;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use axum::Router;
 use axum::routing::get;
 use crate::part::search::Search;
@@ -22,19 +22,19 @@ pub(crate) fn routes() -> Router<Site> {
     Router::new().route(PATH, get(show)).route(ROW, get(row::show)).route("/messages/row/fields", get(row::alone))
 }
 
-async fn show(visit: Visit) -> Page {
-    let mut page = visit.page("Messages");
+async fn show(request: RequestContext) -> Page {
+    let mut page = request.page("Messages");
     page.script("messages.js");
-    let search = Search::of(&visit, PATH);
-    page.now(search.form(&visit));
+    let search = Search::of(&request, PATH);
+    page.now(search.form(&request));
     if search.error.is_some() {
         return page;
     }
     // In send order: the rows do not wait for the histogram, which the style sheet puts above them.
     page.begin("messages");
-    rows::part(&mut page, &visit, &search);
-    histogram::part(&mut page, &visit, &search);
-    fields::part(&mut page, &visit, &search);
+    rows::part(&mut page, &request, &search);
+    histogram::part(&mut page, &request, &search);
+    fields::part(&mut page, &request, &search);
     page.end();
     page
 }

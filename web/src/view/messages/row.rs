@@ -2,13 +2,13 @@
 use crate::part::search::Search;
 use super::message::{self, Message, SELECTED};
 use super::{PATH, rows};
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::cell::time;
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::part::block;
 use crate::range::timestamp;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use axum::response::{Html, IntoResponse, Response};
 use maud::{Markup, html};
 use metlog_query::filter::Filter;
@@ -25,63 +25,63 @@ const AROUND_MICROS: i64 = 3_600 * 1_000_000;
 const OF: [(&str, &str); 3] =
     [("process", "same process"), ("logger", "same logger"), ("all", "all messages")];
 
-pub(super) async fn show(visit: Visit) -> Page {
-    let mut page = visit.page("Message");
+pub(super) async fn show(request: RequestContext) -> Page {
+    let mut page = request.page("Message");
     page.script("messages.js");
-    let search = Search::of(&visit, PATH);
-    page.now(html! { p { a href=(rows::back(&visit, &search)) { "← All messages" } } });
-    let (asking, searching) = (visit.clone(), search.clone());
+    let search = Search::of(&request, PATH);
+    page.now(html! { p { a href=(rows::back(&request, &search)) { "← All messages" } } });
+    let (asking, searching) = (request.clone(), search.clone());
     page.later("Message", async move { Ok(fields(&asking, &searching, &find(&asking).await?)) });
-    let chosen = chosen(&visit);
+    let chosen = chosen(&request);
     let choice = html! {
         span.switch { @for (name, words) in OF {
-            a href=(visit.here_with(&[("context", name)])) aria-current=[(name == chosen).then_some("true")] { (words) }
+            a href=(request.here_with(&[("context", name)])) aria-current=[(name == chosen).then_some("true")] { (words) }
         } }
     };
     page.card("Context", choice, async move {
-        let message = find(&visit).await?;
-        around(&visit, &search, &message).await
+        let message = find(&request).await?;
+        around(&request, &search, &message).await
     });
     page
 }
 
 /// The message without the page frame, for expanding in the list.
-pub(super) async fn alone(visit: Visit) -> Response {
-    let search = Search::of(&visit, PATH);
-    let shown = match find(&visit).await {
-        Ok(message) => fields(&visit, &search, &message),
-        Err(fault) => block::fault(&fault),
+pub(super) async fn alone(request: RequestContext) -> Response {
+    let search = Search::of(&request, PATH);
+    let shown = match find(&request).await {
+        Ok(message) => fields(&request, &search, &message),
+        Err(error) => block::error(&error),
     };
     Html(shown.into_string()).into_response()
 }
 
-fn chosen(visit: &Visit) -> &'static str {
-    OF.iter().map(|(name, _)| *name).find(|name| visit.get("context") == Some(name)).unwrap_or(OF[0].0)
+fn chosen(request: &RequestContext) -> &'static str {
+    OF.iter().map(|(name, _)| *name).find(|name| request.get("context") == Some(name)).unwrap_or(OF[0].0)
 }
 
-async fn find(visit: &Visit) -> Result<Message, Fault> {
-    let at: i64 = visit.get("at").and_then(|at| at.parse().ok()).ok_or_else(|| Fault::new("`at` must be a message timestamp in µs"))?;
+async fn find(request: &RequestContext) -> Result<Message, ViewError> {
+    let at: i64 = request.get("at").and_then(|at| at.parse().ok()).ok_or_else(|| ViewError::new("`at` must be a message timestamp in µs"))?;
     let sql = format!("select {SELECTED} from messages where timestamp = {} limit {SAME_TIME_MAX}", timestamp(at));
-    let messages = message::of(&visit.ask(&sql).await?)?;
-    let id = visit.get("id").unwrap_or_default();
-    let gone = || Fault::new("message not found: it may have been deleted from the warehouse, or belong to a logger you cannot access");
+    let messages = message::of(&request.query(&sql).await?)?;
+    let id = request.get("id").unwrap_or_default();
+    let gone = || ViewError::new("message not found: it may have been deleted from the warehouse, or belong to a logger you cannot access");
     messages.into_iter().find(|message| message.id() == id).ok_or_else(gone)
 }
 
-fn fields(visit: &Visit, search: &Search, message: &Message) -> Markup {
+fn fields(request: &RequestContext, search: &Search, message: &Message) -> Markup {
     let filters = |column: &str, value: &str| html! {
         td.act {
-            a href=(search.with(visit, column, "=", value)) title="Filter for this value" { "+" span.sr { " filter for this value" } }
+            a href=(search.with(request, column, "=", value)) title="Filter for this value" { "+" span.sr { " filter for this value" } }
             " "
-            a href=(search.with(visit, column, "!=", value)) title="Filter out this value" { "−" span.sr { " filter out this value" } }
+            a href=(search.with(request, column, "!=", value)) title="Filter out this value" { "−" span.sr { " filter out this value" } }
         }
     };
     html! {
         div.message {
             pre.payload tabindex="0" { code { (lines(&message.text("payload"))) } }
             p.acts {
-                a href=(rows::address(visit, search, message, &message.id())) { "Permalink and context" }
-                @if let Some(trace) = message.trace() { " · " a.trace href=(visit.link(&format!("/traces/{trace}"), &[])) { "View trace" } }
+                a href=(rows::address(request, search, message, &message.id())) { "Permalink and context" }
+                @if let Some(trace) = message.trace() { " · " a.trace href=(request.link(&format!("/traces/{trace}"), &[])) { "View trace" } }
             }
             table.data.fields { tbody {
                 tr { th scope="row" { "timestamp" } td { (time(message.timestamp)) } td.act {} }
@@ -108,9 +108,9 @@ fn lines(payload: &str) -> Markup {
     }
 }
 
-async fn around(visit: &Visit, search: &Search, message: &Message) -> Result<Markup, Fault> {
+async fn around(request: &RequestContext, search: &Search, message: &Message) -> Result<Markup, ViewError> {
     let equal = |column: &str| Filter::equal(Table::Messages, column, &message.text(column)).map_or("true".to_owned(), |filter| filter.to_sql());
-    let columns: &[&str] = match chosen(visit) {
+    let columns: &[&str] = match chosen(request) {
         "all" => &[],
         "logger" => &["logger"],
         _ => &["logger", "hostname", "pid"],
@@ -125,13 +125,13 @@ async fn around(visit: &Visit, search: &Search, message: &Message) -> Result<Mar
         at = timestamp(at),
         before = AROUND + 1
     );
-    let rows = visit.ask(&sql).await?;
+    let rows = request.query(&sql).await?;
     let mut messages = message::of(&rows)?;
     messages.sort_by_key(|message| std::cmp::Reverse(message.timestamp));
     let plain = Search { filter: Filter::all(Table::Messages), ..search.clone() };
     Ok(html! {
         (block::partial(rows.partial.as_deref()))
-        (rows::table(visit, &plain, &messages, Some(&message.id())))
+        (rows::table(request, &plain, &messages, Some(&message.id())))
         p.note { "Up to " (AROUND) " messages before and after, within an hour." }
     })
 }

@@ -2,13 +2,13 @@
 use crate::part::search::Search;
 use super::message::{self, Message, SELECTED};
 use super::{PATH, ROW};
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::cell::time;
 use crate::number::iso;
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::part::block;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 
 /// Rows per page.
@@ -24,13 +24,13 @@ const OFFERED: [&str; 9] =
     ["severity", "type", "logger", "hostname", "pid", "tokens", "payload", "fields", "received_at"];
 
 /// The columns selected in the URL.
-pub(super) fn columns(visit: &Visit) -> Vec<&str> {
-    visit.get("columns").unwrap_or(USUAL).split(',').filter(|name| !name.is_empty()).take(COLUMNS_MAX).collect()
+pub(super) fn columns(request: &RequestContext) -> Vec<&str> {
+    request.get("columns").unwrap_or(USUAL).split(',').filter(|name| !name.is_empty()).take(COLUMNS_MAX).collect()
 }
 
 /// The value of `columns` with one column added or removed.
-pub(super) fn toggled(visit: &Visit, column: &str) -> String {
-    let mut columns = columns(visit);
+pub(super) fn toggled(request: &RequestContext, column: &str) -> String {
+    let mut columns = columns(request);
     match columns.iter().position(|other| *other == column) {
         Some(at) => drop(columns.remove(at)),
         None => {
@@ -42,19 +42,19 @@ pub(super) fn toggled(visit: &Visit, column: &str) -> String {
     if columns.is_empty() { "payload".to_owned() } else { columns.join(",") }
 }
 
-pub(super) fn part(page: &mut Page, visit: &Visit, search: &Search) {
-    let (asking, searching) = (visit.clone(), search.clone());
-    page.card("Rows", choice(visit), async move { rows(&asking, &searching).await });
+pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
+    let (asking, searching) = (request.clone(), search.clone());
+    page.card("Rows", choice(request), async move { rows(&asking, &searching).await });
 }
 
-fn choice(visit: &Visit) -> Markup {
-    let chosen = columns(visit);
+fn choice(request: &RequestContext) -> Markup {
+    let chosen = columns(request);
     html! {
         details.choice {
             summary { "Columns" }
             ul { @for column in OFFERED {
                 @let is_chosen = chosen.contains(&column);
-                li { a href=(visit.here_with(&[("columns", &toggled(visit, column))])) aria-current=[is_chosen.then_some("true")] {
+                li { a href=(request.here_with(&[("columns", &toggled(request, column))])) aria-current=[is_chosen.then_some("true")] {
                     @if is_chosen { "✓ " } @else { "+ " } (column)
                 } }
             } }
@@ -63,14 +63,14 @@ fn choice(visit: &Visit) -> Markup {
     }
 }
 
-async fn rows(visit: &Visit, search: &Search) -> Result<Markup, Fault> {
-    let skip: usize = visit.get("skip").and_then(|skip| skip.parse().ok()).unwrap_or(0).min(SKIP_MAX);
+async fn rows(request: &RequestContext, search: &Search) -> Result<Markup, ViewError> {
+    let skip: usize = request.get("skip").and_then(|skip| skip.parse().ok()).unwrap_or(0).min(SKIP_MAX);
     let sql = format!(
         "select {SELECTED} from messages where {} order by timestamp desc, received_at desc, payload limit {} offset {skip}",
-        search.condition(visit),
+        search.condition(request),
         ROWS + 1
     );
-    let rows = visit.ask(&sql).await?;
+    let rows = request.query(&sql).await?;
     let mut messages = message::of(&rows)?;
     let has_more = messages.len() > ROWS;
     messages.truncate(ROWS);
@@ -79,8 +79,8 @@ async fn rows(visit: &Visit, search: &Search) -> Result<Markup, Fault> {
     }
     Ok(html! {
         (block::partial(rows.partial.as_deref()))
-        (table(visit, search, &messages, None))
-        (pages(visit, skip, messages.len(), has_more))
+        (table(request, search, &messages, None))
+        (pages(request, skip, messages.len(), has_more))
     })
 }
 
@@ -93,11 +93,11 @@ fn nothing(skip: usize, search: &Search) -> Markup {
 }
 
 /// Links to newer and older pages. The range is pinned so that new messages do not shift the pages.
-fn pages(visit: &Visit, skip: usize, count: usize, has_more: bool) -> Markup {
-    let (from, to) = (iso(visit.range.start), iso(visit.range.end));
+fn pages(request: &RequestContext, skip: usize, count: usize, has_more: bool) -> Markup {
+    let (from, to) = (iso(request.range.start), iso(request.range.end));
     let turned = |skip: usize| {
         let skip = if skip == 0 { String::new() } else { skip.to_string() };
-        visit.here_with(&[("from", &from), ("to", &to), ("skip", &skip)])
+        request.here_with(&[("from", &from), ("to", &to), ("skip", &skip)])
     };
     html! {
         nav.pages aria-label="Pages" {
@@ -110,8 +110,8 @@ fn pages(visit: &Visit, skip: usize, count: usize, has_more: bool) -> Markup {
 }
 
 /// A table of messages. `this` is the id of the message in focus.
-pub(super) fn table(visit: &Visit, search: &Search, messages: &[Message], this: Option<&str>) -> Markup {
-    let columns = columns(visit);
+pub(super) fn table(request: &RequestContext, search: &Search, messages: &[Message], this: Option<&str>) -> Markup {
+    let columns = columns(request);
     html! {
         div.scroll tabindex="0" role="region" aria-label="Messages" {
             table.data.list {
@@ -120,7 +120,7 @@ pub(super) fn table(visit: &Visit, search: &Search, messages: &[Message], this: 
                 tbody { @for message in messages {
                     @let id = message.id();
                     tr class=[(this == Some(&id)).then_some("this")] {
-                        td.t { a.row href=(address(visit, search, message, &id)) { (time(message.timestamp)) } }
+                        td.t { a.row href=(address(request, search, message, &id)) { (time(message.timestamp)) } }
                         @for column in &columns { td class=(class(column)) { (message.show(column, &search.filter)) } }
                     }
                 } }
@@ -139,14 +139,14 @@ fn class(column: &str) -> &'static str {
 }
 
 /// The URL of one message, including the way back.
-pub(super) fn address(visit: &Visit, search: &Search, message: &Message, id: &str) -> String {
+pub(super) fn address(request: &RequestContext, search: &Search, message: &Message, id: &str) -> String {
     let at = message.timestamp.to_string();
-    let columns = visit.get("columns").unwrap_or_default();
-    visit.link(ROW, &[("at", &at), ("id", id), ("filter", &search.text), ("columns", columns)])
+    let columns = request.get("columns").unwrap_or_default();
+    request.link(ROW, &[("at", &at), ("id", id), ("filter", &search.text), ("columns", columns)])
 }
 
 /// The URL of the list.
-pub(super) fn back(visit: &Visit, search: &Search) -> String {
-    let columns = visit.get("columns").unwrap_or_default();
-    visit.link(PATH, &[("filter", &search.text), ("columns", columns)])
+pub(super) fn back(request: &RequestContext, search: &Search) -> String {
+    let columns = request.get("columns").unwrap_or_default();
+    request.link(PATH, &[("filter", &search.text), ("columns", columns)])
 }

@@ -3,7 +3,7 @@ use super::REJECTED;
 use crate::live::Status;
 use crate::number::counted;
 use crate::part::flow::{Loss, Stage, flow};
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 
 /// Senders with losses, in SQL.
@@ -11,9 +11,9 @@ pub(super) const SENDERS_WITH_LOSSES: &str =
     "select hostname, logger, pid, datagrams, lost, dropped, late, duplicates, last_seen\nfrom senders\nwhere lost > 0 or dropped > 0\norder by lost + dropped desc";
 
 /// The flow.
-pub(super) fn card(visit: &Visit, status: &Status) -> Markup {
+pub(super) fn card(request: &RequestContext, status: &Status) -> Markup {
     let ledger = &status.ledger;
-    let senders = || visit.link("/explore", &[("sql", SENDERS_WITH_LOSSES)]);
+    let senders = || request.link("/explore", &[("sql", SENDERS_WITH_LOSSES)]);
     let loss = |name, count, unit, meaning, link: String| Loss { name, count, unit, meaning, link, is_wait: false };
     let accepted = ledger.received.saturating_sub(ledger.rejected_sum() + ledger.dropped);
     let stages = [
@@ -33,7 +33,7 @@ pub(super) fn card(visit: &Visit, status: &Status) -> Markup {
             count: Some(ledger.received),
             meaning: "messages and statsd values",
             losses: vec![
-                loss("rejected", ledger.rejected_sum(), "messages", "invalid or not allowed", visit.link(REJECTED, &[])),
+                loss("rejected", ledger.rejected_sum(), "messages", "invalid or not allowed", request.link(REJECTED, &[])),
                 loss("dropped", ledger.dropped, "messages", "no space in the journal", "#journal".to_owned()),
             ],
         },

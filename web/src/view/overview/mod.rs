@@ -10,11 +10,11 @@ mod rates;
 mod state;
 
 use crate::cell::time;
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::part::block;
 use crate::site::Site;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use axum::Router;
 use axum::routing::get;
 use maud::html;
@@ -29,47 +29,47 @@ pub(crate) fn routes() -> Router<Site> {
     Router::new().route("/", get(show)).route(REJECTED, get(rejected))
 }
 
-async fn show(visit: Visit) -> Page {
-    let mut page = visit.page("Overview");
+async fn show(request: RequestContext) -> Page {
+    let mut page = request.page("Overview");
     page.refresh(REFRESH_SECONDS);
     // Counts across all loggers are shown only to users who may see all loggers.
-    let live = visit.site.live.clone().filter(|_| !visit.rights.is_restricted());
+    let live = request.site.live.clone().filter(|_| !request.rights.is_restricted());
     if let Some(live) = &live {
         let status = live.status();
-        page.now(state::banner(&visit, &status));
-        if let Some(alerts) = &visit.site.alerts {
+        page.now(state::banner(&request, &status));
+        if let Some(alerts) = &request.site.alerts {
             page.now(alerts::card(alerts));
         }
         if status.ledger.received == 0 {
             page.now(first::commands(&status));
         }
-        page.now(ledger::card(&visit, &status));
-    } else if visit.site.live.is_none() {
-        page.now(html! { p.note { "This server reads " code { (visit.site.warehouse) } " and does not receive messages." } });
+        page.now(ledger::card(&request, &status));
+    } else if request.site.live.is_none() {
+        page.now(html! { p.note { "This server reads " code { (request.site.warehouse) } " and does not receive messages." } });
     }
-    if visit.site.pool.is_some() {
-        rates::cards(&mut page, &visit);
+    if request.site.pool.is_some() {
+        rates::cards(&mut page, &request);
     }
     page.begin("grid three");
-    if visit.site.pool.is_some() {
-        rates::tables(&mut page, &visit);
+    if request.site.pool.is_some() {
+        rates::tables(&mut page, &request);
     }
     if let Some(live) = &live {
         let status = live.status();
         page.now(places::sinks(&status));
-        page.now(places::journal(&visit, &status));
+        page.now(places::journal(&request, &status));
     }
     page.end();
-    if let Some(live) = &visit.site.live {
-        page.now(places::senders(&visit, live.senders()));
+    if let Some(live) = &request.site.live {
+        page.now(places::senders(&request, live.senders()));
     }
     page
 }
 
 /// A sample of refused input, for tracking down a sender's mistake.
-async fn rejected(visit: Visit) -> Page {
-    let mut page = visit.page("Rejected input");
-    let Some(live) = visit.site.live.as_ref().filter(|_| !visit.rights.is_restricted()) else {
+async fn rejected(request: RequestContext) -> Page {
+    let mut page = request.page("Rejected input");
+    let Some(live) = request.site.live.as_ref().filter(|_| !request.rights.is_restricted()) else {
         page.now(block::empty("Nothing to show here.", "Rejected input is only available on a server that receives messages, and requires access to all loggers."));
         return page;
     };
@@ -87,7 +87,7 @@ async fn rejected(visit: Visit) -> Page {
         section.card {
             div.card-head { h2 { "Sample, newest first" } }
             // As at /api/rejected: raw input may hold anything.
-            @if !visit.rights.is_admin() { (block::empty("Only admins can see the sample.", "")) }
+            @if !request.rights.is_admin() { (block::empty("Only admins can see the sample.", "")) }
             @else if sample.is_empty() { (block::empty("No samples yet.", "The sample is cleared when the server restarts.")) } @else {
                 div.scroll tabindex="0" role="region" aria-label="Sample of rejected input" { table.data {
                     thead { tr { th scope="col" { "received" } th scope="col" { "reason" } th scope="col" { "from" } th scope="col" { "first bytes" } } }

@@ -6,7 +6,7 @@ use crate::part::bars::track;
 use crate::part::block;
 use crate::part::spark::spark;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 
 /// Maximum senders listed.
@@ -43,11 +43,11 @@ pub(super) fn sinks(status: &Status) -> Markup {
 }
 
 /// The journal and the last hour's rate.
-pub(super) fn journal(visit: &Visit, status: &Status) -> Markup {
+pub(super) fn journal(request: &RequestContext, status: &Status) -> Markup {
     let journal = &status.journal;
     let share = if journal.budget_bytes > 0 { journal.bytes as f64 / journal.budget_bytes as f64 } else { 0.0 };
-    let rates = visit.site.watch.rates(|sample| sample.received);
-    let fill: Vec<f64> = visit.site.watch.samples().iter().map(|sample| sample.journal_bytes as f64).collect();
+    let rates = request.site.watch.rates(|sample| sample.received);
+    let fill: Vec<f64> = request.site.watch.samples().iter().map(|sample| sample.journal_bytes as f64).collect();
     html! {
         section.card #journal {
             div.card-head { h2 { "Journal and intake" } span.note { "up to the last hour" } }
@@ -63,8 +63,8 @@ pub(super) fn journal(visit: &Visit, status: &Status) -> Markup {
 }
 
 /// Senders, losses first.
-pub(super) fn senders(visit: &Visit, mut senders: Vec<Sender>) -> Markup {
-    senders.retain(|sender| visit.rights.sees_logger(&sender.logger));
+pub(super) fn senders(request: &RequestContext, mut senders: Vec<Sender>) -> Markup {
+    senders.retain(|sender| request.rights.sees_logger(&sender.logger));
     senders.sort_by_key(|sender| std::cmp::Reverse((sender.lost + sender.dropped, sender.last_seen)));
     let total = senders.len();
     let losing = senders.iter().filter(|sender| sender.lost + sender.dropped > 0).count();

@@ -1,15 +1,15 @@
 //! Incoming data by table, type and logger.
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::cell::time;
 use crate::number::{grouped, short};
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::part::bars::track;
 use crate::part::block;
 use crate::part::chart::Shape;
 use crate::part::pivot::{Missing, Pivot};
 use crate::part::spark::spark;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_query::filter::term;
 use metlog_schemas::table::Table;
@@ -23,30 +23,30 @@ const SPARK_BUCKETS: i64 = 30;
 const LISTED_MAX: usize = 12;
 
 /// The cards of this part.
-pub(super) fn cards(page: &mut Page, visit: &Visit) {
-    let asking = visit.clone();
+pub(super) fn cards(page: &mut Page, request: &RequestContext) {
+    let asking = request.clone();
     page.later("Messages over time", async move { over_time(&asking).await });
     page.begin("grid");
     for (title, column) in [("By type", "type"), ("By logger", "logger")] {
-        let asking = visit.clone();
+        let asking = request.clone();
         page.later(title, async move { by(&asking, column).await });
     }
     page.end();
 }
 
 /// The tables card.
-pub(super) fn tables(page: &mut Page, visit: &Visit) {
-    let asking = visit.clone();
+pub(super) fn tables(page: &mut Page, request: &RequestContext) {
+    let asking = request.clone();
     page.later("By table", async move { by_table(&asking).await });
 }
 
-async fn over_time(visit: &Visit) -> Result<Markup, Fault> {
-    let bucket = visit.range.bucket_seconds(BUCKETS);
+async fn over_time(request: &RequestContext) -> Result<Markup, ViewError> {
+    let bucket = request.range.bucket_seconds(BUCKETS);
     let sql = format!(
         "select time_bucket(interval '{bucket} seconds', timestamp) as at, type, count(*) as messages from messages where {} group by 1, 2",
-        visit.range.condition("timestamp")
+        request.range.condition("timestamp")
     );
-    let rows = visit.ask(&sql).await?;
+    let rows = request.query(&sql).await?;
     let pivot = Pivot {
         time: "at",
         name: Some("type"),
@@ -54,20 +54,20 @@ async fn over_time(visit: &Visit) -> Result<Markup, Fault> {
         bucket_seconds: bucket,
         missing: Missing::Zero,
     };
-    let mut chart = pivot.chart(&rows, &visit.range)?;
+    let mut chart = pivot.chart(&rows, &request.range)?;
     chart.caption = format!("Messages by type per {}", crate::number::span(bucket as f64));
     chart.shape = Shape::Stack;
     Ok(html! { (block::partial(rows.partial.as_deref())) (chart.show()) })
 }
 
 /// Counts of one column's values, each with its trend.
-async fn by(visit: &Visit, column: &'static str) -> Result<Markup, Fault> {
-    let bucket = visit.range.bucket_seconds(SPARK_BUCKETS);
+async fn by(request: &RequestContext, column: &'static str) -> Result<Markup, ViewError> {
+    let bucket = request.range.bucket_seconds(SPARK_BUCKETS);
     let sql = format!(
         "select {column} as what, time_bucket(interval '{bucket} seconds', timestamp) as at, count(*) as messages from messages where {} group by 1, 2",
-        visit.range.condition("timestamp")
+        request.range.condition("timestamp")
     );
-    let rows = visit.ask(&sql).await?;
+    let rows = request.query(&sql).await?;
     let mut found: BTreeMap<String, (f64, BTreeMap<i64, f64>)> = BTreeMap::new();
     for row in rows.iter() {
         let (Some(at), Some(count)) = (row[1].time(), row[2].number()) else { continue };
@@ -79,7 +79,7 @@ async fn by(visit: &Visit, column: &'static str) -> Result<Markup, Fault> {
     found.sort_by(|(_, (a, _)), (_, (b, _))| b.total_cmp(a));
     let total = found.len();
     let most = found.first().map_or(1.0, |(_, (sum, _))| *sum);
-    let seconds = ((visit.range.end - visit.range.start) as f64 / 1e6).max(1.0);
+    let seconds = ((request.range.end - request.range.start) as f64 / 1e6).max(1.0);
     if found.is_empty() {
         return Ok(block::empty("No messages in this time range.", ""));
     }
@@ -87,47 +87,47 @@ async fn by(visit: &Visit, column: &'static str) -> Result<Markup, Fault> {
         table.bars {
             thead { tr { th scope="col" { (column) } th.n scope="col" { "messages" } th.n scope="col" { "avg/s" } th.course scope="col" { "trend" } } }
             tbody { @for (name, (sum, course)) in found.into_iter().take(LISTED_MAX) { tr {
-                th scope="row" { a href=(visit.link("/messages", &[("filter", &term(column, "=", &name))])) { (visible(if name.is_empty() { "(empty)" } else { &name })) } (track(sum / most)) }
+                th scope="row" { a href=(request.link("/messages", &[("filter", &term(column, "=", &name))])) { (visible(if name.is_empty() { "(empty)" } else { &name })) } (track(sum / most)) }
                 td.n { (grouped(sum as u64)) }
                 td.n { (short(sum / seconds)) }
-                td.course { (spark(&every_bucket(&course, visit, bucket), &format!("{name} over time"))) }
+                td.course { (spark(&every_bucket(&course, request, bucket), &format!("{name} over time"))) }
             } } }
         }
         @if total > LISTED_MAX { p.note { (total - LISTED_MAX) " more" } }
     })
 }
 
-fn every_bucket(course: &BTreeMap<i64, f64>, visit: &Visit, bucket_seconds: i64) -> Vec<f64> {
+fn every_bucket(course: &BTreeMap<i64, f64>, request: &RequestContext, bucket_seconds: i64) -> Vec<f64> {
     let bucket = bucket_seconds * 1_000_000;
     let Some(first) = course.keys().next() else { return Vec::new() };
-    let start = first - (first - visit.range.start).div_euclid(bucket) * bucket;
+    let start = first - (first - request.range.start).div_euclid(bucket) * bucket;
     (0..)
         .map(|at| start + at * bucket)
-        .take_while(|at| *at < visit.range.end)
+        .take_while(|at| *at < request.range.end)
         .map(|at| course.get(&at).copied().unwrap_or(0.0))
         .collect()
 }
 
-async fn by_table(visit: &Visit) -> Result<Markup, Fault> {
+async fn by_table(request: &RequestContext) -> Result<Markup, ViewError> {
     let counted = |table: &Table| {
         let definition = table.definition();
         format!(
             "select '{name}' as what, count(*) as n, max({time}) as newest from {name} where {range}",
             name = table.name(),
             time = definition.time,
-            range = visit.range.condition(definition.time)
+            range = request.range.condition(definition.time)
         )
     };
-    let tables = Table::ALL.into_iter().filter(|table| visit.rights.sees_table(*table));
+    let tables = Table::ALL.into_iter().filter(|table| request.rights.sees_table(*table));
     let sql = tables.map(|table| counted(&table)).collect::<Vec<_>>().join(" union all ");
-    let rows = visit.ask(&format!("select * from ({sql}) order by n desc")).await?;
-    let seconds = ((visit.range.end - visit.range.start) as f64 / 1e6).max(1.0);
+    let rows = request.query(&format!("select * from ({sql}) order by n desc")).await?;
+    let seconds = ((request.range.end - request.range.start) as f64 / 1e6).max(1.0);
     Ok(html! {
         table.bars {
             thead { tr { th scope="col" { "table" } th.n scope="col" { "rows" } th.n scope="col" { "avg/s" } th scope="col" { "newest" } } }
             tbody { @for row in rows.iter() { tr {
                 @let name = row[0].text();
-                th scope="row" { a href=(visit.link("/explore", &[("sql", &format!("select * from {name} order by {} desc limit 100", time_of(&name)))])) { (name) } }
+                th scope="row" { a href=(request.link("/explore", &[("sql", &format!("select * from {name} order by {} desc limit 100", time_of(&name)))])) { (name) } }
                 td.n { (grouped(row[1].number().unwrap_or_default() as u64)) }
                 td.n { (short(row[1].number().unwrap_or_default() / seconds)) }
                 // Whole seconds suffice to show whether anything is arriving.

@@ -5,7 +5,7 @@ use crate::cell::time;
 use crate::live::Status;
 use crate::number::counted;
 use crate::text::visible;
-use crate::visit::{Visit, segment};
+use crate::request::{RequestContext, segment};
 use maud::{Markup, html};
 
 /// The state in one word.
@@ -33,7 +33,7 @@ struct Wrong {
 const ALERTS_MAX: usize = 5;
 
 /// Firing alerts, oldest first, and any webhook failure.
-fn firing(visit: &Visit, rules: &[Seen], webhook_error: Option<&str>) -> Vec<Wrong> {
+fn firing(request: &RequestContext, rules: &[Seen], webhook_error: Option<&str>) -> Vec<Wrong> {
     let of_rule = |rule: &Seen| {
         let (name, title) = (rule.rule.clone(), rule.title.clone());
         let fires = rule.alerts.iter().filter(|alert| alert.phase == Phase::Firing).cloned();
@@ -47,7 +47,7 @@ fn firing(visit: &Visit, rules: &[Seen], webhook_error: Option<&str>) -> Vec<Wro
         .take(ALERTS_MAX)
         .map(|(rule, title, alert)| {
             let what = if alert.summary.is_empty() { title } else { alert.summary };
-            let read = (visit.link(&format!("/reports/{}", segment(&rule)), &[]), "Report");
+            let read = (request.link(&format!("/reports/{}", segment(&rule)), &[]), "Report");
             Wrong { what: format!("alert: {what}"), since: Some(alert.since), read }
         })
         .collect();
@@ -60,12 +60,12 @@ fn firing(visit: &Visit, rules: &[Seen], webhook_error: Option<&str>) -> Vec<Wro
     wrong
 }
 
-fn judge(visit: &Visit, status: &Status) -> (State, Vec<Wrong>) {
-    let watch = &visit.site.watch;
+fn judge(request: &RequestContext, status: &Status) -> (State, Vec<Wrong>) {
+    let watch = &request.site.watch;
     let mut wrong: Vec<Wrong> = status
         .problems
         .iter()
-        .map(|problem| Wrong { what: problem.clone(), since: watch.since(problem), read: place_of(visit, status, problem) })
+        .map(|problem| Wrong { what: problem.clone(), since: watch.since(problem), read: place_of(request, status, problem) })
         .collect();
     let ledger = &status.ledger;
     let lost = [
@@ -81,8 +81,8 @@ fn judge(visit: &Visit, status: &Status) -> (State, Vec<Wrong>) {
             wrong.push(Wrong { what, since: None, read: (place.to_owned(), title) });
         }
     }
-    if let Some(alerts) = &visit.site.alerts {
-        wrong.extend(firing(visit, &alerts.seen(), alerts.webhook_error().as_deref()));
+    if let Some(alerts) = &request.site.alerts {
+        wrong.extend(firing(request, &alerts.seen(), alerts.webhook_error().as_deref()));
     }
     let state = match (status.ok, wrong.is_empty()) {
         (false, _) => State::Losing,
@@ -93,19 +93,19 @@ fn judge(visit: &Visit, status: &Status) -> (State, Vec<Wrong>) {
 }
 
 /// The place on the page that has more about a problem.
-fn place_of(visit: &Visit, status: &Status, problem: &str) -> (String, &'static str) {
+fn place_of(request: &RequestContext, status: &Status, problem: &str) -> (String, &'static str) {
     let sink = status.sinks.iter().any(|sink| problem.starts_with(&format!("{}: ", sink.name)));
     match problem {
         _ if sink => ("#sinks".to_owned(), "Sinks"),
         text if text.contains("journal") => ("#journal".to_owned(), "Journal"),
-        text if text.contains("rejected") => (visit.link(REJECTED, &[]), "Rejected input"),
+        text if text.contains("rejected") => (request.link(REJECTED, &[]), "Rejected input"),
         _ => ("#ledger".to_owned(), "Ledger"),
     }
 }
 
 /// The banner at the top.
-pub(super) fn banner(visit: &Visit, status: &Status) -> Markup {
-    let (state, wrong) = judge(visit, status);
+pub(super) fn banner(request: &RequestContext, status: &Status) -> Markup {
+    let (state, wrong) = judge(request, status);
     let (class, word, sentence) = match state {
         State::Good => ("state good", "Good", "Every message is accounted for, and nothing was lost."),
         State::Attention => ("state warn", "Attention", "Messages are being accepted, but something needs attention:"),
@@ -125,7 +125,7 @@ pub(super) fn banner(visit: &Visit, status: &Status) -> Markup {
                         }
                     } }
                 }
-                @if let Some(at) = visit.site.watch.last_loss() { p.note { "The last loss was counted at " (time(at)) "." } }
+                @if let Some(at) = request.site.watch.last_loss() { p.note { "The last loss was counted at " (time(at)) "." } }
             }
         }
     }
@@ -141,7 +141,7 @@ mod tests {
     fn judged(status: &Status) -> (State, Vec<Wrong>) {
         let site = Site::new(None, None, None, String::new());
         site.watch.note(status, 7);
-        judge(&Visit::new(site, Rights::everything(), "/", "", 0), status)
+        judge(&RequestContext::new(site, Rights::everything(), "/", "", 0), status)
     }
 
     #[test]
@@ -169,16 +169,16 @@ mod tests {
     #[test]
     fn what_fires_is_wrong_since_when_and_leads_to_its_report() {
         let rule = |name: &str, alerts| Seen { rule: name.to_owned(), title: "Errors".to_owned(), evaluated: None, error: None, alerts };
-        let visit = Visit::new(Site::new(None, None, None, String::new()), Rights::everything(), "/", "zone=local", 0);
+        let request = RequestContext::new(Site::new(None, None, None, String::new()), Rights::everything(), "/", "zone=local", 0);
         let quiet = [rule("a", vec![alert("x", Phase::Pending, 1), alert("y", Phase::Resolved, 2)])];
-        assert_eq!(firing(&visit, &quiet, None), []);
+        assert_eq!(firing(&request, &quiet, None), []);
         let rules = [rule("b", vec![alert("late", Phase::Firing, 9)]), rule("a/<b>", vec![alert("Errors: 3", Phase::Firing, 5)])];
-        let wrong = firing(&visit, &rules, Some("503"));
+        let wrong = firing(&request, &rules, Some("503"));
         assert_eq!(wrong[0], Wrong { what: "alert: Errors: 3".to_owned(), since: Some(5), read: ("/reports/a%2F%3Cb%3E?zone=local".to_owned(), "Report") });
         assert_eq!((wrong[1].since, wrong.len()), (Some(9), 3));
         assert!(wrong[2].what.contains("accepting alerts: 503") && wrong[2].read.0 == "#alerts");
         let many = [rule("a", (0..8).map(|at| alert("x", Phase::Firing, at)).collect())];
-        assert_eq!(firing(&visit, &many, None).last().map(|wrong| wrong.what.as_str()), Some("3 more alerts"));
+        assert_eq!(firing(&request, &many, None).last().map(|wrong| wrong.what.as_str()), Some("3 more alerts"));
     }
 
     #[test]

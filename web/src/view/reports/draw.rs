@@ -1,6 +1,6 @@
 //! A report's result as the chart that its file asks for.
 use super::file::{Chart, ChartKind, Report};
-use crate::ask::{Fault, ResultSet};
+use crate::query::{ViewError, ResultSet};
 use crate::number::short;
 use crate::part::bars::{Bar, bars};
 use crate::part::chart::Shape;
@@ -8,7 +8,7 @@ use crate::part::heat::heat;
 use crate::part::pivot::{Missing, Pivot};
 use crate::part::suggest::suggest;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::Markup;
 use std::collections::BTreeMap;
 
@@ -20,17 +20,17 @@ const HEAT_MAX: usize = 50;
 ///
 /// # Errors
 /// If the file names a column that the result lacks.
-pub(super) fn chart(report: &Report, rows: &ResultSet, visit: &Visit) -> Result<Option<Markup>, Fault> {
-    let Some(chart) = &report.chart else { return Ok(suggest(rows, &visit.range)) };
+pub(super) fn chart(report: &Report, rows: &ResultSet, request: &RequestContext) -> Result<Option<Markup>, ViewError> {
+    let Some(chart) = &report.chart else { return Ok(suggest(rows, &request.range)) };
     match chart.kind {
         ChartKind::None => Ok(None),
-        ChartKind::Line | ChartKind::Columns => over_time(report, chart, rows, visit).map(Some),
+        ChartKind::Line | ChartKind::Columns => over_time(report, chart, rows, request).map(Some),
         ChartKind::Bars => barred(chart, rows).map(Some),
         ChartKind::Heat => grid(report, chart, rows).map(Some),
     }
 }
 
-fn over_time(report: &Report, chart: &Chart, rows: &ResultSet, visit: &Visit) -> Result<Markup, Fault> {
+fn over_time(report: &Report, chart: &Chart, rows: &ResultSet, request: &RequestContext) -> Result<Markup, ViewError> {
     let is_stack = chart.kind == ChartKind::Columns;
     let pivot = Pivot {
         time: &chart.time,
@@ -39,21 +39,21 @@ fn over_time(report: &Report, chart: &Chart, rows: &ResultSet, visit: &Visit) ->
         bucket_seconds: 0,
         missing: if is_stack { Missing::Zero } else { Missing::Gap },
     };
-    let mut drawn = pivot.chart(rows, &visit.range)?;
+    let mut drawn = pivot.chart(rows, &request.range)?;
     drawn.caption = report.title.clone();
     drawn.unit = chart.unit.clone();
     drawn.shape = if is_stack { Shape::Stack } else { Shape::Line };
     // A bucket may begin before the range does.
-    let first = drawn.times.first().copied().unwrap_or(visit.range.start);
-    drawn.range = Some((visit.range.start.min(first), visit.range.end));
+    let first = drawn.times.first().copied().unwrap_or(request.range.start);
+    drawn.range = Some((request.range.start.min(first), request.range.end));
     Ok(drawn.show())
 }
 
-fn column(rows: &ResultSet, name: &str) -> Result<usize, Fault> {
-    rows.column(name).ok_or_else(|| Fault::new(format!("[chart] names the column `{name}`, which is not in the result")))
+fn column(rows: &ResultSet, name: &str) -> Result<usize, ViewError> {
+    rows.column(name).ok_or_else(|| ViewError::new(format!("[chart] names the column `{name}`, which is not in the result")))
 }
 
-fn barred(chart: &Chart, rows: &ResultSet) -> Result<Markup, Fault> {
+fn barred(chart: &Chart, rows: &ResultSet) -> Result<Markup, ViewError> {
     let name = chart.name.as_deref().unwrap_or_default();
     let value = chart.values.first().map(String::as_str).unwrap_or_default();
     let (name_at, value_at) = (column(rows, name)?, column(rows, value)?);
@@ -71,7 +71,7 @@ fn barred(chart: &Chart, rows: &ResultSet) -> Result<Markup, Fault> {
     Ok(bars([name, value], &drawn))
 }
 
-fn grid(report: &Report, chart: &Chart, rows: &ResultSet) -> Result<Markup, Fault> {
+fn grid(report: &Report, chart: &Chart, rows: &ResultSet) -> Result<Markup, ViewError> {
     let value = chart.values.first().map(String::as_str).unwrap_or_default();
     let (row_at, column_at, value_at) = (column(rows, &chart.rows)?, column(rows, &chart.columns)?, column(rows, value)?);
     let mut found: BTreeMap<String, BTreeMap<String, f64>> = BTreeMap::new();

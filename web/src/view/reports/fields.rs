@@ -2,7 +2,7 @@
 use super::file::{ParameterType, Parameter, Report};
 use crate::parameter::Value;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 
 /// The user's input.
@@ -46,9 +46,9 @@ impl Parameter {
 }
 
 /// Reads the input from the URL.
-pub(super) fn read(report: &Report, visit: &Visit) -> Typed {
+pub(super) fn read(report: &Report, request: &RequestContext) -> Typed {
     // A cleared field stays empty rather than reverting to its default.
-    let find = |name: &str| visit.parameters.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());
+    let find = |name: &str| request.parameters.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());
     let texts: Vec<String> =
         report.parameters.iter().map(|parameter| find(&parameter.name).unwrap_or_else(|| parameter.default.clone())).collect();
     let values = report.parameters.iter().zip(&texts).map(|(parameter, text)| {
@@ -60,11 +60,11 @@ pub(super) fn read(report: &Report, visit: &Visit) -> Typed {
 }
 
 /// The form.
-pub(super) fn form(report: &Report, visit: &Visit, typed: &Typed) -> Markup {
+pub(super) fn form(report: &Report, request: &RequestContext, typed: &Typed) -> Markup {
     html! {
         @if !report.parameters.is_empty() {
-            form.fields method="get" action=(visit.path) {
-                @for (key, value) in visit.parameters.iter().filter(|(key, _)| matches!(key.as_str(), "from" | "to" | "zone")) {
+            form.fields method="get" action=(request.path) {
+                @for (key, value) in request.parameters.iter().filter(|(key, _)| matches!(key.as_str(), "from" | "to" | "zone")) {
                     input type="hidden" name=(key) value=(value);
                 }
                 @for (parameter, text) in report.parameters.iter().zip(&typed.texts) {

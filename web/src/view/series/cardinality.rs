@@ -1,13 +1,13 @@
 //! Which names and tags have high or growing cardinality, to spot what is filling a metrics store before it is full.
 use super::PATH;
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::number::{grouped, span};
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::part::bars::track;
 use crate::part::block;
 use crate::range::timestamp;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_query::filter::term;
 
@@ -16,56 +16,56 @@ const ROWS_MAX: usize = 50;
 /// Distinguishes series with the same name.
 const TAGS: &str = "concat(array_to_string(map_keys(tags), ','), '=', array_to_string(map_values(tags), ','))";
 
-pub(super) async fn show(visit: Visit) -> Page {
-    let mut page = visit.page("Cardinality");
-    let length = span((visit.range.end - visit.range.start) as f64 / 1e6);
+pub(super) async fn show(request: RequestContext) -> Page {
+    let mut page = request.page("Cardinality");
+    let length = span((request.range.end - request.range.start) as f64 / 1e6);
     page.now(html! {
-        p { a href=(visit.link(PATH, &[])) { "← Metrics" } }
+        p { a href=(request.link(PATH, &[])) { "← Metrics" } }
         p.note { "A series is a name with its kind and tags. Each costs memory in the listener and rows in the store. Compared with the previous " (length) "." }
     });
     page.begin("grid");
-    let asking = visit.clone();
+    let asking = request.clone();
     page.later("Names with the most series", async move { names(&asking).await });
-    page.later("Tags with the most values", async move { tags(&visit).await });
+    page.later("Tags with the most values", async move { tags(&request).await });
     page.end();
     page
 }
 
 /// The range, and the equally long period before it.
-fn both(visit: &Visit) -> (String, String) {
-    let (start, end) = (visit.range.start, visit.range.end);
+fn both(request: &RequestContext) -> (String, String) {
+    let (start, end) = (request.range.start, request.range.end);
     let all = format!("timestamp >= {} and timestamp < {}", timestamp(start - (end - start)), timestamp(end));
     (all, timestamp(start))
 }
 
-async fn names(visit: &Visit) -> Result<Markup, Fault> {
-    let (all, start) = both(visit);
+async fn names(request: &RequestContext) -> Result<Markup, ViewError> {
+    let (all, start) = both(request);
     let sql = format!(
         "select name, kind, count(distinct id) filter (where timestamp >= {start}) as now, \
          count(distinct id) filter (where timestamp < {start}) as before \
          from (select name, kind, timestamp, {TAGS} as id from metrics where {all}) group by name, kind order by now desc, name limit {ROWS_MAX}"
     );
-    let rows = visit.ask(&sql).await?;
+    let rows = request.query(&sql).await?;
     let found = rows.iter().map(|row| {
         let name = row[0].text();
-        let link = visit.link(PATH, &[("name", &name)]);
+        let link = request.link(PATH, &[("name", &name)]);
         (html! { a href=(link) { (visible(&name)) } " " span.note { (visible(&row[1].text())) } }, numbers(&row[2..]))
     });
     Ok(html! { (block::partial(rows.partial.as_deref())) (table("name", "series", found.collect())) })
 }
 
-async fn tags(visit: &Visit) -> Result<Markup, Fault> {
-    let (all, start) = both(visit);
+async fn tags(request: &RequestContext) -> Result<Markup, ViewError> {
+    let (all, start) = both(request);
     let sql = format!(
         "select entry['key'] as tag, count(distinct entry['value']) filter (where timestamp >= {start}) as now, \
          count(distinct entry['value']) filter (where timestamp < {start}) as before, \
          count(distinct name) filter (where timestamp >= {start}) as names \
          from (select name, timestamp, unnest(map_entries(tags)) as entry from metrics where {all}) group by 1 order by now desc, tag limit {ROWS_MAX}"
     );
-    let rows = visit.ask(&sql).await?;
+    let rows = request.query(&sql).await?;
     let found = rows.iter().map(|row| {
         let tag = row[0].text();
-        let link = visit.link(PATH, &[("find", &term(&format!("tags.{tag}"), "~", ""))]);
+        let link = request.link(PATH, &[("find", &term(&format!("tags.{tag}"), "~", ""))]);
         let names = row[3].number().unwrap_or_default() as u64;
         (html! { a href=(link) { (visible(&tag)) } " " span.note { "in " (crate::number::counted(names, "name")) } }, numbers(&row[1..]))
     });

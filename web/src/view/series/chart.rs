@@ -1,14 +1,14 @@
 //! Charts of the selected names, one per unit, since milliseconds and counts cannot share an axis.
 use super::choice::{By, Choice};
 use super::statistic::Statistic;
-use crate::ask::{Fault, ResultSet};
+use crate::query::{ViewError, ResultSet};
 use crate::number::{short, span};
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::part::block;
 use crate::part::chart::{Chart, Series};
 use crate::part::pivot::{Missing, Pivot};
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 
@@ -19,58 +19,58 @@ const TAGS_MAX: usize = 50;
 /// Maximum rows read per chart, at one row per series and bucket.
 const ROWS_MAX: usize = 100_000;
 
-pub(super) fn part(page: &mut Page, visit: &Visit, choice: &Choice) {
-    let (asking, choosing) = (visit.clone(), choice.clone());
+pub(super) fn part(page: &mut Page, request: &RequestContext, choice: &Choice) {
+    let (asking, choosing) = (request.clone(), choice.clone());
     page.later("Chart", async move { charts(&asking, choosing).await });
 }
 
-async fn charts(visit: &Visit, mut choice: Choice) -> Result<Markup, Fault> {
+async fn charts(request: &RequestContext, mut choice: Choice) -> Result<Markup, ViewError> {
     let is_first = choice.names.is_empty();
-    let kinds = kinds(visit, &choice).await?;
+    let kinds = kinds(request, &choice).await?;
     if is_first {
         choice.names = kinds.values().flatten().take(FIRST_NAMES).cloned().collect();
     }
     if kinds.values().all(Vec::is_empty) {
-        return Ok(html! { (choice.form(visit, &[])) (block::empty("Nothing to plot.", "Choose names from the list.")) });
+        return Ok(html! { (choice.form(request, &[])) (block::empty("Nothing to plot.", "Choose names from the list.")) });
     }
-    let tags = tags(visit, &choice).await.unwrap_or_default();
+    let tags = tags(request, &choice).await.unwrap_or_default();
     let mut shown = Vec::new();
     for (kind, names) in &kinds {
         let names: Vec<&str> = names.iter().map(String::as_str).filter(|name| choice.names.iter().any(|other| other == name)).collect();
         let statistics = if choice.statistics.is_empty() { Statistic::usual(kind) } else { choice.statistics.clone() };
         if !names.is_empty() {
             // Show this kind even if another one fails.
-            shown.push(drawn(visit, &choice, kind, &names, &statistics).await.unwrap_or_else(|fault| block::fault(&fault)));
+            shown.push(drawn(request, &choice, kind, &names, &statistics).await.unwrap_or_else(|error| block::error(&error)));
         }
     }
     Ok(html! {
-        (choice.form(visit, &tags))
+        (choice.form(request, &tags))
         @if is_first { p.note { "Showing the most active metrics. Choose others from the list." } }
         @for chart in shown { (chart) }
     })
 }
 
 /// Names grouped by kind: the selected ones, or else those with the most rows.
-async fn kinds(visit: &Visit, choice: &Choice) -> Result<BTreeMap<String, Vec<String>>, Fault> {
+async fn kinds(request: &RequestContext, choice: &Choice) -> Result<BTreeMap<String, Vec<String>>, ViewError> {
     let wanted = match choice.names.as_slice() {
-        [] => choice.found(visit),
-        names => format!("{} and name in ({})", visit.range.condition("timestamp"), list(names.iter().map(String::as_str))),
+        [] => choice.found(request),
+        names => format!("{} and name in ({})", request.range.condition("timestamp"), list(names.iter().map(String::as_str))),
     };
     let limit = if choice.names.is_empty() { FIRST_NAMES } else { 4 * choice.names.len() };
     let sql = format!("select kind, name from metrics where {wanted} group by kind, name order by count(*) desc, name limit {limit}");
-    let rows = visit.ask(&sql).await?;
+    let rows = request.query(&sql).await?;
     let mut kinds: BTreeMap<String, Vec<String>> = BTreeMap::new();
     rows.iter().for_each(|row| kinds.entry(row[0].text()).or_default().push(row[1].text()));
     Ok(kinds)
 }
 
-async fn tags(visit: &Visit, choice: &Choice) -> Result<Vec<String>, Fault> {
+async fn tags(request: &RequestContext, choice: &Choice) -> Result<Vec<String>, ViewError> {
     let sql = format!(
         "select distinct unnest(map_keys(tags)) as tag from metrics where {} and name in ({}) order by tag limit {TAGS_MAX}",
-        visit.range.condition("timestamp"),
+        request.range.condition("timestamp"),
         list(choice.names.iter().map(String::as_str))
     );
-    Ok(visit.ask(&sql).await?.iter().map(|row| row[0].text()).collect())
+    Ok(request.query(&sql).await?.iter().map(|row| row[0].text()).collect())
 }
 
 fn literal(text: &str) -> String {
@@ -82,7 +82,7 @@ fn list<'a>(texts: impl Iterator<Item = &'a str>) -> String {
 }
 
 /// The query for the names of one kind. A window belongs to the bucket containing its last instant.
-fn sql(visit: &Visit, choice: &Choice, kind: &str, names: &[&str], statistics: &[Statistic]) -> String {
+fn sql(request: &RequestContext, choice: &Choice, kind: &str, names: &[&str], statistics: &[Statistic]) -> String {
     let name = match &choice.by {
         By::Nothing => "name".to_owned(),
         By::Host => "concat(name, ' ', hostname)".to_owned(),
@@ -94,16 +94,16 @@ fn sql(visit: &Visit, choice: &Choice, kind: &str, names: &[&str], statistics: &
          where {} and kind = {} and name in ({}) group by 1, 2 order by 1 limit {ROWS_MAX}",
         choice.every,
         values.collect::<Vec<_>>().join(", "),
-        choice.found(visit),
+        choice.found(request),
         literal(kind),
         list(names.iter().copied())
     )
 }
 
-async fn drawn(visit: &Visit, choice: &Choice, kind: &str, names: &[&str], statistics: &[Statistic]) -> Result<Markup, Fault> {
-    let sql = sql(visit, choice, kind, names, statistics);
-    let rows = visit.ask(&sql).await?;
-    let mut chart = chart(visit, choice, &rows, statistics)?;
+async fn drawn(request: &RequestContext, choice: &Choice, kind: &str, names: &[&str], statistics: &[Statistic]) -> Result<Markup, ViewError> {
+    let sql = sql(request, choice, kind, names, statistics);
+    let rows = request.query(&sql).await?;
+    let mut chart = chart(request, choice, &rows, statistics)?;
     chart.unit = unit(kind, statistics).to_owned();
     chart.caption = format!("{} of {kind} {}, per {}", titles(statistics), names.join(", "), span(choice.every as f64));
     Ok(html! {
@@ -113,7 +113,7 @@ async fn drawn(visit: &Visit, choice: &Choice, kind: &str, names: &[&str], stati
             @if rows.len() == ROWS_MAX { (block::truncated(ROWS_MAX, None)) }
             (chart.show())
             (ends(&chart))
-            details.sql { summary { "SQL" } pre tabindex="0" { code { (visible(&sql)) } } p { a href=(visit.link("/explore", &[("sql", &sql)])) { "Open in Explore" } } }
+            details.sql { summary { "SQL" } pre tabindex="0" { code { (visible(&sql)) } } p { a href=(request.link("/explore", &[("sql", &sql)])) { "Open in Explore" } } }
         }
     })
 }
@@ -131,7 +131,7 @@ fn unit(kind: &str, statistics: &[Statistic]) -> &'static str {
     }
 }
 
-fn chart(visit: &Visit, choice: &Choice, rows: &ResultSet, statistics: &[Statistic]) -> Result<Chart, Fault> {
+fn chart(request: &RequestContext, choice: &Choice, rows: &ResultSet, statistics: &[Statistic]) -> Result<Chart, ViewError> {
     let values: Vec<String> = statistics.iter().map(Statistic::name).collect();
     let missing = if choice.is_filled { Missing::Zero } else { Missing::Gap };
     let pivot = Pivot {
@@ -141,13 +141,13 @@ fn chart(visit: &Visit, choice: &Choice, rows: &ResultSet, statistics: &[Statist
         bucket_seconds: choice.every,
         missing,
     };
-    let mut chart = pivot.chart(rows, &visit.range)?;
+    let mut chart = pivot.chart(rows, &request.range)?;
     let every = choice.every * 1_000_000;
     // The first bucket may begin long before the range.
-    let first = chart.times.first().copied().unwrap_or(visit.range.start);
-    chart.range = Some((visit.range.start.min(first), visit.range.end));
+    let first = chart.times.first().copied().unwrap_or(request.range.start);
+    chart.range = Some((request.range.start.min(first), request.range.end));
     // The last bucket is still open, so its count is incomplete.
-    let open = chart.times.partition_point(|at| at + every <= visit.range.end.min(visit.now));
+    let open = chart.times.partition_point(|at| at + every <= request.range.end.min(request.now));
     for series in &mut chart.series {
         let is_rate = match statistics {
             [one] => *one == Statistic::Rate,
@@ -158,7 +158,7 @@ fn chart(visit: &Visit, choice: &Choice, rows: &ResultSet, statistics: &[Statist
             if is_count && at >= open {
                 *value = None;
             } else if is_rate {
-                *value = value.map(|count| count / seconds_of(chart.times[at], every, visit));
+                *value = value.map(|count| count / seconds_of(chart.times[at], every, request));
             }
         }
     }
@@ -166,8 +166,8 @@ fn chart(visit: &Visit, choice: &Choice, rows: &ResultSet, statistics: &[Statist
 }
 
 /// How many seconds of a bucket fall within the range; the first bucket starts before it.
-fn seconds_of(start: i64, every: i64, visit: &Visit) -> f64 {
-    let (from, to) = (start.max(visit.range.start), (start + every).min(visit.range.end));
+fn seconds_of(start: i64, every: i64, request: &RequestContext) -> f64 {
+    let (from, to) = (start.max(request.range.start), (start + every).min(request.range.end));
     (to - from).max(1) as f64 / 1e6
 }
 

@@ -2,7 +2,7 @@
 use super::PATH;
 use super::statistic::Statistic;
 use crate::text::{visible, visible_plain};
-use crate::visit::{Visit, address};
+use crate::request::{RequestContext, address};
 use maud::{Markup, html};
 use metlog_query::filter::{Filter, FilterError};
 use metlog_schemas::table::Table;
@@ -45,54 +45,54 @@ pub(super) struct Choice {
 }
 
 impl Choice {
-    pub(super) fn of(visit: &Visit) -> Choice {
-        let text = visit.get("find").unwrap_or_default().to_owned();
+    pub(super) fn of(request: &RequestContext) -> Choice {
+        let text = request.get("find").unwrap_or_default().to_owned();
         let (filter, error) = match Filter::parse(Table::Metrics, &text) {
             Ok(filter) => (filter, None),
             Err(error) => (Filter::all(Table::Metrics), Some(error)),
         };
-        let typed = visit.get("percentile").map(|digits| format!("p{}", digits.trim().trim_start_matches('p')));
-        let named = visit.all("stat").map(str::to_owned).chain(typed);
+        let typed = request.get("percentile").map(|digits| format!("p{}", digits.trim().trim_start_matches('p')));
+        let named = request.all("stat").map(str::to_owned).chain(typed);
         let mut statistics: Vec<Statistic> = named.filter_map(|name| Statistic::read(&name)).collect();
         statistics.dedup();
         statistics.truncate(STATISTICS_MAX);
-        let by = match visit.get("by") {
+        let by = match request.get("by") {
             Some("host") => By::Host,
             Some(by) => by.strip_prefix("tag:").map_or(By::Nothing, |tag| By::Tag(tag.to_owned())),
             None => By::Nothing,
         };
-        let least = ((visit.range.end - visit.range.start) / 1_000_000 / BUCKETS_MAX).max(1);
-        let every = visit.get("every").and_then(|every| every.parse().ok()).filter(|every| (least..=31_536_000).contains(every));
+        let least = ((request.range.end - request.range.start) / 1_000_000 / BUCKETS_MAX).max(1);
+        let every = request.get("every").and_then(|every| every.parse().ok()).filter(|every| (least..=31_536_000).contains(every));
         Choice {
             text,
             filter,
             error,
-            names: visit.all("name").take(NAMES_MAX).map(str::to_owned).collect(),
+            names: request.all("name").take(NAMES_MAX).map(str::to_owned).collect(),
             statistics,
             by,
-            every: every.unwrap_or_else(|| visit.range.bucket_seconds(BUCKETS).max(10)),
-            is_filled: visit.get("gaps") == Some("zero"),
-            under: visit.get("under").unwrap_or_default().to_owned(),
+            every: every.unwrap_or_else(|| request.range.bucket_seconds(BUCKETS).max(10)),
+            is_filled: request.get("gaps") == Some("zero"),
+            under: request.get("under").unwrap_or_default().to_owned(),
         }
     }
 
     /// SQL for the matching series.
-    pub(super) fn found(&self, visit: &Visit) -> String {
-        format!("{} and ({})", visit.range.condition("timestamp"), self.filter.to_sql())
+    pub(super) fn found(&self, request: &RequestContext) -> String {
+        format!("{} and ({})", request.range.condition("timestamp"), self.filter.to_sql())
     }
 
     /// This URL with a name added or removed.
-    pub(super) fn toggled(&self, visit: &Visit, name: &str) -> String {
+    pub(super) fn toggled(&self, request: &RequestContext, name: &str) -> String {
         let mut names: Vec<&str> = self.names.iter().map(String::as_str).collect();
         match names.iter().position(|other| *other == name) {
             Some(at) => drop(names.remove(at)),
             None => names.push(name),
         }
-        let others = visit.parameters.iter().filter(|(key, _)| key != "name").map(|(key, value)| (key.as_str(), value.as_str()));
+        let others = request.parameters.iter().filter(|(key, _)| key != "name").map(|(key, value)| (key.as_str(), value.as_str()));
         address(PATH, others.chain(names.into_iter().map(|name| ("name", name))))
     }
 
-    pub(super) fn search(&self, visit: &Visit) -> Markup {
+    pub(super) fn search(&self, request: &RequestContext) -> Markup {
         let kept = |key: &str| key != "find" && key != "under";
         html! {
             form.search method="get" action=(PATH) role="search" {
@@ -100,7 +100,7 @@ impl Choice {
                 input #find name="find" type="search" value=(self.text) autocomplete="off" spellcheck="false" maxlength="4096"
                     placeholder="part of a name, tags.host=web-1, kind=timer, name~\"^api\\.\""
                     aria-invalid=[self.error.is_some().then_some("true")];
-                @for (key, value) in visit.parameters.iter().filter(|(key, value)| kept(key) && !value.is_empty()) { input type="hidden" name=(key) value=(value); }
+                @for (key, value) in request.parameters.iter().filter(|(key, value)| kept(key) && !value.is_empty()) { input type="hidden" name=(key) value=(value); }
                 button.primary type="submit" { "Find" }
             }
             @if let Some(error) = &self.error {
@@ -112,7 +112,7 @@ impl Choice {
     }
 
     /// The form for changing what is drawn. `tags` are the series' tag keys.
-    pub(super) fn form(&self, visit: &Visit, tags: &[String]) -> Markup {
+    pub(super) fn form(&self, request: &RequestContext, tags: &[String]) -> Markup {
         let by = |value: &str| match &self.by {
             By::Nothing => value.is_empty(),
             By::Host => value == "host",
@@ -123,7 +123,7 @@ impl Choice {
         let typed = names.iter().find(|name| !is_offered(name)).map(|name| name.trim_start_matches('p')).unwrap_or_default();
         html! {
             form.drawing method="get" action=(PATH) {
-                @for (key, value) in &visit.parameters {
+                @for (key, value) in &request.parameters {
                     @if matches!(key.as_str(), "from" | "to" | "zone" | "find" | "under" | "name") && !value.is_empty() { input type="hidden" name=(key) value=(value); }
                 }
                 fieldset { legend { "Statistics" }
@@ -141,8 +141,8 @@ impl Choice {
                 }
                 label { "Interval"
                     select name="every" {
-                        option value="" selected[visit.get("every").is_none()] { "automatic" }
-                        @for (seconds, words) in EVERY { option value=(seconds) selected[visit.get("every").is_some() && self.every == seconds] { (words) } }
+                        option value="" selected[request.get("every").is_none()] { "automatic" }
+                        @for (seconds, words) in EVERY { option value=(seconds) selected[request.get("every").is_some() && self.every == seconds] { (words) } }
                     }
                 }
                 label { "Missing values"

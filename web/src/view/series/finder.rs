@@ -1,11 +1,11 @@
 //! Series names, as a tree split at dots, or as a list if there are few or a search is active.
 use super::choice::{Choice, NAMES_MAX};
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::number::grouped;
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::part::block;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ const LIST_MAX: usize = 40;
 /// Maximum entries shown.
 const SHOWN_MAX: usize = 300;
 
-pub(super) fn part(page: &mut Page, visit: &Visit, choice: &Choice) {
-    let (asking, choosing) = (visit.clone(), choice.clone());
+pub(super) fn part(page: &mut Page, request: &RequestContext, choice: &Choice) {
+    let (asking, choosing) = (request.clone(), choice.clone());
     page.later("Names", async move { names(&asking, &choosing).await });
 }
 
@@ -40,12 +40,12 @@ fn level(names: &[(String, String)], under: &str, is_list: bool) -> Level {
     level
 }
 
-async fn names(visit: &Visit, choice: &Choice) -> Result<Markup, Fault> {
+async fn names(request: &RequestContext, choice: &Choice) -> Result<Markup, ViewError> {
     let sql = format!(
         "select distinct name, kind from metrics where {} order by name, kind limit {NAMES_READ_MAX}",
-        choice.found(visit)
+        choice.found(request)
     );
-    let rows = visit.ask(&sql).await?;
+    let rows = request.query(&sql).await?;
     let names: Vec<_> = rows.iter().map(|row| (row[0].text(), row[1].text())).collect();
     let is_list = names.len() <= LIST_MAX;
     let under = if is_list { "" } else { choice.under.as_str() };
@@ -58,37 +58,37 @@ async fn names(visit: &Visit, choice: &Choice) -> Result<Markup, Fault> {
     }
     Ok(html! {
         (block::partial(rows.partial.as_deref()))
-        @if !under.is_empty() { (crumbs(visit, under)) }
+        @if !under.is_empty() { (crumbs(request, under)) }
         ul.tree {
             @for (branch, count) in level.branches.iter().take(SHOWN_MAX) {
-                li { a.branch href=(visit.here_with(&[("under", &format!("{under}{branch}."))])) { (visible(branch)) "." } span.note { (grouped(*count as u64)) } }
+                li { a.branch href=(request.here_with(&[("under", &format!("{under}{branch}."))])) { (visible(branch)) "." } span.note { (grouped(*count as u64)) } }
             }
-            @for (name, kind) in level.leaves.iter().take(SHOWN_MAX) { (leaf(visit, choice, name, kind, under)) }
+            @for (name, kind) in level.leaves.iter().take(SHOWN_MAX) { (leaf(request, choice, name, kind, under)) }
         }
         @if level.branches.len().max(level.leaves.len()) > SHOWN_MAX { p.note { "More than " (SHOWN_MAX) ": search for a part of the name." } }
         @if names.len() == NAMES_READ_MAX { (block::truncated(NAMES_READ_MAX, None)) }
     })
 }
 
-fn crumbs(visit: &Visit, under: &str) -> Markup {
+fn crumbs(request: &RequestContext, under: &str) -> Markup {
     let parts: Vec<&str> = under.trim_end_matches('.').split('.').collect();
     html! {
         p.crumbs {
-            a href=(visit.here_with(&[("under", "")])) { "all" }
+            a href=(request.here_with(&[("under", "")])) { "all" }
             @for at in 0..parts.len() {
-                " / " a href=(visit.here_with(&[("under", &format!("{}.", parts[..=at].join(".")))])) { (visible(parts[at])) }
+                " / " a href=(request.here_with(&[("under", &format!("{}.", parts[..=at].join(".")))])) { (visible(parts[at])) }
             }
         }
     }
 }
 
-fn leaf(visit: &Visit, choice: &Choice, name: &str, kind: &str, under: &str) -> Markup {
+fn leaf(request: &RequestContext, choice: &Choice, name: &str, kind: &str, under: &str) -> Markup {
     let is_chosen = choice.names.iter().any(|other| other == name);
     let shown = name.strip_prefix(under).unwrap_or(name);
     html! {
         li {
             @if is_chosen || choice.names.len() < NAMES_MAX {
-                a href=(choice.toggled(visit, name)) aria-current=[is_chosen.then_some("true")] { @if is_chosen { "✓ " } (visible(shown)) }
+                a href=(choice.toggled(request, name)) aria-current=[is_chosen.then_some("true")] { @if is_chosen { "✓ " } (visible(shown)) }
             } @else {
                 span title="The chart cannot show any more metrics" { (visible(shown)) }
             }

@@ -8,9 +8,9 @@ mod choice;
 mod finder;
 mod statistic;
 
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::site::Site;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use axum::Router;
 use axum::routing::get;
 use choice::Choice;
@@ -23,19 +23,19 @@ pub(crate) fn routes() -> Router<Site> {
     Router::new().route(PATH, get(show)).route(CARDINALITY, get(cardinality::show))
 }
 
-async fn show(visit: Visit) -> Page {
-    let mut page = visit.page("Metrics");
-    let choice = Choice::of(&visit);
+async fn show(request: RequestContext) -> Page {
+    let mut page = request.page("Metrics");
+    let choice = Choice::of(&request);
     page.now(html! {
-        (choice.search(&visit))
-        p.note { a href=(visit.link(CARDINALITY, &[])) { "Cardinality of names and tags" } }
+        (choice.search(&request))
+        p.note { a href=(request.link(CARDINALITY, &[])) { "Cardinality of names and tags" } }
     });
     if choice.error.is_some() {
         return page;
     }
     page.begin("series");
-    chart::part(&mut page, &visit, &choice);
-    finder::part(&mut page, &visit, &choice);
+    chart::part(&mut page, &request, &choice);
+    finder::part(&mut page, &request, &choice);
     page.end();
     page
 }

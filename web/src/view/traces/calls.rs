@@ -6,7 +6,7 @@ use super::{colour, format};
 use crate::number::grouped;
 use crate::part::bars::track;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_query::trace::find::Outline;
 use metlog_query::trace::{Value, halves, tree, value_of};
@@ -37,7 +37,7 @@ pub(super) fn table(outline: &Outline, view: &View) -> Markup {
     }
 }
 
-pub(super) fn graph(visit: &Visit, outline: &Outline) -> Markup {
+pub(super) fn graph(request: &RequestContext, outline: &Outline) -> Markup {
     let nodes = tree::of(&outline.trace);
     let mut edges: BTreeMap<(&str, &str), (u64, u64)> = BTreeMap::new();
     for node in &nodes {
@@ -58,5 +58,5 @@ pub(super) fn graph(visit: &Visit, outline: &Outline) -> Markup {
         .into_iter()
         .map(|((from, to), (calls, errors))| Edge { from: from.to_owned(), to: to.to_owned(), calls, errors })
         .collect();
-    draw(visit, &edges)
+    draw(request, &edges)
 }

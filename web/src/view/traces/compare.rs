@@ -1,13 +1,13 @@
 //! What sets a selection apart: each attribute and its value, ranked by how much more often the selected spans have it than
 //! the rest.
 use super::{format, search, tabs};
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::number::grouped;
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::part::bars::track;
 use crate::part::block;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 
 /// Spans of each side that are looked at, about: of more, a random sample.
@@ -16,20 +16,20 @@ const SPANS_MAX: usize = 20_000;
 /// Maximum values listed.
 const LISTED_MAX: usize = 60;
 
-pub(super) async fn show(visit: Visit) -> Page {
-    let mut page = visit.page("Compare");
-    page.now(tabs(&visit));
-    page.now(form(&visit));
-    let asking = visit.clone();
+pub(super) async fn show(request: RequestContext) -> Page {
+    let mut page = request.page("Compare");
+    page.now(tabs(&request));
+    page.now(form(&request));
+    let asking = request.clone();
     page.later("What stands out", async move { differences(&asking).await });
     page
 }
 
-fn form(visit: &Visit) -> Markup {
-    let value = |name: &str| visit.get(name).unwrap_or_default().to_owned();
+fn form(request: &RequestContext) -> Markup {
+    let value = |name: &str| request.get(name).unwrap_or_default().to_owned();
     html! {
         section.card { form.find-traces method="get" action="/traces/compare" {
-            @for (key, value) in &visit.parameters {
+            @for (key, value) in &request.parameters {
                 @if matches!(key.as_str(), "from" | "to" | "zone") { input type="hidden" name=(key) value=(value); }
             }
             label.wide { "Among these spans (empty for all)" input name="base" value=(value("base")) spellcheck="false" placeholder="service=shop"; }
@@ -39,22 +39,22 @@ fn form(visit: &Visit) -> Markup {
     }
 }
 
-async fn differences(visit: &Visit) -> Result<Markup, Fault> {
-    let base = visit.get("base").map(|text| search::filter(text, "among")).transpose()?;
-    let Some(selected) = visit.get("filter") else {
+async fn differences(request: &RequestContext) -> Result<Markup, ViewError> {
+    let base = request.get("base").map(|text| search::filter(text, "among")).transpose()?;
+    let Some(selected) = request.get("filter") else {
         return Ok(block::empty("Choose spans to compare with the rest.", "For example: status=error"));
     };
     let selected = search::filter(selected, "filter")?.to_sql();
     let base = base.map_or_else(|| "true".to_owned(), |base| format!("({})", base.to_sql()));
-    let within = visit.range.condition("timestamp");
+    let within = request.range.condition("timestamp");
     let count = format!("select count(*) filter (where {selected}) as a, count(*) as b from spans where {within} and {base}");
     let number = |cell: &crate::cell::Cell| cell.number().unwrap_or_default().max(0.0) as u64;
-    let counted = visit.ask(&count).await?;
+    let counted = request.query(&count).await?;
     let (chosen, all) = counted.iter().next().map(|row| (number(&row[0]), number(&row[1]))).unwrap_or_default();
     // Not the first rows: objects are sorted by service and operation, so those would all be alike.
     let share = |spans: u64| SPANS_MAX as f64 / spans.max(1) as f64;
     let shares = (share(chosen), share(all.saturating_sub(chosen)));
-    let rows = visit.ask(&ranking(&format!("{within} and {base}"), &selected, shares)).await?;
+    let rows = request.query(&ranking(&format!("{within} and {base}"), &selected, shares)).await?;
     if rows.is_empty() {
         return Ok(block::empty("No spans in this time range.", ""));
     }
@@ -76,7 +76,7 @@ async fn differences(visit: &Visit) -> Result<Markup, Fault> {
                     td { (crate::text::cell(&value)) }
                     td.n { (format::percent(a, sizes.0)) (track(share(a, sizes.0))) }
                     td.n { (format::percent(b, sizes.1)) (track(share(b, sizes.1))) }
-                    td { a href=(visit.link("/traces", &[("results", "spans"), ("filter", &term(&key, &value))])) { "spans" } }
+                    td { a href=(request.link("/traces", &[("results", "spans"), ("filter", &term(&key, &value))])) { "spans" } }
                 }
             } }
         } }

@@ -2,7 +2,7 @@
 use super::format;
 use super::waterfall::{ROWS, View};
 use crate::text::{cell, visible};
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_query::trace::tree::Node;
 use metlog_query::trace::{Attribute, Span, value_of};
@@ -14,11 +14,11 @@ const EVENTS_MAX: usize = 500;
 const LISTED_MAX: usize = 500;
 
 /// `outlined` is the span as drawn, possibly shifted; `span` is as sent.
-pub(super) fn show(visit: &Visit, outlined: &Span, span: &Span, node: &Node, view: &View) -> Markup {
+pub(super) fn show(request: &RequestContext, outlined: &Span, span: &Span, node: &Node, view: &View) -> Markup {
     let trace_start = view.start;
     // In a long trace the parent may be in another window.
     let is_windowed = view.is_stored && view.rows.len() > ROWS;
-    let of_parent = is_windowed.then(|| visit.here_with(&[("span", &span.parent_id.to_string()), ("at", "")]));
+    let of_parent = is_windowed.then(|| request.here_with(&[("span", &span.parent_id.to_string()), ("at", "")]));
     let warnings: Vec<&String> = outlined.warnings.iter().chain(&span.warnings).collect();
     let (trace, id) = (span.trace_id, span.span_id);
     let messages = format!(
@@ -47,9 +47,9 @@ pub(super) fn show(visit: &Visit, outlined: &Span, span: &Span, node: &Node, vie
                 dt { "source" } dd { (span.source) }
             }
             p.files {
-                a href=(visit.link("/explore", &[("sql", &messages)])) { "Messages of this span" } " "
-                a href=(visit.link("/traces", &[("service", &span.service), ("filter", &filter)])) { "Similar spans" } " "
-                a href=(visit.link("/explore", &[("sql", &linking)])) { "Spans that link here" }
+                a href=(request.link("/explore", &[("sql", &messages)])) { "Messages of this span" } " "
+                a href=(request.link("/traces", &[("service", &span.service), ("filter", &filter)])) { "Similar spans" } " "
+                a href=(request.link("/explore", &[("sql", &linking)])) { "Spans that link here" }
             }
             (attributes("Attributes", &span.attributes))
             (events(span, trace_start))
@@ -58,7 +58,7 @@ pub(super) fn show(visit: &Visit, outlined: &Span, span: &Span, node: &Node, vie
                 ul.links { @for link in span.links.iter().take(LISTED_MAX) { li {
                     @let is_parent = value_of(&link.attributes, "opentracing.ref_type").is_some_and(|of| of.to_text() == "child_of");
                     (if is_parent { "child of " } else { "follows from " })
-                    a.mono href=(visit.link(&format!("/traces/{}", link.trace_id.short()), &[("span", &link.span_id.to_string())])) { (link.trace_id.short()) " / " (link.span_id) }
+                    a.mono href=(request.link(&format!("/traces/{}", link.trace_id.short()), &[("span", &link.span_id.to_string())])) { (link.trace_id.short()) " / " (link.span_id) }
                     (inline(&link.attributes))
                 } } }
                 (more(span.links.len(), LISTED_MAX))

@@ -1,7 +1,7 @@
 //! Trace export: Jaeger and OTLP JSON, and the rows as Parquet or as CSV that a spreadsheet will not execute.
 use super::{search, traces};
-use crate::ask::Fault;
-use crate::visit::Visit;
+use crate::query::ViewError;
+use crate::request::RequestContext;
 use axum::extract::Path;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -12,27 +12,27 @@ use metlog_query::trace::adjust::Adjustments;
 use metlog_schemas::span::json as otlp;
 use serde_json::json;
 
-pub(super) async fn one(Path(text): Path<String>, visit: Visit) -> Response {
-    let Some(id) = TraceId::parse(&text) else { return refusal(&Fault::new(format!("{text} is not a valid trace ID"))) };
+pub(super) async fn one(Path(text): Path<String>, request: RequestContext) -> Response {
+    let Some(id) = TraceId::parse(&text) else { return refusal(&ViewError::new(format!("{text} is not a valid trace ID"))) };
     let name = format!("trace-{}", id.short());
-    file(&visit, &[id], &name).await.unwrap_or_else(|fault| refusal(&fault))
+    file(&request, &[id], &name).await.unwrap_or_else(|error| refusal(&error))
 }
 
-pub(super) async fn found(visit: Visit) -> Response {
+pub(super) async fn found(request: RequestContext) -> Response {
     let file = async {
-        let (ids, _) = traces(&visit)?.search(&search::wanted(&visit)?).await?;
-        file(&visit, &ids, "traces").await
+        let (ids, _) = traces(&request)?.search(&search::wanted(&request)?).await?;
+        file(&request, &ids, "traces").await
     };
-    file.await.unwrap_or_else(|fault| refusal(&fault))
+    file.await.unwrap_or_else(|error| refusal(&error))
 }
 
-fn refusal(fault: &Fault) -> Response {
-    (StatusCode::BAD_REQUEST, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], fault.message.clone()).into_response()
+fn refusal(error: &ViewError) -> Response {
+    (StatusCode::BAD_REQUEST, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], error.message.clone()).into_response()
 }
 
-async fn file(visit: &Visit, ids: &[TraceId], name: &str) -> Result<Response, Fault> {
-    let traces = traces(visit)?;
-    match visit.get("format").unwrap_or("jaeger") {
+async fn file(request: &RequestContext, ids: &[TraceId], name: &str) -> Result<Response, ViewError> {
+    let traces = traces(request)?;
+    match request.get("format").unwrap_or("jaeger") {
         "jaeger" => {
             let found = traces.load(ids).await?;
             let data: Vec<_> = found.traces().iter().map(|trace| trace_json(trace, Vec::new())).collect();
@@ -43,19 +43,19 @@ async fn file(visit: &Visit, ids: &[TraceId], name: &str) -> Result<Response, Fa
             let body = otlp::traces(&traces.load(ids).await?.otlp(Adjustments::NONE)).to_string();
             Ok(attached(&format!("{name}-otlp.json"), "application/json", body.into_bytes()))
         }
-        "csv" => rows(visit, ids, Format::Spreadsheet, &format!("{name}.csv"), "text/csv; charset=utf-8").await,
+        "csv" => rows(request, ids, Format::Spreadsheet, &format!("{name}.csv"), "text/csv; charset=utf-8").await,
         "parquet" => {
-            rows(visit, ids, Format::Parquet, &format!("{name}.parquet"), "application/vnd.apache.parquet").await
+            rows(request, ids, Format::Parquet, &format!("{name}.parquet"), "application/vnd.apache.parquet").await
         }
-        other => Err(Fault::new(format!("unknown format {other}: use jaeger, otlp, csv or parquet"))),
+        other => Err(ViewError::new(format!("unknown format {other}: use jaeger, otlp, csv or parquet"))),
     }
 }
 
-async fn rows(visit: &Visit, ids: &[TraceId], format: Format, name: &str, kind: &'static str) -> Result<Response, Fault> {
+async fn rows(request: &RequestContext, ids: &[TraceId], format: Format, name: &str, kind: &'static str) -> Result<Response, ViewError> {
     let ids: Vec<String> = ids.iter().map(|id| format!("'{id}'")).collect();
     let condition = if ids.is_empty() { "false".to_owned() } else { format!("trace_id in ({})", ids.join(", ")) };
-    let rows = visit.ask(&format!("select * from spans where {condition} order by trace_id, start_unix_nanos")).await?;
-    let broken = |error: arrow::error::ArrowError| Fault::new(format!("the rows cannot be written: {error}"));
+    let rows = request.query(&format!("select * from spans where {condition} order by trace_id, start_unix_nanos")).await?;
+    let broken = |error: arrow::error::ArrowError| ViewError::new(format!("the rows cannot be written: {error}"));
     let mut writer = Writer::new(format, &rows.schema, Vec::new()).map_err(broken)?;
     for batch in &rows.batches {
         writer.write(batch).map_err(broken)?;

@@ -4,7 +4,7 @@ use super::waterfall::{View, number};
 use super::{colour, format};
 use crate::number::grouped;
 use crate::text::visible_plain;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_query::trace::find::Outline;
 use metlog_query::trace::tree::Node;
@@ -64,10 +64,10 @@ fn frames(spans: &[Span], nodes: &[Node]) -> Vec<Frame> {
     frames
 }
 
-pub(super) fn show(visit: &Visit, outline: &Outline, view: &View) -> Markup {
+pub(super) fn show(request: &RequestContext, outline: &Outline, view: &View) -> Markup {
     let spans = &outline.trace.spans;
     let frames = frames(spans, &view.nodes);
-    let focus = visit.get("focus").and_then(SpanId::parse);
+    let focus = request.get("focus").and_then(SpanId::parse);
     let focused = focus.and_then(|id| frames.iter().find(|frame| spans[frame.span].span_id == id));
     let (left, total, above) = match focused {
         Some(frame) => (frame.left, frame.total, frame.depth),
@@ -82,7 +82,7 @@ pub(super) fn show(visit: &Visit, outline: &Outline, view: &View) -> Markup {
     let depth = boxes.iter().map(|(.., depth)| depth + 1).max().unwrap_or(1);
     html! {
         p.note {
-            @if focused.is_some() { a.button href=(visit.here_with(&[("focus", "")])) { "Show the whole trace" } " " }
+            @if focused.is_some() { a.button href=(request.here_with(&[("focus", "")])) { "Show the whole trace" } " " }
             "Calls of the same operation are merged, and concurrent calls add up. "
             (grouped(boxes.iter().map(|(frame, ..)| frame.spans).sum::<u64>())) " of " (grouped(spans.len() as u64)) " spans are drawn."
             @if view.is_stored { " Click a box to zoom in." }
@@ -91,7 +91,7 @@ pub(super) fn show(visit: &Visit, outline: &Outline, view: &View) -> Markup {
             @for (frame, from, width, depth) in &boxes {
                 @let (span, y) = (&spans[frame.span], *depth as f64 * HEIGHT);
                 @let name = if frame.spans > 1 { format!("{} ×{}", span.name, grouped(frame.spans)) } else { span.name.clone() };
-                a href=[view.is_stored.then(|| visit.here_with(&[("focus", &span.span_id.to_string())]))] {
+                a href=[view.is_stored.then(|| request.here_with(&[("focus", &span.span_id.to_string())]))] {
                     rect class={ "box " (colour(&span.service)) } x=(number(*from)) y=(number(y)) width=(number((width - 0.6).max(0.3))) height=(HEIGHT - 1.0) {
                         title { (visible_plain(&span.service)) ": " (visible_plain(&name)) ", " (format::nanos(frame.total as u64)) ", self " (format::nanos(frame.own as u64)) }
                     }

@@ -1,11 +1,11 @@
 //! Live spans: the newest, reloaded periodically.
 use super::{colour, format, tabs};
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::cell::time;
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::part::block;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 
 /// Seconds between reloads.
@@ -17,27 +17,27 @@ const SPANS: usize = 100;
 const BACK_MICROS: i64 = 600_000_000;
 const BEGUN_MICROS: i64 = 86_400_000_000;
 
-pub(super) async fn show(visit: Visit) -> Page {
-    let mut page = visit.page("Live spans");
+pub(super) async fn show(request: RequestContext) -> Page {
+    let mut page = request.page("Live spans");
     page.refresh(SECONDS);
-    page.now(tabs(&visit));
+    page.now(tabs(&request));
     page.now(html! {
         section.card { form.inline method="get" action="/traces/live" {
-            label { "Filter" input name="filter" value=(visit.get("filter").unwrap_or_default()) spellcheck="false" placeholder="status=error"; }
+            label { "Filter" input name="filter" value=(request.get("filter").unwrap_or_default()) spellcheck="false" placeholder="status=error"; }
             button type="submit" { "Show" }
         } }
     });
-    let asking = visit.clone();
+    let asking = request.clone();
     page.later("As they arrive", async move { rows(&asking).await });
     page
 }
 
-async fn rows(visit: &Visit) -> Result<Markup, Fault> {
-    let filter = visit.get("filter").map(|text| super::search::filter(text, "filter")).transpose()?;
+async fn rows(request: &RequestContext) -> Result<Markup, ViewError> {
+    let filter = request.get("filter").map(|text| super::search::filter(text, "filter")).transpose()?;
     let filter = filter.map_or_else(|| "true".to_owned(), |filter| format!("({})", filter.to_sql()));
-    let at = |back: i64| crate::range::timestamp(visit.now - back);
-    let rows = visit
-        .ask(&format!(
+    let at = |back: i64| crate::range::timestamp(request.now - back);
+    let rows = request
+        .query(&format!(
             "select received_at, service, name, kind, duration_nanos, status, trace_id, span_id from spans \
              where received_at >= {} and timestamp >= {} and {filter} order by received_at desc, start_unix_nanos desc limit {SPANS}",
             at(BACK_MICROS),
@@ -50,7 +50,7 @@ async fn rows(visit: &Visit) -> Result<Markup, Fault> {
     Ok(html! { div.scroll tabindex="0" role="region" aria-label="Spans" { table.data {
         thead { tr { th scope="col" { "received" } th scope="col" { "service" } th scope="col" { "operation" } th scope="col" { "kind" } th.n scope="col" { "duration" } th scope="col" { "status" } } }
         tbody { @for row in rows.iter() {
-            @let link = visit.link(&format!("/traces/{}", row[6].text()), &[("span", &row[7].text())]);
+            @let link = request.link(&format!("/traces/{}", row[6].text()), &[("span", &row[7].text())]);
             tr {
                 td.t { @match row[0].time() { Some(at) => (time(at)), None => {} } }
                 td { span class={ "service " (colour(&row[1].text())) } { (visible(&row[1].text())) } }

@@ -1,12 +1,12 @@
 //! The service map: services as boxes in call order from left to right, and the calls between them.
 use super::waterfall::number;
 use super::{colour, format, tabs, traces};
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::number::grouped;
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::part::block;
 use crate::text::{visible, visible_plain};
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 use std::collections::{BTreeMap, HashMap};
 
@@ -30,26 +30,26 @@ pub(super) struct Edge {
     pub(super) errors: u64,
 }
 
-pub(super) async fn show(visit: Visit) -> Page {
-    let mut page = visit.page("Service map");
-    page.now(tabs(&visit));
-    let asking = visit.clone();
+pub(super) async fn show(request: RequestContext) -> Page {
+    let mut page = request.page("Service map");
+    page.now(tabs(&request));
+    let asking = request.clone();
     page.later("Calls between services", async move { of_range(&asking).await });
     page
 }
 
-async fn of_range(visit: &Visit) -> Result<Markup, Fault> {
+async fn of_range(request: &RequestContext) -> Result<Markup, ViewError> {
     let nanos = |micros: i64| u64::try_from(micros).unwrap_or_default().saturating_mul(1_000);
-    let (found, partial) = traces(visit)?.dependencies(nanos(visit.range.start), nanos(visit.range.end)).await?;
+    let (found, partial) = traces(request)?.dependencies(nanos(request.range.start), nanos(request.range.end)).await?;
     let edges: Vec<Edge> = found
         .into_iter()
         .map(|of| Edge { from: of.parent, to: of.child, calls: of.calls, errors: of.errors })
         .collect();
-    Ok(html! { (block::partial(partial.as_deref())) (draw(visit, &edges)) })
+    Ok(html! { (block::partial(partial.as_deref())) (draw(request, &edges)) })
 }
 
 /// The drawing and its table.
-pub(super) fn draw(visit: &Visit, edges: &[Edge]) -> Markup {
+pub(super) fn draw(request: &RequestContext, edges: &[Edge]) -> Markup {
     let between: Vec<&Edge> = edges.iter().filter(|edge| edge.from != edge.to).collect();
     if edges.is_empty() {
         return block::empty("No calls between services.", "Choose a longer time range.");
@@ -64,7 +64,7 @@ pub(super) fn draw(visit: &Visit, edges: &[Edge]) -> Markup {
             (MARGIN + *column as f64 * (BOX.0 + GAP.0), 10.0 + *row as f64 * (BOX.1 + GAP.1))
         })
     };
-    let search = |name: &str| visit.link("/traces", &[("service", name)]);
+    let search = |name: &str| request.link("/traces", &[("service", name)]);
     html! {
         @if !between.is_empty() {
             div.scroll { svg.map width=(number(width)) height=(number(height)) viewBox=(format!("0 0 {width} {height}")) role="group" aria-label="Services and their calls; the table below has the same" {

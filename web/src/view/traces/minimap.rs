@@ -1,7 +1,7 @@
 //! A minimap of the whole trace: some of its rows as lines, and the visible window.
 use super::colour;
 use super::waterfall::{ROWS, View, number};
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_query::trace::find::Outline;
 
@@ -12,7 +12,7 @@ const HEIGHT: f64 = 72.0;
 /// The number of sections, each linking to its window.
 const PARTS: usize = 20;
 
-pub(super) fn show(visit: &Visit, outline: &Outline, view: &View) -> Markup {
+pub(super) fn show(request: &RequestContext, outline: &Outline, view: &View) -> Markup {
     let count = view.rows.len();
     if count < 4 {
         return html! {};
@@ -31,7 +31,7 @@ pub(super) fn show(visit: &Visit, outline: &Outline, view: &View) -> Markup {
             }
             @for part in 0..parts {
                 @let first = part * count / parts;
-                a href=(visit.here_with(&[("at", &first.to_string()), ("span", "")])) {
+                a href=(request.here_with(&[("at", &first.to_string()), ("span", "")])) {
                     rect.jump x="0" y=(number(y(first))) width="1000" height=(number(HEIGHT / parts as f64)) { title { "From row " (first + 1) } }
                 }
             }

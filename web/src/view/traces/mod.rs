@@ -17,10 +17,10 @@ mod statistics;
 mod upload;
 mod waterfall;
 
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::partial::Noting;
 use crate::site::Site;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
@@ -42,21 +42,21 @@ pub(crate) fn routes() -> Router<Site> {
 }
 
 /// The traces that the visitor sees.
-fn traces(visit: &Visit) -> Result<Traces, Fault> {
-    let pool = visit.site.pool.clone();
-    let pool = pool.ok_or_else(|| Fault::new("SQL is not available: this server was started with `metlog listen`"))?;
-    Ok(Traces::new(Arc::new(Noting(pool)) as Arc<dyn SpanSource>, visit.rights.clone()))
+fn traces(request: &RequestContext) -> Result<Traces, ViewError> {
+    let pool = request.site.pool.clone();
+    let pool = pool.ok_or_else(|| ViewError::new("SQL is not available: this server was started with `metlog listen`"))?;
+    Ok(Traces::new(Arc::new(Noting(pool)) as Arc<dyn SpanSource>, request.rights.clone()))
 }
 
 /// Another path with this URL's parameters, some of them replaced.
-fn with(visit: &Visit, path: &str, changes: &[(&str, &str)]) -> String {
-    let kept = visit.parameters.iter().filter(|(key, _)| changes.iter().all(|(changed, _)| changed != key));
+fn with(request: &RequestContext, path: &str, changes: &[(&str, &str)]) -> String {
+    let kept = request.parameters.iter().filter(|(key, _)| changes.iter().all(|(changed, _)| changed != key));
     let kept = kept.map(|(key, value)| (key.as_str(), value.as_str()));
-    crate::visit::address(path, kept.chain(changes.iter().copied()))
+    crate::request::address(path, kept.chain(changes.iter().copied()))
 }
 
 /// This view's tabs.
-fn tabs(visit: &Visit) -> Markup {
+fn tabs(request: &RequestContext) -> Markup {
     const TABS: [(&str, &str); 5] = [
         ("/traces", "Search"),
         ("/traces/services", "Services"),
@@ -67,7 +67,7 @@ fn tabs(visit: &Visit) -> Markup {
     html! {
         nav.tabs aria-label="Traces" {
             @for (path, title) in TABS {
-                a href=(visit.link(path, &[])) aria-current=[(visit.path == path).then_some("page")] { (title) }
+                a href=(request.link(path, &[])) aria-current=[(request.path == path).then_some("page")] { (title) }
             }
         }
     }

@@ -1,12 +1,12 @@
 //! Rate, errors and durations: one row per service, or per operation of a service, and their trends.
 use super::{colour, format, tabs};
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::number::{grouped, short};
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::part::block;
 use crate::part::pivot::{Missing, Pivot};
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_query::trace::find::span_weight;
 
@@ -19,12 +19,12 @@ const ROWS_MAX: usize = 300;
 /// The span kinds that count as served, unless the URL selects all.
 const SERVED: &str = "kind in ('server', 'consumer')";
 
-pub(super) async fn show(visit: Visit) -> Page {
-    let service = visit.get("service").map(str::to_owned);
+pub(super) async fn show(request: RequestContext) -> Page {
+    let service = request.get("service").map(str::to_owned);
     let title = service.as_ref().map_or_else(|| "Services".to_owned(), |service| format!("Service {service}"));
-    let mut page = visit.page(title);
-    page.now(tabs(&visit));
-    let asking = visit.clone();
+    let mut page = request.page(title);
+    page.now(tabs(&request));
+    let asking = request.clone();
     page.later(if service.is_some() { "Operations" } else { "Services" }, async move { table(&asking).await });
     page.begin("grid three");
     for (title, value, unit) in [
@@ -32,33 +32,33 @@ pub(super) async fn show(visit: Visit) -> Page {
         ("Errors", "sum(case when status = 'error' then 100.0 * :weight else 0.0 end) / sum(:weight)", "%"),
         ("95th percentile duration", "approx_percentile_cont(cast(duration_nanos as double), 0.95) / 1e6", "ms"),
     ] {
-        let asking = visit.clone();
+        let asking = request.clone();
         page.later(title, async move { course(&asking, title, value, unit).await });
     }
     page.end();
     page
 }
 
-fn is_scaled(visit: &Visit) -> bool {
-    visit.get("scaled") == Some("on")
+fn is_scaled(request: &RequestContext) -> bool {
+    request.get("scaled") == Some("on")
 }
 
-fn condition(visit: &Visit) -> String {
-    let mut conditions = vec![visit.range.condition("timestamp")];
-    if visit.get("kinds") != Some("all") {
+fn condition(request: &RequestContext) -> String {
+    let mut conditions = vec![request.range.condition("timestamp")];
+    if request.get("kinds") != Some("all") {
         conditions.push(SERVED.to_owned());
     }
-    if let Some(service) = visit.get("service") {
+    if let Some(service) = request.get("service") {
         conditions.push(format!("service = '{}'", service.replace('\'', "''")));
     }
     conditions.join(" and ")
 }
 
-async fn table(visit: &Visit) -> Result<Markup, Fault> {
-    let column = if visit.get("service").is_some() { "name" } else { "service" };
-    let weight = span_weight(is_scaled(visit));
-    let rows = visit
-        .ask(&format!(
+async fn table(request: &RequestContext) -> Result<Markup, ViewError> {
+    let column = if request.get("service").is_some() { "name" } else { "service" };
+    let weight = span_weight(is_scaled(request));
+    let rows = request
+        .query(&format!(
             "select {column} as what, round(sum({weight})) as calls, \
                round(sum(case when status = 'error' then {weight} else 0.0 end)) as errors, \
                approx_percentile_cont(cast(duration_nanos as double), 0.5) as p50, \
@@ -66,23 +66,23 @@ async fn table(visit: &Visit) -> Result<Markup, Fault> {
                approx_percentile_cont(cast(duration_nanos as double), 0.99) as p99, \
                count(sampling_probability) as sampled, count(*) as stored \
              from spans where {} group by 1 order by calls desc limit {ROWS_MAX}",
-            condition(visit)
+            condition(request)
         ))
         .await?;
-    let is_all = visit.get("kinds") == Some("all");
+    let is_all = request.get("kinds") == Some("all");
     let switch = html! {
         p.note {
-            @if is_all { "Counting all spans. " a href=(visit.here_with(&[("kinds", "")])) { "Server and consumer spans only" } }
-            @else { "Counting server and consumer spans. " a href=(visit.here_with(&[("kinds", "all")])) { "All spans" } }
-            @if is_scaled(visit) { " · Counts and rates are estimates, scaled by sampling probability. " a href=(visit.here_with(&[("scaled", "")])) { "Count stored spans" } }
-            @else { " · Stored spans are counted. " a href=(visit.here_with(&[("scaled", "on")])) { "Scale by sampling probability" } }
-            @if visit.get("service").is_some() { " · " a href=(visit.link("/traces/services", &[])) { "All services" } }
+            @if is_all { "Counting all spans. " a href=(request.here_with(&[("kinds", "")])) { "Server and consumer spans only" } }
+            @else { "Counting server and consumer spans. " a href=(request.here_with(&[("kinds", "all")])) { "All spans" } }
+            @if is_scaled(request) { " · Counts and rates are estimates, scaled by sampling probability. " a href=(request.here_with(&[("scaled", "")])) { "Count stored spans" } }
+            @else { " · Stored spans are counted. " a href=(request.here_with(&[("scaled", "on")])) { "Scale by sampling probability" } }
+            @if request.get("service").is_some() { " · " a href=(request.link("/traces/services", &[])) { "All services" } }
         }
     };
     if rows.is_empty() {
         return Ok(html! { (switch) (block::empty("No spans in this time range.", "")) });
     }
-    let seconds = ((visit.range.end - visit.range.start) as f64 / 1e6).max(1.0);
+    let seconds = ((request.range.end - request.range.start) as f64 / 1e6).max(1.0);
     let number = |cell: &crate::cell::Cell| cell.number().unwrap_or_default().max(0.0) as u64;
     Ok(html! {
         (block::partial(rows.partial.as_deref()))
@@ -94,7 +94,7 @@ async fn table(visit: &Visit) -> Result<Markup, Fault> {
                 @let (calls, errors) = (number(&row[1]), number(&row[2]));
                 tr {
                     th scope="row" {
-                        @if column == "service" { a href=(visit.link("/traces/services", &[("service", &name)])) { span class={ "service " (colour(&name)) } { (visible(&name)) } } }
+                        @if column == "service" { a href=(request.link("/traces/services", &[("service", &name)])) { span class={ "service " (colour(&name)) } { (visible(&name)) } } }
                         @else { (visible(&name)) }
                     }
                     td.n { (grouped(calls)) }
@@ -104,36 +104,36 @@ async fn table(visit: &Visit) -> Result<Markup, Fault> {
                     td.n { (format::nanos(number(&row[4]))) }
                     td.n { (format::nanos(number(&row[5]))) }
                     td.n { (format::percent(number(&row[6]), number(&row[7]))) }
-                    td { a href=(traces_of(visit, column, &name)) { "traces" } }
+                    td { a href=(traces_of(request, column, &name)) { "traces" } }
                 }
             } }
         } }
     })
 }
 
-fn traces_of(visit: &Visit, column: &str, name: &str) -> String {
-    let service = visit.get("service").unwrap_or_default();
+fn traces_of(request: &RequestContext, column: &str, name: &str) -> String {
+    let service = request.get("service").unwrap_or_default();
     match column {
-        "name" => visit.link("/traces", &[("service", service), ("operation", name), ("sort", "longest")]),
-        _ => visit.link("/traces", &[("service", name), ("sort", "longest")]),
+        "name" => request.link("/traces", &[("service", service), ("operation", name), ("sort", "longest")]),
+        _ => request.link("/traces", &[("service", name), ("sort", "longest")]),
     }
 }
 
-async fn course(visit: &Visit, title: &str, value: &str, unit: &str) -> Result<Markup, Fault> {
-    let bucket = visit.range.bucket_seconds(BUCKETS);
-    let column = if visit.get("service").is_some() { "name" } else { "service" };
-    let value = value.replace(":seconds", &format!("{bucket}.0")).replace(":weight", span_weight(is_scaled(visit)));
-    let condition = condition(visit);
+async fn course(request: &RequestContext, title: &str, value: &str, unit: &str) -> Result<Markup, ViewError> {
+    let bucket = request.range.bucket_seconds(BUCKETS);
+    let column = if request.get("service").is_some() { "name" } else { "service" };
+    let value = value.replace(":seconds", &format!("{bucket}.0")).replace(":weight", span_weight(is_scaled(request)));
+    let condition = condition(request);
     let sql = format!(
         "select time_bucket(interval '{bucket} seconds', timestamp) as at, {column} as what, {value} as value from spans \
          where {condition} and {column} in (select {column} from spans where {condition} group by 1 order by count(*) desc limit 8) \
          group by 1, 2"
     );
-    let rows = visit.ask(&sql).await?;
+    let rows = request.query(&sql).await?;
     let missing = if unit == "ms" { Missing::Gap } else { Missing::Zero };
     let pivot = Pivot { time: "at", name: Some("what"), values: vec!["value"], bucket_seconds: bucket, missing };
-    let mut chart = pivot.chart(&rows, &visit.range)?;
-    let scaled = if is_scaled(visit) && unit != "ms" { ", scaled by sampling probability" } else { "" };
+    let mut chart = pivot.chart(&rows, &request.range)?;
+    let scaled = if is_scaled(request) && unit != "ms" { ", scaled by sampling probability" } else { "" };
     chart.caption = format!("{title} by {column}{scaled}");
     chart.unit = unit.to_owned();
     Ok(chart.show())

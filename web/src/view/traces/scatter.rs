@@ -2,7 +2,7 @@
 use super::format;
 use crate::number::readable;
 use crate::text::visible_plain;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 
 const WIDTH: f64 = 1_000.0;
@@ -22,7 +22,7 @@ pub(super) struct Dot {
 }
 
 /// The plot; empty for fewer than two dots.
-pub(super) fn of(visit: &Visit, dots: Vec<Dot>) -> Markup {
+pub(super) fn of(request: &RequestContext, dots: Vec<Dot>) -> Markup {
     if dots.len() < 2 {
         return html! {};
     }
@@ -36,7 +36,7 @@ pub(super) fn of(visit: &Visit, dots: Vec<Dot>) -> Markup {
     let x = |at: u64| LEFT + at.saturating_sub(first) as f64 / width * (WIDTH - LEFT - EDGE);
     let y = |size: f64| HEIGHT - EDGE - (size - low) / (high - low) * (HEIGHT - 2.0 * EDGE);
     let lines = (low as i32..=high as i32).map(|power| (10_u64.saturating_pow(power.unsigned_abs()), y(f64::from(power))));
-    let _ = visit;
+    let _ = request;
     html! {
         figure.scatter {
             svg viewBox=(format!("0 0 {WIDTH} {HEIGHT}")) role="group" aria-label="Duration of each result over time" {

@@ -1,14 +1,14 @@
 //! Search: a form with its state in the URL, a scatter plot of the matches, and results as traces or spans, sorted
 //! across all matches.
 use super::{colour, format, scatter, tabs, traces, with};
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::cell::time;
 use crate::number::grouped;
-use crate::page::Page;
+use crate::view::page::Page;
 use crate::part::bars::track;
 use crate::part::block;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_query::filter::Filter;
 use metlog_query::trace::find::{Order, Search, Summary};
@@ -36,57 +36,57 @@ const ORDERS: [(Order, &str); 6] = [
 ///
 /// # Errors
 /// The part that cannot be parsed.
-pub(super) fn filter(text: &str, name: &str) -> Result<Filter, Fault> {
-    Filter::parse(Table::Spans, text).map_err(|error| Fault::new(format!("{name}: {error}")))
+pub(super) fn filter(text: &str, name: &str) -> Result<Filter, ViewError> {
+    Filter::parse(Table::Spans, text).map_err(|error| ViewError::new(format!("{name}: {error}")))
 }
 
 /// The search that the URL requests.
 ///
 /// # Errors
 /// The part that cannot be parsed.
-pub(super) fn wanted(visit: &Visit) -> Result<Search, Fault> {
-    let filter = visit.get("filter").map(|text| filter(text, "filter")).transpose()?;
-    let nanos = |name: &str| -> Result<Option<u64>, Fault> {
-        let Some(text) = visit.get(name) else { return Ok(None) };
-        let parsed = metlog_query::jaeger::duration(text).map_err(|why| Fault::new(format!("{name}: {why}")))?;
+pub(super) fn wanted(request: &RequestContext) -> Result<Search, ViewError> {
+    let filter = request.get("filter").map(|text| filter(text, "filter")).transpose()?;
+    let nanos = |name: &str| -> Result<Option<u64>, ViewError> {
+        let Some(text) = request.get(name) else { return Ok(None) };
+        let parsed = metlog_query::jaeger::duration(text).map_err(|why| ViewError::new(format!("{name}: {why}")))?;
         Ok(u64::try_from(parsed).ok())
     };
-    let number = |name: &str, usual: usize| visit.get(name).and_then(|text| text.parse().ok()).unwrap_or(usual);
+    let number = |name: &str, usual: usize| request.get(name).and_then(|text| text.parse().ok()).unwrap_or(usual);
     let micros = |at: i64| u64::try_from(at).unwrap_or_default().saturating_mul(1_000);
-    let status = (visit.get("errors") == Some("1")).then(|| ("error".to_owned(), "true".to_owned()));
+    let status = (request.get("errors") == Some("1")).then(|| ("error".to_owned(), "true".to_owned()));
     Ok(Search {
-        service: visit.get("service").map(str::to_owned),
-        operation: visit.get("operation").map(str::to_owned),
+        service: request.get("service").map(str::to_owned),
+        operation: request.get("operation").map(str::to_owned),
         tags: status.into_iter().collect(),
         filter,
-        from: micros(visit.range.start),
-        until: micros(visit.range.end).saturating_sub(1),
+        from: micros(request.range.start),
+        until: micros(request.range.end).saturating_sub(1),
         duration_min: nanos("min")?,
         duration_max: nanos("max")?,
         trace_min: nanos("tracemin")?,
         trace_max: nanos("tracemax")?,
-        order: visit.get("sort").and_then(Order::from_name).unwrap_or_default(),
+        order: request.get("sort").and_then(Order::from_name).unwrap_or_default(),
         limit: number("limit", LIMIT).clamp(1, LIMIT_MAX),
         offset: number("offset", 0),
         ..Search::default()
     })
 }
 
-pub(super) async fn show(visit: Visit) -> Page {
-    let mut page = visit.page("Traces");
+pub(super) async fn show(request: RequestContext) -> Page {
+    let mut page = request.page("Traces");
     page.script("traces.js");
-    page.now(tabs(&visit));
-    let asking = visit.clone();
+    page.now(tabs(&request));
+    let asking = request.clone();
     page.later("Search", async move { form(&asking).await });
-    let asking = visit.clone();
-    let is_spans = visit.get("results") == Some("spans");
+    let asking = request.clone();
+    let is_spans = request.get("results") == Some("spans");
     page.later("Results", async move {
         if is_spans { of_spans(&asking).await } else { of_traces(&asking).await }
     });
     page.now(html! {
         details.card {
             summary { "Open a trace file" }
-            form method="post" action=(visit.link("/traces/upload", &[])) enctype="text/plain" data-upload {
+            form method="post" action=(request.link("/traces/upload", &[])) enctype="text/plain" data-upload {
                 p.note { "OTLP or Jaeger JSON. The file is displayed but not stored." }
                 input type="file" accept=".json,application/json" aria-label="Trace file";
                 textarea name="json" rows="4" aria-label="Trace as JSON" placeholder="… or paste it here" {}
@@ -97,21 +97,21 @@ pub(super) async fn show(visit: Visit) -> Page {
     page
 }
 
-async fn form(visit: &Visit) -> Result<Markup, Fault> {
-    let traces = traces(visit)?;
+async fn form(request: &RequestContext) -> Result<Markup, ViewError> {
+    let traces = traces(request)?;
     let services = traces.services().await?;
-    let service = visit.get("service");
+    let service = request.get("service");
     let operations = match service {
         Some(service) => traces.operations(Some(service), None).await?,
         None => Vec::new(),
     };
     let mut names: Vec<&str> = operations.iter().map(|operation| operation.name.as_str()).collect();
     names.dedup();
-    let value = |name: &str| visit.get(name).unwrap_or_default().to_owned();
-    let sort = visit.get("sort").and_then(Order::from_name).unwrap_or_default();
+    let value = |name: &str| request.get(name).unwrap_or_default().to_owned();
+    let sort = request.get("sort").and_then(Order::from_name).unwrap_or_default();
     Ok(html! {
         form.find-traces method="get" action="/traces" {
-            @for (key, value) in &visit.parameters {
+            @for (key, value) in &request.parameters {
                 @if matches!(key.as_str(), "from" | "to" | "zone") { input type="hidden" name=(key) value=(value); }
             }
             label.wide { "Filter"
@@ -134,7 +134,7 @@ async fn form(visit: &Visit) -> Result<Markup, Fault> {
             label { "Show"
                 select name="results" {
                     option value="" { "traces" }
-                    option value="spans" selected[visit.get("results") == Some("spans")] { "spans" }
+                    option value="spans" selected[request.get("results") == Some("spans")] { "spans" }
                 }
             }
             label { "Order"
@@ -142,20 +142,20 @@ async fn form(visit: &Visit) -> Result<Markup, Fault> {
                     @for (order, words) in ORDERS { option value=(order.name()) selected[order == sort] { (words) } }
                 }
             }
-            label.check { input type="checkbox" name="errors" value="1" checked[visit.get("errors") == Some("1")]; "errors only" }
+            label.check { input type="checkbox" name="errors" value="1" checked[request.get("errors") == Some("1")]; "errors only" }
             div.actions {
                 button.primary type="submit" { "Search" }
                 button type="button" data-save hidden { "Save this search" }
-                a.button href=(visit.link("/traces", &[])) { "Clear" }
+                a.button href=(request.link("/traces", &[])) { "Clear" }
             }
         }
         div.saved hidden { h3 { "Saved searches" } ul {} }
     })
 }
 
-async fn of_traces(visit: &Visit) -> Result<Markup, Fault> {
-    let search = wanted(visit)?;
-    let traces = traces(visit)?;
+async fn of_traces(request: &RequestContext) -> Result<Markup, ViewError> {
+    let search = wanted(request)?;
+    let traces = traces(request)?;
     let (ids, partial) = traces.search(&search).await?;
     let found = traces.summaries(&ids, false).await?;
     if found.is_empty() {
@@ -165,17 +165,17 @@ async fn of_traces(visit: &Visit) -> Result<Markup, Fault> {
     let longest = found.iter().map(Summary::duration).max().unwrap_or_default().max(1);
     let sorted = |order: Order, title: &str| html! {
         th scope="col" aria-sort=[(search.order == order).then_some("descending")] {
-            a href=(visit.here_with(&[("sort", order.name()), ("offset", "")])) { (title) }
+            a href=(request.here_with(&[("sort", order.name()), ("offset", "")])) { (title) }
         }
     };
     Ok(html! {
         (block::partial(partial.as_deref()))
-        (scatter::of(visit, found.iter().map(|trace| scatter::Dot {
+        (scatter::of(request, found.iter().map(|trace| scatter::Dot {
             at: trace.start,
             nanos: trace.duration(),
             is_error: trace.errors > 0,
             title: format!("{}: {}, {} spans", trace.root_service, trace.root_name, trace.spans),
-            link: visit.link(&format!("/traces/{}", trace.id.short()), &[]),
+            link: request.link(&format!("/traces/{}", trace.id.short()), &[]),
         }).collect()))
         div.scroll tabindex="0" role="region" aria-label="Traces" {
             table.data {
@@ -187,15 +187,15 @@ async fn of_traces(visit: &Visit) -> Result<Markup, Fault> {
                     (sorted(Order::MostErrors, "errors"))
                     th scope="col" { "services" }
                 } }
-                tbody { @for trace in &found { (row(visit, trace, longest)) } }
+                tbody { @for trace in &found { (row(request, trace, longest)) } }
             }
         }
-        (pages(visit, &search, found.len()))
+        (pages(request, &search, found.len()))
     })
 }
 
-fn row(visit: &Visit, trace: &Summary, longest: u64) -> Markup {
-    let link = visit.link(&format!("/traces/{}", trace.id.short()), &[]);
+fn row(request: &RequestContext, trace: &Summary, longest: u64) -> Markup {
+    let link = request.link(&format!("/traces/{}", trace.id.short()), &[]);
     let rest = trace.services.len().saturating_sub(SERVICES_MAX);
     html! { tr {
         td.t { (time((trace.start / 1_000).cast_signed())) }
@@ -215,28 +215,28 @@ fn row(visit: &Visit, trace: &Summary, longest: u64) -> Markup {
 }
 
 /// Links to the previous and next pages.
-fn pages(visit: &Visit, search: &Search, shown: usize) -> Markup {
+fn pages(request: &RequestContext, search: &Search, shown: usize) -> Markup {
     let before = search.offset.saturating_sub(search.limit);
     html! {
         p.pages {
-            @if search.offset > 0 { a.button rel="prev" href=(visit.here_with(&[("offset", &before.to_string())])) { "Previous" } }
+            @if search.offset > 0 { a.button rel="prev" href=(request.here_with(&[("offset", &before.to_string())])) { "Previous" } }
             span.note { (search.offset + 1) " to " (search.offset + shown) }
             @if shown >= search.limit {
-                a.button rel="next" href=(visit.here_with(&[("offset", &(search.offset + shown).to_string())])) { "Next" }
+                a.button rel="next" href=(request.here_with(&[("offset", &(search.offset + shown).to_string())])) { "Next" }
             }
             span.files {
-                "Save as " a href=(with(visit, "/traces/export", &[("format", "jaeger")])) { "Jaeger JSON" } " "
-                a href=(with(visit, "/traces/export", &[("format", "otlp")])) { "OTLP JSON" } " "
-                a href=(with(visit, "/traces/export", &[("format", "csv")])) { "CSV" } " "
-                a href=(with(visit, "/traces/export", &[("format", "parquet")])) { "Parquet" }
+                "Save as " a href=(with(request, "/traces/export", &[("format", "jaeger")])) { "Jaeger JSON" } " "
+                a href=(with(request, "/traces/export", &[("format", "otlp")])) { "OTLP JSON" } " "
+                a href=(with(request, "/traces/export", &[("format", "csv")])) { "CSV" } " "
+                a href=(with(request, "/traces/export", &[("format", "parquet")])) { "Parquet" }
             }
         }
     }
 }
 
-async fn of_spans(visit: &Visit) -> Result<Markup, Fault> {
-    let search = wanted(visit)?;
-    let found = traces(visit)?.found_spans(&search).await?;
+async fn of_spans(request: &RequestContext) -> Result<Markup, ViewError> {
+    let search = wanted(request)?;
+    let found = traces(request)?.found_spans(&search).await?;
     let spans = found.plain();
     if spans.is_empty() {
         return Ok(block::empty("No spans found.", "Choose a longer time range, or fewer conditions."));
@@ -244,11 +244,11 @@ async fn of_spans(visit: &Visit) -> Result<Markup, Fault> {
     let longest = spans.iter().map(Span::duration).max().unwrap_or_default().max(1);
     let link = |span: &Span| {
         let id = span.span_id.to_string();
-        visit.link(&format!("/traces/{}", span.trace_id.short()), &[("span", &id)])
+        request.link(&format!("/traces/{}", span.trace_id.short()), &[("span", &id)])
     };
     Ok(html! {
         (block::partial(found.partial.as_deref()))
-        (scatter::of(visit, spans.iter().map(|span| scatter::Dot {
+        (scatter::of(request, spans.iter().map(|span| scatter::Dot {
             at: span.start,
             nanos: span.duration(),
             is_error: span.status == Status::Error,
@@ -258,9 +258,9 @@ async fn of_spans(visit: &Visit) -> Result<Markup, Fault> {
         div.scroll tabindex="0" role="region" aria-label="Spans" {
             table.data {
                 thead { tr {
-                    th scope="col" { a href=(visit.here_with(&[("sort", "newest")])) { "start" } }
+                    th scope="col" { a href=(request.here_with(&[("sort", "newest")])) { "start" } }
                     th scope="col" { "service" } th scope="col" { "operation" } th scope="col" { "kind" }
-                    th.n scope="col" { a href=(visit.here_with(&[("sort", "longest")])) { "duration" } }
+                    th.n scope="col" { a href=(request.here_with(&[("sort", "longest")])) { "duration" } }
                     th scope="col" { "status" }
                 } }
                 tbody { @for span in &spans { tr {
@@ -273,6 +273,6 @@ async fn of_spans(visit: &Visit) -> Result<Markup, Fault> {
                 } } }
             }
         }
-        (pages(visit, &search, spans.len()))
+        (pages(request, &search, spans.len()))
     })
 }

@@ -1,9 +1,9 @@
 //! Times grouped by any attribute: span count, and total, self, mean, minimum and maximum time.
 use super::format;
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::number::grouped;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_query::trace::find::Outline;
 use metlog_query::trace::{SpanId, tree};
@@ -22,11 +22,11 @@ struct Group {
     most: u64,
 }
 
-pub(super) async fn show(visit: &Visit, outline: &Outline) -> Result<Markup, Fault> {
-    let by = visit.get("by").unwrap_or("service");
+pub(super) async fn show(request: &RequestContext, outline: &Outline) -> Result<Markup, ViewError> {
+    let by = request.get("by").unwrap_or("service");
     let values = match by {
         "service" | "name" | "kind" | "status" => HashMap::new(),
-        key => attribute(visit, outline, key).await?,
+        key => attribute(request, outline, key).await?,
     };
     let mut groups: HashMap<String, Group> = HashMap::new();
     for node in tree::of(&outline.trace) {
@@ -51,8 +51,8 @@ pub(super) async fn show(visit: &Visit, outline: &Outline) -> Result<Markup, Fau
     groups.sort_by(|(a, x), (b, y)| y.own.cmp(&x.own).then_with(|| a.cmp(b)));
     let total: u64 = groups.iter().map(|(_, group)| group.own).fold(0, u64::saturating_add);
     Ok(html! {
-        form.inline method="get" action=(visit.path) {
-            @for (key, value) in &visit.parameters { @if key != "by" { input type="hidden" name=(key) value=(value); } }
+        form.inline method="get" action=(request.path) {
+            @for (key, value) in &request.parameters { @if key != "by" { input type="hidden" name=(key) value=(value); } }
             label { "Group by" input name="by" value=(by) list="groups" spellcheck="false"; }
             datalist #groups { @for name in ["service", "name", "kind", "status", "http.route", "http.method", "db.system", "host.name"] { option value=(name) {} } }
             button type="submit" { "Show" }
@@ -79,10 +79,10 @@ fn heat(part: u64, of: u64) -> u64 {
 }
 
 /// Each span's value for an attribute, from the span or its resource.
-async fn attribute(visit: &Visit, outline: &Outline, key: &str) -> Result<HashMap<SpanId, String>, Fault> {
+async fn attribute(request: &RequestContext, outline: &Outline, key: &str) -> Result<HashMap<SpanId, String>, ViewError> {
     let key = key.replace('\'', "''");
-    let rows = visit
-        .ask(&format!(
+    let rows = request
+        .query(&format!(
             "select span_id, coalesce(attributes['{key}'], resource_attributes['{key}']) as value from spans \
              where trace_id = '{}' and coalesce(attributes['{key}'], resource_attributes['{key}']) is not null",
             outline.trace.id

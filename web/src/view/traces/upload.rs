@@ -1,11 +1,11 @@
 //! An uploaded trace: shown like any other, but not stored.
 use super::waterfall::{self, ROWS, View};
 use super::{calls, colour, flame, format, tabs};
-use crate::ask::Fault;
-use crate::page::Page;
+use crate::query::ViewError;
+use crate::view::page::Page;
 use crate::part::block;
 use crate::text::visible;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use maud::{Markup, html};
@@ -22,19 +22,19 @@ const TRACES_MAX: usize = 20;
 /// Maximum rows per trace.
 const ROWS_MAX: usize = 500;
 
-pub(super) async fn show(visit: Visit, body: Bytes) -> Page {
-    let mut page = visit.page("Traces from a file");
-    page.now(tabs(&visit));
+pub(super) async fn show(request: RequestContext, body: Bytes) -> Page {
+    let mut page = request.page("Traces from a file");
+    page.now(tabs(&request));
     match read(&body) {
         Ok(traces) if traces.is_empty() => page.now(block::empty("The file has no spans.", "")),
         Ok(traces) => {
             for trace in traces.into_iter().take(TRACES_MAX) {
-                page.now(one(&visit, trace));
+                page.now(one(&request, trace));
             }
         }
         Err(why) => {
             page.status(StatusCode::BAD_REQUEST);
-            page.now(block::fault(&Fault::new(why)));
+            page.now(block::error(&ViewError::new(why)));
         }
     }
     page
@@ -52,12 +52,12 @@ fn read(body: &[u8]) -> Result<Vec<Trace>, String> {
     Ok(Trace::assemble(spans))
 }
 
-fn one(visit: &Visit, mut trace: Trace) -> Markup {
+fn one(request: &RequestContext, mut trace: Trace) -> Markup {
     trace.spans.sort_by_key(|span| span.start);
     let ids = trace.spans.iter().map(|span| span.span_id).collect();
     let total = trace.spans.len() as u64;
     let outline = Outline { trace, ids, total, partial: None };
-    let mut view = View::of(visit, &outline);
+    let mut view = View::of(request, &outline);
     view.is_stored = false;
     let title = outline.trace.root().map(|root| &outline.trace.spans[root]);
     html! {
@@ -66,9 +66,9 @@ fn one(visit: &Visit, mut trace: Trace) -> Markup {
                 @if let Some(root) = title { strong { (visible(&root.service)) ": " (visible(&root.name)) } }
                 " " span.note.mono { (outline.trace.id.short()) } " " (format::nanos(view.nanos)) ", " (total) " spans"
             }
-            (waterfall::rows(visit, &outline, &view, &outline.trace.spans))
+            (waterfall::rows(request, &outline, &view, &outline.trace.spans))
             @if view.rows.len() > ROWS { p.note { "The waterfall shows the first " (ROWS) " spans." } }
-            (flame::show(visit, &outline, &view))
+            (flame::show(request, &outline, &view))
             ul.notes { @for span in outline.trace.spans.iter().filter(|span| span.status.word() == "error").take(ROWS_MAX) {
                 li { span class={ "service " (colour(&span.service)) } { (visible(&span.service)) } " " (visible(&span.name)) " " (visible(&span.status_message)) }
             } }

@@ -1,10 +1,10 @@
 //! The waterfall: a window of a trace's rows, each with a bar. The critical path is highlighted, and details expand in
 //! place. Collapsed spans and the window position are kept in the URL.
 use super::{colour, detail, format, traces};
-use crate::ask::Fault;
+use crate::query::ViewError;
 use crate::number::grouped;
 use crate::text::{visible, visible_plain};
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_query::trace::critical_path::{self, Section};
 use metlog_query::trace::find::Outline;
@@ -44,12 +44,12 @@ pub(super) struct View {
 }
 
 impl View {
-    pub(super) fn of(visit: &Visit, outline: &Outline) -> View {
+    pub(super) fn of(request: &RequestContext, outline: &Outline) -> View {
         let trace = &outline.trace;
         let nodes = tree::of(trace);
         let closed: HashSet<SpanId> =
-            visit.get("closed").unwrap_or_default().split(',').filter_map(SpanId::parse).filter(|id| !id.is_none()).collect();
-        let depth_max = visit.get("depth").and_then(|depth| depth.parse::<usize>().ok());
+            request.get("closed").unwrap_or_default().split(',').filter_map(SpanId::parse).filter(|id| !id.is_none()).collect();
+        let depth_max = request.get("depth").and_then(|depth| depth.parse::<usize>().ok());
         let mut rows = Vec::with_capacity(nodes.len());
         let mut at = 0;
         while at < nodes.len() {
@@ -60,10 +60,10 @@ impl View {
         }
         let start = trace.start();
         let nanos = trace.end().saturating_sub(start).max(1);
-        let zoom = visit.get("zoom").and_then(|zoom| zoomed(zoom, nanos)).unwrap_or((0, nanos));
+        let zoom = request.get("zoom").and_then(|zoom| zoomed(zoom, nanos)).unwrap_or((0, nanos));
         let mut view = View { nodes, rows, path: critical_path::of(trace), closed, first: 0, start, nanos, zoom, is_stored: true };
-        let asked = visit.get("at").and_then(|at| at.parse::<usize>().ok());
-        let of_span = visit.get("span").and_then(SpanId::parse).and_then(|id| view.row_of(outline, id));
+        let asked = request.get("at").and_then(|at| at.parse::<usize>().ok());
+        let of_span = request.get("span").and_then(SpanId::parse).and_then(|id| view.row_of(outline, id));
         let first = asked.unwrap_or_else(|| of_span.map_or(0, |row| row.saturating_sub(ROWS / 4)));
         view.first = first.min(view.rows.len().saturating_sub(1));
         view
@@ -105,21 +105,21 @@ fn zoomed(text: &str, nanos: u64) -> Option<(u64, u64)> {
 ///
 /// # Errors
 /// If the spans cannot be read.
-pub(super) async fn show(visit: &Visit, outline: &Outline, view: &View) -> Result<Markup, Fault> {
+pub(super) async fn show(request: &RequestContext, outline: &Outline, view: &View) -> Result<Markup, ViewError> {
     let places: Vec<usize> = view.window().iter().map(|node| view.nodes[*node].span).collect();
     let ids: Vec<SpanId> = places.iter().map(|place| outline.ids[*place]).collect();
-    let details = outline.details(&traces(visit)?, &ids).await?;
+    let details = outline.details(&traces(request)?, &ids).await?;
     Ok(html! {
-        (pages(visit, view))
-        (ruler(visit, view))
-        (rows(visit, outline, view, &details))
-        (pages(visit, view))
+        (pages(request, view))
+        (ruler(request, view))
+        (rows(request, outline, view, &details))
+        (pages(request, view))
         p.note { "Keys: j and k move between spans, Enter opens one, h and l collapse and expand. To zoom in, drag across the minimap or click a time above the bars. The line within a bar marks the critical path." }
     })
 }
 
 /// The rows of the window; `details` has their spans in full.
-pub(super) fn rows(visit: &Visit, outline: &Outline, view: &View, details: &[Span]) -> Markup {
+pub(super) fn rows(request: &RequestContext, outline: &Outline, view: &View, details: &[Span]) -> Markup {
     let mut whole: HashMap<(SpanId, &str, &str), &Span> = HashMap::new();
     for span in details {
         whole.insert((span.span_id, span.service.as_str(), span.kind.word()), span);
@@ -128,7 +128,7 @@ pub(super) fn rows(visit: &Visit, outline: &Outline, view: &View, details: &[Spa
     for section in &view.path {
         sections.entry(section.span).or_default().push(*section);
     }
-    let chosen = visit.get("span").and_then(SpanId::parse);
+    let chosen = request.get("span").and_then(SpanId::parse);
     html! {
         ol.waterfall {
             @for node in view.window() {
@@ -136,14 +136,14 @@ pub(super) fn rows(visit: &Visit, outline: &Outline, view: &View, details: &[Spa
                 @let span = &outline.trace.spans[place];
                 @let own = sections.get(&place).map(Vec::as_slice).unwrap_or_default();
                 @let full = whole.get(&(outline.ids[place], span.service.as_str(), span.kind.word())).copied();
-                (row(visit, outline, view, *node, own, full, chosen == Some(outline.ids[place])))
+                (row(request, outline, view, *node, own, full, chosen == Some(outline.ids[place])))
             }
         }
     }
 }
 
 fn row(
-    visit: &Visit,
+    request: &RequestContext,
     outline: &Outline,
     view: &View,
     node: usize,
@@ -160,7 +160,7 @@ fn row(
     html! {
         li id={ "span-" (id) } class=(if is_error { "row error" } else { "row" }) {
             @if at.children > 0 && view.is_stored {
-                a class={ "fold d" (at.depth.min(INDENTED_MAX)) } href=(folded(visit, view, span.span_id)) data-fold=(if is_closed { "closed" } else { "open" }) {
+                a class={ "fold d" (at.depth.min(INDENTED_MAX)) } href=(folded(request, view, span.span_id)) data-fold=(if is_closed { "closed" } else { "open" }) {
                     span aria-hidden="true" { (if is_closed { "▸" } else { "▾" }) }
                     span.sr { (if is_closed { "Show" } else { "Hide" }) " children of " (visible_plain(&span.name)) }
                 }
@@ -182,7 +182,7 @@ fn row(
                     span.sr { (visible_plain(&title)) }
                 }
                 @match full {
-                    Some(full) => (detail::show(visit, span, full, at, view)),
+                    Some(full) => (detail::show(request, span, full, at, view)),
                     None => p.note { "The details of this span are no longer available." },
                 }
             }
@@ -191,13 +191,13 @@ fn row(
 }
 
 /// Time labels along the bars; each zooms into the quarter that follows it.
-fn ruler(visit: &Visit, view: &View) -> Markup {
+fn ruler(request: &RequestContext, view: &View) -> Markup {
     let (from, to) = view.zoom;
     let at = |part: u64| from + (u128::from(to - from) * u128::from(part) / QUARTERS).min(u128::from(u64::MAX)) as u64;
-    let into = |part: u64| visit.here_with(&[("zoom", &format!("{}-{}", at(part), at(part + 1)))]);
+    let into = |part: u64| request.here_with(&[("zoom", &format!("{}-{}", at(part), at(part + 1)))]);
     html! {
         div.ruler {
-            span { @if view.is_zoomed() { a.button href=(visit.here_with(&[("zoom", "")])) { "Reset zoom" } } }
+            span { @if view.is_zoomed() { a.button href=(request.here_with(&[("zoom", "")])) { "Reset zoom" } } }
             span.marks {
                 @for part in 0..QUARTERS as u64 {
                     @if at(part) < at(part + 1) {
@@ -234,22 +234,22 @@ fn bar(view: &View, span: &Span, path: &[Section]) -> Markup {
 }
 
 /// The URL with a span's collapsed state toggled.
-fn folded(visit: &Visit, view: &View, id: SpanId) -> String {
+fn folded(request: &RequestContext, view: &View, id: SpanId) -> String {
     let mut closed: Vec<String> =
         view.closed.iter().filter(|other| **other != id).map(ToString::to_string).collect();
     if !view.closed.contains(&id) {
         closed.push(id.to_string());
     }
     closed.sort();
-    visit.here_with(&[("closed", &closed.join(",")), ("at", &view.first.to_string())])
+    request.here_with(&[("closed", &closed.join(",")), ("at", &view.first.to_string())])
 }
 
-fn pages(visit: &Visit, view: &View) -> Markup {
+fn pages(request: &RequestContext, view: &View) -> Markup {
     let count = view.rows.len();
     if count <= ROWS {
         return html! {};
     }
-    let at = |first: usize| visit.here_with(&[("at", &first.to_string()), ("span", "")]);
+    let at = |first: usize| request.here_with(&[("at", &first.to_string()), ("span", "")]);
     html! {
         p.pages {
             @if view.first > 0 { a.button rel="prev" href=(at(view.first.saturating_sub(ROWS))) { "Previous" } }

@@ -1,20 +1,23 @@
 //! A request for a view: the state in its URL, and links that preserve that state.
-use crate::login::Session;
-use crate::page::Page;
+use crate::query::{ResultSet, ViewError};
 use crate::range::{Micros, Range, Zone};
 use crate::site::Site;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use metlog_query::Rights;
+use metlog_query::{Batches, Query, Rights};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 /// Defines which characters stay unescaped in a query string.
 const KEPT: AsciiSet =
     NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'*').remove(b',').remove(b':');
 
+/// A request extension that marks a form login, whose session the user may end.
+#[derive(Debug, Clone, Copy)]
+pub struct Session;
+
 /// A request for a view.
 #[derive(Debug, Clone)]
-pub struct Visit {
+pub struct RequestContext {
     /// The page's data sources.
     pub site: Site,
     /// The user's rights, which govern everything shown: queries, live rows, senders, counts.
@@ -35,20 +38,20 @@ pub struct Visit {
     pub has_session: bool,
 }
 
-impl FromRequestParts<Site> for Visit {
+impl FromRequestParts<Site> for RequestContext {
     type Rejection = <Rights as FromRequestParts<Site>>::Rejection;
 
-    async fn from_request_parts(parts: &mut Parts, site: &Site) -> Result<Visit, Self::Rejection> {
+    async fn from_request_parts(parts: &mut Parts, site: &Site) -> Result<RequestContext, Self::Rejection> {
         let rights = Rights::from_request_parts(parts, site).await?;
         let now = chrono::Utc::now().timestamp_micros();
-        let visit = Visit::new(site.clone(), rights, parts.uri.path(), parts.uri.query().unwrap_or_default(), now);
-        Ok(Visit { has_session: parts.extensions.get::<Session>().is_some(), ..visit })
+        let request = RequestContext::new(site.clone(), rights, parts.uri.path(), parts.uri.query().unwrap_or_default(), now);
+        Ok(RequestContext { has_session: parts.extensions.get::<Session>().is_some(), ..request })
     }
 }
 
-impl Visit {
+impl RequestContext {
     /// A request for a URL at a given time.
-    pub fn new(site: Site, rights: Rights, path: &str, query: &str, now: Micros) -> Visit {
+    pub fn new(site: Site, rights: Rights, path: &str, query: &str, now: Micros) -> RequestContext {
         let parameters = pairs(query);
         let find = |name: &str| {
             let found = parameters.iter().find(|(key, value)| key == name && !value.is_empty());
@@ -58,7 +61,7 @@ impl Visit {
         let zone = if find("zone") == Some("local") { Zone::Local } else { Zone::Utc };
         let range_error = range.as_ref().err().cloned();
         let range = range.unwrap_or_else(|_| Range::usual(now));
-        Visit { site, rights, path: path.to_owned(), parameters, now, range, range_error, zone, has_session: false }
+        RequestContext { site, rights, path: path.to_owned(), parameters, now, range, range_error, zone, has_session: false }
     }
 
     /// A URL parameter, if present and non-empty.
@@ -107,9 +110,23 @@ impl Visit {
         address(&self.path, kept.chain(changes.iter().copied()))
     }
 
-    /// A page for this request.
-    pub fn page(&self, title: impl Into<String>) -> Page {
-        Page::new(self.clone(), title.into())
+    /// Runs a query as the requesting user. Dropping the future cancels the query.
+    ///
+    /// # Errors
+    /// If the query fails, or this server has no SQL.
+    pub async fn query(&self, sql: &str) -> Result<ResultSet, ViewError> {
+        let Some(pool) = &self.site.pool else {
+            return Err(ViewError::new("SQL is not available: this server was started with `metlog listen`"));
+        };
+        let Batches { schema, batches, partial } = pool.batches(Query::batches(sql, &self.rights)).await?;
+        crate::partial::note(partial.as_deref());
+        Ok(ResultSet { schema, batches, partial })
+    }
+
+    /// The former name of [`RequestContext::query`].
+    #[doc(hidden)]
+    pub async fn ask(&self, sql: &str) -> Result<ResultSet, ViewError> {
+        self.query(sql).await
     }
 }
 
@@ -144,29 +161,29 @@ pub fn pairs(query: &str) -> Vec<(String, String)> {
 mod tests {
     use super::*;
 
-    fn visit(query: &str) -> Visit {
+    fn request(query: &str) -> RequestContext {
         let site = Site::new(None, None, None, String::new());
-        Visit::new(site, Rights::everything(), "/messages", query, 1_767_323_045_000_000)
+        RequestContext::new(site, Rights::everything(), "/messages", query, 1_767_323_045_000_000)
     }
 
     #[test]
     fn links_keep_range_and_zone_and_nothing_else() {
-        let visit = visit("from=-3h&zone=local&filter=type%3Dlogin+and+x&to=");
-        assert_eq!(visit.get("filter"), Some("type=login and x"));
+        let request = request("from=-3h&zone=local&filter=type%3Dlogin+and+x&to=");
+        assert_eq!(request.get("filter"), Some("type=login and x"));
         assert_eq!(
-            visit.link("/explore", &[("sql", "select '1' & 2")]),
+            request.link("/explore", &[("sql", "select '1' & 2")]),
             "/explore?from=-3h&zone=local&sql=select%20%271%27%20%26%202"
         );
         assert_eq!(
-            visit.here_with(&[("from", "-1h"), ("zone", "")]),
+            request.here_with(&[("from", "-1h"), ("zone", "")]),
             "/messages?filter=type%3Dlogin%20and%20x&from=-1h"
         );
     }
 
     #[test]
     fn a_range_that_cannot_be_read_is_said_and_replaced() {
-        let visit = visit("from=soon");
-        assert!(visit.range_error.is_some_and(|why| why.contains("`soon`")));
-        assert_eq!(visit.range.from, "-1h");
+        let request = request("from=soon");
+        assert!(request.range_error.is_some_and(|why| why.contains("`soon`")));
+        assert_eq!(request.range.from, "-1h");
     }
 }

@@ -1,16 +1,12 @@
 //! The login page: styled like the others, but without navigation or scripts.
 use crate::assets::address as asset;
-use crate::layout::mark;
+use crate::view::layout::mark;
 use crate::text::visible;
 use maud::{DOCTYPE, Markup, html};
 
 /// What the page may do: show its style and its icon, and post to this server.
 pub const LOGIN_POLICY: &str = "default-src 'none'; style-src 'self'; img-src 'self' data:; form-action 'self'; base-uri 'none'; \
      frame-ancestors 'none'";
-
-/// A request extension that marks a form login, whose session the user may end.
-#[derive(Debug, Clone, Copy)]
-pub struct Session;
 
 /// A notice shown above the form.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

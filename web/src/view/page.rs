@@ -2,11 +2,10 @@
 //!
 //! Browsers render incrementally, so the frame appears immediately and needs no script to fill it. All parts are built
 //! concurrently. When the user leaves, unfinished parts are dropped, which cancels their queries.
-use crate::ask::Fault;
-use crate::layout;
+use crate::query::ViewError;
+use crate::view::layout;
 use crate::part::block;
-use crate::partial;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -17,7 +16,7 @@ use std::convert::Infallible;
 
 /// A page under construction.
 pub struct Page {
-    visit: Visit,
+    request: RequestContext,
     title: String,
     status: StatusCode,
     scripts: Vec<&'static str>,
@@ -33,11 +32,15 @@ enum Part {
     Stream(Pieces),
 }
 
-impl Page {
-    pub(crate) fn new(visit: Visit, title: String) -> Page {
-        Page { visit, title, status: StatusCode::OK, scripts: Vec::new(), refresh_seconds: None, parts: Vec::new() }
+impl RequestContext {
+    /// A page for this request.
+    pub fn page(&self, title: impl Into<String>) -> Page {
+        let (request, title) = (self.clone(), title.into());
+        Page { request, title, status: StatusCode::OK, scripts: Vec::new(), refresh_seconds: None, parts: Vec::new() }
     }
+}
 
+impl Page {
     /// Sets a response status other than 200.
     pub fn status(&mut self, status: StatusCode) {
         self.status = status;
@@ -69,7 +72,7 @@ impl Page {
     }
 
     /// Adds a titled part that needs a query. Errors are shown in its place.
-    pub fn later(&mut self, title: &str, part: impl Future<Output = Result<Markup, Fault>> + Send + 'static) {
+    pub fn later(&mut self, title: &str, part: impl Future<Output = Result<Markup, ViewError>> + Send + 'static) {
         self.card(title, html! {}, part);
     }
 
@@ -78,15 +81,15 @@ impl Page {
         &mut self,
         title: &str,
         beside: Markup,
-        part: impl Future<Output = Result<Markup, Fault>> + Send + 'static,
+        part: impl Future<Output = Result<Markup, ViewError>> + Send + 'static,
     ) {
         let head = html! {
             div.card-head { h2 { (title) } (beside) }
             (block::loading())
         };
         self.push(format!("<section class=\"card\" id=\"{}\">{}", slug(title), head.into_string()));
-        let part = part.map(|made| made.unwrap_or_else(|fault| block::fault(&fault)));
-        let body = partial::said(part).map(|part| part.into_string() + "</section>");
+        let part = part.map(|made| made.unwrap_or_else(|error| block::error(&error)));
+        let body = block::with_partial_banner(part).map(|part| part.into_string() + "</section>");
         self.parts.push(Part::Later(body.boxed()));
     }
 
@@ -107,8 +110,8 @@ impl Page {
 
 impl IntoResponse for Page {
     fn into_response(self) -> Response {
-        let head = layout::head(&self.visit, &self.title, &self.scripts, self.refresh_seconds).into_string();
-        let opened = layout::open(&self.visit, &self.title).into_string();
+        let head = layout::head(&self.request, &self.title, &self.scripts, self.refresh_seconds).into_string();
+        let opened = layout::open(&self.request, &self.title).into_string();
         let mut chunks: FuturesOrdered<BoxFuture<'static, Pieces>> = FuturesOrdered::new();
         let whole = |text: String| stream::once(ready(text)).boxed();
         chunks.push_back(ready(whole(format!("<!doctype html><html lang=\"en\">{head}{opened}"))).boxed());

@@ -1,13 +1,12 @@
-//! The page's own queries: SQL in, columns out, or a fault that is shown in place of the rows.
+//! The page's own queries: SQL in, columns out, or an error that is shown in place of the rows.
 use crate::cell::Cell;
-use crate::visit::Visit;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
-use metlog_query::{Batches, Error, ErrorKind, Query};
+use metlog_query::{Error, ErrorKind};
 
 /// Why a part of a page has nothing to show.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Fault {
+pub struct ViewError {
     /// What happened, for the reader.
     pub message: String,
     /// Line and column, if the error is in the user's SQL.
@@ -16,17 +15,17 @@ pub struct Fault {
     pub is_temporary: bool,
 }
 
-impl Fault {
-    /// A fault that persists until something is changed.
-    pub fn new(message: impl Into<String>) -> Fault {
-        Fault { message: message.into(), position: None, is_temporary: false }
+impl ViewError {
+    /// An error that persists until something is changed.
+    pub fn new(message: impl Into<String>) -> ViewError {
+        ViewError { message: message.into(), position: None, is_temporary: false }
     }
 }
 
-impl From<Error> for Fault {
-    fn from(error: Error) -> Fault {
+impl From<Error> for ViewError {
+    fn from(error: Error) -> ViewError {
         let is_temporary = matches!(error.kind, ErrorKind::Timeout | ErrorKind::Storage | ErrorKind::Limit);
-        Fault { message: error.message, position: error.position, is_temporary }
+        ViewError { message: error.message, position: error.position, is_temporary }
     }
 }
 
@@ -65,19 +64,4 @@ impl ResultSet {
 
 fn cells(batch: &RecordBatch, row: usize) -> Vec<Cell> {
     batch.columns().iter().map(|column| Cell::of(column, row)).collect()
-}
-
-impl Visit {
-    /// Runs a query as the requesting user. Dropping the future cancels the query.
-    ///
-    /// # Errors
-    /// If the query fails, or this server has no SQL.
-    pub async fn ask(&self, sql: &str) -> Result<ResultSet, Fault> {
-        let Some(pool) = &self.site.pool else {
-            return Err(Fault::new("SQL is not available: this server was started with `metlog listen`"));
-        };
-        let Batches { schema, batches, partial } = pool.batches(Query::batches(sql, &self.rights)).await?;
-        crate::partial::note(partial.as_deref());
-        Ok(ResultSet { schema, batches, partial })
-    }
 }

@@ -28,37 +28,37 @@ const SHIPPED: [(&str, &str); 10] = shipped![
 
 /// Reports, and files that are not valid reports.
 #[derive(Debug, Default)]
-pub(super) struct Shelf {
+pub(super) struct ReportCatalog {
     pub(super) reports: Vec<Report>,
     /// Files and what is wrong with them.
     pub(super) broken: Vec<(String, Vec<Problem>)>,
 }
 
-impl Shelf {
+impl ReportCatalog {
     /// All current reports. An owner's file overrides a built-in report with the same name.
-    pub(super) async fn read(folder: Option<&Path>) -> Shelf {
+    pub(super) async fn read(folder: Option<&Path>) -> ReportCatalog {
         let folder = folder.map(Path::to_owned);
-        let read = tokio::task::spawn_blocking(move || Shelf::of(folder.as_deref()));
+        let read = tokio::task::spawn_blocking(move || ReportCatalog::load(folder.as_deref()));
         read.await.unwrap_or_default()
     }
 
-    fn of(folder: Option<&Path>) -> Shelf {
-        let mut shelf = Shelf::default();
+    fn load(folder: Option<&Path>) -> ReportCatalog {
+        let mut catalog = ReportCatalog::default();
         if let Some(folder) = folder {
-            shelf.add_folder(folder);
+            catalog.add_folder(folder);
         }
         for (name, text) in SHIPPED {
-            let is_replaced = shelf.reports.iter().any(|report| report.name == name)
-                || shelf.broken.iter().any(|(file, _)| name_of(file) == name);
+            let is_replaced = catalog.reports.iter().any(|report| report.name == name)
+                || catalog.broken.iter().any(|(file, _)| name_of(file) == name);
             if is_replaced {
                 continue;
             }
             match read(name, &format!("{name}.toml"), false, text) {
-                Ok(report) => shelf.reports.push(report),
-                Err(problems) => shelf.broken.push((format!("{name}.toml"), problems)),
+                Ok(report) => catalog.reports.push(report),
+                Err(problems) => catalog.broken.push((format!("{name}.toml"), problems)),
             }
         }
-        shelf
+        catalog
     }
 
     fn add_folder(&mut self, folder: &Path) {
@@ -106,10 +106,10 @@ mod tests {
 
     #[test]
     fn every_shipped_report_is_one() {
-        let shelf = Shelf::of(None);
-        assert_eq!(shelf.broken, []);
-        assert_eq!(shelf.reports.len(), SHIPPED.len());
-        assert!(shelf.reports.iter().all(|report| !report.answers.is_empty() && !report.is_own));
+        let catalog = ReportCatalog::load(None);
+        assert_eq!(catalog.broken, []);
+        assert_eq!(catalog.reports.len(), SHIPPED.len());
+        assert!(catalog.reports.iter().all(|report| !report.answers.is_empty() && !report.is_own));
     }
 
     #[test]
@@ -118,18 +118,18 @@ mod tests {
         let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
         write("mine.toml", "title = \"Mine\"\nsql = \"select 1\"\n");
         write("notes.txt", "no report");
-        let shelf = Shelf::of(Some(folder.path()));
-        assert_eq!((shelf.reports[0].title.as_str(), shelf.reports[0].is_own, shelf.broken.len()), ("Mine", true, 0));
+        let catalog = ReportCatalog::load(Some(folder.path()));
+        assert_eq!((catalog.reports[0].title.as_str(), catalog.reports[0].is_own, catalog.broken.len()), ("Mine", true, 0));
         write("mine.toml", "title = \"Mine\"\n\nsqll = \"select 1\"\n");
         write("unique-users.toml", "title = \"Ours\"\nsql = \"select 2\"\n");
-        let shelf = Shelf::of(Some(folder.path()));
-        let (file, problems) = &shelf.broken[0];
+        let catalog = ReportCatalog::load(Some(folder.path()));
+        let (file, problems) = &catalog.broken[0];
         assert!(file.ends_with("mine.toml"));
         let problems: Vec<String> = problems.iter().map(Problem::to_string).collect();
         assert_eq!(problems[0], "line 1, sql: is required");
         assert!(problems[1].starts_with("line 3, sqll: unknown key"), "{problems:?}");
-        assert_eq!(shelf.reports.iter().filter(|report| report.name == "unique-users").map(|report| report.title.as_str()).collect::<Vec<_>>(), ["Ours"]);
-        let shelf = Shelf::of(Some(&folder.path().join("nowhere")));
-        assert_eq!((shelf.broken.len(), shelf.reports.len()), (1, SHIPPED.len()), "the others are still there");
+        assert_eq!(catalog.reports.iter().filter(|report| report.name == "unique-users").map(|report| report.title.as_str()).collect::<Vec<_>>(), ["Ours"]);
+        let catalog = ReportCatalog::load(Some(&folder.path().join("nowhere")));
+        assert_eq!((catalog.broken.len(), catalog.reports.len()), (1, SHIPPED.len()), "the others are still there");
     }
 }

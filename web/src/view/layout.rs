@@ -3,17 +3,17 @@ use crate::assets::address as asset;
 use crate::range::{QUICK, Zone};
 use crate::text::{visible, visible_plain};
 use crate::view;
-use crate::visit::Visit;
+use crate::request::RequestContext;
 use maud::{Markup, html};
 
 /// Scripts and styles.
-pub(crate) fn head(visit: &Visit, title: &str, scripts: &[&'static str], refresh_seconds: Option<u32>) -> Markup {
+pub(crate) fn head(request: &RequestContext, title: &str, scripts: &[&'static str], refresh_seconds: Option<u32>) -> Markup {
     html! {
         head {
             meta charset="utf-8";
             meta name="viewport" content="width=device-width, initial-scale=1";
             meta name="color-scheme" content="light dark";
-            meta name="zone" content=(visit.zone.name());
+            meta name="zone" content=(request.zone.name());
             @if let Some(seconds) = refresh_seconds { meta name="refresh-seconds" content=(seconds); }
             title { (visible_plain(title)) " · metlog" }
             link rel="icon" type="image/svg+xml" href=(asset("icon.svg"));
@@ -27,23 +27,23 @@ pub(crate) fn head(visit: &Visit, title: &str, scripts: &[&'static str], refresh
 }
 
 /// Everything before the first part.
-pub(crate) fn open(visit: &Visit, title: &str) -> Markup {
+pub(crate) fn open(request: &RequestContext, title: &str) -> Markup {
     let bar = html! {
         a.skip href="#main" { "Skip to content" }
         header.bar {
-            a.brand href=(visit.link("/", &[])) { (mark()) "metlog" }
+            a.brand href=(request.link("/", &[])) { (mark()) "metlog" }
             nav aria-label="Views" {
                 @for view in &view::ALL {
-                    a href=(visit.link(view.path, &[])) aria-current=[is_here(&visit.path, view.path).then_some("page")] { (view.title) }
+                    a href=(request.link(view.path, &[])) aria-current=[is_here(&request.path, view.path).then_some("page")] { (view.title) }
                 }
             }
-            (picker(visit))
-            (user(visit))
+            (picker(request))
+            (user(request))
         }
     };
     let top = html! {
         h1 { (visible_plain(title)) }
-        @if let Some(why) = &visit.range_error {
+        @if let Some(why) = &request.range_error {
             p.banner.bad role="alert" { "Time range: " (visible_plain(why)) ". Showing the last hour." }
         }
     };
@@ -67,12 +67,12 @@ pub(crate) fn mark() -> Markup {
 }
 
 /// The current user, if users are distinguished, and a logout control if they have a session.
-fn user(visit: &Visit) -> Markup {
+fn user(request: &RequestContext) -> Markup {
     html! {
-        @if let Some(name) = visit.rights.user() {
+        @if let Some(name) = request.rights.user() {
             div.user {
-                span.name title=(seen(visit)) { (visible(name)) }
-                @if visit.has_session {
+                span.name title=(seen(request)) { (visible(name)) }
+                @if request.has_session {
                     form method="post" action="/logout" { button type="submit" { "Log out" } }
                 }
             }
@@ -81,46 +81,46 @@ fn user(visit: &Visit) -> Markup {
 }
 
 /// Describes what the user may see.
-fn seen(visit: &Visit) -> String {
-    match visit.rights.loggers() {
+fn seen(request: &RequestContext) -> String {
+    match request.rights.loggers() {
         Some(loggers) => {
             let names: Vec<&str> = loggers.iter().map(String::as_str).collect();
             visible_plain(&format!("can read the loggers {}", names.join(", ")))
         }
-        None if visit.rights.is_admin() => "can read all loggers and the server's state".to_owned(),
+        None if request.rights.is_admin() => "can read all loggers and the server's state".to_owned(),
         None => "can read all loggers".to_owned(),
     }
 }
 
 /// Range and zone. A form, so that it works without a script.
-fn picker(visit: &Visit) -> Markup {
+fn picker(request: &RequestContext) -> Markup {
     let kept =
-        visit.parameters.iter().filter(|(key, value)| !matches!(key.as_str(), "from" | "to") && !value.is_empty());
-    let (zone, other) = match visit.zone {
+        request.parameters.iter().filter(|(key, value)| !matches!(key.as_str(), "from" | "to") && !value.is_empty());
+    let (zone, other) = match request.zone {
         Zone::Utc => ("UTC", Zone::Local),
         Zone::Local => ("Local", Zone::Utc),
     };
     html! {
         div.when {
             details.picker {
-                summary title="Time range" { (visible_plain(&visit.range.title())) }
-                form.popup method="get" action=(visit.path) {
+                summary title="Time range" { (visible_plain(&request.range.title())) }
+                form.popup method="get" action=(request.path) {
                     ul.quick {
                         @for (from, words) in QUICK {
-                            li { a href=(visit.here_with(&[("from", from), ("to", "")])) aria-current=[(visit.range.from == from && visit.range.to == "now").then_some("true")] { "Last " (words) } }
+                            li { a href=(request.here_with(&[("from", from), ("to", "")])) aria-current=[(request.range.from == from && request.range.to == "now").then_some("true")] { "Last " (words) } }
                         }
                     }
                     div.typed {
-                        label { "From" input name="from" value=(visible_plain(&visit.range.from)) autocomplete="off" spellcheck="false"; }
-                        label { "To" input name="to" value=(visible_plain(&visit.range.to)) autocomplete="off" spellcheck="false"; }
+                        label { "From" input name="from" value=(visible_plain(&request.range.from)) autocomplete="off" spellcheck="false"; }
+                        label { "To" input name="to" value=(visible_plain(&request.range.to)) autocomplete="off" spellcheck="false"; }
                         p.note { "For example -15m, -7d, today, now, or 2026-01-02 03:04. Or drag on a chart." }
                         @for (key, value) in kept { input type="hidden" name=(key) value=(value); }
                         button type="submit" { "Apply" }
                     }
                 }
             }
-            a.zone href=(visit.here_with(&[("zone", other.name())])) title=(format!("Times are in {zone}; switch to {}", other.name())) { (zone) }
-            a.reload href=(visit.here_with(&[])) title="Refresh" { "↻" span.sr { " Refresh" } }
+            a.zone href=(request.here_with(&[("zone", other.name())])) title=(format!("Times are in {zone}; switch to {}", other.name())) { (zone) }
+            a.reload href=(request.here_with(&[])) title="Refresh" { "↻" span.sr { " Refresh" } }
             button.theme type="button" hidden title="Toggle theme" { "◐" span.sr { " Toggle theme" } }
         }
     }
