@@ -1,6 +1,6 @@
 //! How an unsuccessful command exits: 1 for a failure, 2 for a usage error.
 use crate::config::LoadError;
-use crate::logs;
+use crate::output::logs;
 use std::fmt::Display;
 use std::io::ErrorKind;
 use std::process::ExitCode;

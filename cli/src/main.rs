@@ -1,40 +1,17 @@
-//! The `metlog` binary: parses the command line and dispatches. The only crate that names concrete sinks and reads
-//! files and the environment.
+//! The `metlog` binary: parses the command line, reads the configuration, and puts the other crates together.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
-mod access;
-mod allocator;
 mod arguments;
-mod arrival;
-mod ask;
+mod client;
 mod commands;
 mod config;
-mod demo;
 mod failure;
-mod footprint;
-mod front;
-mod holder;
-mod hot;
-mod kubernetes;
-mod live;
-mod logs;
-mod mesh;
-mod mesh_kafka;
-mod metlog_line;
-mod openapi;
-mod outlet;
-mod pace;
-mod page;
-mod plural;
-mod serve;
-mod severity;
-mod ship;
-mod sinks;
-mod statements;
-mod terminal;
-mod top;
+mod output;
+mod startup;
 
 use arguments::{Arguments, Command};
 use failure::Failure;
+use output::logs;
+use startup::{allocator, footprint};
 use std::process::ExitCode;
 
 fn main() -> ExitCode {

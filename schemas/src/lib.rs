@@ -11,6 +11,7 @@ pub mod error;
 pub mod format;
 pub mod hot;
 pub mod object_path;
+pub mod openapi;
 mod packed;
 pub mod rows;
 pub mod span;

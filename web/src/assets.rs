@@ -64,7 +64,7 @@ static FOLDER: LazyLock<String> = LazyLock::new(|| {
         hash.update(asset.plain.len().to_le_bytes());
         hash.update(asset.plain);
     }
-    let digits: String = hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
+    let digits = hex::encode(hash.finalize());
     format!("/assets/{}", &digits[..HASH_DIGITS])
 });
 

@@ -29,13 +29,13 @@ mod vendored;
 mod view;
 mod watch;
 
-pub use query::{ResultSet, ViewError};
 pub use live::{Journal, Ledger, Live, LiveRows, Rejected, Sender, Sink, Status};
+pub use query::{ResultSet, ViewError};
+pub use range::{Micros, Range, Zone};
+pub use request::{RequestContext, Session};
+pub use site::Site;
 pub use view::login::{LOGIN_POLICY, Notice, login_page};
 pub use view::page::Page;
-pub use range::{Micros, Range, Zone};
-pub use site::Site;
-pub use request::{RequestContext, Session};
 pub use watch::{Sample, Watch};
 
 #[doc(hidden)]

@@ -5,7 +5,7 @@ use crate::site::Site;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use metlog_query::{Batches, Query, Rights};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Defines which characters stay unescaped in a query string.
 const KEPT: AsciiSet =
@@ -44,7 +44,8 @@ impl FromRequestParts<Site> for RequestContext {
     async fn from_request_parts(parts: &mut Parts, site: &Site) -> Result<RequestContext, Self::Rejection> {
         let rights = Rights::from_request_parts(parts, site).await?;
         let now = chrono::Utc::now().timestamp_micros();
-        let request = RequestContext::new(site.clone(), rights, parts.uri.path(), parts.uri.query().unwrap_or_default(), now);
+        let request =
+            RequestContext::new(site.clone(), rights, parts.uri.path(), parts.uri.query().unwrap_or_default(), now);
         Ok(RequestContext { has_session: parts.extensions.get::<Session>().is_some(), ..request })
     }
 }
@@ -61,7 +62,17 @@ impl RequestContext {
         let zone = if find("zone") == Some("local") { Zone::Local } else { Zone::Utc };
         let range_error = range.as_ref().err().cloned();
         let range = range.unwrap_or_else(|_| Range::usual(now));
-        RequestContext { site, rights, path: path.to_owned(), parameters, now, range, range_error, zone, has_session: false }
+        RequestContext {
+            site,
+            rights,
+            path: path.to_owned(),
+            parameters,
+            now,
+            range,
+            range_error,
+            zone,
+            has_session: false,
+        }
     }
 
     /// A URL parameter, if present and non-empty.
@@ -149,12 +160,7 @@ pub fn segment(text: &str) -> String {
 
 /// Parses the parameters of a query string or form.
 pub fn pairs(query: &str) -> Vec<(String, String)> {
-    let decode = |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
-    let pairs = query.split('&').filter(|pair| !pair.is_empty());
-    pairs
-        .map(|pair| pair.split_once('=').unwrap_or((pair, "")))
-        .map(|(key, value)| (decode(key), decode(value)))
-        .collect()
+    form_urlencoded::parse(query.as_bytes()).into_owned().collect()
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ fn vendored_files_are_those_of_the_table() {
     for file in table["file"].as_array().unwrap() {
         let name = file["name"].as_str().unwrap();
         let bytes = std::fs::read(web.join("assets/vendor").join(name)).unwrap();
-        let hash: String = Sha256::digest(&bytes).iter().map(|byte| format!("{byte:02x}")).collect();
+        let hash = hex::encode(Sha256::digest(&bytes));
         assert_eq!(file["sha256"].as_str(), Some(hash.as_str()), "{name} is not what `cargo xtask vendor` has made");
         named.insert(name.to_owned());
     }

@@ -1,5 +1,6 @@
 //! The command line, and its help.
 mod deploy;
+mod severity;
 mod ship;
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,6 @@
 //! The options of the commands that send: `send` and `replay`.
 use super::ServerOptions;
-use crate::severity;
+use super::severity;
 use chrono::FixedOffset;
 use clap::Args;
 use metlog_schemas::wire::Severity;

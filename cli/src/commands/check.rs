@@ -1,11 +1,11 @@
 //! `metlog check`: validates a configuration file, summarises it, and lists what was not checked.
 use super::print;
 use crate::arguments::{AddressOptions, CheckOptions};
-use crate::ask::runtime;
+use crate::client::runtime;
 use crate::config::{self, AccessConfig, Config};
 use crate::failure::Failure;
-use crate::plural::counted;
-use crate::sinks;
+use crate::output::plural::counted;
+use crate::startup::sinks;
 use metlog_listener::SERVERS;
 use metlog_listener::config::At;
 use metlog_schemas::format::{self, Socket};

@@ -2,7 +2,7 @@
 use super::print;
 use super::status::json;
 use crate::arguments::HealthOptions;
-use crate::ask::{Server, runtime};
+use crate::client::{ApiClient, runtime};
 use crate::failure::Failure;
 
 /// Prints the response of `/health`. Unlike `metlog status`, it needs no token and ignores earlier losses.
@@ -10,7 +10,7 @@ use crate::failure::Failure;
 /// # Errors
 /// If no metlog responds, or, without `--live`, if it is dropping messages.
 pub fn run(options: &HealthOptions) -> Result<(), Failure> {
-    let health = runtime()?.block_on(async { json(&Server::of(&options.server)?, "/health", true).await })?;
+    let health = runtime()?.block_on(async { json(&ApiClient::new(&options.server)?, "/health", true).await })?;
     print(&format!("{health}\n"))?;
     match health["ok"].as_bool() {
         Some(is_ok) if is_ok || options.live => Ok(()),

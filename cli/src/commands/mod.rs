@@ -1,4 +1,4 @@
-//! One file for each command, named as on the command line.
+//! One file or directory for each command, named as on the command line.
 pub mod check;
 pub mod completions;
 pub mod ddl;
@@ -7,7 +7,6 @@ pub mod health;
 pub mod man;
 pub mod mesh;
 pub mod password;
-mod prompt;
 pub mod query;
 pub mod query_worker;
 pub mod recover;

@@ -1,8 +1,8 @@
 //! `metlog password`: the configuration line for a user's password.
 use super::print;
-use crate::access::password::{PASSWORD_BYTES_MAX, hash};
 use crate::failure::Failure;
 use console::Term;
+use metlog_server::access::password::{PASSWORD_BYTES_MAX, hash};
 use std::io::{IsTerminal, stdin};
 
 /// Reads a password (twice if interactive) and prints the line.

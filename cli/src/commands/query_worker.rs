@@ -1,12 +1,12 @@
 //! `metlog query-worker`: the process that `metlog up` spawns to run queries. Hidden, since nothing else can use it:
 //! its standard input is the channel to the server.
-use crate::hot;
-use crate::sinks::open_url;
+use crate::startup::sinks::open_url;
 use metlog_query::{Launch, Opened, run_worker};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 /// What a worker needs to open the warehouse's store. May contain secrets, and is sent over the channel.
 #[derive(Debug, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ pub fn launch(url: &str, options: &[(String, String)]) -> Launch {
 
 /// Runs queries until the server is gone.
 pub fn run() -> ExitCode {
-    match run_worker(open, hot::decoder()) {
+    match run_worker(open, Arc::new(metlog_listener::decode_segment)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("query-worker: {error}");

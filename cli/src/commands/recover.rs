@@ -1,9 +1,10 @@
 //! `metlog recover`: offers what was set aside to the store again.
 use super::print;
 use crate::arguments::{AddressOptions, ConfigOptions};
+use crate::config;
 use crate::failure::Failure;
-use crate::plural::{counted, verb};
-use crate::{config, sinks};
+use crate::output::plural::{counted, verb};
+use crate::startup::sinks;
 use metlog_listener::{Offered, offer_again};
 use tokio::runtime::Runtime;
 

@@ -1,10 +1,10 @@
 //! `metlog send`: sends one message, built by the client library as in any application, and reports the outcome.
 use super::read_all;
 use crate::arguments::SendOptions;
-use crate::arrival::{Arrival, Sent};
+use crate::client::arrival::{Arrival, Sent};
+use crate::client::transport::Transport;
 use crate::failure::Failure;
-use crate::outlet::Outlet;
-use crate::{logs, plural};
+use crate::output::{logs, plural};
 use metlog::{Client, Config, Destination, Outcome};
 use metlog_schemas::wire::v1::Datagram;
 use std::borrow::Cow;
@@ -18,14 +18,14 @@ pub fn run(options: &SendOptions) -> Result<(), Failure> {
     let _: Destination = options.to.parse().map_err(|error| Failure::usage(format!("--to: {error}")))?;
     let payload = payload(options)?;
     let datagrams = datagrams(options, &payload)?;
-    let outlet = Outlet::open(&options.to)
+    let transport = Transport::open(&options.to)
         .map_err(|error| Failure::failed(format!("not sent: {} cannot be reached: {error}", options.to)))?;
     let arrival = Arrival::of(&options.server, &options.to)?;
     let before = arrival.as_ref().map(Arrival::begin).transpose()?;
     for datagram in &datagrams {
-        outlet.send(datagram).map_err(|error| refused(options, &error))?;
+        transport.send(datagram).map_err(|error| refused(options, &error))?;
     }
-    outlet.settle().map_err(|error| refused(options, &error))?;
+    transport.settle().map_err(|error| refused(options, &error))?;
     let (Some(arrival), Some(before)) = (arrival, before) else { return Ok(()) };
     let sender = datagrams.first().and_then(|bytes| Some(Datagram::decode(bytes).ok()?.header.sender));
     let sent = Sent { sender: sender.unwrap_or_default(), datagrams: 1, messages: 1, ..Sent::default() };

@@ -1,11 +1,10 @@
 //! `metlog serve`: the page and SQL over a warehouse written by other processes. No intake.
-use super::up::Signals;
 use super::{print, query_worker};
 use crate::arguments::ServeOptions;
 use crate::config::{self, ParquetConfig};
 use crate::failure::Failure;
-use crate::front::Front;
-use crate::{page, serve, sinks};
+use crate::startup::signals::Signals;
+use crate::startup::{server, sinks};
 use metlog_query::Pool;
 use tokio::runtime::Runtime;
 
@@ -23,13 +22,12 @@ pub fn run(options: &ServeOptions) -> Result<(), Failure> {
     // Report a warehouse that cannot be opened before serving anything.
     drop(sinks::open_warehouse(&config.sinks.parquet)?);
     runtime.block_on(async {
-        let front = Front::bind(&config).await?;
+        let server = server::bind(&config).await?;
         let launch = query_worker::launch(&config.sinks.parquet.url, &config.sinks.parquet.options);
-        let pool = Pool::new(serve::pool_config(&config), launch, None);
-        let addresses = front.addresses();
-        let router = serve::reading(page::site(&config, None, Some(pool.clone())), pool.clone(), &config);
+        let pool = Pool::new(server::pool_config(&config), launch, None);
+        let addresses = server.addresses();
         let mut signals = Signals::new().map_err(Failure::failed)?;
-        let _servers = front.serve(&router, Some(pool));
+        let _servers = server::serve(server, &config, None, Some(pool));
         let url = &config.sinks.parquet.url;
         let scheme = if config.access.tls.is_some() { "https" } else { "http" };
         let lines = addresses.iter().map(|address| {

@@ -1,9 +1,9 @@
 //! `metlog status`: a running server's ledger, with explanations.
 use super::print;
 use crate::arguments::StatusOptions;
-use crate::ask::{Server, runtime};
+use crate::client::{ApiClient, runtime};
 use crate::failure::Failure;
-use crate::plural::grouped;
+use crate::output::plural::grouped;
 use serde_json::{Value, json};
 use std::fmt::Write;
 
@@ -34,7 +34,7 @@ const LOSSES: [(&str, &str); 3] = [
 /// If the server does not respond or is unhealthy, or anything was lost.
 pub fn run(options: &StatusOptions) -> Result<(), Failure> {
     runtime()?.block_on(async {
-        let server = Server::of(&options.server)?;
+        let server = ApiClient::new(&options.server)?;
         let health: Value = json(&server, "/health", true).await?;
         let ledger: Value = json(&server, "/api/ledger", false).await?;
         // An older server has no sample.
@@ -79,10 +79,10 @@ fn in_json(address: &str, health: &Value, ledger: &Value, wrong: Option<&str>) -
 }
 
 /// `health` responds with an error status if something is wrong, with details in the body.
-pub(super) async fn json(server: &Server, path: &str, even_if_failed: bool) -> Result<Value, Failure> {
-    let response = server.get_soon(path, &[]).await?;
+pub(super) async fn json(server: &ApiClient, path: &str, even_if_failed: bool) -> Result<Value, Failure> {
+    let response = server.get_with_timeout(path, &[]).await?;
     if !response.status().is_success() && !even_if_failed {
-        return Err(server.refusal(response).await);
+        return Err(server.error(response).await);
     }
     response.json().await.map_err(|error| Failure::failed(format!("{}{path}: {error}", server.address())))
 }

@@ -1,12 +1,12 @@
 //! `metlog tail`: messages as they arrive, in human-readable form or as JSON lines.
 use crate::arguments::TailOptions;
-use crate::ask::{Server, innermost, runtime};
+use crate::client::{ApiClient, root_cause, runtime};
 use crate::failure::Failure;
-use crate::live::{COUNTS, MISSED, MISSED_MESSAGES};
-use crate::logs;
-use crate::plural::{counted, verb};
+use crate::output::logs;
+use crate::output::plural::{counted, verb};
 use metlog_query::filter::Filter;
 use metlog_schemas::table::Table;
+use metlog_server::tail::{COUNTS, MISSED, MISSED_MESSAGES};
 use reqwest::Response;
 use serde_json::Value;
 use std::fmt::Write as _;
@@ -31,7 +31,7 @@ pub fn run(options: &TailOptions) -> Result<(), Failure> {
 }
 
 async fn follow(options: &TailOptions) -> Result<(), Failure> {
-    let server = Server::of(&options.server)?;
+    let server = ApiClient::new(&options.server)?;
     let mut response = connect(&server, options).await?;
     loop {
         let ended = show(response, options.json).await?;
@@ -63,13 +63,13 @@ impl From<Refused> for Failure {
     }
 }
 
-async fn connect(server: &Server, options: &TailOptions) -> Result<Response, Refused> {
+async fn connect(server: &ApiClient, options: &TailOptions) -> Result<Response, Refused> {
     let response = server.get("/api/tail", &[("filter", &options.filter)]).await.map_err(Refused::NobodyThere)?;
     // While starting or stopping, it may respond that it is unavailable.
     match response.status() {
         status if status.is_success() => Ok(response),
-        status if status.is_server_error() => Err(Refused::NobodyThere(server.refusal(response).await)),
-        _ => Err(Refused::ByServer(server.refusal(response).await)),
+        status if status.is_server_error() => Err(Refused::NobodyThere(server.error(response).await)),
+        _ => Err(Refused::ByServer(server.error(response).await)),
     }
 }
 
@@ -79,7 +79,7 @@ async fn show(mut response: Response, as_json: bool) -> Result<String, Failure> 
     loop {
         match response.chunk().await {
             Ok(None) => return Ok("the server has stopped".to_owned()),
-            Err(error) => return Ok(format!("connection lost: {}", innermost(&error))),
+            Err(error) => return Ok(format!("connection lost: {}", root_cause(&error))),
             Ok(Some(chunk)) => pending.extend_from_slice(&chunk),
         }
         let whole = pending.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);

@@ -1,8 +1,8 @@
 //! `metlog token`: a new token, and the configuration lines that authorise it.
 use super::print;
-use crate::access::token::{generate, hash, hex, parse_time};
 use crate::arguments::TokenOptions;
 use crate::failure::Failure;
+use metlog_server::access::token::{generate, hash, parse_time};
 use toml::Value;
 
 /// Prints the token, which is not stored anywhere, and the lines.
@@ -20,7 +20,7 @@ pub fn run(options: &TokenOptions) -> Result<(), Failure> {
     print(&format!(
         "# This token is shown only once. Give it to {}.\n#   {token}\n{}",
         options.name.replace(char::is_control, " "),
-        lines(options, &hex(&hash(&token)))
+        lines(options, &hex::encode(hash(&token)))
     ))
 }
 

@@ -2,86 +2,13 @@
 use super::document::{Document, Section};
 use super::query::QueryConfig;
 use super::values;
-use crate::access::network::Network;
-use crate::access::{password, token};
+use ipnet::IpNet;
 use metlog_query::{Rights, Role};
+use metlog_server::access::{AccessConfig, TlsFiles, Token, User, password, token};
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use toml::de::DeValue;
-
-/// Who has access.
-#[derive(Debug, Clone, PartialEq)]
-pub struct AccessConfig {
-    /// People, and programs with passwords.
-    pub users: Vec<User>,
-    /// Programs.
-    pub tokens: Vec<Token>,
-    /// True if anyone who can reach a non-loopback address may read everything.
-    pub insecure: bool,
-    /// Proxies trusted to identify the user.
-    pub trusted_proxies: Vec<Network>,
-    /// The header that carries the user name, in lower case.
-    pub user_header: String,
-    /// Host names, besides this host's own, that browsers may use to reach a loopback address.
-    pub hosts: Vec<String>,
-    /// How long a user stays logged in.
-    pub session_time: Duration,
-    /// The certificate for the served addresses.
-    pub tls: Option<TlsFiles>,
-}
-
-/// Certificate files.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TlsFiles {
-    /// PEM: the certificate, followed by its chain.
-    pub certificate: PathBuf,
-    /// PEM: its private key.
-    pub key: PathBuf,
-}
-
-/// A named user.
-#[derive(Clone, PartialEq)]
-pub struct User {
-    /// The user name.
-    pub name: String,
-    /// An argon2id hash; `None` for users authenticated by a proxy.
-    pub password: Option<String>,
-    /// What they may see.
-    pub rights: Rights,
-}
-
-/// A program's secret.
-#[derive(Clone, PartialEq)]
-pub struct Token {
-    /// The token's SHA-256.
-    pub sha256: [u8; 32],
-    /// Seconds since 1970 UTC; `None` if it never expires.
-    pub expires: Option<i64>,
-    /// What the bearer may see; the token's name serves as the user name.
-    pub rights: Rights,
-}
-
-impl std::fmt::Debug for User {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("User").field("rights", &self.rights).finish_non_exhaustive()
-    }
-}
-
-impl std::fmt::Debug for Token {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Token { rights, expires, .. } = self;
-        f.debug_struct("Token").field("rights", rights).field("expires", expires).finish_non_exhaustive()
-    }
-}
-
-impl AccessConfig {
-    /// True if clients must authenticate.
-    pub fn is_required(&self) -> bool {
-        !self.users.is_empty() || !self.tokens.is_empty()
-    }
-}
 
 /// Reads the section.
 pub fn read(root: &mut Section<'_>) -> AccessConfig {
@@ -237,11 +164,27 @@ fn header(value: &DeValue<'_>) -> Result<String, String> {
     }
 }
 
-fn networks(value: &DeValue<'_>) -> Result<Vec<Network>, String> {
+fn networks(value: &DeValue<'_>) -> Result<Vec<IpNet>, String> {
     let parse = |text: &String| {
-        text.parse().map_err(|()| {
+        text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)).map_err(|_| {
             format!("`{text}` is neither an address such as \"127.0.0.1\" nor a network such as \"10.0.0.0/8\"")
         })
     };
     values::texts(value)?.iter().map(parse).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_proxies_as_networks_or_single_addresses() {
+        let parse = |text: &str| networks(DeValue::parse(&format!("[\"{text}\"]")).unwrap().get_ref());
+        for (text, network) in [("10.0.0.0/8", "10.0.0.0/8"), ("127.0.0.1", "127.0.0.1/32"), ("::1", "::1/128")] {
+            assert_eq!(parse(text).unwrap()[0].to_string(), network);
+        }
+        for invalid in ["", "10.0.0.0/33", "10.0.0.0/", "example.org", "::1/129", "10.0.0/8"] {
+            assert!(parse(invalid).is_err(), "{invalid}");
+        }
+    }
 }

@@ -1,7 +1,7 @@
 //! The `[listener]`, `[journal]`, `[statsd]` and `[privacy]` sections: their keys, defaults, bounds and constraints.
 use super::document::{Document, Section};
 use super::sinks::ParquetConfig;
-use super::{Context, TlsFiles, values};
+use super::{Context, values};
 use crate::arguments::AddressOptions;
 use metlog_listener::SERVERS;
 use metlog_listener::config::{At, Config, JournalConfig, Listen, Serve, TlsConfig, WindowConfig};
@@ -12,6 +12,7 @@ use metlog_schemas::format::{self, Transport};
 use metlog_schemas::object_path::{LISTENER_BYTES_MAX, is_listener_name};
 use metlog_schemas::wire::limits::NAME_BYTES_MAX;
 use metlog_schemas::wire::v1::{SigningKey, secret};
+use metlog_server::access::TlsFiles;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;

@@ -20,11 +20,11 @@ mod tests;
 mod values;
 mod web;
 
-pub use access::{AccessConfig, TlsFiles};
 pub use alert::AlertConfig;
 pub use document::ConfigError;
 pub use kafka::of_agent as kafka_of_agent;
 pub use mesh::{Discovery, MeshConfig, with_environment};
+pub use metlog_server::access::AccessConfig;
 pub use query::{PORT_QUERY, QueryConfig};
 pub use sinks::{ParquetConfig, SinksConfig};
 pub use web::WebConfig;

@@ -75,7 +75,8 @@ mod tests {
         };
         assert_eq!(with_partial_banner(careful).await.into_string().matches("Partial result").count(), 1);
         // Parts are built concurrently in one task.
-        let (one, two) = futures::join!(with_partial_banner(forgetful(Some("one"))), with_partial_banner(forgetful(None)));
+        let (one, two) =
+            futures::join!(with_partial_banner(forgetful(Some("one"))), with_partial_banner(forgetful(None)));
         assert!(one.into_string().contains("one") && !two.into_string().contains("one"));
         note(Some("nobody asks"));
     }

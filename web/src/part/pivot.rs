@@ -1,6 +1,6 @@
 //! Pivots rows of time, name and value into chart series.
-use crate::query::{ViewError, ResultSet};
 use crate::part::chart::{Chart, Series};
+use crate::query::{ResultSet, ViewError};
 use crate::range::Range;
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! The message search box: its input, errors, removable terms and SQL.
-use crate::text::{visible, visible_plain};
 use crate::request::RequestContext;
+use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
 use metlog_query::filter::{Filter, FilterError, term};
 use metlog_schemas::table::Table;

@@ -1,9 +1,9 @@
 //! Suggests a chart from a result's shape: a time and numbers become lines; a name and a number become bars.
-use crate::query::ResultSet;
 use crate::number::short;
 use crate::part::bars::{Bar, bars};
 use crate::part::chart::Shape;
 use crate::part::pivot::{Missing, Pivot};
+use crate::query::ResultSet;
 use crate::range::Range;
 use crate::text::visible;
 use arrow::datatypes::{DataType, Field};

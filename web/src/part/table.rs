@@ -1,7 +1,7 @@
 //! A table of result rows. The header stays visible, and wide tables scroll independently of the page.
-use crate::query::ResultSet;
 use crate::cell::Cell;
 use crate::part::block;
+use crate::query::ResultSet;
 use crate::text::visible;
 use arrow::datatypes::{DataType, Field};
 use maud::{Markup, html};

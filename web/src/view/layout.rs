@@ -1,13 +1,18 @@
 //! The frame of every page: head, navigation, time range and zone.
 use crate::assets::address as asset;
 use crate::range::{QUICK, Zone};
+use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use crate::view;
-use crate::request::RequestContext;
 use maud::{Markup, html};
 
 /// Scripts and styles.
-pub(crate) fn head(request: &RequestContext, title: &str, scripts: &[&'static str], refresh_seconds: Option<u32>) -> Markup {
+pub(crate) fn head(
+    request: &RequestContext,
+    title: &str,
+    scripts: &[&'static str],
+    refresh_seconds: Option<u32>,
+) -> Markup {
     html! {
         head {
             meta charset="utf-8";

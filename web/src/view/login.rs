@@ -1,7 +1,7 @@
 //! The login page: styled like the others, but without navigation or scripts.
 use crate::assets::address as asset;
-use crate::view::layout::mark;
 use crate::text::visible;
+use crate::view::layout::mark;
 use maud::{DOCTYPE, Markup, html};
 
 /// What the page may do: show its style and its icon, and post to this server.

@@ -2,10 +2,10 @@
 //!
 //! Browsers render incrementally, so the frame appears immediately and needs no script to fill it. All parts are built
 //! concurrently. When the user leaves, unfinished parts are dropped, which cancels their queries.
-use crate::query::ViewError;
-use crate::view::layout;
 use crate::part::block;
+use crate::query::ViewError;
 use crate::request::RequestContext;
+use crate::view::layout;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};

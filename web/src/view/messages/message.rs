@@ -72,7 +72,7 @@ impl Message {
         self.columns.iter().for_each(|(_, cell)| add(&cell.text()));
         self.tokens.iter().for_each(|token| add(token));
         self.fields.iter().for_each(|(key, value)| [key, value].into_iter().for_each(|text| add(text)));
-        let digits: String = hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
+        let digits = hex::encode(hash.finalize());
         digits[..ID_DIGITS].to_owned()
     }
 

@@ -1,0 +1,242 @@
+//! Checks that what was sent has arrived, by comparing the server's counts with ours.
+//!
+//! Wire v1 datagrams are counted exactly, in their sender's row. Metlog JSON has no sender: all we know is how many
+//! messages the server received from anyone in the meantime, and what the kernel dropped.
+use crate::arguments::ServerOptions;
+use crate::client::{ApiClient, runtime};
+use crate::config::PORT_QUERY;
+use crate::failure::Failure;
+use crate::output::plural::{counted, verb};
+use metlog_schemas::wire::limits::PORT_METLOG;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::time::{Duration, Instant};
+use tokio::runtime::Runtime;
+
+/// Stop waiting once nothing has arrived for this long.
+const QUIET: Duration = Duration::from_secs(1);
+/// The most that one poll adds to the quiet time, so that a stall of either process is not taken for a loss.
+const LOOK_MAX: Duration = Duration::from_millis(100);
+/// How often the server is polled while waiting.
+const LOOK_AGAIN: Duration = Duration::from_millis(5);
+
+/// A server that can be asked what has arrived.
+#[derive(Debug)]
+pub struct Arrival {
+    server: ApiClient,
+    runtime: Runtime,
+}
+
+/// A sender as the server sees it. All zero for an unknown sender.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+pub struct Row {
+    /// Distinct datagrams accepted.
+    pub datagrams: u64,
+    /// Duplicate datagrams, which were not accepted again.
+    pub duplicates: u64,
+}
+
+/// What the server counted when sending began.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+pub struct Before {
+    received: u64,
+    #[serde(default)]
+    dropped_by_kernel: u64,
+}
+
+/// What was sent.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Sent {
+    /// The sender's id.
+    pub sender: u64,
+    /// Datagrams with a sequence number.
+    pub datagrams: u64,
+    /// All messages, including those in numbered datagrams.
+    pub messages: u64,
+    /// Metlog JSON messages, which have no sequence number.
+    pub json: u64,
+}
+
+#[derive(Deserialize)]
+struct Bound {
+    name: String,
+    address: String,
+}
+
+impl Arrival {
+    /// The specified server, or the local one listening at `to`; `None` if none is known.
+    ///
+    /// # Errors
+    /// If the specified server is invalid.
+    pub fn of(options: &ServerOptions, to: &str) -> Result<Option<Arrival>, Failure> {
+        let runtime = runtime()?;
+        if options.server.is_some() || options.config.is_some() {
+            return Ok(Some(Arrival { server: ApiClient::new(options)?, runtime }));
+        }
+        let Some(address) = beside(to) else { return Ok(None) };
+        let server = ApiClient::new(&ServerOptions { server: Some(address.to_string()), ..options.clone() })?;
+        let arrival = Arrival { server, runtime };
+        let bound: Result<Vec<Bound>, Failure> = arrival.get("/api/addresses", &[]);
+        let listens =
+            bound.is_ok_and(|bound| bound.iter().any(|bound| bound.name == "metlog" && is_at(&bound.address, to)));
+        Ok(listens.then_some(arrival))
+    }
+
+    /// Its address, for messages.
+    pub fn address(&self) -> &str {
+        self.server.address()
+    }
+
+    /// Reads the counts before anything is sent.
+    ///
+    /// # Errors
+    /// If the server does not respond.
+    pub fn begin(&self) -> Result<Before, Failure> {
+        self.get("/api/ledger", &[])
+    }
+
+    /// How the server sees a sender.
+    ///
+    /// # Errors
+    /// If the server does not respond.
+    pub fn row(&self, sender: u64) -> Result<Row, Failure> {
+        #[derive(Deserialize)]
+        struct Named {
+            sender: String,
+            #[serde(flatten)]
+            row: Row,
+        }
+        let sender = format!("{sender:016x}");
+        // An older server returns all senders.
+        let rows: Vec<Named> = self.get("/api/senders", &[("sender", &sender)])?;
+        Ok(rows.into_iter().find(|row| row.sender == sender).map(|named| named.row).unwrap_or_default())
+    }
+
+    /// Waits until everything has arrived or nothing more comes, and describes the outcome.
+    ///
+    /// # Errors
+    /// If something is missing, or the server does not respond.
+    pub fn compare(&self, before: &Before, sent: &Sent) -> Result<String, Failure> {
+        let mut found = (Row::default(), *before);
+        let (mut quiet, mut looked) = (Duration::ZERO, Instant::now());
+        loop {
+            let now = (self.row(sent.sender)?, self.begin()?);
+            quiet += looked.elapsed().min(LOOK_MAX);
+            looked = Instant::now();
+            if now != found {
+                (found, quiet) = (now, Duration::ZERO);
+            }
+            let missing = missing(before, sent, &found.0, &found.1);
+            if missing.is_none() {
+                return Ok(format!("{} received everything", self.address()));
+            }
+            if let Some(missing) = missing.filter(|_| quiet > QUIET) {
+                return Err(Failure::failed(format!("not everything arrived at {}: {missing}", self.address())));
+            }
+            std::thread::sleep(LOOK_AGAIN);
+        }
+    }
+
+    fn get<T: DeserializeOwned>(&self, path: &str, pairs: &[(&str, &str)]) -> Result<T, Failure> {
+        self.runtime.block_on(async {
+            let response = self.server.get_with_timeout(path, pairs).await?;
+            if !response.status().is_success() {
+                return Err(self.server.error(response).await);
+            }
+            let unreadable = |error| Failure::failed(format!("{}{path}: {error}", self.server.address()));
+            response.json().await.map_err(unreadable)
+        })
+    }
+}
+
+/// Describes what has not arrived.
+fn missing(before: &Before, sent: &Sent, row: &Row, now: &Before) -> Option<String> {
+    let datagrams = sent.datagrams.saturating_sub(row.datagrams);
+    let messages = sent.messages.saturating_sub(now.received.saturating_sub(before.received));
+    let dropped = now.dropped_by_kernel.saturating_sub(before.dropped_by_kernel);
+    if datagrams > 0 {
+        let all = counted(sent.datagrams, "datagram");
+        let least =
+            if messages > 0 { format!(", with at least {}", counted(messages, "message")) } else { String::new() };
+        return Some(format!("{datagrams} of {all} {} missing{least}", verb(datagrams, "is", "are")));
+    }
+    if messages > 0 {
+        let all = counted(sent.messages, "message");
+        return Some(format!("at least {messages} of {all} {} missing", verb(messages, "is", "are")));
+    }
+    (sent.json > 0 && dropped > 0).then(|| {
+        let datagrams = counted(dropped, "datagram");
+        format!("the server's kernel dropped {datagrams} in the meantime; the sender is unknown, because Metlog JSON has no sequence numbers")
+    })
+}
+
+/// The server's default HTTP address, if `to` is on this host: the two ports are as far apart as their defaults.
+fn beside(to: &str) -> Option<SocketAddr> {
+    if to.starts_with("unix:") {
+        return Some(SocketAddr::from(([127, 0, 0, 1], PORT_QUERY)));
+    }
+    let address = to.to_socket_addrs().ok()?.find(|address| address.ip().is_loopback())?;
+    let port = address.port().checked_add(PORT_QUERY - PORT_METLOG)?;
+    Some(SocketAddr::new(address.ip(), port))
+}
+
+/// True if data sent to `to` reaches a socket bound to `bound`.
+fn is_at(bound: &str, to: &str) -> bool {
+    if bound.starts_with("unix:") || to.starts_with("unix:") {
+        return bound == to;
+    }
+    let (Ok(bound), Ok(mut to)) = (bound.parse::<SocketAddr>(), to.to_socket_addrs()) else { return false };
+    to.any(|to| to.port() == bound.port() && (bound.ip() == to.ip() || bound.ip().is_unspecified()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[track_caller]
+    fn check(sent: Sent, row: u64, received: u64, dropped: u64, expected: Option<&str>) {
+        let before = Before { received: 1_000, dropped_by_kernel: 5 };
+        let now = Before { received: 1_000 + received, dropped_by_kernel: 5 + dropped };
+        let row = Row { datagrams: row, ..Row::default() };
+        assert_eq!(missing(&before, &sent, &row, &now).as_deref(), expected);
+    }
+
+    #[test]
+    fn what_is_missing_is_told_as_far_as_it_is_known() {
+        let texts = Sent { datagrams: 10, messages: 100, ..Sent::default() };
+        check(texts, 10, 100, 0, None);
+        check(texts, 10, 100, 3, None);
+        check(texts, 9, 95, 1, Some("1 of 10 datagrams is missing, with at least 5 messages"));
+        check(texts, 8, 500, 0, Some("2 of 10 datagrams are missing"));
+        let json = Sent { messages: 100, json: 100, ..Sent::default() };
+        check(json, 0, 100, 0, None);
+        check(json, 0, 99, 1, Some("at least 1 of 100 messages is missing"));
+        check(
+            json,
+            0,
+            200,
+            1,
+            Some(
+                "the server's kernel dropped 1 datagram in the meantime; the sender is unknown, because Metlog JSON has no sequence numbers",
+            ),
+        );
+    }
+
+    #[test]
+    fn the_server_beside_an_address_is_found() {
+        assert_eq!(beside("127.0.0.1:5565"), Some("127.0.0.1:5580".parse().unwrap()));
+        assert_eq!(beside("127.0.0.1:6565"), Some("127.0.0.1:6580".parse().unwrap()));
+        assert_eq!(beside("unix:/run/m.sock"), Some("127.0.0.1:5580".parse().unwrap()));
+        assert_eq!(beside("192.0.2.1:5565"), None, "another host is asked only where it is named");
+        for (bound, to, expected) in [
+            ("0.0.0.0:5565", "127.0.0.1:5565", true),
+            ("127.0.0.1:5565", "127.0.0.1:5565", true),
+            ("127.0.0.1:5566", "127.0.0.1:5565", false),
+            ("unix:/a", "unix:/a", true),
+            ("unix:/a", "127.0.0.1:5565", false),
+        ] {
+            assert_eq!(is_at(bound, to), expected, "{bound} {to}");
+        }
+    }
+}

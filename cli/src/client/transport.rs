@@ -1,0 +1,67 @@
+//! An outgoing UDP or Unix datagram socket, for commands that must know what happened to each datagram.
+use std::io::{Error, ErrorKind};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::os::unix::net::UnixDatagram;
+use std::time::Duration;
+
+/// How long a refusal may take to arrive if nothing is listening.
+const REFUSAL_WAIT: Duration = Duration::from_millis(20);
+
+/// Where datagrams go.
+#[derive(Debug)]
+pub enum Transport {
+    /// host:port.
+    Udp(UdpSocket),
+    /// unix:/path.
+    Unix(UnixDatagram),
+}
+
+impl Transport {
+    /// Opens a socket to `host:port`, `[::1]:port` or `unix:/path`.
+    ///
+    /// # Errors
+    /// If the destination is invalid, the name cannot be resolved, or the path is not a socket.
+    pub fn open(to: &str) -> Result<Transport, Error> {
+        if let Some(path) = to.strip_prefix("unix:") {
+            let socket = UnixDatagram::unbound()?;
+            socket.connect(path)?;
+            return Ok(Transport::Unix(socket));
+        }
+        let found: Vec<SocketAddr> = to.to_socket_addrs()?.collect();
+        let first = found.iter().find(|address| address.is_ipv4()).or(found.first());
+        let address = first.ok_or_else(|| Error::new(ErrorKind::NotFound, "the host name does not resolve"))?;
+        let any: SocketAddr =
+            if address.is_ipv4() { (Ipv4Addr::UNSPECIFIED, 0).into() } else { (Ipv6Addr::UNSPECIFIED, 0).into() };
+        let socket = UdpSocket::bind(any)?;
+        socket.connect(address)?;
+        Ok(Transport::Udp(socket))
+    }
+
+    /// Sends one datagram.
+    ///
+    /// # Errors
+    /// If the kernel does not accept it; `ConnectionRefused` if nothing received an earlier one.
+    pub fn send(&self, datagram: &[u8]) -> Result<(), Error> {
+        match self {
+            Transport::Udp(socket) => socket.send(datagram),
+            Transport::Unix(socket) => socket.send(datagram),
+        }
+        .map(|_| ())
+    }
+
+    /// Waits for a possible refusal of the last datagram, which arrives only after sending.
+    ///
+    /// # Errors
+    /// `ConnectionRefused` if nothing received it.
+    pub fn settle(&self) -> Result<(), Error> {
+        let error = match self {
+            Transport::Udp(socket) => {
+                std::thread::sleep(REFUSAL_WAIT);
+                socket.take_error()?
+            }
+            // Either it was accepted, or the send call already failed.
+            Transport::Unix(_) => None,
+        };
+        error.map_or(Ok(()), Err)
+    }
+}

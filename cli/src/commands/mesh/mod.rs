@@ -1,0 +1,46 @@
+//! `metlog mesh`: a standalone mesh agent.
+mod kubernetes;
+
+use crate::arguments::MeshOptions;
+use crate::config::{self, variables};
+use crate::failure::Failure;
+use crate::output::logs;
+use crate::startup::footprint;
+use crate::startup::mesh::Mesh;
+use crate::startup::signals::Signals;
+use metlog_schemas::wire::limits::PORT_METLOG;
+
+/// Runs until it is told to stop.
+///
+/// # Errors
+/// Exit code 2 if the configuration is invalid, 1 if it cannot start.
+pub fn run(options: &MeshOptions) -> Result<(), Failure> {
+    footprint::restart_without_huge_pages();
+    let config = config::look_into(options.config.as_deref())?;
+    let mut mesh = config.mesh;
+    let environment: std::collections::HashMap<String, String> = variables().collect();
+    config::with_environment(&mut mesh, |name| environment.get(name).cloned()).map_err(Failure::failed)?;
+    if let Some(name) = &options.name {
+        mesh.name.clone_from(name);
+    }
+    if let Some(listen) = options.listen {
+        mesh.listen = listen;
+    }
+    if !options.peers.is_empty() {
+        mesh.peers.clone_from(&options.peers);
+    }
+    let to = options.to.clone().or_else(|| mesh.to.clone()).unwrap_or_else(|| format!("127.0.0.1:{PORT_METLOG}"));
+    // Single-threaded: an agent should be lightweight.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::failed)?;
+    runtime.block_on(async {
+        kubernetes::locate(&mut mesh, &options.node_labels).await?;
+        let mut signals = Signals::new().map_err(Failure::failed)?;
+        let agent = Mesh::start(&mesh, &to, config.listener.keys.first(), &config.sinks.kafka).await?;
+        let address = agent.address;
+        logs::say(&format!("mesh: {} responds at {address}, results go to {to}", mesh.name));
+        footprint::release_startup_pages();
+        signals.next().await;
+        agent.stop().await;
+        Ok(())
+    })
+}

@@ -1,0 +1,68 @@
+//! Our own logs: on stderr, quiet by default, as text or JSON.
+//!
+//! A command's messages to the user are not logs: they are always printed. In text mode each is a plain line, and
+//! failures start with `error:`; if logs are JSON, so are they, so that a program can parse all of stderr the same way.
+use crate::arguments::{LogFormat, LogOptions};
+use crate::output::terminal::escape_lines;
+use std::io::IsTerminal;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tracing_subscriber::EnvFilter;
+
+/// The environment variable for finer log control than `-v`: `metlog_listener=debug,warn`.
+pub const VARIABLE: &str = "METLOG_LOG";
+
+/// The log target that is always printed, regardless of the filter.
+const SAID: &str = "metlog::said";
+
+/// True if stderr is JSON lines.
+static IS_JSON: AtomicBool = AtomicBool::new(false);
+
+/// Starts logging for this process.
+///
+/// # Errors
+/// A message if the filter cannot be parsed. Reporting it still works.
+pub fn start(options: &LogOptions) -> Result<(), String> {
+    let typed = std::env::var(VARIABLE).unwrap_or_default();
+    let directives = if typed.is_empty() { default_directives(options.verbose) } else { &typed };
+    let (filter, started) = match EnvFilter::try_new(format!("{directives},{SAID}=info")) {
+        Ok(filter) => (filter, Ok(())),
+        Err(error) => {
+            let refused = format!("{VARIABLE}: `{directives}` is not a valid log filter: {error}");
+            (EnvFilter::new(format!("{SAID}=info")), Err(refused))
+        }
+    };
+    let stderr = std::io::stderr;
+    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(stderr);
+    match options.log_format {
+        LogFormat::Text => builder.with_ansi(stderr().is_terminal()).init(),
+        LogFormat::Json => builder.json().flatten_event(true).init(),
+    }
+    IS_JSON.store(options.log_format == LogFormat::Json, Ordering::Relaxed);
+    started
+}
+
+/// Prints an informational message for the user.
+pub fn say(text: &str) {
+    match IS_JSON.load(Ordering::Relaxed) {
+        true => tracing::info!(target: SAID, "{text}"),
+        false => eprintln!("{}", escape_lines(text)),
+    }
+}
+
+/// Prints a failure for the user.
+pub fn say_failure(text: &str) {
+    match IS_JSON.load(Ordering::Relaxed) {
+        true => tracing::error!(target: SAID, "{text}"),
+        false => eprintln!("error: {}", escape_lines(text)),
+    }
+}
+
+/// Library logs are of no interest to a metlog user before the third `-v`.
+fn default_directives(verbose: u8) -> &'static str {
+    match verbose {
+        0 => "warn",
+        1 => "warn,metlog=info,metlog_listener=info,metlog_sink=info,metlog_query=info",
+        2 => "warn,metlog=debug,metlog_listener=debug,metlog_sink=debug,metlog_query=debug",
+        _ => "debug",
+    }
+}

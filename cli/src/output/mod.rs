@@ -1,0 +1,4 @@
+//! What the commands write for people: logs, counts in words, and text that is safe for a terminal.
+pub mod logs;
+pub mod plural;
+pub mod terminal;

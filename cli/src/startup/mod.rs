@@ -1,0 +1,9 @@
+//! Sets up the process, and builds its components from the configuration.
+pub mod allocator;
+pub mod footprint;
+pub mod mesh;
+mod mesh_kafka;
+pub mod port_owner;
+pub mod server;
+pub mod signals;
+pub mod sinks;

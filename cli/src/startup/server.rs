@@ -1,0 +1,90 @@
+//! Builds the HTTP server, its query pool and its alerts from the configuration.
+use super::port_owner::{Protocol, not_bound};
+use crate::config::{AlertConfig, Config, QueryConfig};
+use crate::failure::Failure;
+use metlog_listener::Listener;
+use metlog_query::{Pool, PoolConfig};
+use metlog_server::{BindError, Server};
+use metlog_web::Site;
+use metlog_web::alert::Alerts;
+use std::sync::Arc;
+use tokio::task::JoinSet;
+
+/// The minimum that any query needs.
+const QUERY_BYTES_MIN: usize = 16 << 20;
+/// The cache of partial aggregates gets this fraction of the memory of a query.
+const CACHE_FRACTION: usize = 8;
+
+/// The configured engine limits.
+pub fn engine_config(config: &QueryConfig) -> metlog_query::Config {
+    metlog_query::Config {
+        memory_bytes: config.memory_bytes,
+        cache_bytes: if config.cache { config.memory_bytes / CACHE_FRACTION } else { 0 },
+        rows_max: config.rows_max,
+        time_max: config.time_max,
+        store_wait: config.store_wait,
+        concurrency: config.concurrency,
+    }
+}
+
+/// The limits for a server's pool. One query may use half of the memory budget.
+pub fn pool_config(config: &Config) -> PoolConfig {
+    let budget = config.listener.budget.clone();
+    let mut query = engine_config(&config.query);
+    let most = metlog_query::memory_within(budget.bytes_max() / 2).max(QUERY_BYTES_MIN);
+    if query.memory_bytes > most {
+        let [wanted, given] = [query.memory_bytes, most].map(|bytes| bytes >> 20);
+        tracing::warn!(
+            "query.memory is {given} MiB instead of {wanted}: a query may use at most half of limits.memory"
+        );
+        query.memory_bytes = most;
+        query.cache_bytes = query.cache_bytes.min(most / CACHE_FRACTION);
+    }
+    PoolConfig { query, budget, ..PoolConfig::default() }
+}
+
+/// Binds `query.listen` and `query.flight`.
+///
+/// # Errors
+/// If an address is in use, or the certificate is unusable.
+pub async fn bind(config: &Config) -> Result<Server, Failure> {
+    let config = metlog_server::Config {
+        listen: config.query.listen.clone(),
+        flight: config.query.flight.clone(),
+        access: config.access.clone(),
+        hostname: config.listener.hostname.clone(),
+        budget: config.listener.budget.clone(),
+    };
+    Server::bind(config).await.map_err(|error| match error {
+        BindError::Address { key, address, source } => {
+            let flag = if key == metlog_server::HTTP_KEY { "--http" } else { "" };
+            not_bound(key, flag, Protocol::Tcp, address, &source)
+        }
+        BindError::Tls(_) => Failure::failed(error),
+    })
+}
+
+/// Serves the listener's state if there is one, and queries if there is a pool, until the result is dropped.
+pub fn serve(server: Server, config: &Config, listener: Option<&Listener>, pool: Option<Arc<Pool>>) -> JoinSet<()> {
+    // Only the receiving server evaluates alerts, so that nobody is notified twice.
+    let alerts = listener.and(pool.clone()).and_then(|pool| start_alerts(config, pool));
+    let live = listener.map(metlog_server::live_state);
+    let site = Site::new(pool, live, config.web.reports.clone(), config.sinks.parquet.url.clone());
+    let idle_after = config.listener.statsd_windows.idle_after;
+    let graphite = metlog_query::graphite::Config { naming: config.sinks.naming.clone(), idle_after };
+    server.serve(listener, Site { alerts, ..site }, graphite)
+}
+
+/// Alerts from the owner's reports.
+fn start_alerts(config: &Config, pool: Arc<Pool>) -> Option<Arc<Alerts>> {
+    let AlertConfig { webhook, headers, url } = config.alert.clone();
+    let state = config.listener.data.join("alerts.json");
+    let config = metlog_web::alert::Config { rules: config.web.reports.clone()?, webhook, headers, url, state };
+    match Alerts::start(config, pool) {
+        Ok(alerts) => Some(alerts),
+        Err(error) => {
+            tracing::error!(%error, "alerts are not evaluated");
+            None
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! Password hashing with argon2id, limited to the resources that intake can spare.
+use argon2::password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, SaltString};
+use argon2::{Algorithm, Argon2, Params, Version};
+use sha2::{Digest, Sha256};
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use tokio::sync::Semaphore;
+
+/// Maximum concurrent password checks: each takes 19 MiB and one CPU.
+const AT_ONCE: usize = 2;
+
+/// Maximum queued checks; further ones are refused immediately.
+const WAITING_MAX: usize = 64;
+
+/// Maximum number of verified user and password pairs to cache.
+const KNOWN_MAX: usize = 1_024;
+
+/// Maximum password length, in bytes.
+pub const PASSWORD_BYTES_MAX: usize = 1_024;
+
+/// Maximum memory cost of a configured hash, in KiB.
+const MEMORY_KIB_MAX: u32 = 1 << 20;
+
+/// Dummy hash for unknown users, so that checking them takes just as long.
+static DUMMY_HASH: LazyLock<Option<String>> = LazyLock::new(|| hash("nobody's").ok());
+
+/// Hashes a password for the configuration: argon2id with 19 MiB, 2 passes (OWASP's first choice).
+///
+/// # Errors
+/// None that input can trigger.
+pub fn hash(password: &str) -> Result<String, String> {
+    let salt = SaltString::encode_b64(&rand::random::<[u8; 16]>()).map_err(|error| error.to_string())?;
+    let argon = Argon2::new(Algorithm::Argon2id, Version::V0x13, Params::default());
+    argon.hash_password(password.as_bytes(), &salt).map(|hash| hash.to_string()).map_err(|error| error.to_string())
+}
+
+/// Validates a configured hash.
+///
+/// # Errors
+/// Describes what is wrong with it.
+pub fn check_hash(hash: &str) -> Result<(), String> {
+    let refused = || "must be an argon2id hash, as printed by `metlog password`".to_owned();
+    let parsed = PasswordHash::new(hash).map_err(|_| refused())?;
+    let params = Params::try_from(&parsed).map_err(|_| refused())?;
+    if parsed.algorithm != Algorithm::Argon2id.ident() || parsed.hash.is_none() || parsed.salt.is_none() {
+        return Err(refused());
+    }
+    if params.m_cost() > MEMORY_KIB_MAX {
+        return Err("needs more than 1 GiB per login: lower the memory cost".to_owned());
+    }
+    Ok(())
+}
+
+fn is_right(hash: &str, password: &str) -> bool {
+    let Ok(parsed) = PasswordHash::new(hash) else { return false };
+    Argon2::default().verify_password(password.as_bytes(), &parsed).is_ok()
+}
+
+/// The result of a password check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    /// The password is correct.
+    Right,
+    /// The password is wrong, or there is no such user.
+    Wrong,
+    /// Too many checks are in progress.
+    TooMany,
+}
+
+/// Verifies passwords, a few at a time.
+pub(super) struct Passwords {
+    running: Semaphore,
+    queue: Semaphore,
+    /// Digests of (user, hash, verified password), under a per-process key.
+    known: Mutex<HashMap<[u8; 32], ()>>,
+    key: [u8; 32],
+}
+
+impl Passwords {
+    /// Starts with an empty cache.
+    pub fn new() -> Passwords {
+        Passwords {
+            running: Semaphore::new(AT_ONCE),
+            queue: Semaphore::new(WAITING_MAX),
+            known: Mutex::default(),
+            key: rand::random(),
+        }
+    }
+
+    fn digest(&self, user: &str, hash: &str, password: &str) -> [u8; 32] {
+        let mut digest = Sha256::new();
+        digest.update(self.key);
+        for part in [user, hash, password] {
+            digest.update((part.len() as u64).to_be_bytes());
+            digest.update(part);
+        }
+        digest.finalize().into()
+    }
+
+    /// Verifies a password against the named user's hash, if there is one. Takes equally long either endpoint; a previously
+    /// verified pair succeeds immediately.
+    pub async fn compare(self: &Arc<Passwords>, user: &str, hash: Option<&str>, password: &str) -> Outcome {
+        if password.len() > PASSWORD_BYTES_MAX {
+            return Outcome::Wrong;
+        }
+        let digest = hash.map(|hash| self.digest(user, hash, password));
+        if digest.is_some_and(|digest| self.is_known(&digest)) {
+            return Outcome::Right;
+        }
+        let Ok(_slot) = self.queue.try_acquire() else { return Outcome::TooMany };
+        let Ok(_permit) = self.running.acquire().await else { return Outcome::TooMany };
+        let (expected, password) = (hash.map(str::to_owned), password.to_owned());
+        let compared = tokio::task::spawn_blocking(move || match (&expected, &*DUMMY_HASH) {
+            (Some(hash), _) => is_right(hash, &password),
+            (None, Some(hash)) => {
+                is_right(hash, &password);
+                false
+            }
+            (None, None) => false,
+        });
+        match (compared.await, digest) {
+            (Ok(true), Some(digest)) => {
+                self.remember(digest);
+                Outcome::Right
+            }
+            _ => Outcome::Wrong,
+        }
+    }
+
+    fn is_known(&self, digest: &[u8; 32]) -> bool {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner).contains_key(digest)
+    }
+
+    fn remember(&self, digest: [u8; 32]) {
+        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.len() >= KNOWN_MAX {
+            known.clear();
+        }
+        known.insert(digest, ());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_password_is_right_for_its_user_only() {
+        let passwords = Arc::new(Passwords::new());
+        let hash = hash("horse:battery").unwrap();
+        assert!(hash.starts_with("$argon2id$v=19$m=19456,t=2,p=1$"), "{hash}");
+        check_hash(&hash).unwrap();
+        assert_eq!(passwords.compare("ann", Some(&hash), "horse").await, Outcome::Wrong);
+        assert_eq!(passwords.compare("ann", Some(&hash), "horse:battery").await, Outcome::Right);
+        assert_eq!(passwords.known.lock().unwrap().len(), 1);
+        assert_eq!(passwords.compare("ann", Some(&hash), "horse:battery").await, Outcome::Right);
+        assert_eq!(passwords.compare("nobody", None, "nobody's").await, Outcome::Wrong);
+        assert_eq!(passwords.compare("ann", Some(&hash), &"x".repeat(2_000)).await, Outcome::Wrong);
+        assert_eq!(passwords.known.lock().unwrap().len(), 1, "what is wrong is not remembered");
+    }
+
+    /// Guarantees: a client that tries many passwords has to wait, and the queue is bounded.
+    #[tokio::test]
+    async fn many_comparisons_are_refused() {
+        let passwords = Arc::new(Passwords::new());
+        let _running = passwords.running.acquire_many(AT_ONCE as u32).await.unwrap();
+        let _queue = passwords.queue.acquire_many(WAITING_MAX as u32).await.unwrap();
+        assert_eq!(passwords.compare("ann", None, "x").await, Outcome::TooMany);
+    }
+
+    #[test]
+    fn other_hashes_are_refused() {
+        let other = "$argon2i$v=19$m=19456,t=2,p=1$c29tZXNhbHRzb21l$iWh06vD8Fy27wf9npn6FXWiCX4K6pW6Ue1Bnzz07Z8A";
+        for hash in ["secret", "$2b$12$abcdefghijklmnopqrstuv", other, "$argon2id$v=19$m=19456,t=2,p=1$c29tZXNhbHQ"] {
+            assert!(check_hash(hash).is_err(), "{hash}");
+        }
+        let large = "$argon2id$v=19$m=2097152,t=2,p=1$c29tZXNhbHRzb21l$iWh06vD8Fy27wf9npn6FXWiCX4K6pW6Ue1Bnzz07Z8A";
+        assert!(check_hash(large).unwrap_err().contains("1 GiB"));
+    }
+}

@@ -1,0 +1,98 @@
+//! The routes that report on a running listener: its ledger, senders, sinks, alerts and live messages.
+use crate::error::{self, bad_request, forbidden, reject_restricted};
+use crate::tail::tail;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Json, Router};
+use metlog_listener::Listener;
+use metlog_query::Rights;
+use metlog_schemas::openapi::Description;
+use metlog_web::alert::Alerts;
+use serde::Deserialize;
+use serde_json::json;
+use std::sync::Arc;
+
+/// The description of this file's routes.
+pub const OPENAPI: Description = Description::new(include_str!("status.json"));
+
+/// The routes.
+pub fn routes(listener: Listener, rules: Option<Arc<Alerts>>) -> Router {
+    let routes = [
+        ("/api/ledger", get(ledger)),
+        ("/api/senders", get(senders)),
+        ("/api/rejected", get(rejected)),
+        ("/api/addresses", get(addresses)),
+        ("/api/sinks", get(sinks)),
+        ("/api/alerts", get(alerts).with_state(rules)),
+        ("/api/tail", get(tail)),
+    ];
+    OPENAPI.register(Router::new(), Router::route, routes).with_state(listener)
+}
+
+/// A bounded sample of rejected input, newest first.
+async fn rejected(rights: Rights, State(listener): State<Listener>) -> Response {
+    // There is no telling whose bytes these are.
+    if let Err(error) = rights.require_admin() {
+        return forbidden(&error);
+    }
+    Json(listener.rejected()).into_response()
+}
+
+async fn ledger(rights: Rights, State(listener): State<Listener>) -> Response {
+    if let Some(response) = reject_restricted(&rights) {
+        return response;
+    }
+    Json(listener.ledger()).into_response()
+}
+
+/// Rules and their alerts. Only for users who may see everything, since a rule may query anything.
+async fn alerts(State(alerts): State<Option<Arc<Alerts>>>, rights: Rights) -> Response {
+    if rights.is_restricted() {
+        return error::response(StatusCode::FORBIDDEN, "request", "alerts require access to all loggers");
+    }
+    let webhook_error = alerts.as_ref().and_then(|alerts| alerts.webhook_error());
+    let rules = alerts.map(|alerts| alerts.seen()).unwrap_or_default();
+    Json(json!({ "rules": rules, "webhook_error": webhook_error })).into_response()
+}
+
+/// The parameters of `/api/senders`: all senders, or one by its hex id.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SendersQuery {
+    sender: Option<String>,
+}
+
+async fn senders(
+    rights: Rights,
+    State(listener): State<Listener>,
+    query: Result<Query<SendersQuery>, QueryRejection>,
+) -> Response {
+    let query = match query {
+        Ok(Query(query)) => query,
+        Err(rejection) => return bad_request(&rejection.body_text(), json!({})),
+    };
+    let mut senders = listener.senders();
+    senders.retain(|row| rights.sees_logger(&row.logger));
+    if let Some(sender) = query.sender {
+        senders.retain(|row| row.sender == sender);
+    }
+    Json(senders).into_response()
+}
+
+/// This listener's bound addresses, so that a sender knows whose counts it is comparing against.
+async fn addresses(_: Rights, State(listener): State<Listener>) -> Response {
+    let bound = listener.addresses().into_iter();
+    let bound: Vec<_> = bound.map(|(name, address)| json!({"name": name, "address": address})).collect();
+    Json(bound).into_response()
+}
+
+/// The progress of each sink and of the journal.
+async fn sinks(rights: Rights, State(listener): State<Listener>) -> Response {
+    if let Some(response) = reject_restricted(&rights) {
+        return response;
+    }
+    Json(json!({"sinks": listener.sinks(), "journal": listener.journal()})).into_response()
+}
