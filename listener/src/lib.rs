@@ -1,54 +1,64 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 //! The listener: sockets, journal, decoding, aggregation, batches; the ledger and the order of shutdown.
 //!
-//! `intake` passes socket input to the `pipeline`, which journals and applies it; `deliver` hands sealed segments and
-//! closed windows to the sinks; `recover` reads the data folder at start-up.
+//! `intake` passes what arrives to the `pipeline`, which writes it to the `journal` and applies it to rows and to the
+//! windows of `aggregate`; `delivery` hands sealed segments and closed windows to the sinks. `recovery` reads the data
+//! directory at start-up, and `status` reports on all of them.
 pub mod aggregate;
+mod atomic_file;
 mod clock;
-mod cold;
 pub mod config;
-mod deliver;
-mod dump;
-mod grown;
+mod delivery;
+mod dry_run;
 mod intake;
 pub mod journal;
 pub mod ledger;
-pub mod metric;
-mod ordered;
+mod live;
 mod pipeline;
-mod probe;
-mod recover;
-mod replay;
-mod report;
-pub mod sampling;
+pub mod privacy;
+mod recovery;
 mod scheduling;
-mod segment;
 pub mod senders;
-mod standing;
+mod status;
 
-pub use cold::decode_segment;
-pub use dump::decode;
-pub use intake::bagheera::{LoggerPattern, SubmitConfig, SubmitToken};
+/// Remote sampling: the strategies that Jaeger and OpenTelemetry clients request, and how they adapt to traffic.
+///
+/// A client that gets no response samples nothing: that is the client's decision, and nothing here changes it. Each
+/// listener adapts only to the root spans it receives, so multiple listeners do not agree; see `docs/tracing.md`.
+// Declared here because its public path also names `serve`, which is part of `intake`, a layer above.
+pub mod sampling {
+    pub mod adaptive;
+    mod current;
+    pub mod file;
+    mod follow;
+    pub mod strategy;
+
+    pub use crate::intake::sampling as serve;
+    pub use current::{Sampling, SamplingConfig};
+}
+
+pub use config::submit::{LoggerPattern, SubmitConfig, SubmitToken};
 pub use intake::connections::{Limits, raise_descriptor_limit, serve, serve_grpc};
-pub use intake::privacy;
 pub use intake::server::{SERVERS, Server};
 pub use intake::submit::{Submit, Submitted, Unavailable};
 pub use intake::tls::Tls;
+pub use journal::cold::decode_segment;
+pub use journal::dump::decode;
+pub use live::{Live, LiveEvent, LiveRows};
 pub use metlog_schemas::hot::{ColdSegment, HotRows};
-pub use pipeline::{Live, LiveEvent, LiveRows, Rejected};
-pub use recover::again::{Offered, offer_again};
-pub use report::Health;
-pub use standing::{JournalRow, SinkRow};
+pub use pipeline::Rejected;
+pub use recovery::{Redelivered, Redelivered as Offered, redeliver, redeliver as offer_again};
+pub use status::{Health, JournalRow, SinkRow, metric};
 
 use clock::SystemClock;
 use config::Config;
-use deliver::SinkStates;
+use delivery::SinkStates;
 use intake::SocketState;
 use intake::server::BoundServer;
 use intake::tls::PortTls;
 use metlog_sink::{Role, Sink};
 use pipeline::Pipeline;
-use recover::Damage;
+use recovery::Damage;
 use sampling::Sampling;
 use scheduling::Urgency;
 use std::fs::File;
@@ -158,13 +168,13 @@ impl Listener {
         let data = |source| StartError::Data { folder: config.data.clone(), source };
         let sampling = Arc::new(Sampling::open(&config.sampling, &config.data).map_err(StartError::Sampling)?);
         let tls = PortTls::load(config.tls.as_ref()).map_err(StartError::Tls)?;
-        let folder_lock = recover::lock(&config.data).map_err(data)?;
+        let folder_lock = recovery::lock(&config.data).map_err(data)?;
         let mut left_out = Vec::new();
         let sources = intake::bind_all(&config, &mut left_out).map_err(StartError::Bind)?;
         let http = bind_http(&config).map_err(StartError::Bind)?;
         let servers = intake::server::bind_all(&config, &mut left_out).map_err(StartError::Bind)?;
         left_out.iter().for_each(|warning| tracing::warn!("{warning}"));
-        let (found, damage) = recover::open(&config, &names, store, clock::wall()).map_err(data)?;
+        let (found, damage) = recovery::open(&config, &names, store, clock::wall()).map_err(data)?;
         let clock = Arc::new(SystemClock::default());
         let workers = sources.len() + intake::submit::WORKERS;
         let first_of_requests = sources.len();
@@ -172,7 +182,8 @@ impl Listener {
         let states = SinkStates::default();
         let end_intake = Arc::new(AtomicBool::new(false));
         let submit = Submit::new(pipeline.clone(), first_of_requests, end_intake.clone(), sampling.clone());
-        let following = runtime.spawn(sampling.follow(pipeline.clone()));
+        let source = pipeline.clone();
+        let following = runtime.spawn(sampling.follow(move || source.subscribe()));
         let mut inner = Inner {
             sockets: Vec::new(),
             addresses: sources.iter().map(|source| (source.socket.key.to_owned(), source.address.clone())).collect(),
@@ -195,7 +206,7 @@ impl Listener {
             return Err(StartError::Thread(error));
         }
         for sink in sinks {
-            let task = runtime.spawn(deliver::deliver(pipeline.clone(), sink, states.clone()));
+            let task = runtime.spawn(delivery::deliver(pipeline.clone(), sink, states.clone()));
             lock(&inner.deliveries).push(task);
         }
         for (_, listener) in &http {

@@ -84,7 +84,7 @@ pub struct Senders {
     pub(crate) forgotten_dropped: u64,
     /// Running totals of cumulative series. They have their own section in the state file.
     #[serde(skip)]
-    pub(crate) totals: crate::grown::Totals,
+    pub(crate) totals: crate::aggregate::cumulative::Totals,
 }
 
 impl Senders {

@@ -5,6 +5,7 @@
 //! moment. Everything can be saved and restored ([`State`]), so a window survives a restart partway through.
 mod census;
 mod closer;
+pub(crate) mod cumulative;
 mod index;
 mod part;
 mod state;

@@ -2,10 +2,11 @@
 //!
 //! 200 means that the accepted messages are journaled and synced: they survive a kill and a power cut, and are stored
 //! once. The body says how many were accepted, and which were not and why.
-use super::bagheera::{self, SubmitConfig};
+use super::bagheera;
 use super::body::{self, Unread};
 use super::inflate::{Encoding, Refused, inflate};
 use super::submit::{Room, Submit, Submitted, Unavailable};
+use crate::config::submit::SubmitConfig;
 use crate::pipeline::Source;
 use axum::Router;
 use axum::extract::connect_info::ConnectInfo;

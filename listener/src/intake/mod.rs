@@ -1,7 +1,6 @@
 //! Intake: fire-and-forget sockets, each with its own thread, feeding straight into the pipeline.
 //!
 //! The format registry decides which sockets exist; the configuration decides where they listen.
-pub mod admission;
 mod backlog;
 pub mod bagheera;
 mod bind;
@@ -11,9 +10,9 @@ pub mod grpc;
 pub mod http;
 pub mod inflate;
 mod otlp;
-pub mod privacy;
 mod receive;
 mod roster;
+pub mod sampling;
 pub mod server;
 mod stream;
 pub mod submit;

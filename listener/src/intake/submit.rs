@@ -2,7 +2,6 @@
 //!
 //! One sync serves all waiters (`pipeline/sync.rs`). A request that cannot be accepted now is refused with a retry
 //! delay.
-use super::admission::Admitted;
 use super::uploads::Uploads;
 use crate::pipeline::{Pipeline, Source, Taken};
 use crate::sampling::Sampling;
@@ -288,19 +287,5 @@ impl Submit {
             self.pipeline.reject(reason, 1, source, &items[*at]);
         }
         Ok((Submitted { accepted, rejected }, position))
-    }
-}
-
-impl Pipeline {
-    /// Checks an item before journaling; returns the reason it would be rejected, or `None` if it is valid.
-    pub fn judge(&self, code: u8, item: &[u8], is_authorised: bool) -> Option<&'static str> {
-        let admitted = match is_authorised {
-            true => self.admission().admit_authorised(code, item, true),
-            false => self.admission().admit(code, item, true),
-        };
-        match admitted {
-            Admitted::Refused(reasons) => Some(reasons.first().map_or("empty", |(reason, _)| reason)),
-            Admitted::AsItIs | Admitted::Rewritten { .. } => None,
-        }
     }
 }

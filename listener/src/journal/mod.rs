@@ -8,10 +8,19 @@
 //! Nothing here waits for a disk sync: the next segment's file is created in advance ([`Spare`]), and callers that need
 //! an append to be durable wait for a sync performed elsewhere (`pipeline/sync.rs`).
 pub mod begin;
+pub(crate) mod cold;
+pub(crate) mod dump;
+pub(crate) mod ordered;
+pub(crate) mod receipts;
 pub mod record;
+pub(crate) mod replay;
 pub mod reserve;
+pub(crate) mod segment;
+pub(crate) mod set_aside;
 pub mod state_file;
 pub mod v01;
+
+pub use crate::atomic_file::replace;
 
 use crate::config::JournalConfig;
 use begin::Begin;
@@ -275,25 +284,6 @@ fn write_begin(spare: &Spare, begin: &Begin, now: i64) -> io::Result<u64> {
         return Err(error);
     }
     Ok(spare.head_bytes + record.len() as u64)
-}
-
-/// Replaces a file atomically, and syncs it.
-///
-/// # Errors
-/// On a disk error. Either the old file or the complete new one remains, never a partial one.
-pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let unfinished = path.with_extension("new");
-    let written = (|| {
-        let mut file = File::create(&unfinished)?;
-        file.write_all(bytes)?;
-        file.sync_data()?;
-        fs::rename(&unfinished, path)?;
-        File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
-    })();
-    if written.is_err() {
-        let _ = fs::remove_file(&unfinished);
-    }
-    written
 }
 
 /// The path of a segment in a journal folder.

@@ -4,7 +4,7 @@
 //! by that many bytes. A reader skips unknown sections, and reads only known versions of those it needs. The file is
 //! written in the background after its segment has started, and is replaced as a whole.
 use crate::aggregate::State;
-use crate::grown::Totals;
+use crate::aggregate::cumulative::Totals;
 use crate::senders::Senders;
 use serde::de::DeserializeOwned;
 use std::fs;

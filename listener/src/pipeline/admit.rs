@@ -1,12 +1,12 @@
 //! A batch of datagrams: admitted, journaled, applied.
 use super::lock::Guard;
 use super::{Pipeline, Source};
-use crate::intake::admission::{Admission, Admitted};
 use crate::journal::Refused;
 use crate::journal::begin::Context;
+use crate::journal::ordered;
 use crate::journal::record::{Builder, Record};
 use crate::ledger::Totals;
-use crate::ordered;
+use crate::pipeline::admission::{Admission, Admitted};
 use metlog_schemas::budget::Use;
 use metlog_schemas::format::{self, Decoded, Scratch};
 use std::sync::atomic::Ordering;
@@ -124,7 +124,7 @@ impl Pipeline {
     ) -> (Taken, Totals) {
         self.close_window_if_due();
         let Some(slot) = self.slots.get(worker) else { return (Taken::Dropped, Totals::default()) };
-        let gate = self.gate.share();
+        let gate = self.gate.shared();
         let mut slot = slot.lock();
         let mut refused = Totals::default();
         self.fill(&mut slot, code, datagrams, admits, &mut refused);
@@ -284,7 +284,7 @@ impl Pipeline {
     pub fn reject(&self, reason: &'static str, messages: u64, source: Source, bytes: &[u8]) {
         let mut refused = Totals::default();
         refused.reject(reason, messages);
-        let _gate = self.gate.share();
+        let _gate = self.gate.shared();
         self.count(&mut Totals::default(), &refused);
         self.rejects.note(reason, source, self.admission.shown(bytes), self.now().wall);
     }
@@ -297,7 +297,7 @@ impl Pipeline {
         if self.reserve.is_given_up() {
             return false;
         }
-        let _gate = self.gate.share();
+        let _gate = self.gate.shared();
         let works = self.append_counts(&Totals::default()).is_ok();
         if works {
             self.failing.append.ended();
@@ -336,5 +336,19 @@ impl From<format::Counts> for Totals {
         let mut totals = Totals::default();
         totals.count(&counts);
         totals
+    }
+}
+
+impl Pipeline {
+    /// Checks an item before journaling; returns the reason it would be rejected, or `None` if it is valid.
+    pub fn judge(&self, code: u8, item: &[u8], is_authorised: bool) -> Option<&'static str> {
+        let admitted = match is_authorised {
+            true => self.admission.admit_authorised(code, item, true),
+            false => self.admission.admit(code, item, true),
+        };
+        match admitted {
+            Admitted::Refused(reasons) => Some(reasons.first().map_or("empty", |(reason, _)| reason)),
+            Admitted::AsItIs | Admitted::Rewritten { .. } => None,
+        }
     }
 }

@@ -117,14 +117,14 @@ pub struct Gate(RwLock<()>);
 impl Gate {
     /// Shared access.
     #[track_caller]
-    pub fn share(&self) -> (Held, RwLockReadGuard<'_, ()>) {
+    pub fn shared(&self) -> (Held, RwLockReadGuard<'_, ()>) {
         let held = Held::take(Rank::Gate);
         (held, self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Exclusive access: everything appended has been applied.
     #[track_caller]
-    pub fn alone(&self) -> (Held, RwLockWriteGuard<'_, ()>) {
+    pub fn exclusive(&self) -> (Held, RwLockWriteGuard<'_, ()>) {
         let held = Held::take(Rank::Gate);
         (held, self.0.write().unwrap_or_else(PoisonError::into_inner))
     }

@@ -13,36 +13,36 @@
 //! | `background` | what is made beside intake |
 //! | `sync` | what is on disk for sure |
 //! | `serve` | what sinks are given, and what becomes of a segment that they have |
-//! | `look` | what can be seen from outside |
+//! | `snapshot` | what can be seen from outside |
 //! | `memory` | its part of the budget of memory |
 //! | `lock` | the order of locks |
+mod admission;
 mod admit;
 mod background;
 mod failing;
-mod live;
 mod lock;
-mod look;
 mod memory;
 mod rejects;
 mod seal;
 mod serve;
+mod snapshot;
 mod sync;
 mod windows;
 
 pub use admit::Taken;
-pub use live::{Live, LiveEvent, LiveRows};
 pub use rejects::{Rejected, Source};
-pub use serve::{ClosedWindows, batch_of};
+pub use serve::ClosedWindows;
 
-use crate::aggregate::Closer;
 use crate::clock::{Clock, Now};
 use crate::config::Config;
-use crate::intake::admission::Admission;
 use crate::journal::Journal;
+use crate::journal::ordered::Ordered;
 use crate::journal::reserve::Reserve;
+use crate::journal::segment::Segments;
 use crate::ledger::Totals;
-use crate::ordered::Ordered;
-use crate::segment::Segments;
+use crate::live::{self, Live};
+use crate::pipeline::admission::Admission;
+use crate::recovery::Recovered;
 use admit::Slot;
 use background::{Background, Work};
 use failing::Failing;
@@ -88,26 +88,9 @@ pub struct Pipeline {
     kernel_dropped: AtomicU64,
 }
 
-/// What was found on disk at start-up.
-#[derive(Debug)]
-pub struct Found {
-    /// The journal, open for writing.
-    pub journal: Journal,
-    /// Its start state.
-    pub ordered: Ordered,
-    /// Builds rows from its windows.
-    pub closer: Closer,
-    /// The counts up to that point.
-    pub totals: Totals,
-    /// Older segments and the new one.
-    pub segments: Segments,
-    /// Space released when the disk is full.
-    pub reserve: Reserve,
-}
-
 impl Pipeline {
     /// A pipeline with this many workers that resumes from what was found.
-    pub fn new(config: Config, workers: usize, found: Found, clock: Arc<dyn Clock>) -> Pipeline {
+    pub fn new(config: Config, workers: usize, found: Recovered, clock: Arc<dyn Clock>) -> Pipeline {
         let now = clock.now();
         let context = found.ordered.context.clone();
         let next = found.journal.segment() + 1;
@@ -144,11 +127,6 @@ impl Pipeline {
     /// The configuration.
     pub fn config(&self) -> &Config {
         &self.config
-    }
-
-    /// The admission checks.
-    pub(crate) fn admission(&self) -> &Admission {
-        &self.admission
     }
 
     fn now(&self) -> Now {

@@ -3,8 +3,8 @@ use super::Pipeline;
 use super::admit::Slot;
 use crate::clock::Now;
 use crate::journal::begin::Begin;
+use crate::journal::segment::{Segment, Segments};
 use crate::journal::{self, Spare};
-use crate::segment::{Segment, Segments};
 use std::io;
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -47,7 +47,7 @@ impl Pipeline {
             let _ = self.seal();
         }
         if self.live.has_readers() {
-            let _gate = self.gate.share();
+            let _gate = self.gate.shared();
             self.cut(&mut self.segments.lock());
         }
         self.journal_counts();
@@ -85,7 +85,7 @@ impl Pipeline {
     /// Journals counts of input that never reached a record, so that they survive a kill.
     fn journal_counts(&self) {
         // Take them under the gate: a segment starting in between would count them twice.
-        let _gate = self.gate.share();
+        let _gate = self.gate.shared();
         let counts = std::mem::take(&mut *self.unjournaled.lock());
         if !counts.is_empty() && self.append_counts(&counts).is_err() {
             self.unjournaled.lock().add(&counts);
@@ -129,7 +129,7 @@ impl Pipeline {
     }
 
     fn switch(&self) -> io::Result<()> {
-        let _gate = self.gate.alone();
+        let _gate = self.gate.exclusive();
         let now = self.now();
         self.close_window_gated(now);
         let mut segments = self.segments.lock();

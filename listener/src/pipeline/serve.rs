@@ -1,12 +1,10 @@
 //! What the pipeline gives the sinks (whole sealed segments, and windows as they close), and what happens to a
 //! delivered segment.
 use super::Pipeline;
+use crate::journal::receipts::write_receipts;
+use crate::journal::replay::{self, Collected, Sealed};
+use crate::journal::segment::Content;
 use crate::ledger::Receipts;
-use crate::recover;
-use crate::replay::{self, Kept, Sealed};
-use crate::segment::Content;
-use arrow::array::RecordBatch;
-use metlog_schemas::table::TableMap;
 use metlog_schemas::window::Window;
 use metlog_sink::Batch;
 use std::io;
@@ -21,16 +19,6 @@ pub struct ClosedWindows {
     pub windows: Vec<Arc<Window>>,
     /// The segment is sealed, and these are its last.
     pub last: bool,
-}
-
-/// Builds the batch given to sinks.
-pub fn batch_of(
-    listener: Arc<str>,
-    segment: u64,
-    rows: TableMap<Vec<RecordBatch>>,
-    windows: Vec<Arc<Window>>,
-) -> Batch {
-    Batch { listener, segment, rows, windows }
 }
 
 impl Pipeline {
@@ -75,15 +63,15 @@ impl Pipeline {
     /// # Errors
     /// If it must be read back and cannot be.
     pub fn batch(&self, number: u64, in_order: bool) -> io::Result<Batch> {
-        let Kept { rows, windows } = self.content_of(number, in_order)?;
-        Ok(batch_of(self.config.name.as_str().into(), number, rows, windows))
+        let Collected { rows, windows } = self.content_of(number, in_order)?;
+        Ok(Batch { listener: self.config.name.as_str().into(), segment: number, rows, windows })
     }
 
     /// Rows and windows of a sealed segment, as for [`Pipeline::batch`].
     ///
     /// # Errors
     /// If it must be read back and cannot be.
-    pub(super) fn content_of(&self, number: u64, in_order: bool) -> io::Result<Kept> {
+    pub(super) fn content_of(&self, number: u64, in_order: bool) -> io::Result<Collected> {
         let missing = || io::Error::new(io::ErrorKind::NotFound, format!("segment {number} no longer exists"));
         let (sealed, content) = {
             let mut segments = self.segments.lock();
@@ -91,9 +79,9 @@ impl Pipeline {
             (segment.sealed, segment.content.clone())
         };
         match content {
-            Content { rows: Some(rows), windows: Some(windows), .. } if !in_order => Ok(Kept { rows, windows }),
+            Content { rows: Some(rows), windows: Some(windows), .. } if !in_order => Ok(Collected { rows, windows }),
             _ => {
-                let mut kept = Kept::default();
+                let mut kept = Collected::default();
                 replay::segment(&self.journal_folder(), number, sealed, &mut kept)?;
                 Ok(kept)
             }
@@ -128,7 +116,7 @@ impl Pipeline {
     }
 
     fn write_receipts(&self, receipts: Receipts) -> io::Result<()> {
-        self.reserve.with(|| recover::write_receipts(&self.config.data, &receipts))?;
+        self.reserve.with(|| write_receipts(&self.config.data, &receipts))?;
         self.segments.lock().receipts = receipts;
         Ok(())
     }
@@ -137,7 +125,7 @@ impl Pipeline {
     pub(super) fn retire(&self) {
         let retired = self.segments.lock().take_retired();
         for segment in retired {
-            if let Err(error) = recover::remove(&self.journal_folder(), &segment) {
+            if let Err(error) = segment.remove_files(&self.journal_folder()) {
                 tracing::warn!("{} cannot be removed: {error}", segment.path.display());
             }
             self.journal.lock().removed(segment.bytes);

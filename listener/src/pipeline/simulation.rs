@@ -85,8 +85,8 @@ struct World {
 }
 
 fn open(data: &Path, clock: &Arc<SimulatedClock>) -> Pipeline {
-    drop(crate::recover::lock(data).unwrap());
-    let (found, _) = crate::recover::open(&config(data), &["store"], "store", clock.now().wall).unwrap();
+    drop(crate::recovery::lock(data).unwrap());
+    let (found, _) = crate::recovery::open(&config(data), &["store"], "store", clock.now().wall).unwrap();
     Pipeline::new(config(data), WORKERS, found, clock.clone())
 }
 

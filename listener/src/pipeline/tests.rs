@@ -48,8 +48,8 @@ pub(super) fn config(data: &Path) -> Config {
 
 fn pipeline(data: &Path) -> Pipeline {
     // This also creates the folders.
-    drop(crate::recover::lock(data).unwrap());
-    let (found, _) = crate::recover::open(&config(data), &["store"], "store", crate::clock::wall()).unwrap();
+    drop(crate::recovery::lock(data).unwrap());
+    let (found, _) = crate::recovery::open(&config(data), &["store"], "store", crate::clock::wall()).unwrap();
     Pipeline::new(config(data), 1, found, Arc::new(SystemClock::default()))
 }
 
@@ -160,8 +160,14 @@ fn a_segment_that_is_set_aside_without_its_state_file_can_be_read_back() {
     seal(&pipeline);
     std::fs::remove_file(crate::journal::state_file::path(&pipeline.journal_folder(), number)).unwrap();
     let sealed = pipeline.sealed(number).unwrap();
-    let kept = crate::recover::again::Kept { sink: "store".into(), messages: 1, stored: 0, sealed, why: String::new() };
+    let kept =
+        crate::journal::set_aside::Note { sink: "store".into(), messages: 1, stored: 0, sealed, why: String::new() };
     kept.keep(folder.path(), number).unwrap();
     let aside = folder.path().join("set_aside");
-    assert_eq!(crate::replay::segment(&aside, number, Some(sealed), &mut crate::replay::Nothing).unwrap().facts, 1);
+    assert_eq!(
+        crate::journal::replay::segment(&aside, number, Some(sealed), &mut crate::journal::replay::Discard)
+            .unwrap()
+            .facts,
+        1
+    );
 }

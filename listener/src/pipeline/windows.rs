@@ -44,7 +44,7 @@ impl Pipeline {
     /// Closes the open window if it is due. Its rows are built in the background; this takes microseconds.
     pub fn close_window_if_due(&self) {
         if self.window.is_due(self.now()) {
-            let _gate = self.gate.alone();
+            let _gate = self.gate.exclusive();
             self.close_window_gated(self.now());
         }
     }

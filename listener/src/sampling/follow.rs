@@ -1,7 +1,8 @@
 //! Keeps strategies up to date with incoming root spans and edits to the file.
 use super::adaptive::STEP_SECONDS;
-use super::{Sampling, lock, read};
-use crate::pipeline::{LiveEvent, Pipeline};
+use super::current::{Sampling, read};
+use crate::live::{Live, LiveEvent};
+use crate::lock;
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::Float64Type;
 use metlog_schemas::table::Table;
@@ -15,13 +16,12 @@ type Roots = HashMap<(String, String, Option<u64>), u64>;
 
 impl Sampling {
     /// Follows until the pipeline is gone.
-    pub(crate) async fn follow(self: Arc<Self>, pipeline: Arc<Pipeline>) {
+    pub(crate) async fn follow(self: Arc<Self>, subscribe: impl FnOnce() -> Live) {
         let mut ticks = interval(Duration::from_secs_f64(STEP_SECONDS));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticks.tick().await;
         // Rows are broadcast only while there is a subscriber, so do not subscribe for fixed strategies.
-        let mut live = self.adaptive.is_some().then(|| pipeline.subscribe());
-        drop(pipeline);
+        let mut live = self.adaptive.is_some().then(subscribe);
         let mut step = Step::default();
         loop {
             tokio::select! {
@@ -52,8 +52,9 @@ impl Sampling {
             adaptive.step();
             let saved = adaptive.save();
             drop(adaptive);
-            if let Err(error) =
-                saved.map_err(std::io::Error::from).and_then(|saved| crate::journal::replace(&self.state_file, &saved))
+            if let Err(error) = saved
+                .map_err(std::io::Error::from)
+                .and_then(|saved| crate::atomic_file::replace(&self.state_file, &saved))
             {
                 tracing::warn!("{}: {error}: sampling probabilities cannot be saved", self.state_file.display());
             }
@@ -150,7 +151,7 @@ mod tests {
         assert_eq!((name.as_str(), (adapted * 1_000.0).round()), ("GET /", 50.0));
         let again = Sampling::open(&config, folder.path()).unwrap();
         assert_eq!(probability(&again), [(name, adapted)]);
-        std::fs::write(folder.path().join(crate::sampling::STATE_FILE), "{").unwrap();
+        std::fs::write(folder.path().join(crate::sampling::current::STATE_FILE), "{").unwrap();
         assert_eq!(probability(&Sampling::open(&config, folder.path()).unwrap()), []);
     }
 

@@ -1,7 +1,6 @@
 //! A complete listener with an in-memory store: input from real sockets is stored once, whatever happens to the process
 //! in between. A kill is simulated by copying a running listener's data folder.
 #![allow(clippy::unwrap_used)]
-mod again;
 mod damage;
 mod formats;
 mod http;
@@ -9,6 +8,7 @@ mod memory;
 mod otlp;
 mod privacy;
 mod probe;
+mod redeliver;
 mod submit;
 mod tls;
 mod upgrade;

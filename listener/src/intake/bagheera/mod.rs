@@ -4,12 +4,10 @@
 //! 201 means journaled and synced; the body is the id. The logger in the URL applies to every message. A supplied id
 //! becomes the `submit_id` field; the same document with the same id is not stored again while it is remembered.
 mod repeats;
-mod rights;
-
-pub use rights::{LoggerPattern, SubmitConfig, SubmitToken};
 
 use super::http::{peer_of, read_items, refusal, retry_later};
 use super::submit::{Submit, Submitted, Unavailable};
+use crate::config::submit::{Denied, SubmitConfig};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
@@ -18,7 +16,6 @@ use axum::routing::any;
 use metlog_schemas::format::metlog_json;
 use percent_encoding::percent_decode_str;
 use repeats::{Begun, Repeats};
-use rights::Denied;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -32,7 +29,7 @@ const PREFLIGHT_SECONDS: &str = "7200";
 /// Retry delay if the same document is already in flight.
 const UNDER_WAY_WAIT: Duration = Duration::from_secs(1);
 
-/// Rights, and recent submissions.
+/// Permissions, and recent submissions.
 #[derive(Debug, Clone)]
 struct Intake {
     submit: Submit,

@@ -10,7 +10,7 @@ use super::roster::Peer;
 use super::submit::Submit;
 use super::tls::Tls;
 use super::traces;
-use crate::sampling::serve::SAMPLING;
+use crate::intake::sampling::SAMPLING;
 use axum::Router;
 use futures::future::BoxFuture;
 use metlog_schemas::budget::Budget;

@@ -29,7 +29,7 @@ const POST_SPANS: RequestFormat = RequestFormat {
 fn router(submit: Submit) -> Router {
     Router::new()
         .route("/jaeger.api_v2.CollectorService/PostSpans", post(post_spans))
-        .route(crate::sampling::serve::GRPC_PATH, post(crate::sampling::serve::grpc))
+        .route(crate::intake::sampling::GRPC_PATH, post(crate::intake::sampling::grpc))
         .fallback(unimplemented)
         .with_state(submit)
 }

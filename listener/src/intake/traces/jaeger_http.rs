@@ -29,7 +29,7 @@ fn router(submit: Submit) -> Router {
     Router::new()
         .route("/api/traces", post(traces))
         // Where its clients fetched strategies before agents did.
-        .route("/api/sampling", get(crate::sampling::serve::strategy))
+        .route("/api/sampling", get(crate::intake::sampling::strategy))
         .with_state(submit)
 }
 

@@ -3,25 +3,24 @@
 //!
 //! Anything missing or damaged is logged with its name and count, and never prevents start-up: counts that nothing on
 //! disk accounts for are *missing*.
-pub mod again;
 mod damage;
-mod receipts;
+mod redeliver;
 
 pub use damage::Damage;
-pub use receipts::write_receipts;
+pub use redeliver::{Redelivered, redeliver};
 
 use crate::aggregate::{Aggregator, Closer};
 use crate::config::Config;
 use crate::journal::begin::{Begin, Context};
+use crate::journal::ordered::Ordered;
+use crate::journal::receipts::{self, write_receipts};
 use crate::journal::record::{Framing, Read, length_of, read};
+use crate::journal::replay::{self, Head, MissingState, Replayed, Sealed};
 use crate::journal::reserve::Reserve;
+use crate::journal::segment::{Bounded, Content, Segment, Segments};
 use crate::journal::state_file::{self, StateAt};
 use crate::journal::{self, Journal, Spare};
 use crate::ledger::{Receipts, Totals};
-use crate::ordered::Ordered;
-use crate::pipeline::Found;
-use crate::replay::{self, Head, Missing, Replayed, Sealed};
-use crate::segment::{Bounded, Content, Segment, Segments};
 use std::collections::VecDeque;
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -46,6 +45,23 @@ pub fn lock(data: &Path) -> io::Result<File> {
     }
 }
 
+/// What was found on disk at start-up.
+#[derive(Debug)]
+pub struct Recovered {
+    /// The journal, open for writing.
+    pub journal: Journal,
+    /// Its start state.
+    pub ordered: Ordered,
+    /// Builds rows from its windows.
+    pub closer: Closer,
+    /// The counts up to that point.
+    pub totals: Totals,
+    /// Older segments and the new one.
+    pub segments: Segments,
+    /// Space released when the disk is full.
+    pub reserve: Reserve,
+}
+
 /// A segment as found on disk.
 struct OnDisk {
     number: u64,
@@ -63,7 +79,7 @@ struct OnDisk {
 ///
 /// # Errors
 /// On a disk error. Damage is not an error.
-pub fn open(config: &Config, sinks: &[&'static str], store: &'static str, now: i64) -> io::Result<(Found, Damage)> {
+pub fn open(config: &Config, sinks: &[&'static str], store: &'static str, now: i64) -> io::Result<(Recovered, Damage)> {
     let folder = config.data.join("journal");
     let mut damage = Damage::default();
     let reserve = Reserve::new(&config.data);
@@ -74,7 +90,7 @@ pub fn open(config: &Config, sinks: &[&'static str], store: &'static str, now: i
     let known = list.iter().map(|segment| segment.number).chain(receipts.sinks.values().copied());
     let number = known.max().unwrap_or_default() + 1;
     receipts.sinks.values_mut().for_each(|last| *last = (*last).min(number - 1));
-    damage::say_gaps(&list.iter().map(|segment| segment.number).collect::<Vec<_>>(), &receipts, store);
+    damage::log_gaps(&list.iter().map(|segment| segment.number).collect::<Vec<_>>(), &receipts, store);
     let mut segments = Segments { list: VecDeque::new(), receipts, store };
     let mut last = Last::empty(config, now);
     let mut following: Option<(Begin, u64)> = None;
@@ -130,7 +146,7 @@ fn begin(
     mut last: Last,
     reserve: Reserve,
     now: i64,
-) -> io::Result<Found> {
+) -> io::Result<Recovered> {
     let state =
         StateAt { aggregate: last.closer.state(&last.ordered.aggregator.cut()), senders: last.ordered.senders.clone() };
     // Write the state first, so that it exists whenever the segment's file does.
@@ -155,26 +171,12 @@ fn begin(
     segments.list.push_back(active);
     reserve.with(|| write_receipts(&config.data, &segments.receipts))?;
     for retired in segments.take_retired() {
-        if let Err(error) = remove(folder, &retired) {
+        if let Err(error) = retired.remove_files(folder) {
             tracing::warn!("{} cannot be removed: {error}", retired.path.display());
         }
         journal.removed(retired.bytes);
     }
-    Ok(Found { journal, ordered: last.ordered, closer: last.closer, totals: last.totals, segments, reserve })
-}
-
-/// Removes a segment's file and its state.
-///
-/// # Errors
-/// On a disk error.
-pub fn remove(folder: &Path, segment: &Segment) -> io::Result<()> {
-    for path in [segment.path.clone(), state_file::path(folder, segment.number)] {
-        match fs::remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => (),
-        }
-    }
-    Ok(())
+    Ok(Recovered { journal, ordered: last.ordered, closer: last.closer, totals: last.totals, segments, reserve })
 }
 
 /// The readable segments, oldest first. Files that never became segments are removed; completely unreadable ones are
@@ -251,7 +253,8 @@ fn older(folder: &Path, found: OnDisk, next: &Begin, next_number: u64) -> io::Re
     let mut facts = next.closed_facts().saturating_sub(head.begin.closed_facts());
     // If segments between the two are gone, the difference is not this segment's alone.
     if healed || next_number != number + 1 {
-        facts = replay::segment_from(folder, number, Some(sealed), Missing::BeginsAnew, &mut replay::Nothing)?.facts;
+        facts =
+            replay::segment_from(folder, number, Some(sealed), MissingState::StartEmpty, &mut replay::Discard)?.facts;
     }
     let content = Content::cold(facts);
     Ok(Segment { content, sealed: Some(sealed), bytes, has_state, ..Segment::new(number, path) })
@@ -281,12 +284,12 @@ fn heal(
     let (made, totals) = match before {
         Some(before) => {
             let mut replayed =
-                replay::segment_from(&folder, before.number, None, Missing::BeginsAnew, &mut replay::Nothing)?;
+                replay::segment_from(&folder, before.number, None, MissingState::StartEmpty, &mut replay::Discard)?;
             // Only the stored counts reveal whether the last window closed before or after the seal.
             let all_stored = receipts.stored + receipts.set_aside >= replayed.totals.facts;
             if stored == before.number && all_stored {
                 let end = replayed.ordered.aggregator.window_end();
-                replayed.close_window(end, &mut replay::Nothing)?;
+                replayed.close_window(end, &mut replay::Discard)?;
             }
             let totals = replayed.totals.clone();
             (replayed.state(), totals)
@@ -334,7 +337,7 @@ fn newest(
         tracing::error!("the start state of {} is lost: series and senders start afresh", path.display());
     }
     let mut kept = Bounded { content: Content::empty(), bytes_max: config.memory_bytes };
-    let mut replayed = replay::segment_from(folder, number, None, Missing::BeginsAnew, &mut kept)?;
+    let mut replayed = replay::segment_from(folder, number, None, MissingState::StartEmpty, &mut kept)?;
     let file = fs::read(&path)?;
     let framing = Framing::of(&file).map_or(Framing::V1, |(framing, _)| framing);
     for region in &replayed.corrupt {

@@ -35,7 +35,7 @@ pub enum LiveEvent {
 
 /// Sends rows to all readers.
 #[derive(Debug)]
-pub(super) struct Broadcast {
+pub(crate) struct Broadcast {
     sender: broadcast::Sender<Sent>,
     /// Rows per table that had a subscriber.
     rows: TableMap<AtomicU64>,
@@ -56,17 +56,17 @@ struct Sent {
 }
 
 impl Broadcast {
-    pub(super) fn new(budget: Budget) -> Broadcast {
+    pub(crate) fn new(budget: Budget) -> Broadcast {
         let sender = broadcast::Sender::new(LIVE_BATCHES);
         Broadcast { sender, rows: TableMap::default(), batches: 0.into(), budget }
     }
 
-    pub(super) fn has_readers(&self) -> bool {
+    pub(crate) fn has_readers(&self) -> bool {
         self.sender.receiver_count() > 0
     }
 
     /// Calls must not overlap: counts must be in the same order as batches.
-    pub(super) fn send(&self, table: Table, batch: &RecordBatch) {
+    pub(crate) fn send(&self, table: Table, batch: &RecordBatch) {
         if self.has_readers() {
             let before = self.counts();
             self.rows[table].fetch_add(batch.num_rows() as u64, Ordering::Relaxed);
@@ -78,7 +78,7 @@ impl Broadcast {
         }
     }
 
-    pub(super) fn subscribe(&self) -> Live {
+    pub(crate) fn subscribe(&self) -> Live {
         let receiver = self.sender.subscribe();
         let batches_seen = self.batches.load(Ordering::Relaxed);
         Live { receiver, seen: self.counts(), batches_seen, pending: None }

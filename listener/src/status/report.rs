@@ -1,7 +1,7 @@
 //! What a listener reports about itself: metrics, health and the senders table.
+use super::metric::{Exposition, Metric};
 use crate::Listener;
 use crate::lock;
-use crate::metric::{Exposition, Metric};
 use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
 use arrow::datatypes::{Field, Schema};
 use arrow::error::ArrowError;
@@ -108,7 +108,7 @@ impl Listener {
 
     fn sink_metrics(&self, text: &mut Exposition) {
         let states = lock(&self.inner.sinks).clone();
-        let mut metric = |metric, value: fn(&crate::deliver::SinkState) -> u64| {
+        let mut metric = |metric, value: fn(&crate::delivery::SinkState) -> u64| {
             let values = states.iter().map(|(sink, state)| (Some(("sink", (*sink).to_owned())), value(state)));
             text.metric(metric, values);
         };

@@ -1,8 +1,8 @@
 //! Read access to the pipeline: rows not yet stored, the ledger, states.
 use super::{Pipeline, Rejected};
-use crate::cold::Cold;
+use crate::journal::cold::Cold;
+use crate::journal::ordered::Ordered;
 use crate::ledger::{Ledger, Receipts, Totals};
-use crate::ordered::Ordered;
 use arrow::array::RecordBatch;
 use metlog_schemas::hot::{ColdSegment, HotRows};
 use metlog_schemas::table::TableMap;
@@ -29,7 +29,7 @@ impl Pipeline {
 
     /// An exact snapshot of the ledger.
     pub fn ledger(&self) -> Ledger {
-        let _gate = self.gate.alone();
+        let _gate = self.gate.exclusive();
         let segments = self.segments.lock();
         let rows: usize = self.slots.iter().map(|slot| slot.lock().decoded.rows.len()).sum();
         let ordered = self.ordered.lock();
@@ -51,8 +51,8 @@ impl Pipeline {
     }
 
     /// Inspects the ordered state.
-    pub fn with_ordered<T>(&self, look: impl FnOnce(&Ordered) -> T) -> T {
-        look(&self.ordered.lock())
+    pub fn with_ordered<T>(&self, read: impl FnOnce(&Ordered) -> T) -> T {
+        read(&self.ordered.lock())
     }
 
     /// The current counts.

@@ -3,8 +3,8 @@ use crate::config::Config;
 use crate::journal;
 use crate::journal::begin::{Begin, Context};
 use crate::journal::record::{Builder, Framing, code};
+use crate::journal::segment::Segments;
 use crate::ledger::{Receipts, Totals};
-use crate::segment::Segments;
 use std::fs;
 use std::io;
 use std::ops::Range;
@@ -21,7 +21,7 @@ pub struct Damage {
 }
 
 /// Logs which segments are missing between the existing ones, or since the last one that the store received.
-pub fn say_gaps(numbers: &[u64], receipts: &Receipts, store: &str) {
+pub fn log_gaps(numbers: &[u64], receipts: &Receipts, store: &str) {
     let stored = receipts.sinks.get(store).copied().unwrap_or_default();
     let mut due = stored + 1;
     for number in numbers {

@@ -2,73 +2,20 @@
 //!
 //! A segment is stored under its own number, so any part already there is overwritten. Records that an older program
 //! could not read are stored under the listener's name plus `.recovered`.
-use super::{lock, receipts};
+use super::lock;
 use crate::config::Config;
-use crate::journal::{self, state_file};
+use crate::journal::set_aside::Note;
+use crate::journal::{self, receipts, replay, state_file};
 use crate::ledger::Receipts;
-use crate::pipeline::batch_of;
-use crate::replay::{self, Sealed};
 use metlog_schemas::object_path::LISTENER_BYTES_MAX;
-use metlog_sink::Sink;
-use serde::{Deserialize, Serialize};
+use metlog_sink::{Batch, Sink};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Metadata for a segment that was set aside, kept in a file next to it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kept {
-    /// The sink that it was not delivered to.
-    pub sink: String,
-    /// Messages that count as set aside for it.
-    pub messages: u64,
-    /// Its messages that were stored nonetheless.
-    #[serde(default)]
-    pub stored: u64,
-    /// Where it ends.
-    pub sealed: Sealed,
-    /// Why it was set aside.
-    pub why: String,
-}
-
-impl Kept {
-    fn path(folder: &Path, number: u64) -> PathBuf {
-        folder.join(format!("segment-{number:012}.json"))
-    }
-
-    /// Hard-links the segment's file and state into `set_aside`, and writes this metadata next to them.
-    ///
-    /// # Errors
-    /// On a disk error.
-    pub fn keep(&self, data: &Path, number: u64) -> io::Result<()> {
-        let (journal, folder) = (data.join("journal"), data.join("set_aside"));
-        // The state may be unwritten or thinned out, and the segments that it is rebuilt from will be deleted.
-        if !state_file::path(&journal, number).exists()
-            && let Ok(Some(state)) = replay::state_at(&journal, number)
-            && let Err(error) = state_file::write(&folder, number, &state)
-        {
-            tracing::warn!("the start state of segment {number} cannot be set aside: {error}");
-        }
-        for path in [journal::path(&journal, number), state_file::path(&journal, number)] {
-            let Some(name) = path.file_name() else { continue };
-            match fs::hard_link(&path, folder.join(name)) {
-                Err(error) if !matches!(error.kind(), io::ErrorKind::AlreadyExists | io::ErrorKind::NotFound) => {
-                    return Err(error);
-                }
-                _ => (),
-            }
-        }
-        journal::replace(&Kept::path(&folder, number), &serde_json::to_vec_pretty(self)?)
-    }
-
-    pub(crate) fn read(folder: &Path, number: u64) -> Option<Kept> {
-        serde_json::from_slice(&fs::read(Kept::path(folder, number)).ok()?).ok()
-    }
-}
-
 /// The outcome for one file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Offered {
+pub struct Redelivered {
     /// The file in `set_aside`.
     pub file: PathBuf,
     /// Messages that are now in the store.
@@ -81,7 +28,7 @@ pub struct Offered {
 ///
 /// # Errors
 /// If the folder is in use, or the disk refuses.
-pub async fn offer_again(config: &Config, store: &mut dyn Sink) -> io::Result<Vec<Offered>> {
+pub async fn redeliver(config: &Config, store: &mut dyn Sink) -> io::Result<Vec<Redelivered>> {
     let _lock = lock(&config.data)?;
     let folder = config.data.join("set_aside");
     let mut receipts = receipts::read_receipts(&config.data)?.unwrap_or_default();
@@ -98,28 +45,34 @@ pub async fn offer_again(config: &Config, store: &mut dyn Sink) -> io::Result<Ve
         } else {
             continue;
         };
-        offered.push(Offered { file, ..done });
+        offered.push(Redelivered { file, ..done });
     }
     Ok(offered)
 }
 
-fn left(why: impl ToString) -> Offered {
-    Offered { file: PathBuf::new(), stored: 0, left: Some(why.to_string()) }
+fn left(why: impl ToString) -> Redelivered {
+    Redelivered { file: PathBuf::new(), stored: 0, left: Some(why.to_string()) }
 }
 
-async fn segment(config: &Config, number: u64, store: &mut dyn Sink, receipts: &mut Receipts) -> io::Result<Offered> {
+async fn segment(
+    config: &Config,
+    number: u64,
+    store: &mut dyn Sink,
+    receipts: &mut Receipts,
+) -> io::Result<Redelivered> {
     let folder = config.data.join("set_aside");
-    let kept = Kept::read(&folder, number);
+    let kept = Note::read(&folder, number);
     if let Some(kept) = kept.as_ref().filter(|kept| kept.sink != store.name()) {
         return Ok(left(format!("it is stored, but was not delivered to the sink `{}`: {}", kept.sink, kept.why)));
     }
-    let mut found = replay::Kept::default();
+    let mut found = replay::Collected::default();
     let sealed = kept.as_ref().map(|kept| kept.sealed);
     let facts = match replay::segment(&folder, number, sealed, &mut found) {
         Ok(replayed) => replayed.facts,
         Err(error) => return Ok(left(error)),
     };
-    let batch = batch_of(config.name.as_str().into(), number, found.rows, found.windows);
+    let batch =
+        Batch { listener: config.name.as_str().into(), segment: number, rows: found.rows, windows: found.windows };
     if let Err(error) = store.write(&batch).await {
         return Ok(left(error));
     }
@@ -133,15 +86,15 @@ async fn segment(config: &Config, number: u64, store: &mut dyn Sink, receipts: &
     receipts.recovered.insert(name.clone(), recovered);
     receipts::write_receipts(&config.data, receipts)?;
     if recovered < counted {
-        return Ok(Offered { stored, ..left(format!("{} of its messages cannot be read", counted - recovered)) });
+        return Ok(Redelivered { stored, ..left(format!("{} of its messages cannot be read", counted - recovered)) });
     }
-    for path in [journal::path(&folder, number), state_file::path(&folder, number), Kept::path(&folder, number)] {
+    for path in [journal::path(&folder, number), state_file::path(&folder, number), Note::path(&folder, number)] {
         match fs::remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => (),
         }
     }
-    Ok(Offered { file: PathBuf::new(), stored, left: None })
+    Ok(Redelivered { file: PathBuf::new(), stored, left: None })
 }
 
 /// Records that the program which set them aside could not read.
@@ -151,8 +104,8 @@ async fn newer(
     file: &Path,
     store: &mut dyn Sink,
     receipts: &mut Receipts,
-) -> io::Result<Offered> {
-    let (bytes, mut found) = (fs::read(file)?, replay::Kept::default());
+) -> io::Result<Redelivered> {
+    let (bytes, mut found) = (fs::read(file)?, replay::Collected::default());
     let replayed = match replay::replay(&bytes, Default::default(), None, &mut found) {
         Ok(mut replayed) if replayed.unknown.is_empty() => {
             let end = replayed.ordered.aggregator.window_end();
@@ -165,7 +118,8 @@ async fn newer(
         Err(error) => return Ok(left(error)),
     };
     let name = &config.name[..config.name.len().min(LISTENER_BYTES_MAX - RECOVERED.len())];
-    let batch = batch_of(format!("{name}{RECOVERED}").into(), number, found.rows, found.windows);
+    let listener = format!("{name}{RECOVERED}").into();
+    let batch = Batch { listener, segment: number, rows: found.rows, windows: found.windows };
     if let Err(error) = store.write(&batch).await {
         return Ok(left(error));
     }
@@ -178,7 +132,7 @@ async fn newer(
         receipts::write_receipts(&config.data, receipts)?;
     }
     fs::remove_file(file)?;
-    Ok(Offered { file: PathBuf::new(), stored: replayed.facts, left: None })
+    Ok(Redelivered { file: PathBuf::new(), stored: replayed.facts, left: None })
 }
 
 /// Suffix of the listener's name in the names of such objects.

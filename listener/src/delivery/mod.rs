@@ -1,11 +1,13 @@
 //! Delivery: one task per sink, at that sink's own pace. A segment is retried until the sink has it or refuses it
 //! permanently; the journal keeps it until then.
-use crate::pipeline::{ClosedWindows, Pipeline, batch_of};
-use crate::probe::Probe;
-use crate::recover::again::Kept;
+mod probe;
+
+use crate::journal::set_aside::Note;
+use crate::pipeline::{ClosedWindows, Pipeline};
 use metlog_schemas::budget::Use;
 use metlog_schemas::table::TableMap;
 use metlog_sink::{Batch, Next, Receipt, Role, Sink, SinkError};
+use probe::Probe;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -104,7 +106,7 @@ async fn windows(
     };
     if !windows.is_empty() {
         let listener = pipeline.config().name.as_str().into();
-        let batch = batch_of(listener, segment, TableMap::default(), windows);
+        let batch = Batch { listener, segment, rows: TableMap::default(), windows };
         if let Err(error) = write(sink, &batch, states).await {
             tracing::error!("{name} permanently refused metric windows: {error}");
         }
@@ -184,11 +186,11 @@ fn set_aside(pipeline: &Pipeline, number: u64, sink: &str, messages: u64, why: &
     };
     tracing::error!("segment {number} is set aside in {}: {why}; {next}", folder.display());
     // A segment has one description, and `metlog recover` needs the store's.
-    if !is_store && Kept::read(&folder, number).is_some() {
+    if !is_store && Note::read(&folder, number).is_some() {
         return Ok(());
     }
     let stored = pipeline.expected(number).saturating_sub(messages);
-    Kept { sink: sink.to_owned(), messages, stored, sealed, why: why.to_owned() }.keep(&pipeline.config().data, number)
+    Note { sink: sink.to_owned(), messages, stored, sealed, why: why.to_owned() }.keep(&pipeline.config().data, number)
 }
 
 async fn blocking<T: Send + 'static>(

@@ -1,4 +1,10 @@
-//! Each sink's progress and the journal's fill level, for operators.
+//! What operators see of a listener: each sink's progress and the journal's fill level here, health and metrics in
+//! `report`.
+pub mod metric;
+mod report;
+
+pub use report::Health;
+
 use crate::{Listener, lock};
 use serde::Serialize;
 

@@ -1,6 +1,6 @@
 //! The start-up check of a sink's destination. It runs in parallel with intake, before the sink's first batch, and is
 //! repeated while it fails, so that a wrong address or a missing permission is reported before any data waits for it.
-use crate::deliver::SinkStates;
+use super::SinkStates;
 use crate::lock;
 use metlog_sink::{Sink, probe};
 use std::time::Duration;

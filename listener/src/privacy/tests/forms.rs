@@ -48,7 +48,7 @@ fn check(target: &Target, code: u8, datagram: &str, becomes: Becomes) {
         check_left(&what, &left, becomes);
         let again = left.datagram.map(|kept| (code, kept)).into_iter().chain(left.moved);
         for (code, kept) in again {
-            assert_eq!(crate::intake::admission::worthless(code, &kept), None, "{what}");
+            assert_eq!(crate::dry_run::rejections(code, &kept), None, "{what}");
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Replays a segment from its start, record by record, into its rows and windows.
 use crate::aggregate::{Aggregator, Closer, Closing};
 use crate::journal::begin::Begin;
+use crate::journal::ordered::{self, Ordered};
 use crate::journal::record::{Framing, HEADER_BYTES, Read, Record, code, length_of, read};
 use crate::journal::state_file::{self, StateAt};
 use crate::journal::{self, v01};
 use crate::ledger::Totals;
-use crate::ordered::{self, Ordered};
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use metlog_schemas::format::{self, Decoded, Scratch};
@@ -47,7 +47,7 @@ pub struct Head {
 }
 
 /// Where rows go as they are read back.
-pub trait Keep {
+pub trait Collector {
     /// Takes a batch.
     fn rows(&mut self, table: Table, batch: RecordBatch);
     /// Takes a closed window, with its `metrics` rows, if any.
@@ -56,14 +56,14 @@ pub trait Keep {
 
 /// Keeps everything in memory.
 #[derive(Debug, Default)]
-pub struct Kept {
+pub struct Collected {
     /// Rows of every table; the `metrics` rows come from the windows.
     pub rows: TableMap<Vec<RecordBatch>>,
     /// Closed windows, oldest first.
     pub windows: Vec<Arc<Window>>,
 }
 
-impl Keep for Kept {
+impl Collector for Collected {
     fn rows(&mut self, table: Table, batch: RecordBatch) {
         self.rows[table].push(batch);
     }
@@ -77,9 +77,9 @@ impl Keep for Kept {
 
 /// Keeps nothing, for callers that only want the final state.
 #[derive(Debug)]
-pub struct Nothing;
+pub struct Discard;
 
-impl Keep for Nothing {
+impl Collector for Discard {
     fn rows(&mut self, _: Table, _: RecordBatch) {}
     fn window(&mut self, _: Arc<Window>, _: RecordBatch) {}
 }
@@ -116,12 +116,12 @@ impl Replayed {
     ///
     /// # Errors
     /// If Arrow refuses its rows, which would be a bug.
-    pub fn close_window(&mut self, now: i64, keep: &mut dyn Keep) -> io::Result<()> {
+    pub fn close_window(&mut self, now: i64, keep: &mut dyn Collector) -> io::Result<()> {
         let closing = self.ordered.aggregator.close(now);
         self.closed(closing, keep)
     }
 
-    fn closed(&mut self, closing: Closing, keep: &mut dyn Keep) -> io::Result<()> {
+    fn closed(&mut self, closing: Closing, keep: &mut dyn Collector) -> io::Result<()> {
         let Some(window) = self.closer.close(closing, self.ordered.aggregator.percentiles()) else { return Ok(()) };
         let rows = metrics_rows([&window]).map_err(defect)?;
         self.facts += window.values;
@@ -187,7 +187,7 @@ pub fn state_at(folder: &Path, segment: u64) -> io::Result<Option<StateAt>> {
     while from < segment {
         let next = self::head(&journal::path(folder, from + 1))?.map(|head| head.begin.sealed());
         let bytes = fs::read(journal::path(folder, from))?;
-        state = replay(&bytes, state, next, &mut Nothing)?.state();
+        state = replay(&bytes, state, next, &mut Discard)?.state();
         from += 1;
     }
     Ok(Some(state))
@@ -197,17 +197,17 @@ pub fn state_at(folder: &Path, segment: u64) -> io::Result<Option<StateAt>> {
 ///
 /// # Errors
 /// If it is not a segment, or its first record or state cannot be read.
-pub fn segment(folder: &Path, number: u64, sealed: Option<Sealed>, keep: &mut dyn Keep) -> io::Result<Replayed> {
-    segment_from(folder, number, sealed, Missing::IsAnError, keep)
+pub fn segment(folder: &Path, number: u64, sealed: Option<Sealed>, keep: &mut dyn Collector) -> io::Result<Replayed> {
+    segment_from(folder, number, sealed, MissingState::Fail, keep)
 }
 
 /// How to handle a missing state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Missing {
+pub enum MissingState {
     /// The segment cannot be read as it was written.
-    IsAnError,
+    Fail,
     /// Series and senders start afresh: used at start-up, when there is no better option.
-    BeginsAnew,
+    StartEmpty,
 }
 
 /// Same as [`segment`].
@@ -218,8 +218,8 @@ pub fn segment_from(
     folder: &Path,
     number: u64,
     sealed: Option<Sealed>,
-    missing: Missing,
-    keep: &mut dyn Keep,
+    missing: MissingState,
+    keep: &mut dyn Collector,
 ) -> io::Result<Replayed> {
     let path = journal::path(folder, number);
     let bytes = fs::read(&path)?;
@@ -230,8 +230,8 @@ pub fn segment_from(
     };
     let state = match (state, missing) {
         (Some(state), _) => state,
-        (None, Missing::BeginsAnew) => StateAt::default(),
-        (None, Missing::IsAnError) => {
+        (None, MissingState::StartEmpty) => StateAt::default(),
+        (None, MissingState::Fail) => {
             let lost = format!("{}: the start state is missing", path.display());
             return Err(io::Error::new(io::ErrorKind::InvalidData, lost));
         }
@@ -266,7 +266,7 @@ pub fn count_records(bytes: &[u8]) -> u64 {
 ///
 /// # Errors
 /// If it is not a segment, its first record cannot be read, or Arrow refuses the rows.
-pub fn replay(bytes: &[u8], state: StateAt, sealed: Option<Sealed>, keep: &mut dyn Keep) -> io::Result<Replayed> {
+pub fn replay(bytes: &[u8], state: StateAt, sealed: Option<Sealed>, keep: &mut dyn Collector) -> io::Result<Replayed> {
     let bad = "not a journal segment of this version, or its beginning is corrupt";
     let (head, framing, start) = first_record(bytes).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, bad))?;
     let Begin { context, totals, window_end, window_serial, .. } = head.begin;
@@ -312,11 +312,11 @@ struct Reading<'k> {
     scratch: Scratch,
     decoded: Decoded,
     counted: Totals,
-    keep: &'k mut dyn Keep,
+    keep: &'k mut dyn Collector,
 }
 
 impl<'k> Reading<'k> {
-    fn new(replayed: Replayed, framing: Framing, keep: &'k mut dyn Keep) -> Reading<'k> {
+    fn new(replayed: Replayed, framing: Framing, keep: &'k mut dyn Collector) -> Reading<'k> {
         let scratch = replayed.ordered.context.scratch();
         Reading { replayed, framing, scratch, decoded: Decoded::default(), counted: Totals::default(), keep }
     }

@@ -1,10 +1,10 @@
 //! Admission: decides what may be journaled. Signatures are checked and privacy rules applied here, before any byte
 //! reaches the disk. If neither is configured, datagrams pass unchanged.
-use super::privacy::Rules;
 use crate::config::Config;
-use metlog_schemas::format::statsd::Sample;
-use metlog_schemas::format::{self, Decoded, Entry, InOrder, Scratch, Verdict};
-use metlog_schemas::wire::v1::{Header, Heartbeat, SigningKey};
+use crate::dry_run;
+use crate::privacy::Rules;
+use metlog_schemas::format;
+use metlog_schemas::wire::v1::SigningKey;
 
 /// The configured checks.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ impl Admission {
         // Requests are validated on arrival, and decoding a large one twice would slow an already slow path.
         if is_tight
             && !format::is_whole(code)
-            && let Some(reasons) = worthless(code, datagram)
+            && let Some(reasons) = dry_run::rejections(code, datagram)
         {
             return Admitted::Refused(reasons);
         }
@@ -71,30 +71,4 @@ impl Admission {
         }
         Admitted::Rewritten { datagram: left.datagram, moved: left.moved, rejected: left.rejected }
     }
-}
-
-/// The rejection reasons, if no part of a datagram would be accepted; found by decoding it and discarding the output.
-pub fn worthless(code: u8, datagram: &[u8]) -> Option<Vec<(&'static str, u64)>> {
-    let (mut scratch, mut decoded) = (Scratch::default(), Decoded::default());
-    let at = Entry { index: 0, received_at: 0 };
-    scratch.begin();
-    format::enter(code, datagram, at, &mut scratch, &mut Anything, &mut decoded);
-    format::decode(code, datagram, at, &mut scratch, &mut decoded);
-    decoded.settle(&mut Anything, at);
-    (decoded.counts.facts == 0 && !decoded.counts.rejected.is_empty()).then_some(decoded.counts.rejected)
-}
-
-/// State that accepts everything.
-struct Anything;
-
-impl InOrder for Anything {
-    fn sender(&mut self, _: &Header<'_>, _: i64) -> Verdict {
-        Verdict::New
-    }
-    fn heartbeat(&mut self, _: &Header<'_>, _: &Heartbeat, _: i64) {}
-    fn add(&mut self, _: &Sample<'_>) -> Result<(), &'static str> {
-        Ok(())
-    }
-    fn packet(&mut self, _: u64) {}
-    fn bad_line(&mut self) {}
 }

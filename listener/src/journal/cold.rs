@@ -1,8 +1,8 @@
 //! A segment whose rows are only in the journal: its bytes and those of its start state, which stay readable after the
 //! files are deleted, and their decoding, which may happen in another process.
+use crate::journal::replay::{self, Collected, Sealed};
+use crate::journal::segment::Segment;
 use crate::journal::state_file;
-use crate::replay::{self, Kept, Sealed};
-use crate::segment::Segment;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use metlog_schemas::hot::ColdSegment;
@@ -107,7 +107,7 @@ pub fn decode_segment(description: &str, bytes: &[u8]) -> Result<TableMap<Vec<Re
     let Some((state, segment)) = bytes.split_at_checked(state_bytes as usize) else {
         return Err(in_arrow(io::ErrorKind::UnexpectedEof.into()));
     };
-    let mut kept = Kept::default();
+    let mut kept = Collected::default();
     let state = replay::state_in(segment)
         .or_else(|| state_file::decode(state))
         .ok_or_else(|| in_arrow(io::Error::new(io::ErrorKind::InvalidData, "the state of a segment cannot be read")))?;

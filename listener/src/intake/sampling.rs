@@ -1,8 +1,8 @@
 //! Serves strategies to clients: over HTTP like Jaeger's agent and collector, and over gRPC like its sampling manager.
-use super::strategy::{Pick, Strategy};
 use crate::intake::grpc::{Call, Status, receive, respond, unimplemented};
 use crate::intake::server::{Server, Service};
 use crate::intake::submit::Submit;
+use crate::sampling::strategy::{Pick, Strategy};
 use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};

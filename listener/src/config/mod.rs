@@ -1,5 +1,6 @@
 //! The listener's validated configuration: nothing required is optional here, and nothing is left to parse.
-use crate::intake::bagheera::SubmitConfig;
+pub(crate) mod submit;
+
 use crate::privacy::Rule;
 use crate::sampling::SamplingConfig;
 use metlog_schemas::budget::Budget;
@@ -10,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
+use submit::SubmitConfig;
 
 /// The whole configuration of a listener.
 #[derive(Debug, Clone)]

@@ -1,12 +1,14 @@
 //! Segments in memory: their contents, who still needs them, and which rows are not in the store yet.
+use super::state_file;
+use crate::journal::replay::{Collector, Sealed};
 use crate::ledger::Receipts;
-use crate::replay::{Keep, Sealed};
 use arrow::array::RecordBatch;
 use metlog_schemas::table::{Table, TableMap};
 use metlog_schemas::window::{Metric, MetricData, Window};
 use std::collections::VecDeque;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, io};
 
 /// A segment's decoded content, as far as it is known.
 #[derive(Debug, Clone, Default)]
@@ -77,7 +79,7 @@ pub struct Bounded {
     pub bytes_max: usize,
 }
 
-impl Keep for Bounded {
+impl Collector for Bounded {
     fn rows(&mut self, table: Table, batch: RecordBatch) {
         self.content.add_rows(table, batch);
         self.check();
@@ -142,6 +144,20 @@ impl Segment {
     /// True if it is complete and can be handed to sinks.
     pub fn is_whole(&self) -> bool {
         self.sealed.is_some() && self.closing == 0
+    }
+
+    /// Removes its file and its state.
+    ///
+    /// # Errors
+    /// On a disk error.
+    pub fn remove_files(&self, folder: &Path) -> io::Result<()> {
+        for path in [&self.path, &state_file::path(folder, self.number)] {
+            match fs::remove_file(path) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => (),
+            }
+        }
+        Ok(())
     }
 
     fn held(&self) -> u64 {

@@ -1,21 +1,13 @@
-//! Remote sampling: the strategies that Jaeger and OpenTelemetry clients request, and how they adapt to traffic.
-//!
-//! A client that gets no response samples nothing: that is the client's decision, and nothing here changes it. Each
-//! listener adapts only to the root spans it receives, so multiple listeners do not agree; see `docs/tracing.md`.
-pub mod adaptive;
-pub mod file;
-pub(crate) mod follow;
-pub mod serve;
-pub mod strategy;
-
-use adaptive::{Adaptive, Goal};
-use file::Strategies;
+//! The strategies in force: those of the file, and the adapted ones.
+use super::adaptive::{Adaptive, Goal};
+use super::file::Strategies;
+use super::strategy::Strategy;
+use crate::lock;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use strategy::Strategy;
+use std::sync::Mutex;
 
 /// The file in the data folder that keeps adapted probabilities across restarts.
-const STATE_FILE: &str = "sampling.json";
+pub(super) const STATE_FILE: &str = "sampling.json";
 
 /// How clients are told to sample.
 #[derive(Debug, Clone, PartialEq)]
@@ -37,10 +29,10 @@ impl Default for SamplingConfig {
 /// The current strategies.
 #[derive(Debug)]
 pub struct Sampling {
-    config: SamplingConfig,
-    state_file: PathBuf,
-    strategies: Mutex<Strategies>,
-    adaptive: Option<Mutex<Adaptive>>,
+    pub(super) config: SamplingConfig,
+    pub(super) state_file: PathBuf,
+    pub(super) strategies: Mutex<Strategies>,
+    pub(super) adaptive: Option<Mutex<Adaptive>>,
 }
 
 impl Sampling {
@@ -75,11 +67,7 @@ impl Sampling {
     }
 }
 
-fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-fn read(file: &std::path::Path, probability: f64) -> Result<Strategies, String> {
+pub(super) fn read(file: &std::path::Path, probability: f64) -> Result<Strategies, String> {
     let named = |why: String| format!("sampling.strategies: {}: {why}", file.display());
     let text = std::fs::read_to_string(file).map_err(|error| named(error.to_string()))?;
     Strategies::parse(&text, probability).map_err(named)

@@ -1,0 +1,60 @@
+//! The `set_aside` directory: segments that a sink did not get, each with a note that says why.
+use super::replay::{self, Sealed};
+use super::state_file;
+use serde::{Deserialize, Serialize};
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// Metadata for a segment that was set aside, kept in a file next to it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Note {
+    /// The sink that it was not delivered to.
+    pub sink: String,
+    /// Messages that count as set aside for it.
+    pub messages: u64,
+    /// Its messages that were stored nonetheless.
+    #[serde(default)]
+    pub stored: u64,
+    /// Where it ends.
+    pub sealed: Sealed,
+    /// Why it was set aside.
+    pub why: String,
+}
+
+impl Note {
+    /// Its file in the `set_aside` directory.
+    pub fn path(folder: &Path, number: u64) -> PathBuf {
+        folder.join(format!("segment-{number:012}.json"))
+    }
+
+    /// Hard-links the segment's file and state into `set_aside`, and writes this metadata next to them.
+    ///
+    /// # Errors
+    /// On a disk error.
+    pub fn keep(&self, data: &Path, number: u64) -> io::Result<()> {
+        let (journal, folder) = (data.join("journal"), data.join("set_aside"));
+        // The state may be unwritten or thinned out, and the segments that it is rebuilt from will be deleted.
+        if !state_file::path(&journal, number).exists()
+            && let Ok(Some(state)) = replay::state_at(&journal, number)
+            && let Err(error) = state_file::write(&folder, number, &state)
+        {
+            tracing::warn!("the start state of segment {number} cannot be set aside: {error}");
+        }
+        for path in [super::path(&journal, number), state_file::path(&journal, number)] {
+            let Some(name) = path.file_name() else { continue };
+            match fs::hard_link(&path, folder.join(name)) {
+                Err(error) if !matches!(error.kind(), io::ErrorKind::AlreadyExists | io::ErrorKind::NotFound) => {
+                    return Err(error);
+                }
+                _ => (),
+            }
+        }
+        super::replace(&Note::path(&folder, number), &serde_json::to_vec_pretty(self)?)
+    }
+
+    /// The note of a segment; `None` if it has none that can be read.
+    pub fn read(folder: &Path, number: u64) -> Option<Note> {
+        serde_json::from_slice(&fs::read(Note::path(folder, number)).ok()?).ok()
+    }
+}
