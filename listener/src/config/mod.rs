@@ -70,6 +70,7 @@ impl Config {
     }
 
     /// Replaces the addresses of the socket with this key; false if there is no such socket.
+    #[deprecated(note = "change `sockets` instead")]
     pub fn set_addresses(&mut self, key: &str, addresses: Vec<SocketAddr>) -> bool {
         let Some(socket) = format::sockets().into_iter().find(|socket| socket.key == key) else { return false };
         self.sockets.retain(|listen| listen.socket.key != key);

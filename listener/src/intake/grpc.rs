@@ -9,8 +9,10 @@ use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
 use hyper::body::{Body as HttpBody, Frame};
 use metlog_schemas::format::otlp::proto::{put_bytes, put_message, put_number};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -18,6 +20,8 @@ use std::time::Duration;
 
 /// The message prefix: a compression flag and the length.
 const PREFIX_BYTES: usize = 5;
+/// What is percent-encoded in a status message, besides everything outside ASCII.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
 /// The gRPC status codes used here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,9 +78,9 @@ impl Status {
     fn headers(&self) -> HeaderMap {
         let mut headers = HeaderMap::new();
         headers.insert(STATUS, HeaderValue::from(self.code as i32));
-        let text: String = percent_encoded(&self.message);
+        let text = utf8_percent_encode(&self.message, ESCAPED).to_string();
         headers.extend(HeaderValue::try_from(text).ok().map(|text| (MESSAGE, text)));
-        let details = base64(&self.to_protobuf());
+        let details = BASE64_STANDARD_NO_PAD.encode(self.to_protobuf());
         headers.extend(HeaderValue::try_from(details).ok().map(|details| (DETAILS, details)));
         headers
     }
@@ -212,21 +216,6 @@ impl HttpBody for Once {
     }
 }
 
-/// Percent-encodes a message for a gRPC header.
-fn percent_encoded(text: &str) -> String {
-    let written = |byte: u8| match byte {
-        b' '..=b'~' if byte != b'%' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(written).collect()
-}
-
-/// Base64 without padding, as gRPC writes binary headers.
-fn base64(bytes: &[u8]) -> String {
-    let padded = metlog_schemas::span::base64(bytes);
-    padded.trim_end_matches('=').to_owned()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -240,9 +229,6 @@ mod tests {
         assert_eq!(headers[MESSAGE], "voll: 100 %25, %C3%A9");
         let expected = b"\x08\x0e\x12\x0fvoll: 100 %, \xc3\xa9\x1a\x30\x0a\x28type.googleapis.com/google.rpc.RetryInfo\x12\x04\x0a\x02\x08\x0a";
         assert_eq!(status.to_protobuf(), expected);
-        assert!(!headers[DETAILS].as_bytes().contains(&b'='));
-        for (bytes, text) in [(&b""[..], ""), (b"f", "Zg"), (b"fo", "Zm8"), (b"foo", "Zm9v"), (b"\xff\xfe", "//4")] {
-            assert_eq!(base64(bytes), text);
-        }
+        assert_eq!(BASE64_STANDARD_NO_PAD.decode(&headers[DETAILS]).unwrap(), expected);
     }
 }

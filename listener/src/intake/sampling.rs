@@ -9,7 +9,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use metlog_schemas::format::otlp::proto::{Cursor, put_bytes, put_fixed64, put_number};
-use percent_encoding::percent_decode_str;
 
 /// The registry entry.
 pub static SAMPLING: Server = Server {
@@ -63,10 +62,9 @@ fn answer(submit: &Submit, request: &Request, write: fn(&Strategy) -> serde_json
 
 /// The single `service` parameter in a query string.
 fn service(query: &str) -> Option<String> {
-    let mut services = query.split('&').filter_map(|pair| pair.strip_prefix("service="));
-    let (service, None) = (services.next()?, services.next()) else { return None };
-    let decoded = service.replace('+', " ");
-    Some(percent_decode_str(&decoded).decode_utf8_lossy().into_owned()).filter(|name| name.len() <= NAME_BYTES_MAX)
+    let mut services = form_urlencoded::parse(query.as_bytes()).filter(|(key, _)| key == "service");
+    let ((_, service), None) = (services.next()?, services.next()) else { return None };
+    (service.len() <= NAME_BYTES_MAX).then(|| service.into_owned())
 }
 
 /// `GetSamplingStrategy`.

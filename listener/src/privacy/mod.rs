@@ -196,7 +196,7 @@ impl Action {
             Action::Hash(key) => {
                 let mut mac = Hmac::<Sha256>::new_from_slice(key).ok()?;
                 mac.update(text.as_bytes());
-                Some(mac.finalize().into_bytes()[..16].iter().map(|byte| format!("{byte:02x}")).collect())
+                Some(hex::encode(&mac.finalize().into_bytes()[..16]))
             }
         }
     }

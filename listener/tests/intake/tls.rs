@@ -2,22 +2,24 @@
 use super::*;
 use metlog_listener::SERVERS;
 use metlog_listener::config::{Serve, TlsConfig};
+use rcgen::{CertifiedKey, KeyPair};
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use std::sync::LazyLock;
+use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 type Client = StreamOwned<ClientConnection, TcpStream>;
 
-/// A self-signed certificate for `localhost` and its key, for tests only.
-fn tls_file(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../sink/tests/tls").join(name)
-}
+/// A self-signed certificate for `localhost`, and its key.
+static CERTIFIED: LazyLock<CertifiedKey<KeyPair>> =
+    LazyLock::new(|| rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap());
 
 fn with_tls(data: &Path, plain: &[&str]) -> Config {
-    let plain = plain.iter().map(|key| (*key).to_owned()).collect();
-    let tls = TlsConfig { certificate: tls_file("certificate.pem"), key: tls_file("key.pem"), plain };
+    let (certificate, key) = (data.with_extension("crt"), data.with_extension("key"));
+    std::fs::write(&certificate, CERTIFIED.cert.pem()).unwrap();
+    std::fs::write(&key, CERTIFIED.signing_key.serialize_pem()).unwrap();
+    let tls = TlsConfig { certificate, key, plain: plain.iter().map(|key| (*key).to_owned()).collect() };
     let any = || vec!["127.0.0.1:0".parse().unwrap()];
     let servers = SERVERS.iter().map(|server| Serve { key: server.key, addresses: any(), is_default: false }).collect();
     Config { http: any(), servers, tls: Some(tls), ..config(data) }
@@ -25,7 +27,7 @@ fn with_tls(data: &Path, plain: &[&str]) -> Config {
 
 fn connect(to: &str, protocol: Option<&[u8]>) -> Client {
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(tls_file("certificate.pem")).unwrap()).unwrap();
+    roots.add(CERTIFIED.cert.der().clone()).unwrap();
     let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
     config.alpn_protocols = protocol.iter().map(|name| name.to_vec()).collect();
     let name = ServerName::try_from("localhost").unwrap();
