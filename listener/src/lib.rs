@@ -181,9 +181,9 @@ impl Listener {
         let pipeline = Arc::new(Pipeline::new(config, workers, found, clock));
         let states = SinkStates::default();
         let end_intake = Arc::new(AtomicBool::new(false));
-        let submit = Submit::new(pipeline.clone(), first_of_requests, end_intake.clone(), sampling.clone());
-        let source = pipeline.clone();
-        let following = runtime.spawn(sampling.follow(move || source.subscribe()));
+        let submit = Submit::new(&pipeline, first_of_requests, end_intake.clone(), sampling.clone());
+        let active = pipeline.active.clone();
+        let following = runtime.spawn(sampling.follow(move || active.subscribe()));
         let mut inner = Inner {
             sockets: Vec::new(),
             addresses: sources.iter().map(|source| (source.socket.key.to_owned(), source.address.clone())).collect(),
@@ -206,7 +206,7 @@ impl Listener {
             return Err(StartError::Thread(error));
         }
         for sink in sinks {
-            let task = runtime.spawn(delivery::deliver(pipeline.clone(), sink, states.clone()));
+            let task = runtime.spawn(delivery::deliver(pipeline.outbox.clone(), sink, states.clone()));
             lock(&inner.deliveries).push(task);
         }
         for (_, listener) in &http {
@@ -226,7 +226,7 @@ impl Listener {
         runtime: &Handle,
     ) -> std::io::Result<()> {
         let _runtime = runtime.enter();
-        let submit = Arc::new(self.inner.pipeline.config().submit.clone());
+        let submit = Arc::new(self.inner.pipeline.config.submit.clone());
         if submit.is_on() && bound.is_empty() {
             tracing::warn!("/submit is not served: `http` in [listener] has no address");
         }
@@ -234,7 +234,7 @@ impl Listener {
             listener.set_nonblocking(true)?;
             let listener = tokio::net::TcpListener::from_std(listener)?;
             let router = intake::http::router(self.submit(), Arc::clone(&submit));
-            let budget = self.inner.pipeline.config().budget.clone();
+            let budget = self.inner.pipeline.config.budget.clone();
             runtime.spawn(serve(listener, router, "listener.http", Limits::default(), budget, tls.of("http")));
         }
         Ok(())
@@ -244,7 +244,7 @@ impl Listener {
         let _runtime = runtime.enter();
         for BoundServer { server, listener, .. } in servers {
             let listener = tokio::net::TcpListener::from_std(listener)?;
-            let budget = self.inner.pipeline.config().budget.clone();
+            let budget = self.inner.pipeline.config.budget.clone();
             runtime.spawn(server.serve(listener, self.submit(), Limits::default(), budget, tls.of(server.key)));
         }
         Ok(())
@@ -269,7 +269,7 @@ impl Listener {
     /// Each sender of wire datagrams.
     pub fn senders(&self) -> Vec<senders::SenderRow> {
         // Copy first: formatting takes too long to do under a lock that intake needs.
-        self.inner.pipeline.with_ordered(|ordered| ordered.senders.clone()).rows()
+        self.inner.pipeline.active.with_ordered(|ordered| ordered.senders.clone()).rows()
     }
 
     /// Rows of all tables that are not in the store. Blocks for a few ms at most.
@@ -279,7 +279,7 @@ impl Listener {
 
     /// Rows as they arrive, for as long as the subscription lasts.
     pub fn subscribe(&self) -> Live {
-        self.inner.pipeline.subscribe()
+        self.inner.pipeline.active.subscribe()
     }
 
     /// Intake for requests that expect a response.
@@ -289,12 +289,12 @@ impl Listener {
 
     /// A bounded sample of rejected input, newest first.
     pub fn rejected(&self) -> Vec<Rejected> {
-        self.inner.pipeline.rejected()
+        self.inner.pipeline.counters.rejected()
     }
 
     /// The sinks that have not received everything that is sealed.
     pub fn waiting(&self) -> Vec<String> {
-        self.inner.pipeline.waiting()
+        self.inner.pipeline.outbox.waiting()
     }
 
     /// Closes the intake, waits for the end of the open window if it holds values, seals the last segment
@@ -313,14 +313,14 @@ impl Listener {
         let submit = self.inner.submit.clone();
         let drained = async {
             submit.finished().await;
-            while pipeline.open_values() > 0 {
+            while pipeline.active.open_values() > 0 {
                 tokio::time::sleep(TICK).await;
             }
-            while let Err(error) = pipeline.seal() {
+            while let Err(error) = pipeline.sealer.seal() {
                 let soon = error.kind() == std::io::ErrorKind::WouldBlock;
                 tokio::time::sleep(if soon { TICK } else { SEAL_AGAIN }).await;
             }
-            while !pipeline.is_drained() {
+            while !pipeline.outbox.is_drained() {
                 tokio::time::sleep(TICK).await;
             }
         };
@@ -334,14 +334,14 @@ impl Listener {
         for delivery in deliveries {
             let _ = delivery.await;
         }
-        drop(pipeline.delivering.write().await);
+        drop(pipeline.outbox.delivering.write().await);
         let inner = self.inner.clone();
         let ended = tokio::task::spawn_blocking(move || {
             inner.end_clock.store(true, Ordering::Relaxed);
             let clock: Vec<_> = lock(&inner.clock).drain(..).collect();
             clock.into_iter().for_each(|thread| drop(thread.join()));
-            inner.pipeline.sync();
-            Stopped { held: inner.pipeline.ledger().held, waiting: inner.pipeline.waiting() }
+            inner.pipeline.syncer.sync();
+            Stopped { held: inner.pipeline.ledger().held, waiting: inner.pipeline.outbox.waiting() }
         });
         ended.await.unwrap_or_default()
     }
@@ -350,17 +350,17 @@ impl Listener {
 impl Inner {
     /// Starts the periodic work: ticks, syncs, and background tasks.
     fn start_clock(&self) -> std::io::Result<()> {
-        let interval = self.pipeline.config().journal.sync_interval;
+        let interval = self.pipeline.config.journal.sync_interval;
         self.repeat("clock", Urgency::Urgent, |pipeline| {
             pipeline.tick();
             std::thread::sleep(TICK);
         })?;
         self.repeat("sync", Urgency::Normal, move |pipeline| {
-            pipeline.wait_for_sync(interval);
-            pipeline.sync();
+            pipeline.syncer.wait_for_request(interval);
+            pipeline.syncer.sync();
         })?;
-        self.repeat("windows", Urgency::Background, Pipeline::make)?;
-        self.repeat("files", Urgency::Normal, Pipeline::write)
+        self.repeat("windows", Urgency::Background, |pipeline| pipeline.background.make())?;
+        self.repeat("files", Urgency::Normal, |pipeline| pipeline.background.write())
     }
 
     fn repeat(&self, name: &str, urgency: Urgency, work: impl Fn(&Pipeline) + Send + 'static) -> std::io::Result<()> {
@@ -387,7 +387,7 @@ impl Inner {
         for (worker, source) in sources.into_iter().enumerate() {
             let state = source.state();
             self.sockets.extend(state.clone());
-            let thread = source.start(self.pipeline.clone(), worker, state, self.end_intake.clone(), tls)?;
+            let thread = source.start(self.pipeline.ingest.clone(), worker, state, self.end_intake.clone(), tls)?;
             lock(&self.intake).push(thread);
         }
         Ok(())

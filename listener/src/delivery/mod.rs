@@ -3,7 +3,7 @@
 mod probe;
 
 use crate::journal::set_aside::Note;
-use crate::pipeline::{ClosedWindows, Pipeline};
+use crate::pipeline::{ClosedWindows, Outbox};
 use metlog_schemas::budget::Use;
 use metlog_schemas::table::TableMap;
 use metlog_sink::{Batch, Next, Receipt, Role, Sink, SinkError};
@@ -36,17 +36,17 @@ pub struct SinkState {
 /// The state of all sinks, by name.
 pub type SinkStates = Arc<Mutex<BTreeMap<&'static str, SinkState>>>;
 
-/// Serves a sink until the pipeline is dropped.
-pub async fn deliver(pipeline: Arc<Pipeline>, mut sink: Box<dyn Sink>, states: SinkStates) {
-    let mut progress = pipeline.watch();
+/// Serves a sink until its task is aborted.
+pub async fn deliver(outbox: Arc<Outbox>, mut sink: Box<dyn Sink>, states: SinkStates) {
+    let mut progress = outbox.watch();
     let mut cursor = (0, 0);
     let mut probe = Probe::new();
     loop {
         probe.run(&mut *sink, &states).await;
         progress.borrow_and_update();
         let served = match sink.role() {
-            Role::Store | Role::Copy => segment(&pipeline, &mut *sink, &states).await,
-            Role::Windows => windows(&pipeline, &mut *sink, &states, &mut cursor).await,
+            Role::Store | Role::Copy => segment(&outbox, &mut *sink, &states).await,
+            Role::Windows => windows(&outbox, &mut *sink, &states, &mut cursor).await,
         };
         match served {
             Ok(true) => (),
@@ -63,49 +63,49 @@ pub async fn deliver(pipeline: Arc<Pipeline>, mut sink: Box<dyn Sink>, states: S
 }
 
 /// Delivers the next sealed segment; false if there is none.
-async fn segment(pipeline: &Arc<Pipeline>, sink: &mut dyn Sink, states: &SinkStates) -> std::io::Result<bool> {
-    let Some(number) = pipeline.next_segment(sink.name()) else { return Ok(false) };
+async fn segment(outbox: &Arc<Outbox>, sink: &mut dyn Sink, states: &SinkStates) -> std::io::Result<bool> {
+    let Some(number) = outbox.next_segment(sink.name()) else { return Ok(false) };
     // A copy sink recognises retries by their content, so the content must always be the same.
     let in_order = sink.role() == Role::Copy;
-    let batch = match blocking(pipeline, move |pipeline| pipeline.batch(number, in_order)).await {
+    let batch = match blocking(outbox, move |outbox| outbox.batch(number, in_order)).await {
         Ok(batch) => batch,
-        Err(error) => return pass_over(pipeline, sink.name(), number, error).await,
+        Err(error) => return pass_over(outbox, sink.name(), number, error).await,
     };
-    let unreadable = pipeline.expected(number).saturating_sub(batch.fact_rows() + batch.value_count());
+    let unreadable = outbox.expected(number).saturating_sub(batch.fact_rows() + batch.value_count());
     if unreadable > 0 {
-        set_aside(pipeline, number, sink.name(), unreadable, "some of its records cannot be read back")?;
+        set_aside(outbox, number, sink.name(), unreadable, "some of its records cannot be read back")?;
         crate::lock(states).entry(sink.name()).or_default().set_aside += unreadable;
     }
     let bytes = batch.rows.iter().flat_map(|(_, rows)| rows).map(|rows| rows.get_array_memory_size() as u64).sum();
-    let charged = pipeline.config().budget.charge(Use::Sinks, bytes);
+    let charged = outbox.config().budget.charge(Use::Sinks, bytes);
     let written = write(sink, &batch, states).await;
     drop((batch, charged));
     if let Err(error) = &written {
-        let messages = pipeline.expected(number);
-        set_aside(pipeline, number, sink.name(), messages, &format!("{} refused it: {error}", sink.name()))?;
+        let messages = outbox.expected(number);
+        set_aside(outbox, number, sink.name(), messages, &format!("{} refused it: {error}", sink.name()))?;
     }
     let name = sink.name();
-    blocking(pipeline, move |pipeline| pipeline.acknowledge(name, number, written.is_err(), unreadable)).await?;
+    blocking(outbox, move |outbox| outbox.acknowledge(name, number, written.is_err(), unreadable)).await?;
     Ok(true)
 }
 
 /// Delivers windows closed since the last call; false if there are none.
 async fn windows(
-    pipeline: &Arc<Pipeline>,
+    outbox: &Arc<Outbox>,
     sink: &mut dyn Sink,
     states: &SinkStates,
     cursor: &mut (u64, usize),
 ) -> std::io::Result<bool> {
     let (name, mut from) = (sink.name(), *cursor);
     // The cursor is returned even on error: it says which segment cannot be read.
-    let (next, from) = blocking(pipeline, move |pipeline| Ok((pipeline.next_windows(name, &mut from), from))).await?;
+    let (next, from) = blocking(outbox, move |outbox| Ok((outbox.next_windows(name, &mut from), from))).await?;
     let ClosedWindows { segment, windows, last } = match next {
         Ok(Some(next)) => next,
         Ok(None) => return Ok(false),
-        Err(error) => return pass_over(pipeline, name, from.0, error).await,
+        Err(error) => return pass_over(outbox, name, from.0, error).await,
     };
     if !windows.is_empty() {
-        let listener = pipeline.config().name.as_str().into();
+        let listener = outbox.config().name.as_str().into();
         let batch = Batch { listener, segment, rows: TableMap::default(), windows };
         if let Err(error) = write(sink, &batch, states).await {
             tracing::error!("{name} permanently refused metric windows: {error}");
@@ -113,14 +113,14 @@ async fn windows(
     }
     *cursor = from;
     if last {
-        blocking(pipeline, move |pipeline| pipeline.acknowledge(name, segment, false, 0)).await?;
+        blocking(outbox, move |outbox| outbox.acknowledge(name, segment, false, 0)).await?;
     }
     Ok(true)
 }
 
 /// Sets aside a segment that cannot be read back, since it would block all later ones; other errors may be temporary.
 async fn pass_over(
-    pipeline: &Arc<Pipeline>,
+    outbox: &Arc<Outbox>,
     sink: &'static str,
     number: u64,
     error: std::io::Error,
@@ -128,12 +128,12 @@ async fn pass_over(
     if !matches!(error.kind(), std::io::ErrorKind::InvalidData | std::io::ErrorKind::NotFound) {
         return Err(error);
     }
-    let work = move |pipeline: &Pipeline| {
-        let messages = pipeline.expected(number);
-        set_aside(pipeline, number, sink, messages, &format!("it cannot be read back: {error}"))?;
-        pipeline.acknowledge(sink, number, true, 0)
+    let work = move |outbox: &Outbox| {
+        let messages = outbox.expected(number);
+        set_aside(outbox, number, sink, messages, &format!("it cannot be read back: {error}"))?;
+        outbox.acknowledge(sink, number, true, 0)
     };
-    blocking(pipeline, work).await?;
+    blocking(outbox, work).await?;
     Ok(true)
 }
 
@@ -175,10 +175,10 @@ fn note(states: &SinkStates, name: &'static str, result: &Result<Receipt, SinkEr
 }
 
 /// Keeps an undeliverable segment where an operator can find it, even on a full disk.
-fn set_aside(pipeline: &Pipeline, number: u64, sink: &str, messages: u64, why: &str) -> std::io::Result<()> {
-    let Some(sealed) = pipeline.sealed(number) else { return Ok(()) };
-    let folder = pipeline.config().data.join("set_aside");
-    let is_store = pipeline.is_store(sink);
+fn set_aside(outbox: &Outbox, number: u64, sink: &str, messages: u64, why: &str) -> std::io::Result<()> {
+    let Some(sealed) = outbox.sealed(number) else { return Ok(()) };
+    let folder = outbox.config().data.join("set_aside");
+    let is_store = outbox.is_store(sink);
     let next = if is_store {
         "`metlog recover` retries it".to_owned()
     } else {
@@ -189,19 +189,19 @@ fn set_aside(pipeline: &Pipeline, number: u64, sink: &str, messages: u64, why: &
     if !is_store && Note::read(&folder, number).is_some() {
         return Ok(());
     }
-    let stored = pipeline.expected(number).saturating_sub(messages);
-    Note { sink: sink.to_owned(), messages, stored, sealed, why: why.to_owned() }.keep(&pipeline.config().data, number)
+    let stored = outbox.expected(number).saturating_sub(messages);
+    Note { sink: sink.to_owned(), messages, stored, sealed, why: why.to_owned() }.keep(&outbox.config().data, number)
 }
 
 async fn blocking<T: Send + 'static>(
-    pipeline: &Arc<Pipeline>,
-    work: impl FnOnce(&Pipeline) -> std::io::Result<T> + Send + 'static,
+    outbox: &Arc<Outbox>,
+    work: impl FnOnce(&Outbox) -> std::io::Result<T> + Send + 'static,
 ) -> std::io::Result<T> {
-    let pipeline = pipeline.clone();
-    let delivering = pipeline.delivering.clone().read_owned().await;
+    let outbox = outbox.clone();
+    let delivering = outbox.delivering.clone().read_owned().await;
     let guarded = move || {
         let _delivering = delivering;
-        work(&pipeline)
+        work(&outbox)
     };
     tokio::task::spawn_blocking(guarded).await.map_err(std::io::Error::other)?
 }

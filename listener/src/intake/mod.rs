@@ -23,7 +23,7 @@ mod uploads;
 pub use receive::SocketState;
 
 use crate::config::{At, Config, Listen};
-use crate::pipeline::Pipeline;
+use crate::pipeline::Ingest;
 use backlog::Backlog;
 use bind::Bound;
 use metlog_schemas::format::{Socket, Transport};
@@ -124,7 +124,7 @@ impl Source {
     /// If the thread cannot be spawned.
     pub fn start(
         self,
-        pipeline: Arc<Pipeline>,
+        ingest: Arc<Ingest>,
         worker: usize,
         state: Option<Arc<SocketState>>,
         end: Arc<AtomicBool>,
@@ -134,13 +134,13 @@ impl Source {
         let thread = std::thread::Builder::new().name(format!("{}-{worker}", socket.name));
         match (kind, state) {
             (SourceKind::Datagrams(bound), Some(state)) => {
-                thread.spawn(move || receive::receive(&pipeline, worker, socket.code, &bound, &state, &end))
+                thread.spawn(move || receive::receive(&ingest, worker, socket.code, &bound, &state, &end))
             }
             (SourceKind::Datagrams(_), None) => Err(std::io::ErrorKind::InvalidInput.into()),
             (SourceKind::Lines(listener), _) => {
                 let tls = tls.of(socket.key).filter(|_| socket.transport == Transport::TcpLines);
                 thread.spawn(move || {
-                    if let Err(error) = stream::accept(&pipeline, worker, &socket, &listener, &end, tls.as_ref()) {
+                    if let Err(error) = stream::accept(&ingest, worker, &socket, &listener, &end, tls.as_ref()) {
                         tracing::error!("{} on {address}: {error}", socket.name);
                     }
                 })

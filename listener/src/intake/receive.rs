@@ -1,6 +1,6 @@
 //! Receiving: batches of datagrams from one socket, each batch straight into the pipeline.
 use super::bind::{self, Bound};
-use crate::pipeline::{Pipeline, Source};
+use crate::pipeline::{Ingest, Source};
 use metlog_schemas::format;
 use nix::cmsg_space;
 use nix::errno::Errno;
@@ -52,14 +52,7 @@ struct Part {
 }
 
 /// Receives until asked to stop.
-pub fn receive(
-    pipeline: &Pipeline,
-    worker: usize,
-    code: u8,
-    bound: &Bound,
-    state: &SocketState,
-    end: &Arc<AtomicBool>,
-) {
+pub fn receive(ingest: &Ingest, worker: usize, code: u8, bound: &Bound, state: &SocketState, end: &Arc<AtomicBool>) {
     crate::scheduling::Urgency::Urgent.apply();
     let mut memory = vec![0u8; BATCH * STRIDE_BYTES];
     let mut parts = Vec::with_capacity(BATCH);
@@ -73,11 +66,11 @@ pub fn receive(
         let slots = if parts.len() < BATCH_AT_REST { BATCH_AT_REST } else { BATCH };
         parts.clear();
         match fill(bound, &mut memory[..slots * STRIDE_BYTES], &mut parts, state, ends) {
-            Ok(dropped) => pipeline.kernel_dropped(&state.address, dropped),
+            Ok(dropped) => ingest.kernel_dropped(&state.address, dropped),
             Err(Errno::EAGAIN) => {
                 // Drops after the last datagram are not reported with a datagram.
                 if let Some(total) = bind::kernel_drops(&bound.socket) {
-                    pipeline.kernel_dropped(&state.address, newly_dropped(state, total));
+                    ingest.kernel_dropped(&state.address, newly_dropped(state, total));
                 }
                 if ends {
                     return;
@@ -99,11 +92,11 @@ pub fn receive(
         for part in parts.iter().filter(|part| part.is_cut) {
             let start = part.slot * STRIDE_BYTES;
             let bytes = &memory[start..start + part.bytes];
-            pipeline.reject("datagram_too_long", format::count(code, bytes), part.source, bytes);
+            ingest.reject("datagram_too_long", format::count(code, bytes), part.source, bytes);
         }
         parts.retain(|part| !part.is_cut);
         for record in records(&parts) {
-            pipeline.take(worker, code, record.iter().flat_map(datagrams));
+            ingest.take(worker, code, record.iter().flat_map(datagrams));
         }
         if parts.len() < BATCH_AT_REST && bound.is_patient && !ends {
             std::thread::sleep(PAUSE);

@@ -2,7 +2,7 @@
 //! and they wait.
 use super::connections::{Limits, TurnedAway};
 use super::tls::Tls;
-use crate::pipeline::{Pipeline, Source, Taken};
+use crate::pipeline::{Ingest, Source, Trust};
 use metlog_schemas::budget::Use;
 use metlog_schemas::format;
 use socket2::Socket;
@@ -32,7 +32,7 @@ const LAST_READS: Duration = Duration::from_millis(500);
 
 /// Accepts connections until asked to stop, then waits for the open ones. They share one worker.
 pub fn accept(
-    pipeline: &Arc<Pipeline>,
+    ingest: &Arc<Ingest>,
     worker: usize,
     socket: &format::Socket,
     listener: &Socket,
@@ -47,18 +47,18 @@ pub fn accept(
         match listener.accept() {
             Ok((stream, peer)) if open.load(Ordering::Relaxed) < most => {
                 let bytes = if open.load(Ordering::Relaxed) < GUARANTEED { 0 } else { CONNECTION_BYTES };
-                let Some(room) = pipeline.config().budget.reserve(Use::Intake, bytes) else {
+                let Some(room) = ingest.budget().reserve(Use::Intake, bytes) else {
                     turned_away.note(name, peer.as_socket());
                     continue;
                 };
-                let (pipeline, end, open) = (pipeline.clone(), end.clone(), open.clone());
+                let (ingest, end, open) = (ingest.clone(), end.clone(), open.clone());
                 open.fetch_add(1, Ordering::Relaxed);
                 let (counted, peer, tls) = (open.clone(), peer.as_socket(), tls.cloned());
                 let thread = std::thread::Builder::new().name(name.into()).stack_size(STACK_BYTES);
                 let spawned = thread.spawn(move || {
                     let many = || open.load(Ordering::Relaxed) > most / 2;
                     let _room = room;
-                    let intake = Lines { pipeline: &pipeline, worker, code, source: peer, end: &end };
+                    let intake = Lines { ingest: &ingest, worker, code, source: peer, end: &end };
                     if let Err(error) = intake.serve(stream, tls.as_ref(), many) {
                         tracing::debug!("{name} from {peer:?}: {error}");
                     }
@@ -80,7 +80,7 @@ pub fn accept(
 
 /// One connection.
 struct Lines<'p> {
-    pipeline: &'p Pipeline,
+    ingest: &'p Ingest,
     worker: usize,
     code: u8,
     source: Source,
@@ -161,7 +161,7 @@ impl Lines<'_> {
         if line.is_empty() {
             return Ok(());
         }
-        self.pipeline.reject(reason, 1, self.source, line);
+        self.ingest.reject(reason, 1, self.source, line);
         Err(io::Error::new(io::ErrorKind::InvalidData, reason))
     }
 
@@ -171,9 +171,9 @@ impl Lines<'_> {
             return;
         }
         let lines = || std::iter::once((lines, self.source));
-        while self.pipeline.offer(self.worker, self.code, lines()) == Taken::Dropped {
+        while self.ingest.offer(self.worker, self.code, lines(), Trust::Signature).is_none() {
             if self.end.load(Ordering::Relaxed) {
-                self.pipeline.take(self.worker, self.code, lines());
+                self.ingest.take(self.worker, self.code, lines());
                 return;
             }
             std::thread::sleep(READ_TIMEOUT);

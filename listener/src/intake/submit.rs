@@ -3,7 +3,7 @@
 //! One sync serves all waiters (`pipeline/sync.rs`). A request that cannot be accepted now is refused with a retry
 //! delay.
 use super::uploads::Uploads;
-use crate::pipeline::{Pipeline, Source, Taken};
+use crate::pipeline::{Ingest, Journaled, Pipeline, Source, Syncer, Trust};
 use crate::sampling::Sampling;
 use axum::Router;
 use metlog_schemas::budget::{Reservation, Use};
@@ -81,7 +81,8 @@ impl Room {
 /// A handle for submitting requests. Clones share state.
 #[derive(Debug, Clone)]
 pub struct Submit {
-    pipeline: Arc<Pipeline>,
+    ingest: Arc<Ingest>,
+    syncer: Arc<Syncer>,
     /// The first worker that serves requests.
     first_worker: usize,
     next_worker: Arc<AtomicUsize>,
@@ -95,14 +96,15 @@ pub struct Submit {
 
 impl Submit {
     pub(crate) fn new(
-        pipeline: Arc<Pipeline>,
+        pipeline: &Pipeline,
         first_worker: usize,
         end: Arc<AtomicBool>,
         sampling: Arc<Sampling>,
     ) -> Submit {
         let memory = Arc::new(Semaphore::new(BYTES_MAX));
         Submit {
-            pipeline,
+            ingest: pipeline.ingest.clone(),
+            syncer: pipeline.syncer.clone(),
             first_worker,
             next_worker: Arc::default(),
             memory,
@@ -135,7 +137,7 @@ impl Submit {
         source: Source,
         room: Room,
     ) -> Result<Submitted, Unavailable> {
-        self.journaled(code, items, source, room, false).await
+        self.journaled(code, items, source, room, Trust::Signature).await
     }
 
     /// The same, for senders that are already authorised and need no signature.
@@ -149,7 +151,7 @@ impl Submit {
         source: Source,
         room: Room,
     ) -> Result<Submitted, Unavailable> {
-        self.journaled(code, items, source, room, true).await
+        self.journaled(code, items, source, room, Trust::Authorised).await
     }
 
     async fn journaled(
@@ -158,15 +160,15 @@ impl Submit {
         items: Vec<Vec<u8>>,
         source: Source,
         room: Room,
-        is_authorised: bool,
+        trust: Trust,
     ) -> Result<Submitted, Unavailable> {
         let this = self.clone();
         // Keep the reservation while journaling, even if the client disconnects.
-        let journal = move || (this.journal(code, &items, source, is_authorised), room);
+        let journal = move || (this.journal(code, &items, source, trust), room);
         let journaled = tokio::task::spawn_blocking(journal).await;
         let (journaled, room) = journaled.map_err(|_| Unavailable::Stopping)?;
         let (submitted, position) = journaled?;
-        if !self.pipeline.synced(position).wait().await {
+        if !self.syncer.synced(position).wait().await {
             return Err(Unavailable::Full(FULL_WAIT));
         }
         drop(room);
@@ -193,20 +195,16 @@ impl Submit {
         let this = self.clone();
         let journal = move || {
             let request = make(&mut room)?;
-            let worker = this.first_worker + this.next_worker.fetch_add(1, Ordering::Relaxed) % WORKERS;
-            let (taken, counted) = this.pipeline.offer_whole(worker, code, request.as_ref(), source);
-            match taken {
-                Taken::Journaled(position) => Ok((counted, position, room)),
-                Taken::Dropped => Err(E::from(Unavailable::Full(FULL_WAIT))),
-            }
+            let journaled = this.offer(code, std::iter::once((request.as_ref(), source)), Trust::Signature)?;
+            Ok::<_, E>((journaled, room))
         };
         let journaled = tokio::task::spawn_blocking(journal).await;
         // Keep the reservation until then: shutdown waits for it.
-        let (counted, position, _room) = journaled.map_err(|_| Unavailable::Stopping)??;
-        if !self.pipeline.synced(position).wait().await {
+        let (Journaled { position, counts }, _room) = journaled.map_err(|_| Unavailable::Stopping)??;
+        if !self.syncer.synced(position).wait().await {
             return Err(Unavailable::Full(FULL_WAIT).into());
         }
-        Ok(Whole { accepted: counted.facts, rejected: counted.rejected.into_iter().collect() })
+        Ok(Whole { accepted: counts.facts, rejected: counts.rejected.into_iter().collect() })
     }
 
     /// What clients are told to sample.
@@ -216,12 +214,12 @@ impl Submit {
 
     /// Counts a request refused before any of it is journaled.
     pub fn refuse(&self, reason: &'static str, source: Source, shown: &[u8]) {
-        self.pipeline.reject(reason, 1, source, shown);
+        self.ingest.reject(reason, 1, source, shown);
     }
 
     /// Counts messages refused before they are journaled.
     pub fn refuse_many(&self, reason: &'static str, count: u64, source: Source) {
-        self.pipeline.reject(reason, count, source, b"");
+        self.ingest.reject(reason, count, source, b"");
     }
 
     /// Reserves this many bytes for a request, before its body is read. The reservation can grow.
@@ -230,7 +228,7 @@ impl Submit {
     /// [`Unavailable::Busy`] if the memory is in use, [`Unavailable::Stopping`] during shutdown.
     pub fn begin(&self, bytes: usize) -> Result<Room, Unavailable> {
         let permit = self.permit(bytes)?;
-        let reservation = self.pipeline.config().budget.reserve(Use::Requests, permit.num_permits() as u64);
+        let reservation = self.ingest.budget().reserve(Use::Requests, permit.num_permits() as u64);
         let reservation = reservation.ok_or(Unavailable::Busy(BUSY_WAIT))?;
         Ok(Room { submit: self.clone(), permit, reservation })
     }
@@ -249,13 +247,24 @@ impl Submit {
         self.memory.clone().try_acquire_many_owned(permits).map_err(|_| Unavailable::Busy(BUSY_WAIT))
     }
 
+    /// Journals items through the next of the workers that serve requests.
+    fn offer<'i>(
+        &self,
+        code: u8,
+        items: impl Iterator<Item = (&'i [u8], Source)>,
+        trust: Trust,
+    ) -> Result<Journaled, Unavailable> {
+        let worker = self.first_worker + self.next_worker.fetch_add(1, Ordering::Relaxed) % WORKERS;
+        self.ingest.offer(worker, code, items, trust).ok_or(Unavailable::Full(FULL_WAIT))
+    }
+
     /// Journals the valid items; returns the outcome and the end position.
     fn journal(
         &self,
         code: u8,
         items: &[Vec<u8>],
         source: Source,
-        is_authorised: bool,
+        trust: Trust,
     ) -> Result<(Submitted, u64), Unavailable> {
         let mut rejected = Vec::new();
         let mut good = Vec::with_capacity(items.len());
@@ -263,7 +272,7 @@ impl Submit {
             let reason = if item.len() > ITEM_BYTES_MAX {
                 Some("message_too_long")
             } else {
-                self.pipeline.judge(code, item, is_authorised)
+                self.ingest.check(code, item, trust)
             };
             match reason {
                 Some(reason) => rejected.push((at, reason)),
@@ -271,20 +280,9 @@ impl Submit {
             }
         }
         let accepted = good.len() as u64;
-        let worker = self.first_worker + self.next_worker.fetch_add(1, Ordering::Relaxed) % WORKERS;
-        let mut position = 0;
-        if !good.is_empty() {
-            let taken = match is_authorised {
-                true => self.pipeline.offer_authorised(worker, code, good.into_iter()),
-                false => self.pipeline.offer(worker, code, good.into_iter()),
-            };
-            match taken {
-                Taken::Journaled(end) => position = end,
-                Taken::Dropped => return Err(Unavailable::Full(FULL_WAIT)),
-            }
-        }
+        let position = if good.is_empty() { 0 } else { self.offer(code, good.into_iter(), trust)?.position };
         for (at, reason) in &rejected {
-            self.pipeline.reject(reason, 1, source, &items[*at]);
+            self.ingest.reject(reason, 1, source, &items[*at]);
         }
         Ok((Submitted { accepted, rejected }, position))
     }

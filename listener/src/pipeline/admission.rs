@@ -13,6 +13,15 @@ pub struct Admission {
     rules: Rules,
 }
 
+/// How a sender is known to be allowed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Trust {
+    /// By a signature, if keys are configured.
+    Signature,
+    /// Its intake has authorised it.
+    Authorised,
+}
+
 /// The outcome for a datagram.
 #[derive(Debug)]
 pub enum Admitted {
@@ -37,24 +46,20 @@ impl Admission {
         Admission { keys: config.keys.clone(), rules: Rules::new(config.privacy.clone()) }
     }
 
-    /// True if privacy rules are configured.
-    pub fn has_rules(&self) -> bool {
-        !self.rules.is_empty()
+    /// The rejected bytes that are safe to show: none from a message that privacy rules were not applied to.
+    pub fn shown<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
+        if self.rules.is_empty() { bytes } else { b"" }
     }
 
     /// Decides on a datagram. `is_tight`: the journal is low on space, so anything that would be rejected later is
     /// refused now.
-    pub fn admit(&self, code: u8, datagram: &[u8], is_tight: bool) -> Admitted {
+    pub fn admit(&self, code: u8, datagram: &[u8], trust: Trust, is_tight: bool) -> Admitted {
         if !self.keys.is_empty()
+            && trust == Trust::Signature
             && let Err(reason) = format::verify(code, datagram, &self.keys)
         {
             return Admitted::Refused(vec![(reason, format::count(code, datagram))]);
         }
-        self.admit_authorised(code, datagram, is_tight)
-    }
-
-    /// The same, for a sender authorised by some means other than a signature.
-    pub fn admit_authorised(&self, code: u8, datagram: &[u8], is_tight: bool) -> Admitted {
         // Requests are validated on arrival, and decoding a large one twice would slow an already slow path.
         if is_tight
             && !format::is_whole(code)

@@ -1,8 +1,12 @@
 //! Background work: one thread builds the rows of finished windows and segment states, in order; another writes files,
 //! so that a slow disk delays no window. A simulation does both step by step.
-use super::Pipeline;
+use super::failure::Failure;
 use super::lock::{Rank, Ranked};
+use super::outbox::Outbox;
+use super::sync::Syncer;
+use super::writer::Writer;
 use crate::aggregate::{Closer, Closing, Cut};
+use crate::config::Config;
 use crate::journal::Spare;
 use crate::journal::state_file::{self, StateAt};
 use crate::senders::Senders;
@@ -22,16 +26,20 @@ const REST: Duration = Duration::from_millis(50);
 const STATES_PART: u64 = 4;
 const STATES_KEPT_EVERY: u64 = 16;
 
-/// The window thread's state.
+/// Pending work, oldest first, and what it needs.
 #[derive(Debug)]
-pub(super) struct Background {
-    closer: Closer,
-}
-
-impl Background {
-    pub fn new(closer: Closer) -> Background {
-        Background { closer }
-    }
+pub struct Background {
+    items: Queue<Item>,
+    files: Queue<File>,
+    closer: Ranked<Closer>,
+    /// The next segment's file, once created.
+    pub(super) spare: Ranked<Option<Spare>>,
+    /// Set while the next segment cannot be prepared or started.
+    pub(super) failure: Failure,
+    config: Arc<Config>,
+    writer: Arc<Writer>,
+    syncer: Arc<Syncer>,
+    outbox: Arc<Outbox>,
 }
 
 /// CPU work, in the order of windows and cuts.
@@ -52,13 +60,6 @@ enum File {
     Confirm(u64, u64),
     /// Create a segment's file.
     Prepare(u64),
-}
-
-/// Pending work, oldest first.
-#[derive(Debug)]
-pub(super) struct Work {
-    items: Queue<Item>,
-    files: Queue<File>,
 }
 
 #[derive(Debug)]
@@ -89,34 +90,50 @@ impl<T> Queue<T> {
     }
 }
 
-impl Default for Work {
-    fn default() -> Self {
-        Work { items: Queue::new(), files: Queue::new() }
+impl Background {
+    /// Starts with the next segment's file queued.
+    pub(super) fn new(
+        config: Arc<Config>,
+        closer: Closer,
+        writer: Arc<Writer>,
+        syncer: Arc<Syncer>,
+        outbox: Arc<Outbox>,
+    ) -> Background {
+        let next = writer.journal.lock().segment() + 1;
+        let background = Background {
+            items: Queue::new(),
+            files: Queue::new(),
+            closer: Ranked::new(Rank::Background, closer),
+            spare: Ranked::new(Rank::Spare, None),
+            failure: Failure::new("the journal segment cannot be sealed, so nothing is stored: see the log"),
+            config,
+            writer,
+            syncer,
+            outbox,
+        };
+        background.queue_spare(next);
+        background
     }
-}
 
-impl Work {
     /// Queues building a window's rows.
-    pub fn close(&self, segment: u64, closing: Closing) {
+    pub(super) fn queue_window(&self, segment: u64, closing: Closing) {
         self.items.push(Item::Close(segment, closing));
     }
 
     /// Queues building and writing a segment's start state.
-    pub fn state(&self, segment: u64, cut: Cut, senders: Senders) {
+    pub(super) fn queue_state(&self, segment: u64, cut: Cut, senders: Senders) {
         self.items.push(Item::State(segment, Box::new((cut, senders))));
     }
 
     /// Queues creating a segment's file.
-    pub fn prepare(&self, segment: u64) {
+    pub(super) fn queue_spare(&self, segment: u64) {
         self.files.push(File::Prepare(segment));
     }
-}
 
-impl Pipeline {
     /// Builds rows and states, or waits briefly if none are pending.
     pub fn make(&self) {
         if !self.make_once() {
-            self.work.items.rest(REST);
+            self.items.rest(REST);
         }
     }
 
@@ -124,9 +141,9 @@ impl Pipeline {
     pub fn write(&self) {
         match self.write_once() {
             Ok(true) => (),
-            Ok(false) => self.work.files.rest(REST),
+            Ok(false) => self.files.rest(REST),
             Err(error) => {
-                self.failing.seal.began(format_args!("the next segment cannot be prepared: {error}"));
+                self.failure.began(format_args!("the next segment cannot be prepared: {error}"));
                 std::thread::sleep(AGAIN);
             }
         }
@@ -134,14 +151,14 @@ impl Pipeline {
 
     /// Builds the next rows or state; false if nothing is pending.
     pub fn make_once(&self) -> bool {
-        let mut background = self.background.lock();
-        match self.work.items.pop() {
+        let mut closer = self.closer.lock();
+        match self.items.pop() {
             None => return false,
-            Some(Item::Close(segment, closing)) => self.make_rows(&mut background, segment, closing),
+            Some(Item::Close(segment, closing)) => self.make_rows(&mut closer, segment, closing),
             Some(Item::State(segment, parts)) => {
                 let (cut, senders) = *parts;
-                let state = StateAt { aggregate: background.closer.state(&cut), senders };
-                self.work.files.push(File::State(segment, Box::new(state)));
+                let state = StateAt { aggregate: closer.state(&cut), senders };
+                self.files.push(File::State(segment, Box::new(state)));
             }
         }
         true
@@ -152,40 +169,40 @@ impl Pipeline {
     /// # Errors
     /// On a disk error; the write will be retried.
     pub fn write_once(&self) -> io::Result<bool> {
-        let folder = self.journal_folder();
-        match self.work.files.pop() {
+        let (folder, reserve) = (&self.writer.folder, &self.writer.reserve);
+        match self.files.pop() {
             None => return Ok(false),
             Some(File::State(segment, state)) => {
-                match self.reserve.with(|| state_file::write(&folder, segment, &state)) {
+                match reserve.with(|| state_file::write(folder, segment, &state)) {
                     Ok(bytes) => {
                         // So that the next one can be written even on a full disk.
-                        self.reserve.want(2 * bytes);
+                        reserve.want(2 * bytes);
                         self.confirm(segment, bytes);
                     }
                     Err(error) => return self.again(File::State(segment, state), error),
                 }
             }
             Some(File::Confirm(segment, bytes)) => self.confirm(segment, bytes),
-            Some(File::Prepare(segment)) => match self.reserve.with(|| Spare::new(&folder, segment)) {
-                Ok(spare) => self.sealing.prepared(spare),
+            Some(File::Prepare(segment)) => match reserve.with(|| Spare::new(folder, segment)) {
+                Ok(spare) => *self.spare.lock() = Some(spare),
                 Err(error) => return self.again(File::Prepare(segment), error),
             },
         }
-        self.failing.seal.ended();
+        self.failure.ended();
         Ok(true)
     }
 
     fn again(&self, file: File, error: io::Error) -> io::Result<bool> {
-        self.work.files.list.lock().push_back(file);
+        self.files.list.lock().push_back(file);
         Err(error)
     }
 
-    fn make_rows(&self, background: &mut Background, segment: u64, closing: Closing) {
+    fn make_rows(&self, closer: &mut Closer, segment: u64, closing: Closing) {
         let values = closing.values();
         let percentiles = &self.config.statsd_windows.percentiles;
-        let window = background.closer.close(closing, percentiles).map(Arc::new);
+        let window = closer.close(closing, percentiles).map(Arc::new);
         let rows = window.as_ref().map(|window| metrics_rows([&**window]));
-        let mut segments = self.segments.lock();
+        let mut segments = self.outbox.segments.lock();
         let Some(segment) = segments.get(segment) else { return };
         segment.closing -= 1;
         segment.closing_values -= values;
@@ -195,37 +212,37 @@ impl Pipeline {
             _ => (),
         }
         drop(segments);
-        self.progress();
+        self.outbox.notify();
     }
 
     /// Confirms a written state once its segment's first record is on disk too: until then, a power cut would leave the
     /// previous segment as the only source of that state.
     fn confirm(&self, number: u64, bytes: u64) {
-        if !self.sync() {
-            self.work.files.list.lock().push_back(File::Confirm(number, bytes));
+        if !self.syncer.sync() {
+            self.files.list.lock().push_back(File::Confirm(number, bytes));
             std::thread::sleep(REST);
             return;
         }
-        let mut segments = self.segments.lock();
+        let mut segments = self.outbox.segments.lock();
         if let Some(segment) = segments.get(number) {
             segment.has_state = true;
             segment.bytes += bytes;
-            self.journal.lock().added(bytes);
+            self.writer.journal.lock().added(bytes);
         }
         drop(segments);
         self.thin_out_states(number);
-        self.retire();
+        self.outbox.retire();
     }
 
     /// Deletes the previous segment's state if space is low.
     fn thin_out_states(&self, number: u64) {
         let before = number - 1;
-        let is_tight = self.journal.lock().total_bytes() > self.config.journal.budget_bytes / STATES_PART;
+        let is_tight = self.writer.uses_more_than(STATES_PART);
         if !is_tight || before.is_multiple_of(STATES_KEPT_EVERY) {
             return;
         }
-        let path: PathBuf = state_file::path(&self.journal_folder(), before);
-        let mut segments = self.segments.lock();
+        let path: PathBuf = state_file::path(&self.writer.folder, before);
+        let mut segments = self.outbox.segments.lock();
         // Keep the first segment's state: there is nothing earlier to rebuild it from.
         let is_first = segments.list.front().is_none_or(|first| first.number >= before);
         let Some(segment) = segments.get(before).filter(|segment| segment.has_state && !is_first) else { return };
@@ -233,7 +250,7 @@ impl Pipeline {
         if std::fs::remove_file(&path).is_ok() {
             segment.has_state = false;
             segment.bytes -= bytes.min(segment.bytes);
-            self.journal.lock().removed(bytes);
+            self.writer.journal.lock().removed(bytes);
         }
     }
 }

@@ -1,9 +1,11 @@
 //! The pipeline's part of the memory budget, measured every few ms. Under pressure, rows that wait for the store are
 //! evicted first, then the active segment is sealed early. Intake drops messages only if sealing does not keep up.
-use super::Pipeline;
-use crate::clock::Now;
+use super::active::Active;
+use super::failure::Failure;
+use crate::config::Config;
 use metlog_schemas::budget::{Budget, Use};
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 /// The active segment is sealed when its rows take this percentage of `roll_bytes`: rows are larger than datagrams.
 const MEMORY_PERCENT: u64 = 150;
@@ -22,27 +24,41 @@ const RECENT: i64 = 10_000_000;
 
 /// State kept between measurements.
 #[derive(Debug)]
-pub(super) struct Memory {
-    pub budget: Budget,
-    /// Intake is stopped: decoded data uses too much memory, and none of it can be freed.
-    pub is_over: AtomicBool,
+pub struct Memory {
+    config: Arc<Config>,
+    active: Arc<Active>,
+    /// Set while intake is stopped: decoded data uses too much memory, and none of it can be freed.
+    pub(super) failure: Failure,
     /// Refusals as of the last check, and the time of the latest, in monotonic µs.
     refused: AtomicU64,
     refused_at: AtomicI64,
 }
 
 impl Memory {
-    pub fn new(budget: Budget) -> Memory {
-        Memory { budget, is_over: AtomicBool::new(false), refused: 0.into(), refused_at: i64::MIN.into() }
+    pub(super) fn new(config: Arc<Config>, active: Arc<Active>) -> Memory {
+        let failure = Failure::new("messages are being dropped: the memory budget is exhausted");
+        Memory { config, active, failure, refused: 0.into(), refused_at: i64::MIN.into() }
     }
-}
 
-impl Pipeline {
+    pub(super) fn budget(&self) -> &Budget {
+        &self.config.budget
+    }
+
+    /// Whether there is memory for more rows; if not, that counts as a refusal.
+    pub(super) fn admits_rows(&self) -> bool {
+        let is_over = self.failure.is();
+        if is_over {
+            self.budget().refuse(Use::Rows);
+        }
+        !is_over
+    }
+
     /// Measures the pipeline's memory. `rows` is that of the active segment's rows; returns true if it must be sealed.
-    pub(super) fn measure(&self, now: Now, rows: u64) -> bool {
-        let budget = &self.memory.budget;
-        let (series, senders) =
-            self.with_ordered(|ordered| (ordered.aggregator.memory_bytes() as u64, ordered.senders.count() as u64));
+    pub(super) fn measure(&self, rows: u64) -> bool {
+        let budget = self.budget();
+        let (series, senders) = self
+            .active
+            .with_ordered(|ordered| (ordered.aggregator.memory_bytes() as u64, ordered.senders.count() as u64));
         budget.measured(Use::Rows, rows);
         budget.measured(Use::Series, series);
         budget.measured(Use::Senders, senders * SENDER_BYTES);
@@ -51,34 +67,37 @@ impl Pipeline {
         let limit =
             usual.min(budget.share(Use::Rows)).min(for_rows / SEAL_FRACTION).max(GUARANTEED_BYTES / SEAL_FRACTION);
         if budget.used() > budget.bytes_max() {
-            self.segments.lock().evict(usize::try_from(for_rows.saturating_sub(rows)).unwrap_or(usize::MAX));
+            self.active
+                .outbox
+                .segments
+                .lock()
+                .evict(usize::try_from(for_rows.saturating_sub(rows)).unwrap_or(usize::MAX));
         }
-        let waiting = self.segments.lock().resident_bytes() as u64;
+        let waiting = self.active.outbox.segments.lock().resident_bytes() as u64;
         budget.measured(Use::Waiting, waiting);
         let is_over = rows >= usual * OVER_FACTOR || rows > for_rows.max(GUARANTEED_BYTES);
-        self.memory.is_over.store(is_over, Ordering::Relaxed);
         match is_over {
-            true => self.failing.memory.began("dropping messages: the memory budget is exhausted"),
-            false => self.failing.memory.ended(),
+            true => self.failure.began("dropping messages: the memory budget is exhausted"),
+            false => self.failure.ended(),
         }
-        self.note_refusals(now);
+        self.note_refusals();
         rows >= limit
     }
 
-    fn note_refusals(&self, now: Now) {
-        let refused = Use::ALL.iter().map(|of| self.memory.budget.refused(*of)).sum();
-        if self.memory.refused.swap(refused, Ordering::Relaxed) != refused {
-            self.memory.refused_at.store(now.steady, Ordering::Relaxed);
+    fn note_refusals(&self) {
+        let refused = Use::ALL.iter().map(|of| self.budget().refused(*of)).sum();
+        if self.refused.swap(refused, Ordering::Relaxed) != refused {
+            self.refused_at.store(self.active.clock.now().steady, Ordering::Relaxed);
         }
     }
 
     /// Describes recent refusals due to lack of memory.
-    pub(super) fn memory_problem(&self) -> Option<String> {
-        let at = self.memory.refused_at.load(Ordering::Relaxed);
-        if at == i64::MIN || self.now().steady - at > RECENT {
+    pub(super) fn recent_refusals(&self) -> Option<String> {
+        let at = self.refused_at.load(Ordering::Relaxed);
+        if at == i64::MIN || self.active.clock.now().steady - at > RECENT {
             return None;
         }
-        let budget = &self.memory.budget;
+        let budget = self.budget();
         let uses = Use::ALL.iter().map(|of| format!("{} {} MiB", of.name(), budget.used_by(*of) >> 20));
         let uses = uses.collect::<Vec<_>>().join(", ");
         Some(format!(

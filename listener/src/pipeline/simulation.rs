@@ -5,6 +5,7 @@
 //! Two faults can be injected to check that they are detected: an acknowledgement before the sync, and a receipt before
 //! the store has the rows.
 use super::*;
+use crate::clock::Now;
 use crate::config::{JournalConfig, WindowConfig};
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::Float64Type;
@@ -13,7 +14,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::atomic::AtomicI64;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 const WORKERS: usize = 3;
@@ -137,8 +138,8 @@ impl World {
             (0..self.random.random_range(1..4)).map(|n| format!("p{}", self.sent + n)).collect();
         self.sent += payloads.len() as u64;
         let lines: Vec<String> = payloads.iter().map(|p| format!(r#"{{"type":"t","payload":"{p}"}}"#)).collect();
-        let taken = self.pipeline.take(worker, 2, lines.iter().map(|line| (line.as_bytes(), None)));
-        if let Taken::Journaled(position) = taken {
+        let taken = self.pipeline.ingest.take(worker, 2, lines.iter().map(|line| (line.as_bytes(), None)));
+        if let Some(Journaled { position, .. }) = taken {
             match self.fault {
                 Fault::EarlyAcknowledgement => self.acknowledged.extend(payloads),
                 _ => self.waiting.extend(payloads.into_iter().map(|payload| (position, payload))),
@@ -151,7 +152,7 @@ impl World {
         let worker = self.random.random_range(0..WORKERS);
         let n = self.random.random_range(1..5);
         let line = format!("hits:{n}|c\nt:{n}|ms\ndepth:+1|g");
-        if self.pipeline.take(worker, 3, std::iter::once((line.as_bytes(), None))) != Taken::Dropped {
+        if self.pipeline.ingest.take(worker, 3, std::iter::once((line.as_bytes(), None))).is_some() {
             self.values += f64::from(n);
         }
         "lines"
@@ -177,20 +178,20 @@ impl World {
 
     fn work(&mut self) -> &'static str {
         if self.random.random_range(0..2) == 0 {
-            self.pipeline.make_once();
+            self.pipeline.background.make_once();
             return "make";
         }
-        self.pipeline.write_once().unwrap();
+        self.pipeline.background.write_once().unwrap();
         // It syncs before releasing an older segment.
         self.note_durable();
         "write"
     }
 
     fn sync(&mut self) -> &'static str {
-        self.pipeline.sync();
+        self.pipeline.syncer.sync();
         self.note_durable();
         let pipeline = &self.pipeline;
-        let done = self.waiting.extract_if(.., |(position, _)| pipeline.synced(*position).is_done());
+        let done = self.waiting.extract_if(.., |(position, _)| pipeline.syncer.synced(*position).is_done());
         self.acknowledged.extend(done.map(|(_, payload)| payload));
         "sync"
     }
@@ -204,9 +205,9 @@ impl World {
 
     /// The store takes the next segment, or fails, before or after it has the rows.
     fn deliver(&mut self) -> &'static str {
-        let Some(number) = self.pipeline.next_segment("store") else { return "nothing to deliver" };
+        let Some(number) = self.pipeline.outbox.next_segment("store") else { return "nothing to deliver" };
         if self.fault == Fault::EarlyReceipt && self.random.random_range(0..4) == 0 {
-            self.pipeline.acknowledge("store", number, false, 0).unwrap();
+            self.pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
             return "early receipt";
         }
         let in_order = self.random.random_range(0..2) == 0;
@@ -216,13 +217,13 @@ impl World {
         let rows = self.rows(number, in_order);
         self.store.insert(number, rows);
         if self.random.random_range(0..4) > 0 {
-            self.pipeline.acknowledge("store", number, false, 0).unwrap();
+            self.pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
         }
         "deliver"
     }
 
     fn rows(&self, number: u64, in_order: bool) -> (Vec<String>, f64) {
-        let rows = self.pipeline.content_of(number, in_order).unwrap().rows;
+        let rows = self.pipeline.outbox.content_of(number, in_order).unwrap().rows;
         let texts = |rows: &arrow::array::RecordBatch| {
             let payloads = rows.column_by_name("payload").unwrap().as_string::<i32>().clone();
             payloads.iter().flatten().map(str::to_owned).collect::<Vec<_>>()
@@ -264,13 +265,13 @@ impl World {
             self.clock.steady.fetch_add(3 * SECOND, Ordering::Relaxed);
             self.clock.wall.fetch_add(3 * SECOND, Ordering::Relaxed);
             self.pipeline.tick();
-            while self.pipeline.make_once() || self.pipeline.write_once().unwrap() {}
-            let _ = self.pipeline.seal();
-            while self.pipeline.make_once() || self.pipeline.write_once().unwrap() {}
-            while let Some(number) = self.pipeline.next_segment("store") {
+            while self.pipeline.background.make_once() || self.pipeline.background.write_once().unwrap() {}
+            let _ = self.pipeline.sealer.seal();
+            while self.pipeline.background.make_once() || self.pipeline.background.write_once().unwrap() {}
+            while let Some(number) = self.pipeline.outbox.next_segment("store") {
                 let rows = self.rows(number, false);
                 self.store.insert(number, rows);
-                self.pipeline.acknowledge("store", number, false, 0).unwrap();
+                self.pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
             }
         }
         let mut payloads: Vec<&String> = self.store.values().flat_map(|(payloads, _)| payloads).collect();

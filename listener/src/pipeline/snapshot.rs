@@ -1,26 +1,25 @@
-//! Read access to the pipeline: rows not yet stored, the ledger, states.
-use super::{Pipeline, Rejected};
+//! Consistent views across the parts of the pipeline: rows not yet stored, the ledger, current problems.
+use super::Pipeline;
+use super::failure::Failure;
 use crate::journal::cold::Cold;
-use crate::journal::ordered::Ordered;
-use crate::ledger::{Ledger, Receipts, Totals};
+use crate::ledger::Ledger;
 use arrow::array::RecordBatch;
 use metlog_schemas::hot::{ColdSegment, HotRows};
 use metlog_schemas::table::TableMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 impl Pipeline {
     /// A snapshot of all tables' rows that are not in the store, with their first segment and the segments whose rows
     /// must be read back.
     pub fn hot(&self) -> HotRows {
-        let mut segments = self.segments.lock();
-        self.cut(&mut segments);
+        let mut segments = self.outbox.segments.lock();
+        self.active.cut(&mut segments);
         let mut batches: TableMap<Vec<RecordBatch>> = TableMap::default();
         let mut cold = Vec::new();
         for segment in segments.unstored() {
             match &segment.content.rows {
                 Some(rows) => rows.iter().for_each(|(table, rows)| batches[table].extend(rows.iter().cloned())),
-                None => cold.push(Arc::new(Cold::open(&self.journal_folder(), segment)) as Arc<dyn ColdSegment>),
+                None => cold.push(Arc::new(Cold::open(&self.writer.folder, segment)) as Arc<dyn ColdSegment>),
             }
         }
         let first_segment = segments.first_without(segments.store);
@@ -29,11 +28,11 @@ impl Pipeline {
 
     /// An exact snapshot of the ledger.
     pub fn ledger(&self) -> Ledger {
-        let _gate = self.gate.exclusive();
-        let segments = self.segments.lock();
-        let rows: usize = self.slots.iter().map(|slot| slot.lock().decoded.rows.len()).sum();
-        let ordered = self.ordered.lock();
-        let totals = self.totals.lock();
+        let _gate = self.active.gate.exclusive();
+        let segments = self.outbox.segments.lock();
+        let rows: usize = self.active.slots.iter().map(|slot| slot.lock().decoded.rows.len()).sum();
+        let ordered = self.active.ordered.lock();
+        let totals = self.counters.totals.lock();
         Ledger {
             received: totals.received + segments.receipts.recovered_more,
             rejected: totals.rejected(),
@@ -46,41 +45,19 @@ impl Pipeline {
             rejected_by_reason: totals.rejected.iter().map(|(reason, n)| (reason.to_string(), *n)).collect(),
             lost: ordered.senders.lost(),
             dropped_by_clients: ordered.senders.dropped(),
-            dropped_by_kernel: self.kernel_dropped.load(Ordering::Relaxed),
+            dropped_by_kernel: self.counters.kernel_drops(),
         }
     }
 
-    /// Inspects the ordered state.
-    pub fn with_ordered<T>(&self, read: impl FnOnce(&Ordered) -> T) -> T {
-        read(&self.ordered.lock())
+    /// Describes the current problems.
+    pub fn problems(&self) -> Vec<String> {
+        let failures = [&self.memory.failure, &self.writer.failure, &self.background.failure, &self.syncer.failure];
+        let failures = failures.into_iter().filter_map(Failure::problem);
+        failures.chain(self.counters.kernel_problem()).chain(self.memory.recent_refusals()).collect()
     }
 
-    /// The current counts.
-    pub fn totals(&self) -> Totals {
-        self.totals.lock().clone()
-    }
-
-    /// A sample of rejected input, newest first.
-    pub fn rejected(&self) -> Vec<Rejected> {
-        self.rejects.kept()
-    }
-
-    /// The journal's size in bytes, its segment count, the active segment, and the receipts.
-    pub fn journal_state(&self) -> (u64, usize, u64, Receipts) {
-        let segments = self.segments.lock();
-        let journal = self.journal.lock();
-        (journal.total_bytes(), segments.list.len(), journal.segment(), segments.receipts.clone())
-    }
-
-    /// For each sink, the number of undelivered sealed segments, and an upper bound on when the oldest was sealed, in
-    /// µs since 1970.
-    pub fn backlog(&self) -> Vec<(String, (u64, Option<i64>))> {
-        let segments = self.segments.lock();
-        let waiting = |last: u64| {
-            let sealed = segments.list.iter().filter(move |segment| segment.number > last);
-            let sealed: Vec<i64> = sealed.filter_map(|segment| segment.sealed.map(|sealed| sealed.until)).collect();
-            (sealed.len() as u64, sealed.first().copied())
-        };
-        segments.receipts.sinks.iter().map(|(sink, last)| (sink.clone(), waiting(*last))).collect()
+    /// True if messages were lost recently: refused by the disk or dropped by the kernel.
+    pub fn is_losing(&self) -> bool {
+        self.writer.failure.is() || self.memory.failure.is() || self.counters.kernel_problem().is_some()
     }
 }

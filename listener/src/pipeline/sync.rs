@@ -1,12 +1,15 @@
 //! Durability. One sync serves all waiters: they are woken together once their appends are on disk.
-use super::Pipeline;
-use std::sync::{Condvar, Mutex, PoisonError};
+use super::failure::Failure;
+use super::writer::Writer;
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
 /// Requested and completed syncs.
 #[derive(Debug)]
-pub(super) struct Syncing {
+pub struct Syncer {
+    writer: Arc<Writer>,
+    pub(super) failure: Failure,
     /// Someone is waiting.
     wanted: (Mutex<bool>, Condvar),
     /// Held during a sync; intake never takes it.
@@ -21,12 +24,6 @@ struct Reached {
     synced: u64,
     /// Appends up to here may be lost: their sync failed.
     failed: u64,
-}
-
-impl Default for Syncing {
-    fn default() -> Self {
-        Syncing { wanted: Default::default(), one: Mutex::default(), reached: watch::Sender::new(Reached::default()) }
-    }
 }
 
 /// Waits until what was appended up to a position is on disk.
@@ -51,21 +48,31 @@ impl Synced {
     }
 }
 
-impl Pipeline {
+impl Syncer {
+    pub(super) fn new(writer: Arc<Writer>) -> Syncer {
+        Syncer {
+            writer,
+            failure: Failure::new("the journal cannot be synced: a power failure may lose more data than usual"),
+            wanted: Default::default(),
+            one: Mutex::default(),
+            reached: watch::Sender::new(Reached::default()),
+        }
+    }
+
     /// For callers that must not respond until their appends up to `position` are durable. Triggers an immediate sync.
     pub fn synced(&self, position: u64) -> Synced {
-        let synced = Synced { position, reached: self.syncing.reached.subscribe() };
+        let synced = Synced { position, reached: self.reached.subscribe() };
         if !synced.is_done() {
-            *self.syncing.wanted.0.lock().unwrap_or_else(PoisonError::into_inner) = true;
-            self.syncing.wanted.1.notify_one();
+            *self.wanted.0.lock().unwrap_or_else(PoisonError::into_inner) = true;
+            self.wanted.1.notify_one();
         }
         synced
     }
 
     /// Waits up to `at_most` for a sync request.
-    pub fn wait_for_sync(&self, at_most: Duration) {
-        let wanted = self.syncing.wanted.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = self.syncing.wanted.1.wait_timeout_while(wanted, at_most, |wanted| !*wanted);
+    pub fn wait_for_request(&self, at_most: Duration) {
+        let wanted = self.wanted.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = self.wanted.1.wait_timeout_while(wanted, at_most, |wanted| !*wanted);
         *waited.unwrap_or_else(PoisonError::into_inner).0 = false;
     }
 
@@ -75,20 +82,20 @@ impl Pipeline {
     /// and its waiters are told so.
     pub fn sync(&self) -> bool {
         // A concurrent sync may have taken files with bytes before our position.
-        let _one = self.syncing.one.lock().unwrap_or_else(PoisonError::into_inner);
-        let (files, position) = self.journal.lock().take_unsynced();
+        let _one = self.one.lock().unwrap_or_else(PoisonError::into_inner);
+        let (files, position) = self.writer.journal.lock().take_unsynced();
         let mut all = true;
         for file in files {
             if let Err(error) = file.sync_data() {
-                self.failing.sync.began(format_args!("the journal cannot be synced: {error}"));
-                self.journal.lock().sync_failed(file);
+                self.failure.began(format_args!("the journal cannot be synced: {error}"));
+                self.writer.journal.lock().sync_failed(file);
                 all = false;
             }
         }
         if all {
-            self.failing.sync.ended();
+            self.failure.ended();
         }
-        self.syncing.reached.send_if_modified(|reached| {
+        self.reached.send_if_modified(|reached| {
             let before = *reached;
             match all {
                 true => reached.synced = reached.synced.max(position),

@@ -55,26 +55,23 @@ fn pipeline(data: &Path) -> Pipeline {
 
 fn take(pipeline: &Pipeline) -> u64 {
     let datagram: &[u8] = br#"{"type":"t"}"#;
-    match pipeline.take(0, 2, std::iter::once((datagram, None))) {
-        Taken::Journaled(position) => position,
-        Taken::Dropped => panic!("dropped"),
-    }
+    pipeline.ingest.take(0, 2, std::iter::once((datagram, None))).unwrap().position
 }
 
 fn seal(pipeline: &Pipeline) {
-    while pipeline.make_once() || pipeline.write_once().unwrap() {}
-    pipeline.seal().unwrap();
+    while pipeline.background.make_once() || pipeline.background.write_once().unwrap() {}
+    pipeline.sealer.seal().unwrap();
 }
 
 /// Counts and clears the files awaiting a sync.
 fn unsynced(pipeline: &Pipeline) -> usize {
-    pipeline.journal.lock().take_unsynced().0.len()
+    pipeline.writer.journal.lock().take_unsynced().0.len()
 }
 
 /// Adds a file that the kernel refuses to sync, which reveals whether a sync was attempted.
 fn owe_what_cannot_be_synced(pipeline: &Pipeline) {
     let file = File::options().write(true).open("/dev/null").unwrap();
-    pipeline.journal.lock().sync_failed(Arc::new(file));
+    pipeline.writer.journal.lock().sync_failed(Arc::new(file));
 }
 
 #[test]
@@ -90,9 +87,9 @@ fn what_is_appended_is_owed_until_it_is_synced() {
     assert_eq!(unsynced(&pipeline), 2, "the sealed one and the one that is written");
     seal(&pipeline);
     let position = take(&pipeline);
-    assert!(!pipeline.synced(position).is_done());
-    pipeline.sync();
-    assert!(pipeline.synced(position).is_done());
+    assert!(!pipeline.syncer.synced(position).is_done());
+    pipeline.syncer.sync();
+    assert!(pipeline.syncer.synced(position).is_done());
     assert_eq!((unsynced(&pipeline), pipeline.problems()), (0, Vec::new()));
 }
 
@@ -102,9 +99,9 @@ fn a_sync_that_fails_is_owed_again_and_wakes_nobody() {
     let pipeline = pipeline(folder.path());
     let position = take(&pipeline);
     owe_what_cannot_be_synced(&pipeline);
-    pipeline.sync();
+    pipeline.syncer.sync();
     assert!(pipeline.problems()[0].contains("cannot be synced"), "{:?}", pipeline.problems());
-    assert!(!pipeline.synced(position).is_done());
+    assert!(!pipeline.syncer.synced(position).is_done());
     assert_eq!(unsynced(&pipeline), 1);
 }
 
@@ -142,11 +139,11 @@ async fn a_running_listener_syncs_by_itself() {
 fn messages_are_dropped_and_counted_while_unsealed_rows_take_too_much_memory() {
     let folder = tempfile::tempdir().unwrap();
     let pipeline = pipeline(folder.path());
-    assert!(pipeline.measure(pipeline.now(), 1 << 40), "a seal is due");
-    assert_eq!(pipeline.take(0, 2, std::iter::once((&br#"{"type":"t"}"#[..], None))), Taken::Dropped);
-    assert_eq!(pipeline.totals.lock().dropped, 1);
+    assert!(pipeline.memory.measure(1 << 40), "a seal is due");
+    assert_eq!(pipeline.ingest.take(0, 2, std::iter::once((&br#"{"type":"t"}"#[..], None))), None);
+    assert_eq!(pipeline.counters.totals().dropped, 1);
     assert!(!pipeline.problems().is_empty());
-    assert!(!pipeline.measure(pipeline.now(), 0));
+    assert!(!pipeline.memory.measure(0));
     take(&pipeline);
 }
 
@@ -156,10 +153,10 @@ fn a_segment_that_is_set_aside_without_its_state_file_can_be_read_back() {
     let pipeline = pipeline(folder.path());
     seal(&pipeline);
     take(&pipeline);
-    let number = pipeline.journal.lock().segment();
+    let number = pipeline.writer.journal.lock().segment();
     seal(&pipeline);
-    std::fs::remove_file(crate::journal::state_file::path(&pipeline.journal_folder(), number)).unwrap();
-    let sealed = pipeline.sealed(number).unwrap();
+    std::fs::remove_file(crate::journal::state_file::path(&pipeline.writer.folder, number)).unwrap();
+    let sealed = pipeline.outbox.sealed(number).unwrap();
     let kept =
         crate::journal::set_aside::Note { sink: "store".into(), messages: 1, stored: 0, sealed, why: String::new() };
     kept.keep(folder.path(), number).unwrap();

@@ -1,6 +1,5 @@
 //! Ends windows by the monotonic clock, so that setting the wall clock neither stalls nor multiplies them. The wall
 //! clock only labels them.
-use super::Pipeline;
 use crate::aggregate::Aggregator;
 use crate::clock::Now;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -25,56 +24,19 @@ impl WindowClock {
 
     /// Schedules a new window's end: it follows the wall clock unless that is set, and comes after two window lengths
     /// at most.
-    fn began(&self, aggregator: &Aggregator, now: Now) {
+    pub fn began(&self, aggregator: &Aggregator, now: Now) {
         let left = (aggregator.window_end() - now.wall).clamp(0, 2 * aggregator.window_length());
         self.due.store(now.steady + left, Ordering::Relaxed);
     }
 
-    fn is_due(&self, now: Now) -> bool {
+    pub fn is_due(&self, now: Now) -> bool {
         now.steady >= self.due.load(Ordering::Relaxed)
     }
 }
 
 /// The time that labels the next window: the wall clock, or the previous window's end if the clock has drifted.
-fn label(wall: i64, end: i64, length: i64) -> i64 {
+pub(super) fn label(wall: i64, end: i64, length: i64) -> i64 {
     if wall < end && end - wall < length / DRIFT_PART { end } else { wall }
-}
-
-impl Pipeline {
-    /// Closes the open window if it is due. Its rows are built in the background; this takes microseconds.
-    pub fn close_window_if_due(&self) {
-        if self.window.is_due(self.now()) {
-            let _gate = self.gate.exclusive();
-            self.close_window_gated(self.now());
-        }
-    }
-
-    /// Like [`Pipeline::close_window_if_due`], with the gate held exclusively.
-    pub(super) fn close_window_gated(&self, now: Now) {
-        if !self.window.is_due(now) {
-            return;
-        }
-        let mut segments = self.segments.lock();
-        let mut journal = self.journal.lock();
-        let mut ordered = self.ordered.lock();
-        let aggregator = &mut ordered.aggregator;
-        let at = label(now.wall, aggregator.window_end(), aggregator.window_length());
-        let closing = aggregator.close(at);
-        self.window.began(aggregator, now);
-        journal.window_began(aggregator.window_end(), aggregator.window_serial(), now.wall);
-        if let Some(active) = segments.active() {
-            active.closing += 1;
-            active.closing_values += closing.values();
-            self.work.close(active.number, closing);
-        }
-    }
-
-    /// Values in the open window and in those whose rows are being built.
-    pub fn open_values(&self) -> u64 {
-        let segments = self.segments.lock();
-        let closing: u64 = segments.list.iter().map(|segment| segment.closing_values).sum();
-        closing + self.ordered.lock().aggregator.open_values()
-    }
 }
 
 #[cfg(test)]

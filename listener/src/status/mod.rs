@@ -46,7 +46,7 @@ impl Listener {
         let states = lock(&self.inner.sinks).clone();
         let now = crate::clock::wall();
         let mut rows = Vec::new();
-        for (name, (segments_waiting, sealed_at)) in self.inner.pipeline.backlog() {
+        for (name, (segments_waiting, sealed_at)) in self.inner.pipeline.outbox.backlog() {
             let state = states.get(name.as_str()).cloned().unwrap_or_default();
             let lag = sealed_at.map_or(0, |at| now.saturating_sub(at)).max(0);
             rows.push(SinkRow {
@@ -65,12 +65,13 @@ impl Listener {
 
     /// The journal.
     pub fn journal(&self) -> JournalRow {
-        let (bytes, segments, ..) = self.inner.pipeline.journal_state();
-        JournalRow { bytes, budget_bytes: self.inner.pipeline.config().journal.budget_bytes, segments: segments as u64 }
+        let pipeline = &self.inner.pipeline;
+        let budget_bytes = pipeline.config.journal.budget_bytes;
+        JournalRow { bytes: pipeline.writer.total_bytes(), budget_bytes, segments: pipeline.outbox.segment_count() }
     }
 
     /// Number of metric series currently known.
     pub fn series(&self) -> u64 {
-        self.inner.pipeline.with_ordered(|ordered| ordered.aggregator.series()) as u64
+        self.inner.pipeline.active.with_ordered(|ordered| ordered.aggregator.series()) as u64
     }
 }

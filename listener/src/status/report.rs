@@ -83,14 +83,14 @@ impl Listener {
         text.metric(Metric::KernelDropped, (0..sockets.len()).map(dropped));
         let granted = |at: usize| (socket(at), sockets[at].receive_buffer as u64);
         text.metric(Metric::ReceiveBuffer, (0..sockets.len()).map(granted));
-        let (bytes, segments, ..) = pipeline.journal_state();
-        text.value(Metric::JournalBytes, bytes);
-        text.value(Metric::JournalSegments, segments as u64);
-        text.value(Metric::JournalFailing, u64::from(pipeline.is_failing()));
+        let journal = self.journal();
+        text.value(Metric::JournalBytes, journal.bytes);
+        text.value(Metric::JournalSegments, journal.segments);
+        text.value(Metric::JournalFailing, u64::from(pipeline.writer.is_failing()));
         text.value(Metric::TornTails, self.inner.damage.torn_tails);
-        text.value(Metric::CorruptRecords, pipeline.totals().corrupt_records);
+        text.value(Metric::CorruptRecords, pipeline.counters.totals().corrupt_records);
         text.value(Metric::UnreadableSegments, self.inner.damage.unreadable_segments);
-        let (series, overflow, senders) = pipeline.with_ordered(|ordered| {
+        let (series, overflow, senders) = pipeline.active.with_ordered(|ordered| {
             (ordered.aggregator.series(), ordered.aggregator.overflow().clone(), ordered.senders.count())
         });
         text.value(Metric::Series, series as u64);
@@ -99,7 +99,7 @@ impl Listener {
     }
 
     fn memory_metrics(&self, text: &mut Exposition) {
-        let budget = &self.inner.pipeline.config().budget;
+        let budget = &self.inner.pipeline.config.budget;
         text.value(Metric::MemoryBudget, budget.bytes_max());
         let label = |of: &Use| Some(("use", of.name().to_owned()));
         text.metric(Metric::MemoryUsed, Use::ALL.iter().map(|of| (label(of), budget.used_by(*of))));

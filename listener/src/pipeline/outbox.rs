@@ -1,14 +1,17 @@
 //! What the pipeline gives the sinks (whole sealed segments, and windows as they close), and what happens to a
 //! delivered segment.
-use super::Pipeline;
+use super::lock::{Rank, Ranked};
+use super::writer::Writer;
+use crate::config::Config;
 use crate::journal::receipts::write_receipts;
 use crate::journal::replay::{self, Collected, Sealed};
-use crate::journal::segment::Content;
+use crate::journal::segment::{Content, Segments};
 use crate::ledger::Receipts;
 use metlog_schemas::window::Window;
 use metlog_sink::Batch;
 use std::io;
 use std::sync::Arc;
+use tokio::sync::watch;
 
 /// The next delivery for a window sink.
 #[derive(Debug)]
@@ -21,7 +24,49 @@ pub struct ClosedWindows {
     pub last: bool,
 }
 
-impl Pipeline {
+/// Segments until every sink has them.
+#[derive(Debug)]
+pub struct Outbox {
+    config: Arc<Config>,
+    writer: Arc<Writer>,
+    pub(super) segments: Ranked<Segments>,
+    acknowledging: Ranked<()>,
+    progress: watch::Sender<()>,
+    /// Shared by the disk work of deliveries, which outlives an aborted task; a stop takes it to wait for that work.
+    pub delivering: Arc<tokio::sync::RwLock<()>>,
+}
+
+impl Outbox {
+    pub(super) fn new(config: Arc<Config>, segments: Segments, writer: Arc<Writer>) -> Outbox {
+        Outbox {
+            config,
+            writer,
+            segments: Ranked::new(Rank::Segments, segments),
+            acknowledging: Ranked::new(Rank::Acknowledging, ()),
+            progress: watch::Sender::new(()),
+            delivering: Arc::default(),
+        }
+    }
+
+    /// The configuration.
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// Changes whenever a sink may have something to do.
+    pub fn watch(&self) -> watch::Receiver<()> {
+        self.progress.subscribe()
+    }
+
+    pub(super) fn notify(&self) {
+        self.progress.send_replace(());
+    }
+
+    /// Segments in the journal, including the active one.
+    pub fn segment_count(&self) -> u64 {
+        self.segments.lock().list.len() as u64
+    }
+
     /// The next sealed segment for a sink that takes whole segments.
     pub fn next_segment(&self, sink: &str) -> Option<u64> {
         let segments = self.segments.lock();
@@ -67,7 +112,7 @@ impl Pipeline {
         Ok(Batch { listener: self.config.name.as_str().into(), segment: number, rows, windows })
     }
 
-    /// Rows and windows of a sealed segment, as for [`Pipeline::batch`].
+    /// Rows and windows of a sealed segment, as for [`Outbox::batch`].
     ///
     /// # Errors
     /// If it must be read back and cannot be.
@@ -82,7 +127,7 @@ impl Pipeline {
             Content { rows: Some(rows), windows: Some(windows), .. } if !in_order => Ok(Collected { rows, windows }),
             _ => {
                 let mut kept = Collected::default();
-                replay::segment(&self.journal_folder(), number, sealed, &mut kept)?;
+                replay::segment(&self.writer.folder, number, sealed, &mut kept)?;
                 Ok(kept)
             }
         }
@@ -110,13 +155,13 @@ impl Pipeline {
         self.write_receipts(receipts)?;
         drop(acknowledging);
         self.retire();
-        self.reserve.restore();
-        self.progress();
+        self.writer.reserve.restore();
+        self.notify();
         Ok(())
     }
 
     fn write_receipts(&self, receipts: Receipts) -> io::Result<()> {
-        self.reserve.with(|| write_receipts(&self.config.data, &receipts))?;
+        self.writer.reserve.with(|| write_receipts(&self.config.data, &receipts))?;
         self.segments.lock().receipts = receipts;
         Ok(())
     }
@@ -125,10 +170,10 @@ impl Pipeline {
     pub(super) fn retire(&self) {
         let retired = self.segments.lock().take_retired();
         for segment in retired {
-            if let Err(error) = segment.remove_files(&self.journal_folder()) {
+            if let Err(error) = segment.remove_files(&self.writer.folder) {
                 tracing::warn!("{} cannot be removed: {error}", segment.path.display());
             }
-            self.journal.lock().removed(segment.bytes);
+            self.writer.journal.lock().removed(segment.bytes);
         }
     }
 
@@ -161,5 +206,17 @@ impl Pipeline {
         let segments = self.segments.lock();
         let sealed = segments.list.iter().rev().skip(1).map(|segment| segment.number).next();
         sealed.is_none_or(|newest| segments.receipts.sinks.values().all(|last| *last >= newest))
+    }
+
+    /// For each sink, the number of undelivered sealed segments, and an upper bound on when the oldest was sealed, in
+    /// µs since 1970.
+    pub fn backlog(&self) -> Vec<(String, (u64, Option<i64>))> {
+        let segments = self.segments.lock();
+        let waiting = |last: u64| {
+            let sealed = segments.list.iter().filter(move |segment| segment.number > last);
+            let sealed: Vec<i64> = sealed.filter_map(|segment| segment.sealed.map(|sealed| sealed.until)).collect();
+            (sealed.len() as u64, sealed.first().copied())
+        };
+        segments.receipts.sinks.iter().map(|(sink, last)| (sink.clone(), waiting(*last))).collect()
     }
 }

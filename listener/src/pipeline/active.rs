@@ -1,0 +1,196 @@
+//! What is still changing in the active segment: the workers' rows, the senders and the open window, behind the gate.
+use super::background::Background;
+use super::lock::{Gate, Guard, Rank, Ranked};
+use super::outbox::Outbox;
+use super::rejects::Source;
+use super::windows::{WindowClock, label};
+use super::writer::Writer;
+use crate::clock::{Clock, Now};
+use crate::journal::begin::Context;
+use crate::journal::ordered::Ordered;
+use crate::journal::record::Builder;
+use crate::journal::segment::Segments;
+use crate::live::{Broadcast, Live};
+use metlog_schemas::format::{self, Decoded, Scratch};
+use std::sync::Arc;
+
+/// Rows stay in their slot until there are this many, or until they are requested. Few enough that they are still in
+/// the cache when they become a batch, and that intake hardly waits for it.
+const SLOT_ROWS_MAX: usize = 8 * 1024;
+/// The same limit in bytes of text.
+const SLOT_BYTES_MAX: usize = 2 << 20;
+/// With this much text in its slot, a worker waits until it can hand the rows over.
+const OVERFULL_BYTES: usize = 16 << 20;
+
+/// What one worker owns.
+#[derive(Debug)]
+pub(super) struct Slot {
+    pub builder: Builder,
+    pub decoded: Decoded,
+    pub scratch: Scratch,
+    /// The source of each datagram in the record.
+    pub sources: Vec<Source>,
+    /// Messages that must be journaled in a different format from the one they arrived in.
+    pub moved: Vec<(u8, Vec<u8>)>,
+}
+
+impl Slot {
+    fn new(context: &Context) -> Slot {
+        Slot {
+            builder: Builder::default(),
+            decoded: Decoded::default(),
+            scratch: context.scratch(),
+            sources: Vec::new(),
+            moved: Vec::new(),
+        }
+    }
+
+    /// Starts a record.
+    pub fn begin(&mut self, code: u8) {
+        self.builder.begin(code);
+        self.sources.clear();
+    }
+
+    /// Messages in the record.
+    pub fn messages(&self) -> u64 {
+        let Some(record) = self.builder.record() else { return 0 };
+        record.datagrams().map(|datagram| format::count(record.code, datagram)).sum()
+    }
+}
+
+/// See the module documentation. Finished rows go to `outbox`, and closed windows to `background`.
+#[derive(Debug)]
+pub struct Active {
+    pub(super) gate: Gate,
+    pub(super) slots: Vec<Ranked<Slot>>,
+    pub(super) ordered: Ranked<Ordered>,
+    window: WindowClock,
+    live: Broadcast,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) writer: Arc<Writer>,
+    pub(super) outbox: Arc<Outbox>,
+    pub(super) background: Arc<Background>,
+}
+
+impl Active {
+    pub(super) fn new(
+        workers: usize,
+        ordered: Ordered,
+        clock: Arc<dyn Clock>,
+        writer: Arc<Writer>,
+        outbox: Arc<Outbox>,
+        background: Arc<Background>,
+    ) -> Active {
+        Active {
+            gate: Gate::default(),
+            slots: (0..workers).map(|_| Ranked::new(Rank::Slot, Slot::new(&ordered.context))).collect(),
+            window: WindowClock::new(&ordered.aggregator, clock.now()),
+            ordered: Ranked::new(Rank::Ordered, ordered),
+            live: Broadcast::new(outbox.config().budget.clone()),
+            clock,
+            writer,
+            outbox,
+            background,
+        }
+    }
+
+    /// Reads the state that depends on journal order.
+    pub fn with_ordered<T>(&self, read: impl FnOnce(&Ordered) -> T) -> T {
+        read(&self.ordered.lock())
+    }
+
+    /// Rows as they arrive, for live subscribers.
+    pub fn subscribe(&self) -> Live {
+        self.live.subscribe()
+    }
+
+    /// Hands the workers' rows over early if anyone is watching.
+    pub(super) fn feed_subscribers(&self) {
+        if self.live.has_readers() {
+            let _gate = self.gate.shared();
+            self.cut(&mut self.outbox.segments.lock());
+        }
+    }
+
+    /// Moves the rows of all slots into the active segment.
+    pub(super) fn cut(&self, segments: &mut Segments) {
+        self.slots.iter().for_each(|slot| self.cut_slot(segments, &mut slot.lock()));
+    }
+
+    /// Queries and other workers may hold the segments for a while, so this waits for them only if it must.
+    pub(super) fn cut_if_full(&self, mut slot: Guard<'_, Slot>) {
+        let bytes = slot.decoded.rows.text_bytes();
+        if slot.decoded.rows.len() < SLOT_ROWS_MAX && bytes < SLOT_BYTES_MAX {
+            return;
+        }
+        if let Some(mut segments) = self.outbox.segments.try_lock() {
+            self.cut_slot(&mut segments, &mut slot);
+        } else if bytes >= OVERFULL_BYTES {
+            drop(slot);
+            self.cut(&mut self.outbox.segments.lock());
+        }
+    }
+
+    fn cut_slot(&self, segments: &mut Segments, slot: &mut Slot) {
+        let Some(active) = segments.active() else { return };
+        let batches = match slot.decoded.rows.batches() {
+            Ok(batches) => batches,
+            Err(error) => return tracing::error!("cannot build a batch from rows: {error}"),
+        };
+        for (table, batch) in batches {
+            let Some(batch) = batch else { continue };
+            self.live.send(table, &batch);
+            active.content.add_rows(table, batch);
+        }
+    }
+
+    /// The active segment's memory use, and whether it contains anything.
+    pub(super) fn content(&self) -> (u64, bool) {
+        let (mut memory, mut has_content) = (0, false);
+        for slot in &self.slots {
+            let rows = &slot.lock().decoded.rows;
+            memory += rows.text_bytes();
+            has_content |= !rows.is_empty();
+        }
+        if let Some(active) = self.outbox.segments.lock().active() {
+            memory += active.content.memory_bytes;
+            has_content |= active.content.facts + active.closing_values > 0;
+        }
+        (memory as u64, has_content)
+    }
+
+    /// Closes the open window if it is due. Its rows are built in the background; this takes microseconds.
+    pub(super) fn close_window_if_due(&self) {
+        if self.window.is_due(self.clock.now()) {
+            let _gate = self.gate.exclusive();
+            self.close_window_gated(self.clock.now());
+        }
+    }
+
+    /// Like [`Active::close_window_if_due`], with the gate held exclusively.
+    pub(super) fn close_window_gated(&self, now: Now) {
+        if !self.window.is_due(now) {
+            return;
+        }
+        let mut segments = self.outbox.segments.lock();
+        let mut journal = self.writer.journal.lock();
+        let mut ordered = self.ordered.lock();
+        let aggregator = &mut ordered.aggregator;
+        let at = label(now.wall, aggregator.window_end(), aggregator.window_length());
+        let closing = aggregator.close(at);
+        self.window.began(aggregator, now);
+        journal.window_began(aggregator.window_end(), aggregator.window_serial(), now.wall);
+        if let Some(active) = segments.active() {
+            active.closing += 1;
+            active.closing_values += closing.values();
+            self.background.queue_window(active.number, closing);
+        }
+    }
+
+    /// Values in the open window and in those whose rows are being built.
+    pub fn open_values(&self) -> u64 {
+        let segments = self.outbox.segments.lock();
+        let closing: u64 = segments.list.iter().map(|segment| segment.closing_values).sum();
+        closing + self.ordered.lock().aggregator.open_values()
+    }
+}

@@ -1,0 +1,99 @@
+//! What was received, rejected and dropped, by us or by the kernel.
+use super::lock::{Rank, Ranked};
+use super::rejects::{Rejected, Rejects};
+use crate::clock::Clock;
+use crate::ledger::Totals;
+use crate::lock;
+use std::sync::{Arc, Mutex};
+
+/// How long a loss counts as recent.
+const RECENT_MICROS: i64 = 10_000_000;
+
+/// The pipeline's counts. They change under the gate, so that the ledger finds them consistent.
+#[derive(Debug)]
+pub struct Counters {
+    pub(super) totals: Ranked<Totals>,
+    /// The part of `totals` that the journal does not have yet.
+    pub(super) unjournaled: Ranked<Totals>,
+    pub(super) rejects: Rejects,
+    kernel: Mutex<KernelDrops>,
+    clock: Arc<dyn Clock>,
+}
+
+/// Datagrams that the kernel dropped.
+#[derive(Debug, Default)]
+struct KernelDrops {
+    total: u64,
+    /// The latest run of drops: their number, the socket where it started, and its end in monotonic µs.
+    recent: u64,
+    socket: String,
+    last_at: Option<i64>,
+}
+
+impl KernelDrops {
+    fn is_recent(&self, steady: i64) -> bool {
+        self.last_at.is_some_and(|last| steady - last < RECENT_MICROS)
+    }
+}
+
+impl Counters {
+    pub(super) fn new(totals: Totals, clock: Arc<dyn Clock>) -> Counters {
+        Counters {
+            totals: Ranked::new(Rank::Totals, totals),
+            unjournaled: Ranked::new(Rank::Unjournaled, Totals::default()),
+            rejects: Rejects::default(),
+            kernel: Mutex::default(),
+            clock,
+        }
+    }
+
+    /// Adds both counts, and `refused` to `counted`; those in `refused` are not journaled yet.
+    pub(super) fn add(&self, counted: &mut Totals, refused: &Totals) {
+        if !refused.is_empty() {
+            counted.add(refused);
+            self.unjournaled.lock().add(refused);
+        }
+        if !counted.is_empty() {
+            self.totals.lock().add(counted);
+        }
+    }
+
+    /// The current counts.
+    pub fn totals(&self) -> Totals {
+        self.totals.lock().clone()
+    }
+
+    /// A sample of rejected input, newest first.
+    pub fn rejected(&self) -> Vec<Rejected> {
+        self.rejects.kept()
+    }
+
+    pub(super) fn add_kernel_drops(&self, socket: &str, datagrams: u64) {
+        let steady = self.clock.now().steady;
+        let mut drops = lock(&self.kernel);
+        if !drops.is_recent(steady) {
+            (drops.recent, drops.socket) = (0, socket.to_owned());
+            tracing::error!("the kernel dropped {datagrams} datagrams at {socket}: its receive buffer was full");
+        }
+        drops.total += datagrams;
+        drops.recent += datagrams;
+        drops.last_at = Some(steady);
+    }
+
+    /// Datagrams that the kernel dropped since the start.
+    pub(super) fn kernel_drops(&self) -> u64 {
+        lock(&self.kernel).total
+    }
+
+    /// Describes what the kernel dropped recently, if anything.
+    pub(super) fn kernel_problem(&self) -> Option<String> {
+        let drops = lock(&self.kernel);
+        let KernelDrops { recent, socket, .. } = &*drops;
+        drops.is_recent(self.clock.now().steady).then(|| {
+            format!(
+                "messages are being lost: the kernel dropped {recent} datagrams at {socket} in the last few \
+                 seconds, because its receive buffer was full"
+            )
+        })
+    }
+}

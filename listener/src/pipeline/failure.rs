@@ -1,0 +1,37 @@
+//! A failure that lasts until the same operation succeeds: logged once, and shown in `/health` meanwhile.
+use std::fmt::Display;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// One kind of failure.
+#[derive(Debug)]
+pub(super) struct Failure {
+    is_failing: AtomicBool,
+    problem: &'static str,
+}
+
+impl Failure {
+    /// `problem` describes it to an operator.
+    pub fn new(problem: &'static str) -> Failure {
+        Failure { is_failing: AtomicBool::new(false), problem }
+    }
+
+    /// Notes the failure, and logs it if it is new.
+    pub fn began(&self, what: impl Display) {
+        if !self.is_failing.swap(true, Ordering::Relaxed) {
+            tracing::error!("{what}");
+        }
+    }
+
+    pub fn ended(&self) {
+        self.is_failing.store(false, Ordering::Relaxed);
+    }
+
+    pub fn is(&self) -> bool {
+        self.is_failing.load(Ordering::Relaxed)
+    }
+
+    /// Its description, while it lasts.
+    pub fn problem(&self) -> Option<String> {
+        self.is().then(|| self.problem.to_owned())
+    }
+}

@@ -1,0 +1,262 @@
+//! A batch of datagrams: admitted, journaled, applied.
+use super::active::{Active, Slot};
+use super::admission::{Admission, Admitted, Trust};
+use super::counters::Counters;
+use super::memory::Memory;
+use super::rejects::Source;
+use super::writer::Writer;
+use crate::config::Config;
+use crate::journal::record::{Builder, code};
+use crate::journal::{Refused, ordered};
+use crate::ledger::Totals;
+use metlog_schemas::budget::Budget;
+use std::sync::Arc;
+
+/// Once the journal uses more than one nth of its budget, input that would be rejected anyway is not journaled.
+const TIGHT_FROM_NTH: u64 = 2;
+
+/// A batch that was journaled, or rejected for its content, and counted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Journaled {
+    /// Where it ends in the journal: see [`Syncer::synced`](super::Syncer::synced).
+    pub position: u64,
+    /// The counts of its contents.
+    pub counts: Totals,
+}
+
+/// What becomes of a batch that the journal has no room for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum WhenFull {
+    /// It is counted as dropped.
+    Drop,
+    /// It is not counted, since its sender will retry.
+    Return,
+}
+
+/// The way into the pipeline. `worker` arguments must be less than the number of workers.
+#[derive(Debug)]
+pub struct Ingest {
+    admission: Admission,
+    writer: Arc<Writer>,
+    active: Arc<Active>,
+    counters: Arc<Counters>,
+    memory: Arc<Memory>,
+}
+
+impl Ingest {
+    pub(super) fn new(config: &Config, active: Arc<Active>, counters: Arc<Counters>, memory: Arc<Memory>) -> Ingest {
+        Ingest { admission: Admission::new(config), writer: active.writer.clone(), active, counters, memory }
+    }
+
+    /// The memory budget, for what intake holds before it gets here.
+    pub fn budget(&self) -> &Budget {
+        self.memory.budget()
+    }
+
+    /// Checks, journals and applies a socket's input. Whatever the journal refuses is counted as dropped; `None` if
+    /// that is all of it.
+    pub fn take<'d>(
+        &self,
+        worker: usize,
+        code: u8,
+        datagrams: impl Iterator<Item = (&'d [u8], Source)>,
+    ) -> Option<Journaled> {
+        self.ingest(worker, code, datagrams, Trust::Signature, WhenFull::Drop)
+    }
+
+    /// Like [`Ingest::take`], for a source that can wait: after `None` nothing is counted, and the input may be offered
+    /// again.
+    pub fn offer<'d>(
+        &self,
+        worker: usize,
+        code: u8,
+        datagrams: impl Iterator<Item = (&'d [u8], Source)>,
+        trust: Trust,
+    ) -> Option<Journaled> {
+        if self.writer.is_full() || (self.writer.is_failing() && !self.probe()) {
+            return None;
+        }
+        self.ingest(worker, code, datagrams, trust, WhenFull::Return)
+    }
+
+    /// Checks an item before journaling; returns the reason it would be rejected, or `None` if it is valid.
+    pub fn check(&self, code: u8, item: &[u8], trust: Trust) -> Option<&'static str> {
+        match self.admission.admit(code, item, trust, true) {
+            Admitted::Refused(reasons) => Some(reasons.first().map_or("empty", |(reason, _)| reason)),
+            Admitted::AsItIs | Admitted::Rewritten { .. } => None,
+        }
+    }
+
+    /// Counts input that is rejected before it becomes a datagram.
+    pub fn reject(&self, reason: &'static str, messages: u64, source: Source, bytes: &[u8]) {
+        let mut refused = Totals::default();
+        self.refuse(&[(reason, messages)], source, bytes, &mut refused);
+        let _gate = self.active.gate.shared();
+        self.counters.add(&mut Totals::default(), &refused);
+    }
+
+    /// Records more datagrams dropped by the kernel at one of our sockets.
+    pub fn kernel_dropped(&self, socket: &str, datagrams: u64) {
+        if datagrams > 0 {
+            self.counters.add_kernel_drops(socket, datagrams);
+        }
+    }
+
+    fn ingest<'d>(
+        &self,
+        worker: usize,
+        code: u8,
+        datagrams: impl Iterator<Item = (&'d [u8], Source)>,
+        trust: Trust,
+        when_full: WhenFull,
+    ) -> Option<Journaled> {
+        self.active.close_window_if_due();
+        let slot = self.active.slots.get(worker)?;
+        let _gate = self.active.gate.shared();
+        let mut slot = slot.lock();
+        let mut refused = Totals::default();
+        self.fill(&mut slot, code, datagrams, trust, &mut refused);
+        let position = self.append_all(&mut slot, when_full, &mut refused);
+        slot.builder.shrink();
+        if position.is_none() && when_full == WhenFull::Return {
+            // What was rejected will be rejected again on retry; once is enough.
+            return None;
+        }
+        let mut counts = Totals::default();
+        counts.count(&std::mem::take(&mut slot.decoded.counts));
+        self.counters.add(&mut counts, &refused);
+        self.active.cut_if_full(slot);
+        Some(Journaled { position: position?, counts })
+    }
+
+    /// Adds admitted datagrams to the slot's record.
+    fn fill<'d>(
+        &self,
+        slot: &mut Slot,
+        code: u8,
+        datagrams: impl Iterator<Item = (&'d [u8], Source)>,
+        trust: Trust,
+        refused: &mut Totals,
+    ) {
+        slot.begin(code);
+        let is_tight = self.writer.uses_more_than(TIGHT_FROM_NTH);
+        for (datagram, source) in datagrams {
+            match self.admission.admit(code, datagram, trust, is_tight) {
+                Admitted::AsItIs => slot.builder.datagram(datagram),
+                Admitted::Rewritten { datagram: left, moved, rejected } => {
+                    slot.moved.extend(moved);
+                    self.refuse(&rejected, source, datagram, refused);
+                    match left {
+                        Some(left) => slot.builder.datagram(&left),
+                        None => continue,
+                    }
+                }
+                Admitted::Refused(rejected) => {
+                    self.refuse(&rejected, source, datagram, refused);
+                    continue;
+                }
+            }
+            slot.sources.push(source);
+        }
+    }
+
+    fn refuse(&self, rejected: &[(&'static str, u64)], source: Source, datagram: &[u8], refused: &mut Totals) {
+        for (reason, messages) in rejected {
+            refused.reject(reason, *messages);
+            self.counters.rejects.note(reason, source, self.admission.shown(datagram), self.active.clock.now().wall);
+        }
+    }
+
+    /// Appends the slot's record, and any records its messages were moved to. Returns where the last one ends, or
+    /// `None` if the journal refused them all.
+    fn append_all(&self, slot: &mut Slot, when_full: WhenFull, refused: &mut Totals) -> Option<u64> {
+        let mut moved = std::mem::take(&mut slot.moved).into_iter().peekable();
+        let mut position = None;
+        loop {
+            if !slot.builder.is_empty() {
+                match self.append(slot) {
+                    Some(end) => position = Some(end),
+                    // Once a part is journaled, the rest cannot be retried without it.
+                    None if position.is_none() && when_full == WhenFull::Return => return None,
+                    None => refused.drop(slot.messages()),
+                }
+            }
+            let Some((code, message)) = moved.next() else { break };
+            slot.begin(code);
+            slot.builder.datagram(&message);
+            while let Some((_, message)) = moved.next_if(|(of, _)| *of == code) {
+                slot.builder.datagram(&message);
+            }
+        }
+        position.or((refused.dropped == 0).then_some(0))
+    }
+
+    /// Appends the slot's record and applies it; returns where it ends.
+    fn append(&self, slot: &mut Slot) -> Option<u64> {
+        if self.writer.reserve.is_given_up() {
+            self.writer.failure.began("dropping messages: the disk is full");
+            return None;
+        }
+        if !self.memory.admits_rows() {
+            return None;
+        }
+        let Slot { builder, decoded, scratch, sources, .. } = slot;
+        let received_at = self.active.clock.now().wall;
+        let mut journal = self.writer.journal.lock();
+        if let Err(error) = journal.append(builder, received_at) {
+            drop(journal);
+            self.writer.failure.began(format_args!("dropping messages: {error}"));
+            return None;
+        }
+        let position = journal.position();
+        // Take the next lock before releasing the first, so that records are entered in append order.
+        let mut ordered = self.active.ordered.lock();
+        drop(journal);
+        self.writer.failure.ended();
+        let Some(record) = builder.record() else { return Some(position) };
+        ordered::enter(&record, &mut ordered, scratch, decoded);
+        drop(ordered);
+        if ordered::decode(&record, scratch, decoded) {
+            ordered::settle(&record, &mut self.active.ordered.lock(), decoded);
+        }
+        for reject in decoded.rejects.drain(..) {
+            let source = sources.get(reject.index).copied().flatten();
+            self.counters.rejects.note(reject.reason, source, self.admission.shown(&reject.bytes), received_at);
+        }
+        Some(position)
+    }
+
+    /// Checks whether the journal accepts records again, and notes it if so.
+    pub(super) fn probe(&self) -> bool {
+        if self.writer.reserve.is_given_up() {
+            self.writer.reserve.restore_at_times();
+        }
+        if self.writer.reserve.is_given_up() {
+            return false;
+        }
+        let _gate = self.active.gate.shared();
+        let works = self.append_counts(&Totals::default()).is_ok();
+        if works {
+            self.writer.failure.ended();
+        }
+        works
+    }
+
+    /// Journals counts of input that never reached a record, so that they survive a kill.
+    pub(super) fn journal_counts(&self) {
+        // Take them under the gate: a segment starting in between would count them twice.
+        let _gate = self.active.gate.shared();
+        let counts = std::mem::take(&mut *self.counters.unjournaled.lock());
+        if !counts.is_empty() && self.append_counts(&counts).is_err() {
+            self.counters.unjournaled.lock().add(&counts);
+        }
+    }
+
+    /// The gate must be held.
+    fn append_counts(&self, counts: &Totals) -> Result<(), Refused> {
+        let payload = serde_json::to_vec(counts).map_err(|error| Refused::Io(error.into()))?;
+        let mut builder = Builder::of(code::COUNTS, &payload);
+        let now = self.active.clock.now().wall;
+        self.writer.journal.lock().append(&mut builder, now)
+    }
+}
