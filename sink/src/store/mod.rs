@@ -1,6 +1,8 @@
 //! The object store for a URL, where the writer puts objects and the reader finds them.
 //!
 //! The binary opens it once and hands it to both, since neither may know the other.
+mod settings;
+
 use metlog_schemas::error::with_causes;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
@@ -8,6 +10,7 @@ use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ClientOptions, ObjectStore, RetryConfig};
+use settings::Settings;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,8 +59,6 @@ const AZ_USUAL: &[&str] = &[
     "use_emulator",
     "use_azure_cli",
 ];
-/// Options that give a store's address.
-const ADDRESSES: &[&str] = &["endpoint", "base_url"];
 /// Completes the settings of a store, so that one option can be tried alone.
 const COMPLETE: [(&str, &str); 3] =
     [("AWS_ACCESS_KEY_ID", "x"), ("AWS_SECRET_ACCESS_KEY", "x"), ("AZURE_STORAGE_ACCOUNT_NAME", "x")];
@@ -71,6 +72,13 @@ pub struct Store {
     pub prefix: Path,
     /// The folder, for `file://`.
     pub folder: Option<PathBuf>,
+}
+
+impl Store {
+    /// The location of a key that is relative to the warehouse.
+    pub fn path(&self, key: &str) -> Path {
+        Path::from_iter(self.prefix.parts().chain(Path::from(key).parts()))
+    }
 }
 
 /// Why a store cannot be opened.
@@ -132,38 +140,58 @@ pub fn open_store(
     let wrong = |detail: String| StoreError::Url { url: given.to_owned(), detail };
     let url = Url::parse(given).map_err(|error| wrong(format!(": {error}")))?;
     let prefix = || Path::from_url_path(url.path()).map_err(|error| wrong(format!(": {error}")));
-    let client = || ClientOptions::new().with_connect_timeout(CONNECT_TIMEOUT).with_timeout(REQUEST_TIMEOUT);
-    let retry = || RetryConfig { max_retries: RETRIES_MAX, retry_timeout: REQUEST_TIMEOUT, ..RetryConfig::default() };
     if url.scheme() == "file" {
         return open_folder(&url, options, wrong);
     }
     let objects: Arc<dyn ObjectStore> = match provider_of(url.scheme()) {
-        Some(Provider::S3) => {
-            let mut builder = AmazonS3Builder::new().with_client_options(client()).with_retry(retry()).with_url(given);
-            for (key, value) in settings::<AmazonS3ConfigKey>("s3", "AWS_", options, environment)? {
-                builder = builder.with_config(key, value);
-            }
-            Arc::new(builder.build()?)
-        }
-        Some(Provider::Gs) => {
-            let mut builder =
-                GoogleCloudStorageBuilder::new().with_client_options(client()).with_retry(retry()).with_url(given);
-            for (key, value) in settings::<GoogleConfigKey>("gs", "GOOGLE_", options, environment)? {
-                builder = builder.with_config(key, value);
-            }
-            Arc::new(builder.build()?)
-        }
-        Some(Provider::Az) => {
-            let mut builder =
-                MicrosoftAzureBuilder::new().with_client_options(client()).with_retry(retry()).with_url(given);
-            for (key, value) in settings::<AzureConfigKey>("az", "AZURE_", options, environment)? {
-                builder = builder.with_config(key, value);
-            }
-            Arc::new(builder.build()?)
-        }
+        Some(Provider::S3) => Arc::new(s3_builder(options, environment)?.with_url(given).build()?),
+        Some(Provider::Gs) => Arc::new(gcs_builder(options, environment)?.with_url(given).build()?),
+        Some(Provider::Az) => Arc::new(azure_builder(options, environment)?.with_url(given).build()?),
         None => return Err(wrong(String::new())),
     };
     Ok(Store { objects, prefix: prefix()?, folder: None })
+}
+
+fn client_options() -> ClientOptions {
+    ClientOptions::new().with_connect_timeout(CONNECT_TIMEOUT).with_timeout(REQUEST_TIMEOUT)
+}
+
+fn retry() -> RetryConfig {
+    RetryConfig { max_retries: RETRIES_MAX, retry_timeout: REQUEST_TIMEOUT, ..RetryConfig::default() }
+}
+
+fn s3_builder(
+    options: &[(String, String)],
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> Result<AmazonS3Builder, StoreError> {
+    let builder = AmazonS3Builder::new().with_client_options(client_options()).with_retry(retry());
+    let settings = Settings::new(&settings::S3, options, environment)?.0.into_iter();
+    Ok(settings.fold(builder, |builder, (key, value)| builder.with_config(key, value)))
+}
+
+fn gcs_builder(
+    options: &[(String, String)],
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> Result<GoogleCloudStorageBuilder, StoreError> {
+    let builder = GoogleCloudStorageBuilder::new().with_client_options(client_options()).with_retry(retry());
+    let settings = Settings::new(&settings::GS, options, environment)?.0.into_iter();
+    Ok(settings.fold(builder, |builder, (key, value)| builder.with_config(key, value)))
+}
+
+fn azure_builder(
+    options: &[(String, String)],
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> Result<MicrosoftAzureBuilder, StoreError> {
+    let builder = MicrosoftAzureBuilder::new().with_client_options(client_options()).with_retry(retry());
+    let settings = Settings::new(&settings::AZ, options, environment)?.0.into_iter();
+    Ok(settings.fold(builder, |builder, (key, value)| builder.with_config(key, value)))
+}
+
+/// Credentials that are set for the store of `url` but that [`open_store`] does not use, as messages for an operator.
+pub fn warnings(url: &str, options: &[(String, String)], environment: &[(String, String)]) -> Vec<String> {
+    let Some(Provider::S3) = provider_of(url.split(':').next().unwrap_or_default()) else { return Vec::new() };
+    let settings = Settings::<AmazonS3ConfigKey>::new(&settings::S3, options, environment.iter().cloned());
+    settings.map(|settings| settings.ignored_by_s3(environment)).unwrap_or_default()
 }
 
 /// Checks that the store of `url` has this option.
@@ -249,42 +277,6 @@ fn open_folder(
     Ok(Store { objects, prefix: Path::default(), folder: Some(folder) })
 }
 
-/// The environment first, so that the configuration's options overwrite it.
-fn settings<K: std::str::FromStr + PartialEq>(
-    scheme: &str,
-    first_word: &str,
-    options: &[(String, String)],
-    environment: impl IntoIterator<Item = (String, String)>,
-) -> Result<Vec<(K, String)>, StoreError> {
-    let known = |(name, value): (String, String)| {
-        let key = name.starts_with(first_word).then(|| name.to_ascii_lowercase().parse().ok())?;
-        Some((key?, value))
-    };
-    let mut settings: Vec<(K, String)> = environment.into_iter().filter_map(known).collect();
-    for (key, value) in options {
-        let wrong = |_| StoreError::Option { scheme: scheme.to_owned(), key: key.clone() };
-        settings.push((key.to_ascii_lowercase().parse().map_err(wrong)?, value.clone()));
-    }
-    allow_plain_http(&mut settings);
-    Ok(settings)
-}
-
-/// An `http://` endpoint is intentional, but the client would refuse it without `allow_http`. An explicit `allow_http`
-/// takes precedence.
-fn allow_plain_http<K: std::str::FromStr + PartialEq>(settings: &mut Vec<(K, String)>) {
-    let Ok(allow_http) = "allow_http".parse::<K>() else { return };
-    let last = |wanted: &K| settings.iter().rfind(|(key, _)| key == wanted).map(|(_, value)| value.as_str());
-    let mut addresses = ADDRESSES.iter().filter_map(|name| name.parse::<K>().ok());
-    let is_plain = addresses.any(|key| last(&key).is_some_and(is_plain_http));
-    if is_plain && last(&allow_http).is_none() {
-        settings.push((allow_http, "true".to_owned()));
-    }
-}
-
-fn is_plain_http(address: &str) -> bool {
-    address.get(..7).is_some_and(|scheme| scheme.eq_ignore_ascii_case("http://"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -312,31 +304,6 @@ mod tests {
         assert_eq!(local.folder, Some(path.canonicalize().unwrap()));
     }
 
-    /// Guarantees: an `http://` endpoint works as documented, and an explicit `allow_http` is respected.
-    #[test]
-    fn an_endpoint_of_http_implies_that_http_is_allowed() {
-        let s3 = |options: &[(&str, &str)], environment: &[(&str, &str)]| -> Vec<(AmazonS3ConfigKey, String)> {
-            let owned = |pairs: &[(&str, &str)]| -> Vec<(String, String)> {
-                pairs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
-            };
-            settings("s3", "AWS_", &owned(options), owned(environment)).unwrap()
-        };
-        let allow: AmazonS3ConfigKey = "allow_http".parse().unwrap();
-        let allows = |settings: &[(AmazonS3ConfigKey, String)]| {
-            settings.iter().rfind(|(key, _)| *key == allow).map(|(_, value)| value.clone())
-        };
-        let yes = Some("true".to_owned());
-        assert_eq!(allows(&s3(&[("endpoint", "http://127.0.0.1:9000")], &[])), yes);
-        assert_eq!(allows(&s3(&[("aws_endpoint", "HTTP://h")], &[])), yes);
-        assert_eq!(allows(&s3(&[], &[("AWS_ENDPOINT_URL", "http://h")])), yes);
-        assert_eq!(allows(&s3(&[("endpoint", "https://h")], &[("AWS_ENDPOINT", "http://h")])), None);
-        assert_eq!(allows(&s3(&[("endpoint", "https://h")], &[])), None);
-        assert_eq!(allows(&s3(&[("endpoint", "http://h"), ("allow_http", "false")], &[])), Some("false".to_owned()));
-        for (scheme, key) in [("gs", "base_url"), ("az", "endpoint")] {
-            assert!(usual_options(&format!("{scheme}://x")).contains(&key));
-        }
-    }
-
     #[test]
     fn what_cannot_be_opened_says_why() {
         for (url, options, said) in [
@@ -359,6 +326,7 @@ mod tests {
                 check_option(url, option).unwrap();
             }
         }
+        assert!(usual_options("gs://b").contains(&"base_url") && usual_options("az://c").contains(&"endpoint"));
     }
 
     /// The faults found, as `option: message`.
