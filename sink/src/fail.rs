@@ -1,4 +1,5 @@
 //! For tests: a wrapper that injects failures, and a sink that keeps its batches in memory.
+use crate::set_aside::Redelivery;
 use crate::{Batch, Next, Receipt, Role, Sink, SinkError};
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, VecDeque};
@@ -63,6 +64,10 @@ impl<S: Sink> Sink for Fail<S> {
 
     fn probe(&mut self) -> BoxFuture<'_, Result<(), SinkError>> {
         self.inner.probe()
+    }
+
+    fn redeliver<'a>(&'a mut self, listener: &'a str) -> BoxFuture<'a, Result<Vec<Redelivery>, SinkError>> {
+        self.inner.redeliver(listener)
     }
 }
 

@@ -10,13 +10,14 @@ pub mod http;
 pub mod kafka;
 pub mod parquet;
 pub mod probe;
-mod set_aside;
+pub mod set_aside;
 pub mod store;
 
 use arrow::array::RecordBatch;
 use futures::future::BoxFuture;
 use metlog_schemas::table::{Table, TableMap};
 use metlog_schemas::window::Window;
+use set_aside::Redelivery;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,6 +124,10 @@ pub trait Sink: Send {
     fn probe(&mut self) -> BoxFuture<'_, Result<(), SinkError>> {
         Box::pin(std::future::ready(Ok(())))
     }
+    /// Sends the documents that this sink set aside for `listener` again, and removes those that are delivered.
+    fn redeliver<'a>(&'a mut self, _listener: &'a str) -> BoxFuture<'a, Result<Vec<Redelivery>, SinkError>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
 }
 
 impl<S: Sink + ?Sized> Sink for Box<S> {
@@ -141,4 +146,15 @@ impl<S: Sink + ?Sized> Sink for Box<S> {
     fn probe(&mut self) -> BoxFuture<'_, Result<(), SinkError>> {
         (**self).probe()
     }
+
+    fn redeliver<'a>(&'a mut self, listener: &'a str) -> BoxFuture<'a, Result<Vec<Redelivery>, SinkError>> {
+        (**self).redeliver(listener)
+    }
+}
+
+/// Runs blocking work off the runtime's threads.
+async fn in_background<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, SinkError> + Send + 'static,
+) -> Result<T, SinkError> {
+    tokio::task::spawn_blocking(work).await.map_err(SinkError::retry)?
 }

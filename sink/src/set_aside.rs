@@ -1,11 +1,12 @@
 //! The folder of documents that a destination cannot take: `<id>.<extension>` and, beside it, `<id>.reason.txt`.
+use crate::SinkError;
 use std::fs::File;
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-/// Lays a document down, synced to the disk, since the journal forgets it afterwards. The same document again
+/// Writes a document, synced to the disk, since the journal forgets it afterwards. The same document again
 /// replaces itself.
-pub fn set_aside(folder: &Path, id: &str, extension: &str, body: &[u8], reason: &str) -> io::Result<()> {
+pub(crate) fn set_aside(folder: &Path, id: &str, extension: &str, body: &[u8], reason: &str) -> io::Result<()> {
     std::fs::create_dir_all(folder)?;
     for (name, bytes) in [(format!("{id}.reason.txt"), reason.as_bytes()), (format!("{id}.{extension}"), body)] {
         let unfinished = folder.join(format!(".{name}.part"));
@@ -15,4 +16,53 @@ pub fn set_aside(folder: &Path, id: &str, extension: &str, body: &[u8], reason: 
         std::fs::rename(unfinished, folder.join(name))?;
     }
     File::open(folder)?.sync_all()
+}
+
+/// The documents in a directory and its subdirectories. A directory that does not exist has none.
+fn documents(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = match std::fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut found = Vec::new();
+    for entry in entries {
+        let path = entry?.path();
+        if path.is_dir() {
+            found.extend(documents(&path)?);
+        } else if path.extension().is_some_and(|extension| extension == "json" || extension == "arrows") {
+            found.push(path);
+        }
+    }
+    Ok(found)
+}
+
+/// The outcome of sending one document again.
+#[derive(Debug, Clone)]
+pub struct Redelivery {
+    /// The document.
+    pub file: PathBuf,
+    /// How many rows were delivered, or why the document is still set aside.
+    pub result: Result<u64, SinkError>,
+}
+
+impl Redelivery {
+    /// Removes the document if it was delivered.
+    pub(crate) fn finish(file: PathBuf, result: Result<u64, SinkError>) -> Redelivery {
+        let remove = |rows| {
+            let kept = |error| SinkError::retry(format!("it was delivered, but cannot be removed: {error}"));
+            std::fs::remove_file(&file).map_err(kept)?;
+            // A reason without its document is never read.
+            let _ = std::fs::remove_file(file.with_extension("reason.txt"));
+            Ok(rows)
+        };
+        Redelivery { result: result.and_then(remove), file }
+    }
+}
+
+/// All documents of a sink, sorted by name.
+pub(crate) fn to_redeliver(directory: &Path) -> Result<Vec<PathBuf>, SinkError> {
+    let unreadable = |error| SinkError::retry(format!("{}: {error}", directory.display()));
+    let mut files = documents(directory).map_err(unreadable)?;
+    files.sort();
+    Ok(files)
 }

@@ -91,6 +91,12 @@ impl UrlTemplate {
         }
     }
 
+    /// The template with `{listener}` filled in, whatever name the batches have.
+    #[must_use]
+    pub fn with_listener(&self, name: &str) -> UrlTemplate {
+        UrlTemplate(self.0.replace("{listener}", &escaped(name)))
+    }
+
     /// True if documents are split by type.
     pub(super) fn has_type(&self) -> bool {
         self.0.contains("{type}")
@@ -147,6 +153,7 @@ mod tests {
             url("a/b?c#d%é", "{uuid}"),
             format!("http://h:1/submit/a%2Fb%3Fc%23d%25%C3%A9/%7Buuid%7D/{nil}?by=l_1")
         );
+        assert!(template.with_listener("web").fill(nil, "", "", "web.1").ends_with("?by=web"));
         let parsed = Url::parse(&url("../../x", "\\..\\")).unwrap();
         assert_eq!(parsed.path().split('/').count(), 5, "{parsed}");
     }

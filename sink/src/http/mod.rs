@@ -5,8 +5,8 @@
 //! |---|---|
 //! | 2xx | delivered |
 //! | 413 | sent again as two halves; a single message is set aside |
-//! | 401, 407, 408, 425, 429, 3xx, 5xx, none | an error to retry, not before `Retry-After` |
-//! | any other | set aside on disk, with the server's response |
+//! | 400, 409, 410, 414, 422, 451 | set aside on disk, with the server's response |
+//! | any other, or none | an error to retry, not before `Retry-After` |
 //!
 //! The probe is an OPTIONS request, with the same headers and token.
 //!
@@ -16,13 +16,14 @@
 pub mod config;
 mod documents;
 mod post;
+mod redeliver;
 #[cfg(test)]
 mod tests;
 
 pub use config::{Config, UrlTemplate};
 pub use post::header;
 
-use crate::set_aside::set_aside;
+use crate::set_aside::{Redelivery, set_aside};
 use crate::{Batch, Receipt, Sink, SinkError};
 use documents::{Columns, Document, body, documents, uuid};
 use futures::future::{BoxFuture, join_all};
@@ -150,5 +151,9 @@ impl Sink for Http {
         let url = self.config.url.fill(Uuid::nil(), "", "", "");
         let poster = &self.poster;
         Box::pin(async move { poster.probe(&url).await })
+    }
+
+    fn redeliver<'a>(&'a mut self, listener: &'a str) -> BoxFuture<'a, Result<Vec<Redelivery>, SinkError>> {
+        Box::pin(redeliver::redeliver(&self.config, &self.poster, listener))
     }
 }

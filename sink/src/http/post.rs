@@ -108,18 +108,19 @@ impl Poster {
     }
 }
 
-/// What a status means. 401, 407 and redirects are for the operator to fix and not the document's fault; the batch waits.
+/// What a status means. Only those that blame the document are permanent. Gateways also send 403, 404, 405 and others for
+/// an expired token or during a deployment, so with those the batch waits.
 async fn judge(url: &str, response: Response) -> Result<Answer, SinkError> {
     let status = response.status();
     match status {
         _ if status.is_success() => Ok(Answer::Taken),
         StatusCode::PAYLOAD_TOO_LARGE => Ok(Answer::TooLarge),
-        StatusCode::UNAUTHORIZED
-        | StatusCode::PROXY_AUTHENTICATION_REQUIRED
-        | StatusCode::REQUEST_TIMEOUT
-        | StatusCode::TOO_EARLY
-        | StatusCode::TOO_MANY_REQUESTS => Err(later(url, &response)),
-        _ if status.is_client_error() => {
+        StatusCode::BAD_REQUEST
+        | StatusCode::CONFLICT
+        | StatusCode::GONE
+        | StatusCode::URI_TOO_LONG
+        | StatusCode::UNPROCESSABLE_ENTITY
+        | StatusCode::UNAVAILABLE_FOR_LEGAL_REASONS => {
             let said = response.text().await.unwrap_or_default();
             let said: String = said.chars().take(REFUSAL_CHARS_MAX).collect();
             Ok(Answer::Refused(format!("{url}: {status}: {said}")))

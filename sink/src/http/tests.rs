@@ -233,10 +233,10 @@ async fn check_status(status: u16, after: &'static str, expected: Result<Receipt
 #[tokio::test]
 async fn each_status_has_its_meaning() {
     let one_refused = Ok(Receipt { written: 4, set_aside: 2 });
-    for status in [400, 403, 404, 409, 422] {
+    for status in [400, 409, 410, 414, 422, 451] {
         check_status(status, "", one_refused).await;
     }
-    for status in [301, 307, 401, 407, 408, 425, 500, 502, 504] {
+    for status in [301, 307, 401, 403, 404, 405, 407, 408, 415, 421, 425, 499, 500, 502, 504] {
         check_status(status, "", Err(Next::Retry(None))).await;
     }
     let seconds = |seconds| Err(Next::Retry(Some(Duration::from_secs(seconds))));
@@ -244,6 +244,28 @@ async fn each_status_has_its_meaning() {
     check_status(503, "120", seconds(120)).await;
     check_status(503, "Wed, 21 Oct 2015 07:28:00 GMT", seconds(0)).await;
     check_status(503, "soon", Err(Next::Retry(None))).await;
+}
+
+#[tokio::test]
+async fn set_aside_documents_are_redelivered_under_their_uuids() {
+    let batch = sample_batch().unwrap();
+    let reference = Server::new(Receiver::default());
+    reference.sink().write(&batch).await.unwrap();
+    let (web, other) = ("payload \"0\"\n", "payload \"5\"\n");
+    let payload_answers = Mutex::new(vec![(web, 400, ""), (other, 422, "")]);
+    let server = Server::new(Receiver { payload_answers, ..Receiver::default() });
+    assert_eq!(server.sink().write(&batch).await.unwrap().set_aside, 6);
+    let redeliver = async |answers| {
+        *server.receiver.payload_answers.lock().unwrap() = answers;
+        let outcomes = server.sink().redeliver(&batch.listener).await.unwrap();
+        let delivered = outcomes.iter().flat_map(|outcome| outcome.result.as_ref()).sum::<u64>();
+        (outcomes.len(), delivered, server.set_aside().len())
+    };
+    assert_eq!(redeliver(vec![(web, 400, ""), (other, 503, "")]).await, (2, 0, 2));
+    assert_eq!(redeliver(vec![(other, 404, "")]).await, (2, 2, 1));
+    assert_eq!(redeliver(Vec::new()).await, (1, 4, 0));
+    assert_eq!(server.contents().await, reference.contents().await);
+    assert_eq!(std::fs::read_dir(server.folder.path().join("refused")).unwrap().count(), 0);
 }
 
 #[test]

@@ -56,6 +56,13 @@ pub enum Format {
     TraceReport,
 }
 
+impl Format {
+    /// The extension of a record's file when it is set aside.
+    pub fn extension(self) -> &'static str {
+        if self == Format::Arrow { "arrows" } else { "json" }
+    }
+}
+
 /// One table that goes to one topic.
 #[derive(Debug, Clone)]
 pub struct Topic {

@@ -6,11 +6,12 @@ mod connection;
 mod progress;
 mod properties;
 mod records;
+mod redeliver;
 
 pub use properties::check_property;
 
-use super::{Config, Format, Topic};
-use crate::set_aside::set_aside;
+use super::{Config, Topic};
+use crate::set_aside::{Redelivery, set_aside};
 use crate::{Batch, Receipt, Sink, SinkError};
 use connection::Connection;
 use futures::future::BoxFuture;
@@ -71,6 +72,11 @@ impl Sink for Kafka {
     fn probe(&mut self) -> BoxFuture<'_, Result<(), SinkError>> {
         Box::pin(self.call(|worker| Connection::probe(&worker.config)))
     }
+
+    fn redeliver<'a>(&'a mut self, listener: &'a str) -> BoxFuture<'a, Result<Vec<Redelivery>, SinkError>> {
+        let listener = listener.to_owned();
+        Box::pin(self.call(move |worker| worker.redeliver(&listener)))
+    }
 }
 
 struct Worker {
@@ -124,8 +130,8 @@ fn deliver(
         for record in records.by_ref().take(TRANSACTION_RECORDS) {
             let record = record.map_err(|error| SinkError::set_aside(format!("topic {}: {error}", topic.name)))?;
             let id = format!("{}-{}-{}", batch.listener, batch.segment, position.rows);
-            if record.bytes() > config.record_bytes {
-                keep(config, topic, &id, &record)?;
+            if let Err(error) = check_size(config, &record) {
+                keep(config, topic, &id, &record, &error.message)?;
                 position.set_aside += record.rows;
             } else {
                 connection.send(&topic.name, &id, &record)?;
@@ -143,12 +149,17 @@ fn deliver(
     Ok(position)
 }
 
+fn check_size(config: &Config, record: &Record) -> Result<(), SinkError> {
+    match record.bytes() {
+        bytes if bytes <= config.record_bytes => Ok(()),
+        bytes => Err(SinkError::set_aside(format!("needs {bytes} bytes, but record_bytes is {}", config.record_bytes))),
+    }
+}
+
 /// Writes a record that is too large to disk, so that it does not block the rows after it.
-fn keep(config: &Config, topic: &Topic, id: &str, record: &Record) -> Result<(), SinkError> {
+fn keep(config: &Config, topic: &Topic, id: &str, record: &Record, reason: &str) -> Result<(), SinkError> {
     let folder = config.set_aside.join(&topic.name);
-    let reason = format!("needs {} bytes, but record_bytes is {}", record.bytes(), config.record_bytes);
     tracing::warn!("kafka: row {id} is set aside in {}: it {reason}", folder.display());
-    let extension = if topic.format == Format::Arrow { "arrows" } else { "json" };
-    set_aside(&folder, id, extension, &record.value, &reason)
+    set_aside(&folder, id, topic.format.extension(), &record.value, reason)
         .map_err(|error| SinkError::retry(format!("{}: {error}", folder.display())))
 }

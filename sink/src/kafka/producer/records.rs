@@ -27,6 +27,24 @@ pub struct Record {
 }
 
 impl Record {
+    /// The record of one row, from its value alone: only that is kept when it is set aside.
+    pub fn restore(topic: &Topic, listener: &str, value: Vec<u8>) -> Result<Record, ArrowError> {
+        let key = match topic.format {
+            Format::Arrow => Some(listener.to_owned()),
+            Format::Json => {
+                let mut reader = arrow::json::ReaderBuilder::new(topic.table.schema()).build(&value[..])?;
+                let rows = reader.next().ok_or_else(|| ArrowError::JsonError("it has no row".to_owned()))??;
+                keys(&rows, &topic.key)?.pop().flatten()
+            }
+            Format::TraceReport => {
+                let report: Value = serde_json::from_slice(&value).map_err(|e| ArrowError::JsonError(e.to_string()))?;
+                let pair = report["fromHostAddr"].as_str().zip(report["toHostAddr"].as_str());
+                pair.filter(|_| !topic.key.is_empty()).map(|(source, target)| format!("{source}/{target}"))
+            }
+        };
+        Ok(Record { key, value, rows: 1 })
+    }
+
     /// An upper bound of its size at the broker.
     pub fn bytes(&self) -> usize {
         self.key.as_ref().map_or(0, String::len) + self.value.len() + FRAMING_BYTES
