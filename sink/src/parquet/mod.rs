@@ -11,6 +11,7 @@ mod encode;
 mod layout;
 mod objects;
 mod order;
+mod owner;
 mod probe;
 mod put;
 mod summaries;
@@ -20,14 +21,16 @@ mod traces;
 mod write;
 
 pub use config::Config;
+pub use owner::Owner;
 
 use crate::store::Store;
-use crate::{Batch, Receipt, Role, Sink, SinkError};
+use crate::{Batch, Receipt, Role, Sink, SinkError, in_background};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use metlog_schemas::object_path::Partition;
 use metlog_schemas::table::Table;
 use objects::OrderedRows;
+use probe::Probe;
 use put::ObjectWriter;
 use std::sync::Arc;
 
@@ -36,17 +39,43 @@ use std::sync::Arc;
 pub struct Parquet {
     config: Config,
     writer: ObjectWriter,
+    owner: Option<Owner>,
+    probe: Probe,
+    index: traces::Merger,
     has_introduced: bool,
 }
 
 impl Parquet {
     /// Writes under `store`.
     pub fn new(config: Config, store: Store) -> Parquet {
-        Parquet { writer: ObjectWriter::new(store, config.put_timeout), config, has_introduced: false }
+        Parquet {
+            writer: ObjectWriter::new(store, config.put_timeout),
+            config,
+            owner: None,
+            probe: Probe::new(&format!("{:016x}", rand::random::<u64>())),
+            index: traces::Merger::default(),
+            has_introduced: false,
+        }
+    }
+
+    /// Stores nothing while the name of `owner` may be another listener's. Batches must carry that name.
+    #[must_use]
+    pub fn owned_by(self, owner: Owner) -> Parquet {
+        Parquet { probe: Probe::new(owner.name()), owner: Some(owner), ..self }
+    }
+
+    async fn confirm_owner(&mut self) -> Result<(), SinkError> {
+        match &mut self.owner {
+            Some(owner) => owner.confirm(&self.writer).await,
+            None => Ok(()),
+        }
     }
 
     async fn write_all(&mut self, batch: &Batch) -> Result<Receipt, SinkError> {
         let receipt = Receipt { written: batch.fact_rows() + batch.value_count(), set_aside: 0 };
+        if Table::ALL.into_iter().any(|table| batch.row_count(table) > 0) {
+            self.confirm_owner().await?;
+        }
         let shared = Arc::new(batch.clone());
         let ordered = in_background({
             let batch = shared.clone();
@@ -65,9 +94,10 @@ impl Parquet {
             }
             // The index is written after the objects, so everything it refers to exists.
             let (batch, config) = (shared.clone(), self.config.clone());
-            if let Some((key, bytes)) = in_background(move || traces::of_batch(&rows, &batch, &config)).await? {
-                self.writer.put(&key, bytes).await?;
-                self.merge_index(&shared.listener).await;
+            if let Some((path, bytes)) = in_background(move || traces::of_batch(&rows, &batch, &config)).await? {
+                let size = bytes.len() as u64;
+                self.writer.put(&path.key(), bytes).await?;
+                self.index.merge_after(path, size, &self.writer, &self.config).await;
             }
         }
         self.put_summaries(shared).await?;
@@ -87,22 +117,6 @@ impl Parquet {
             self.writer.put(&key, bytes).await?;
         }
         Ok(())
-    }
-
-    /// Keeps the number of index objects low. A failure loses nothing, so it is not an error.
-    async fn merge_index(&mut self, listener: &str) {
-        loop {
-            let merging = traces::merge(&self.writer, listener, &self.config);
-            let late = |_| SinkError::retry(format!("not merged within {:?}", self.config.put_timeout));
-            match tokio::time::timeout(self.config.put_timeout, merging).await.map_err(late).flatten() {
-                Ok(true) => (),
-                Ok(false) => return,
-                Err(error) => {
-                    tracing::warn!("parquet: cannot merge trace index objects yet: {error}");
-                    return;
-                }
-            }
-        }
     }
 
     /// Once per process: tables without stored objects get an object without rows. Nothing is lost if that fails, so it
@@ -136,12 +150,6 @@ fn encode(rows: &OrderedRows, at: usize, batch: &Batch, config: &Config) -> Resu
     Ok(encoded.map(|(path, bytes)| (path.key(), bytes)))
 }
 
-async fn in_background<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, SinkError> + Send + 'static,
-) -> Result<T, SinkError> {
-    tokio::task::spawn_blocking(work).await.map_err(SinkError::retry)?
-}
-
 /// Encodes a batch, discards the bytes and returns their count, for the benchmark.
 ///
 /// # Errors
@@ -171,6 +179,9 @@ impl Sink for Parquet {
     }
 
     fn probe(&mut self) -> BoxFuture<'_, Result<(), SinkError>> {
-        Box::pin(self.writer.probe())
+        Box::pin(async {
+            self.probe.run(&self.writer).await?;
+            self.confirm_owner().await
+        })
     }
 }

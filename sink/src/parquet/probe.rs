@@ -14,22 +14,37 @@ const FOLDER: &str = "_probe";
 /// The content of such an object, for anyone who finds one.
 const CONTENT: &[u8] = b"Written by metlog to test this store. It can be deleted.\n";
 
-impl ObjectWriter {
+/// One sink's check. It always uses the same key, so a store that permits no deletes keeps one object.
+#[derive(Debug)]
+pub struct Probe {
+    key: String,
+    /// The last check failed only to delete. Writing again would add a version in a versioned bucket.
+    is_left_over: bool,
+}
+
+impl Probe {
+    /// No two sinks that run at the same time may have the same `name`.
+    pub fn new(name: &str) -> Probe {
+        Probe { key: format!("{FOLDER}/{name}"), is_left_over: false }
+    }
+
     /// Puts an object, lists and reads it, and deletes it.
     ///
     /// # Errors
     /// The operation that failed, with the store's message.
-    pub async fn probe(&self) -> Result<(), SinkError> {
-        // Several listeners may check the same store at the same time.
-        let name = format!("{:016x}", rand::random::<u64>());
-        let key = format!("{FOLDER}/{name}");
-        self.put(&key, Bytes::from_static(CONTENT)).await.map_err(|error| refused("written", error.message))?;
-        let store = self.store();
-        let folder = Path::from_iter(store.prefix.parts().chain([FOLDER.into()]));
-        let path = Path::from_iter(folder.parts().chain([name.into()]));
-        let found = find(&*store.objects, &folder, &path).await;
+    pub async fn run(&mut self, writer: &ObjectWriter) -> Result<(), SinkError> {
+        let store = writer.store();
+        let path = store.path(&self.key);
+        let mut found = Ok(());
+        if !self.is_left_over {
+            let written = writer.put(&self.key, Bytes::from_static(CONTENT)).await;
+            written.map_err(|error| refused("written", error.message))?;
+            found = find(&*store.objects, &store.path(FOLDER), &path).await;
+        }
         // Delete it even if it could not be read, so that nothing is left behind.
-        let deleted = store.objects.delete(&path).await.map_err(|error| refused("deleted", error));
+        self.is_left_over = found.is_ok();
+        let deleted = writer.delete(&self.key).await.map_err(|error| refused("deleted", error));
+        self.is_left_over &= deleted.is_err();
         if let Some(warehouse) = &store.folder {
             let folder = warehouse.join(FOLDER);
             // It stays if another listener has an object in it.

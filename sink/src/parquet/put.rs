@@ -6,8 +6,9 @@ use crate::SinkError;
 use crate::store::Store;
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::try_join_all;
 use object_store::path::Path;
-use object_store::{Error, ObjectStore, ObjectStoreExt, WriteMultipart};
+use object_store::{Error, MultipartUpload, ObjectStore, ObjectStoreExt};
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -34,8 +35,7 @@ impl ObjectWriter {
 
     /// True if a warehouse folder contains anything.
     pub async fn has_any(&self, folder: &str) -> Result<bool, SinkError> {
-        let path = Path::from_iter(self.store.prefix.parts().chain(Path::from(folder).parts()));
-        let mut listed = self.store.objects.list(Some(&path));
+        let mut listed = self.store.objects.list(Some(&self.store.path(folder)));
         let first = tokio::time::timeout(self.timeout, listed.next());
         match first.await {
             Ok(Some(Err(error))) => Err(sink_error(error)),
@@ -49,15 +49,25 @@ impl ObjectWriter {
         &self.store
     }
 
+    /// The time limit for one object.
+    pub fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    /// Deletes the object at `key` in the warehouse, if there is one.
+    pub async fn delete(&self, key: &str) -> Result<(), Error> {
+        match self.store.objects.delete(&self.store.path(key)).await {
+            Err(Error::NotFound { .. }) => Ok(()),
+            deleted => deleted,
+        }
+    }
+
     /// Puts `bytes` at `key` in the warehouse, replacing any existing object.
     pub async fn put(&self, key: &str, bytes: Bytes) -> Result<(), SinkError> {
         let put = async {
             match &self.store.folder {
                 Some(folder) => self.put_file(folder.join(key), bytes).await,
-                None => {
-                    let path = Path::from_iter(self.store.prefix.parts().chain(Path::from(key).parts()));
-                    put_object(self.store.objects.as_ref(), &path, bytes).await.map_err(sink_error)
-                }
+                None => put_object(self.store.objects.as_ref(), &self.store.path(key), bytes).await.map_err(sink_error),
             }
         };
         let late = |_| SinkError::retry(format!("not written within {:?}", self.timeout));
@@ -86,9 +96,28 @@ async fn put_object(store: &dyn ObjectStore, path: &Path, bytes: Bytes) -> Resul
     if bytes.len() <= PART_BYTES {
         return store.put(path, bytes.into()).await.map(|_| ());
     }
-    let mut write = WriteMultipart::new_with_chunk_size(store.put_multipart(path).await?, PART_BYTES);
-    write.put(bytes);
-    write.finish().await.map(|_| ())
+    let mut unfinished = Unfinished(None);
+    let upload = unfinished.0.insert(store.put_multipart(path).await?);
+    let part = |start: usize| bytes.slice(start..bytes.len().min(start + PART_BYTES));
+    try_join_all((0..bytes.len()).step_by(PART_BYTES).map(|start| upload.put_part(part(start).into()))).await?;
+    upload.complete().await?;
+    unfinished.0 = None;
+    Ok(())
+}
+
+/// Aborts an upload that failed, timed out or was cancelled. The store would otherwise keep its parts and charge for them.
+struct Unfinished(Option<Box<dyn MultipartUpload>>);
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        if let (Some(mut upload), Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current()) {
+            runtime.spawn(async move {
+                if let Err(error) = upload.abort().await {
+                    tracing::warn!("parquet: cannot abort a failed upload, so its parts remain: {error}");
+                }
+            });
+        }
+    }
 }
 
 /// Errors are temporary by default: a store that is down, misconfigured or full recovers once someone fixes it, and the

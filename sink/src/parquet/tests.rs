@@ -1,4 +1,6 @@
 //! The Parquet sink's output, read back with a separate reader.
+pub(super) mod faulty;
+mod permissions;
 mod random;
 mod strays;
 mod summaries;

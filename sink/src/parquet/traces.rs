@@ -16,7 +16,6 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use metlog_schemas::table::Table;
 use metlog_schemas::trace_index::{FOLDER, IndexPath, UNKNOWN_HOUR, current, schema, to_merge};
-use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_reader::{ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder};
@@ -25,8 +24,10 @@ use parquet::errors::ParquetError;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BinaryHeap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
 
 /// The column name in both `spans` and the index.
 const TRACE_ID: &str = "trace_id";
@@ -36,6 +37,12 @@ const PAGE_ROWS: usize = 2 * 1024;
 const YOUNG_PAGE_ROWS: [usize; 2] = [512, 1024];
 /// Rows written at a time.
 const WRITTEN_ROWS: usize = 8 * 1024;
+/// Deletes after one batch: more than merging needs, so that a backlog shrinks.
+const DELETES_MAX: usize = 64;
+/// The time limit for one delete.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How many undeleted objects are remembered. The next listing finds the others.
+const OBSOLETE_MAX: usize = 10_000;
 
 /// A trace, and the segment and hour of one object with its spans.
 type Entry = (Id, i64, i64);
@@ -56,7 +63,7 @@ pub(super) fn of_batch(
     rows: &OrderedRows,
     batch: &Batch,
     config: &Config,
-) -> Result<Option<(String, Bytes)>, SinkError> {
+) -> Result<Option<(IndexPath, Bytes)>, SinkError> {
     if rows.table() != Table::Spans {
         return Ok(None);
     }
@@ -74,7 +81,7 @@ pub(super) fn of_batch(
         found.dedup();
         object(found.into_iter().map(|(id, hour)| Ok((id, segment, hour))), 0, config)
     };
-    Ok(Some((path.key(), written().map_err(SinkError::set_aside)?)))
+    Ok(Some((path, written().map_err(SinkError::set_aside)?)))
 }
 
 /// An index object with these sorted entries.
@@ -120,45 +127,89 @@ fn writer(level: u32, config: &Config) -> Result<ArrowWriter<Vec<u8>>, ParquetEr
     ArrowWriter::try_new(Vec::new(), schema().clone(), Some(properties.build()))
 }
 
-/// Merges a listener's eligible objects. Returns `true` if there may be more.
-pub(super) async fn merge(destination: &ObjectWriter, listener: &str, config: &Config) -> Result<bool, SinkError> {
-    let store = destination.store();
-    let folder = Path::from_iter(store.prefix.parts().chain(Path::from(FOLDER).parts()));
-    let listed: Vec<_> = store.objects.list(Some(&folder)).try_collect().await.map_err(SinkError::retry)?;
-    let parsed = listed.into_iter().filter_map(|meta| {
-        let name = meta.location.filename()?.to_owned();
-        let path = IndexPath::parse(&format!("{FOLDER}/{name}")).filter(|path| path.listener == listener)?;
-        Some((path, meta.size))
-    });
-    let (objects, left_behind) = current(parsed.collect(), |(path, _)| path);
-    for (path, _) in left_behind {
-        delete(store.objects.as_ref(), &folder, &path).await;
-    }
-    let Some((inputs, merged)) = to_merge(&objects) else { return Ok(false) };
-    let mut bytes = Vec::with_capacity(inputs.len());
-    for input in &inputs {
-        let object = store.objects.get(&place(&folder, input)).await.map_err(SinkError::retry)?;
-        bytes.push(object.bytes().await.map_err(SinkError::retry)?);
-    }
-    let (level, config) = (merged.level, config.clone());
-    let merging = in_background(move || merged_bytes(bytes, level, &config).map_err(SinkError::retry));
-    destination.put(&merged.key(), merging.await?).await?;
-    for input in &inputs {
-        delete(store.objects.as_ref(), &folder, input).await;
-    }
-    Ok(true)
+/// Keeps the number of a listener's index objects low.
+///
+/// Where deletes fail, the directory grows with every batch. So while any are outstanding, it is not listed again: this sink
+/// is the only one to add objects under its name, and keeps count of them here.
+#[derive(Debug, Default)]
+pub(super) struct Merger {
+    /// The objects that readers use, with their sizes.
+    current: Vec<(IndexPath, u64)>,
+    /// Objects that a merged one covers. Readers skip them, so a failed delete only means more names to list.
+    obsolete: VecDeque<IndexPath>,
+    has_warned: bool,
 }
 
-fn place(folder: &Path, path: &IndexPath) -> Path {
-    let key = path.key();
-    folder.clone().join(key.rsplit('/').next().unwrap_or_default())
-}
+impl Merger {
+    /// Merges what is due now that `written` exists. A failure loses nothing, so it is not an error.
+    pub async fn merge_after(&mut self, written: IndexPath, size: u64, destination: &ObjectWriter, config: &Config) {
+        let late = |_| SinkError::retry(format!("not merged within {:?}", config.put_timeout));
+        let merging = timeout(config.put_timeout, self.merge(written, size, destination, config));
+        if let Err(error) = merging.await.map_err(late).flatten() {
+            tracing::warn!("parquet: cannot merge trace index objects yet: {error}");
+            self.current.clear();
+        }
+        self.obsolete.truncate(OBSOLETE_MAX);
+        self.delete_obsolete(destination).await;
+    }
 
-/// Readers skip merged objects, so a failed delete only means more names to list.
-async fn delete(store: &dyn ObjectStore, folder: &Path, path: &IndexPath) {
-    match store.delete(&place(folder, path)).await {
-        Ok(()) | Err(object_store::Error::NotFound { .. }) => (),
-        Err(error) => tracing::debug!("parquet: cannot delete {}: {error}", path.key()),
+    async fn merge(
+        &mut self,
+        written: IndexPath,
+        size: u64,
+        destination: &ObjectWriter,
+        config: &Config,
+    ) -> Result<(), SinkError> {
+        let store = destination.store();
+        let mut objects = std::mem::take(&mut self.current);
+        if self.obsolete.is_empty() || objects.first().is_none_or(|(path, _)| path.listener != written.listener) {
+            let own = |meta: object_store::ObjectMeta| {
+                let path = IndexPath::parse(&format!("{FOLDER}/{}", meta.location.filename()?))?;
+                (path.listener == written.listener).then_some((path, meta.size))
+            };
+            let listing = store.objects.list(Some(&store.path(FOLDER)));
+            let listing = listing.try_filter_map(|meta| std::future::ready(Ok(own(meta))));
+            objects = listing.try_collect().await.map_err(SinkError::retry)?;
+            self.obsolete.clear();
+        } else {
+            objects.retain(|(path, _)| *path != written);
+            objects.push((written, size));
+        }
+        loop {
+            let covered;
+            (objects, covered) = current(objects, |(path, _)| path);
+            self.obsolete.extend(covered.into_iter().map(|(path, _)| path));
+            let Some((inputs, merged)) = to_merge(&objects) else { break };
+            let mut bytes = Vec::with_capacity(inputs.len());
+            for input in &inputs {
+                let object = store.objects.get(&store.path(&input.key())).await.map_err(SinkError::retry)?;
+                bytes.push(object.bytes().await.map_err(SinkError::retry)?);
+            }
+            let (level, config) = (merged.level, config.clone());
+            let bytes = in_background(move || merged_bytes(bytes, level, &config).map_err(SinkError::retry)).await?;
+            let size = bytes.len() as u64;
+            destination.put(&merged.key(), bytes).await?;
+            objects.push((merged, size));
+        }
+        self.current = objects;
+        Ok(())
+    }
+
+    /// Stops at the first failure. That object goes last, so that it cannot hold up the others.
+    async fn delete_obsolete(&mut self, destination: &ObjectWriter) {
+        for _ in 0..DELETES_MAX {
+            let Some(path) = self.obsolete.pop_front() else { return };
+            let error = match timeout(DELETE_TIMEOUT, destination.delete(&path.key())).await {
+                Ok(Ok(())) => continue,
+                Ok(Err(error)) => error.to_string(),
+                Err(_) => format!("no response within {DELETE_TIMEOUT:?}"),
+            };
+            if !std::mem::replace(&mut self.has_warned, true) {
+                tracing::warn!("parquet: cannot delete merged index objects, so trace lookups will slow down: {error}");
+            }
+            self.obsolete.push_back(path);
+            return;
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use metlog_schemas::trace_index::{self, IndexPath, MERGED_AT_ONCE};
 use std::collections::BTreeSet;
 
 /// A segment's spans: one trace shared by all segments, across two hours, and two of its own.
-fn spans(segment: u64) -> Batch {
+pub(super) fn spans(segment: u64) -> Batch {
     let mut rows = SpanRows::default();
     rows.resource("otlp");
     let own = u128::from(segment) << 8;
@@ -22,7 +22,7 @@ fn spans(segment: u64) -> Batch {
 }
 
 /// The current index objects and all their rows.
-async fn index_of(store: &InMemory) -> (Vec<IndexPath>, BTreeSet<(String, i64, i64)>) {
+pub(super) async fn index_of(store: &InMemory) -> (Vec<IndexPath>, BTreeSet<(String, i64, i64)>) {
     let listed: Vec<_> = store.list(Some(&Path::from("w/trace_index"))).try_collect().await.unwrap();
     let parse = |location: &Path| IndexPath::parse(location.as_ref().strip_prefix("w/").unwrap()).unwrap();
     let (current, _) = trace_index::current(listed.iter().map(|meta| parse(&meta.location)).collect(), |path| path);
@@ -40,7 +40,7 @@ async fn index_of(store: &InMemory) -> (Vec<IndexPath>, BTreeSet<(String, i64, i
     (current, rows)
 }
 
-fn expected(segments: std::ops::Range<u64>) -> BTreeSet<(String, i64, i64)> {
+pub(super) fn expected(segments: std::ops::Range<u64>) -> BTreeSet<(String, i64, i64)> {
     let of = |segment: u64| {
         let own = u128::from(segment) << 8;
         let rows = [(7, 0), (7, 1), (own + 1, 0), (own + 2, 1)];

@@ -1,0 +1,80 @@
+//! `owner.json` in a data directory: its random ID, and the name that it stores under.
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File, Metadata};
+use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::SystemTime;
+
+const FILE: &str = "owner.json";
+/// Hexadecimal digits of an ID.
+pub const ID_DIGITS: usize = 12;
+
+/// What a data directory knows about its name.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Record {
+    pub id: String,
+    /// The name in its object keys; empty before it has one.
+    pub name: String,
+    /// The warehouse that granted the name. `None` for a name that ends in the ID, or that is not claimed yet.
+    pub warehouse: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Saved {
+    #[serde(flatten)]
+    record: Record,
+    file: FileIdentity,
+}
+
+/// What a copy of a file does not share with its original.
+#[derive(Serialize, Deserialize)]
+struct FileIdentity {
+    inode: u64,
+    created: Option<SystemTime>,
+}
+
+impl FileIdentity {
+    fn new(metadata: &Metadata) -> FileIdentity {
+        FileIdentity { inode: metadata.ino(), created: metadata.created().ok() }
+    }
+
+    /// Some file systems renumber inodes at each mount and some have no creation time, so one alone is not trusted.
+    fn differs_from(&self, other: &FileIdentity) -> bool {
+        self.inode != other.inode && self.created.zip(other.created).is_some_and(|(this, other)| this != other)
+    }
+}
+
+impl Record {
+    /// A record with a new ID.
+    pub fn new(name: String) -> Record {
+        let id = format!("{:0ID_DIGITS$x}", rand::random::<u64>() >> (64 - 4 * ID_DIGITS));
+        Record { id, name, warehouse: None }
+    }
+
+    /// The directory's record, and whether its file is a copy. A damaged record counts as none.
+    pub fn read(data: &Path) -> io::Result<Option<(Record, bool)>> {
+        let path = data.join(FILE);
+        let bytes = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            read => read?,
+        };
+        let is_id = |id: &str| id.len() == ID_DIGITS && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let Some(saved) = serde_json::from_slice::<Saved>(&bytes).ok().filter(|saved| is_id(&saved.record.id)) else {
+            tracing::error!("{} is damaged; the data directory gets a new ID", path.display());
+            return Ok(None);
+        };
+        Ok(Some((saved.record, saved.file.differs_from(&FileIdentity::new(&fs::metadata(&path)?)))))
+    }
+
+    /// Replaces the directory's record, durably.
+    pub fn write(&self, data: &Path) -> io::Result<()> {
+        let unfinished = data.join(format!(".{FILE}.part"));
+        let mut file = File::create(&unfinished)?;
+        let saved = Saved { record: self.clone(), file: FileIdentity::new(&file.metadata()?) };
+        file.write_all(&serde_json::to_vec_pretty(&saved)?)?;
+        file.sync_all()?;
+        fs::rename(unfinished, data.join(FILE))?;
+        File::open(data)?.sync_all()
+    }
+}

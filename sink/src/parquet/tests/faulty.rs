@@ -1,0 +1,164 @@
+//! An in-memory store that logs requests, and fails or stalls those of chosen kinds. It has no conditional writes.
+use crate::store::Store;
+use async_trait::async_trait;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use object_store::memory::InMemory;
+use object_store::path::Path;
+use object_store::{
+    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMode,
+    PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
+};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Request {
+    Put,
+    Get,
+    List,
+    Delete,
+    Part,
+    Complete,
+    Abort,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum Fault {
+    Denied,
+    Unavailable,
+    Stalled,
+}
+
+/// Clones share everything.
+#[derive(Debug, Clone, Default)]
+pub struct Faulty {
+    pub objects: Arc<InMemory>,
+    faults: Arc<Mutex<HashMap<Request, Fault>>>,
+    log: Arc<Mutex<Vec<Request>>>,
+    /// Each request takes up to this many milliseconds.
+    latency_max: u64,
+    random: Arc<Mutex<u64>>,
+}
+
+impl Faulty {
+    /// With seeded random latencies, for a paused clock.
+    pub fn with_latency(seed: u64) -> Faulty {
+        Faulty { latency_max: 50, random: Arc::new(Mutex::new(seed)), ..Faulty::default() }
+    }
+
+    pub fn store(&self) -> Store {
+        Store { objects: Arc::new(self.clone()), prefix: Path::from("w"), folder: None }
+    }
+
+    pub fn fail(&self, request: Request, fault: Fault) {
+        self.faults.lock().unwrap().insert(request, fault);
+    }
+
+    pub fn repair(&self) {
+        self.faults.lock().unwrap().clear();
+    }
+
+    /// How many requests of a kind there were since the last call for that kind.
+    pub fn take_count(&self, request: Request) -> usize {
+        self.log.lock().unwrap().extract_if(.., |logged| *logged == request).count()
+    }
+
+    /// The keys below a directory of the warehouse.
+    pub async fn keys(&self, directory: &str) -> Vec<String> {
+        let listing = self.objects.list(Some(&self.store().path(directory)));
+        listing.map_ok(|object| object.location.to_string()).try_collect().await.unwrap()
+    }
+
+    async fn admit(&self, request: Request) -> Result<()> {
+        self.log.lock().unwrap().push(request);
+        if self.latency_max > 0 {
+            let random = {
+                let mut state = self.random.lock().unwrap();
+                *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+                *state >> 33
+            };
+            tokio::time::sleep(Duration::from_millis(random % self.latency_max)).await;
+        }
+        let fault = self.faults.lock().unwrap().get(&request).copied();
+        match fault {
+            None => Ok(()),
+            Some(Fault::Denied) => Err(Error::PermissionDenied { path: String::new(), source: "denied".into() }),
+            Some(Fault::Unavailable) => Err(Error::Generic { store: "faulty", source: "unavailable".into() }),
+            Some(Fault::Stalled) => std::future::pending().await,
+        }
+    }
+}
+
+impl std::fmt::Display for Faulty {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Faulty({:p})", self.objects)
+    }
+}
+
+#[async_trait]
+impl ObjectStore for Faulty {
+    async fn put_opts(&self, path: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
+        self.admit(Request::Put).await?;
+        self.objects.put_opts(path, payload, PutOptions { mode: PutMode::Overwrite, ..options }).await
+    }
+
+    async fn put_multipart_opts(&self, path: &Path, options: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
+        Ok(Box::new(Upload(self.clone(), self.objects.put_multipart_opts(path, options).await?)))
+    }
+
+    async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
+        self.admit(Request::Get).await?;
+        self.objects.get_opts(path, options).await
+    }
+
+    fn delete_stream(&self, paths: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
+        let store = self.clone();
+        let admitted = paths.and_then(move |path| {
+            let store = store.clone();
+            async move { store.admit(Request::Delete).await.map(|()| path) }
+        });
+        self.objects.delete_stream(admitted.boxed())
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        let (store, prefix) = (self.clone(), prefix.cloned());
+        let listing = async move { store.admit(Request::List).await.map(|()| store.objects.list(prefix.as_ref())) };
+        stream::once(listing).try_flatten().boxed()
+    }
+
+    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
+        self.admit(Request::List).await?;
+        self.objects.list_with_delimiter(prefix).await
+    }
+
+    async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
+        self.admit(Request::Put).await?;
+        self.objects.copy_opts(from, to, options).await
+    }
+}
+
+#[derive(Debug)]
+struct Upload(Faulty, Box<dyn MultipartUpload>);
+
+#[async_trait]
+impl MultipartUpload for Upload {
+    fn put_part(&mut self, data: PutPayload) -> UploadPart {
+        let (store, part) = (self.0.clone(), self.1.put_part(data));
+        Box::pin(async move {
+            store.admit(Request::Part).await?;
+            part.await
+        })
+    }
+
+    async fn complete(&mut self) -> Result<PutResult> {
+        self.0.admit(Request::Complete).await?;
+        self.1.complete().await
+    }
+
+    async fn abort(&mut self) -> Result<()> {
+        self.0.admit(Request::Abort).await?;
+        self.1.abort().await
+    }
+}
