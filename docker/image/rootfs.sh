@@ -12,6 +12,9 @@ install -d -m 1777 /rootfs/tmp
 
 packages=ca-certificates
 cp -L --parents /etc/ssl/certs/ca-certificates.crt /rootfs
+# Kafka's TLS uses OpenSSL, which looks for them here.
+install -d /rootfs/usr/lib/ssl
+ln -s /etc/ssl/certs/ca-certificates.crt /rootfs/usr/lib/ssl/cert.pem
 for library in $(ldd /rootfs/usr/bin/metlog | grep -o '/[^ ]*'); do
     cp -L --parents "$library" /rootfs
     packages="$packages $(dpkg-query --search "*$library" | tail -n 1 | cut -d: -f1)"
