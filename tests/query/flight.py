@@ -25,7 +25,7 @@ class Server:
         lines = lines_of(binary, ["token", "all"])
         self.token = lines.split("#   ")[1].splitlines()[0]
         users = f'[[access.users]]\nname = "ann"\n{password}loggers = ["sync"]\n'
-        self.options = {"extra": f'flight = "127.0.0.1:{self.port}"\ntime_max = "{time_max}"\n{users}{lines}'}
+        self.options = {"extra": f'flight = "127.0.0.1:{self.port}"\ntime_max = "{time_max}"\n{users}{lines}', "token": self.token}
 
     def connect(self, **options):
         return flight.connect(f"grpc://127.0.0.1:{self.port}", db_kwargs=options)

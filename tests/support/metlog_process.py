@@ -99,10 +99,11 @@ TRACE_ADDRESSES = ("otlp_grpc", "otlp_http", "jaeger_compact", "jaeger_binary", 
 
 class Metlog:
     def __init__(self, binary, folder, extra="", carbon=None, receiver=None, flush="1s", roll="1s", listener="", statsd="",
-                 parquet="", environment=None, before_exec=None, bind="127.0.0.1"):
+                 parquet="", environment=None, before_exec=None, bind="127.0.0.1", token=None):
         """`listener`, `statsd` and `parquet` are more lines of these sections, `extra` is what stands after all others;
         `before_exec` runs in the child before it becomes the binary."""
         self.binary, self.folder = binary, pathlib.Path(folder)
+        self.headers = {"Authorization": f"Bearer {token}"} if token else {}
         self.environment, self.before_exec = {**os.environ, **(environment or {})}, before_exec
         self.metlog, self.statsd, self.http = free_port(socket.SOCK_DGRAM), free_port(socket.SOCK_DGRAM), free_port()
         # Nothing else listens: what other programs on this host send to the default ports is not for a test.
@@ -146,7 +147,8 @@ class Metlog:
         assert self.process.wait(timeout=seconds) == 0, self.log()
 
     def get(self, path):
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.http}{path}", timeout=30) as answer:
+        request = urllib.request.Request(f"http://127.0.0.1:{self.http}{path}", headers=self.headers)
+        with urllib.request.urlopen(request, timeout=30) as answer:
             return answer.read()
 
     def health(self):
@@ -192,12 +194,23 @@ def balanced(ledger):
     assert ledger["received"] == right, f"the ledger does not balance: {ledger}"
 
 
+def all_stored(metlog):
+    """Waits for what has been accepted so far, and fails if any was set aside or dropped: the ledger balances then too."""
+    received = metlog.ledger()["received"]
+    ledger = until(f"{received} messages leave the journal", lambda: (now := metlog.ledger())["received"] - now["held"] >= received and now, 60)
+    balanced(ledger)
+    assert ledger["set_aside"] == ledger["dropped"] == 0, f"not everything is stored: {ledger}\n{metlog.log()}"
+
+
 @contextlib.contextmanager
 def running(binary, **options):
     folder = tempfile.mkdtemp(prefix="metlog-system-")
     metlog = Metlog(binary, folder, **options)
     try:
         yield metlog
+        # A test that sets `roll` decides itself when rows are stored.
+        if metlog.process.poll() is None and "roll" not in options:
+            all_stored(metlog)
     finally:
         if metlog.process.poll() is None:
             metlog.kill()

@@ -10,7 +10,7 @@ import argparse, json, os, pathlib, subprocess, sys, tempfile, threading, time, 
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE))
-from metlog_process import Metlog, free_port
+from metlog_process import Metlog, all_stored, free_port
 
 SPANS = 500
 # Seconds for an export, which is answered only after a sync.
@@ -169,6 +169,7 @@ def main():
             send_all(options, metlog, grpc_port, http_port)
             ledger = json.loads(metlog.get("/api/ledger"))
             assert ledger["received"] == sum(ledger[key] for key in ("rejected", "dropped", "stored", "set_aside", "held")), ledger
+            all_stored(metlog)
             metlog.stop()
         finally:
             metlog.process.kill()
