@@ -1,6 +1,6 @@
 //! Carbon metric names: maps a window's series to the paths of its points, for the sink that writes them and the read
 //! side that serves them from the `metrics` table. Names follow etsy's statsd (`backends/graphite.js`).
-use crate::format::statsd::MetricKind;
+use crate::window::MetricKind;
 
 /// How names are built.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -6,6 +6,7 @@
 
 pub mod budget;
 pub mod carbon;
+mod column;
 pub mod ddl;
 pub mod error;
 pub mod format;
@@ -13,6 +14,7 @@ pub mod hot;
 pub mod object_path;
 pub mod openapi;
 mod packed;
+mod privacy;
 pub mod rows;
 pub mod span;
 pub mod table;

@@ -201,7 +201,7 @@ pub fn list(of: &DataType, ends: &mut Vec<i32>, items: ArrayRef) -> Result<Array
 
 /// Builds a map of strings, draining its end offsets, keys and values.
 pub fn map(ends: &mut Vec<i32>, keys: &mut Packed, values: &mut Packed) -> Result<ArrayRef, ArrowError> {
-    if let DataType::Map(entry, is_sorted) = crate::table::map_type()
+    if let DataType::Map(entry, is_sorted) = crate::column::map_type()
         && let DataType::Struct(parts) = entry.data_type()
     {
         let entries =

@@ -1,8 +1,9 @@
 //! Rows of `messages`, built column by column straight from the input bytes: the fast path never materialises a
 //! message. A row is started, filled in any order, and committed or rolled back.
+use crate::column::timestamp_type;
 use crate::packed::{KeySet, Packed, filled, list, map};
-use crate::table::{RowBuilder, Table, TableRows, timestamp_type};
 use arrow::array::{ArrayRef, Int32Array, Int64Array, RecordBatch, TimestampMicrosecondArray};
+use arrow::datatypes::SchemaRef;
 use arrow::error::ArrowError;
 use metlog_wire::Severity;
 use metlog_wire::message::Message;
@@ -130,13 +131,9 @@ impl MessageRows {
         row.commit(received_at);
     }
 
-    /// Drains the committed rows into one batch.
-    ///
-    /// # Errors
-    /// Only if Arrow refuses the columns, which would be a bug.
-    pub fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
+    /// Drains the committed rows into one batch with the table's schema.
+    pub(crate) fn drain(&mut self, schema: SchemaRef) -> Result<RecordBatch, ArrowError> {
         self.rollback();
-        let schema = Table::Messages.schema();
         let [r#type, logger, hostname, payload, env_version] = &mut self.texts;
         let time = |values: &mut Vec<i64>| -> ArrayRef {
             Arc::new(TimestampMicrosecondArray::from(filled(values)).with_data_type(timestamp_type()))
@@ -156,24 +153,6 @@ impl MessageRows {
         ];
         RecordBatch::try_new(schema, columns)
     }
-}
-
-impl RowBuilder for MessageRows {
-    fn len(&self) -> usize {
-        MessageRows::len(self)
-    }
-
-    fn text_bytes(&self) -> usize {
-        MessageRows::text_bytes(self)
-    }
-
-    fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
-        MessageRows::finish(self)
-    }
-}
-
-impl TableRows for MessageRows {
-    const TABLE: Table = Table::Messages;
 }
 
 /// An uncommitted row, discarded on drop.

@@ -1,8 +1,33 @@
 //! A closed window: a few seconds of aggregated statsd values, ready for any sink.
 //!
-//! Field names follow etsy's statsd; `tables` defines how a window becomes rows of `metrics`.
-use crate::format::statsd::MetricKind;
+//! Field names follow etsy's statsd; `table` defines how a window becomes rows of `metrics`.
 use std::sync::Arc;
+
+/// What a value does to its series.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[repr(u8)]
+pub enum MetricKind {
+    /// `c`: added up.
+    Counter,
+    /// `g`: the last value wins.
+    Gauge,
+    /// `ms`, `h` and `d`: summarised as statistics.
+    Timer,
+    /// `s`: distinct ones are counted.
+    Set,
+}
+
+impl MetricKind {
+    /// Its name in the `kind` column of the `metrics` table.
+    pub const fn name(self) -> &'static str {
+        match self {
+            MetricKind::Counter => "counter",
+            MetricKind::Gauge => "gauge",
+            MetricKind::Timer => "timer",
+            MetricKind::Set => "set",
+        }
+    }
+}
 
 /// The aggregates of one window.
 #[derive(Debug, Clone, PartialEq)]

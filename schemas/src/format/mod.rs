@@ -6,13 +6,12 @@
 mod decoded;
 mod describe;
 pub mod otlp;
-mod redact;
 pub mod thrift;
 
+pub use crate::privacy::{DROPPED, Redacted, Redactor, UNREADABLE};
 pub use decoded::{
     Buckets, Counts, Decoded, Entry, Grown, InOrder, OwnedSample, REJECT_BYTES_MAX, REJECTS_MAX, Reject, Total, Verdict,
 };
-pub use redact::{DROPPED, Redacted, Redactor, UNREADABLE};
 
 use crate::wire::v1::SigningKey;
 use serde_json::Value;

@@ -5,14 +5,21 @@
 //! spans of an operation share the same string, so it takes no space. A capital letter marks a duplicate key that was
 //! given a suffix: `key#2`.
 use super::{Value, text};
+use crate::column::list_of;
 use crate::packed::{KeySet, Packed, last, list, map, repeat_ends};
 use crate::wire::short::append;
 use arrow::array::ArrayRef;
+use arrow::datatypes::DataType;
 use arrow::error::ArrowError;
 use std::sync::Arc;
 
 /// The protobuf tag of a double in an `AnyValue`.
 const DOUBLE_TAG: u8 = 4 << 3 | 1;
+
+/// `list<binary>`: values that cannot be restored from their text.
+pub(crate) fn nested_type() -> DataType {
+    list_of(DataType::Binary)
+}
 
 /// Type letters.
 pub(super) mod letter {
@@ -194,7 +201,7 @@ impl Attributes {
     pub(super) fn finish(&mut self) -> Result<[ArrayRef; 3], ArrowError> {
         let map = map(&mut self.ends, &mut self.keys, &mut self.values)?;
         let nested = Arc::new(self.nested.binary()?);
-        let nested = list(&crate::table::spans::nested_type(), &mut self.nested_ends, nested)?;
+        let nested = list(&nested_type(), &mut self.nested_ends, nested)?;
         Ok([map, Arc::new(self.types.texts()?), nested])
     }
 }

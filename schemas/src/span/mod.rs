@@ -16,8 +16,10 @@ mod rows;
 mod shared;
 mod text;
 
+pub(crate) use attributes::nested_type;
 pub use id::{hex, unhex};
 pub use metlog_wire::span::{SpanKind, Status};
+pub(crate) use parts::{event_fields, link_fields};
 pub use probability::of_trace_state as probability_of_trace_state;
 pub use row::SpanRow;
 pub use rows::SpanRows;

@@ -1,10 +1,38 @@
 //! A span's repeated parts other than attributes: events and links.
-use super::attributes::Attributes;
+use super::attributes::{Attributes, nested_type};
+use crate::column::map_type;
 use crate::packed::{Packed, last, list};
 use arrow::array::{ArrayRef, StructArray};
-use arrow::datatypes::{DataType, Fields};
+use arrow::datatypes::DataType::{Int64, Utf8};
+use arrow::datatypes::{DataType, Field, Fields};
 use arrow::error::ArrowError;
 use std::sync::Arc;
+
+/// What an event holds.
+pub(crate) fn event_fields() -> Fields {
+    Fields::from(vec![
+        Field::new("time_unix_nanos", Int64, false),
+        Field::new("name", Utf8, false),
+        Field::new("attributes", map_type(), false),
+        Field::new("attribute_types", Utf8, false),
+        Field::new("attribute_nested", nested_type(), false),
+        Field::new("dropped_attributes", Int64, false),
+    ])
+}
+
+/// What a link holds.
+pub(crate) fn link_fields() -> Fields {
+    Fields::from(vec![
+        Field::new("trace_id", Utf8, false),
+        Field::new("span_id", Utf8, false),
+        Field::new("trace_state", Utf8, false),
+        Field::new("flags", Int64, false),
+        Field::new("attributes", map_type(), false),
+        Field::new("attribute_types", Utf8, false),
+        Field::new("attribute_nested", nested_type(), false),
+        Field::new("dropped_attributes", Int64, false),
+    ])
+}
 
 /// The events or links of all spans.
 #[derive(Debug, Default)]

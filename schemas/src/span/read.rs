@@ -1,11 +1,11 @@
 //! Reads rows of `spans` back as spans that borrow from their batch.
 use super::attributes::letter;
 use super::{SpanKind, Status, text};
-use crate::table::Table;
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, Float64Array, Int32Array, Int64Array, ListArray, MapArray, RecordBatch,
     StringArray, StructArray, TimestampMicrosecondArray,
 };
+use arrow::datatypes::Schema;
 use arrow::error::ArrowError;
 use std::borrow::Cow;
 use std::ops::Range;
@@ -117,9 +117,9 @@ impl<'b> Iterator for Attributes<'b> {
 struct Columns<'b>(Cow<'b, [(String, ArrayRef)]>);
 
 impl Columns<'_> {
-    fn of(batch: &RecordBatch) -> Result<Columns<'static>, ArrowError> {
+    fn of(batch: &RecordBatch, schema: &Schema) -> Result<Columns<'static>, ArrowError> {
         let mut columns = Vec::new();
-        for field in Table::Spans.schema().fields() {
+        for field in schema.fields() {
             let column = batch.column_by_name(field.name());
             let missing = || ArrowError::SchemaError(format!("column {} is required", field.name()));
             let column = arrow::compute::cast(column.ok_or_else(missing)?, field.data_type())?;
@@ -247,13 +247,9 @@ const NUMBERS: [&str; 6] = [
 ];
 
 impl Spans {
-    /// The spans in a batch, with columns looked up by name. Equivalent types, such as views and dictionaries, are
-    /// converted.
-    ///
-    /// # Errors
-    /// If a column is missing or its type cannot be converted.
-    pub fn new(batch: &RecordBatch) -> Result<Spans, ArrowError> {
-        let columns = Columns::of(batch)?;
+    /// The spans in a batch, with its columns converted to the table's schema.
+    pub(crate) fn with_schema(batch: &RecordBatch, schema: &Schema) -> Result<Spans, ArrowError> {
+        let columns = Columns::of(batch, schema)?;
         Ok(Spans {
             timestamp: columns.get("timestamp")?,
             received_at: columns.get("received_at")?,

@@ -6,7 +6,7 @@
 //! event names.
 use super::proto::{AnyValue, KeyValue, TracesData, any_value};
 use super::{Value, text};
-use crate::format::Redactor;
+use crate::privacy::{Redactor, UNREADABLE};
 use crate::wire::Message;
 use prost::Message as _;
 
@@ -64,7 +64,7 @@ impl<'r> SpanRules<'r> {
     pub fn value(&mut self, key: &str, value: Value<'_>) -> Result<Change, &'static str> {
         let Value::Str(text) = value else {
             let mut text = Vec::new();
-            text::write_value(value, &mut text).ok_or(crate::format::UNREADABLE)?;
+            text::write_value(value, &mut text).ok_or(UNREADABLE)?;
             return self.field(key, &String::from_utf8_lossy(&text));
         };
         self.field(key, text)

@@ -1,15 +1,14 @@
 //! Rows of `spans`, built column by column straight from the input bytes. A resource and scope are set once and apply
 //! to all following spans; a span is started, filled in any order, and committed or discarded.
 use super::attributes::Attributes;
-use super::parts::Parts;
+use super::parts::{Parts, event_fields, link_fields};
 use super::row::SpanRow;
 use super::shared::{Set, Shared};
+use crate::column::timestamp_type;
 use crate::packed::{Packed, filled};
-use crate::table::spans::{event_fields, link_fields};
-use crate::table::{RowBuilder, Table, TableRows, timestamp_type};
 use arrow::array::{ArrayRef, Float64Array, Int32Array, Int64Array, RecordBatch, TimestampMicrosecondArray};
 use arrow::buffer::NullBuffer;
-use arrow::datatypes::DataType;
+use arrow::datatypes::{DataType, SchemaRef};
 use arrow::error::ArrowError;
 use std::sync::Arc;
 
@@ -155,15 +154,11 @@ impl SpanRows {
         self.links.rollback(rows);
     }
 
-    /// Drains the committed rows into one batch.
-    ///
-    /// # Errors
-    /// Only if Arrow refuses the columns, which would be a bug.
-    pub fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
+    /// Drains the committed rows into one batch with the table's schema.
+    pub(crate) fn drain(&mut self, schema: SchemaRef) -> Result<RecordBatch, ArrowError> {
         self.rollback();
         self.share();
         self.shared_bytes = 0;
-        let schema = Table::Spans.schema();
         let time = |values: &mut Vec<i64>| -> ArrayRef {
             Arc::new(TimestampMicrosecondArray::from(filled(values)).with_data_type(timestamp_type()))
         };
@@ -256,29 +251,12 @@ impl SpanRows {
     }
 }
 
-impl RowBuilder for SpanRows {
-    fn begin_record(&mut self) {
+impl SpanRows {
+    /// Resets the limit on what a journal record's spans share.
+    pub(crate) fn reset_shared_bytes(&mut self) {
         self.shared_bytes = 0;
     }
 
-    fn len(&self) -> usize {
-        SpanRows::len(self)
-    }
-
-    fn text_bytes(&self) -> usize {
-        SpanRows::text_bytes(self)
-    }
-
-    fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
-        SpanRows::finish(self)
-    }
-}
-
-impl TableRows for SpanRows {
-    const TABLE: Table = Table::Spans;
-}
-
-impl SpanRows {
     /// Gives the row that is being written its service, and accounts for what [`SpanRows::share`] will add to it.
     pub(super) fn join(&mut self) {
         if self.unshared_rows() == 0 {
@@ -338,7 +316,7 @@ mod tests {
             row.commit(0)
         };
         for _ in 0..2 {
-            rows.begin_record();
+            rows.reset_shared_bytes();
             (0..SHARED_RECORD_BYTES_MAX / 60_000).for_each(|_| add(&mut rows).unwrap());
             assert_eq!(add(&mut rows), Err(Refusal::ResourceTooLarge));
         }

@@ -1,5 +1,5 @@
 //! The definition of a table: columns with their descriptions and encodings, and the order of rows.
-use arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
+use arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef};
 use std::sync::Arc;
 
 /// The partition columns that every table has besides its own. They come from Hive paths and are not stored in files.
@@ -135,30 +135,4 @@ impl Definition {
     pub fn lays(&self) -> impl Iterator<Item = Lay> {
         self.columns.iter().flat_map(|column| column.lays.iter().copied())
     }
-}
-
-/// UTC, to the microsecond.
-pub fn timestamp_type() -> DataType {
-    DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into()))
-}
-
-/// `map<string, string>` with the names that the Parquet format gives its parts.
-pub fn map_type() -> DataType {
-    map_of(DataType::Utf8)
-}
-
-/// A map from strings to the given type.
-pub(super) fn map_of(value: DataType) -> DataType {
-    let entries = Fields::from(vec![Field::new("key", DataType::Utf8, false), Field::new("value", value, true)]);
-    DataType::Map(Arc::new(Field::new("key_value", DataType::Struct(entries), false)), false)
-}
-
-/// `array<string>`.
-pub fn list_type() -> DataType {
-    list_of(DataType::Utf8)
-}
-
-/// A list of the given type.
-pub(super) fn list_of(item: DataType) -> DataType {
-    DataType::List(Arc::new(Field::new("element", item, true)))
 }

@@ -1,5 +1,7 @@
 //! The `messages` table: one row per message. Its rows are built in `rows.rs`.
-use super::{Column, Definition, Lay, Owner, list_type, map_type, timestamp_type};
+use super::{Column, Definition, Lay, Owner, RowBuilder, Table, TableRows, list_type, map_type, timestamp_type};
+use arrow::array::RecordBatch;
+use arrow::error::ArrowError;
 use arrow::datatypes::DataType::{Int32, Int64, Utf8};
 
 pub use crate::rows::MessageRows as Rows;
@@ -54,4 +56,32 @@ pub(super) fn definition() -> Definition {
         ],
     )
     .with_key(&["timestamp", "logger", "hostname", "pid"]).owned_by(Owner::Column("logger"))
+}
+
+impl Rows {
+    /// Drains the committed rows into one batch.
+    ///
+    /// # Errors
+    /// Only if Arrow refuses the columns, which would be a bug.
+    pub fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
+        self.drain(Table::Messages.schema())
+    }
+}
+
+impl RowBuilder for Rows {
+    fn len(&self) -> usize {
+        Rows::len(self)
+    }
+
+    fn text_bytes(&self) -> usize {
+        Rows::text_bytes(self)
+    }
+
+    fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
+        Rows::finish(self)
+    }
+}
+
+impl TableRows for Rows {
+    const TABLE: Table = Table::Messages;
 }

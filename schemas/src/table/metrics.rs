@@ -1,5 +1,5 @@
 //! The `metrics` table: one row per series and window, and the conversion from closed windows to rows.
-use super::definition::map_of;
+use crate::column::map_of;
 use super::{Column, Definition, Lay, Owner, RowBuilder, Table, TableRows, map_type, timestamp_type};
 use crate::carbon::percentile_names;
 use crate::window::{Metric, MetricData, Window};

@@ -9,8 +9,9 @@ mod builder;
 mod definition;
 mod map;
 
+pub use crate::column::{list_type, map_type, timestamp_type};
 pub use builder::{Builders, RowBuilder, TableRows};
-pub use definition::{Column, Definition, Lay, Owner, PARTITION_COLUMNS, list_type, map_type, timestamp_type};
+pub use definition::{Column, Definition, Lay, Owner, PARTITION_COLUMNS};
 pub use map::TableMap;
 pub use metrics::metrics_rows;
 

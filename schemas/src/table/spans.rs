@@ -1,8 +1,11 @@
 //! The `spans` table: one row per span. Its rows are built in `span/rows.rs`.
-use super::definition::list_of;
-use super::{Column, Definition, Lay, Owner, map_type, timestamp_type};
-use arrow::datatypes::DataType::{self, Binary, Float64, Int32, Int64, Utf8};
-use arrow::datatypes::{Field, Fields};
+use super::{Column, Definition, Lay, Owner, RowBuilder, Table, TableRows};
+use crate::column::{list_of, map_type, timestamp_type};
+use crate::span::read::Spans;
+use crate::span::{event_fields, link_fields, nested_type};
+use arrow::array::RecordBatch;
+use arrow::datatypes::DataType::{self, Float64, Int32, Int64, Utf8};
+use arrow::error::ArrowError;
 
 pub use crate::span::SpanRows as Rows;
 
@@ -17,37 +20,6 @@ pub(super) fn definition() -> Definition {
     Definition::new("One row per span.", &["service", "name", "timestamp"], columns)
         .with_time("timestamp")
         .with_key(&["trace_id", "span_id"]).owned_by(Owner::Column("service"))
-}
-
-/// `list<binary>`: values that cannot be restored from their text.
-pub(crate) fn nested_type() -> DataType {
-    list_of(Binary)
-}
-
-/// What an event holds.
-pub(crate) fn event_fields() -> Fields {
-    Fields::from(vec![
-        Field::new("time_unix_nanos", Int64, false),
-        Field::new("name", Utf8, false),
-        Field::new("attributes", map_type(), false),
-        Field::new("attribute_types", Utf8, false),
-        Field::new("attribute_nested", nested_type(), false),
-        Field::new("dropped_attributes", Int64, false),
-    ])
-}
-
-/// What a link holds.
-pub(crate) fn link_fields() -> Fields {
-    Fields::from(vec![
-        Field::new("trace_id", Utf8, false),
-        Field::new("span_id", Utf8, false),
-        Field::new("trace_state", Utf8, false),
-        Field::new("flags", Int64, false),
-        Field::new("attributes", map_type(), false),
-        Field::new("attribute_types", Utf8, false),
-        Field::new("attribute_nested", nested_type(), false),
-        Field::new("dropped_attributes", Int64, false),
-    ])
 }
 
 const EVENT_LAYS: &[Lay] = &[Lay::Time, Lay::Word, Lay::Word, Lay::Word, Lay::Word, Lay::Text, Lay::Number];
@@ -144,4 +116,48 @@ fn exact() -> Vec<Column> {
              all-zero parent ID",
         ),
     ]
+}
+
+impl Rows {
+    /// Drains the committed rows into one batch.
+    ///
+    /// # Errors
+    /// Only if Arrow refuses the columns, which would be a bug.
+    pub fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
+        self.drain(Table::Spans.schema())
+    }
+}
+
+impl RowBuilder for Rows {
+    fn begin_record(&mut self) {
+        self.reset_shared_bytes();
+    }
+
+    fn len(&self) -> usize {
+        Rows::len(self)
+    }
+
+    fn text_bytes(&self) -> usize {
+        Rows::text_bytes(self)
+    }
+
+    fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
+        Rows::finish(self)
+    }
+}
+
+impl TableRows for Rows {
+    const TABLE: Table = Table::Spans;
+}
+
+
+impl Spans {
+    /// The spans in a batch, with columns looked up by name. Equivalent types, such as views and dictionaries, are
+    /// converted.
+    ///
+    /// # Errors
+    /// If a column is missing or its type cannot be converted.
+    pub fn new(batch: &RecordBatch) -> Result<Spans, ArrowError> {
+        Spans::with_schema(batch, &Table::Spans.schema())
+    }
 }

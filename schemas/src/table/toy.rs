@@ -1,6 +1,6 @@
 //! The test-only `toy` table, which shows that a table needs just one file. Its columns use every kind of nesting that
 //! a table may need, and its files are sorted by two of them.
-use super::definition::{list_of, map_of};
+use crate::column::{list_of, map_of};
 use super::{Column, Definition, Lay, RowBuilder, Table, TableRows, timestamp_type};
 use arrow::array::{
     ArrayRef, BinaryBuilder, Float64Array, Int64Builder, ListArray, MapBuilder, MapFieldNames, RecordBatch,

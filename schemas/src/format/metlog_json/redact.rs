@@ -1,6 +1,6 @@
 //! Privacy rules for Metlog JSON: each message is rewritten in flattened form.
 use super::{Decoder, kind_of, objects};
-use crate::format::redact::{Redacted, Redactor};
+use crate::privacy::{Redacted, Redactor};
 use crate::rows::{MessageRows, Row};
 use crate::wire::Message;
 

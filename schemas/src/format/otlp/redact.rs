@@ -5,7 +5,6 @@
 //! that names a type (a span name or a record's event name) applies only to the item's own data, since resources and
 //! scopes are shared. `service.name` and `host.name` do not count as fields. Anything not in the table is omitted,
 //! since no rule could inspect it.
-use super::super::redact::{Redacted, Redactor};
 use super::messages::{
     ANY_VALUE, EVENT, Field, KEY_VALUE, LOG_RECORD, METRIC, Message as Kinds, ProtoType, RESOURCE, RESOURCE_LOGS,
     RESOURCE_METRICS, RESOURCE_SPANS, SPAN, STATUS,
@@ -15,6 +14,7 @@ use super::proto::{
 };
 use super::{Signal, count, count_in, each, points, value};
 use crate::format::UNREADABLE;
+use crate::privacy::{Redacted, Redactor};
 use crate::wire::Message;
 
 /// The type of a log record without an event name.

@@ -29,6 +29,7 @@ mod number;
 mod redact;
 mod series;
 
+pub use crate::window::MetricKind;
 pub use annotation::{Annotation, Check, Event};
 pub use format::{Scratch, Statsd};
 pub use gauge::GaugeDeltas;
@@ -36,32 +37,6 @@ pub use series::{canonical, sanitise};
 
 use crate::wire::short::{find, is_byte};
 use memchr::{memchr, memchr2};
-
-/// What a value does to its series.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-#[repr(u8)]
-pub enum MetricKind {
-    /// `c`: added up.
-    Counter,
-    /// `g`: the last value wins.
-    Gauge,
-    /// `ms`, `h` and `d`: summarised as statistics.
-    Timer,
-    /// `s`: distinct ones are counted.
-    Set,
-}
-
-impl MetricKind {
-    /// Its name in the `kind` column of the `metrics` table.
-    pub const fn name(self) -> &'static str {
-        match self {
-            MetricKind::Counter => "counter",
-            MetricKind::Gauge => "gauge",
-            MetricKind::Timer => "timer",
-            MetricKind::Set => "set",
-        }
-    }
-}
 
 /// What was measured.
 #[derive(Clone, Copy, PartialEq, Debug)]

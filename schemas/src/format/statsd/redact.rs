@@ -6,7 +6,7 @@
 use super::series::parts;
 use super::{Annotation, MetricKind, Lines, Reason, Sample, Value, canonical, parse};
 use crate::format::metlog_json;
-use crate::format::redact::{Redacted, Redactor, UNREADABLE};
+use crate::privacy::{Redacted, Redactor, UNREADABLE};
 use crate::rows::MessageRows;
 use std::collections::HashSet;
 

@@ -1,5 +1,5 @@
 //! Privacy rules for wire datagrams, which are rewritten under their original sequence number.
-use super::super::redact::{Redacted, Redactor};
+use crate::privacy::{Redacted, Redactor};
 use super::span::Rewritten;
 use crate::span::redact::SpanRules;
 use crate::wire::v1::{Datagram, Draft, Encoder, Frame, Header};

@@ -35,7 +35,7 @@ pub struct Redacted {
 
 impl Redacted {
     /// Nothing is left, for this reason.
-    pub(super) fn refused(reason: &'static str) -> Redacted {
+    pub(crate) fn refused(reason: &'static str) -> Redacted {
         Redacted { rejected: vec![(reason, 1)], ..Redacted::default() }
     }
 }
