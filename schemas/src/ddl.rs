@@ -3,6 +3,7 @@
 //! Generated from [`Table::schema`] and [`PARTITION_COLUMNS`], so they match the files. They never modify a file:
 //! tables are external, and existing definitions are left alone, except for views.
 use crate::object_path::UNKNOWN_PARTITION;
+use crate::sql;
 use crate::table::{PARTITION_COLUMNS, Table};
 use arrow::datatypes::{DataType, Field, FieldRef, Schema, TimeUnit};
 use percent_encoding::percent_decode_str;
@@ -192,7 +193,7 @@ impl Names<'_> {
             "CREATE OR REPLACE VIEW \"{}\" AS SELECT\n{select}\nFROM read_parquet({},\n  hive_partitioning = true, \
              hive_types = {{{types}}}, union_by_name = true);\n",
             self.table,
-            standard_literal(&objects),
+            sql::string(&objects),
         ))
     }
 
@@ -204,14 +205,14 @@ impl Names<'_> {
              LOCATION {};\nCREATE OR REPLACE VIEW \"{name}\" AS SELECT\n{}\nFROM \"{name}_objects\";\n",
             // Unquoted: DataFusion would treat quotes as part of the name.
             PARTITION_COLUMNS.map(|(name, _)| name).join(", "),
-            standard_literal(&format!("{folder}/")),
+            sql::string(&format!("{folder}/")),
             self.selected(),
         ))
     }
 
     /// The column list for a `SELECT`, with standard quoting.
     fn selected(self) -> String {
-        let own = self.schema.fields().iter().map(|field| format!("  \"{}\"", field.name()));
+        let own = self.schema.fields().iter().map(|field| format!("  {}", sql::identifier(field.name())));
         let partitions = PARTITION_COLUMNS.iter().map(|(name, r#type)| format!("  {}", known_partition(name, r#type)));
         own.chain(partitions).collect::<Vec<_>>().join(",\n")
     }
@@ -272,7 +273,7 @@ fn type_name(dialect: Dialect, r#type: &DataType, path: &str) -> Result<String, 
             let part = |part: &FieldRef| {
                 let name = inner(part)?;
                 Ok(match is_standard {
-                    true => format!("\"{}\" {name}", part.name()),
+                    true => format!("{} {name}", sql::identifier(part.name())),
                     false => format!("`{}`: {name}", part.name()),
                 })
             };
@@ -289,10 +290,6 @@ fn known_partition(name: &str, r#type: &DataType) -> String {
         DataType::Utf8 => format!("NULLIF(CAST(\"{name}\" AS VARCHAR), '{UNKNOWN_PARTITION}') AS \"{name}\""),
         _ => format!("TRY_CAST(\"{name}\" AS INTEGER) AS \"{name}\""),
     }
-}
-
-fn standard_literal(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
 }
 
 /// Hadoop needs the account name, which an `az` URL lacks.

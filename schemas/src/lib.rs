@@ -1,7 +1,8 @@
 //! The contract: what any two programs must agree on. Pure: no I/O, no clock.
 //!
 //! Input formats (`format`), what they are decoded to (`rows`, `window`), how it is stored (`table`, `object_path`,
-//! `ddl`), what it is called in Graphite (`carbon`), and rows that are not stored yet (`hot`).
+//! `ddl`), what it is called in Graphite (`carbon`), rows that are not stored yet (`hot`), and how text is quoted in
+//! queries (`sql`).
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod budget;
@@ -17,6 +18,7 @@ mod packed;
 mod privacy;
 pub mod rows;
 pub mod span;
+pub mod sql;
 pub mod table;
 pub mod time;
 pub mod trace_index;
@@ -27,6 +29,7 @@ pub use format::{metlog_json, statsd};
 pub use metlog_wire as wire;
 
 /// The module's former name.
+#[deprecated = "use `table`"]
 pub mod tables {
     pub use crate::table::*;
 }

@@ -1,29 +1,24 @@
 //! Hexadecimal ids, as stored in the columns.
 
-/// Appends bytes as lower-case hexadecimal.
+/// Appends bytes as lower-case hexadecimal. Intake calls this for three ids of every span.
 #[inline(always)]
 pub(super) fn write_hex(bytes: &[u8], to: &mut Vec<u8>) {
     let start = to.len();
     to.resize(start + 2 * bytes.len(), 0);
     for (digits, byte) in to[start..].as_chunks_mut().0.iter_mut().zip(bytes) {
-        // Arithmetic, unlike a table, is vectorised.
+        // Arithmetic, unlike the `hex` crate's table, is vectorised.
         *digits = [byte >> 4, byte & 15].map(|digit| digit + if digit < 10 { b'0' } else { b'a' - 10 });
     }
 }
 
 /// Bytes as lower-case hexadecimal.
 pub fn hex(bytes: &[u8]) -> String {
-    let mut digits = Vec::new();
-    write_hex(bytes, &mut digits);
-    String::from_utf8(digits).unwrap_or_default()
+    hex::encode(bytes)
 }
 
 /// Decodes hexadecimal digits in either case; `None` for other characters or an odd length.
 pub fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    let (pairs, rest) = text.as_bytes().as_chunks::<2>();
-    let byte = |[high, low]: &[u8; 2]| u8::try_from(digit(*high)? << 4 | digit(*low)?).ok();
-    rest.is_empty().then(|| pairs.iter().map(byte).collect())?
+    hex::decode(text).ok()
 }
 
 #[cfg(test)]

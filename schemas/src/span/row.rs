@@ -265,6 +265,7 @@ impl<'r> SpanRow<'r> {
     }
 
     /// The text of an attribute that was already added.
+    #[deprecated = "keep the value that was added"]
     pub fn attribute_text(&self, key: &str) -> Option<&str> {
         self.rows.attributes.open_value(key)
     }

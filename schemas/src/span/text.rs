@@ -1,42 +1,25 @@
 //! The text form of values, as stored in attribute maps and compared by search.
 use super::{NESTING_MAX, Value};
+use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, NO_PAD, STANDARD};
+use base64::{Engine as _, alphabet};
 use std::io::Write as _;
 
-const BASE64: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-
 /// Appends bytes as base64, with padding.
-pub(super) fn write_base64(bytes: &[u8], to: &mut Vec<u8>) {
-    for chunk in bytes.chunks(3) {
-        let [a, b, c] = [0, 1, 2].map(|at| u32::from(chunk.get(at).copied().unwrap_or_default()));
-        let bits = a << 16 | b << 8 | c;
-        for at in 0..4 {
-            let digit = BASE64[(bits >> (18 - 6 * at) & 63) as usize];
-            to.push(if at <= chunk.len() { digit } else { b'=' });
-        }
-    }
+fn write_base64(bytes: &[u8], to: &mut Vec<u8>) {
+    to.extend_from_slice(base64(bytes).as_bytes());
 }
 
 /// Bytes as base64, with padding.
 pub fn base64(bytes: &[u8]) -> String {
-    let mut text = Vec::with_capacity(bytes.len().div_ceil(3) * 4);
-    write_base64(bytes, &mut text);
-    text.into_iter().map(char::from).collect()
+    STANDARD.encode(bytes)
 }
 
-/// Decodes the output of [`write_base64`].
+/// Decodes base64 in the standard or the URL-safe alphabet, padded or not.
 pub fn unbase64(text: &str) -> Option<Vec<u8>> {
-    let digits = text.trim_end_matches('=').bytes();
-    let (mut bits, mut filled, mut bytes) = (0_u32, 0, Vec::with_capacity(text.len() / 4 * 3));
-    for digit in digits {
-        let value = BASE64.iter().position(|known| *known == digit)? as u32;
-        (bits, filled) = (bits << 6 | value, filled + 6);
-        if filled >= 8 {
-            filled -= 8;
-            bytes.push((bits >> filled) as u8);
-            bits &= (1 << filled) - 1;
-        }
-    }
-    Some(bytes)
+    const LENIENT: GeneralPurposeConfig = NO_PAD.with_decode_allow_trailing_bits(true);
+    const DECODERS: [GeneralPurpose; 2] =
+        [GeneralPurpose::new(&alphabet::STANDARD, LENIENT), GeneralPurpose::new(&alphabet::URL_SAFE, LENIENT)];
+    DECODERS.iter().find_map(|decoder| decoder.decode(text.trim_end_matches('=')).ok())
 }
 
 /// Appends a value as stored in attribute maps. `None` for an invalid nested value.

@@ -6,7 +6,7 @@
 use super::DEPTH_MAX;
 use super::messages::{Field, Message, ProtoType};
 use super::proto::{put_bytes, put_fixed32, put_fixed64, put_message, put_number};
-use crate::span::unhex;
+use crate::span::{unbase64, unhex};
 use jiter::{Jiter, JiterError, Peek};
 
 /// What is wrong with a request, for its sender.
@@ -202,29 +202,6 @@ fn whole(literal: &str) -> Option<i128> {
     const EXACT: f64 = 9_007_199_254_740_992.0;
     let value: f64 = literal.parse().ok()?;
     (value.fract() == 0.0 && value.abs() <= EXACT).then_some(value as i128)
-}
-
-/// Decodes base64 in either alphabet, padded or not.
-fn unbase64(text: &str) -> Option<Vec<u8>> {
-    let digits = text.trim_end_matches('=').as_bytes();
-    let (mut bits, mut filled, mut bytes) = (0u32, 0, Vec::with_capacity(digits.len() / 4 * 3 + 3));
-    for digit in digits {
-        let value = match digit {
-            b'A'..=b'Z' => digit - b'A',
-            b'a'..=b'z' => digit - b'a' + 26,
-            b'0'..=b'9' => digit - b'0' + 52,
-            b'+' | b'-' => 62,
-            b'/' | b'_' => 63,
-            _ => return None,
-        };
-        (bits, filled) = (bits << 6 | u32::from(value), filled + 6);
-        if filled >= 8 {
-            filled -= 8;
-            bytes.push((bits >> filled) as u8);
-            bits &= (1 << filled) - 1;
-        }
-    }
-    (digits.len() % 4 != 1).then_some(bytes)
 }
 
 #[cfg(test)]
