@@ -438,7 +438,7 @@ fn no_method_of_grpc_shows_what_others_sent() {
         ("GetDependencies", [bytes(1, &moment(now - 3_600)), bytes(2, &moment(now + 3_600))].concat(), false),
     ];
     let source =
-        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../query/src/jaeger/grpc.rs")).unwrap();
+        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../query/src/api/jaeger/grpc.rs")).unwrap();
     let routed = Regex::new(r#"path\("([A-Za-z]+)"\)"#).unwrap();
     let routed: BTreeSet<String> = routed.captures_iter(&source).map(|found| found[1].to_owned()).collect();
     assert_eq!(calls.iter().map(|(method, ..)| (*method).to_owned()).collect::<BTreeSet<_>>(), routed);

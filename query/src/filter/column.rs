@@ -1,5 +1,5 @@
 //! The columns that a filter can name, derived from the table's definition.
-use crate::hints;
+use crate::error::nearest;
 use arrow::datatypes::{DataType, Field};
 use metlog_schemas::table::Table;
 
@@ -91,6 +91,6 @@ pub(super) fn names(table: Table) -> Vec<String> {
 pub(super) fn nearest(table: Table, name: &str) -> Option<String> {
     let names = names(table);
     let names: Vec<&str> = names.iter().map(|name| name.trim_end_matches(".<key>")).collect();
-    let elsewhere = hints::called_elsewhere(name).filter(|ours| names.contains(ours));
-    elsewhere.or_else(|| hints::nearest(name, names.into_iter())).map(str::to_owned)
+    let elsewhere = nearest::called_elsewhere(name).filter(|ours| names.contains(ours));
+    elsewhere.or_else(|| nearest::nearest(name, names.into_iter())).map(str::to_owned)
 }

@@ -79,7 +79,7 @@ fn no_arguments_get_through_to_the_engine() {
                         wrong.push(format!("{sql}: {error}"));
                     }
                 }
-                Ok(Err(error)) if words::shows_the_engine(&error) => wrong.push(format!("{sql}: {error}")),
+                Ok(Err(error)) if error_messages::shows_the_engine(&error) => wrong.push(format!("{sql}: {error}")),
                 Ok(_) => (),
             }
         }

@@ -10,7 +10,7 @@ use std::fmt;
 
 /// How a request is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mood {
+pub(super) enum Behavior {
     Fine,
     /// With an immediate error.
     Failing,
@@ -26,8 +26,8 @@ const PAGE: usize = 1_000;
 #[derive(Debug)]
 pub(super) struct FakeStore {
     pub(super) inner: Arc<InMemory>,
-    pub(super) listing: Mutex<Mood>,
-    pub(super) reading: Mutex<Mood>,
+    pub(super) listing: Mutex<Behavior>,
+    pub(super) reading: Mutex<Behavior>,
     /// The listed folders, one entry per request that S3 would have received.
     pub(super) listed: Mutex<Vec<String>>,
     pub(super) reads: Mutex<usize>,
@@ -35,7 +35,7 @@ pub(super) struct FakeStore {
 
 impl FakeStore {
     pub(super) fn new(inner: Arc<InMemory>) -> Arc<FakeStore> {
-        let [listing, reading] = [Mood::Fine, Mood::Fine].map(Mutex::new);
+        let [listing, reading] = [Behavior::Fine, Behavior::Fine].map(Mutex::new);
         Arc::new(FakeStore { inner, listing, reading, listed: Mutex::default(), reads: Mutex::default() })
     }
 
@@ -50,12 +50,12 @@ impl FakeStore {
     }
 }
 
-async fn tell(mood: Mood) -> StoreResult<()> {
-    match mood {
-        Mood::Fine => Ok(()),
-        Mood::Failing => Err(object_store::Error::Generic { store: "fake", source: "out of order".into() }),
-        Mood::Silent => futures::future::pending().await,
-        Mood::Stuck => loop {
+async fn tell(behavior: Behavior) -> StoreResult<()> {
+    match behavior {
+        Behavior::Fine => Ok(()),
+        Behavior::Failing => Err(object_store::Error::Generic { store: "fake", source: "out of order".into() }),
+        Behavior::Silent => futures::future::pending().await,
+        Behavior::Stuck => loop {
             std::thread::sleep(std::time::Duration::from_secs(1));
         },
     }
@@ -81,8 +81,8 @@ impl ObjectStore for FakeStore {
     }
     async fn get_opts(&self, path: &Path, options: GetOptions) -> StoreResult<GetResult> {
         *self.reads.lock().unwrap() += 1;
-        let mood = *self.reading.lock().unwrap();
-        tell(mood).await?;
+        let behavior = *self.reading.lock().unwrap();
+        tell(behavior).await?;
         self.inner.get_opts(path, options).await
     }
     fn delete_stream(&self, paths: BoxStream<'static, StoreResult<Path>>) -> BoxStream<'static, StoreResult<Path>> {
@@ -90,17 +90,17 @@ impl ObjectStore for FakeStore {
     }
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, StoreResult<ObjectMeta>> {
         let name = prefix.map(ToString::to_string).unwrap_or_default();
-        let (mood, objects) = (*self.listing.lock().unwrap(), self.inner.list(prefix));
+        let (behavior, objects) = (*self.listing.lock().unwrap(), self.inner.list(prefix));
         let all = self.inner.list(prefix).try_collect::<Vec<_>>().now_or_never().unwrap().unwrap();
         let pages = all.len().div_ceil(PAGE).max(1);
         self.listed.lock().unwrap().extend(std::iter::repeat_n(name, pages));
-        let objects = async move { tell(mood).await.map(|()| objects) };
+        let objects = async move { tell(behavior).await.map(|()| objects) };
         futures::stream::once(objects).try_flatten().boxed()
     }
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> StoreResult<ListResult> {
         self.listed.lock().unwrap().push(prefix.map(ToString::to_string).unwrap_or_default());
-        let mood = *self.listing.lock().unwrap();
-        tell(mood).await?;
+        let behavior = *self.listing.lock().unwrap();
+        tell(behavior).await?;
         self.inner.list_with_delimiter(prefix).await
     }
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> StoreResult<()> {

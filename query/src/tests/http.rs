@@ -1,5 +1,5 @@
 //! The HTTP side: bodies, formats by `Accept`, statuses.
-use super::isolated::{Server, question};
+use super::workers::{Server, question};
 use super::*;
 use crate::PoolConfig;
 use axum::body::Body;

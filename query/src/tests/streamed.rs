@@ -1,7 +1,7 @@
 //! Streamed results, for interfaces that show the first rows immediately and report scan progress.
-use super::isolated::Server;
+use super::workers::Server;
 use super::*;
-use crate::{ErrorKind, PoolConfig, Query, Rights, Scanned};
+use crate::{ErrorKind, Permissions, PoolConfig, Query, Scanned};
 use object_store::local::LocalFileSystem;
 use tokio::sync::watch;
 
@@ -13,7 +13,7 @@ async fn the_first_rows_come_before_the_last_and_an_error_comes_behind_them() {
     let query = Config { rows_max: 500_000, ..Config::default() };
     let config = PoolConfig { query, ..PoolConfig::default() };
     let server = Server::new(config, tempfile::tempdir().unwrap(), None);
-    let asked = Query::streamed(LONG, &Rights::everything());
+    let asked = Query::streamed(LONG, &Permissions::everything());
     let mut streamed = server.pool.stream(asked, watch::Sender::default()).await.unwrap();
     assert_eq!(streamed.schema.field(0).name(), "n");
     let first = streamed.next().await.unwrap().unwrap();
@@ -25,7 +25,8 @@ async fn the_first_rows_come_before_the_last_and_an_error_comes_behind_them() {
         }
     };
     assert_eq!(error.kind, ErrorKind::Limit, "{}", error.message);
-    let wrong = server.pool.stream(Query::streamed("selec 1", &Rights::everything()), watch::Sender::default()).await;
+    let wrong =
+        server.pool.stream(Query::streamed("selec 1", &Permissions::everything()), watch::Sender::default()).await;
     assert_eq!(wrong.err().map(|error| error.kind), Some(ErrorKind::Sql));
 }
 
@@ -39,9 +40,11 @@ async fn what_was_read_and_pruned_is_said_to_those_who_see_all() {
         put(&store, &key(Table::Messages, hour, "a", segment), &messages(hour, &["one", "two"])).await;
     }
     let server = Server::new(PoolConfig::default(), folder, None);
-    for (rights, expected) in [(Rights::everything(), (3, 6)), (Rights::reader("jo", Some(Vec::new())), (0, 0))] {
+    for (permissions, expected) in
+        [(Permissions::everything(), (3, 6)), (Permissions::reader("jo", Some(Vec::new())), (0, 0))]
+    {
         let (told, progress) = watch::channel(Scanned::default());
-        let asked = Query::streamed("select payload from messages", &rights);
+        let asked = Query::streamed("select payload from messages", &permissions);
         let mut streamed = server.pool.stream(asked, told).await.unwrap();
         while streamed.next().await.unwrap().is_some() {}
         let scanned = *progress.borrow();

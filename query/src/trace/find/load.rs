@@ -1,8 +1,9 @@
 //! Loads whole traces: reads rows of `spans` in pages and converts them to spans.
 use super::{Columns, SPANS_A_PAGE, SPANS_MAX, Traces, sql, text};
+use crate::error::{Error, ErrorKind};
+use crate::output::Batches;
 use crate::trace::adjust::Adjustments;
 use crate::trace::{Attribute, Event, Link, Resource, Scope, Span, SpanId, Trace, TraceId, Value, halves, otlp};
-use crate::{Batches, Error, ErrorKind};
 use metlog_schemas::span::proto::{AnyValue, TracesData};
 use metlog_schemas::span::read::{self, Attributes, Spans, Stored};
 use std::collections::HashMap;

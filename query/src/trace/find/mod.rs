@@ -1,6 +1,6 @@
 //! Traces from the `spans` table: lookup by id, search, and aggregates.
 //!
-//! Everything runs as SQL in the pool's processes, with the caller's rights. Results are bounded: spans are read in
+//! Everything runs as SQL in the pool's processes, with the caller's permissions. Results are bounded: spans are read in
 //! pages of [`SPANS_A_PAGE`], up to [`SPANS_MAX`] spans in total.
 mod load;
 mod outline;
@@ -19,11 +19,11 @@ pub use services::{Dependency, Operation};
 pub(crate) use sql::{literal, within};
 pub use summary::{ServiceCount, Summary};
 
-use crate::isolate::{Batches, Pool, Query};
-use crate::{Engine, Error, ErrorKind, Rights};
+use crate::error::{Error, ErrorKind};
+use crate::output::Batches;
+use crate::permissions::Permissions;
 use arrow::array::{Array, AsArray, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Float64Type, Int64Type};
-use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 
@@ -33,40 +33,23 @@ pub const SPANS_A_PAGE: usize = 20_000;
 /// Maximum number of spans in a result, across all its traces.
 pub const SPANS_MAX: usize = 200_000;
 
-/// Where rows come from: a [`Pool`], or in tests an [`Engine`].
+/// Where rows come from: a [`crate::Pool`], or in tests an [`crate::Engine`].
 pub trait SpanSource: Send + Sync {
-    /// Runs a query with these rights.
-    fn rows(&self, sql: String, rights: Rights) -> BoxFuture<'_, Result<Batches, Error>>;
-}
-
-impl SpanSource for Arc<Pool> {
-    fn rows(&self, sql: String, rights: Rights) -> BoxFuture<'_, Result<Batches, Error>> {
-        async move { self.batches(Query::batches(sql, &rights)).await }.boxed()
-    }
-}
-
-impl SpanSource for Engine {
-    fn rows(&self, sql: String, rights: Rights) -> BoxFuture<'_, Result<Batches, Error>> {
-        async move {
-            let rows = self.query_within(&sql, &rights, self.config().time_max, false).await?;
-            let (schema, partial) = (rows.schema(), rows.partial());
-            Ok(Batches { schema, batches: rows.collect().await?, partial })
-        }
-        .boxed()
-    }
+    /// Runs a query with these permissions.
+    fn rows(&self, sql: String, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>>;
 }
 
 /// The traces that one user sees.
 #[derive(Clone)]
 pub struct Traces {
     rows: Arc<dyn SpanSource>,
-    rights: Rights,
+    permissions: Permissions,
 }
 
 impl Traces {
-    /// The traces visible with these rights.
-    pub fn new(rows: Arc<dyn SpanSource>, rights: Rights) -> Traces {
-        Traces { rows, rights }
+    /// The traces visible with these permissions.
+    pub fn new(rows: Arc<dyn SpanSource>, permissions: Permissions) -> Traces {
+        Traces { rows, permissions }
     }
 
     /// Runs SQL over them.
@@ -74,7 +57,7 @@ impl Traces {
     /// # Errors
     /// If the query fails.
     pub async fn sql(&self, sql: String) -> Result<Batches, Error> {
-        self.rows.rows(sql, self.rights.clone()).await
+        self.rows.rows(sql, self.permissions.clone()).await
     }
 }
 

@@ -2,7 +2,7 @@
 //! out immediately. Spans are loaded in full when viewed.
 use super::load::join_halves;
 use super::{Columns, Found, Traces, sql, text};
-use crate::Error;
+use crate::error::Error;
 use crate::trace::adjust::Adjustments;
 use crate::trace::{Attribute, Resource, Span, SpanId, SpanKind, Status, Trace, TraceId};
 use hashbrown::HashMap;

@@ -1,6 +1,7 @@
 //! Queries that keep something of every trace in memory run in passes, each over the traces whose ids end alike.
 use super::Traces;
-use crate::{Batches, Error, ErrorKind};
+use crate::error::{Error, ErrorKind};
+use crate::output::Batches;
 
 /// Most passes: one for each pair of last digits.
 const PASSES_MAX: usize = 256;

@@ -1,6 +1,6 @@
 //! Rate, errors and durations of services and operations over time, computed directly from spans.
 use super::{Columns, Traces, sql, text};
-use crate::{Error, ErrorKind};
+use crate::error::{Error, ErrorKind};
 use std::collections::BTreeMap;
 
 /// Maximum number of points per series.

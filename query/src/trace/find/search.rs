@@ -1,6 +1,6 @@
 //! Trace search: exact over the whole range, sorted across all matches, and paginated.
 use super::{Columns, Found, Traces, sql, text};
-use crate::Error;
+use crate::error::Error;
 use crate::filter::Filter;
 use crate::trace::TraceId;
 use std::collections::HashMap;

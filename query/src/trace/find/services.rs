@@ -1,6 +1,6 @@
 //! Services, their operations and their dependencies, computed on the fly from spans.
 use super::{Columns, Traces, sql, text};
-use crate::Error;
+use crate::error::Error;
 use std::collections::BTreeMap;
 
 /// Spans whose calls are counted at a time: some 150 MiB at ten spans a trace.

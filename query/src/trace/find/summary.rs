@@ -1,6 +1,6 @@
 //! Trace summaries, computed without loading whole traces.
 use super::{Columns, Traces, sql, text};
-use crate::Error;
+use crate::error::Error;
 use crate::trace::TraceId;
 use std::collections::HashMap;
 

@@ -1,0 +1,101 @@
+//! Tracks running queries, so that whoever started one can cancel it.
+use super::{Flight, broken};
+use crate::permissions::Permissions;
+use arrow_flight::flight_service_server::FlightService;
+use arrow_flight::sql::{Any, Command};
+use arrow_flight::{Action, CancelFlightInfoRequest, CancelFlightInfoResult, CancelStatus, FlightInfo};
+use bytes::Bytes;
+use futures::stream;
+use prost::Message;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::Notify;
+use tonic::{Response, Status};
+
+/// Running queries, each under its own id.
+#[derive(Default)]
+pub(super) struct Running {
+    queries: Mutex<HashMap<u64, One>>,
+    next: std::sync::atomic::AtomicU64,
+}
+
+struct One {
+    handle: Bytes,
+    permissions: Permissions,
+    cancelled: Arc<Notify>,
+}
+
+/// Keeps a query registered until dropped.
+pub(super) struct Guard {
+    running: Arc<Running>,
+    number: u64,
+}
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        self.running.lock().remove(&self.number);
+    }
+}
+
+impl Running {
+    fn lock(&self) -> MutexGuard<'_, HashMap<u64, One>> {
+        self.queries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Registers a query, which is notified if it is cancelled.
+    pub(super) fn begin(self: &Arc<Running>, handle: &[u8], permissions: &Permissions) -> (Guard, Arc<Notify>) {
+        let number = self.next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        let cancelled = Arc::<Notify>::default();
+        let one = One {
+            handle: Bytes::copy_from_slice(handle),
+            permissions: permissions.clone(),
+            cancelled: Arc::clone(&cancelled),
+        };
+        self.lock().insert(number, one);
+        (Guard { running: Arc::clone(self), number }, cancelled)
+    }
+
+    /// Cancels this user's runs of this query; returns how many there were.
+    fn cancel_all(&self, info: &FlightInfo, permissions: &Permissions) -> usize {
+        let tickets = info.endpoint.iter().filter_map(|endpoint| endpoint.ticket.as_ref());
+        let handles: Vec<Bytes> = tickets.filter_map(|ticket| handle_of(&ticket.ticket)).collect();
+        let queries = self.lock();
+        let meant = queries.values().filter(|one| one.permissions == *permissions && handles.contains(&one.handle));
+        meant.map(|one| one.cancelled.notify_one()).count()
+    }
+
+    /// Handles a Flight SQL cancel request.
+    pub(super) fn cancel(&self, info: &FlightInfo, permissions: &Permissions) -> i32 {
+        // The protocol's `CANCELLED` and `NOT_CANCELLABLE`.
+        if self.cancel_all(info, permissions) > 0 { 1 } else { 3 }
+    }
+
+    /// Handles core Flight actions.
+    ///
+    /// # Errors
+    /// If the action is unknown.
+    pub(super) fn act(
+        &self,
+        action: &Action,
+        permissions: &Permissions,
+    ) -> Result<Response<<Flight as FlightService>::DoActionStream>, Status> {
+        if action.r#type != "CancelFlightInfo" {
+            return Err(Status::unimplemented(format!("unknown action `{}`", action.r#type)));
+        }
+        let request = CancelFlightInfoRequest::decode(action.body.clone()).map_err(broken)?;
+        let info = request.info.unwrap_or_default();
+        let is_cancelled = self.cancel_all(&info, permissions) > 0;
+        let status = if is_cancelled { CancelStatus::Cancelled } else { CancelStatus::NotCancellable };
+        let body = CancelFlightInfoResult::new(status).encode_to_vec().into();
+        Ok(Response::new(Box::pin(stream::iter([Ok(arrow_flight::Result { body })]))))
+    }
+}
+
+/// The handle in a ticket.
+fn handle_of(ticket: &[u8]) -> Option<Bytes> {
+    match Command::try_from(Any::decode(ticket).ok()?).ok()? {
+        Command::TicketStatementQuery(query) => Some(query.statement_handle),
+        Command::CommandPreparedStatementQuery(query) => Some(query.prepared_statement_handle),
+        _ => None,
+    }
+}

@@ -1,0 +1,154 @@
+//! The operator that replaces a partial aggregate: it replays cached chunks, and computes and records the others.
+use super::Plan;
+use super::entries::{Key, Session};
+use crate::output::batch_bytes;
+use crate::scan::store::Gaps;
+use arrow::array::RecordBatch;
+use arrow::compute::concat_batches;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::error::Result;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::execution_plan::ChildrenPropertiesMode;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties, ReplaceChildrenOptions,
+};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// The work for one chunk.
+#[derive(Debug, Clone)]
+pub(super) enum Task {
+    /// The cache has the partial aggregate of this many objects.
+    Hit { states: RecordBatch, objects: usize },
+    /// `plan` computes it, in a single partition.
+    Miss { key: Key, plan: Plan },
+}
+
+/// Each partition first aggregates its share of the input that cannot be cached, then takes tasks until none are left.
+#[derive(Debug, Clone)]
+pub(crate) struct CachedAggregateExec {
+    properties: Arc<PlanProperties>,
+    /// The original aggregate over hot rows and small scans. It has no more partitions than this operator.
+    rest: Option<Plan>,
+    tasks: Arc<[Task]>,
+    next_task: Arc<AtomicUsize>,
+    session: Session,
+    gaps: Gaps,
+}
+
+impl CachedAggregateExec {
+    pub(super) fn new(original: &Plan, rest: Option<Plan>, tasks: Vec<Task>, session: Session, gaps: Gaps) -> Self {
+        let properties = Arc::clone(original.properties());
+        CachedAggregateExec { properties, rest, tasks: tasks.into(), next_task: Arc::default(), session, gaps }
+    }
+
+    /// The number of objects that need not be read.
+    pub(crate) fn cached_objects(&self) -> usize {
+        self.tasks.iter().map(|task| if let Task::Hit { objects, .. } = task { *objects } else { 0 }).sum()
+    }
+
+    fn start_next_task(&self, context: &Arc<TaskContext>) -> Option<Result<BoxStream<'static, Result<RecordBatch>>>> {
+        Some(match self.tasks.get(self.next_task.fetch_add(1, Ordering::Relaxed))?.clone() {
+            Task::Hit { states, .. } => {
+                let (rows, step) = (states.num_rows(), context.session_config().batch_size());
+                Ok(stream::iter((0..rows).step_by(step))
+                    .map(move |at| Ok(states.slice(at, step.min(rows - at))))
+                    .boxed())
+            }
+            Task::Miss { key, plan } => plan.execute(0, Arc::clone(context)).map(|input| {
+                let (session, gaps) = (self.session.clone(), self.gaps.clone());
+                let recorder = Recorder { input, key, session, gaps, batches: Vec::new(), bytes: 0 };
+                stream::try_unfold(recorder, Recorder::advance).boxed()
+            }),
+        })
+    }
+}
+
+/// Passes a chunk's partial aggregate on, and caches it if it turns out to be complete and small.
+struct Recorder {
+    input: SendableRecordBatchStream,
+    key: Key,
+    session: Session,
+    gaps: Gaps,
+    batches: Vec<RecordBatch>,
+    bytes: usize,
+}
+
+impl Recorder {
+    async fn advance(mut self) -> Result<Option<(RecordBatch, Recorder)>> {
+        let bytes_max = self.session.entry_bytes_max();
+        let Some(batch) = self.input.try_next().await? else {
+            // A lenient scan ends without an error when the store fails.
+            if self.bytes <= bytes_max
+                && !self.gaps.cannot_read()
+                && let Ok(states) = concat_batches(&self.input.schema(), &self.batches)
+            {
+                self.session.put(self.key, states);
+            }
+            return Ok(None);
+        };
+        self.bytes += batch_bytes(&batch);
+        match self.bytes <= bytes_max {
+            true => self.batches.push(batch.clone()),
+            false => self.batches.clear(),
+        }
+        Ok(Some((batch, self)))
+    }
+}
+
+impl DisplayAs for CachedAggregateExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
+        write!(f, "{}: chunks={}, cached_objects={}", self.name(), self.tasks.len(), self.cached_objects())
+    }
+}
+
+impl ExecutionPlan for CachedAggregateExec {
+    fn name(&self) -> &str {
+        "CachedAggregateExec"
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        let misses =
+            self.tasks.iter().filter_map(|task| if let Task::Miss { plan, .. } = task { Some(plan) } else { None });
+        self.rest.iter().chain(misses).collect()
+    }
+
+    fn replace_children(self: Arc<Self>, children: Vec<Plan>, _: ReplaceChildrenOptions) -> Result<Plan> {
+        let (mut rest, mut tasks) = (self.rest.clone(), self.tasks.to_vec());
+        let misses =
+            tasks.iter_mut().filter_map(|task| if let Task::Miss { plan, .. } = task { Some(plan) } else { None });
+        rest.iter_mut().chain(misses).zip(children).for_each(|(old, new)| *old = new);
+        Ok(Arc::new(Self { rest, tasks: tasks.into(), next_task: Arc::default(), ..Self::clone(&self) }))
+    }
+
+    fn with_new_children(self: Arc<Self>, children: Vec<Plan>) -> Result<Plan> {
+        self.replace_children(children, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Keep))
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let rest = self.rest.as_ref().filter(|rest| partition < rest.output_partitioning().partition_count());
+        let rest = rest.map(|rest| rest.execute(partition, Arc::clone(&context))).transpose()?;
+        // A union has more partitions than there are threads; more tasks at a time would only cost memory.
+        let takes_tasks = partition < context.session_config().target_partitions();
+        let this = self.clone();
+        let tasks = std::iter::from_fn(move || takes_tasks.then(|| this.start_next_task(&context))?);
+        let states = stream::iter(rest).flatten().chain(stream::iter(tasks).try_flatten());
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), states)))
+    }
+}

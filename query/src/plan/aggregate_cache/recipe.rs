@@ -1,0 +1,130 @@
+//! What is computed from a chunk, in a form that can be compared between queries.
+//!
+//! Operators and expressions go by an allow-list. Anything that depends on more than the row itself (`random()`, a
+//! subquery, a dynamic filter, a limit, a reader's permissions) has no recipe and is never cached.
+use super::Plan;
+use arrow::datatypes::SchemaRef;
+use datafusion::common::UnnestOptions;
+use datafusion::datasource::physical_plan::FileScanConfig;
+use datafusion::logical_expr::Volatility;
+use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
+use datafusion::physical_expr::expressions::{
+    BinaryExpr, CaseExpr, CastExpr, Column, InListExpr, IsNotNullExpr, IsNullExpr, LikeExpr, Literal, NegativeExpr,
+    NotExpr, TryCastExpr,
+};
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::unnest::{ListUnnest, UnnestExec};
+use datafusion::physical_plan::{ExecutionPlanProperties, Partitioning};
+use std::sync::Arc;
+
+type Expression = Arc<dyn PhysicalExpr>;
+
+/// Estimated memory of one node of an expression, without the value of a literal.
+const NODE_BYTES: usize = 256;
+
+/// The steps from a partial aggregate down to its scan. Equal recipes give equal results over equal objects.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct Recipe {
+    steps: Vec<(Step, Vec<Expression>)>,
+    /// Estimated memory.
+    pub(super) bytes: usize,
+}
+
+/// What a step does with its expressions.
+#[derive(Debug, Clone, PartialEq)]
+enum Step {
+    Group { output: SchemaRef },
+    Aggregate { function: Arc<AggregateFunctionExpr>, is_distinct: bool, ignores_nulls: bool },
+    Filter { columns: Option<Vec<usize>> },
+    Project,
+    Unnest { lists: Vec<ListUnnest>, structs: Vec<usize>, options: UnnestOptions },
+    Scan { table: SchemaRef },
+}
+
+impl Recipe {
+    /// The recipe of a partial aggregate whose output may come in any order and partition; `None` for anything else.
+    pub(super) fn of_aggregate(plan: &Plan) -> Option<Recipe> {
+        let aggregate = plan.downcast_ref::<AggregateExec>()?;
+        let is_plain = *aggregate.mode() == AggregateMode::Partial
+            && aggregate.limit_options().is_none()
+            && aggregate.group_expr().is_single()
+            && aggregate.aggr_expr().iter().all(|function| function.order_bys().is_empty());
+        let is_unordered = plan.output_ordering().is_none()
+            && matches!(
+                plan.output_partitioning(),
+                Partitioning::UnknownPartitioning(_) | Partitioning::RoundRobinBatch(_)
+            );
+        if !is_plain || !is_unordered {
+            return None;
+        }
+        let mut recipe =
+            Recipe::default().then(Step::Group { output: plan.schema() }, aggregate.group_expr().input_exprs())?;
+        for (function, filter) in aggregate.aggr_expr().iter().zip(aggregate.filter_expr()) {
+            // DataFusion's own comparison of functions leaves these two out.
+            let (is_distinct, ignores_nulls) = (function.is_distinct(), function.ignore_nulls());
+            let step = Step::Aggregate { function: Arc::clone(function), is_distinct, ignores_nulls };
+            recipe = recipe.then(step, function.expressions().into_iter().chain(filter.clone()))?;
+        }
+        Some(recipe)
+    }
+
+    /// Adds an operator that treats each row by itself; `None` for any other.
+    pub(super) fn with_operator(&self, plan: &Plan) -> Option<Recipe> {
+        if plan.fetch().is_some() {
+            return None;
+        }
+        if let Some(filter) = plan.downcast_ref::<FilterExec>() {
+            let columns = filter.projection().as_ref().map(|columns| columns.to_vec());
+            return self.clone().then(Step::Filter { columns }, [Arc::clone(filter.predicate())]);
+        }
+        if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
+            return self.clone().then(Step::Project, projection.expr().iter().map(|column| Arc::clone(&column.expr)));
+        }
+        let unnest = plan.downcast_ref::<UnnestExec>()?;
+        let (lists, structs) = (unnest.list_column_indices().to_vec(), unnest.struct_column_indices().to_vec());
+        self.clone().then(Step::Unnest { lists, structs, options: unnest.options().clone() }, [])
+    }
+
+    /// Adds the scan, with the projection and the filter that were pushed into it.
+    pub(super) fn with_scan(&self, scan: &FileScanConfig) -> Option<Recipe> {
+        if scan.limit.is_some() {
+            return None;
+        }
+        let source = &scan.file_source;
+        let columns = source.projection()?.iter().map(|column| Arc::clone(&column.expr));
+        let table = Arc::clone(source.table_schema().table_schema());
+        self.clone().then(Step::Project, columns)?.then(Step::Scan { table }, source.filter())
+    }
+
+    fn then(mut self, step: Step, expressions: impl IntoIterator<Item = Expression>) -> Option<Recipe> {
+        let expressions: Vec<Expression> = expressions.into_iter().collect();
+        self.bytes += NODE_BYTES + expressions.iter().map(bytes_if_pure).sum::<Option<usize>>()?;
+        self.steps.push((step, expressions));
+        Some(self)
+    }
+}
+
+/// The estimated memory of an expression, or `None` if its value may depend on more than the row.
+fn bytes_if_pure(expression: &Expression) -> Option<usize> {
+    if let Some(literal) = expression.downcast_ref::<Literal>() {
+        return Some(NODE_BYTES + literal.value().size());
+    }
+    let is_immutable = |call: &ScalarFunctionExpr| call.fun().signature().volatility == Volatility::Immutable;
+    let is_pure = expression.is::<Column>()
+        || expression.is::<BinaryExpr>()
+        || expression.is::<CaseExpr>()
+        || expression.is::<CastExpr>()
+        || expression.is::<InListExpr>()
+        || expression.is::<IsNotNullExpr>()
+        || expression.is::<IsNullExpr>()
+        || expression.is::<LikeExpr>()
+        || expression.is::<NegativeExpr>()
+        || expression.is::<NotExpr>()
+        || expression.is::<TryCastExpr>()
+        || expression.downcast_ref::<ScalarFunctionExpr>().is_some_and(is_immutable);
+    let operands = expression.children().into_iter().map(bytes_if_pure).sum::<Option<usize>>()?;
+    is_pure.then_some(NODE_BYTES + operands)
+}

@@ -1,0 +1,11 @@
+//! From SQL text to a plan that may run: limits checked before planning, rewrites after it, and what a plan has read.
+pub(crate) mod aggregate_cache;
+pub(crate) mod depth;
+pub(crate) mod expansion;
+pub(crate) mod explain;
+pub(crate) mod failed_cast;
+pub(crate) mod hints;
+pub(crate) mod prepare;
+pub(crate) mod single_stage;
+pub(crate) mod statistics;
+pub(crate) mod window_memory;

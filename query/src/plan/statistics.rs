@@ -1,0 +1,78 @@
+//! Scan statistics: what a query has read from the store and what it pruned. Taken from the plan's metrics, even while
+//! it runs.
+use crate::plan::aggregate_cache::CachedAggregateExec;
+use datafusion::datasource::physical_plan::ParquetSource;
+use datafusion::datasource::source::DataSourceExec;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::metrics::MetricValue;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// What has been read so far.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Scanned {
+    /// Stored objects that the plan reads, excluding those outside the query's hours.
+    pub objects: u64,
+    /// How many of `objects` were pruned by the bounds in their footers.
+    pub objects_pruned: u64,
+    /// Of `objects`, those whose partial aggregates were cached by an earlier query.
+    pub objects_cached: u64,
+    /// Row groups read.
+    pub row_groups: u64,
+    /// Row groups that were left out by bounds, Bloom filters or the absence of a map value.
+    pub row_groups_pruned: u64,
+    /// Rows produced from objects.
+    pub rows: u64,
+    /// Bytes read from objects.
+    pub bytes: u64,
+}
+
+/// A plan's current scan statistics.
+pub(crate) fn scanned(plan: &Arc<dyn ExecutionPlan>) -> Scanned {
+    let mut sum = Scanned::default();
+    add(plan, &mut sum);
+    sum
+}
+
+fn add(plan: &Arc<dyn ExecutionPlan>, sum: &mut Scanned) {
+    if let Some(source) = plan.downcast_ref::<DataSourceExec>()
+        && let Some((config, _)) = source.downcast_to_file_source::<ParquetSource>()
+    {
+        sum.objects += config.file_groups.iter().map(|group| group.len() as u64).sum::<u64>();
+        let metrics = source.metrics().unwrap_or_default();
+        for metric in metrics.iter() {
+            match metric.value() {
+                MetricValue::OutputRows(rows) => sum.rows += rows.value() as u64,
+                MetricValue::Count { name, count } if name == "bytes_scanned" => sum.bytes += count.value() as u64,
+                MetricValue::Count { name, count } if name == crate::scan::footers::PRUNED => {
+                    sum.row_groups_pruned += count.value() as u64;
+                }
+                MetricValue::PruningMetrics { name, pruning_metrics } => {
+                    let (pruned, matched) = (pruning_metrics.pruned() as u64, pruning_metrics.matched() as u64);
+                    match name.as_ref() {
+                        "files_ranges_pruned_statistics" => sum.objects_pruned += pruned,
+                        "row_groups_pruned_statistics" => {
+                            sum.row_groups_pruned += pruned;
+                            sum.row_groups += matched;
+                        }
+                        // What remains of the row groups that survived pruning by bounds.
+                        "row_groups_pruned_bloom_filter" => {
+                            sum.row_groups_pruned += pruned;
+                            sum.row_groups = sum.row_groups.saturating_sub(pruned);
+                        }
+                        _ => (),
+                    }
+                }
+                _ => (),
+            }
+        }
+    }
+    if let Some(aggregate) = plan.downcast_ref::<CachedAggregateExec>() {
+        let objects = aggregate.cached_objects() as u64;
+        sum.objects += objects;
+        sum.objects_cached += objects;
+    }
+    for child in plan.children() {
+        add(child, sum);
+    }
+}

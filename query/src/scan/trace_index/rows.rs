@@ -1,0 +1,101 @@
+//! The rows of some traces within objects of `spans`, found before the scan, which then needs no predicate.
+//!
+//! A pushed-down `trace_id in (…)` copies and hashes the id of every row, and is planned again for each file. Here ids are
+//! views into their dictionary page, and their last digits rule out nearly all of them.
+use super::spawned;
+use crate::scan::pass_through::PassThrough;
+use crate::scan::warehouse::{Object, Reading, Warehouse};
+use arrow::array::{AsArray, BooleanArray};
+use arrow::datatypes::{DataType, Field, Fields, Schema};
+use datafusion::catalog::Session;
+use datafusion::datasource::physical_plan::parquet::{ParquetAccessPlan, RowGroupAccess};
+use datafusion::error::Result;
+use datafusion::physical_plan::ExecutionPlan;
+use futures::{StreamExt, TryStreamExt, stream};
+use metlog_schemas::table::Table;
+use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, RowSelection};
+use parquet::arrow::async_reader::AsyncFileReader;
+use parquet::arrow::{ParquetRecordBatchStreamBuilder, ProjectionMask};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+const OBJECTS_AT_ONCE: usize = 8;
+const ROW_GROUPS_AT_ONCE: usize = 2;
+const BATCH_ROWS: usize = 8 * 1024;
+const SLOT_BITS: u32 = 14;
+
+struct Ids {
+    all: BTreeSet<String>,
+    /// True at the [`slot`] of each.
+    slots: Vec<bool>,
+}
+
+fn slot(id: &str) -> usize {
+    let last = id.as_bytes().last_chunk().map_or(0, |digits| u64::from_le_bytes(*digits));
+    (last.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - SLOT_BITS)) as usize
+}
+
+impl Warehouse {
+    /// The plan that reads the rows of these traces. An object in which they cannot be located is scanned whole, which
+    /// reports any failure of the store; so the rows must still be filtered.
+    pub(crate) async fn scan_traces(
+        &self,
+        state: &dyn Session,
+        mut objects: Vec<Object>,
+        ids: BTreeSet<String>,
+        reading: Reading,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let mut slots = vec![false; 1 << SLOT_BITS];
+        ids.iter().for_each(|id| slots[slot(id)] = true);
+        let ids = &Arc::new(Ids { all: ids, slots });
+        let mut selections = Vec::new();
+        for object in &mut objects {
+            selections.push(async move { object.rows = self.rows_of(state, object, ids).await.ok() });
+        }
+        stream::iter(selections).buffer_unordered(OBJECTS_AT_ONCE).collect::<()>().await;
+        // This node keeps the filter from being pushed into the scan.
+        let scan = self.scan(state, Table::Spans, objects, reading)?;
+        Ok(PassThrough::over("TraceRows", scan, Arc::new(|rows, _| rows)))
+    }
+
+    async fn rows_of(&self, state: &dyn Session, object: &Object, ids: &Arc<Ids>) -> Result<ParquetAccessPlan> {
+        let footer = self.open(state, object.meta.clone())?.get_metadata(None).await?;
+        let footer = ArrowReaderMetadata::try_new(footer, ids_as_views())?;
+        let mut groups = Vec::new();
+        for group in 0..footer.metadata().num_row_groups() {
+            let file = self.open(state, object.meta.clone())?;
+            groups.push(spawned(in_group(file, footer.clone(), group, Arc::clone(ids))));
+        }
+        Ok(ParquetAccessPlan::new(stream::iter(groups).buffered(ROW_GROUPS_AT_ONCE).try_collect().await?))
+    }
+}
+
+fn ids_as_views() -> ArrowReaderOptions {
+    let field = |field: &Arc<Field>| match field.name() == super::COLUMN {
+        true => Arc::new(Field::new(super::COLUMN, DataType::Utf8View, false)),
+        false => Arc::clone(field),
+    };
+    let fields: Fields = Table::Spans.schema().fields().iter().map(field).collect();
+    ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields)))
+}
+
+async fn in_group(
+    file: Box<dyn AsyncFileReader>,
+    footer: ArrowReaderMetadata,
+    group: usize,
+    ids: Arc<Ids>,
+) -> Result<RowGroupAccess> {
+    let column = ProjectionMask::roots(footer.parquet_schema(), [footer.schema().index_of(super::COLUMN)?]);
+    let mut batches = ParquetRecordBatchStreamBuilder::new_with_metadata(file, footer)
+        .with_row_groups(vec![group])
+        .with_projection(column)
+        .with_batch_size(BATCH_ROWS)
+        .build()?;
+    let mut matches = Vec::new();
+    while let Some(rows) = batches.try_next().await? {
+        let is_wanted = |id: &str| ids.slots[slot(id)] && ids.all.contains(id);
+        matches.push(BooleanArray::from_unary(rows.column(0).as_string_view(), is_wanted));
+    }
+    let selection = RowSelection::from_filters(&matches);
+    Ok(if selection.selects_any() { RowGroupAccess::Selection(selection) } else { RowGroupAccess::Skip })
+}

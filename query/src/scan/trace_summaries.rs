@@ -1,0 +1,182 @@
+//! The table `trace_summaries`: stored summaries where they exist, and summaries computed from all other spans.
+//!
+//! **Invariant.** It covers exactly the spans that the same query sees in `spans`. A stored summary is only ever read in
+//! place of its object of `spans`, and only if the query wants all of that object. Hot rows, objects without a summary,
+//! objects that the time range cuts through, and everything that a restricted reader sees are summarised on the way.
+use crate::scan::partition::Pruning;
+use crate::scan::pass_through::PassThrough;
+use crate::scan::snapshot::Shared;
+use crate::scan::table::FactTable;
+use crate::scan::time_range::{self, Times};
+use crate::scan::warehouse::{Object, Reading, Warehouse};
+use crate::scan::{footers, trace_index};
+use arrow::array::RecordBatch;
+use arrow::datatypes::SchemaRef;
+use async_trait::async_trait;
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::datasource::listing::PartitionedFile;
+use datafusion::datasource::provider_as_source;
+use datafusion::error::Result;
+use datafusion::execution::memory_pool::MemoryLimit;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::expr_rewriter::unnormalize_cols;
+use datafusion::logical_expr::{Expr, LogicalPlanBuilder, TableProviderFilterPushDown, TableType, col};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
+use metlog_schemas::object_path::ObjectPath;
+use metlog_schemas::table::Table;
+use metlog_schemas::trace_summary::{self, NAME, SPAN_COLUMNS};
+use object_store::ObjectMeta;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fmt;
+use std::sync::Arc;
+
+const TIME: &str = "timestamp";
+/// Most bytes of spans that one partition summarises at a time. The more, the fewer rows a trace has.
+const CHUNK_BYTES_MAX: usize = 32 << 20;
+const FOOTERS_AT_ONCE: usize = 16;
+
+/// The table as one query sees it.
+pub(crate) struct Summaries {
+    /// `spans`, as far as the user may see it.
+    pub(crate) spans: Arc<dyn TableProvider>,
+    /// `None` for a restricted reader: stored summaries cover all services.
+    pub(crate) stored: Option<(Warehouse, Arc<Shared>)>,
+}
+
+impl fmt::Debug for Summaries {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(NAME)
+    }
+}
+
+#[async_trait]
+impl TableProvider for Summaries {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(trace_summary::schema())
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    /// Time ranges and conditions on trace ids select the spans that are summarised.
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
+        let is_of_ids = |filter: &Expr| filter.column_refs().iter().map(|column| &*column.name).eq(["trace_id"]);
+        let of = |filter: &&Expr| match (time_range::is_exact(TIME, filter), is_of_ids(filter)) {
+            (true, _) => TableProviderFilterPushDown::Exact,
+            (_, true) => TableProviderFilterPushDown::Inexact,
+            _ => TableProviderFilterPushDown::Unsupported,
+        };
+        Ok(filters.iter().map(of).collect())
+    }
+
+    async fn scan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        _limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let columns = projection.cloned().unwrap_or_else(|| (0..self.schema().fields().len()).collect());
+        let Some((warehouse, shared)) = self.stored.as_ref().filter(|_| trace_index::wanted(filters).is_none()) else {
+            return computed(state, Arc::clone(&self.spans), filters, columns).await;
+        };
+        let hot = shared.hot().await?;
+        let first_segment = hot.map(|hot| hot.snapshot.first_segment());
+        let pruning = Pruning::new(state, &self.spans.schema(), filters);
+        let mut objects = warehouse.list(Table::Spans, &pruning, first_segment).await?;
+        objects.retain(|object| hot.is_none_or(|hot| !hot.covers(&object.path)));
+        let stored = warehouse.summaries(state, objects, &Times::of(TIME, filters), first_segment).await?;
+        let files: Vec<_> = stored.values().cloned().map(PartitionedFile::new_from_meta).collect();
+        let rest = FactTable::new(Table::Spans, warehouse.clone(), Arc::clone(shared)).without(stored.into_keys());
+        let mut plans = vec![computed(state, Arc::new(rest), filters, columns.clone()).await?];
+        if !files.is_empty() {
+            let reading = Reading { projection: Some(columns), ..Reading::default() };
+            plans.push(warehouse.read(state, self.schema().into(), files, reading)?);
+        }
+        UnionExec::try_new(plans)
+    }
+}
+
+impl Warehouse {
+    /// The stored summaries of those objects that lie wholly within the time range.
+    async fn summaries(
+        &self,
+        state: &dyn Session,
+        objects: Vec<Object>,
+        times: &Times,
+        first_segment: Option<u64>,
+    ) -> Result<BTreeMap<ObjectPath, ObjectMeta>> {
+        let days: BTreeSet<String> = objects.iter().filter_map(|of| Some(of.path.partition.hour()?.date())).collect();
+        let mut listed = HashMap::new();
+        for day in days {
+            let listing = self.listing_of(&format!("{NAME}/dt={day}"), first_segment).await?;
+            let whole = listing.objects.iter().filter(|meta| meta.size > 0);
+            listed.extend(whole.map(|meta| (meta.location.clone(), meta.clone())));
+        }
+        let mut checks = Vec::new();
+        for object in objects {
+            if let Some(summary) = listed.remove(&self.path(&trace_summary::key(&object.path))) {
+                checks
+                    .push(async move { self.is_within(state, &object, times).await.then_some((object.path, summary)) });
+            }
+        }
+        let checked: Vec<_> = stream::iter(checks).buffer_unordered(FOOTERS_AT_ONCE).collect().await;
+        Ok(checked.into_iter().flatten().collect())
+    }
+
+    /// False also if the footer cannot be read: the scan of the object then reports why.
+    async fn is_within(&self, state: &dyn Session, object: &Object, times: &Times) -> bool {
+        if object.path.partition.hour().is_some_and(|hour| times.hold_throughout(hour)) {
+            return true;
+        }
+        let Ok(mut reader) = self.open(state, object.meta.clone()) else { return false };
+        let Ok(footer) = reader.get_metadata(None).await else { return false };
+        let mut bounds = footer.row_groups().iter().map(|group| footers::bounds(group, TIME));
+        bounds.all(|bounds| bounds.zip(times.range()).is_some_and(|(is, wanted)| wanted.0 <= is.0 && is.1 <= wanted.1))
+    }
+}
+
+/// The plan that summarises the spans for which `filters` hold.
+async fn computed(
+    state: &dyn Session,
+    spans: Arc<dyn TableProvider>,
+    filters: &[Expr],
+    columns: Vec<usize>,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    let scan = LogicalPlanBuilder::scan(Table::Spans.name(), provider_as_source(spans), None)?;
+    let wanted = unnormalize_cols(filters.to_vec()).into_iter().try_fold(scan, LogicalPlanBuilder::filter)?;
+    let plan = wanted.project(SPAN_COLUMNS.map(col))?.build()?;
+    let input = state.create_physical_plan(&plan).await?;
+    let partitions = input.output_partitioning().partition_count().max(1);
+    let schema = Arc::new(trace_summary::schema().project(&columns)?);
+    let output = Arc::clone(&schema);
+    let through = move |spans: SendableRecordBatchStream, context: &TaskContext| -> SendableRecordBatchStream {
+        let chunk_bytes = match context.memory_pool().memory_limit() {
+            MemoryLimit::Finite(bytes) => CHUNK_BYTES_MAX.min(bytes / 4 / partitions),
+            MemoryLimit::Infinite | MemoryLimit::Unknown => CHUNK_BYTES_MAX,
+        };
+        let columns = columns.clone();
+        let rows = summarized(spans, chunk_bytes).map(move |rows| Ok(rows?.project(&columns)?));
+        Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&output), rows))
+    };
+    Ok(PassThrough::reshaping("SummarizeTraces", input, schema, Arc::new(through)))
+}
+
+fn summarized(spans: SendableRecordBatchStream, chunk_bytes: usize) -> impl Stream<Item = Result<RecordBatch>> {
+    let chunks = stream::try_unfold(spans.fuse(), move |mut spans| async move {
+        let (mut chunk, mut bytes) = (Vec::new(), 0);
+        while bytes <= chunk_bytes
+            && let Some(batch) = spans.try_next().await?
+        {
+            bytes += batch.get_array_memory_size();
+            chunk.push(batch);
+        }
+        let rows: Vec<Result<_>> = trace_summary::summarize(&chunk)?.into_iter().map(|(_, rows)| Ok(rows)).collect();
+        Result::<_>::Ok((!chunk.is_empty()).then(|| (stream::iter(rows), spans)))
+    });
+    chunks.try_flatten()
+}

@@ -1,0 +1,12 @@
+//! What queries read from the store and the listener.
+mod aggregate_cache;
+mod map_values;
+mod plans;
+mod requests;
+mod store_outage;
+mod trace_summaries;
+mod traces;
+mod unpartitioned;
+mod visibility;
+
+use super::*;

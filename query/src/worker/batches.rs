@@ -1,0 +1,129 @@
+//! Results as rows in the server process, for interfaces that build their own responses: the page, Jaeger, Graphite.
+//!
+//! **Invariant.** A result is buffered in full, so it is bounded by the pool's row limit and by [`BYTES_MAX`]. Callers
+//! that need more must request less at a time.
+use super::{Pool, Query, Reply};
+use crate::error::{Error, ErrorKind};
+use crate::output::Batches;
+use crate::permissions::Permissions;
+use crate::plan::statistics::Scanned;
+use crate::trace::find::SpanSource;
+use arrow::array::RecordBatch;
+use arrow::buffer::Buffer;
+use arrow::datatypes::SchemaRef;
+use arrow::error::ArrowError;
+use arrow::ipc::reader::StreamDecoder;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tokio::sync::watch;
+
+/// Maximum result size in Arrow's stream format.
+pub const BYTES_MAX: usize = 64 << 20;
+
+/// A streaming result. Dropping it cancels the query.
+pub struct Streamed {
+    reply: Reply,
+    decoder: StreamDecoder,
+    buffer: Buffer,
+    /// The columns.
+    pub schema: SchemaRef,
+    /// Why the result is partial, if it is.
+    pub partial: Option<String>,
+    first: Option<RecordBatch>,
+    bytes: usize,
+}
+
+impl Streamed {
+    /// Reads as far as the schema, which precedes all rows.
+    async fn new(reply: Reply) -> Result<Streamed, Error> {
+        let partial = reply.begin.partial.clone();
+        let schema = SchemaRef::new(arrow::datatypes::Schema::empty());
+        let (decoder, buffer) = (StreamDecoder::new(), Buffer::default());
+        let mut streamed = Streamed { reply, decoder, buffer, schema, partial, first: None, bytes: 0 };
+        streamed.first = streamed.read_until(|decoder| decoder.schema().is_some()).await?;
+        let schema = streamed.decoder.schema();
+        streamed.schema = schema.ok_or_else(|| Error::new(ErrorKind::Internal, "the result has no columns"))?;
+        Ok(streamed)
+    }
+
+    /// The next rows; `None` at the end.
+    ///
+    /// # Errors
+    /// The reason the result was cut off.
+    pub async fn next(&mut self) -> Result<Option<RecordBatch>, Error> {
+        match self.first.take() {
+            Some(first) => Ok(Some(first)),
+            None => self.read().await,
+        }
+    }
+
+    async fn read(&mut self) -> Result<Option<RecordBatch>, Error> {
+        self.read_until(|_| false).await
+    }
+
+    /// The next rows, or `None` if enough has been read without them.
+    async fn read_until(&mut self, is_enough: impl Fn(&StreamDecoder) -> bool) -> Result<Option<RecordBatch>, Error> {
+        loop {
+            if let Some(batch) = self.decoder.decode(&mut self.buffer).map_err(|error| unreadable(&error))? {
+                return Ok(Some(batch));
+            }
+            if is_enough(&self.decoder) {
+                return Ok(None);
+            }
+            match self.reply.chunks.recv().await {
+                Some(chunk) => {
+                    self.bytes += chunk.len();
+                    self.buffer = Buffer::from_vec(chunk);
+                }
+                None if self.reply.is_complete.load(Ordering::Acquire) => {
+                    self.decoder.finish().map_err(|error| unreadable(&error))?;
+                    return Ok(None);
+                }
+                None => {
+                    let failure = self.reply.failure.get().cloned();
+                    return Err(failure.unwrap_or_else(|| Error::new(ErrorKind::Internal, "the result is truncated")));
+                }
+            }
+        }
+    }
+}
+
+impl Pool {
+    /// Runs a [`Query::batches`] query and waits for the whole result. Dropping this future cancels the query.
+    ///
+    /// # Errors
+    /// Any kind; [`ErrorKind::Limit`] if the result exceeds [`BYTES_MAX`].
+    pub async fn batches(self: &Arc<Pool>, query: Query) -> Result<Batches, Error> {
+        let mut streamed = Streamed::new(self.submit(query).await?).await?;
+        let mut batches = Vec::new();
+        while let Some(batch) = streamed.next().await? {
+            batches.push(batch);
+            if streamed.bytes > BYTES_MAX {
+                let message = format!("the result exceeds {} MiB; fetch it in smaller parts", BYTES_MAX >> 20);
+                return Err(Error::new(ErrorKind::Limit, message));
+            }
+        }
+        Ok(Batches { schema: streamed.schema, batches, partial: streamed.partial })
+    }
+
+    /// Runs a [`Query::streamed`] query. Scan statistics are reported to `progress`, even before there are rows.
+    /// Dropping this future or the result cancels the query.
+    ///
+    /// # Errors
+    /// Any kind.
+    pub async fn stream(self: &Arc<Pool>, query: Query, progress: watch::Sender<Scanned>) -> Result<Streamed, Error> {
+        Streamed::new(self.submit_watched(query, progress).await?).await
+    }
+}
+
+fn unreadable(error: &ArrowError) -> Error {
+    Error::new(ErrorKind::Internal, format!("a worker's result: {error}"))
+}
+
+impl SpanSource for Arc<Pool> {
+    fn rows(&self, sql: String, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>> {
+        async move { self.batches(Query::batches(sql, &permissions)).await }.boxed()
+    }
+}

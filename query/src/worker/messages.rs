@@ -1,0 +1,184 @@
+//! Messages between server and worker. Both are the same program, so there is no versioning.
+use crate::engine::Config;
+use crate::error::{Error, ErrorKind};
+use crate::output::Format;
+use crate::permissions::Permissions;
+use arrow::array::RecordBatch;
+use arrow::error::ArrowError;
+use arrow::ipc::reader::StreamReader;
+use arrow::ipc::writer::StreamWriter;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::time::Duration;
+
+/// The first message to a worker.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Setup {
+    memory_bytes: usize,
+    cache_bytes: usize,
+    rows_max: usize,
+    time_max: Duration,
+    store_wait: Duration,
+    /// The store's location, in a form known to the program that starts the worker. May contain secrets.
+    pub(crate) store: Value,
+    /// True if there is a listener.
+    pub(crate) has_hot: bool,
+}
+
+impl Setup {
+    pub(crate) fn new(config: &Config, store: Value, has_hot: bool) -> Setup {
+        let Config { memory_bytes, cache_bytes, rows_max, time_max, store_wait, .. } = *config;
+        Setup { memory_bytes, cache_bytes, rows_max, time_max, store_wait, store, has_hot }
+    }
+
+    /// Its engine's limits.
+    pub(crate) fn config(&self) -> Config {
+        Config {
+            memory_bytes: self.memory_bytes,
+            cache_bytes: self.cache_bytes,
+            rows_max: self.rows_max,
+            time_max: self.time_max,
+            store_wait: self.store_wait,
+            concurrency: 1,
+        }
+    }
+}
+
+/// One query, and how to deliver its result.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Query {
+    pub(crate) sql: String,
+    /// The name of the result format.
+    format: String,
+    /// True if a partial result is not acceptable.
+    pub(crate) is_strict: bool,
+    /// True if the result must be complete before its first byte is sent.
+    pub(crate) is_whole: bool,
+    /// True if the first rows are sent immediately, and progress is reported while it runs.
+    pub(crate) is_live: bool,
+    /// True if only the columns are needed: the query is planned but not run.
+    pub(crate) is_only_planned: bool,
+    /// The user's permissions.
+    pub(crate) permissions: Permissions,
+    /// Its remaining time.
+    pub(crate) time: Duration,
+}
+
+impl Query {
+    pub(crate) fn new(sql: String, permissions: Permissions, format: Format, is_strict: bool, is_whole: bool) -> Query {
+        let format = format.name().to_owned();
+        Query {
+            sql,
+            permissions,
+            format,
+            is_strict,
+            is_whole,
+            is_live: false,
+            is_only_planned: false,
+            time: Duration::ZERO,
+        }
+    }
+
+    /// For [`super::Pool::stream`]: the first rows are sent immediately, and progress is reported while it runs.
+    pub fn streamed(sql: impl Into<String>, permissions: &Permissions) -> Query {
+        Query { is_live: true, ..Query::new(sql.into(), permissions.clone(), Format::Arrow, false, false) }
+    }
+
+    /// For [`super::Pool::batches`]: the columns of a query, which is planned but not run.
+    pub fn schema_of(sql: impl Into<String>, permissions: &Permissions) -> Query {
+        Query { is_only_planned: true, ..Query::batches(sql, permissions) }
+    }
+
+    /// For [`super::Pool::batches`]: unreadable parts of the store are skipped and reported.
+    pub fn batches(sql: impl Into<String>, permissions: &Permissions) -> Query {
+        Query::new(sql.into(), permissions.clone(), Format::Arrow, false, true)
+    }
+
+    pub(crate) fn format(&self) -> Format {
+        self.format.parse().unwrap_or(Format::Json)
+    }
+}
+
+/// Describes a snapshot of the hot rows, which stay in the server.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Taken {
+    pub(crate) listener: String,
+    pub(crate) first_segment: u64,
+    /// The number of rows in each batch, by table name.
+    pub(crate) tables: Vec<(String, Vec<usize>)>,
+    /// The descriptions of the cold segments.
+    pub(crate) cold: Vec<String>,
+}
+
+/// A request for rows of a batch.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct RowsOf {
+    pub(crate) table: String,
+    pub(crate) batch: usize,
+    pub(crate) from: usize,
+    pub(crate) rows_max: usize,
+    pub(crate) columns: Vec<usize>,
+}
+
+/// A request for bytes of a cold segment.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct BytesOf {
+    pub(crate) segment: usize,
+    pub(crate) offset: u64,
+}
+
+/// The beginning of a result.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Begin {
+    /// Total size in bytes, if known.
+    pub(crate) length: Option<u64>,
+    /// Why the result is partial, if it is.
+    pub(crate) partial: Option<String>,
+}
+
+/// The end of a result.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Done {
+    /// True if the query left nothing behind in the worker.
+    pub(crate) is_clean: bool,
+}
+
+/// Why the query failed, before or during its result.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Failed {
+    kind: String,
+    message: String,
+    position: Option<(u64, u64)>,
+    /// Same as [`Done::is_clean`].
+    pub(crate) is_clean: bool,
+}
+
+impl Failed {
+    pub(crate) fn new(error: Error, is_clean: bool) -> Failed {
+        Failed { kind: error.kind.name().to_owned(), message: error.message, position: error.position, is_clean }
+    }
+
+    pub(crate) fn error(self) -> Error {
+        let kind = ErrorKind::ALL.into_iter().find(|kind| kind.name() == self.kind).unwrap_or(ErrorKind::Internal);
+        Error { position: self.position, ..Error::new(kind, self.message) }
+    }
+}
+
+/// A batch as an Arrow stream.
+///
+/// # Errors
+/// If Arrow cannot write it.
+pub(crate) fn to_ipc(batch: &RecordBatch) -> Result<Vec<u8>, ArrowError> {
+    let mut writer = StreamWriter::try_new(Vec::new(), &batch.schema())?;
+    writer.write(batch)?;
+    writer.into_inner()
+}
+
+/// Decodes an Arrow stream with one batch.
+///
+/// # Errors
+/// If it is not such a stream.
+pub(crate) fn from_ipc(bytes: &[u8]) -> Result<RecordBatch, ArrowError> {
+    let none = || ArrowError::IpcError("a stream without rows".to_owned());
+    StreamReader::try_new(bytes, None)?.next().ok_or_else(none)?
+}

@@ -1,0 +1,167 @@
+//! The worker's side of a result: formats rows as text and splits it into frames. Short output is held back, so that an
+//! error can still replace it.
+use super::frame::{Frame, FrameKind};
+use super::messages::{Begin, Query};
+use super::remote::Channel;
+use crate::engine::result::ResultRows;
+use crate::error::{Error, ErrorKind};
+use crate::output::{Format, Writer};
+use crate::scan::store::Gaps;
+use arrow::array::RecordBatch;
+use arrow::error::ArrowError;
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use tokio::time::Instant;
+
+/// A result up to this size is complete before its first byte is sent.
+pub(crate) const HEAD_BYTES_MAX: usize = 4 << 20;
+
+/// Result bytes per frame.
+const CHUNK_BYTES: usize = 128 << 10;
+
+/// Rows written at a time.
+const ROWS_AT_ONCE: usize = 1_024;
+
+/// Writes the rows of a query, and sends them.
+///
+/// # Errors
+/// Query errors, or if a result that must be complete before sending exceeds `bytes_max`.
+pub(crate) async fn write(
+    mut result: ResultRows,
+    query: &Query,
+    bytes_max: usize,
+    line: &Channel,
+) -> Result<(), Error> {
+    let format = query.format();
+    let held_max = match (query.is_whole, query.is_live) {
+        (true, _) => bytes_max,
+        (false, true) => 0,
+        (false, false) => HEAD_BYTES_MAX,
+    };
+    let mut response = ResponseWriter {
+        line,
+        gaps: result.gaps().clone(),
+        held_max,
+        is_whole: query.is_whole,
+        is_live: query.is_live,
+        has_begun: false,
+        partial: None,
+        text: Vec::new(),
+    };
+    let buffer = Buffer::default();
+    let unwritable = |error| unwritable(&error, format);
+    let mut writer = Writer::new(format, &result.schema(), buffer.clone()).map_err(unwritable)?;
+    if query.is_live {
+        // Send the columns before there are any rows.
+        response.push(buffer.take()).await?;
+    }
+    while let Some(batch) = result.next().await {
+        for slice in slices(&batch?) {
+            writer.write(&slice).map_err(unwritable)?;
+            let began = Instant::now();
+            response.push(buffer.take()).await?;
+            result.add_time(began.elapsed());
+        }
+    }
+    writer.finish().map_err(unwritable)?;
+    response.push(buffer.take()).await?;
+    response.finish().await
+}
+
+fn slices(batch: &RecordBatch) -> impl Iterator<Item = RecordBatch> + use<> {
+    let batch = batch.clone();
+    let starts = (0..batch.num_rows()).step_by(ROWS_AT_ONCE);
+    starts.map(move |start| batch.slice(start, ROWS_AT_ONCE.min(batch.num_rows() - start)))
+}
+
+fn unwritable(error: &ArrowError, format: Format) -> Error {
+    Error::new(ErrorKind::Sql, format!("the result cannot be written as {}: {error}", format.name()))
+}
+
+/// A writer's latest output.
+#[derive(Clone, Default)]
+struct Buffer(Arc<Mutex<Vec<u8>>>);
+
+impl Buffer {
+    fn take(&self) -> Vec<u8> {
+        std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl io::Write for Buffer {
+    fn write(&mut self, more: &[u8]) -> io::Result<usize> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(more);
+        Ok(more.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Text on its way to the server.
+struct ResponseWriter<'a> {
+    line: &'a Channel,
+    gaps: Gaps,
+    /// Maximum amount of text held back.
+    held_max: usize,
+    is_whole: bool,
+    /// True if text is sent without waiting for more.
+    is_live: bool,
+    has_begun: bool,
+    /// The gaps reported when the result started.
+    partial: Option<String>,
+    text: Vec<u8>,
+}
+
+impl ResponseWriter<'_> {
+    async fn push(&mut self, more: Vec<u8>) -> Result<(), Error> {
+        if self.text.is_empty() {
+            self.text = more;
+        } else {
+            self.text.extend_from_slice(&more);
+        }
+        if !self.has_begun && self.text.len() <= self.held_max {
+            return Ok(());
+        }
+        if self.is_whole {
+            let message = format!("the result has more than {} bytes: add LIMIT or narrow the query", self.held_max);
+            return Err(Error::new(ErrorKind::Limit, message));
+        }
+        if !self.has_begun {
+            self.begin(None).await?;
+        }
+        if self.is_live || self.text.len() >= CHUNK_BYTES { self.flush().await } else { Ok(()) }
+    }
+
+    async fn finish(mut self) -> Result<(), Error> {
+        if !self.has_begun {
+            self.begin(Some(self.text.len() as u64)).await?;
+        }
+        if self.gaps.reason() != self.partial {
+            let message = "the store failed while the result was being sent: run the query again";
+            return Err(Error::new(ErrorKind::Storage, message));
+        }
+        self.flush().await
+    }
+
+    async fn begin(&mut self, length: Option<u64>) -> Result<(), Error> {
+        self.has_begun = true;
+        self.partial = self.gaps.reason();
+        let begin = Begin { length, partial: self.partial.clone() };
+        let begin = Frame::json(FrameKind::Begin, 0, &begin).map_err(gone)?;
+        self.line.send(begin).await.map_err(gone)
+    }
+
+    async fn flush(&mut self) -> Result<(), Error> {
+        for chunk in std::mem::take(&mut self.text).chunks(CHUNK_BYTES) {
+            self.line.send(Frame::new(FrameKind::Body, 0, chunk.to_vec())).await.map_err(gone)?;
+        }
+        Ok(())
+    }
+}
+
+/// Nobody will read it.
+fn gone(error: io::Error) -> Error {
+    Error::new(ErrorKind::Internal, format!("the server is gone: {error}"))
+}
