@@ -23,6 +23,7 @@ pub mod table;
 pub mod time;
 pub mod trace_index;
 pub mod trace_summary;
+pub mod warehouse_status;
 pub mod window;
 
 pub use format::{metlog_json, statsd};

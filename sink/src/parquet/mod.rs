@@ -8,6 +8,7 @@
 //! `Ok` means that every object is complete, and for a folder that it is synced to the disk.
 pub mod config;
 mod encode;
+pub mod late;
 mod layout;
 mod objects;
 mod order;
@@ -21,7 +22,9 @@ mod traces;
 mod write;
 
 pub use config::Config;
+pub use layout::properties as object_properties;
 pub use owner::Owner;
+pub use summaries::properties as summary_properties;
 
 use crate::store::Store;
 use crate::{Batch, Receipt, Role, Sink, SinkError, in_background};
@@ -90,6 +93,7 @@ impl Parquet {
                 let encoded = in_background(move || encode(&rows, at, &batch, &config));
                 if let Some((key, bytes)) = encoded.await? {
                     self.writer.put(&key, bytes).await?;
+                    late::announce(&self.writer, &key).await?;
                 }
             }
             // The index is written after the objects, so everything it refers to exists.

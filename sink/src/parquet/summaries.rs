@@ -52,7 +52,11 @@ fn span_count(summaries: &RecordBatch) -> usize {
     counts.and_then(arrow::compute::sum).unwrap_or_default() as usize
 }
 
-fn properties(config: &Config) -> Result<WriterProperties, ParquetError> {
+/// The writer properties for an object of summaries.
+///
+/// # Errors
+/// If zstd does not support the compression level.
+pub fn properties(config: &Config) -> Result<WriterProperties, ParquetError> {
     let mut builder = WriterProperties::builder()
         .set_compression(Compression::ZSTD(ZstdLevel::try_new(config.compression_level)?))
         .set_max_row_group_row_count(Some(config.row_group_rows))

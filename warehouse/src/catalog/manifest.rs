@@ -1,0 +1,144 @@
+//! A manifest: what is merged in one day of one table, and what each hour held when it was last listed.
+use super::cover::{Cover, Fingerprint};
+use crate::layout::{self, Kind, MergedId};
+use crate::storage::{Listed, Storage};
+use metlog_schemas::table::Table;
+use metlog_schemas::time::{HOUR, Hour, SECOND};
+use metlog_sink::parquet::late::LATE_AFTER_MICROS;
+use serde::{Deserialize, Serialize};
+
+/// The format that this release reads and writes.
+pub(crate) const FORMAT: u32 = 1;
+/// An hour can be sealed this many µs after its end. By then, writers whose clocks are up to ten minutes slow announce
+/// what they add.
+pub(crate) const CLOSED_AFTER_MICROS: i64 = LATE_AFTER_MICROS + 10 * 60 * SECOND;
+/// Readers trust a seal for this many µs, which bounds how long an unannounced change stays unnoticed.
+pub(crate) const TRUST_MICROS: i64 = 24 * HOUR;
+/// The coarsest resolution of file times.
+const FILE_TIME_MICROS: i64 = 2 * SECOND;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Manifest {
+    pub(crate) format: u32,
+    /// From the file name; 0 if the day has no manifest.
+    #[serde(skip)]
+    pub(crate) version: u64,
+    /// Compactors leave the day alone until then, because rows are being erased. This only saves work.
+    pub(crate) held_until: i64,
+    /// What retention has deleted.
+    pub(crate) expired: Expired,
+    pub(super) hours: [HourState; 24],
+}
+
+impl Manifest {
+    pub(crate) fn hour(&self, hour: Hour) -> &HourState {
+        &self.hours[hour.of_day() as usize]
+    }
+
+    pub(crate) fn hour_mut(&mut self, hour: Hour) -> &mut HourState {
+        &mut self.hours[hour.of_day() as usize]
+    }
+
+    pub(crate) fn merged(&self) -> impl Iterator<Item = &Merged> {
+        self.hours.iter().flat_map(|hour| &hour.merged)
+    }
+
+    /// The same without its covers, which are nearly all of its size.
+    pub(crate) fn outline(&self) -> Manifest {
+        let mut outline = self.clone();
+        outline.hours.iter_mut().flat_map(|hour| &mut hour.merged).for_each(|merged| merged.cover = Cover::default());
+        outline
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Expired {
+    pub(crate) objects: u64,
+    pub(crate) bytes: u64,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct HourState {
+    /// When the last listing started, in µs.
+    pub(crate) listed_at: i64,
+    /// What it found.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) listed: Fingerprint,
+    /// The size of the originals' trace summaries.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) summary_bytes: u64,
+    /// True if the hour was closed and copies covered all that was listed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_sealed: bool,
+    /// When the oldest original that waits to be merged was stored.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) pending_since: Option<i64>,
+    /// Counts the replacements that were started. Each invalidates the listings in progress.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) epoch: u64,
+    /// Identifies the retention rules that match no row of what was listed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) checked_rules: Option<u32>,
+    /// Their covers are disjoint.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) merged: Vec<Merged>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl HourState {
+    /// True if the warehouse is a directory in which this hour may have changed since it was listed.
+    pub(crate) fn is_modified(&self, storage: &Storage, table: Table, hour: Hour) -> bool {
+        let Some(root) = &storage.directory else { return false };
+        match Storage::modified_at(root, &layout::directory(table.name(), hour)) {
+            Some(modified_at) => modified_at + FILE_TIME_MICROS >= self.listed_at,
+            None => self.listed.objects > 0,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum State {
+    /// Beside the table. It stands in for its inputs only while they are all there.
+    Copy,
+    /// Its inputs may be gone, and the table may hold its replacement. Readers use the copy.
+    Replacing,
+    /// In the table, like any other object. It hides inputs that are stored again.
+    Replaced,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Merged {
+    pub(crate) id: MergedId,
+    pub(crate) state: State,
+    pub(crate) created_at: i64,
+    pub(crate) size: u64,
+    /// The size of its trace summaries, if they are stored.
+    pub(crate) summary_size: Option<u64>,
+    pub(crate) inputs: Fingerprint,
+    pub(crate) cover: Cover,
+}
+
+impl Merged {
+    pub(crate) fn inputs_in<'l>(&self, listing: &'l [Listed]) -> impl Iterator<Item = &'l Listed> {
+        listing.iter().filter(|object| self.cover.contains(&object.path))
+    }
+
+    /// True if a listing of its hour has all its inputs, unchanged.
+    pub(crate) fn is_intact(&self, listing: &[Listed]) -> bool {
+        fingerprint(self.inputs_in(listing)) == self.inputs
+    }
+
+    pub(crate) fn replacement_in<'l>(&self, listing: &'l [Listed]) -> Option<&'l Listed> {
+        listing.iter().find(|object| Kind::from(&object.path) == Kind::Replacement(self.id))
+    }
+}
+
+pub(crate) fn fingerprint<'l>(objects: impl IntoIterator<Item = &'l Listed>) -> Fingerprint {
+    let mut fingerprint = Fingerprint::default();
+    objects.into_iter().for_each(|object| fingerprint.add(&object.path, object.meta.size));
+    fingerprint
+}

@@ -1,0 +1,139 @@
+//! The layout of merged and rewritten objects: the sink's encodings, with an order and row groups that need few requests.
+use super::Output;
+use super::sort::Order;
+use crate::error::Result;
+use crate::layout::{self, Kind};
+use arrow::array::RecordBatch;
+use metlog_schemas::object_path::{ObjectPath, Partition};
+use metlog_schemas::table::{Owner, Table};
+use metlog_schemas::time::Hour;
+use metlog_schemas::trace_summary;
+use metlog_sink::parquet::{Config, object_properties, summary_properties};
+use parquet::arrow::ArrowWriter;
+use parquet::errors::ParquetError;
+use parquet::file::properties::WriterPropertiesBuilder;
+
+/// A row group ends at this many encoded bytes; one that is sorted in memory, at this many decoded bytes.
+const GROUP_BYTES_MAX: usize = 32 << 20;
+const GROUP_ROWS_MAX: usize = 512 * 1024;
+/// Objects that are sorted by a key have about this many row groups, so that a query for one key reads a fixed share of
+/// the object, and the footer stays small.
+const KEYED_GROUPS: usize = 16;
+const KEYED_GROUP_ROWS_MIN: usize = 8 * 1024;
+const KEYED_GROUP_PAGES: usize = 4;
+
+/// The order in which [`Encoder::merged`] takes rows.
+pub(super) fn merged_order(table: Table) -> &'static [&'static str] {
+    let definition = table.definition();
+    if definition.owner == Some(Owner::Series) {
+        // Queries read few series over long ranges.
+        &["name", "timestamp"]
+    } else if layout::has_traces(table) {
+        // Keeps a trace in one row group, which is then sorted like an original.
+        std::slice::from_ref(&definition.time)
+    } else {
+        definition.order
+    }
+}
+
+pub(super) struct Encoder {
+    writer: ArrowWriter<Vec<u8>>,
+    spans: Option<SpanGroups>,
+}
+
+/// Collects spans into row groups, to sort and summarise each.
+struct SpanGroups {
+    order: Order,
+    batches: Vec<RecordBatch>,
+    rows: usize,
+    bytes: usize,
+    summaries: ArrowWriter<Vec<u8>>,
+}
+
+fn config(compression_level: i32) -> Config {
+    Config { compression_level, ..Config::default() }
+}
+
+impl Encoder {
+    fn new(table: Table, properties: WriterPropertiesBuilder) -> Result<Encoder> {
+        let properties = properties.set_max_row_group_bytes(Some(GROUP_BYTES_MAX)).build();
+        Ok(Encoder { writer: ArrowWriter::try_new(Vec::new(), table.schema(), Some(properties))?, spans: None })
+    }
+
+    /// Writes like the sink.
+    pub(super) fn original(table: Table, partition: Partition, compression_level: i32) -> Result<Encoder> {
+        Encoder::new(
+            table,
+            object_properties(table.definition(), partition, &config(compression_level))?.into_builder(),
+        )
+    }
+
+    /// Writes about this many rows, in [`merged_order`].
+    pub(super) fn merged(table: Table, rows: u64, compression_level: i32) -> Result<Encoder> {
+        let config = config(compression_level);
+        let properties = object_properties(table.definition(), Hour(0).into(), &config)?.into_builder();
+        let order = merged_order(table);
+        if layout::has_traces(table) {
+            let schema = trace_summary::schema().clone();
+            let summaries = ArrowWriter::try_new(Vec::new(), schema, Some(summary_properties(&config)?))?;
+            let order = Order::new(table, table.definition().order)?;
+            let spans = SpanGroups { order, batches: Vec::new(), rows: 0, bytes: 0, summaries };
+            return Ok(Encoder { spans: Some(spans), ..Encoder::new(table, properties)? });
+        }
+        if order == [table.definition().time] {
+            return Encoder::new(table, properties.set_max_row_group_row_count(Some(GROUP_ROWS_MAX)));
+        }
+        let group_rows = (rows as usize).div_ceil(KEYED_GROUPS).clamp(KEYED_GROUP_ROWS_MIN, GROUP_ROWS_MAX);
+        let properties = properties
+            .set_max_row_group_row_count(Some(group_rows))
+            .set_data_page_row_count_limit(group_rows / KEYED_GROUP_PAGES);
+        let is_table_order = order == table.definition().order;
+        Encoder::new(table, if is_table_order { properties } else { properties.set_sorting_columns(None) })
+    }
+
+    /// Writes some of the rows of an existing object, in their order there.
+    pub(super) fn rewriting(path: &ObjectPath, rows: u64, compression_level: i32) -> Result<Encoder> {
+        match Kind::from(path) {
+            Kind::Original => Encoder::original(path.table, path.partition, compression_level),
+            _ => Encoder::merged(path.table, rows, compression_level),
+        }
+    }
+
+    pub(super) fn write(&mut self, batch: RecordBatch) -> Result<()> {
+        let Some(spans) = &mut self.spans else { return Ok(self.writer.write(&batch)?) };
+        if spans.bytes >= GROUP_BYTES_MAX || spans.rows + batch.num_rows() > Config::default().row_group_rows {
+            spans.flush(&mut self.writer)?;
+        }
+        spans.rows += batch.num_rows();
+        spans.bytes += batch.get_array_memory_size();
+        spans.batches.push(batch);
+        Ok(())
+    }
+
+    /// Finishes the object, and checks that it has this many rows.
+    pub(super) fn finish(mut self, rows: u64) -> Result<Output> {
+        let mut summary = None;
+        if let Some(mut spans) = self.spans {
+            spans.flush(&mut self.writer)?;
+            summary = Some(spans.summaries.into_inner()?.into());
+        }
+        let written = self.writer.finish()?.file_metadata().num_rows().unsigned_abs();
+        if written != rows {
+            return Err(ParquetError::General(format!("{written} of {rows} rows were written")).into());
+        }
+        Ok(Output { object: std::mem::take(self.writer.inner_mut()).into(), summary })
+    }
+}
+
+impl SpanGroups {
+    fn flush(&mut self, writer: &mut ArrowWriter<Vec<u8>>) -> Result<()> {
+        (self.rows, self.bytes) = (0, 0);
+        for (_, rows) in trace_summary::summarize(&self.batches)? {
+            self.summaries.write(&rows)?;
+        }
+        for block in self.order.sort(std::mem::take(&mut self.batches))? {
+            writer.write(&block?)?;
+        }
+        Ok(writer.flush()?)
+    }
+}

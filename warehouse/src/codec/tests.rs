@@ -1,0 +1,105 @@
+//! Merged objects hold exactly their inputs' rows, in the promised order and layout.
+use super::*;
+use crate::tests::{Logger, messages, read, spans, strings};
+use arrow::array::{ArrayRef, AsArray, Int64Array, StringArray, TimestampMicrosecondArray};
+use arrow::compute::{concat_batches, take_record_batch};
+use arrow::datatypes::Int64Type;
+use metlog_schemas::time::Hour;
+use metlog_sink::conformance::sample_rows;
+use parquet::arrow::ArrowWriter;
+use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+use std::sync::Arc;
+
+fn object(rows: &RecordBatch) -> Bytes {
+    let mut writer = ArrowWriter::try_new(Vec::new(), rows.schema(), None).unwrap();
+    writer.write(rows).unwrap();
+    writer.into_inner().unwrap().into()
+}
+
+fn merge(table: Table, chunk_bytes: usize, inputs: &[RecordBatch]) -> Output {
+    let mut merger = Parquet { compression_level: 1, chunk_bytes }.merger(table).unwrap();
+    inputs.iter().for_each(|rows| merger.add(object(rows)).unwrap());
+    merger.finish().unwrap()
+}
+
+#[test]
+fn merging_keeps_every_column_of_every_table() {
+    for table in Table::ALL {
+        let row = sample_rows(table).unwrap().slice(0, 1);
+        let inputs = [row.clone(), row.slice(0, 0), row];
+        for chunk_bytes in [1, 1 << 20] {
+            let merged = read(merge(table, chunk_bytes, &inputs).object);
+            assert_eq!(merged.columns(), concat_batches(&table.schema(), &inputs).unwrap().columns(), "{table:?}");
+        }
+    }
+}
+
+#[test]
+fn merging_is_a_stable_sort_for_any_chunk_size() {
+    let mut random = SmallRng::seed_from_u64(1);
+    // Long enough for runs of several blocks.
+    let row = |nth| (random.random_range(0..50), "app", format!("{nth:0>2000}"));
+    let mut rows: Vec<(i64, &str, String)> = (0..2_000).map(row).collect();
+    let inputs: Vec<_> = rows.chunks(170).map(messages).collect();
+    rows.sort_by_key(|(time, ..)| *time);
+    for chunk_bytes in [1, 3 << 19, 1 << 30] {
+        let merged = read(merge(Table::Messages, chunk_bytes, &inputs).object);
+        assert!(merged.columns() == messages(&rows).columns(), "{chunk_bytes}");
+    }
+}
+
+#[test]
+fn merged_metrics_have_each_name_in_few_row_groups() {
+    let sample = sample_rows(Table::Metrics).unwrap();
+    let mut columns = take_record_batch(&sample, &Int64Array::from(vec![0; 20_000])).unwrap().columns().to_vec();
+    let times = TimestampMicrosecondArray::from_iter_values(0..20_000).with_timezone("UTC");
+    columns[0] = Arc::new(times);
+    columns[2] = Arc::new(StringArray::from_iter_values((0..20_000).map(|nth| format!("m{}", nth % 10))));
+    let merged = merge(Table::Metrics, 1 << 20, &[RecordBatch::try_new(sample.schema(), columns).unwrap()]).object;
+    let builder = ParquetRecordBatchReaderBuilder::try_new(merged).unwrap();
+    let bounds = builder.metadata().row_groups().iter().map(|group| {
+        let names = group.column(2).statistics().unwrap();
+        (names.min_bytes_opt().unwrap(), names.max_bytes_opt().unwrap())
+    });
+    assert_eq!(bounds.collect::<Vec<_>>(), [(&b"m0"[..], &b"m4"[..]), (b"m4", b"m8"), (b"m8", b"m9")]);
+}
+
+#[test]
+fn merged_spans_are_sorted_like_originals_and_summarised() {
+    let inputs = [spans(0, &[(1, "b"), (2, "a")]), spans(0, &[(1, "a"), (1, "c")])];
+    let output = merge(Table::Spans, 1 << 20, &inputs);
+    assert_eq!(strings(&read(output.object), "name"), ["a", "a", "b", "c"]);
+    assert_eq!(read(output.summary.unwrap())["spans"].as_primitive::<Int64Type>().values()[..], [3, 1]);
+}
+
+#[test]
+fn columns_that_an_older_release_lacked_become_null() {
+    let rows = sample_rows(Table::Metrics).unwrap().slice(0, 1);
+    let samples = rows.schema().index_of("samples").unwrap();
+    let old = rows.project(&(0..samples).collect::<Vec<_>>()).unwrap();
+    let merged = read(merge(Table::Metrics, 1 << 20, std::slice::from_ref(&old)).object);
+    assert_eq!(&merged.columns()[..samples], old.columns());
+    assert!(merged.columns()[samples..].iter().all(|column| column.null_count() == rows.num_rows()));
+}
+
+#[test]
+fn objects_of_a_newer_release_are_rejected_without_spoiling_the_merge() {
+    let rows = messages(&[(1, "app", "x")]);
+    let columns = rows.schema_ref().fields().iter().map(|field| field.name().as_str()).zip(rows.columns().to_vec());
+    let newer =
+        RecordBatch::try_from_iter(columns.chain([("colour", Arc::new(Int64Array::from(vec![1])) as ArrayRef)]));
+    let mut merger = Parquet::new(1).merger(Table::Messages).unwrap();
+    let error = merger.add(object(&newer.unwrap())).unwrap_err().to_string();
+    assert!(error.contains("unknown column colour"), "{error}");
+    assert!(!merger.is_spoiled());
+}
+
+#[test]
+fn erasing_keeps_the_other_rows_in_order() {
+    let rows = [(1, "app", "a"), (2, "secret", "b"), (2, "app", "c")];
+    let path = ObjectPath { table: Table::Messages, partition: Hour(0).into(), listener: "a".into(), segment: 1 };
+    let (rest, left) = Parquet::new(1).erase(&path, object(&messages(&rows)), &Logger("secret")).unwrap();
+    assert_eq!((read(rest).columns(), left), (messages(&[rows[0], rows[2]]).columns(), 2));
+}

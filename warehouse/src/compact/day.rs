@@ -1,0 +1,203 @@
+//! The work on one day of a table, in rounds: read the manifest, visit hours, commit, then act.
+//!
+//! A round's decisions rest on listings made after it read the manifest, and the commit fails if anyone else has
+//! committed since. An hour that was acted on is visited again, until nothing is left to do.
+use super::action::Action;
+use super::garbage::Collect;
+use super::settings::Cutoffs;
+use super::visit::Outcome;
+use super::{Compactor, Mode, Report};
+use crate::catalog::{self, CLOSED_AFTER_MICROS, Expired, HourState, Manifest, State, TRUST_MICROS, Versions};
+use crate::codec::RowFilter;
+use crate::error::{Error, Result};
+use crate::layout::{self, Day};
+use metlog_schemas::table::Table;
+use metlog_schemas::time::{Hour, SECOND};
+use object_store::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A round ends after this many µs, which bounds the work that a kill or a conflict wastes …
+const ROUND_MICROS: i64 = 30 * SECOND;
+/// … or when its actions name this many objects, which bounds memory.
+const ROUND_OBJECTS_MAX: usize = 50_000;
+/// A day is given up for this pass after this many conflicts, or this many actions on one hour.
+const CONFLICTS_MAX: usize = 8;
+const ACTIONS_MAX: usize = 12;
+/// How long other compactors keep away from a day in which rows are being erased, in µs.
+const HOLD_MICROS: i64 = 15 * 60 * SECOND;
+
+/// What a pass is to do with a table.
+pub(super) struct Task<'t> {
+    pub(super) mode: Mode,
+    pub(super) cutoffs: Cutoffs,
+    /// Rows to erase. Such a pass starts no other work.
+    pub(super) erase: Option<&'t dyn RowFilter>,
+}
+
+pub(super) struct DayJob<'j> {
+    pub(super) compactor: &'j mut Compactor,
+    pub(super) task: &'j Task<'j>,
+    pub(super) table: Table,
+    pub(super) day: Day,
+    pub(super) report: &'j mut Report,
+    /// Listed before any hour was.
+    markers: BTreeMap<Hour, Vec<Path>>,
+    /// Deleted by this job, and not yet in the manifest.
+    pub(super) expired: Expired,
+    /// Originals merged and objects written in this round; they count once it is committed.
+    pub(super) uncommitted: (u64, u64),
+    ignores_hold: bool,
+}
+
+impl<'j> DayJob<'j> {
+    pub(super) fn new(
+        compactor: &'j mut Compactor,
+        task: &'j Task<'j>,
+        table: Table,
+        day: Day,
+        markers: BTreeMap<Hour, Vec<Path>>,
+        report: &'j mut Report,
+    ) -> DayJob<'j> {
+        let (expired, ignores_hold) = (Expired::default(), task.erase.is_some() || task.mode == Mode::DryRun);
+        DayJob { compactor, task, table, day, report, markers, expired, uncommitted: (0, 0), ignores_hold }
+    }
+
+    /// `exists` tells whether the table has a directory for the day.
+    pub(super) async fn run(mut self, versions: &Versions, exists: bool) -> Result<()> {
+        let (key, newest) = ((self.table, self.day), versions.newest(self.day));
+        if self.compactor.outlines.get(&key).map(|outline| outline.version) != newest.map(|(version, _)| version) {
+            let manifest = catalog::load(&self.compactor.storage, newest).await?;
+            self.remember(&manifest);
+        }
+        let outline = self.compactor.outlines.get(&key).cloned().unwrap_or_default();
+        let is_empty = |hour| outline.hour(hour).listed.objects + outline.hour(hour).summary_bytes == 0;
+        // The manifest of a day that is gone stays, so that its version numbers are never used twice.
+        let is_gone = !exists && self.markers.is_empty() && self.day.hours().all(is_empty);
+        let mut queue: BTreeSet<Hour> =
+            self.day.hours().filter(|hour| self.needs_visit(*hour, outline.hour(*hour))).collect();
+        if queue.is_empty() || (is_gone && self.task.erase.is_none()) {
+            return if self.task.mode == Mode::DryRun {
+                Ok(())
+            } else {
+                self.collect_garbage(versions, Collect::IfDue).await
+            };
+        }
+        let (mut conflicts, mut actions) = (0, BTreeMap::<Hour, usize>::new());
+        while !queue.is_empty() {
+            match self.round(&mut queue).await {
+                Ok(acted) => acted.into_iter().for_each(|hour| *actions.entry(hour).or_default() += 1),
+                Err(Error::Conflict) => conflicts += 1,
+                Err(error) => return Err(error),
+            }
+            if conflicts > CONFLICTS_MAX || actions.values().any(|count| *count > ACTIONS_MAX) {
+                return Err(Error::Conflict);
+            }
+        }
+        if !actions.is_empty() {
+            self.compactor.storage.remove_empty_directories(self.table, self.day);
+        }
+        Ok(())
+    }
+
+    fn remember(&mut self, manifest: &Manifest) {
+        for (listener, segment) in manifest.merged().flat_map(|merged| merged.cover.listeners()) {
+            self.note_segment(listener, segment);
+        }
+        self.compactor.outlines.insert((self.table, self.day), manifest.outline());
+    }
+
+    fn needs_visit(&self, hour: Hour, state: &HourState) -> bool {
+        let now = self.compactor.now();
+        let has = |wanted: State| state.merged.iter().any(|merged| merged.state == wanted);
+        let cutoffs = &self.task.cutoffs;
+        let is_expiring =
+            cutoffs.expires_all(hour) || cutoffs.rules(hour).is_some_and(|it| state.checked_rules != Some(it));
+        self.task.mode != Mode::Background
+            || self.markers.contains_key(&hour)
+            || state.pending_since.is_some()
+            || now >= state.listed_at + TRUST_MICROS / 2
+            || (hour.start() <= now && state.listed_at < layout::end(hour) + CLOSED_AFTER_MICROS)
+            || (self.is_replace_due(hour) && has(State::Copy))
+            || (state.listed.objects > 0 && is_expiring)
+            || state.is_modified(&self.compactor.storage, self.table, hour)
+    }
+
+    /// Takes the hours that it finishes out of `queue`, and returns those that it acted on.
+    async fn round(&mut self, queue: &mut BTreeSet<Hour>) -> Result<Vec<Hour>> {
+        let storage = self.compactor.storage.clone();
+        let versions = Versions::list(&storage, self.table).await?;
+        let mut manifest = catalog::load(&storage, versions.newest(self.day)).await?;
+        let started = self.compactor.now();
+        if started < manifest.held_until && !self.ignores_hold {
+            queue.clear();
+            return Ok(Vec::new());
+        }
+        self.uncommitted = (0, 0);
+        let (finished, actions) = self.visit_hours(&mut manifest, queue, started).await?;
+        if self.task.mode == Mode::DryRun {
+            queue.retain(|hour| !finished.contains(hour));
+            self.remember(&manifest);
+            // Its version is not what the store has.
+            self.compactor.outlines.entry((self.table, self.day)).or_default().version = u64::MAX;
+            return Ok(Vec::new());
+        }
+        let erases = actions.iter().any(|(_, action)| matches!(action, Action::Erase(_)));
+        manifest.held_until = if erases { self.compactor.now() + HOLD_MICROS } else { 0 };
+        self.ignores_hold |= erases;
+        manifest.expired.objects += self.expired.objects;
+        manifest.expired.bytes += self.expired.bytes;
+        let versions = catalog::commit(&storage, self.table, self.day, &mut manifest).await?;
+        self.expired = Expired::default();
+        self.report.merged += self.uncommitted.0;
+        self.report.written += self.uncommitted.1;
+        self.remember(&manifest);
+        storage.delete(finished.iter().filter_map(|hour| self.markers.remove(hour)).flatten().collect()).await?;
+        let removes_rows = erases || actions.iter().any(|(_, action)| matches!(action, Action::Expire(_)));
+        let collect = match self.task.mode {
+            _ if removes_rows || self.task.erase.is_some() => Collect::WithoutGrace,
+            Mode::Complete => Collect::Now,
+            _ => Collect::IfDue,
+        };
+        self.collect_garbage(&versions, collect).await?;
+        queue.retain(|hour| !finished.contains(hour));
+        let mut acted = Vec::new();
+        for (hour, action) in actions {
+            self.act(hour, action, manifest.hour(hour)).await?;
+            acted.push(hour);
+        }
+        Ok(acted)
+    }
+
+    /// Visits hours, newest first, until the round is long enough. Returns the finished ones, and what to do to others.
+    async fn visit_hours(
+        &mut self,
+        manifest: &mut Manifest,
+        queue: &BTreeSet<Hour>,
+        started: i64,
+    ) -> Result<(Vec<Hour>, Vec<(Hour, Action)>)> {
+        let storage = self.compactor.storage.clone();
+        let existing = if queue.len() > 2 { Some(storage.hours(self.table.name(), self.day).await?) } else { None };
+        let has_merged = manifest.merged().next().is_some();
+        let copies = if has_merged { storage.list_copies(self.table, self.day).await? } else { BTreeSet::new() };
+        let (mut finished, mut actions, mut objects) = (Vec::new(), Vec::new(), 0);
+        for hour in queue.iter().copied().rev() {
+            let now = self.compactor.now();
+            self.compactor.lease.renew(&storage, now).await?;
+            let is_absent = existing.as_ref().is_some_and(|existing| !existing.contains(&hour));
+            let listing =
+                self.list(hour, (is_absent && manifest.hour(hour).summary_bytes == 0).then_some(started)).await?;
+            match self.visit(manifest, hour, listing, &copies).await? {
+                Outcome::Finished => finished.push(hour),
+                Outcome::MoreToMerge => (),
+                Outcome::Act(action) => {
+                    objects += action.objects();
+                    actions.push((hour, action));
+                }
+            }
+            if objects >= ROUND_OBJECTS_MAX || self.compactor.now() >= started + ROUND_MICROS {
+                break;
+            }
+        }
+        Ok((finished, actions))
+    }
+}

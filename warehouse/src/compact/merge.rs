@@ -1,0 +1,178 @@
+//! Chooses an hour's inputs, and writes their copy.
+//!
+//! While an hour is open, only originals are merged. Afterwards small copies join in, but only if that at least doubles
+//! them, so a row is normally written three times: by its listener, while the hour is open, and after it.
+use super::day::DayJob;
+use super::{Mode, download};
+use crate::catalog::{self, HourState, Merged, State};
+use crate::codec::Merger;
+use crate::error::{Error, Result};
+use crate::layout::{self, Kind, MergedId};
+use crate::read::Resolver;
+use crate::storage::Listed;
+use futures::StreamExt;
+use metlog_schemas::time::{Hour, SECOND};
+use metlog_sink::parquet::late::LATE_AFTER_MICROS;
+use object_store::ObjectMeta;
+use rand::RngExt;
+
+/// Originals and copies of at least these sizes are good enough as they are.
+const ORIGINAL_BYTES_MAX: u64 = 32 << 20;
+const COPY_BYTES_MAX: u64 = 16 << 20;
+/// Copies up to this total size are always merged: a request costs more than rewriting them.
+const TINY_BYTES: u64 = 1 << 20;
+/// An open hour is merged when this many originals wait, or one has waited this many µs.
+const PENDING_OBJECTS_MAX: usize = 50;
+const PENDING_MICROS_MAX: i64 = 10 * 60 * SECOND;
+
+#[derive(Debug, Clone, Copy)]
+enum Input<'l> {
+    Original(&'l Listed),
+    Copy(&'l Merged),
+}
+
+impl DayJob<'_> {
+    /// Writes at most one copy, for the manifest `version`, and enters it in `state`. Returns true if inputs are left.
+    pub(super) async fn merge(
+        &mut self,
+        state: &mut HourState,
+        hour: Hour,
+        listing: &[Listed],
+        version: u64,
+    ) -> Result<bool> {
+        let originals = self.pending(state, hour, listing);
+        let (now, is_eager) = (self.compactor.now(), self.task.mode != Mode::Background);
+        let is_over = is_eager || now >= layout::end(hour) + LATE_AFTER_MICROS;
+        let copies =
+            if is_over { small_copies(state, originals.iter().map(|it| it.meta.size).sum()) } else { Vec::new() };
+        // A single original is copied only to complete an hour that has copies, which can then be sealed.
+        let has_copies = state.merged.iter().any(|merged| merged.state == State::Copy);
+        if originals.len() + copies.len() < 2 && (originals.is_empty() || !has_copies) {
+            return Ok(false);
+        }
+        let pending_since = originals.iter().map(|original| original.meta.last_modified.timestamp_micros()).min();
+        let has_waited = pending_since.is_some_and(|since| since + PENDING_MICROS_MAX <= now);
+        if self.task.erase.is_some() || !(is_over || has_waited || originals.len() >= PENDING_OBJECTS_MAX) {
+            state.pending_since = pending_since;
+            return Ok(false);
+        }
+        if self.task.mode == Mode::DryRun {
+            self.report.merged += originals.len() as u64;
+            self.report.written += 1;
+            self.report.replaced += if self.is_replace_due(hour) { originals.len() as u64 } else { 0 };
+            return Ok(false);
+        }
+        let inputs: Vec<Input<'_>> =
+            copies.into_iter().map(Input::Copy).chain(originals.into_iter().map(Input::Original)).collect();
+        let mut merger = self.compactor.codec.merger(self.table)?;
+        let (added, has_more) = self.add_inputs(merger.as_mut(), hour, &inputs).await?;
+        if merger.is_spoiled() || added.is_empty() {
+            state.pending_since = pending_since.or(Some(now));
+            return Ok(true);
+        }
+        let merged = self.write_copy(merger, hour, version, &added, listing).await?;
+        self.uncommitted.0 += added.iter().filter(|input| matches!(input, Input::Original(_))).count() as u64;
+        self.uncommitted.1 += 1;
+        let superseded: Vec<MergedId> =
+            added.iter().filter_map(|input| if let Input::Copy(copy) = input { Some(copy.id) } else { None }).collect();
+        state.merged.retain(|merged| !superseded.contains(&merged.id));
+        state.merged.push(merged);
+        state.pending_since = has_more.then(|| pending_since.unwrap_or(now));
+        Ok(has_more)
+    }
+
+    /// The originals that can be merged.
+    fn pending<'l>(&self, state: &HourState, hour: Hour, listing: &'l [Listed]) -> Vec<&'l Listed> {
+        let (is_replace_due, unreadable) = (self.is_replace_due(hour), &self.compactor.unreadable);
+        let is_pending = |object: &&Listed| {
+            Kind::from(&object.path) == Kind::Original
+                && object.meta.size < ORIGINAL_BYTES_MAX
+                && !state.merged.iter().any(|merged| merged.cover.contains(&object.path))
+                && (!is_replace_due || self.is_settled(object))
+                && (unreadable.is_empty() || !unreadable.contains(&(object.path.key(), object.meta.size)))
+        };
+        listing.iter().filter(is_pending).collect()
+    }
+
+    /// Adds inputs until the merger is full or spoiled. Returns those added, and true if it did not get to the last.
+    async fn add_inputs<'l>(
+        &mut self,
+        merger: &mut dyn Merger,
+        hour: Hour,
+        inputs: &[Input<'l>],
+    ) -> Result<(Vec<Input<'l>>, bool)> {
+        let storage = self.compactor.storage.clone();
+        let resolver = Resolver { storage: &storage, table: self.table, hot: None };
+        let meta = |input: &Input<'_>| match input {
+            Input::Original(original) => original.meta.clone(),
+            Input::Copy(copy) => resolver.copy(hour, copy).meta,
+        };
+        let metas: Vec<ObjectMeta> = inputs.iter().map(meta).collect();
+        let (mut added, mut downloads) = (Vec::new(), std::pin::pin!(download(&storage, metas)));
+        for input in inputs {
+            // At least two, so that every merge reduces the number of objects.
+            if merger.is_spoiled() || (added.len() >= 2 && merger.is_full()) {
+                return Ok((added, true));
+            }
+            let (meta, bytes) = downloads.next().await.unwrap_or(Err(Error::Conflict))?;
+            match (self.compactor.skip_unreadable(&meta, merger.add(bytes), self.report)?, input) {
+                (Some(()), _) => added.push(*input),
+                (None, Input::Original(original)) => {
+                    self.compactor.unreadable.insert((original.path.key(), meta.size));
+                }
+                // Its inputs are still there, and the next round merges them again.
+                (None, Input::Copy(_)) => return storage.delete(vec![meta.location]).await.and(Err(Error::Conflict)),
+            }
+        }
+        Ok((added, false))
+    }
+
+    async fn write_copy(
+        &mut self,
+        merger: Box<dyn Merger>,
+        hour: Hour,
+        version: u64,
+        inputs: &[Input<'_>],
+        listing: &[Listed],
+    ) -> Result<Merged> {
+        let mut originals: Vec<&Listed> = Vec::new();
+        for input in inputs {
+            match input {
+                Input::Original(original) => originals.push(original),
+                Input::Copy(copy) => originals.extend(copy.inputs_in(listing)),
+            }
+        }
+        let (output, id) = (merger.finish()?, MergedId::new(version, self.compactor.random.random()));
+        let merged = Merged {
+            id,
+            state: State::Copy,
+            created_at: self.compactor.now(),
+            size: output.object.len() as u64,
+            summary_size: output.summary.as_ref().map(|summary| summary.len() as u64),
+            inputs: catalog::fingerprint(originals.iter().copied()),
+            cover: originals.iter().map(|original| &original.path).collect(),
+        };
+        self.compactor.storage.put(&id.copy_key(self.table, hour), output.object).await?;
+        if let Some(summary) = output.summary {
+            self.compactor.storage.put(&id.summary_key(self.table, hour), summary).await?;
+        }
+        Ok(merged)
+    }
+}
+
+/// The copies worth merging with this many bytes of originals, oldest first.
+fn small_copies(state: &HourState, original_bytes: u64) -> Vec<&Merged> {
+    let mut copies: Vec<&Merged> =
+        state.merged.iter().filter(|merged| merged.state == State::Copy && merged.size < COPY_BYTES_MAX).collect();
+    copies.sort_by_key(|copy| copy.size);
+    let (mut bytes, mut count) = (original_bytes, 0);
+    for (at, copy) in copies.iter().enumerate() {
+        if copy.size <= bytes || bytes + copy.size <= TINY_BYTES {
+            count = at + 1;
+        }
+        bytes += copy.size;
+    }
+    copies.truncate(count);
+    copies.sort_by_key(|copy| copy.created_at);
+    copies
+}

@@ -1,0 +1,336 @@
+//! The compactor: passes over the warehouse that merge, replace, expire and erase.
+//!
+//! Any number of compactors may run, and each may be killed or stalled at any step. A pass keeps no record of its own:
+//! it compares each hour's listing with its manifest (`visit`), commits what it has decided (`day`), and only then changes
+//! the table (`action`). The next pass finds any unfinished work in the same way.
+mod action;
+mod day;
+mod garbage;
+mod lease;
+mod merge;
+mod report;
+mod settings;
+mod sweep;
+mod visit;
+
+pub use report::{Progress, Report};
+pub use settings::{Retention, Settings};
+
+use crate::catalog::{self, Manifest, Versions};
+use crate::codec::{self, Codec, RowFilter};
+use crate::error::{Error, Result};
+use crate::layout::{self, Day};
+use crate::read::Catalog;
+use crate::storage::{CONCURRENT_REQUESTS, Storage};
+use bytes::Bytes;
+use day::{DayJob, Task};
+use futures::{Stream, StreamExt};
+use metlog_schemas::object_path::{ObjectPath, Partition};
+use metlog_schemas::table::Table;
+use metlog_schemas::time::{HOUR, Hour};
+use metlog_schemas::warehouse_status::{TableStatus, WarehouseStatus};
+use metlog_sink::parquet::late::COMPACTOR_KEY;
+use metlog_sink::store::Store;
+use object_store::ObjectMeta;
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use settings::Cutoffs;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Where the last pass leaves its status.
+const STATUS_KEY: &str = "catalog/status.json";
+/// Bytes of objects that are downloaded ahead.
+const PREFETCH_BYTES: u64 = 32 << 20;
+/// A table is given up for this pass after this many days failed because of the store.
+const STORE_ERRORS_MAX: usize = 3;
+
+/// How thorough a pass is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    /// Visits the hours that need it, and merges when enough has gathered.
+    Background,
+    /// Lists every hour, and merges whatever it can.
+    Complete,
+    /// Reports what `Complete` would do, and writes nothing.
+    DryRun,
+}
+
+/// Maintains one warehouse. Its futures do the work on rows themselves, so run them on a thread of their own.
+pub struct Compactor {
+    storage: Storage,
+    settings: Settings,
+    pub(crate) codec: Box<dyn Codec>,
+    /// The time in µs.
+    clock: Box<dyn Fn() -> i64>,
+    pub(crate) random: StdRng,
+    on_progress: Box<dyn FnMut(Progress)>,
+    /// The newest manifests without their covers, so that a pass reads only those that changed.
+    outlines: BTreeMap<(Table, Day), Manifest>,
+    /// Each listener's highest segment seen so far.
+    last_segments: HashMap<String, u64>,
+    /// The keys and sizes of objects that could not be decoded.
+    unreadable: BTreeSet<(String, u64)>,
+    lease: lease::Lease,
+}
+
+impl Compactor {
+    /// A compactor for the warehouse in `store`.
+    pub fn new(store: Store, settings: Settings) -> Compactor {
+        Compactor {
+            storage: store.into(),
+            codec: Box::new(codec::Parquet::new(settings.compression_level)),
+            settings,
+            clock: Box::new(|| chrono::Utc::now().timestamp_micros()),
+            random: StdRng::seed_from_u64(rand::random()),
+            on_progress: Box::new(drop),
+            outlines: BTreeMap::new(),
+            last_segments: HashMap::new(),
+            unreadable: BTreeSet::new(),
+            lease: lease::Lease::default(),
+        }
+    }
+
+    /// Takes the time, in µs, from `clock`.
+    #[must_use]
+    pub fn with_clock(self, clock: impl Fn() -> i64 + 'static) -> Compactor {
+        Compactor { clock: Box::new(clock), ..self }
+    }
+
+    /// Calls `on_progress` before each day.
+    #[must_use]
+    pub fn with_progress(self, on_progress: impl FnMut(Progress) + 'static) -> Compactor {
+        Compactor { on_progress: Box::new(on_progress), ..self }
+    }
+
+    /// Runs a background pass, unless another compactor has claimed the current `interval`.
+    ///
+    /// # Errors
+    /// Same as [`Compactor::run`].
+    pub async fn run_in_turn(&mut self, interval: Duration) -> Result<Option<Report>> {
+        if !self.lease.acquire(&self.storage, interval, (self.clock)()).await? {
+            return Ok(None);
+        }
+        self.run(Mode::Background).await.map(Some)
+    }
+
+    /// Runs one pass over all tables.
+    ///
+    /// # Errors
+    /// If the store fails or lacks conditional writes. Failures of single days are in [`Report::errors`].
+    pub async fn run(&mut self, mode: Mode) -> Result<Report> {
+        self.run_tables(mode, &Table::ALL).await
+    }
+
+    pub(crate) async fn run_tables(&mut self, mode: Mode, tables: &[Table]) -> Result<Report> {
+        if mode != Mode::DryRun {
+            self.check_conditional_writes().await?;
+        }
+        let (mut report, mut status) = (Report::default(), read_status(&self.storage).await?.unwrap_or_default());
+        let sweeps = mode != Mode::Background || self.now() >= status.swept_at + catalog::TRUST_MICROS / 2;
+        for table in tables {
+            self.run_table(&Task { mode, cutoffs: self.cutoffs(*table, 0), erase: None }, *table, &mut report).await?;
+        }
+        status.tables = self.measure(tables).await?;
+        let floor = self.size_cutoff(&status);
+        for table in tables {
+            let cutoffs = self.cutoffs(*table, floor);
+            if floor > 0 {
+                let task =
+                    Task { mode: if mode == Mode::DryRun { mode } else { Mode::Background }, cutoffs, erase: None };
+                let mut capped = Report::default();
+                self.run_table(&task, *table, if mode == Mode::DryRun { &mut capped } else { &mut report }).await?;
+                report.expired = report.expired.max(capped.expired);
+            }
+            if sweeps && mode != Mode::DryRun {
+                self.sweep(*table, &self.cutoffs(*table, floor), &mut report).await?;
+            }
+        }
+        if mode != Mode::DryRun {
+            if floor > 0 || sweeps {
+                status.tables = self.measure(tables).await?;
+            }
+            status.updated_at = self.now();
+            status.replaces = self.settings.replace_after.is_some();
+            let describe =
+                |(table, day, error): &(Table, Day, Error)| format!("{} on {}: {error}", table.name(), day.date());
+            status.error = report.errors.first().map(describe);
+            status.swept_at = if sweeps { status.updated_at } else { status.swept_at };
+            self.storage.put(STATUS_KEY, serde_json::to_vec(&status).unwrap_or_default().into()).await?;
+            self.storage.remove_temporary_files(Duration::from_micros(garbage::GRACE_MICROS.unsigned_abs()));
+            report.status = status;
+        }
+        Ok(report)
+    }
+
+    /// Counts the stored rows that [`Compactor::erase`] would erase, in [`Report::erased_rows`].
+    ///
+    /// # Errors
+    /// If the store or the filter fails.
+    pub async fn count(&mut self, table: Table, filter: &dyn RowFilter) -> Result<Report> {
+        let catalog = Arc::new(Catalog::new(self.storage.prefix.clone(), self.storage.directory.clone()));
+        catalog.invalidate();
+        // As of a time when no seal is trusted.
+        let view = catalog.table(Arc::clone(&self.storage.store), table, None, i64::MAX).await?;
+        let (days, mut report) = (view.days().await?, Report::default());
+        let hours = days.iter().map(|day| day.hours().map(Partition::Hour).collect());
+        for (days_done, partitions) in hours.chain([vec![Partition::Unknown]]).enumerate() {
+            (self.on_progress)(Progress { table, days_done, days: days.len() });
+            let objects = view.objects(&partitions).await?.into_iter().map(|object| object.meta).collect();
+            report.erased_rows += self.count_rows(table, objects, filter, &mut report).await?;
+        }
+        Ok(report)
+    }
+
+    /// Removes the matching rows from all stored objects of a table, and deletes the copies and summaries that held
+    /// them. It is complete if the report has neither errors nor unreadable objects; otherwise, run it again.
+    ///
+    /// # Errors
+    /// If the store or the filter fails, or the store lacks conditional writes.
+    pub async fn erase(&mut self, table: Table, filter: &dyn RowFilter) -> Result<Report> {
+        self.check_conditional_writes().await?;
+        let mut report = Report::default();
+        let task = Task { mode: Mode::Complete, cutoffs: Cutoffs::new(table, None, 0, 0), erase: Some(filter) };
+        self.run_table(&task, table, &mut report).await?;
+        self.erase_unpartitioned(table, filter, false, &mut report).await?;
+        self.storage.remove_temporary_files(Duration::ZERO);
+        Ok(report)
+    }
+
+    fn now(&self) -> i64 {
+        (self.clock)()
+    }
+
+    fn cutoffs(&self, table: Table, floor: i64) -> Cutoffs {
+        Cutoffs::new(table, self.settings.retention.get(table.name()), self.now(), floor)
+    }
+
+    /// Also tells listeners, before anything is listed, that late objects need markers.
+    async fn check_conditional_writes(&self) -> Result<()> {
+        let content = Bytes::from_static(b"metlog checks here that the store rejects a second create.\n");
+        for _ in 0..2 {
+            if !self.storage.create(COMPACTOR_KEY, content.clone()).await? {
+                return Ok(());
+            }
+        }
+        Err(Error::NoConditionalWrites)
+    }
+
+    /// Works through a table's days, newest first: recent data is queried most.
+    async fn run_table(&mut self, task: &Task<'_>, table: Table, report: &mut Report) -> Result<()> {
+        let mut markers = catalog::late_markers(&self.storage, table).await?;
+        let versions = Versions::list(&self.storage, table).await?;
+        let mut existing = self.storage.days(table.name()).await?;
+        if task.mode != Mode::DryRun && existing.last().is_some_and(|day| task.cutoffs.expires_all(Hour(day.0 * 24))) {
+            existing.push(self.keep_columns(table).await?);
+        }
+        let late = markers.keys().map(|hour| Day::from(*hour));
+        let days: BTreeSet<Day> = existing.iter().copied().chain(versions.days()).chain(late).collect();
+        let mut store_errors = 0;
+        for (days_done, day) in days.iter().copied().rev().enumerate() {
+            (self.on_progress)(Progress { table, days_done, days: days.len() });
+            let markers = markers.split_off(&Hour(day.0 * 24));
+            let job = DayJob::new(self, task, table, day, markers, report);
+            match job.run(&versions, existing.contains(&day)).await {
+                Ok(()) => (),
+                Err(error @ Error::Predicate(_)) => return Err(error),
+                Err(error @ Error::Store(_)) if store_errors == STORE_ERRORS_MAX => return Err(error),
+                Err(error) => {
+                    store_errors += usize::from(matches!(error, Error::Store(_)));
+                    report.errors.push((table, day, error));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes sure that the current hour has an object: other engines take a table's columns from its files.
+    async fn keep_columns(&self, table: Table) -> Result<Day> {
+        let hour = Hour::of(self.now());
+        if self.storage.list_objects(&layout::directory(table.name(), hour)).await?.is_empty() {
+            let path = ObjectPath { table, partition: hour.into(), listener: layout::EMPTY.to_owned(), segment: 0 };
+            self.storage.put(&path.key(), self.codec.empty(table)?).await?;
+        }
+        Ok(hour.into())
+    }
+
+    async fn measure(&self, tables: &[Table]) -> Result<BTreeMap<String, TableStatus>> {
+        let mut statuses = BTreeMap::new();
+        for table in tables {
+            let mut status = TableStatus::default();
+            let outlines = self.outlines.iter().filter(|((of, _), _)| of == table);
+            outlines.for_each(|((_, day), outline)| report::add_day(&mut status, *day, outline));
+            let unpartitioned = self.storage.list(&layout::directory(table.name(), Partition::Unknown)).await?;
+            status.originals += unpartitioned.len() as u64;
+            status.bytes +=
+                unpartitioned.iter().chain(&self.index_objects(*table).await?).map(|it| it.size).sum::<u64>();
+            statuses.insert(table.name().to_owned(), status);
+        }
+        Ok(statuses)
+    }
+
+    /// The time before which all hours must go for the warehouse to fit its cap; 0 if it fits. The current hour stays.
+    fn size_cutoff(&self, status: &WarehouseStatus) -> i64 {
+        let mut hours: BTreeMap<Hour, u64> = BTreeMap::new();
+        for ((_, day), outline) in &self.outlines {
+            day.hours().for_each(|hour| *hours.entry(hour).or_default() += report::stored_bytes(outline.hour(hour)));
+        }
+        let total: u64 = status.tables.values().map(|table| table.bytes).sum();
+        let (mut excess, mut cutoff) = (total.saturating_sub(self.settings.max_bytes.unwrap_or(u64::MAX)), 0);
+        for (hour, bytes) in hours.range(..Hour::of(self.now())) {
+            if excess > 0 && *bytes > 0 {
+                (excess, cutoff) = (excess.saturating_sub(*bytes), hour.start() + HOUR);
+            }
+        }
+        cutoff
+    }
+
+    async fn count_rows(
+        &self,
+        table: Table,
+        objects: Vec<ObjectMeta>,
+        filter: &dyn RowFilter,
+        report: &mut Report,
+    ) -> Result<u64> {
+        let (mut rows, mut downloads) = (0, std::pin::pin!(download(&self.storage, objects)));
+        while let Some((meta, bytes)) = downloads.next().await.transpose()? {
+            rows += self.skip_unreadable(&meta, self.codec.count(table, bytes, filter), report)?.unwrap_or_default();
+        }
+        Ok(rows)
+    }
+
+    /// Turns the failure to decode an object into `None`, and reports it.
+    fn skip_unreadable<T>(&self, meta: &ObjectMeta, result: Result<T>, report: &mut Report) -> Result<Option<T>> {
+        let Err(Error::Parquet(error)) = result else { return result.map(Some) };
+        let key = self.storage.key(&meta.location);
+        if report.unreadable.insert(key.to_owned()) {
+            tracing::warn!("warehouse: skipping {key}: {error}");
+        }
+        Ok(None)
+    }
+}
+
+/// What the last pass of any compactor found; `None` if there was none.
+///
+/// # Errors
+/// If the store fails.
+pub async fn status(store: &Store) -> Result<Option<WarehouseStatus>> {
+    read_status(&store.clone().into()).await
+}
+
+async fn read_status(storage: &Storage) -> Result<Option<WarehouseStatus>> {
+    let bytes = storage.get(&storage.path(STATUS_KEY)).await?;
+    Ok(bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+}
+
+/// Downloads objects in order, several at a time. One that has gone or changed since it was listed is a conflict.
+fn download(storage: &Storage, objects: Vec<ObjectMeta>) -> impl Stream<Item = Result<(ObjectMeta, Bytes)>> {
+    let largest = objects.iter().map(|meta| meta.size).max().unwrap_or_default().max(1);
+    let concurrency = ((PREFETCH_BYTES / largest) as usize).clamp(1, CONCURRENT_REQUESTS);
+    let get = move |meta: ObjectMeta| async move {
+        let bytes = storage.get(&meta.location).await?.filter(|bytes| bytes.len() as u64 == meta.size);
+        Ok((meta, bytes.ok_or(Error::Conflict)?))
+    };
+    futures::stream::iter(objects).map(get).buffered(concurrency)
+}

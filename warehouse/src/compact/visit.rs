@@ -1,0 +1,213 @@
+//! Decides what one hour needs, by comparing its listing with its manifest. Changes nothing in the table.
+use super::Mode;
+use super::action::Action;
+use super::day::DayJob;
+use super::settings::micros;
+use crate::catalog::{self, CLOSED_AFTER_MICROS, HourState, Manifest, Merged, State, Versions};
+use crate::codec::RowFilter;
+use crate::error::{Error, Result};
+use crate::layout::{self, Kind};
+use crate::read::Resolver;
+use crate::storage::Listed;
+use metlog_schemas::table::Table;
+use metlog_schemas::time::{HOUR, Hour};
+use metlog_schemas::trace_summary;
+use object_store::ObjectMeta;
+use object_store::path::Path;
+use std::collections::BTreeSet;
+
+/// A listener's last segment is taken to have its receipt after this many µs.
+const SETTLED_AFTER_MICROS: i64 = 7 * 24 * HOUR;
+
+/// What an hour holds.
+#[derive(Debug, Default)]
+pub(super) struct Listing {
+    started_at: i64,
+    objects: Vec<Listed>,
+    summaries: Vec<ObjectMeta>,
+}
+
+pub(super) enum Outcome {
+    Finished,
+    /// One merged object could not take all inputs.
+    MoreToMerge,
+    /// To be done after the commit.
+    Act(Action),
+}
+
+impl DayJob<'_> {
+    /// Lists an hour, unless it was `absent_at` a time in this round.
+    pub(super) async fn list(&mut self, hour: Hour, absent_at: Option<i64>) -> Result<Listing> {
+        let mut listing = Listing { started_at: absent_at.unwrap_or(self.compactor.now()), ..Listing::default() };
+        if absent_at.is_some() {
+            return Ok(listing);
+        }
+        // Summaries are written last, so one whose original is missing from the later listing is an orphan.
+        if self.table == Table::Spans {
+            listing.summaries = self.compactor.storage.list(&layout::directory(trace_summary::NAME, hour)).await?;
+        }
+        listing.objects = self.compactor.storage.list_objects(&layout::directory(self.table.name(), hour)).await?;
+        listing.objects.iter().for_each(|object| self.note_segment(&object.path.listener, object.path.segment));
+        Ok(listing)
+    }
+
+    pub(super) fn note_segment(&mut self, listener: &str, segment: u64) {
+        match self.compactor.last_segments.get_mut(listener) {
+            Some(last) => *last = segment.max(*last),
+            None => drop(self.compactor.last_segments.insert(listener.to_owned(), segment)),
+        }
+    }
+
+    /// True if an original's listener will not store it again: a listener starts a segment only when the last is stored.
+    pub(super) fn is_settled(&self, original: &Listed) -> bool {
+        self.compactor.last_segments.get(&original.path.listener).is_some_and(|last| *last > original.path.segment)
+            || original.meta.last_modified.timestamp_micros() + SETTLED_AFTER_MICROS <= self.compactor.now()
+    }
+
+    pub(super) fn is_replace_due(&self, hour: Hour) -> bool {
+        let after = self.compactor.settings.replace_after.filter(|_| self.task.erase.is_none());
+        after.is_some_and(|after| layout::end(hour).saturating_add(micros(after)) <= self.compactor.now())
+    }
+
+    /// Brings the hour's state in `manifest` up to date. `copies` are those that exist.
+    pub(super) async fn visit(
+        &mut self,
+        manifest: &mut Manifest,
+        hour: Hour,
+        listing: Listing,
+        copies: &BTreeSet<Path>,
+    ) -> Result<Outcome> {
+        self.check_guards(manifest.version, &listing.objects).await?;
+        let version = manifest.version;
+        self.reconcile(manifest.hour_mut(hour), hour, &listing, copies);
+        if let Some(action) = self.removal(manifest, hour, &listing).await? {
+            if self.task.mode == Mode::DryRun {
+                return Ok(Outcome::Finished);
+            }
+            manifest.hour_mut(hour).pending_since = Some(listing.started_at);
+            return Ok(Outcome::Act(action));
+        }
+        let (state, objects) = (manifest.hour_mut(hour), listing.objects);
+        if self.is_replace_due(hour) {
+            // Its settled inputs are merged again, so that the others do not hold them back.
+            state.merged.retain(|it| it.state != State::Copy || it.inputs_in(&objects).all(|it| self.is_settled(it)));
+        }
+        if self.merge(state, hour, &objects, version + 1).await? {
+            return Ok(Outcome::MoreToMerge);
+        }
+        if self.start_replacing(state, hour) {
+            return Ok(Outcome::Act(Action::Replace(objects)));
+        }
+        let covered = state.merged.iter().map(|it| (it.state == State::Copy).then_some(it.inputs.objects));
+        state.is_sealed = state.listed_at >= layout::end(hour) + CLOSED_AFTER_MICROS
+            && covered.sum::<Option<u64>>() == Some(state.listed.objects);
+        Ok(Outcome::Finished)
+    }
+
+    /// A guard from the future is another compactor's, or else the catalog was lost during a replacement.
+    async fn check_guards(&self, version: u64, objects: &[Listed]) -> Result<()> {
+        let is_unknown =
+            |object: &&Listed| matches!(Kind::from(&object.path), Kind::Guard(id) if id.version() > version);
+        let Some(guard) = objects.iter().find(is_unknown) else { return Ok(()) };
+        let versions = Versions::list(&self.compactor.storage, self.table).await?;
+        let is_outdated = versions.newest(self.day).is_some_and(|(newest, _)| newest > version);
+        Err(if is_outdated { Error::Conflict } else { Error::UnknownGuard(guard.path.key()) })
+    }
+
+    /// Records the listing, and drops the merged objects that it contradicts.
+    fn reconcile(&self, state: &mut HourState, hour: Hour, listing: &Listing, copies: &BTreeSet<Path>) {
+        let exists = |key: String| copies.contains(&self.compactor.storage.path(&key));
+        let objects = &listing.objects;
+        state.merged.retain_mut(|merged| {
+            merged.summary_size = merged.summary_size.filter(|_| exists(merged.id.summary_key(self.table, hour)));
+            let (has_copy, has_replacement) =
+                (exists(merged.id.copy_key(self.table, hour)), merged.replacement_in(objects).is_some());
+            if merged.state == State::Replacing && has_replacement && merged.inputs_in(objects).next().is_none() {
+                merged.state = State::Replaced;
+            }
+            match merged.state {
+                State::Copy => has_copy && merged.is_intact(objects),
+                State::Replacing => has_copy || has_replacement,
+                State::Replaced => has_replacement,
+            }
+        });
+        let listed = catalog::fingerprint(objects);
+        state.checked_rules = state.checked_rules.filter(|_| listed == state.listed);
+        (state.listed, state.listed_at) = (listed, listing.started_at);
+        state.summary_bytes = listing.summaries.iter().map(|meta| meta.size).sum();
+        (state.is_sealed, state.pending_since) = (false, None);
+    }
+
+    /// What must be deleted or rewritten before anything is merged, if anything.
+    async fn removal(&mut self, manifest: &mut Manifest, hour: Hour, listing: &Listing) -> Result<Option<Action>> {
+        let (state, objects, is_dry) = (manifest.hour_mut(hour), &listing.objects, self.task.mode == Mode::DryRun);
+        if state.merged.iter().any(|merged| merged.state == State::Replacing) {
+            return Ok(Some(Action::Replace(objects.clone())));
+        }
+        let leftovers = self.leftovers(state, listing);
+        if !leftovers.is_empty() {
+            return Ok(Some(Action::Delete(leftovers)));
+        }
+        let cutoffs = &self.task.cutoffs;
+        let rules = cutoffs.rules(hour).filter(|rules| state.checked_rules != Some(*rules));
+        let action = if objects.is_empty() {
+            return Ok(None);
+        } else if cutoffs.expires_all(hour) {
+            self.report.expired += if is_dry { objects.len() as u64 } else { 0 };
+            Action::Expire(objects.clone())
+        } else if let Some(filter) = self.task.erase.or(rules.map(|_| cutoffs as &dyn RowFilter)) {
+            let resolver = Resolver { storage: &self.compactor.storage, table: self.table, hot: None };
+            let visible = resolver.resolve(manifest, hour, objects, |_| true)?.into_iter().map(|it| it.meta).collect();
+            let rows = self.compactor.count_rows(self.table, visible, filter, self.report).await?;
+            if rows == 0 {
+                let state = manifest.hour_mut(hour);
+                state.checked_rules = rules.or(state.checked_rules);
+                return Ok(None);
+            }
+            self.report.erased_rows += if is_dry { rows } else { 0 };
+            Action::Erase(objects.clone())
+        } else {
+            return Ok(None);
+        };
+        let state = manifest.hour_mut(hour);
+        state.merged.retain(|merged| merged.state != State::Copy);
+        state.merged.iter_mut().for_each(|merged| merged.summary_size = None);
+        Ok(Some(action))
+    }
+
+    /// Guards of finished replacements, inputs that were stored again after one, and summaries of deleted originals.
+    fn leftovers(&self, state: &HourState, listing: &Listing) -> Vec<Path> {
+        let is_replaced = |object: &Listed| {
+            state.merged.iter().any(|merged| merged.state == State::Replaced && merged.cover.contains(&object.path))
+        };
+        let is_leftover = |object: &&Listed| matches!(Kind::from(&object.path), Kind::Guard(_)) || is_replaced(object);
+        let names: BTreeSet<_> = listing.objects.iter().filter_map(|object| object.meta.location.filename()).collect();
+        let orphans =
+            listing.summaries.iter().filter(|meta| meta.location.filename().is_some_and(|it| !names.contains(it)));
+        let objects = listing.objects.iter().filter(is_leftover).map(|object| &object.meta);
+        objects.chain(orphans).map(|meta| meta.location.clone()).collect()
+    }
+
+    /// Marks the copies that are ready to replace their inputs. Once committed, this cannot be undone.
+    fn start_replacing(&mut self, state: &mut HourState, hour: Hour) -> bool {
+        // Queries that started before the copy existed are still reading its inputs.
+        let wait = self.compactor.settings.replace_after.filter(|_| self.task.mode == Mode::Background);
+        let created_before = self.compactor.now() - wait.map_or(0, micros).min(super::garbage::GRACE_MICROS);
+        let is_due = self.is_replace_due(hour);
+        let is_ready =
+            |merged: &&mut Merged| is_due && merged.state == State::Copy && merged.created_at <= created_before;
+        let mut has_started = false;
+        for merged in state.merged.iter_mut().filter(is_ready) {
+            if self.task.mode == Mode::DryRun {
+                self.report.replaced += merged.inputs.objects;
+            } else {
+                (merged.state, has_started) = (State::Replacing, true);
+            }
+        }
+        if has_started {
+            state.epoch += 1;
+            state.pending_since = Some(state.listed_at);
+        }
+        has_started
+    }
+}

@@ -1,0 +1,148 @@
+//! The names of everything that this crate stores.
+//!
+//! Merged objects and guards have paths that [`ObjectPath::parse`] accepts, so that older releases read the former and
+//! fail on the latter, instead of silently missing rows.
+use metlog_schemas::object_path::{ObjectPath, Partition};
+use metlog_schemas::table::{Owner, Table};
+use metlog_schemas::time::Hour;
+use metlog_schemas::trace_summary;
+use serde::{Deserialize, Serialize};
+
+/// The listener name of merged objects.
+const MERGED: &str = "metlog.merged";
+/// The listener names of guards. They sort first and last, so a listing that overlaps a replacement meets one.
+const GUARDS: [&str; 2] = ["0.metlog.guard", "zzzz.metlog.guard"];
+/// The listener name of the object that keeps an expired table's columns readable.
+pub(crate) const EMPTY: &str = "metlog.empty";
+/// The directory of copies.
+pub(crate) const COPIES: &str = "merged";
+
+/// Days since 1970-01-01 UTC. Each table has a manifest per day.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Day(pub i64);
+
+impl Day {
+    /// Its 24 hours, in order.
+    pub fn hours(self) -> impl DoubleEndedIterator<Item = Hour> {
+        (self.0 * 24..self.0 * 24 + 24).map(Hour)
+    }
+
+    /// `2026-01-02`
+    pub fn date(self) -> String {
+        Hour(self.0 * 24).date()
+    }
+
+    pub(crate) fn parse(date: &str) -> Option<Day> {
+        let mut parts = date.splitn(3, '-').map(|part| part.parse::<u16>().ok().map(i64::from));
+        let day = Day(metlog_schemas::time::days_from_civil(parts.next()??, parts.next()??, parts.next()??));
+        (day.date() == date).then_some(day)
+    }
+
+    /// Its directory below `root`, such as a table's name.
+    pub(crate) fn directory(self, root: &str) -> String {
+        format!("{root}/dt={}", self.date())
+    }
+}
+
+impl From<Hour> for Day {
+    fn from(hour: Hour) -> Day {
+        Day(hour.days())
+    }
+}
+
+/// The directories that are partitioned like a table: its own, and that of its summaries.
+pub(crate) fn roots(table: Table) -> impl Iterator<Item = &'static str> {
+    [table.name()].into_iter().chain(summary_root(table))
+}
+
+fn summary_root(table: Table) -> Option<&'static str> {
+    let has_series = table.definition().owner == Some(Owner::Series);
+    has_traces(table).then_some(trace_summary::NAME).or(has_series.then_some("metric_series"))
+}
+
+/// True for the table that the trace index and trace summaries are derived from.
+pub(crate) fn has_traces(table: Table) -> bool {
+    table == Table::Spans
+}
+
+/// The first µs after an hour.
+pub(crate) const fn end(hour: Hour) -> i64 {
+    Hour(hour.0 + 1).start()
+}
+
+/// The directory of a partition below `root`, such as a table's name.
+pub(crate) fn directory(root: &str, partition: impl Into<Partition>) -> String {
+    format!("{root}/{}", partition.into().folder())
+}
+
+/// Identifies a merged object. It contains the only manifest version that may introduce the object: once that version
+/// exists without it, the object can be deleted, however long its writer has been stalled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct MergedId(u64);
+
+impl MergedId {
+    pub(crate) fn new(version: u64, random: u32) -> MergedId {
+        MergedId(version << 32 | u64::from(random))
+    }
+
+    pub(crate) fn version(self) -> u64 {
+        self.0 >> 32
+    }
+
+    /// Its path in the table, once it replaces its inputs.
+    pub(crate) fn path(self, table: Table, hour: Hour) -> ObjectPath {
+        ObjectPath { table, partition: hour.into(), listener: MERGED.to_owned(), segment: self.0 }
+    }
+
+    pub(crate) fn copy_key(self, table: Table, hour: Hour) -> String {
+        format!("{COPIES}/{}", self.path(table, hour).key())
+    }
+
+    pub(crate) fn summary_key(self, table: Table, hour: Hour) -> String {
+        self.copy_key(table, hour).replacen(table.name(), summary_root(table).unwrap_or_default(), 1)
+    }
+
+    pub(crate) fn guard_keys(self, table: Table, hour: Hour) -> [String; 2] {
+        GUARDS.map(|name| ObjectPath { listener: name.to_owned(), ..self.path(table, hour) }.key())
+    }
+
+    /// Parses the file name of a merged object or of its summary.
+    pub(crate) fn parse(name: &str) -> Option<MergedId> {
+        name.strip_prefix(MERGED)?.strip_prefix('-')?.strip_suffix(".parquet")?.parse().ok().map(MergedId)
+    }
+}
+
+/// What an object in a table's directory is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// Written by a listener.
+    Original,
+    /// A merged object that takes the place of its inputs.
+    Replacement(MergedId),
+    /// Not Parquet: makes other engines fail while a replacement and its inputs exist side by side.
+    Guard(MergedId),
+}
+
+impl From<&ObjectPath> for Kind {
+    fn from(path: &ObjectPath) -> Kind {
+        match path.listener.as_str() {
+            MERGED => Kind::Replacement(MergedId(path.segment)),
+            name if GUARDS.contains(&name) => Kind::Guard(MergedId(path.segment)),
+            _ => Kind::Original,
+        }
+    }
+}
+
+pub(crate) fn manifest_directory(table: Table) -> String {
+    format!("catalog/{}", table.name())
+}
+
+pub(crate) fn manifest_key(table: Table, day: Day, version: u64) -> String {
+    format!("{}/{}.{version:010}.json", manifest_directory(table), day.date())
+}
+
+/// The day and version in a manifest's file name.
+pub(crate) fn parse_manifest_name(name: &str) -> Option<(Day, u64)> {
+    let (date, version) = name.strip_suffix(".json")?.split_once('.')?;
+    Some((Day::parse(date)?, version.parse::<u32>().ok()?.into()))
+}

@@ -1,0 +1,22 @@
+//! What happens to objects after they are stored: merging, replacing, expiring and erasing, and finding them again.
+//!
+//! `read` tells a query which objects to read; `compact` changes the warehouse; `catalog` is the protocol between the
+//! two; `codec` rewrites rows. `docs/warehouse.md` is the manual.
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+mod catalog;
+mod codec;
+mod compact;
+mod error;
+mod layout;
+mod read;
+#[cfg(test)]
+mod simulation;
+mod storage;
+#[cfg(test)]
+mod tests;
+
+pub use codec::RowFilter;
+pub use compact::{Compactor, Mode, Progress, Report, Retention, Settings, status};
+pub use error::{Error, Result};
+pub use layout::Day;
+pub use read::{Catalog, Hot, Object, TableView};

@@ -1,0 +1,118 @@
+//! The rule that gives each row of an hour exactly once: from its manifest, its listing and the hot rows to objects.
+use crate::catalog::{Manifest, Merged, State};
+use crate::error::{Error, Result};
+use crate::layout::Kind;
+use crate::storage::{Listed, Storage};
+use chrono::DateTime;
+use metlog_schemas::object_path::ObjectPath;
+use metlog_schemas::table::Table;
+use metlog_schemas::time::Hour;
+use object_store::ObjectMeta;
+
+/// The rows that a query takes from a running listener rather than from the store.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Hot {
+    /// The listener's name.
+    pub listener: String,
+    /// The hot rows are those of this segment and all later ones.
+    pub first_segment: u64,
+}
+
+/// An object to read.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Object {
+    /// Its partition and a unique name. A merged object need not be stored under this path.
+    pub path: ObjectPath,
+    /// Where it is stored, and its size.
+    pub meta: ObjectMeta,
+    /// The stored trace summaries of a merged object.
+    pub summary: Option<ObjectMeta>,
+}
+
+impl Object {
+    /// True if it holds the rows of several originals.
+    pub fn is_merged(&self) -> bool {
+        Kind::from(&self.path) != Kind::Original
+    }
+}
+
+impl From<&Listed> for Object {
+    fn from(listed: &Listed) -> Object {
+        Object { path: listed.path.clone(), meta: listed.meta.clone(), summary: None }
+    }
+}
+
+/// One reader's way of choosing a table's objects.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Resolver<'r> {
+    pub(crate) storage: &'r Storage,
+    pub(crate) table: Table,
+    pub(crate) hot: Option<&'r Hot>,
+}
+
+impl Resolver<'_> {
+    pub(crate) fn is_hot(&self, path: &ObjectPath) -> bool {
+        self.hot.is_some_and(|hot| path.segment >= hot.first_segment && path.listener == hot.listener)
+    }
+
+    pub(crate) fn has_hot_rows(&self, merged: &Merged) -> bool {
+        self.hot.is_some_and(|hot| merged.cover.last(&hot.listener).is_some_and(|last| last >= hot.first_segment))
+    }
+
+    /// The copy of a merged object.
+    pub(crate) fn copy(&self, hour: Hour, merged: &Merged) -> Object {
+        let meta = |key: String, size| ObjectMeta {
+            location: self.storage.path(&key),
+            last_modified: DateTime::from_timestamp_micros(merged.created_at).unwrap_or_default(),
+            size,
+            e_tag: None,
+            version: None,
+        };
+        Object {
+            path: merged.id.path(self.table, hour),
+            meta: meta(merged.id.copy_key(self.table, hour), merged.size),
+            summary: merged.summary_size.map(|size| meta(merged.id.summary_key(self.table, hour), size)),
+        }
+    }
+
+    /// The objects to read for an hour. The hour's epoch must not have changed between reading `manifest` and the end of
+    /// `listing`. Copies that are not `is_usable` give way to their inputs.
+    pub(crate) fn resolve(
+        &self,
+        manifest: &Manifest,
+        hour: Hour,
+        listing: &[Listed],
+        is_usable: impl Fn(&Merged) -> bool,
+    ) -> Result<Vec<Object>> {
+        let (mut objects, mut used) = (Vec::new(), Vec::new());
+        for merged in &manifest.hour(hour).merged {
+            let object = match merged.state {
+                State::Copy if self.has_hot_rows(merged) || !is_usable(merged) || !merged.is_intact(listing) => {
+                    continue;
+                }
+                State::Copy | State::Replacing => self.copy(hour, merged),
+                State::Replaced => match merged.replacement_in(listing) {
+                    Some(listed) => Object { meta: listed.meta.clone(), ..self.copy(hour, merged) },
+                    None => continue,
+                },
+            };
+            if self.has_hot_rows(merged) {
+                return Err(Error::Redelivery(self.table));
+            }
+            objects.push(object);
+            used.push(merged);
+        }
+        for listed in listing {
+            let is_hidden = match Kind::from(&listed.path) {
+                Kind::Original => self.is_hot(&listed.path) || used.iter().any(|it| it.cover.contains(&listed.path)),
+                Kind::Replacement(id) => used.iter().any(|merged| merged.id == id),
+                Kind::Guard(id) if id.version() <= manifest.version => true,
+                Kind::Guard(_) => return Err(Error::UnknownGuard(listed.path.key())),
+            };
+            if !is_hidden {
+                objects.push(listed.into());
+            }
+        }
+        Ok(objects)
+    }
+}

@@ -1,0 +1,274 @@
+//! Requests to the store, by keys relative to the warehouse.
+//!
+//! In a directory, files are written here rather than by `object_store`, which does not sync them: originals are deleted
+//! on the strength of these writes.
+use crate::error::{Error, Result};
+use crate::layout::{self, COPIES, Day};
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt};
+use metlog_schemas::object_path::ObjectPath;
+use metlog_schemas::table::Table;
+use metlog_schemas::time::Hour;
+use metlog_sink::store::Store;
+use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, UpdateVersion};
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+/// Maximum number of concurrent requests of one operation.
+pub(crate) const CONCURRENT_REQUESTS: usize = 32;
+/// Larger objects are uploaded in parts of this size, so that no request runs into the client's timeout.
+const PART_BYTES: usize = 16 << 20;
+/// Where files are written before they get their names.
+const TEMPORARY: &str = "catalog/tmp";
+
+/// An object in a table's directory.
+#[derive(Debug, Clone)]
+pub(crate) struct Listed {
+    pub(crate) path: ObjectPath,
+    pub(crate) meta: ObjectMeta,
+}
+
+/// A warehouse in a store.
+#[derive(Debug, Clone)]
+pub(crate) struct Storage {
+    pub(crate) store: Arc<dyn ObjectStore>,
+    pub(crate) prefix: Path,
+    /// The directory, for `file://`.
+    pub(crate) directory: Option<PathBuf>,
+}
+
+impl From<Store> for Storage {
+    fn from(store: Store) -> Storage {
+        Storage { store: store.objects, prefix: store.prefix, directory: store.folder }
+    }
+}
+
+impl Storage {
+    pub(crate) fn path(&self, key: &str) -> Path {
+        Path::from_iter(self.prefix.parts().chain(Path::from(key).parts()))
+    }
+
+    pub(crate) fn key<'p>(&self, path: &'p Path) -> &'p str {
+        path.as_ref().strip_prefix(self.prefix.as_ref()).unwrap_or_default().trim_start_matches('/')
+    }
+
+    /// Everything below a directory.
+    pub(crate) async fn list(&self, directory: &str) -> Result<Vec<ObjectMeta>> {
+        Ok(self.store.list(Some(&self.path(directory))).try_collect().await?)
+    }
+
+    /// The objects below a table's directory, sorted by path. Other files, and empty ones, are ignored.
+    pub(crate) async fn list_objects(&self, directory: &str) -> Result<Vec<Listed>> {
+        let parse = |meta: ObjectMeta| Some(Listed { path: ObjectPath::parse(self.key(&meta.location))?, meta });
+        let listed = self.list(directory).await?.into_iter().filter(|meta| meta.size > 0);
+        let mut objects: Vec<Listed> = listed.filter_map(parse).collect();
+        objects.sort_by(|a, b| a.path.cmp(&b.path));
+        // Some file systems list a file twice if it is overwritten meanwhile.
+        objects.dedup_by(|a, b| a.path == b.path);
+        Ok(objects)
+    }
+
+    /// A day's copies and their summaries.
+    pub(crate) async fn list_copies(&self, table: Table, day: Day) -> Result<BTreeSet<Path>> {
+        let mut paths = BTreeSet::new();
+        for root in layout::roots(table) {
+            let listed = self.list(&day.directory(&format!("{COPIES}/{root}"))).await?;
+            paths.extend(listed.into_iter().map(|meta| meta.location));
+        }
+        Ok(paths)
+    }
+
+    async fn subdirectories(&self, directory: &str) -> Result<Vec<Path>> {
+        Ok(self.store.list_with_delimiter(Some(&self.path(directory))).await?.common_prefixes)
+    }
+
+    /// The days that have a directory below `root`, in order.
+    pub(crate) async fn days(&self, root: &str) -> Result<Vec<Day>> {
+        let found = self.subdirectories(root).await?;
+        let mut days: Vec<Day> =
+            found.iter().filter_map(|path| Day::parse(path.filename()?.strip_prefix("dt=")?)).collect();
+        days.sort();
+        Ok(days)
+    }
+
+    /// The hours of a day that have a directory below `root`, in order.
+    pub(crate) async fn hours(&self, root: &str, day: Day) -> Result<Vec<Hour>> {
+        let found = self.subdirectories(&day.directory(root)).await?;
+        let exists = |hour: &Hour| {
+            let directory = layout::directory(root, *hour);
+            found.iter().any(|path| self.key(path) == directory)
+        };
+        Ok(if found.is_empty() { Vec::new() } else { day.hours().filter(exists).collect() })
+    }
+
+    /// When a local directory last gained or lost a file, in µs; `None` if it cannot be read.
+    pub(crate) fn modified_at(root: &std::path::Path, directory: &str) -> Option<i64> {
+        let modified = fs::metadata(root.join(directory)).ok()?.modified().ok()?;
+        i64::try_from(modified.duration_since(UNIX_EPOCH).ok()?.as_micros()).ok()
+    }
+
+    pub(crate) async fn get(&self, path: &Path) -> Result<Option<Bytes>> {
+        optional(async { self.store.get(path).await?.bytes().await }.await)
+    }
+
+    pub(crate) async fn head(&self, key: &str) -> Result<Option<ObjectMeta>> {
+        optional(self.store.head(&self.path(key)).await)
+    }
+
+    /// Stores an object, replacing any that has its key.
+    pub(crate) async fn put(&self, key: &str, bytes: Bytes) -> Result<()> {
+        if let Some(root) = &self.directory {
+            return write_file(root, key, bytes, |from, to| fs::rename(from, to)).await.map_err(file_error);
+        }
+        if bytes.len() <= PART_BYTES {
+            return Ok(self.store.put(&self.path(key), bytes.into()).await.map(drop)?);
+        }
+        let mut upload = self.store.put_multipart(&self.path(key)).await?;
+        let uploaded = async {
+            for start in (0..bytes.len()).step_by(PART_BYTES) {
+                upload.put_part(bytes.slice(start..bytes.len().min(start + PART_BYTES)).into()).await?;
+            }
+            upload.complete().await.map(drop)
+        };
+        let result = uploaded.await;
+        if result.is_err() {
+            // The first error is the one to report.
+            let _ = upload.abort().await;
+        }
+        Ok(result?)
+    }
+
+    /// Stores an object unless its key exists. Returns true if it did.
+    pub(crate) async fn create(&self, key: &str, bytes: Bytes) -> Result<bool> {
+        use object_store::Error::{AlreadyExists, NotImplemented, NotSupported, Precondition};
+        if let Some(root) = &self.directory {
+            return match write_file(root, key, bytes, |from, to| fs::hard_link(from, to)).await {
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
+                other => other.map(|()| true).map_err(file_error),
+            };
+        }
+        match self.store.put_opts(&self.path(key), bytes.into(), PutMode::Create.into()).await {
+            Ok(_) => Ok(true),
+            Err(AlreadyExists { .. } | Precondition { .. }) => Ok(false),
+            Err(NotImplemented { .. } | NotSupported { .. }) => Err(Error::NoConditionalWrites),
+            Err(error) if error.to_string().contains("501 Not Implemented") => Err(Error::NoConditionalWrites),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Overwrites an object, provided that it has not changed since it was listed.
+    pub(crate) async fn update(&self, listed: &ObjectMeta, bytes: Bytes) -> Result<()> {
+        use object_store::Error::{NotFound, Precondition};
+        let key = self.key(&listed.location);
+        if self.directory.is_some() {
+            let is_unchanged = self.head(key).await?.as_ref() == Some(listed);
+            return if is_unchanged { self.put(key, bytes).await } else { Err(Error::Conflict) };
+        }
+        // A listing has no versions, which Google's store needs for the condition.
+        let current = self.head(key).await?.filter(|current| current.size == listed.size);
+        let current = current.filter(|current| unquoted(current) == unquoted(listed)).ok_or(Error::Conflict)?;
+        let mode = PutMode::Update(UpdateVersion { e_tag: current.e_tag, version: current.version });
+        match self.store.put_opts(&listed.location, bytes.into(), mode.into()).await {
+            Err(Precondition { .. } | NotFound { .. }) => Err(Error::Conflict),
+            other => Ok(other.map(drop)?),
+        }
+    }
+
+    /// Copies an immutable object within the store.
+    pub(crate) async fn copy(&self, from: &str, to: &str) -> Result<()> {
+        let Some(root) = self.directory.clone() else {
+            return optional(self.store.copy(&self.path(from), &self.path(to)).await)?.ok_or(Error::Conflict);
+        };
+        let (from, to) = (root.join(from), root.join(to));
+        match blocking(move || publish(&root, &from, &to, |from, to| fs::hard_link(from, to))).await {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+            Err(error) if error.kind() == ErrorKind::NotFound => Err(Error::Conflict),
+            other => other.map_err(file_error),
+        }
+    }
+
+    /// Deletes objects, in any order; missing ones are no error.
+    pub(crate) async fn delete(&self, paths: Vec<Path>) -> Result<()> {
+        if paths.is_empty() {
+            return Ok(());
+        }
+        let mut deleted = self.store.delete_stream(futures::stream::iter(paths).map(Ok).boxed());
+        while let Some(result) = deleted.next().await {
+            optional(result)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the local directories of a day if they are empty.
+    pub(crate) fn remove_empty_directories(&self, table: Table, day: Day) {
+        let Some(warehouse) = &self.directory else { return };
+        for root in layout::roots(table).flat_map(|root| [root.to_owned(), format!("{COPIES}/{root}")]) {
+            for directory in day.hours().map(|hour| layout::directory(&root, hour)).chain([day.directory(&root)]) {
+                // Fails for those that are in use.
+                let _ = fs::remove_dir(warehouse.join(directory));
+            }
+        }
+    }
+
+    /// Removes the files that killed processes left unfinished. At worst, a running write fails and is repeated.
+    pub(crate) fn remove_temporary_files(&self, older_than: Duration) {
+        let files = self.directory.iter().filter_map(|root| fs::read_dir(root.join(TEMPORARY)).ok()).flatten();
+        for file in files.flatten() {
+            let age = file.metadata().and_then(|meta| meta.modified()).ok().and_then(|time| time.elapsed().ok());
+            if age.is_some_and(|age| age >= older_than) {
+                let _ = fs::remove_file(file.path());
+            }
+        }
+    }
+}
+
+/// Some stores quote ETags in headers but not in listings.
+fn unquoted(meta: &ObjectMeta) -> Option<&str> {
+    meta.e_tag.as_deref().map(|tag| tag.trim_matches('"'))
+}
+
+fn optional<T>(result: object_store::Result<T>) -> Result<Option<T>> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(object_store::Error::NotFound { .. }) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn file_error(error: io::Error) -> Error {
+    object_store::Error::Generic { store: "warehouse directory", source: error.into() }.into()
+}
+
+async fn blocking(work: impl FnOnce() -> io::Result<()> + Send + 'static) -> io::Result<()> {
+    tokio::task::spawn_blocking(work).await?
+}
+
+/// Gives a file its final name: by renaming, which overwrites, or by linking, which does not.
+type Link = fn(&std::path::Path, &std::path::Path) -> io::Result<()>;
+
+async fn write_file(root: &std::path::Path, key: &str, bytes: Bytes, link: Link) -> io::Result<()> {
+    let (root, target) = (root.to_owned(), root.join(key));
+    blocking(move || {
+        fs::create_dir_all(root.join(TEMPORARY))?;
+        let temporary = root.join(TEMPORARY).join(format!("{:016x}", rand::random::<u64>()));
+        let written =
+            File::create(&temporary).and_then(|mut file| file.write_all(&bytes).and_then(|()| file.sync_all()));
+        let result = written.and_then(|()| publish(&root, &temporary, &target, link));
+        let _ = fs::remove_file(&temporary);
+        result
+    })
+    .await
+}
+
+/// Links a file, and syncs the directories above it even if it exists: its creator may have been killed before syncing.
+fn publish(root: &std::path::Path, from: &std::path::Path, to: &std::path::Path, link: Link) -> io::Result<()> {
+    fs::create_dir_all(to.parent().unwrap_or(root))?;
+    let linked = link(from, to);
+    let mut directories = to.ancestors().skip(1).take_while(|directory| directory.starts_with(root));
+    directories.try_for_each(|directory| File::open(directory)?.sync_all()).and(linked)
+}

@@ -1,0 +1,137 @@
+//! Retention, the size cap and erasure.
+use super::*;
+use crate::Retention;
+use std::time::Duration;
+
+fn hours(count: u64) -> Duration {
+    Duration::from_secs(count * 3_600)
+}
+
+fn keeping(table: Table, default: Option<u64>, owners: &[(&str, u64)]) -> Settings {
+    let owners = owners.iter().map(|(owner, keep)| ((*owner).to_owned(), hours(*keep))).collect();
+    let retention = Retention { default: default.map(hours), owners };
+    Settings { retention: [(table.name().to_owned(), retention)].into(), ..Settings::default() }
+}
+
+#[tokio::test]
+async fn retention_deletes_old_hours_with_their_copies() {
+    for warehouse in Warehouse::both() {
+        warehouse.store(60, "app", &["old", "older"]).await;
+        warehouse.store(3, "app", &["a", "b"]).await;
+        warehouse.compact(Mode::Complete, &Settings::default()).await;
+        let settings = keeping(Table::Messages, Some(30), &[]);
+        assert_eq!(warehouse.compact(Mode::DryRun, &settings).await.expired, 2);
+        let report = warehouse.compact(Mode::Background, &settings).await;
+        assert_eq!((report.expired, report.status.tables["messages"].expired_objects), (2, 2));
+        assert_eq!(warehouse.payloads().await, ["a", "b"]);
+        assert_eq!(warehouse.glob("messages", "payload").await, ["a", "b"]);
+        assert_eq!(warehouse.glob("merged/messages", "payload").await, ["a", "b"]);
+    }
+}
+
+#[tokio::test]
+async fn expired_table_keeps_an_object_with_its_columns() {
+    for warehouse in Warehouse::both() {
+        warehouse.store(60, "app", &["old"]).await;
+        warehouse.compact(Mode::Complete, &keeping(Table::Messages, Some(5), &[])).await;
+        let [key] = &warehouse.keys("messages").await[..] else { panic!("not one object") };
+        let rows = warehouse.get(&warehouse.store.path(key)).await;
+        assert_eq!((rows.num_rows(), rows.schema().fields()), (0, Table::Messages.schema().fields()));
+    }
+}
+
+#[tokio::test]
+async fn loggers_can_be_kept_shorter_or_longer_than_their_table() {
+    for warehouse in Warehouse::both() {
+        for age in [2, 10, 30, 100] {
+            let rows =
+                ["app", "audit", "debug"].map(|logger| (warehouse.hours_ago(age), logger, format!("{logger} {age}")));
+            warehouse.store_rows(Table::Messages, messages(&rows)).await;
+        }
+        let settings = keeping(Table::Messages, Some(20), &[("debug", 5), ("audit", 50)]);
+        warehouse.compact(Mode::Complete, &settings).await;
+        warehouse.store(10, "debug", &["late"]).await;
+        warehouse.compact(Mode::Background, &settings).await;
+        let expected = ["app 10", "app 2", "audit 10", "audit 2", "audit 30", "debug 2"];
+        assert_eq!(warehouse.payloads().await, expected);
+        assert_eq!(warehouse.glob("messages", "payload").await, expected);
+    }
+}
+
+#[tokio::test]
+async fn retention_reaches_the_unknown_partition() {
+    let warehouse = Warehouse::remote();
+    let rows: Vec<_> = (0..100).map(|age| (warehouse.hours_ago(10 * age), "app", age.to_string())).collect();
+    warehouse.store_rows(Table::Messages, messages(&rows)).await;
+    assert!(warehouse.keys("messages").await.iter().any(|key| key.contains("HIVE")));
+    warehouse.compact(Mode::Complete, &keeping(Table::Messages, Some(25), &[])).await;
+    assert_eq!(warehouse.payloads().await, ["0", "1", "2"]);
+}
+
+#[tokio::test]
+async fn summaries_and_index_entries_expire_with_their_spans() {
+    for warehouse in Warehouse::both() {
+        let old = spans(warehouse.hours_ago(100), &[(16, "old"); 1_100]);
+        let both = concat_batches(&old.schema(), [&old, &spans(warehouse.hours_ago(1), &[(2, "new")])]).unwrap();
+        warehouse.store_rows(Table::Spans, old).await;
+        warehouse.store_rows(Table::Spans, both).await;
+        warehouse.compact(Mode::Complete, &Settings::default()).await;
+        assert_eq!(warehouse.keys("trace_summaries").await.len(), 2);
+        warehouse.compact(Mode::Complete, &keeping(Table::Spans, Some(30), &[])).await;
+        assert_eq!(warehouse.glob("spans", "name").await, ["new"]);
+        assert_eq!(warehouse.glob("trace_index", "trace_id").await, [format!("{:032x}", 2)]);
+        assert_eq!([warehouse.keys("trace_summaries").await, warehouse.keys("merged").await].concat(), [""; 0]);
+    }
+}
+
+#[tokio::test]
+async fn size_cap_deletes_the_oldest_hours_but_never_the_current_one() {
+    for warehouse in Warehouse::both() {
+        warehouse.store(0, "app", &["now"]).await;
+        for age in [50, 5, 4] {
+            warehouse.store(age, "app", &[&format!("{age}a"), &format!("{age}b")]).await;
+        }
+        let total = |report: &Report| report.status.tables.values().map(|table| table.bytes).sum::<u64>();
+        let capped = |bytes| Settings { max_bytes: Some(bytes), ..Settings::default() };
+        let bytes = total(&warehouse.compact(Mode::Complete, &Settings::default()).await);
+        assert_eq!(warehouse.compact(Mode::Background, &capped(bytes)).await.expired, 0);
+        assert!(total(&warehouse.compact(Mode::Background, &capped(bytes - 1)).await) < bytes);
+        assert_eq!(warehouse.payloads().await, ["4a", "4b", "5a", "5b", "now"]);
+        let started = warehouse.started;
+        warehouse.compactor(&capped(1)).with_clock(move || started).run(Mode::Background).await.unwrap();
+        assert_eq!(warehouse.payloads().await, ["now"]);
+    }
+}
+
+#[tokio::test]
+async fn erasure_reaches_originals_copies_and_replacements() {
+    for warehouse in Warehouse::both() {
+        for age in [50, 3] {
+            warehouse.store(age, "secret", &["password"]).await;
+            warehouse.store(age, "app", &["a", "b"]).await;
+        }
+        warehouse.compact(Mode::Complete, &Settings { replace_after: Some(hours(20)), ..Settings::default() }).await;
+        let mut compactor = warehouse.compactor(&Settings::default());
+        assert_eq!(compactor.count(Table::Messages, &Logger("secret")).await.unwrap().erased_rows, 2);
+        let report = compactor.erase(Table::Messages, &Logger("secret")).await.unwrap();
+        assert_eq!((report.erased_rows, report.errors.len()), (2, 0));
+        assert_eq!(warehouse.keys("merged").await, [""; 0]);
+        assert_eq!(warehouse.glob("messages", "payload").await, ["a", "a", "b", "b"]);
+        assert_eq!(warehouse.compact(Mode::Background, &Settings::default()).await.merged, 3);
+        assert_eq!(warehouse.payloads().await, ["a", "a", "b", "b"]);
+    }
+}
+
+#[tokio::test]
+async fn erasing_spans_deletes_the_summaries_that_name_them() {
+    let warehouse = Warehouse::local();
+    for name in ["secret", "public"] {
+        warehouse.store_rows(Table::Spans, spans(warehouse.hours_ago(3), &[(16, name); 1_100])).await;
+    }
+    warehouse.compact(Mode::Complete, &Settings::default()).await;
+    warehouse.compactor(&Settings::default()).erase(Table::Spans, &Logger("secret")).await.unwrap();
+    let mut names = warehouse.glob("trace_summaries", "root_name").await;
+    names.dedup();
+    assert_eq!(names, ["public"]);
+    assert_eq!(warehouse.keys("merged").await, [""; 0]);
+}
