@@ -16,6 +16,9 @@ use std::time::Duration;
 const WAIT_MIN: Duration = Duration::from_millis(100);
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
+/// Held while a segment's note is read and replaced.
+static NOTING: Mutex<()> = Mutex::new(());
+
 /// The state of a sink, as reported to users.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SinkState {
@@ -178,19 +181,15 @@ fn note(states: &SinkStates, name: &'static str, result: &Result<Receipt, SinkEr
 fn set_aside(outbox: &Outbox, number: u64, sink: &str, messages: u64, why: &str) -> std::io::Result<()> {
     let Some(sealed) = outbox.sealed(number) else { return Ok(()) };
     let folder = outbox.config().data.join("set_aside");
-    let is_store = outbox.is_store(sink);
-    let next = if is_store {
-        "`metlog recover` retries it".to_owned()
-    } else {
-        format!("{sink} lacks {messages} of its messages")
-    };
-    tracing::error!("segment {number} is set aside in {}: {why}; {next}", folder.display());
-    // A segment has one description, and `metlog recover` needs the store's.
-    if !is_store && Note::read(&folder, number).is_some() {
-        return Ok(());
-    }
+    tracing::error!(
+        "segment {number} is set aside in {}: {why}; `metlog recover` retries it for {sink}",
+        folder.display()
+    );
     let stored = outbox.expected(number).saturating_sub(messages);
-    Note { sink: sink.to_owned(), messages, stored, sealed, why: why.to_owned() }.keep(&outbox.config().data, number)
+    let note = Note { sink: sink.to_owned(), messages, stored, sealed, why: why.to_owned(), other_sinks: Vec::new() };
+    // Sinks fail on an unreadable segment at the same moment, and share its note.
+    let _noting = crate::lock(&NOTING);
+    note.merge(Note::read(&folder, number), outbox.is_store(sink)).keep(&outbox.config().data, number)
 }
 
 async fn blocking<T: Send + 'static>(

@@ -20,6 +20,9 @@ pub struct Note {
     pub sealed: Sealed,
     /// Why it was set aside.
     pub why: String,
+    /// Further sinks that it was not delivered to. The store is never one of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_sinks: Vec<String>,
 }
 
 impl Note {
@@ -50,7 +53,27 @@ impl Note {
                 _ => (),
             }
         }
-        super::replace(&Note::path(&folder, number), &serde_json::to_vec_pretty(self)?)
+        self.write(&folder, number)
+    }
+
+    /// Replaces the note of a segment.
+    ///
+    /// # Errors
+    /// On a disk error.
+    pub fn write(&self, folder: &Path, number: u64) -> io::Result<()> {
+        super::replace(&Note::path(folder, number), &serde_json::to_vec_pretty(self)?)
+    }
+
+    /// One note for this sink and those of an `earlier` one. The ledger needs the store's counts, so they prevail.
+    pub fn merge(self, earlier: Option<Note>, is_store: bool) -> Note {
+        let Some(earlier) = earlier else { return self };
+        let (mut note, other) = if is_store { (self, earlier) } else { (earlier, self) };
+        for sink in other.other_sinks.into_iter().chain([other.sink]) {
+            if sink != note.sink && !note.other_sinks.contains(&sink) {
+                note.other_sinks.push(sink);
+            }
+        }
+        note
     }
 
     /// The note of a segment; `None` if it has none that can be read.

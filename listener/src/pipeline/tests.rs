@@ -157,8 +157,14 @@ fn a_segment_that_is_set_aside_without_its_state_file_can_be_read_back() {
     seal(&pipeline);
     std::fs::remove_file(crate::journal::state_file::path(&pipeline.writer.folder, number)).unwrap();
     let sealed = pipeline.outbox.sealed(number).unwrap();
-    let kept =
-        crate::journal::set_aside::Note { sink: "store".into(), messages: 1, stored: 0, sealed, why: String::new() };
+    let kept = crate::journal::set_aside::Note {
+        sink: "store".into(),
+        messages: 1,
+        stored: 0,
+        sealed,
+        why: String::new(),
+        other_sinks: Vec::new(),
+    };
     kept.keep(folder.path(), number).unwrap();
     let aside = folder.path().join("set_aside");
     assert_eq!(

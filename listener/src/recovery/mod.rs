@@ -7,7 +7,7 @@ mod damage;
 mod redeliver;
 
 pub use damage::Damage;
-pub use redeliver::{Redelivered, redeliver};
+pub use redeliver::{Redelivered, redeliver, redeliver_all};
 
 use crate::aggregate::{Aggregator, Closer};
 use crate::config::Config;
@@ -60,6 +60,11 @@ pub struct Recovered {
     pub segments: Segments,
     /// Space released when the disk is full.
     pub reserve: Reserve,
+}
+
+/// True if a listener has run in this data folder.
+pub fn has_journal(data: &Path) -> bool {
+    fs::read_dir(data.join("journal")).is_ok_and(|mut files| files.next().is_some())
 }
 
 /// A segment as found on disk.

@@ -1,4 +1,4 @@
-//! Offers segments that were set aside to the store again, so that being set aside is never a dead end.
+//! Offers what was set aside to the sinks again, so that being set aside is never a dead end.
 //!
 //! A segment is stored under its own number, so any part already there is overwritten. Records that an older program
 //! could not read are stored under the listener's name plus `.recovered`.
@@ -8,7 +8,9 @@ use crate::journal::set_aside::Note;
 use crate::journal::{self, receipts, replay, state_file};
 use crate::ledger::Receipts;
 use metlog_schemas::object_path::LISTENER_BYTES_MAX;
+use metlog_sink::set_aside::Redelivery;
 use metlog_sink::{Batch, Sink};
+use std::collections::HashSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,7 +20,7 @@ use std::path::{Path, PathBuf};
 pub struct Redelivered {
     /// The file in `set_aside`.
     pub file: PathBuf,
-    /// Messages that are now in the store.
+    /// Messages that are now in the store; for a file that only other sinks lacked, in those.
     pub stored: u64,
     /// Why it is still set aside; `None`: it was removed.
     pub left: Option<String>,
@@ -30,6 +32,55 @@ pub struct Redelivered {
 /// If the folder is in use, or the disk refuses.
 pub async fn redeliver(config: &Config, store: &mut dyn Sink) -> io::Result<Vec<Redelivered>> {
     let _lock = lock(&config.data)?;
+    segments(config, store, &mut []).await
+}
+
+/// Offers everything in `set_aside` to the sinks that lack it, and reports every file that remains. No other process may
+/// use the data folder meanwhile.
+///
+/// # Errors
+/// If the folder is in use, or the disk refuses.
+pub async fn redeliver_all(
+    config: &Config,
+    store: &mut dyn Sink,
+    others: &mut [Box<dyn Sink>],
+) -> io::Result<Vec<Redelivered>> {
+    let _lock = lock(&config.data)?;
+    let mut outcomes = segments(config, store, others).await?;
+    for sink in others {
+        for Redelivery { file, result } in sink.redeliver(&config.name).await.map_err(io::Error::other)? {
+            outcomes.push(match result {
+                Ok(stored) => Redelivered { file, stored, left: None },
+                Err(error) => Redelivered { file, ..left(error) },
+            });
+        }
+    }
+    let folder = config.data.join("set_aside");
+    // A segment's note and state, and a document's reason, belong to the file with the same name up to the first dot.
+    let stem = |file: &Path| file.with_file_name(file.file_prefix().unwrap_or_default());
+    let reported: HashSet<_> = outcomes.iter().filter(|one| one.left.is_some()).map(|one| stem(&one.file)).collect();
+    for file in files(&folder)?.into_iter().filter(|file| !reported.contains(&stem(file))) {
+        let why = match file.parent() == Some(&folder) {
+            true => "it is damaged: inspect it with `metlog decode`, then delete it",
+            false => "no configured sink can deliver it",
+        };
+        outcomes.push(Redelivered { file, ..left(why) });
+    }
+    Ok(outcomes)
+}
+
+/// The files in a directory and below it, sorted.
+fn files(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        found.extend(if entry.file_type()?.is_dir() { files(&entry.path())? } else { vec![entry.path()] });
+    }
+    found.sort();
+    Ok(found)
+}
+
+async fn segments(config: &Config, store: &mut dyn Sink, others: &mut [Box<dyn Sink>]) -> io::Result<Vec<Redelivered>> {
     let folder = config.data.join("set_aside");
     let mut receipts = receipts::read_receipts(&config.data)?.unwrap_or_default();
     let mut offered = Vec::new();
@@ -39,7 +90,7 @@ pub async fn redeliver(config: &Config, store: &mut dyn Sink) -> io::Result<Vec<
     for name in names {
         let file = folder.join(&name);
         let done = if let Some(number) = journal::number_of(&name, ".mlj") {
-            segment(config, number, store, &mut receipts).await?
+            segment(config, number, store, others, &mut receipts).await?
         } else if let Some(number) = journal::number_of(&name, ".mlj.newer") {
             newer(config, number, &file, store, &mut receipts).await?
         } else {
@@ -58,35 +109,51 @@ async fn segment(
     config: &Config,
     number: u64,
     store: &mut dyn Sink,
+    others: &mut [Box<dyn Sink>],
     receipts: &mut Receipts,
 ) -> io::Result<Redelivered> {
     let folder = config.data.join("set_aside");
-    let kept = Note::read(&folder, number);
-    if let Some(kept) = kept.as_ref().filter(|kept| kept.sink != store.name()) {
-        return Ok(left(format!("it is stored, but was not delivered to the sink `{}`: {}", kept.sink, kept.why)));
-    }
+    let note = Note::read(&folder, number);
     let mut found = replay::Collected::default();
-    let sealed = kept.as_ref().map(|kept| kept.sealed);
-    let facts = match replay::segment(&folder, number, sealed, &mut found) {
+    let facts = match replay::segment(&folder, number, note.as_ref().map(|note| note.sealed), &mut found) {
         Ok(replayed) => replayed.facts,
         Err(error) => return Ok(left(error)),
     };
     let batch =
         Batch { listener: config.name.as_str().into(), segment: number, rows: found.rows, windows: found.windows };
-    if let Err(error) = store.write(&batch).await {
-        return Ok(left(error));
-    }
     // The messages of a segment without a description file were never counted. What an earlier run moved is not moved again.
-    let name = journal::file_name(number);
-    let (counted, before) = kept.map_or((0, 0), |kept| (kept.messages, kept.stored));
+    let (counted, before) = note.as_ref().map_or((0, 0), |note| (note.messages, note.stored));
     let recovered = facts.saturating_sub(before).min(counted);
-    let stored = recovered.saturating_sub(receipts.recovered.get(&name).copied().unwrap_or_default());
-    receipts.set_aside = receipts.set_aside.saturating_sub(stored);
-    receipts.stored += stored;
-    receipts.recovered.insert(name.clone(), recovered);
-    receipts::write_receipts(&config.data, receipts)?;
+    let mut stored = 0;
+    let is_for_store = note.as_ref().is_none_or(|note| note.sink == store.name());
+    if is_for_store {
+        if let Err(error) = store.write(&batch).await {
+            return Ok(left(error));
+        }
+        let name = journal::file_name(number);
+        stored = recovered.saturating_sub(receipts.recovered.get(&name).copied().unwrap_or_default());
+        receipts.set_aside = receipts.set_aside.saturating_sub(stored);
+        receipts.stored += stored;
+        receipts.recovered.insert(name, recovered);
+        receipts::write_receipts(&config.data, receipts)?;
+    }
+    // Other sinks get a segment only once it is whole: they may not recognise a part that they already have.
     if recovered < counted {
         return Ok(Redelivered { stored, ..left(format!("{} of its messages cannot be read", counted - recovered)) });
+    }
+    if let Some(mut note) = note {
+        while let Some(name) = note.other_sinks.pop() {
+            if let Some(why) = offer(&batch, &name, others).await {
+                return Ok(Redelivered { stored, ..left(why) });
+            }
+            note.write(&folder, number)?;
+        }
+        if !is_for_store {
+            if let Some(why) = offer(&batch, &note.sink, others).await {
+                return Ok(left(why));
+            }
+            stored = recovered;
+        }
     }
     for path in [journal::path(&folder, number), state_file::path(&folder, number), Note::path(&folder, number)] {
         match fs::remove_file(path) {
@@ -95,6 +162,15 @@ async fn segment(
         }
     }
     Ok(Redelivered { file: PathBuf::new(), stored, left: None })
+}
+
+/// Writes a segment to the sink with this name. Returns why that failed, if it did.
+async fn offer(batch: &Batch, name: &str, sinks: &mut [Box<dyn Sink>]) -> Option<String> {
+    let why = match sinks.iter_mut().find(|sink| sink.name() == name) {
+        Some(sink) => sink.write(batch).await.err()?.message,
+        None => "it is not configured".to_owned(),
+    };
+    Some(format!("it is stored, but was not delivered to the sink `{name}`: {why}"))
 }
 
 /// Records that the program which set them aside could not read.

@@ -1,7 +1,7 @@
 //! What was set aside can be recovered: segments that the store refused, and records from a newer program.
 use super::*;
 use metlog_listener::journal::record::{Builder, Framing};
-use metlog_listener::{Offered, offer_again};
+use metlog_listener::{Offered, offer_again, redeliver_all};
 use std::io::Write;
 
 /// A store that returns permanent refusals until told otherwise.
@@ -100,4 +100,48 @@ async fn a_record_of_a_newer_program_is_kept_and_said() {
     let ledger = listener.ledger();
     assert!(ledger.is_balanced() && ledger.received == 5 && ledger.stored == 5 && ledger.set_aside == 0, "{ledger:?}");
     stop(&listener).await;
+}
+
+/// A [`Fussy`] sink that is not the store.
+struct Copying(&'static str, Fussy);
+
+impl Sink for Copying {
+    fn name(&self) -> &'static str {
+        self.0
+    }
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Receipt, SinkError>> {
+        self.1.write(batch)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_segment_is_redelivered_to_every_sink_that_lacks_it() {
+    for store_refuses in [false, true] {
+        let folder = tempfile::tempdir().unwrap();
+        let (data, [store, a, b]) = (folder.path().join("data"), std::array::from_fn(|_| Fussy::default()));
+        store.takes.store(!store_refuses, Ordering::Relaxed);
+        let copies =
+            || -> Vec<Box<dyn Sink>> { vec![Box::new(Copying("a", a.clone())), Box::new(Copying("b", b.clone()))] };
+        let mut sinks = copies();
+        sinks.push(Box::new(store.clone()));
+        let listener = Listener::start(config(&data), sinks, &tokio::runtime::Handle::current()).unwrap();
+        send(&address(&listener, "metlog"), (0..30).map(json));
+        until("all is received", || listener.ledger().received == 30).await;
+        stop(&listener).await;
+        drop(listener);
+        let left = async || {
+            let outcomes = redeliver_all(&config(&data), &mut store.clone(), &mut copies()).await.unwrap();
+            outcomes.into_iter().filter_map(|outcome| outcome.left).collect::<Vec<_>>()
+        };
+        store.takes.store(true, Ordering::Relaxed);
+        a.takes.store(true, Ordering::Relaxed);
+        let reasons = left().await;
+        assert!(!reasons.is_empty() && reasons.iter().all(|why| why.contains("the sink `b`")), "{reasons:?}");
+        b.takes.store(true, Ordering::Relaxed);
+        assert_eq!(left().await, [""; 0]);
+        assert_eq!([&store, &a, &b].map(|sink| sink.store.payloads().len()), [30; 3]);
+        std::fs::create_dir(data.join("set_aside/removed")).unwrap();
+        std::fs::write(data.join("set_aside/removed/document.json"), "[]").unwrap();
+        assert_eq!(left().await, ["no configured sink can deliver it"]);
+    }
 }
