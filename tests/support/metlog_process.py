@@ -61,10 +61,10 @@ class Carbon:
 
 
 class Receiver:
-    """Takes documents by HTTP, under their path; refuses them with 503 while it is told to be away."""
+    """Takes documents by HTTP, under their path; refuses them with `away_status` while it is told to be away."""
 
     def __init__(self):
-        self.documents, self.away = {}, False
+        self.documents, self.away, self.away_status = {}, False, 503
         receiver = self
 
         class Answer(http.server.BaseHTTPRequestHandler):
@@ -78,7 +78,7 @@ class Receiver:
                 if not away:
                     body = gzip.decompress(body) if self.headers["Content-Encoding"] == "gzip" else body
                     receiver.documents.setdefault(self.path, []).append(body)
-                self.send_response(503 if away else 201)
+                self.send_response(receiver.away_status if away else 201)
                 self.send_header("Content-Length", "0")
                 self.end_headers()
 

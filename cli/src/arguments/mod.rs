@@ -103,8 +103,8 @@ pub enum Command {
         after_help = "Examples:\n  metlog decode data/journal/segment-179527626525.mlj\n  socat -u UDP-RECV:5565 - | metlog decode -"
     )]
     Decode(DecodeOptions),
-    /// Retry storing everything that was set aside; metlog must be stopped. Exits with 1 if some of it is still set
-    /// aside.
+    /// Offer everything that was set aside to the store and the other sinks again; metlog must be stopped. Exits with 1
+    /// if some of it is still set aside.
     #[command(after_help = "Example:\n  metlog recover --config metlog.toml")]
     Recover(ConfigOptions),
     /// Print the statements that define the tables in another engine.

@@ -25,6 +25,7 @@ pub fn run(options: &CheckOptions) -> Result<(), Failure> {
         let tried = online(&config);
         return print(&format!("{NOT_CHECKED}.\n")).and(tried);
     }
+    sinks::report_ignored_credentials(&config.sinks.parquet.url, &config.sinks.parquet.options);
     print(&format!(
         "{NOT_CHECKED}; nor whether the store and the other sinks are reachable and accept data (use --online).\n"
     ))

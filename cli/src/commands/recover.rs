@@ -1,11 +1,11 @@
-//! `metlog recover`: offers what was set aside to the store again.
+//! `metlog recover`: offers what was set aside to the sinks again.
 use super::print;
 use crate::arguments::{AddressOptions, ConfigOptions};
 use crate::config;
 use crate::failure::Failure;
 use crate::output::plural::{counted, verb};
 use crate::startup::sinks;
-use metlog_listener::{Offered, offer_again};
+use metlog_listener::{Redelivered, redeliver_all};
 use tokio::runtime::Runtime;
 
 /// Offers every file in `set_aside`, provided no other metlog is using the data folder.
@@ -13,11 +13,13 @@ use tokio::runtime::Runtime;
 /// # Errors
 /// Exit code 2 if the configuration is invalid, 1 if anything is still set aside.
 pub fn run(options: &ConfigOptions) -> Result<(), Failure> {
-    let config = config::load(options.config.as_deref(), options.data.as_deref(), &AddressOptions::default())?;
+    let mut config = config::load(options.config.as_deref(), options.data.as_deref(), &AddressOptions::default())?;
     let runtime = Runtime::new().map_err(Failure::failed)?;
     let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
-    let mut store = sinks::store(&config.sinks, warehouse);
-    let offered = runtime.block_on(offer_again(&config.listener, &mut *store)).map_err(Failure::failed)?;
+    let mut others = runtime.block_on(sinks::open_for_writing(&mut config, warehouse))?;
+    let mut store = others.remove(0);
+    let offered = runtime.block_on(redeliver_all(&config.listener, &mut *store, &mut others));
+    let offered = offered.map_err(Failure::failed)?;
     if offered.is_empty() {
         return print("nothing is set aside, so there is nothing to recover\n");
     }
@@ -33,7 +35,7 @@ pub fn run(options: &ConfigOptions) -> Result<(), Failure> {
     }
 }
 
-fn line(offered: &Offered) -> String {
+fn line(offered: &Redelivered) -> String {
     let stored = counted(offered.stored, "message");
     match &offered.left {
         None => format!("{}: {stored} stored\n", offered.file.display()),

@@ -1,11 +1,12 @@
 //! Builds the concrete sinks from the configuration: the only place that names them.
-use crate::config::{ParquetConfig, SinksConfig, variables};
+use crate::config::{Config, ParquetConfig, SinksConfig, variables};
 use crate::failure::Failure;
+use metlog_listener::{StartError, has_journal, lock_data};
 use metlog_sink::Sink;
 use metlog_sink::graphite::Graphite;
 use metlog_sink::http::Http;
-use metlog_sink::parquet::Parquet;
-use metlog_sink::store::{Store, open_store};
+use metlog_sink::parquet::{Owner, Parquet};
+use metlog_sink::store::{Store, open_store, warnings};
 
 /// Opens the warehouse's store, with options from the environment. Sends no requests to a remote store.
 ///
@@ -20,20 +21,46 @@ pub fn open_warehouse(config: &ParquetConfig) -> Result<Store, Failure> {
 /// # Errors
 /// Same as [`open_warehouse`].
 pub fn open_url(url: &str, options: &[(String, String)]) -> Result<Store, Failure> {
+    report_ignored_credentials(url, options);
     open_store(url, options, variables()).map_err(|error| Failure::usage(format!("sink.parquet: {error}")))
 }
 
-/// The sink whose receipt marks a message as stored.
-pub fn store(config: &SinksConfig, warehouse: Store) -> Box<dyn Sink> {
-    Box::new(Parquet::new(config.parquet.objects.clone(), warehouse))
+/// Logs the credentials in the environment that the store will not use.
+pub fn report_ignored_credentials(url: &str, options: &[(String, String)]) {
+    for warning in warnings(url, options, &variables().collect::<Vec<_>>()) {
+        tracing::warn!("sink.parquet: {warning}");
+    }
 }
 
-/// All configured sinks.
+/// All configured sinks, the store first, ready to write the data directory's segments. Replaces `listener.name` by the
+/// name that the directory has in the warehouse.
+///
+/// # Errors
+/// If the data directory cannot be used, or a sink refuses its configuration.
+pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<Vec<Box<dyn Sink>>, Failure> {
+    let listener = &mut config.listener;
+    // A receiver's routes know the configured name.
+    if let Some(http) = &mut config.sinks.http {
+        http.url = http.url.with_listener(&listener.name);
+    }
+    let unusable = |source| Failure::failed(StartError::Data { folder: listener.data.clone(), source });
+    let _lock = lock_data(&listener.data).map_err(unusable)?;
+    let owner = Owner::settle(&listener.name, &listener.data, has_journal(&listener.data), &warehouse);
+    let owner = owner.await.map_err(unusable)?;
+    listener.name = owner.name().to_owned();
+    with_others(Parquet::new(config.sinks.parquet.objects.clone(), warehouse).owned_by(owner), &config.sinks)
+}
+
+/// All configured sinks, only to be checked.
 ///
 /// # Errors
 /// If a sink refuses its configuration.
 pub fn open(config: &SinksConfig, warehouse: Store) -> Result<Vec<Box<dyn Sink>>, Failure> {
-    let mut sinks: Vec<Box<dyn Sink>> = vec![store(config, warehouse)];
+    with_others(Parquet::new(config.parquet.objects.clone(), warehouse), config)
+}
+
+fn with_others(store: Parquet, config: &SinksConfig) -> Result<Vec<Box<dyn Sink>>, Failure> {
+    let mut sinks: Vec<Box<dyn Sink>> = vec![Box::new(store)];
     if let Some(graphite) = &config.graphite {
         sinks.push(Box::new(Graphite::new(graphite.clone())));
     }

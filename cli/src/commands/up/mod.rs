@@ -44,11 +44,11 @@ fn serve_until_stopped(
     has_sql: bool,
     is_demo: bool,
 ) -> Result<(), Failure> {
-    let config = config::load(options.config.as_deref(), options.data.as_deref(), addresses)?;
+    let mut config = config::load(options.config.as_deref(), options.data.as_deref(), addresses)?;
     let runtime = Runtime::new().map_err(Failure::failed)?;
     let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
     let server = runtime.block_on(server::bind(&config))?;
-    let sinks = sinks::open(&config.sinks, warehouse)?;
+    let sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse))?;
     let listener = Listener::start(config.listener.clone(), sinks, runtime.handle())
         .map_err(|error| not_started(&config, &error))?;
     runtime.block_on(async {
