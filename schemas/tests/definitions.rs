@@ -4,9 +4,9 @@ mod random_table;
 
 use arrow::datatypes::{DataType, Field, TimeUnit};
 use metlog_schemas::ddl::{Dialect, table_statements};
-use metlog_schemas::table::{Column, Definition, Lay, PARTITION_COLUMNS, Table, list_type, timestamp_type};
+use metlog_schemas::table::{Column, ColumnEncoding, Definition, PARTITION_COLUMNS, Table, list_type, timestamp_type};
 use proptest::prelude::*;
-use random_table::{Cell, Random, cell, definition, lays_of, leaf_types, nested_type, plain_type, rows};
+use random_table::{Cell, Random, cell, definition, encodings_for, leaf_types, nested_type, plain_type, rows};
 
 /// The first registry rule that a definition breaks.
 fn broken_rule(definition: &Definition) -> Option<&'static str> {
@@ -15,7 +15,7 @@ fn broken_rule(definition: &Definition) -> Option<&'static str> {
     let is_word = |name: &str| !name.is_empty() && name.bytes().all(|b| matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'_'));
     let suits = |column: &Column| {
         let leaves = leaf_types(column.field.data_type());
-        leaves.iter().zip(column.lays).all(|(leaf, lay)| lays_of(leaf).contains(lay))
+        leaves.iter().zip(column.lays).all(|(leaf, encoding)| encodings_for(leaf).contains(encoding))
     };
     let is_key = |name: &&str| matches!(named(name)[..], [column] if !column.field.data_type().is_nested());
     let is_time = |column: &Column| column.field.data_type() == &timestamp_type() && !column.field.is_nullable();
@@ -203,16 +203,16 @@ proptest! {
         let column = |name: &str, of: DataType, lays| with_column(definition, Column::new(name, of, lays, "anything"));
         let any_column = place.get(&definition.columns);
         let any_name = any_column.field.name();
-        let words: &[Lay] = &[Lay::Word];
-        let nullable = with_column(definition, Column::new("new", timestamp_type(), &[Lay::Time], "a time").or_null());
+        let words: &[ColumnEncoding] = &[ColumnEncoding::Word];
+        let nullable = with_column(definition, Column::new("new", timestamp_type(), &[ColumnEncoding::Time], "a time").or_null());
         let faults = [
             ("names are words", column("New", DataType::Utf8, words)),
             ("names are not repeated", column(any_name, any_column.field.data_type().clone(), any_column.lays)),
             ("partition columns are no columns", column("hour", DataType::Int32, words)),
             ("each leaf lies", column("new", list_type(), &[])),
-            ("each leaf lies", column("new", DataType::Utf8, &[Lay::Word, Lay::Word])),
-            ("a leaf lies as its type can", column("new", DataType::Float64, &[Lay::Label])),
-            ("a leaf lies as its type can", column("new", DataType::Utf8, &[Lay::Time])),
+            ("each leaf lies", column("new", DataType::Utf8, &[ColumnEncoding::Word, ColumnEncoding::Word])),
+            ("a leaf lies as its type can", column("new", DataType::Float64, &[ColumnEncoding::Label])),
+            ("a leaf lies as its type can", column("new", DataType::Utf8, &[ColumnEncoding::Time])),
             ("there is an order", Definition::new("A row.", &[], definition.columns.clone())),
             ("keys are plain columns", with_key(definition, "unknown")),
             ("keys are plain columns", with_key(&column("new", list_type(), words), "new")),

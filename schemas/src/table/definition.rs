@@ -7,7 +7,7 @@ pub const PARTITION_COLUMNS: [(&str, DataType); 2] = [("dt", DataType::Utf8), ("
 
 /// How a column's leaf is encoded in a file, which determines how readers can skip data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Lay {
+pub enum ColumnEncoding {
     /// A timestamp or a duration: delta encoding, which is small in sorted rows. Bounds of each page.
     Time,
     /// Few distinct values, queried by equality: a dictionary, per-page bounds, and a small Bloom filter.
@@ -26,20 +26,23 @@ pub enum Lay {
     Number,
 }
 
+/// Another name for [`ColumnEncoding`].
+pub type Lay = ColumnEncoding;
+
 /// A column: its type, encoding and description.
 #[derive(Debug, Clone)]
 pub struct Column {
     /// Name, type, and whether it may be null.
     pub field: Field,
     /// The encoding of each Parquet leaf, depth first: one for a primitive type, more for nested types.
-    pub lays: &'static [Lay],
+    pub lays: &'static [ColumnEncoding],
     /// What it holds, in a line of Markdown.
     pub meaning: &'static str,
 }
 
 impl Column {
     /// A non-nullable column.
-    pub fn new(name: &str, r#type: DataType, lays: &'static [Lay], meaning: &'static str) -> Column {
+    pub fn new(name: &str, r#type: DataType, lays: &'static [ColumnEncoding], meaning: &'static str) -> Column {
         Column { field: Field::new(name, r#type, false), lays, meaning }
     }
 
@@ -132,7 +135,12 @@ impl Definition {
     }
 
     /// The encoding of each Parquet leaf, in schema order.
-    pub fn lays(&self) -> impl Iterator<Item = Lay> {
+    pub fn encodings(&self) -> impl Iterator<Item = ColumnEncoding> {
         self.columns.iter().flat_map(|column| column.lays.iter().copied())
+    }
+
+    /// Another name for [`Definition::encodings`].
+    pub fn lays(&self) -> impl Iterator<Item = ColumnEncoding> {
+        self.encodings()
     }
 }

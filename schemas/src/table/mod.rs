@@ -11,7 +11,7 @@ mod map;
 
 pub use crate::column::{list_type, map_type, timestamp_type};
 pub use builder::{Builders, RowBuilder, TableRows};
-pub use definition::{Column, Definition, Lay, Owner, PARTITION_COLUMNS};
+pub use definition::{Column, ColumnEncoding, Definition, Lay, Owner, PARTITION_COLUMNS};
 pub use map::TableMap;
 pub use metrics::metrics_rows;
 

@@ -1,5 +1,5 @@
 //! The `pings` table: mesh results per node pair, probe kind and interval.
-use super::{Column, Definition, Lay, RowBuilder, Table, TableRows, timestamp_type};
+use super::{Column, ColumnEncoding, Definition, RowBuilder, Table, TableRows, timestamp_type};
 use crate::wire::v1::{Pair, Ping};
 use arrow::array::{
     ArrayRef, BinaryBuilder, Float64Builder, Int64Builder, RecordBatch, StringBuilder, TimestampMicrosecondArray,
@@ -10,12 +10,17 @@ use std::sync::Arc;
 
 /// See [`super::Table::definition`].
 pub(super) fn definition() -> Definition {
-    let number = |name, meaning| Column::new(name, Int64, &[Lay::Number], meaning);
+    let number = |name, meaning| Column::new(name, Int64, &[ColumnEncoding::Number], meaning);
     let lost = "probes lost on the forward path; for `tcp`, connections that lost a SYN on it, even if they \
                 eventually succeeded";
     let columns = vec![
-        Column::new("timestamp", timestamp_type(), &[Lay::Time], "start of the interval, by the source's clock"),
-        Column::new("received_at", timestamp_type(), &[Lay::Time], "when the listener received it"),
+        Column::new(
+            "timestamp",
+            timestamp_type(),
+            &[ColumnEncoding::Time],
+            "start of the interval, by the source's clock",
+        ),
+        Column::new("received_at", timestamp_type(), &[ColumnEncoding::Time], "when the listener received it"),
     ];
     let counts = vec![
         number("payload_bytes", "probe payload size"),
@@ -34,11 +39,11 @@ pub(super) fn definition() -> Definition {
         Column::new(
             "sketch",
             Binary,
-            &[Lay::Text],
+            &[ColumnEncoding::Text],
             "a DDSketch of the round trips in µs: `sketch_quantile(sketch_merge(sketch), 0.99)`. Null if there is none",
         )
         .or_null(),
-        Column::new("interval_seconds", Float64, &[Lay::Number], "length of the interval"),
+        Column::new("interval_seconds", Float64, &[ColumnEncoding::Number], "length of the interval"),
         number("source_port", "source port of its probes; 0 if they had several, or none"),
         number("refused", "probes refused: the host is up, but nothing is listening"),
         number("sequence", "interval number for this pair and kind, from 0 when the source starts"),
@@ -53,7 +58,7 @@ pub(super) fn definition() -> Definition {
 
 /// The columns of a [`Pair`].
 pub(super) fn pair_columns() -> Vec<Column> {
-    let name = |name, meaning| Column::new(name, Utf8, &[Lay::Label], meaning);
+    let name = |name, meaning| Column::new(name, Utf8, &[ColumnEncoding::Label], meaning);
     vec![
         name("source", "the node that probes"),
         name("target", "the node that is probed"),

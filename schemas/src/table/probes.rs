@@ -1,6 +1,6 @@
 //! The `probes` table: individual mesh probes, both a sampled fraction and those that had a problem.
 use super::pings::{Pairs, pair_columns, signed, times};
-use super::{Column, Definition, Lay, RowBuilder, Table, TableRows, timestamp_type};
+use super::{Column, ColumnEncoding, Definition, RowBuilder, Table, TableRows, timestamp_type};
 use crate::wire::v1::Probe;
 use arrow::array::{ArrayRef, BooleanBuilder, Int64Builder, RecordBatch, StringBuilder};
 use arrow::datatypes::DataType::{Boolean, Int64, Utf8};
@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 /// See [`super::Table::definition`].
 pub(super) fn definition() -> Definition {
-    let number = |name, meaning| Column::new(name, Int64, &[Lay::Number], meaning);
+    let number = |name, meaning| Column::new(name, Int64, &[ColumnEncoding::Number], meaning);
     let columns = vec![
-        Column::new("timestamp", timestamp_type(), &[Lay::Time], "when it was sent, by the source's clock"),
-        Column::new("received_at", timestamp_type(), &[Lay::Time], "when the listener received it"),
+        Column::new("timestamp", timestamp_type(), &[ColumnEncoding::Time], "when it was sent, by the source's clock"),
+        Column::new("received_at", timestamp_type(), &[ColumnEncoding::Time], "when the listener received it"),
     ];
     let rest = vec![
         number("payload_bytes", "payload size"),
@@ -20,12 +20,17 @@ pub(super) fn definition() -> Definition {
         Column::new(
             "outcome",
             Utf8,
-            &[Lay::Label],
+            &[ColumnEncoding::Label],
             "`received`, `lost_forward`, `lost_reverse`, `lost_unknown`, `refused`, `failed` (an error response), or `black_hole`: an extra row, not counted in `pings`, for a train whose target answers only on other source ports",
         ),
         number("rtt", "round trip, µs; null if it was not measured").or_null(),
         number("syn_retransmits", "SYNs retransmitted by the source's kernel"),
-        Column::new("host_late", Boolean, &[Lay::Word], "whether it was delayed by either host rather than by the network"),
+        Column::new(
+            "host_late",
+            Boolean,
+            &[ColumnEncoding::Word],
+            "whether it was delayed by either host rather than by the network",
+        ),
         number("source_late", "delay caused by the source, µs"),
         number("target_late", "delay caused by the target, µs; 0 if unknown"),
         number("sequence", "the interval that it belongs to: `pings.sequence`"),

@@ -1,5 +1,5 @@
 //! The `spans` table: one row per span. Its rows are built in `span/rows.rs`.
-use super::{Column, Definition, Lay, Owner, RowBuilder, Table, TableRows};
+use super::{Column, ColumnEncoding, Definition, Owner, RowBuilder, Table, TableRows};
 use crate::column::{list_of, map_type, timestamp_type};
 use crate::span::read::Spans;
 use crate::span::{event_fields, link_fields, nested_type};
@@ -10,39 +10,48 @@ use arrow::error::ArrowError;
 pub use crate::span::SpanRows as Rows;
 
 /// An attribute map, followed by the data that restores its types.
-const MAP: &[Lay] = &[Lay::Word, Lay::Word];
-const WORD: &[Lay] = &[Lay::Word];
-const NUMBER: &[Lay] = &[Lay::Number];
+const MAP: &[ColumnEncoding] = &[ColumnEncoding::Word, ColumnEncoding::Word];
+const WORD: &[ColumnEncoding] = &[ColumnEncoding::Word];
+const NUMBER: &[ColumnEncoding] = &[ColumnEncoding::Number];
 
 /// See [`super::Table::definition`].
 pub(super) fn definition() -> Definition {
     let columns = [promised(), exact()].concat();
     Definition::new("One row per span.", &["service", "name", "timestamp"], columns)
         .with_time("timestamp")
-        .with_key(&["trace_id", "span_id"]).owned_by(Owner::Column("service"))
+        .with_key(&["trace_id", "span_id"])
+        .owned_by(Owner::Column("service"))
 }
 
-const EVENT_LAYS: &[Lay] = &[Lay::Time, Lay::Word, Lay::Word, Lay::Word, Lay::Word, Lay::Text, Lay::Number];
-const LINK_LAYS: &[Lay] = &[
-    Lay::Word,
-    Lay::Word,
-    Lay::Word,
-    Lay::Number,
-    Lay::Word,
-    Lay::Word,
-    Lay::Word,
-    Lay::Text,
-    Lay::Number,
+const EVENT_ENCODINGS: &[ColumnEncoding] = &[
+    ColumnEncoding::Time,
+    ColumnEncoding::Word,
+    ColumnEncoding::Word,
+    ColumnEncoding::Word,
+    ColumnEncoding::Word,
+    ColumnEncoding::Text,
+    ColumnEncoding::Number,
+];
+const LINK_ENCODINGS: &[ColumnEncoding] = &[
+    ColumnEncoding::Word,
+    ColumnEncoding::Word,
+    ColumnEncoding::Word,
+    ColumnEncoding::Number,
+    ColumnEncoding::Word,
+    ColumnEncoding::Word,
+    ColumnEncoding::Word,
+    ColumnEncoding::Text,
+    ColumnEncoding::Number,
 ];
 
 /// The columns that span queries rely on.
 fn promised() -> Vec<Column> {
-    let (label, text) = (&[Lay::Label], &[Lay::Text]);
+    let (label, text) = (&[ColumnEncoding::Label], &[ColumnEncoding::Text]);
     let list = |fields| list_of(DataType::Struct(fields));
     vec![
-        Column::new("timestamp", timestamp_type(), &[Lay::Time], "when it started, by the sender's clock"),
-        Column::new("received_at", timestamp_type(), &[Lay::Time], "when the listener received it"),
-        Column::new("trace_id", Utf8, &[Lay::Key], "trace ID: 32 lower-case hexadecimal digits"),
+        Column::new("timestamp", timestamp_type(), &[ColumnEncoding::Time], "when it started, by the sender's clock"),
+        Column::new("received_at", timestamp_type(), &[ColumnEncoding::Time], "when the listener received it"),
+        Column::new("trace_id", Utf8, &[ColumnEncoding::Key], "trace ID: 32 lower-case hexadecimal digits"),
         Column::new("span_id", Utf8, text, "span ID: 16 lower-case hexadecimal digits"),
         Column::new("parent_span_id", Utf8, text, "parent span ID, 16 digits; empty for a root span"),
         Column::new("service", Utf8, label, "the resource's `service.name`; empty if it has none"),
@@ -50,11 +59,11 @@ fn promised() -> Vec<Column> {
         Column::new("kind", Utf8, label, "`internal`, `server`, `client`, `producer`, `consumer`, or empty"),
         Column::new("status", Utf8, label, "`ok`, `error`, or empty if it is not set"),
         Column::new("status_message", Utf8, WORD, "error description; may be empty"),
-        Column::new("start_unix_nanos", Int64, &[Lay::Time], "start, ns since 1970 UTC"),
+        Column::new("start_unix_nanos", Int64, &[ColumnEncoding::Time], "start, ns since 1970 UTC"),
         Column::new(
             "duration_nanos",
             Int64,
-            &[Lay::Time],
+            &[ColumnEncoding::Time],
             "end minus start, ns; negative if it ended before it started. Null if the sender gave no end",
         )
         .or_null(),
@@ -64,13 +73,18 @@ fn promised() -> Vec<Column> {
         Column::new(
             "events",
             list(event_fields()),
-            EVENT_LAYS,
+            EVENT_ENCODINGS,
             "span events, in the sender's order; `time_unix_nanos` is ns since 1970 UTC",
         ),
-        Column::new("links", list(link_fields()), LINK_LAYS, "links to related spans"),
+        Column::new("links", list(link_fields()), LINK_ENCODINGS, "links to related spans"),
         Column::new("scope_name", Utf8, label, "name of the instrumentation library; may be empty"),
         Column::new("scope_version", Utf8, WORD, "version of that library; may be empty"),
-        Column::new("source", Utf8, WORD, "the format it was received in: `metlog`, `otlp`, `jaeger`, `zipkin`, `milo`"),
+        Column::new(
+            "source",
+            Utf8,
+            WORD,
+            "the format it was received in: `metlog`, `otlp`, `jaeger`, `zipkin`, `milo`",
+        ),
     ]
 }
 
@@ -82,7 +96,7 @@ fn exact() -> Vec<Column> {
         Column::new("trace_state", Utf8, WORD, "W3C `tracestate`; may be empty"),
         Column::new("flags", Int64, NUMBER, "W3C trace flags; bits 8 and 9 as in OTLP: whether the parent is remote"),
         Column::new("attribute_types", Utf8, WORD, types),
-        Column::new("attribute_nested", nested_type(), &[Lay::Text], nested),
+        Column::new("attribute_nested", nested_type(), &[ColumnEncoding::Text], nested),
         Column::new("resource_types", Utf8, WORD, "like `attribute_types`, for `resource_attributes`"),
         Column::new("resource_nested", nested_type(), WORD, "like `attribute_nested`, for `resource_attributes`"),
         Column::new("scope_types", Utf8, WORD, "like `attribute_types`, for `scope_attributes`"),
@@ -102,12 +116,7 @@ fn exact() -> Vec<Column> {
              sampling. Null if unknown",
         )
         .or_null(),
-        Column::new(
-            "extras",
-            map_type(),
-            MAP,
-            "format-specific extras: `zipkin.shared`, `jaeger.flags`, `warning`",
-        ),
+        Column::new("extras", map_type(), MAP, "format-specific extras: `zipkin.shared`, `jaeger.flags`, `warning`"),
         Column::new(
             "presence",
             Int32,
@@ -149,7 +158,6 @@ impl RowBuilder for Rows {
 impl TableRows for Rows {
     const TABLE: Table = Table::Spans;
 }
-
 
 impl Spans {
     /// The spans in a batch, with columns looked up by name. Equivalent types, such as views and dictionaries, are

@@ -1,7 +1,7 @@
 //! The test-only `toy` table, which shows that a table needs just one file. Its columns use every kind of nesting that
 //! a table may need, and its files are sorted by two of them.
+use super::{Column, ColumnEncoding, Definition, RowBuilder, Table, TableRows, timestamp_type};
 use crate::column::{list_of, map_of};
-use super::{Column, Definition, Lay, RowBuilder, Table, TableRows, timestamp_type};
 use arrow::array::{
     ArrayRef, BinaryBuilder, Float64Array, Int64Builder, ListArray, MapBuilder, MapFieldNames, RecordBatch,
     StringArray, StringBuilder, StructArray, TimestampMicrosecondArray,
@@ -26,12 +26,23 @@ pub(super) fn definition() -> Definition {
         "One row for each `name=value`.",
         &["name", "timestamp"],
         vec![
-            Column::new("timestamp", timestamp_type(), &[Lay::Time], "when it was received"),
-            Column::new("id", Binary, &[Lay::Id], "another one for each row"),
-            Column::new("name", Utf8, &[Lay::Label], "what stands before the `=`"),
-            Column::new("value", Float64, &[Lay::Number], "the number behind it; null where it is none").or_null(),
-            Column::new("marks", marks_type(), &[Lay::Time, Lay::Text], "one for each `;` and a note behind it"),
-            Column::new("sizes", map_of(Int64), &[Lay::Word, Lay::Number], "bytes of the name and of the value"),
+            Column::new("timestamp", timestamp_type(), &[ColumnEncoding::Time], "when it was received"),
+            Column::new("id", Binary, &[ColumnEncoding::Id], "another one for each row"),
+            Column::new("name", Utf8, &[ColumnEncoding::Label], "what stands before the `=`"),
+            Column::new("value", Float64, &[ColumnEncoding::Number], "the number behind it; null where it is none")
+                .or_null(),
+            Column::new(
+                "marks",
+                marks_type(),
+                &[ColumnEncoding::Time, ColumnEncoding::Text],
+                "one for each `;` and a note behind it",
+            ),
+            Column::new(
+                "sizes",
+                map_of(Int64),
+                &[ColumnEncoding::Word, ColumnEncoding::Number],
+                "bytes of the name and of the value",
+            ),
         ],
     )
     .with_time("timestamp")

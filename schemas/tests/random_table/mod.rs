@@ -7,7 +7,7 @@ use arrow::array::{
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::datatypes::{DataType, Date32Type, Field, FieldRef, Float64Type, Int32Type, Int64Type};
 use arrow::datatypes::{Fields, TimestampMicrosecondType};
-use metlog_schemas::table::{Column, Definition, Lay, timestamp_type};
+use metlog_schemas::table::{Column, ColumnEncoding, Definition, timestamp_type};
 use metlog_schemas::time::HOUR;
 use proptest::prelude::*;
 use std::sync::Arc;
@@ -53,11 +53,26 @@ pub fn leaf_types(of: &DataType) -> Vec<DataType> {
 }
 
 /// The possible encodings for a leaf type. Floats get no Bloom filter: 0.0 and -0.0 are equal, but their bytes differ.
-pub fn lays_of(leaf: &DataType) -> &'static [Lay] {
+pub fn encodings_for(leaf: &DataType) -> &'static [ColumnEncoding] {
     match leaf {
-        DataType::Boolean | DataType::Float64 => &[Lay::Word, Lay::Text, Lay::Number],
-        DataType::Utf8 | DataType::Binary => &[Lay::Label, Lay::Id, Lay::Key, Lay::Word, Lay::Text, Lay::Number],
-        _ => &[Lay::Time, Lay::Label, Lay::Id, Lay::Key, Lay::Word, Lay::Text, Lay::Number],
+        DataType::Boolean | DataType::Float64 => &[ColumnEncoding::Word, ColumnEncoding::Text, ColumnEncoding::Number],
+        DataType::Utf8 | DataType::Binary => &[
+            ColumnEncoding::Label,
+            ColumnEncoding::Id,
+            ColumnEncoding::Key,
+            ColumnEncoding::Word,
+            ColumnEncoding::Text,
+            ColumnEncoding::Number,
+        ],
+        _ => &[
+            ColumnEncoding::Time,
+            ColumnEncoding::Label,
+            ColumnEncoding::Id,
+            ColumnEncoding::Key,
+            ColumnEncoding::Word,
+            ColumnEncoding::Text,
+            ColumnEncoding::Number,
+        ],
     }
 }
 
@@ -70,7 +85,8 @@ fn leaked_text(of: &str) -> &'static str {
 }
 
 fn column(name: String, of: DataType, null: bool, picks: &[prop::sample::Index]) -> Column {
-    let lays = leaf_types(&of).iter().zip(picks.iter().cycle()).map(|(leaf, pick)| *pick.get(lays_of(leaf))).collect();
+    let lays =
+        leaf_types(&of).iter().zip(picks.iter().cycle()).map(|(leaf, pick)| *pick.get(encodings_for(leaf))).collect();
     let column = Column::new(&name, of, leaked(lays), "anything");
     if null { column.or_null() } else { column }
 }

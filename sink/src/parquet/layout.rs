@@ -2,7 +2,7 @@
 use super::config::Config;
 use super::order::ORDER;
 use metlog_schemas::object_path::Partition;
-use metlog_schemas::table::{Definition, Lay};
+use metlog_schemas::table::{ColumnEncoding, Definition};
 use parquet::arrow::ArrowSchemaConverter;
 use parquet::basic::{Compression, Encoding, ZstdLevel};
 use parquet::errors::ParquetError;
@@ -55,11 +55,13 @@ pub fn properties(
         .set_created_by(concat!("metlog ", env!("CARGO_PKG_VERSION")).to_owned());
     if partition == Partition::Unknown {
         builder = builder.set_data_page_row_count_limit(STRAY_PAGE_ROWS).set_write_batch_size(STRAY_PAGE_ROWS);
-    } else if definition.lays().any(|lay| lay == Lay::Key) {
+    } else if definition.encodings().any(|encoding| encoding == ColumnEncoding::Key) {
         builder = builder.set_data_page_row_count_limit(KEYED_PAGE_ROWS);
     }
-    let lays = leaves.columns().iter().zip(definition.lays());
-    Ok(lays.fold(builder, |builder, (leaf, lay)| column(builder, leaf.path().clone(), lay, config)).build())
+    let encodings = leaves.columns().iter().zip(definition.encodings());
+    Ok(encodings
+        .fold(builder, |builder, (leaf, encoding)| column(builder, leaf.path().clone(), encoding, config))
+        .build())
 }
 
 fn sorting_column(leaves: &SchemaDescriptor, name: &str) -> Result<SortingColumn, ParquetError> {
@@ -68,26 +70,31 @@ fn sorting_column(leaves: &SchemaDescriptor, name: &str) -> Result<SortingColumn
     Ok(SortingColumn { column_idx: at as i32, descending: ORDER.descending, nulls_first: ORDER.nulls_first })
 }
 
-fn column(builder: WriterPropertiesBuilder, path: ColumnPath, lay: Lay, config: &Config) -> WriterPropertiesBuilder {
+fn column(
+    builder: WriterPropertiesBuilder,
+    path: ColumnPath,
+    encoding: ColumnEncoding,
+    config: &Config,
+) -> WriterPropertiesBuilder {
     let bloom = |builder: WriterPropertiesBuilder, values| {
         builder
             .set_column_bloom_filter_enabled(path.clone(), true)
             .set_column_bloom_filter_fpp(path.clone(), BLOOM_FALSE_SHARE)
             .set_column_bloom_filter_max_ndv(path.clone(), values)
     };
-    match lay {
-        Lay::Time => builder
+    match encoding {
+        ColumnEncoding::Time => builder
             .set_column_dictionary_enabled(path.clone(), false)
             .set_column_encoding(path, Encoding::DELTA_BINARY_PACKED),
-        Lay::Label => bloom(builder, LABEL_VALUES_MAX),
-        Lay::Id => bloom(builder, config.row_group_rows as u64).set_column_dictionary_enabled(path, false),
-        Lay::Key => bloom(builder, config.row_group_rows as u64)
+        ColumnEncoding::Label => bloom(builder, LABEL_VALUES_MAX),
+        ColumnEncoding::Id => bloom(builder, config.row_group_rows as u64).set_column_dictionary_enabled(path, false),
+        ColumnEncoding::Key => bloom(builder, config.row_group_rows as u64)
             .set_column_dictionary_page_size_limit(path, KEY_DICTIONARY_BYTES_MAX),
-        Lay::Word => builder.set_column_statistics_enabled(path, EnabledStatistics::None),
-        Lay::Text => builder
+        ColumnEncoding::Word => builder.set_column_statistics_enabled(path, EnabledStatistics::None),
+        ColumnEncoding::Text => builder
             .set_column_dictionary_enabled(path.clone(), false)
             .set_column_statistics_enabled(path, EnabledStatistics::None),
-        Lay::Number => builder,
+        ColumnEncoding::Number => builder,
     }
 }
 
@@ -98,16 +105,16 @@ mod tests {
 
     /// Guarantees: each Parquet leaf of a table's columns gets its own encoding, never another leaf's.
     #[test]
-    fn every_leaf_has_its_lay() {
+    fn every_leaf_has_its_encoding() {
         for table in Table::ALL {
             let leaves = ArrowSchemaConverter::new().convert(&table.schema()).unwrap();
-            assert_eq!(leaves.num_columns(), table.definition().lays().count(), "{}", table.name());
+            assert_eq!(leaves.num_columns(), table.definition().encodings().count(), "{}", table.name());
             let properties = properties(table.definition(), Partition::Unknown, &Config::default()).unwrap();
-            for (leaf, lay) in leaves.columns().iter().zip(table.definition().lays()) {
+            for (leaf, encoding) in leaves.columns().iter().zip(table.definition().encodings()) {
                 let bloom = properties.bloom_filter_properties(leaf.path()).map(|bloom| bloom.ndv());
-                let expected = match lay {
-                    Lay::Label => Some(LABEL_VALUES_MAX),
-                    Lay::Id | Lay::Key => Some(Config::default().row_group_rows as u64),
+                let expected = match encoding {
+                    ColumnEncoding::Label => Some(LABEL_VALUES_MAX),
+                    ColumnEncoding::Id | ColumnEncoding::Key => Some(Config::default().row_group_rows as u64),
                     _ => None,
                 };
                 assert_eq!(bloom, expected, "{}.{}", table.name(), leaf.path());

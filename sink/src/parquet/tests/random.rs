@@ -7,7 +7,7 @@ use ::parquet::file::statistics::Statistics;
 use arrow::array::{Array, ArrayRef};
 use arrow::compute::{SortColumn, filter, is_not_null, lexsort_to_indices, take_record_batch};
 use arrow::datatypes::{DataType, Date32Type, Float64Type, Int32Type, Int64Type};
-use metlog_schemas::table::{Definition, Lay};
+use metlog_schemas::table::{ColumnEncoding, Definition};
 use random_table::{Cell, Random, cell, definition, rows};
 use std::collections::BTreeMap;
 
@@ -166,14 +166,18 @@ fn check_group(definition: &Definition, bytes: &Bytes, nth: usize) {
         }
         leaf += column.lays.len();
     }
-    for (at, (leaf, lay)) in found.iter().zip(definition.lays()).enumerate() {
+    for (at, (leaf, encoding)) in found.iter().zip(definition.encodings()).enumerate() {
         let (chunk, name) = (group.column(at), group.column(at).column_path().string());
         let filter = reader.get_row_group_column_bloom_filter(nth, at).unwrap();
-        assert_eq!(filter.is_some(), matches!(lay, Lay::Label | Lay::Id | Lay::Key), "{name}: {lay:?}");
-        let has_bounds = !matches!(lay, Lay::Word | Lay::Text);
+        assert_eq!(
+            filter.is_some(),
+            matches!(encoding, ColumnEncoding::Label | ColumnEncoding::Id | ColumnEncoding::Key),
+            "{name}: {encoding:?}"
+        );
+        let has_bounds = !matches!(encoding, ColumnEncoding::Word | ColumnEncoding::Text);
         let bounds = chunk.statistics().and_then(|of: &Statistics| Some((of.min_bytes_opt()?, of.max_bytes_opt()?)));
         let pages = metadata.column_index().map(|index| page_bounds(&index[nth][at])).unwrap_or_default();
-        assert!(has_bounds || (bounds.is_none() && pages.is_empty()), "{name}: {lay:?}");
+        assert!(has_bounds || (bounds.is_none() && pages.is_empty()), "{name}: {encoding:?}");
         let is_known =
             (0..leaf.len()).any(|row| leaf.as_primitive_opt::<Float64Type>().is_none_or(|of| !of.value(row).is_nan()));
         assert!(!has_bounds || !is_known || bounds.is_some(), "{name} has no bounds");
