@@ -75,8 +75,10 @@ impl IndexPath {
 
 /// The objects not covered by a higher-level one; the rest have been merged.
 pub fn current<T>(objects: Vec<T>, path: impl Fn(&T) -> &IndexPath) -> (Vec<T>, Vec<T>) {
-    let merged: Vec<IndexPath> =
+    let mut merged: Vec<IndexPath> =
         objects.iter().map(|object| path(object).clone()).filter(|path| path.level > 0).collect();
+    // Where deletes are denied, all levels pile up. The few highest objects cover nearly all of them.
+    merged.sort_by_key(|path| std::cmp::Reverse(path.level));
     objects.into_iter().partition(|object| !merged.iter().any(|merged| merged.covers(path(object))))
 }
 
