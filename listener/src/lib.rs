@@ -48,7 +48,7 @@ pub use live::{Live, LiveEvent, LiveRows};
 pub use metlog_schemas::hot::{ColdSegment, HotRows};
 pub use pipeline::Rejected;
 pub use recovery::{
-    Redelivered, Redelivered as Offered, has_journal, lock as lock_data, redeliver, redeliver as offer_again,
+    Redelivered, Redelivered as Offered, last_segment, lock as lock_data, redeliver, redeliver as offer_again,
     redeliver_all,
 };
 pub use status::{Health, JournalRow, SinkRow, metric};

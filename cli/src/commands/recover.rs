@@ -16,9 +16,10 @@ pub fn run(options: &ConfigOptions) -> Result<(), Failure> {
     let mut config = config::load(options.config.as_deref(), options.data.as_deref(), &AddressOptions::default())?;
     let runtime = Runtime::new().map_err(Failure::failed)?;
     let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
+    let configured_name = config.listener.name.clone();
     let mut others = runtime.block_on(sinks::open_for_writing(&mut config, warehouse))?;
     let mut store = others.remove(0);
-    let offered = runtime.block_on(redeliver_all(&config.listener, &mut *store, &mut others));
+    let offered = runtime.block_on(redeliver_all(&config.listener, &configured_name, &mut *store, &mut others));
     let offered = offered.map_err(Failure::failed)?;
     if offered.is_empty() {
         return print("nothing is set aside, so there is nothing to recover\n");

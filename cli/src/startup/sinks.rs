@@ -1,7 +1,7 @@
 //! Builds the concrete sinks from the configuration: the only place that names them.
 use crate::config::{Config, ParquetConfig, SinksConfig, variables};
 use crate::failure::Failure;
-use metlog_listener::{StartError, has_journal, lock_data};
+use metlog_listener::{StartError, last_segment, lock_data};
 use metlog_sink::Sink;
 use metlog_sink::graphite::Graphite;
 use metlog_sink::http::Http;
@@ -45,8 +45,8 @@ pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<V
     }
     let unusable = |source| Failure::failed(StartError::Data { folder: listener.data.clone(), source });
     let _lock = lock_data(&listener.data).map_err(unusable)?;
-    let owner = Owner::settle(&listener.name, &listener.data, has_journal(&listener.data), &warehouse);
-    let owner = owner.await.map_err(unusable)?;
+    let last_segment = last_segment(&listener.data).map_err(unusable)?;
+    let owner = Owner::settle(&listener.name, &listener.data, last_segment, &warehouse).await.map_err(unusable)?;
     listener.name = owner.name().to_owned();
     with_others(Parquet::new(config.sinks.parquet.objects.clone(), warehouse).owned_by(owner), &config.sinks)
 }

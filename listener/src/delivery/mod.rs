@@ -186,7 +186,16 @@ fn set_aside(outbox: &Outbox, number: u64, sink: &str, messages: u64, why: &str)
         folder.display()
     );
     let stored = outbox.expected(number).saturating_sub(messages);
-    let note = Note { sink: sink.to_owned(), messages, stored, sealed, why: why.to_owned(), other_sinks: Vec::new() };
+    let listener = Some(outbox.config().name.clone());
+    let note = Note {
+        sink: sink.to_owned(),
+        messages,
+        stored,
+        sealed,
+        why: why.to_owned(),
+        other_sinks: Vec::new(),
+        listener,
+    };
     // Sinks fail on an unreadable segment at the same moment, and share its note.
     let _noting = crate::lock(&NOTING);
     note.merge(Note::read(&folder, number), outbox.is_store(sink)).keep(&outbox.config().data, number)

@@ -23,6 +23,9 @@ pub struct Note {
     /// Further sinks that it was not delivered to. The store is never one of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub other_sinks: Vec<String>,
+    /// The name that its objects have, since the listener's may change. `None`: the configured name.
+    #[serde(default)]
+    pub listener: Option<String>,
 }
 
 impl Note {

@@ -164,6 +164,7 @@ fn a_segment_that_is_set_aside_without_its_state_file_can_be_read_back() {
         sealed,
         why: String::new(),
         other_sinks: Vec::new(),
+        listener: None,
     };
     kept.keep(folder.path(), number).unwrap();
     let aside = folder.path().join("set_aside");

@@ -62,9 +62,12 @@ pub struct Recovered {
     pub reserve: Reserve,
 }
 
-/// True if a listener has run in this data folder.
-pub fn has_journal(data: &Path) -> bool {
-    fs::read_dir(data.join("journal")).is_ok_and(|mut files| files.next().is_some())
+/// The number of the newest segment in a locked data folder; `None` if no listener has run there.
+///
+/// # Errors
+/// On a disk error.
+pub fn last_segment(data: &Path) -> io::Result<Option<u64>> {
+    Ok(journal::segments(&data.join("journal"))?.into_iter().map(|(number, _)| number).max())
 }
 
 /// A segment as found on disk.

@@ -32,21 +32,22 @@ pub struct Redelivered {
 /// If the folder is in use, or the disk refuses.
 pub async fn redeliver(config: &Config, store: &mut dyn Sink) -> io::Result<Vec<Redelivered>> {
     let _lock = lock(&config.data)?;
-    segments(config, store, &mut []).await
+    segments(config, &config.name, store, &mut []).await
 }
 
 /// Offers everything in `set_aside` to the sinks that lack it, and reports every file that remains. No other process may
-/// use the data folder meanwhile.
+/// use the data folder meanwhile. `configured_name` may lack the ID that `config.name` has: older versions stored under it.
 ///
 /// # Errors
 /// If the folder is in use, or the disk refuses.
 pub async fn redeliver_all(
     config: &Config,
+    configured_name: &str,
     store: &mut dyn Sink,
     others: &mut [Box<dyn Sink>],
 ) -> io::Result<Vec<Redelivered>> {
     let _lock = lock(&config.data)?;
-    let mut outcomes = segments(config, store, others).await?;
+    let mut outcomes = segments(config, configured_name, store, others).await?;
     for sink in others {
         for Redelivery { file, result } in sink.redeliver(&config.name).await.map_err(io::Error::other)? {
             outcomes.push(match result {
@@ -80,7 +81,12 @@ fn files(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-async fn segments(config: &Config, store: &mut dyn Sink, others: &mut [Box<dyn Sink>]) -> io::Result<Vec<Redelivered>> {
+async fn segments(
+    config: &Config,
+    configured_name: &str,
+    store: &mut dyn Sink,
+    others: &mut [Box<dyn Sink>],
+) -> io::Result<Vec<Redelivered>> {
     let folder = config.data.join("set_aside");
     let mut receipts = receipts::read_receipts(&config.data)?.unwrap_or_default();
     let mut offered = Vec::new();
@@ -90,7 +96,7 @@ async fn segments(config: &Config, store: &mut dyn Sink, others: &mut [Box<dyn S
     for name in names {
         let file = folder.join(&name);
         let done = if let Some(number) = journal::number_of(&name, ".mlj") {
-            segment(config, number, store, others, &mut receipts).await?
+            segment(config, configured_name, number, store, others, &mut receipts).await?
         } else if let Some(number) = journal::number_of(&name, ".mlj.newer") {
             newer(config, number, &file, store, &mut receipts).await?
         } else {
@@ -107,6 +113,7 @@ fn left(why: impl ToString) -> Redelivered {
 
 async fn segment(
     config: &Config,
+    configured_name: &str,
     number: u64,
     store: &mut dyn Sink,
     others: &mut [Box<dyn Sink>],
@@ -119,8 +126,9 @@ async fn segment(
         Ok(replayed) => replayed.facts,
         Err(error) => return Ok(left(error)),
     };
-    let batch =
-        Batch { listener: config.name.as_str().into(), segment: number, rows: found.rows, windows: found.windows };
+    // Under the name that it had, so that the part which was stored is overwritten.
+    let listener = note.as_ref().map_or(&*config.name, |note| note.listener.as_deref().unwrap_or(configured_name));
+    let batch = Batch { listener: listener.into(), segment: number, rows: found.rows, windows: found.windows };
     // The messages of a segment without a description file were never counted. What an earlier run moved is not moved again.
     let (counted, before) = note.as_ref().map_or((0, 0), |note| (note.messages, note.stored));
     let recovered = facts.saturating_sub(before).min(counted);

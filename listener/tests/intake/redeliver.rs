@@ -130,7 +130,7 @@ async fn refused_segment_is_redelivered_to_every_sink_that_lacks_it() {
         stop(&listener).await;
         drop(listener);
         let left = async || {
-            let outcomes = redeliver_all(&config(&data), &mut store.clone(), &mut copies()).await.unwrap();
+            let outcomes = redeliver_all(&config(&data), "unused", &mut store.clone(), &mut copies()).await.unwrap();
             outcomes.into_iter().filter_map(|outcome| outcome.left).collect::<Vec<_>>()
         };
         store.takes.store(true, Ordering::Relaxed);
@@ -143,5 +143,34 @@ async fn refused_segment_is_redelivered_to_every_sink_that_lacks_it() {
         std::fs::create_dir(data.join("set_aside/removed")).unwrap();
         std::fs::write(data.join("set_aside/removed/document.json"), "[]").unwrap();
         assert_eq!(left().await, ["no configured sink can deliver it"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn segment_is_redelivered_under_the_name_that_it_had() {
+    for has_old_note in [false, true] {
+        let folder = tempfile::tempdir().unwrap();
+        let (mut fussy, mut config) = (Fussy::default(), config(&folder.path().join("data")));
+        config.name = "before".to_owned();
+        let runtime = tokio::runtime::Handle::current();
+        let listener = Listener::start(config.clone(), vec![Box::new(fussy.clone())], &runtime).unwrap();
+        send(&address(&listener, "metlog"), (0..1).map(json));
+        until("it is set aside", || listener.ledger().set_aside == 1).await;
+        stop(&listener).await;
+        drop(listener);
+        for path in std::fs::read_dir(config.data.join("set_aside")).unwrap().map(|entry| entry.unwrap().path()) {
+            if has_old_note && path.extension().unwrap() == "json" {
+                let mut note: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+                note.as_object_mut()
+                    .unwrap()
+                    .retain(|key, _| ["sink", "messages", "stored", "sealed", "why"].contains(&&**key));
+                std::fs::write(path, note.to_string()).unwrap();
+            }
+        }
+        config.name = "after".to_owned();
+        fussy.takes.store(true, Ordering::Relaxed);
+        redeliver_all(&config, "configured", &mut fussy, &mut []).await.unwrap();
+        let batch = fussy.store.segments.lock().unwrap().values().find(|batch| batch.fact_rows() == 1).cloned();
+        assert_eq!(&*batch.unwrap().listener, if has_old_note { "configured" } else { "before" });
     }
 }

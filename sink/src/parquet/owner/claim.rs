@@ -4,8 +4,8 @@
 //! sees the other, so at most one finds itself alone. That one writes `owner.json`, which answers all later questions.
 use crate::SinkError;
 use crate::parquet::put::ObjectWriter;
-use futures::{StreamExt, TryStreamExt, future, stream};
-use metlog_schemas::object_path::Partition;
+use futures::{TryStreamExt, stream};
+use metlog_schemas::object_path::{ObjectPath, Partition};
 use metlog_schemas::table::Table;
 use metlog_schemas::time::Hour;
 use object_store::{Error, ObjectStore, ObjectStoreExt};
@@ -14,6 +14,19 @@ use std::time::Duration;
 
 /// Beside the tables, where no reader looks.
 const DIRECTORY: &str = "_owners";
+/// How long whole tables are searched for another writer's objects. A large warehouse is searched only in part.
+const SEARCH_TIME: Duration = Duration::from_millis(1_500);
+
+/// What the data directory has stored under the name so far.
+#[derive(Debug, Clone, Copy)]
+pub enum Stored {
+    /// The directory is new.
+    Nothing,
+    /// At most the segments up to this one.
+    UpTo(u64),
+    /// Any object with the name may be its own.
+    Unknown,
+}
 
 /// Why a name was not granted.
 #[derive(Debug, thiserror::Error)]
@@ -49,32 +62,36 @@ pub struct Claim<'a> {
 }
 
 impl Claim<'_> {
-    /// Succeeds if the name is this directory's, or was free and now is. `is_in_use`: the directory has stored under this
-    /// name before, so objects with it may be its own.
-    pub async fn acquire(&self, is_in_use: bool, timeout: Duration) -> Result<(), ClaimError> {
+    /// Succeeds if the name is this directory's, or was free and now is.
+    pub async fn acquire(&self, stored: Stored, timeout: Duration) -> Result<(), ClaimError> {
         let late = |_| ClaimError::Unavailable(format!("the store did not respond within {timeout:?}"));
-        tokio::time::timeout(timeout, self.compete(is_in_use)).await.map_err(late)?
+        tokio::time::timeout(timeout, self.compete(stored)).await.map_err(late)?
     }
 
-    async fn compete(&self, is_in_use: bool) -> Result<(), ClaimError> {
+    async fn compete(&self, stored: Stored) -> Result<(), ClaimError> {
         let store = self.writer.store();
         let directory = format!("{DIRECTORY}/{}", self.name);
         let (owner, claim) = (format!("{directory}/owner.json"), format!("{directory}/{}.claim", self.id));
+        let list = || {
+            store.objects.list(Some(&store.path(&directory))).map_ok(|object| object.location).try_collect::<Vec<_>>()
+        };
         match store.objects.get(&store.path(&owner)).await {
             Ok(object) => {
                 let found: Value = serde_json::from_slice(&object.bytes().await?).unwrap_or_default();
                 return if found["id"] == self.id { Ok(()) } else { Err(ClaimError::Taken) };
             }
             Err(Error::NotFound { .. }) => (),
+            // S3 responds with 403 for a missing object if the permission to list is limited to a prefix.
+            Err(Error::PermissionDenied { .. })
+                if list().await.is_ok_and(|keys| !keys.contains(&store.path(&owner))) => {}
             Err(error) => return Err(error.into()),
         }
-        if !is_in_use && self.has_recent_objects().await? {
+        if self.has_other_writer(stored).await? {
             return Err(ClaimError::Taken);
         }
         let content = json!({"id": self.id}).to_string();
         self.writer.put(&claim, content.clone().into()).await?;
-        let listing = store.objects.list(Some(&store.path(&directory))).map_ok(|object| object.location);
-        if listing.try_collect::<Vec<_>>().await? != [store.path(&claim)] {
+        if list().await? != [store.path(&claim)] {
             // If it stays, it only makes later candidates choose a unique name too.
             let _ = store.objects.delete(&store.path(&claim)).await;
             return Err(ClaimError::Taken);
@@ -82,18 +99,34 @@ impl Claim<'_> {
         Ok(self.writer.put(&owner, content.into()).await?)
     }
 
-    /// Finds a running listener of a version that claims no name. One that has been idle for longer is harmless: new data
-    /// directories number their segments by the clock, far above its numbers.
-    async fn has_recent_objects(&self) -> Result<bool, Error> {
-        let (store, stem) = (self.writer.store(), format!("{}-", self.name));
+    /// Finds the objects of a version that claims no name. Only higher segment numbers than this directory's own could be
+    /// hidden or overwritten. A new directory numbers by the clock, so for it only a running listener matters.
+    async fn has_other_writer(&self, stored: Stored) -> Result<bool, Error> {
         let now = Hour::of(chrono::Utc::now().timestamp_micros());
-        let mut listings = Vec::new();
-        for hour in [now, Hour(now.0 - 1)] {
-            let directory = |table: Table| store.path(&format!("{}/{}", table.name(), Partition::Hour(hour).folder()));
-            listings.extend(Table::ALL.map(|table| store.objects.list(Some(&directory(table)))));
+        let in_hour = |hour| Table::ALL.map(|table| format!("{}/{}", table.name(), Partition::Hour(hour).folder()));
+        let recent = [in_hour(now), in_hour(Hour(now.0 - 1))].concat();
+        match stored {
+            Stored::Nothing => self.has_objects_above(0, &recent).await,
+            Stored::UpTo(last) if self.has_objects_above(last, &recent).await? => Ok(true),
+            Stored::UpTo(last) => {
+                let tables = Table::ALL.map(|table| table.name().to_owned());
+                tokio::time::timeout(SEARCH_TIME, self.has_objects_above(last, &tables)).await.unwrap_or(Ok(false))
+            }
+            Stored::Unknown => Ok(false),
         }
-        let mut named = stream::select_all(listings)
-            .try_filter(|object| future::ready(object.location.filename().is_some_and(|file| file.starts_with(&stem))));
-        Ok(named.next().await.transpose()?.is_some())
+    }
+
+    async fn has_objects_above(&self, segment: u64, directories: &[String]) -> Result<bool, Error> {
+        let store = self.writer.store();
+        let listings: Vec<_> = directories.iter().map(|key| store.objects.list(Some(&store.path(key)))).collect();
+        let mut objects = stream::select_all(listings);
+        while let Some(object) = objects.try_next().await? {
+            let key = object.location.as_ref().strip_prefix(store.prefix.as_ref()).unwrap_or_default();
+            let path = ObjectPath::parse(key.trim_start_matches('/'));
+            if path.is_some_and(|path| path.listener == self.name && path.segment > segment) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }

@@ -14,7 +14,7 @@ mod tests;
 use super::put::ObjectWriter;
 use crate::SinkError;
 use crate::store::Store;
-use claim::{Claim, ClaimError};
+use claim::{Claim, ClaimError, Stored};
 use metlog_schemas::object_path::LISTENER_BYTES_MAX;
 use record::Record;
 use std::io;
@@ -33,19 +33,21 @@ const STEM_BYTES_MAX: usize = LISTENER_BYTES_MAX - 1 - record::ID_DIGITS - ".rec
 pub struct Owner {
     data: PathBuf,
     record: Record,
+    /// What the directory may have stored under its name before this process started.
+    stored: Stored,
     /// False until this process has seen that the name is this directory's.
     is_confirmed: bool,
 }
 
 impl Owner {
     /// Settles the name of the data directory `data`, whose listener is configured as `name`. The caller holds the
-    /// directory's lock. `has_journal`: a listener has run there before, possibly one that recorded no owner.
+    /// directory's lock. `last_segment` is the newest in its journal, which may be of a version that recorded no owner.
     ///
     /// The store is contacted only if the name or the warehouse is new to this directory, and need not be available.
     ///
     /// # Errors
     /// If the data directory cannot be read or written.
-    pub async fn settle(name: &str, data: &Path, has_journal: bool, store: &Store) -> io::Result<Owner> {
+    pub async fn settle(name: &str, data: &Path, last_segment: Option<u64>, store: &Store) -> io::Result<Owner> {
         let wanted = visible_to_hive(name);
         let warehouse = format!("{}/{}", store.objects, store.prefix);
         let found = Record::read(data)?;
@@ -57,7 +59,7 @@ impl Owner {
                 tracing::warn!("{} is a copy of another data directory, and gets an ID of its own", data.display());
                 Record::new(String::new())
             }
-            None if has_journal => {
+            None if last_segment.is_some() => {
                 let record = Record::new(name.to_owned());
                 record.write(data)?;
                 record
@@ -65,14 +67,20 @@ impl Owner {
             None => Record::new(String::new()),
         };
         let own = format!("{}.{}", &wanted[..wanted.floor_char_boundary(STEM_BYTES_MAX)], record.id);
-        let mut owner = Owner { data: data.to_owned(), is_confirmed: record.name == own, record };
-        let is_in_use = owner.record.name == wanted;
+        let is_in_use = record.name == wanted;
+        let stored = match (is_in_use, last_segment) {
+            (true, Some(last)) => Stored::UpTo(last),
+            (true, None) => Stored::Unknown,
+            (false, Some(_)) => Stored::UpTo(0),
+            (false, None) => Stored::Nothing,
+        };
+        let mut owner = Owner { data: data.to_owned(), is_confirmed: record.name == own, record, stored };
         if owner.is_confirmed || is_in_use && owner.record.warehouse.as_ref() == Some(&warehouse) {
             return Ok(owner);
         }
         let writer = ObjectWriter::new(store.clone(), timeout(store));
         let claim = Claim { writer: &writer, name: &wanted, id: &owner.record.id };
-        (owner.record.name, owner.record.warehouse) = match claim.acquire(is_in_use, timeout(store)).await {
+        (owner.record.name, owner.record.warehouse) = match claim.acquire(stored, timeout(store)).await {
             Ok(()) => (wanted, Some(warehouse)),
             // A segment may be partly stored under this name, and its retry must overwrite that part.
             Err(ClaimError::Unavailable(_)) if is_in_use => {
@@ -101,8 +109,10 @@ impl Owner {
             return Ok(());
         }
         let (name, was_granted) = (&self.record.name, self.record.warehouse.is_some());
-        let limit = if was_granted { timeout(writer.store()) } else { writer.timeout() };
-        let message = match (Claim { writer, name, id: &self.record.id }).acquire(true, limit).await {
+        // A name that was granted is used even while it cannot be confirmed.
+        let (stored, limit) =
+            if was_granted { (Stored::Unknown, timeout(writer.store())) } else { (self.stored, writer.timeout()) };
+        let message = match (Claim { writer, name, id: &self.record.id }).acquire(stored, limit).await {
             Ok(()) => {
                 self.is_confirmed = true;
                 return Ok(());

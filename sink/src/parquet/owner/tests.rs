@@ -12,20 +12,29 @@ use object_store::ObjectStoreExt;
 use std::collections::HashSet;
 use tempfile::{TempDir, tempdir};
 
+const LAST_SEGMENT: u64 = 100;
+
 /// The first start in an empty directory, or any later one.
 async fn start(name: &str, data: &TempDir, store: &Faulty) -> Owner {
     let has_run = data.path().join("owner.json").exists();
-    Owner::settle(name, data.path(), has_run, &store.store()).await.unwrap()
+    Owner::settle(name, data.path(), has_run.then_some(LAST_SEGMENT), &store.store()).await.unwrap()
 }
 
 /// The first start in a directory of a version that recorded no owner.
 async fn upgrade(name: &str, data: &TempDir, store: &Faulty) -> Owner {
-    Owner::settle(name, data.path(), true, &store.store()).await.unwrap()
+    Owner::settle(name, data.path(), Some(LAST_SEGMENT), &store.store()).await.unwrap()
 }
 
 async fn write(owner: &Owner, store: &Faulty) -> Result<(), SinkError> {
     let batch = Batch { listener: owner.name().into(), ..sample_batch().unwrap() };
     Parquet::new(Config::default(), store.store()).owned_by(owner.clone()).write(&batch).await.map(drop)
+}
+
+/// An object of a listener `web` that claimed no name.
+async fn put_unclaimed(store: &Faulty, hours_ago: i64, segment: u64) {
+    let partition = Hour(Hour::of(chrono::Utc::now().timestamp_micros()).0 - hours_ago).into();
+    let key = ObjectPath { table: Table::Metrics, partition, listener: "web".into(), segment }.key();
+    store.objects.put(&store.store().path(&key), "".into()).await.unwrap();
 }
 
 fn directories<const N: usize>() -> [TempDir; N] {
@@ -70,6 +79,9 @@ async fn new_directory_stores_under_a_unique_name_if_it_cannot_claim() {
         for fault in [Fault::Denied, Fault::Unavailable, Fault::Stalled] {
             let (store, [data]) = (Faulty::default(), directories());
             store.fail(request, fault);
+            if request == Request::Get {
+                store.fail(Request::List, fault);
+            }
             let started = tokio::time::Instant::now();
             let owner = start("web", &data, &store).await;
             assert!(owner.name().starts_with("web.") && started.elapsed() <= REMOTE_TIMEOUT, "{request:?} {fault:?}");
@@ -82,12 +94,27 @@ async fn new_directory_stores_under_a_unique_name_if_it_cannot_claim() {
 #[tokio::test]
 async fn unclaimed_name_with_recent_objects_is_left_to_their_writer() {
     let (store, [old, new]) = (Faulty::default(), directories());
-    let partition = Hour::of(chrono::Utc::now().timestamp_micros()).into();
-    let key = ObjectPath { table: Table::Metrics, partition, listener: "web".into(), segment: 1 }.key();
-    store.objects.put(&store.store().path(&key), "".into()).await.unwrap();
+    put_unclaimed(&store, 0, LAST_SEGMENT).await;
     assert_ne!(start("web", &new, &store).await.name(), "web");
     assert_eq!(start("we", &tempdir().unwrap(), &store).await.name(), "we");
     assert_eq!(upgrade("web", &old, &store).await.name(), "web");
+}
+
+#[tokio::test(start_paused = true)]
+async fn upgraded_directory_gives_up_a_name_that_has_higher_segments() {
+    for hours_ago in [0, 1_000] {
+        let (store, [data]) = (Faulty::default(), directories());
+        put_unclaimed(&store, hours_ago, LAST_SEGMENT + 1).await;
+        assert_ne!(upgrade("web", &data, &store).await.name(), "web", "{hours_ago}");
+    }
+}
+
+#[tokio::test]
+async fn missing_record_is_recognised_when_reading_it_is_denied() {
+    let (store, [first, second]) = (Faulty::default(), directories());
+    store.fail(Request::Get, Fault::Denied);
+    assert_eq!(start("web", &first, &store).await.name(), "web");
+    assert_ne!(start("web", &second, &store).await.name(), "web");
 }
 
 #[tokio::test]

@@ -27,7 +27,7 @@ async fn denied_deletes_cost_one_request_a_batch_and_are_made_up_for() {
 #[tokio::test]
 async fn probe_without_delete_permission_leaves_one_object_across_restarts() {
     let (store, data) = (Faulty::default(), tempfile::tempdir().unwrap());
-    let owner = Owner::settle("web", data.path(), false, &store.store()).await.unwrap();
+    let owner = Owner::settle("web", data.path(), None, &store.store()).await.unwrap();
     let start = || Parquet::new(Config::default(), store.store()).owned_by(owner.clone());
     store.fail(Request::Delete, Fault::Denied);
     let mut sinks = [start(), start()];
