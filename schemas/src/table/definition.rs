@@ -76,7 +76,7 @@ pub struct Definition {
     pub key: &'static [&'static str],
     /// The timestamp column whose hour determines a row's partition.
     pub time: &'static str,
-    /// True if each row is a fact in the ledger; false for rows that aggregate values counted elsewhere.
+    /// True if each row is a fact in the ledger; false if some rows aggregate values counted elsewhere.
     pub rows_are_facts: bool,
     /// Who owns each row. If unknown, the table is visible only to unrestricted users.
     pub owner: Option<Owner>,
