@@ -41,6 +41,7 @@ mod surrogates;
 mod timestamp;
 
 pub(super) use format::CODE;
+pub(super) use surrogates::replace_surrogates;
 pub use format::{MetlogJson, Scratch};
 pub use redact::as_json;
 pub use statistic::{Statistic, kind_of, statistic};
@@ -168,7 +169,8 @@ pub fn objects(datagram: &[u8]) -> impl Iterator<Item = &[u8]> {
 /// # Errors
 /// A description, if it is not an array.
 pub fn array_items(array: &[u8]) -> Result<Vec<&[u8]>, String> {
-    let mut jiter = Jiter::new(array).with_allow_inf_nan();
+    let whole = replace_surrogates(array);
+    let mut jiter = Jiter::new(whole.as_deref().unwrap_or(array)).with_allow_inf_nan();
     let mut items = Vec::new();
     let mut next = jiter.next_array().map_err(|error| error.description(&jiter))?;
     while let Some(peek) = next {

@@ -4,17 +4,21 @@ use memchr::{memchr, memmem};
 
 /// Replaces each lone surrogate with `\ufffd`; `None` if there are none, which is nearly always the case.
 pub(super) fn replaced(text: &str) -> Option<String> {
+    String::from_utf8(replace_surrogates(text.as_bytes())?).ok()
+}
+
+/// Like [`replaced`], for JSON that may not be UTF-8. Every byte keeps its offset.
+pub(in crate::format) fn replace_surrogates(text: &[u8]) -> Option<Vec<u8>> {
     // Every surrogate is written \uD… or \ud….
-    let first = memchr(b'\\', text.as_bytes())?;
-    memmem::find(&text.as_bytes()[first..], b"\\u")?;
-    let mut whole: Option<String> = None;
+    let first = memchr(b'\\', text)?;
+    memmem::find(&text[first..], b"\\u")?;
+    let mut whole: Option<Vec<u8>> = None;
     let mut at = first;
-    while let Some(escape) = memchr(b'\\', &text.as_bytes()[at..]).map(|found| at + found) {
+    while let Some(escape) = memchr(b'\\', &text[at..]).map(|found| at + found) {
         at = match (unit(text, escape), unit(text, escape + 6)) {
             (Some(0xD800..=0xDBFF), Some(0xDC00..=0xDFFF)) => escape + 12,
             (Some(0xD800..=0xDFFF), _) => {
-                let whole = whole.get_or_insert_with(|| text.to_owned());
-                whole.replace_range(escape..escape + 6, "\\ufffd");
+                whole.get_or_insert_with(|| text.to_vec())[escape..escape + 6].copy_from_slice(b"\\ufffd");
                 escape + 6
             }
             (Some(_), _) => escape + 6,
@@ -26,9 +30,9 @@ pub(super) fn replaced(text: &str) -> Option<String> {
 }
 
 /// The code unit of the `\uXXXX` escape at `at`.
-fn unit(text: &str, at: usize) -> Option<u16> {
-    let digits = text.get(at..at + 6)?.strip_prefix("\\u")?;
-    digits.bytes().all(|byte| byte.is_ascii_hexdigit()).then(|| u16::from_str_radix(digits, 16).ok())?
+fn unit(text: &[u8], at: usize) -> Option<u32> {
+    let digits = text.get(at..at + 6)?.strip_prefix(b"\\u")?;
+    digits.iter().try_fold(0, |unit, digit| Some(unit << 4 | char::from(*digit).to_digit(16)?))
 }
 
 #[cfg(test)]

@@ -22,6 +22,13 @@ pub struct Field {
     pub repeated: bool,
 }
 
+impl Field {
+    /// True if each of its values is a span, a log record or a data point: what the ledger counts.
+    pub(super) fn is_item(&self) -> bool {
+        matches!(self.name, "spans" | "logRecords" | "dataPoints")
+    }
+}
+
 /// Type of a field.
 #[derive(Debug, Clone, Copy)]
 pub enum ProtoType {
@@ -112,7 +119,7 @@ static KEY_VALUE_LIST: Message = Message { fields: &[many("values", "values", 1,
 pub(super) static KEY_VALUE: Message =
     Message { fields: &[one("key", "key", 1, ProtoType::Text), message("value", "value", 2, &ANY_VALUE)] };
 
-static SCOPE: Message = Message {
+pub(super) static SCOPE: Message = Message {
     fields: &[
         one("name", "name", 1, ProtoType::Text),
         one("version", "version", 2, ProtoType::Text),
@@ -134,7 +141,7 @@ pub(super) static RESOURCE_SPANS: Message = Message {
     ],
 };
 
-static SCOPE_SPANS: Message =
+pub(super) static SCOPE_SPANS: Message =
     Message { fields: &[message("scope", "scope", 1, &SCOPE), many("spans", "spans", 2, &SPAN), schema_url(3)] };
 
 pub(super) static SPAN: Message = Message {
@@ -195,7 +202,7 @@ pub(super) static RESOURCE_LOGS: Message = Message {
     ],
 };
 
-static SCOPE_LOGS: Message = Message {
+pub(super) static SCOPE_LOGS: Message = Message {
     fields: &[message("scope", "scope", 1, &SCOPE), many("logRecords", "log_records", 2, &LOG_RECORD), schema_url(3)],
 };
 
@@ -255,7 +262,7 @@ pub(super) static RESOURCE_METRICS: Message = Message {
     ],
 };
 
-static SCOPE_METRICS: Message =
+pub(super) static SCOPE_METRICS: Message =
     Message { fields: &[message("scope", "scope", 1, &SCOPE), many("metrics", "metrics", 2, &METRIC), schema_url(3)] };
 
 pub(super) static METRIC: Message = Message {

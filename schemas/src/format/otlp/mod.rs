@@ -66,10 +66,17 @@ pub fn count(signal: Signal, request: &[u8]) -> Result<u64, Malformed> {
 pub fn count_in(signal: Signal, resource: &[u8]) -> Result<u64, Malformed> {
     let mut items = 0;
     each(resource, 2, |scope| {
-        each(scope, 2, |item| {
-            items += if signal == Signal::Metrics { points(item)? } else { 1 };
-            Ok(())
-        })
+        items += count_in_scope(signal, scope)?;
+        Ok(())
+    })?;
+    Ok(items)
+}
+
+fn count_in_scope(signal: Signal, scope: &[u8]) -> Result<u64, Malformed> {
+    let mut items = 0;
+    each(scope, 2, |item| {
+        items += if signal == Signal::Metrics { points(item)? } else { 1 };
+        Ok(())
     })?;
     Ok(items)
 }

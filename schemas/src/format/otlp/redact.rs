@@ -7,12 +7,12 @@
 //! since no rule could inspect it.
 use super::messages::{
     ANY_VALUE, EVENT, Field, KEY_VALUE, LOG_RECORD, METRIC, Message as Kinds, ProtoType, RESOURCE, RESOURCE_LOGS,
-    RESOURCE_METRICS, RESOURCE_SPANS, SPAN, STATUS,
+    RESOURCE_METRICS, RESOURCE_SPANS, SCOPE_LOGS, SCOPE_METRICS, SCOPE_SPANS, SPAN, STATUS,
 };
 use super::proto::{
     Cursor, Malformed, Value, put_bytes, put_fixed32, put_fixed64, put_message, put_number, put_varint,
 };
-use super::{Signal, count, count_in, each, points, value};
+use super::{Signal, count, count_in, count_in_scope, each, points, value};
 use crate::format::UNREADABLE;
 use crate::privacy::{Redacted, Redactor};
 use crate::wire::Message;
@@ -89,14 +89,15 @@ impl Writer<'_> {
             return self.body(number, bytes, context, to);
         }
         let (start, refused) = (to.len(), self.rejected.len());
-        let own = own_context(of, bytes, context)?;
-        let written = put_message(number, to, |to| self.message(of, bytes, &own, to));
+        let written = put_message(number, to, |to| self.message(of, bytes, &own_context(of, bytes, context)?, to));
         let Err(reason) = written else { return Ok(()) };
         // A container of items is refused as a whole; a failure inside an item refuses that item.
-        let items = if is(of, &SPAN) || is(of, &LOG_RECORD) {
+        let items = if field.is_item() {
             1
         } else if is(of, &METRIC) {
             points(bytes)?
+        } else if [&SCOPE_SPANS, &SCOPE_LOGS, &SCOPE_METRICS].into_iter().any(|one| is(of, one)) {
+            count_in_scope(self.signal, bytes)?
         } else if [&RESOURCE_SPANS, &RESOURCE_LOGS, &RESOURCE_METRICS].into_iter().any(|one| is(of, one)) {
             count_in(self.signal, bytes)?
         } else {

@@ -2,7 +2,7 @@
 //! spans are refused individually.
 use super::span::{Endpoint, Span, id};
 use super::v1::{self, Binary, V1Span};
-use crate::format::metlog_json::array_items;
+use crate::format::metlog_json::{array_items, replace_surrogates};
 use crate::format::{Decoded, Entry};
 use crate::span::SpanKind;
 use serde::Deserialize;
@@ -12,7 +12,8 @@ use std::fmt;
 
 /// Decodes a list.
 pub(super) fn decode(list: &[u8], at: Entry, out: &mut Decoded) {
-    let items = match array_items(list) {
+    let whole = replace_surrogates(list);
+    let items = match array_items(whole.as_deref().unwrap_or(list)) {
         Ok(items) => items,
         Err(_) => return out.reject(at, "zipkin_not_json", 1, list),
     };
