@@ -12,6 +12,10 @@ use metlog_schemas::wire::Message;
 use pattern::{Key, Whole};
 use regex::Regex;
 use sha2::Sha256;
+use std::cell::RefCell;
+
+/// How many times JSON may be wrapped in a string of other JSON, and still be searched.
+const JSON_IN_STRINGS_MAX: usize = 8;
 
 /// One rule. It applies to messages whose type and logger match (`None`: all).
 #[derive(Debug, Clone)]
@@ -29,7 +33,7 @@ pub struct Rule {
 /// What a rule applies to.
 #[derive(Debug, Clone)]
 pub enum Target {
-    /// Each token that matches in full.
+    /// Each token that matches in full, or is a JSON object or array with a key or value that does.
     Tokens(Regex),
     /// The value of each field (for statsd lines, each tag) whose key matches in full, including anything nested in it.
     Fields(Regex),
@@ -116,8 +120,13 @@ impl Redactor for Rules {
                     }
                 }
                 About::Tokens(pattern) => {
-                    message.tokens.iter_mut().try_for_each(unescape)?;
-                    rewrite(&mut message.tokens, |token| pattern.matches(token), |token| token, &rule.action);
+                    let mut tokens = Vec::with_capacity(message.tokens.len());
+                    for mut token in std::mem::take(&mut message.tokens) {
+                        unescape(&mut token)?;
+                        let is_covered = matches_within(pattern, &token, 0).map_err(|_| UNREADABLE)?;
+                        tokens.extend(if is_covered { rule.action.of(&token) } else { Some(token) });
+                    }
+                    message.tokens = tokens;
                 }
                 About::Fields(key) => {
                     rewrite(&mut message.fields, |(name, _)| key.matches(name), |(_, value)| value, &rule.action);
@@ -166,6 +175,34 @@ impl nested::Taken for Inside<'_> {
     fn put(&self, value: &str) -> Option<String> {
         self.action.of(value)
     }
+}
+
+/// True if text matches, or is JSON with a key or value that does. `depth` counts the JSON strings around it.
+fn matches_within(pattern: &Whole, text: &str, depth: usize) -> Result<bool, nested::Unreadable> {
+    /// Collects the texts, so that the JSON reader's recursion is over before they are searched.
+    struct Texts(RefCell<Vec<String>>);
+    impl nested::Taken for Texts {
+        fn covers(&self, _: &str, _: &str, _: &str) -> bool {
+            false
+        }
+        fn put(&self, _: &str) -> Option<String> {
+            None
+        }
+        fn inspect(&self, text: &str) {
+            self.0.borrow_mut().push(text.to_owned());
+        }
+    }
+    if pattern.matches(text) {
+        return Ok(true);
+    }
+    let texts = Texts(RefCell::default());
+    if nested::rewritten("", text, &texts)?.is_none() {
+        return Ok(false);
+    }
+    if depth == JSON_IN_STRINGS_MAX {
+        return Err(nested::Unreadable);
+    }
+    texts.0.take().iter().try_fold(false, |found, inner| Ok(found || matches_within(pattern, inner, depth + 1)?))
 }
 
 /// Objects and arrays are kept verbatim, so escape sequences in them must not bypass a rule.

@@ -24,6 +24,9 @@ pub trait Taken {
 
     /// The replacement for a value, given as a string's contents or otherwise as raw JSON; `None` removes it.
     fn put(&self, value: &str) -> Option<String>;
+
+    /// Is shown each key, each string's contents, and every other scalar as written.
+    fn inspect(&self, _text: &str) {}
 }
 
 /// Rewritten JSON text.
@@ -48,6 +51,8 @@ pub fn rewritten(key: &str, text: &str, taken: &dyn Taken) -> Result<Option<Rewr
     if !may_nest(text) {
         return Ok(None);
     }
+    let whole = super::surrogates::replaced(text);
+    let text = whole.as_deref().unwrap_or(text);
     let jiter = Jiter::new(text.as_bytes()).with_allow_inf_nan();
     let mut writing = Writing { text, jiter, taken, out: String::new(), path: key.to_owned(), is_changed: false };
     match writing.all(key.len()) {
@@ -103,8 +108,9 @@ impl Writing<'_> {
             Peek::Object => self.object(at)?,
             Peek::Array => self.array(at)?,
             Peek::String => {
-                let string = Value::from(self.jiter.known_str()?).to_string();
-                self.out.push_str(&string);
+                let string = self.jiter.known_str()?;
+                self.taken.inspect(string);
+                self.out.push_str(&Value::from(string).to_string());
             }
             _ => {
                 let start = self.jiter.current_index();
@@ -113,7 +119,9 @@ impl Writing<'_> {
                     Peek::Null => self.jiter.known_null()?,
                     _ => self.jiter.known_number_bytes(peek).map(|_| ())?,
                 }
-                self.out.push_str(self.text.get(start..self.jiter.current_index()).ok_or(Stop::NotJson)?);
+                let scalar = self.text.get(start..self.jiter.current_index()).ok_or(Stop::NotJson)?;
+                self.taken.inspect(scalar);
+                self.out.push_str(scalar);
             }
         }
         Ok(())
@@ -124,6 +132,7 @@ impl Writing<'_> {
         self.out.push('{');
         let mut key = self.jiter.known_object()?.map(str::to_owned);
         while let Some(name) = key {
+            self.taken.inspect(&name);
             self.path.push('.');
             let name_at = self.path.len();
             self.path.push_str(&name);
