@@ -122,8 +122,8 @@ pub fn tags<'t>(tags: impl IntoIterator<Item = (&'t str, &'t str)>) -> String {
     path
 }
 
-/// Cleans a name as statsd does: a run of whitespace becomes `_`, a slash becomes `-`, and anything else but letters,
-/// digits and `_ - . ; =` is removed.
+/// Cleans a name as statsd does: a run of whitespace becomes `_`, a slash becomes `-`, and control characters and
+/// other ASCII but letters, digits and `_ - . ; =` are removed. Unlike there, the rest of Unicode stays.
 pub fn clean(text: &str) -> String {
     let mut clean = String::with_capacity(text.len());
     let mut in_space = false;
@@ -134,6 +134,7 @@ pub fn clean(text: &str) -> String {
             _ if is_space => clean.push('_'),
             '/' => clean.push('-'),
             'a'..='z' | 'A'..='Z' | '0'..='9' | '_' | '-' | '.' | ';' | '=' => clean.push(character),
+            _ if !character.is_ascii() && !character.is_control() => clean.push(character),
             _ => (),
         }
         in_space = is_space;

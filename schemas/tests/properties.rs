@@ -71,7 +71,8 @@ fn finite() -> impl Strategy<Value = f64> {
 
 /// A sample with its type string.
 fn sample() -> impl Strategy<Value = (Owned, &'static str)> {
-    let value = (0..6usize, finite(), "[a-z0-9:@#.]{1,12}");
+    // After tags in the name, a member that starts like a port is rejected.
+    let value = (0..6usize, finite(), "([a-z@#.][a-z0-9:@#.]{0,11})|[0-9]{1,12}");
     let rate = prop_oneof![Just(1.0), 1e-9..1.0f64];
     ("[a-zA-Z][a-zA-Z0-9_. /;=,#-]{0,20}", "([a-z]{1,5}(:[a-z0-9:./]{0,8})?(,[a-z]{1,3}){0,2})?", value, rate).prop_map(
         |(name, tags, (which, number, member), rate)| {

@@ -1,16 +1,33 @@
 //! Running totals of cumulative series, so that each increase is counted once. Updated in journal order.
-use metlog_schemas::format::{Buckets, Grown, Total};
+//!
+//! Processes with equal resources write the same series, and so do a process and its successor while they overlap. Each
+//! counts from its own start time, so a total is kept for each series and start time: for each *writer*.
+use metlog_schemas::format::{Buckets, Grown, SeriesId, Total};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// If there are too many series, those not reported for this long (µs) are forgotten.
+/// If there are too many writers, those not heard from for this long (µs) are evicted.
 const IDLE_MICROS: i64 = 3_600_000_000;
+const NOT_NEWER: &str = "duplicate_or_older_point";
 
-/// The last total of each series. Cheap to clone: copy-on-write.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Totals(Arc<HashMap<[u8; 16], Last>>);
+type Key = [u8; 16];
+
+/// The last total of each writer. Cheap to clone: copy-on-write.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Totals {
+    writers: Arc<HashMap<Key, Last>>,
+    /// No writer is idle before this time (µs), so that a full table is not searched for each rejected point.
+    #[serde(skip)]
+    next_idle_at: i64,
+}
+
+impl PartialEq for Totals {
+    fn eq(&self, other: &Totals) -> bool {
+        self.writers == other.writers
+    }
+}
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Last {
@@ -25,123 +42,137 @@ struct Last {
 impl Totals {
     /// True if no series is known.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.writers.is_empty()
     }
 
-    /// Records a total and returns the increase since the previous one. For an unknown or reset series, that is the
-    /// whole total since its start.
+    /// Records a total and returns the increase since its writer's previous one. For a new writer or after a reset,
+    /// that is the whole total, except that a first total that starts at its own time is only a baseline.
     ///
     /// # Errors
-    /// The reason it was refused.
-    pub fn grown(
+    /// The reason it was rejected.
+    pub fn increase(
+        &mut self,
+        series: SeriesId<'_>,
+        total: Total,
+        received_at: i64,
+        writers_max: usize,
+    ) -> Result<Grown, &'static str> {
+        // The zero is no field of an identity, so this key is never one of the first revision's.
+        let key = key(&[series.bytes, &[0], &total.start.to_le_bytes()]);
+        if !self.writers.contains_key(&key) {
+            self.adopt(series.first_revision, total.start, key);
+        }
+        let increase = match self.writers.get(&key) {
+            Some(last) if total.time > last.time => last.increase(&total),
+            // A coarse clock can give two totals the same time.
+            Some(last) if total.time == last.time && total.numbers.first() > last.numbers.first() => {
+                last.increase(&total)
+            }
+            Some(_) => return Err(NOT_NEWER),
+            None => {
+                self.make_room(received_at, writers_max)?;
+                (total.start == total.time).then(|| baseline(&total))
+            }
+        };
+        Ok(self.record(key, total, increase, received_at))
+    }
+
+    /// Like [`Totals::increase`], for a journal of the first revision: one total per series, whatever its start time.
+    ///
+    /// # Errors
+    /// The reason it was rejected.
+    pub fn first_revision_increase(
         &mut self,
         series: &[u8],
         total: Total,
         received_at: i64,
         series_max: usize,
     ) -> Result<Grown, &'static str> {
-        let digest = Sha256::digest(series);
-        let key: [u8; 16] = std::array::from_fn(|at| digest[at]);
-        let all = Arc::make_mut(&mut self.0);
-        let grown = match all.get(&key) {
-            Some(last) if total.time <= last.time && total.start <= last.start => {
-                return Err("duplicate_or_older_point");
-            }
-            Some(last) if last.start == total.start => last.until(&total),
-            Some(_) => None,
-            None => {
-                if all.len() >= series_max {
-                    all.retain(|_, last| last.received_at + IDLE_MICROS > received_at);
-                }
-                if all.len() >= series_max {
-                    return Err("too_many_series");
-                }
-                None
-            }
+        let key = key(&[series]);
+        let increase = match self.writers.get(&key) {
+            Some(last) if total.time <= last.time && total.start <= last.start => return Err(NOT_NEWER),
+            Some(last) => last.increase(&total).filter(|_| last.start == total.start),
+            None => self.make_room(received_at, series_max).map(|()| None)?,
         };
-        let Total { start, time, numbers, scale, buckets, .. } = total.clone();
-        all.insert(key, Last { start, time, numbers, scale, buckets, received_at });
-        Ok(grown.unwrap_or(Grown { since: total.start, by: total, is_whole: true }))
+        Ok(self.record(key, total, increase, received_at))
     }
+
+    /// Continues a total that the first revision kept for this writer.
+    fn adopt(&mut self, series: &[u8], start: u64, new_key: Key) {
+        let old_key = key(&[series]);
+        if self.writers.get(&old_key).is_some_and(|last| last.start == start) {
+            let writers = Arc::make_mut(&mut self.writers);
+            let last = writers.remove(&old_key);
+            writers.extend(last.map(|last| (new_key, last)));
+        }
+    }
+
+    fn make_room(&mut self, now: i64, writers_max: usize) -> Result<(), &'static str> {
+        if self.writers.len() >= writers_max && now >= self.next_idle_at {
+            let writers = Arc::make_mut(&mut self.writers);
+            writers.retain(|_, last| last.received_at + IDLE_MICROS > now);
+            self.next_idle_at = writers.values().map(|last| last.received_at).min().unwrap_or(now) + IDLE_MICROS;
+        }
+        if self.writers.len() < writers_max { Ok(()) } else { Err("too_many_series") }
+    }
+
+    /// Keeps a total, and returns its increase: all of it if there is no other.
+    fn record(&mut self, key: Key, total: Total, increase: Option<Grown>, received_at: i64) -> Grown {
+        let writers = Arc::make_mut(&mut self.writers);
+        let Total { start, time, mut numbers, scale, buckets, .. } = total.clone();
+        // A missing number leaves what has been counted of it unchanged, so that the next increase includes the gap.
+        for (at, number) in numbers.iter_mut().enumerate().filter(|(_, number)| number.is_nan()) {
+            *number = match (&increase, writers.get(&key)) {
+                (None, _) => 0.0,
+                (Some(_), last) => last.and_then(|last| last.numbers.get(at).copied()).unwrap_or(f64::NAN),
+            };
+        }
+        writers.insert(key, Last { start, time, numbers, scale, buckets, received_at });
+        self.next_idle_at = self.next_idle_at.min(received_at + IDLE_MICROS);
+        increase.unwrap_or(Grown { since: start, by: total, is_whole: true })
+    }
+}
+
+fn key(parts: &[&[u8]]) -> Key {
+    let digest = parts.iter().fold(Sha256::new(), |hasher, part| hasher.chain_update(part)).finalize();
+    std::array::from_fn(|at| digest[at])
+}
+
+/// No increase: the total was reached at an unknown earlier time.
+fn baseline(total: &Total) -> Grown {
+    let by = Total { numbers: vec![0.0; total.numbers.len()], buckets: Buckets::new(), ..total.clone() };
+    Grown { since: total.time, by, is_whole: false }
 }
 
 impl Last {
     /// The increase up to a later total; `None` if anything decreased, which implies a reset.
-    fn until(&self, total: &Total) -> Option<Grown> {
-        if self.numbers.len() != total.numbers.len() || self.scale < total.scale {
-            return None;
-        }
+    fn increase(&self, total: &Total) -> Option<Grown> {
         let pairs = || total.numbers.iter().zip(&self.numbers);
-        if pairs().take(total.growing).any(|(now, then)| now < then) {
+        if self.numbers.len() != total.numbers.len() || pairs().take(total.growing).any(|(now, then)| now < then) {
             return None;
         }
-        let mut before: HashMap<(bool, i32), u64> = HashMap::new();
-        for ((is_negative, index), count) in &self.buckets {
-            // A coarser scale: each bucket covers several of the previous ones.
-            let index = index >> (i64::from(self.scale) - i64::from(total.scale)).min(31);
-            *before.entry((*is_negative, index)).or_default() += count;
+        // A histogram without buckets has no meaningful scale: SDKs report 0, and a fine one with the first sample.
+        let scale = if self.buckets.is_empty() { total.scale } else { self.scale.min(total.scale) };
+        let mut buckets = rescaled(&total.buckets, total.scale, scale);
+        for (key, before) in rescaled(&self.buckets, self.scale, scale) {
+            let count = buckets.get_mut(&key)?;
+            *count = count.checked_sub(before)?;
         }
-        let mut buckets = Buckets::new();
-        for (key, count) in &total.buckets {
-            let more = count.checked_sub(before.remove(key).unwrap_or_default())?;
-            buckets.extend((more > 0).then_some((*key, more)));
-        }
-        if !before.is_empty() {
-            return None;
-        }
+        let buckets = buckets.into_iter().filter(|(_, count)| *count > 0).collect();
         let numbers = pairs().map(|(now, then)| now - then).collect();
-        Some(Grown { since: self.time, by: Total { numbers, buckets, ..total.clone() }, is_whole: false })
+        Some(Grown { since: self.time, by: Total { numbers, scale, buckets, ..*total }, is_whole: false })
     }
+}
+
+/// Buckets at a scale that is not finer than their own: each step merges pairs.
+fn rescaled(buckets: &Buckets, from: i32, to: i32) -> BTreeMap<(bool, i32), u64> {
+    let shift = (i64::from(from) - i64::from(to)).clamp(0, 31);
+    let mut merged = BTreeMap::new();
+    for ((is_negative, index), count) in buckets {
+        *merged.entry((*is_negative, index >> shift)).or_default() += count;
+    }
+    merged
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn sum(start: u64, time: u64, value: f64) -> Total {
-        Total { start, time, growing: 1, numbers: vec![value], ..Total::default() }
-    }
-
-    #[test]
-    fn each_increase_is_counted_once() {
-        let mut totals = Totals::default();
-        let mut add =
-            |total| totals.grown(b"s", total, 0, 10).map(|grown| (grown.since, grown.by.numbers[0], grown.is_whole));
-        assert_eq!(add(sum(5, 10, 3.0)), Ok((5, 3.0, true)));
-        assert_eq!(add(sum(5, 20, 7.0)), Ok((10, 4.0, false)));
-        assert_eq!(add(sum(5, 20, 7.0)), Err("duplicate_or_older_point"));
-        assert_eq!(add(sum(5, 15, 5.0)), Err("duplicate_or_older_point"));
-        assert_eq!(add(sum(5, 30, 7.0)), Ok((20, 0.0, false)));
-        assert_eq!(add(sum(31, 40, 2.0)), Ok((31, 2.0, true)), "it began anew");
-        assert_eq!(add(sum(31, 50, 1.0)), Ok((31, 1.0, true)), "it fell");
-    }
-
-    #[test]
-    fn buckets_that_became_wider_are_compared() {
-        let histogram = |time, scale, buckets: &[(i32, u64)]| Total {
-            time,
-            growing: 2,
-            numbers: vec![buckets.iter().map(|(_, count)| *count as f64).sum(), 0.0, 1.0],
-            scale,
-            buckets: buckets.iter().map(|(index, count)| ((false, *index), *count)).collect(),
-            ..Total::default()
-        };
-        let mut totals = Totals::default();
-        totals.grown(b"h", histogram(1, 2, &[(-3, 1), (-4, 2), (5, 4)]), 0, 10).unwrap();
-        let grown = totals.grown(b"h", histogram(2, 1, &[(-2, 5), (2, 4), (9, 1)]), 0, 10).unwrap();
-        assert_eq!(grown.by.buckets, [((false, -2), 2), ((false, 9), 1)]);
-        assert_eq!(grown.by.numbers[0], 3.0);
-        let grown = totals.grown(b"h", histogram(3, 1, &[(9, 9)]), 0, 10).unwrap();
-        assert!(grown.is_whole, "a bucket fell");
-    }
-
-    #[test]
-    fn their_number_is_bounded() {
-        let mut totals = Totals::default();
-        assert!(totals.grown(b"a", sum(0, 1, 1.0), 0, 2).is_ok());
-        assert!(totals.grown(b"b", sum(0, 1, 1.0), IDLE_MICROS, 2).is_ok());
-        assert_eq!(totals.grown(b"c", sum(0, 1, 1.0), IDLE_MICROS - 1, 2), Err("too_many_series"));
-        assert!(totals.grown(b"c", sum(0, 1, 1.0), IDLE_MICROS, 2).is_ok(), "the idle one is forgotten");
-        assert!(totals.grown(b"b", sum(0, 2, 1.0), IDLE_MICROS, 2).is_ok());
-    }
-}
+mod tests;

@@ -41,6 +41,12 @@ impl Identity {
     }
 }
 
+/// True if a name exceeds [`NAME_BYTES_MAX`] or its tags [`TAGS_BYTES_MAX`].
+pub fn is_too_long(name: &str, tags: &[(String, String)]) -> bool {
+    name.len() > NAME_BYTES_MAX
+        || tags.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() > TAGS_BYTES_MAX
+}
+
 /// Fills the place of a forgotten series, so that its text is freed.
 static VACANT: LazyLock<Arc<Identity>> =
     LazyLock::new(|| Arc::new(Identity { kind: MetricKind::Counter, name: "".into(), tags: Arc::default() }));
@@ -165,8 +171,7 @@ impl Index {
 
     fn check_new(&self, identity: &Identity) -> Result<(), Refused> {
         let load = Load::of(identity);
-        let is_long = identity.name.len() > NAME_BYTES_MAX || load.text_bytes - identity.name.len() > TAGS_BYTES_MAX;
-        if is_long && !self.is_unbounded {
+        if is_too_long(&identity.name, &identity.tags) && !self.is_unbounded {
             return Err(Refused::NameTooLong);
         }
         if self.alive.has_room(load, self.limit) { Ok(()) } else { Err(Refused::TooManySeries) }

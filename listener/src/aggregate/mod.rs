@@ -19,6 +19,7 @@ pub use state::{State, v01};
 use crate::config::WindowConfig;
 use census::Load;
 use index::Index;
+use metlog_schemas::format::Revision;
 use metlog_schemas::statsd::{MetricKind, Reason, Sample, Value};
 use metlog_schemas::window::Window;
 use part::{Data, Part};
@@ -212,13 +213,19 @@ impl Aggregator {
     /// [`Refused`]: nothing was added, and the refusal is counted by name where it is one of number.
     #[inline(always)]
     pub fn add(&mut self, sample: &Sample<'_>) -> Result<(), Refused> {
+        self.add_in(Revision::default(), sample)
+    }
+
+    /// Like [`Aggregator::add`], reading the name by the rules of a revision, which must always be the same.
+    #[inline(always)]
+    pub(crate) fn add_in(&mut self, revision: Revision, sample: &Sample<'_>) -> Result<(), Refused> {
         // Check this first, so that a refused series takes no index entry.
         if self.part.bytes + self.open.bytes > self.window_bytes_max && !self.has_reserve(sample.kind) {
             return Err(Refused::WindowFull);
         }
         let at = match self.index.find(sample.kind, sample.name, sample.tags) {
             Some(at) => at,
-            None => self.admit(sample.kind, sample.name, sample.tags)?,
+            None => self.admit(revision, sample.kind, sample.name, sample.tags)?,
         };
         if self.index.at(at).epoch != self.epoch {
             self.begin(at)?;
@@ -255,8 +262,17 @@ impl Aggregator {
         self.config.memory_bytes.is_some() && self.part.bytes + self.open.bytes - self.window_bytes_max <= reserve
     }
 
-    fn admit(&mut self, kind: MetricKind, name: &[u8], tags: &[u8]) -> Result<u32, Refused> {
-        let (clean, tag_list) = metlog_schemas::statsd::canonical(name, tags).map_err(Refused::Name)?;
+    /// Applies the limits on a name and its tags to a value that bypasses the window.
+    pub(crate) fn check_size(&mut self, name: &str, tags: &[(String, String)]) -> Result<(), Refused> {
+        if tags.len() > self.config.tags_max {
+            overflowed(&mut self.overflow, name);
+            return Err(Refused::TooManyTags);
+        }
+        if index::is_too_long(name, tags) { Err(Refused::NameTooLong) } else { Ok(()) }
+    }
+
+    fn admit(&mut self, revision: Revision, kind: MetricKind, name: &[u8], tags: &[u8]) -> Result<u32, Refused> {
+        let (clean, tag_list) = metlog_schemas::statsd::canonical_in(revision, name, tags).map_err(Refused::Name)?;
         if tag_list.len() > self.config.tags_max {
             overflowed(&mut self.overflow, &clean);
             return Err(Refused::TooManyTags);

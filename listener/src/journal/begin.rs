@@ -4,8 +4,8 @@
 //! and senders) is in a separate file next to the segment (`state_file`).
 use crate::config::{Config, WindowConfig};
 use crate::ledger::{Receipts, Totals};
-use metlog_schemas::format::Scratch;
 use metlog_schemas::format::statsd::GaugeDeltas;
+use metlog_schemas::format::{Revision, Scratch};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -25,6 +25,13 @@ pub struct Context {
     /// How to interpret a signed gauge value; segments without this field date from when it was always a delta.
     #[serde(default, with = "gauge_deltas")]
     pub gauge_deltas: GaugeDeltas,
+    /// The rules that decide which input is accepted.
+    #[serde(default = "first_revision")]
+    pub revision: Revision,
+}
+
+fn first_revision() -> Revision {
+    Revision::First
 }
 
 /// Serialises [`GaugeDeltas`] by name; a name from a newer program reads as the oldest variant.
@@ -48,6 +55,7 @@ impl Context {
         let mut scratch = Scratch::default();
         scratch.options.json_tags.clone_from(&self.json_tags);
         scratch.options.gauge_deltas = self.gauge_deltas;
+        scratch.revision = self.revision;
         scratch
     }
 
@@ -60,6 +68,7 @@ impl Context {
             replay_window,
             json_tags: config.json_tags.clone(),
             gauge_deltas: config.gauge_deltas,
+            revision: Revision::default(),
         }
     }
 }
@@ -116,6 +125,9 @@ mod tests {
             "idle_after":{"secs":300,"nanos":0},"series_max":10,"tags_max":10},"replay_window":null}}"#;
         let old = Begin::decode(old.as_bytes()).unwrap();
         assert_eq!(old.context.gauge_deltas, GaugeDeltas::Etsy, "what 0.1 did");
+        assert_eq!(old.context.scratch().revision, Revision::First);
+        let new = Begin { context: Context { revision: Revision::Second, ..old.context.clone() }, ..old.clone() };
+        assert_eq!(Begin::decode(&new.encode()), Some(new));
         for (name, gauge_deltas) in GaugeDeltas::ALL {
             let begin = Begin { context: Context { gauge_deltas, ..old.context.clone() }, ..old.clone() };
             let encoded = String::from_utf8(begin.encode()).unwrap();

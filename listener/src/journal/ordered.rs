@@ -5,7 +5,7 @@ use crate::journal::begin::Context;
 use crate::journal::record::Record;
 use crate::senders::Senders;
 use metlog_schemas::format::statsd::Sample;
-use metlog_schemas::format::{self, Decoded, Entry, Grown, InOrder, Scratch, Total, Verdict};
+use metlog_schemas::format::{self, Decoded, Entry, Grown, InOrder, Scratch, SeriesId, Total, Verdict};
 use metlog_schemas::wire::v1::{Header, Heartbeat};
 
 /// See the module documentation.
@@ -32,11 +32,20 @@ impl InOrder for Ordered {
 
     #[inline(always)]
     fn add(&mut self, sample: &Sample<'_>) -> Result<(), &'static str> {
-        self.aggregator.add(sample).map_err(|refused| refused.reason())
+        self.aggregator.add_in(self.context.revision, sample).map_err(|refused| refused.reason())
     }
 
     fn grown(&mut self, series: &[u8], total: Total, received_at: i64) -> Result<Grown, &'static str> {
-        self.senders.totals.grown(series, total, received_at, self.context.windows.series_max)
+        self.senders.totals.first_revision_increase(series, total, received_at, self.context.windows.series_max)
+    }
+
+    fn increase(&mut self, series: SeriesId<'_>, total: Total, received_at: i64) -> Result<Grown, &'static str> {
+        self.senders.totals.increase(series, total, received_at, self.context.windows.series_max)
+    }
+
+    fn check_series(&mut self, name: &str, tags: &[(String, String)]) -> Result<&str, &'static str> {
+        self.aggregator.check_size(name, tags).map_err(|refused| refused.reason())?;
+        Ok(&self.context.hostname)
     }
 
     fn packet(&mut self, lines: u64) {

@@ -9,6 +9,7 @@ mod otlp;
 mod privacy;
 mod probe;
 mod redeliver;
+mod registry;
 mod submit;
 mod tls;
 mod upgrade;

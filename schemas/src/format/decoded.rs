@@ -45,12 +45,21 @@ pub struct Total {
     pub time: u64,
     /// How many of the numbers are monotonic, barring a reset.
     pub growing: usize,
-    /// Its numbers.
+    /// Its numbers; NaN for one that the sender did not give.
     pub numbers: Vec<f64>,
     /// The scale of exponential buckets: a bucket at one scale covers two at the next.
     pub scale: i32,
     /// Buckets, if it is a histogram.
     pub buckets: Buckets,
+}
+
+/// What identifies a cumulative series: bytes that are equal only if all its parts are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SeriesId<'a> {
+    /// The whole identity.
+    pub bytes: &'a [u8],
+    /// The part by which [`super::Revision::First`] kept its total, which a state file may still hold.
+    pub first_revision: &'a [u8],
 }
 
 /// The increase of a series.
@@ -78,14 +87,31 @@ pub trait InOrder {
     /// The refusal reason.
     fn add(&mut self, sample: &Sample<'_>) -> Result<(), &'static str>;
 
-    /// Records a cumulative series' total and returns the increase since the previous one. `series` identifies the
-    /// series.
+    /// Like [`InOrder::increase`], by the rules of [`super::Revision::First`].
     ///
     /// # Errors
     /// The refusal reason: the total is not newer than the previous one, or there are too many series.
     fn grown(&mut self, series: &[u8], total: Total, received_at: i64) -> Result<Grown, &'static str> {
         let (_, _) = (series, received_at);
         Ok(Grown { since: total.start, by: total, is_whole: true })
+    }
+
+    /// Records the total of one writer of a cumulative series, and returns its increase since that writer's previous
+    /// total. Writers are told apart by their start times.
+    ///
+    /// # Errors
+    /// The refusal reason: the total is not newer than the previous one, or there are too many series.
+    fn increase(&mut self, series: SeriesId<'_>, total: Total, received_at: i64) -> Result<Grown, &'static str> {
+        self.grown(series.bytes, total, received_at)
+    }
+
+    /// Applies the open window's limits on names and tags to a value that bypasses it, and returns the host name for
+    /// the value's row.
+    ///
+    /// # Errors
+    /// The refusal reason.
+    fn check_series(&mut self, _name: &str, _tags: &[(String, String)]) -> Result<&str, &'static str> {
+        Ok("")
     }
 
     /// Records a datagram of values and its line count.

@@ -10,7 +10,8 @@ pub mod thrift;
 
 pub use crate::privacy::{DROPPED, Redacted, Redactor, UNREADABLE};
 pub use decoded::{
-    Buckets, Counts, Decoded, Entry, Grown, InOrder, OwnedSample, REJECT_BYTES_MAX, REJECTS_MAX, Reject, Total, Verdict,
+    Buckets, Counts, Decoded, Entry, Grown, InOrder, OwnedSample, REJECT_BYTES_MAX, REJECTS_MAX, Reject, SeriesId,
+    Total, Verdict,
 };
 
 use crate::wire::v1::SigningKey;
@@ -104,6 +105,8 @@ macro_rules! formats {
         pub struct Scratch {
             /// Decoding options.
             pub options: Options,
+            /// The rules to decode by.
+            pub revision: Revision,
             $($(#[$attribute])* $module: $module::Scratch),*
         }
 
@@ -247,6 +250,33 @@ pub struct Options {
     pub json_tags: Vec<String>,
     /// How signed gauge values are interpreted.
     pub gauge_deltas: statsd::GaugeDeltas,
+}
+
+/// The rules that decide which input is accepted. A journal is replayed by the rules that it was written with: its
+/// messages were counted, and perhaps acknowledged, by them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(from = "u32", into = "u32")]
+#[non_exhaustive]
+pub enum Revision {
+    /// Each value of a statsd line stands alone, names are ASCII, and `|T` is ignored. A cumulative series has one
+    /// total, whatever its start time and scope, and a summary is no total.
+    First,
+    /// The rules that the formats describe.
+    #[default]
+    Second,
+}
+
+impl From<u32> for Revision {
+    /// A newer program's journal is read by the newest rules known.
+    fn from(number: u32) -> Revision {
+        if number <= 1 { Revision::First } else { Revision::Second }
+    }
+}
+
+impl From<Revision> for u32 {
+    fn from(revision: Revision) -> u32 {
+        revision as u32 + 1
+    }
 }
 
 /// The refusal reason for a datagram in no known format.

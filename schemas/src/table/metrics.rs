@@ -9,6 +9,7 @@ use arrow::array::{
 };
 use arrow::datatypes::DataType::{Binary, Float64, Int64, Utf8};
 use arrow::error::ArrowError;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 /// See [`super::Table::definition`].
@@ -230,6 +231,12 @@ impl MetricRows {
 
     /// Appends a row that did not come from a window.
     pub fn push_row(&mut self, row: &Row<'_>) {
+        self.push_with_quantiles(row, &[]);
+    }
+
+    /// Appends such a row with the quantiles that its sender computed: pairs of a rank from 0 to 1 and a value.
+    pub(crate) fn push_with_quantiles(&mut self, row: &Row<'_>, quantiles: &[(f64, f64)]) {
+        let at_rank = |wanted: f64| quantiles.iter().find(|(rank, _)| *rank == wanted).map(|(_, value)| *value);
         self.timestamp.push(row.time);
         self.seconds.append_value((row.time - row.start) as f64 / crate::time::SECOND as f64);
         self.name.append_value(row.name);
@@ -242,15 +249,28 @@ impl MetricRows {
         let _ = self.tags.append(true);
         self.hostname.append_value(row.hostname);
         self.text_bytes += row.name.len() + row.hostname.len();
-        for (builder, number) in self.numbers.iter_mut().zip([row.count, row.sum, row.min, row.max, row.value]) {
+        let numbers = [row.count, row.sum, row.min.or(at_rank(0.0)), row.max.or(at_rank(1.0)), row.value];
+        for (builder, number) in self.numbers.iter_mut().zip(numbers) {
             builder.append_option(number);
         }
         self.text_bytes += row.sketch.as_ref().map_or(0, Vec::len);
         self.sketch.append_option(row.sketch.as_deref());
         self.samples.append_option(row.samples);
         self.start.push(row.start);
-        self.of_timers.iter_mut().for_each(Float64Builder::append_null);
-        let _ = self.percentiles.append(false);
+        for (builder, number) in self.of_timers.iter_mut().zip([None, None, at_rank(0.5)]) {
+            builder.append_option(number);
+        }
+        let mut names = HashSet::new();
+        for (rank, value) in quantiles {
+            // Rounded, since 0.07 * 100 is not 7.
+            let [_, _, name, ..] = percentile_names((rank * 1e10).round() / 1e8);
+            if *rank > 0.0 && names.insert(name.clone()) {
+                self.percentiles.keys().append_value(&name);
+                self.percentiles.values().append_value(*value);
+                self.text_bytes += name.len() + size_of::<f64>();
+            }
+        }
+        let _ = self.percentiles.append(!names.is_empty());
     }
 
     /// The timer statistics that Graphite gets beyond what a sketch holds.

@@ -120,7 +120,8 @@ fn tags_are_fit_for_carbon() {
         ("k", "a=b;c=d", ";k=a=b_c=d"),
         ("k;=", "~v", ";k__=v"),
         ("k", "line\nstats.x 1 1", ";k=line_stats.x_1_1"),
-        ("!^", "é", ";_=_"),
+        ("!^", "$", ";_=_"),
+        ("город", "Київ", ";город=Київ"),
         ("flag", "", ";flag=true"),
     ] {
         let tags = Arc::new([(key.to_owned(), value.to_owned())]);

@@ -162,6 +162,8 @@ fn what_cannot_be_looked_through_is_refused() {
         "hits#email=hunter2,flag:1|c",
         "hits;zone=b,email=hunter2:1|c",
         "hits;zone=b#email=hunter2:1|c",
+        "hits;zone=b[email=hunter2]:1|c",
+        "hits[email=hunter2:1|c",
         "hits,zone=b;email=hunter2:1|c",
         "hits:1|c|#zone:b;email=hunter2",
         "hits:1|c|#zone:b;email:hunter2",
@@ -176,6 +178,8 @@ fn tags_of_statsd() {
         ("email", "bystander;email=hunter2:1|c"),
         ("email", "bystander,email=hunter2:1|c"),
         ("email", "bystander#email=hunter2:1|c"),
+        ("email", "bystander[a=b,email=hunter2]:1|c"),
+        ("email", "[email=x:hunter2]bystander:1|c|T1656581400"),
         ("email", "bystander:1|c|#email:hunter2"),
         ("email", "bystander:1|c|#email=hunter2"),
         ("email", "bystander:1|c|#email:hunter2,email:hunter2b,email:a"),
@@ -230,6 +234,12 @@ fn tokens_and_payloads() {
         ("s|session-.*", r#"["session-hunter2"]"#),
         ("(?m)^session-.*$", r#"["session-a\nhunter2"]"#),
         ("session-.*", r#""session-hunter2""#),
+        ("session-.*", r#"[{"id":"session-hunter2"}]"#),
+        ("session-.*", r#"{"id":"session-hunter2"}"#),
+        ("session-.*", r#"[{"session-hunter2":true}]"#),
+        ("session-.*", r#"[[1,{"a":["\u0073ession-hunter2"]}]]"#),
+        ("session-.*", r#"["{\"cut\":\"\\ud83d\",\"id\":\"session-hunter2\"}"]"#),
+        ("session-.*", r#"[{"data":"{\"id\":\"session-hunter2\"}"}]"#),
         (r#".*hunter2.*"#, r#"[["\u0068unter2"]]"#),
         (r#".*hunter2.*"#, r#"[{"a":"\u0068unter2"}]"#),
     ] {
@@ -247,6 +257,8 @@ fn tokens_and_payloads() {
         check(&Target::Payload(pattern("hunter2")), METLOG, &text, Clean);
     }
     check(&Target::Payload(pattern("hunter2")), STATSD, "_e{9,7}:bystander|hunter2", Clean);
+    check(&Target::Payload(pattern("hunter2")), STATSD, "_e{10,9}:is hunter2|bystander", Clean);
+    check(&Target::Tokens(pattern("hunter2")), METLOG, r#"{"type":"t","tokens":[["hunter2"],["bystander"]]}"#, Clean);
     check(&Target::Payload(pattern("hunter2")), STATSD, "_sc|bystander|0|m:hunter2", Clean);
 }
 
@@ -303,6 +315,10 @@ fn lines_that_are_written_again_mean_the_same() {
         "s:fe80::1|s|#a",
         "s;a=#b:x,y|s",
         "a|b:1|c",
+        "a[to=db:80,k=v].b:-1|g",
+        "s[k=v]:80:jo|s",
+        "заказы:1|c|@0.5|T1656581400.25|#a:b",
+        "g:1|g|T0",
         "a b/c:1e3|c",
     ] {
         let left = format::redact(STATSD, lines.as_bytes(), &rules);
@@ -341,6 +357,8 @@ fn played(lines: &[u8], deltas: statsd::GaugeDeltas) -> Vec<String> {
     let (mut scratch, mut played) = (format::Scratch::default(), Played::default());
     scratch.options.gauge_deltas = deltas;
     let at = Entry { index: 0, received_at: 0 };
-    format::enter(STATSD, lines, at, &mut scratch, &mut played, &mut format::Decoded::default());
+    let mut out = format::Decoded::default();
+    format::enter(STATSD, lines, at, &mut scratch, &mut played, &mut out);
+    played.0.push(format!("{:?}", out.rows.batches().unwrap()));
     played.0
 }

@@ -283,7 +283,14 @@ impl Plan {
             rows.sort_by(|a, b| key(*a).cmp(&key(*b)));
             let is_one = rows.len() == 1 && self.span.coarse_step().is_none();
             let seconds = rows.iter().map(|row| gathered.at[*row].1).fold(0.0, f64::max);
-            combined(&leaf.wanted, &rows, if is_one { seconds } else { seconds.max(step as f64) }, is_one, &number)
+            // A point with its own timestamp may have no length.
+            combined(
+                &leaf.wanted,
+                &rows,
+                if is_one && seconds > 0.0 { seconds } else { seconds.max(step as f64) },
+                is_one,
+                &number,
+            )
         };
         let seen: Vec<(i64, Option<f64>)> = slots.iter().map(|(at, rows)| (*at, value(rows))).collect();
         let mut values = vec![None; ((end - first) / step).max(0) as usize];

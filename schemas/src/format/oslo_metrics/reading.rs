@@ -46,7 +46,8 @@ impl Reading {
             serde_json::error::Category::Data => "oslo_bad_metric",
             _ => "not_json",
         })?;
-        let part = |text: &str| sanitise(text).replace([';', '='], "_");
+        // These are parts of a Prometheus name, which is ASCII.
+        let part = |text: &str| sanitise(text).replace(|c: char| !c.is_ascii(), "").replace([';', '='], "_");
         let (module, name) = (part(&metric.module), part(&metric.name));
         if module.is_empty() || name.is_empty() {
             return Err("no_name");

@@ -5,13 +5,14 @@
 //! | gauge; cumulative sum that may fall | `gauge` | `value` |
 //! | delta sum; cumulative sum that only grows, as what it grew by | `counter` | `count` and `sum` |
 //! | histogram, exponential histogram | `timer` | `count`, `sum`, `min`, `max`, `samples`, and a sketch of the buckets |
-//! | summary | `timer` | `count`, `sum`, `samples` |
+//! | summary | `timer` | `count`, `sum`, `samples`, and its quantiles as `median` and `percentiles` |
 //!
 //! `timestamp` and `window_start` are the point's time and start time; the increase of a cumulative series starts at
-//! the previous point's time. The previous total is journal-ordered state ([`InOrder::grown`]), so each increase is
-//! counted once, even across restarts. Tags are the point and resource attributes, plus `unit` and `otel.scope.name`.
+//! the previous point's time. The previous total is journal-ordered state ([`InOrder::increase`]), so each increase is
+//! counted once, even across restarts. Tags are the point and resource attributes, plus `unit` and `otel.scope.*`.
 mod decode;
 mod point;
+mod series;
 
 use super::otlp::{self, Signal, count};
 use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
@@ -55,8 +56,8 @@ impl Format for OtlpMetrics {
     }
 
     /// Does all the work, since the increase of a cumulative series depends on order.
-    fn enter(request: &[u8], at: Entry, _: &mut super::Scratch, state: &mut impl InOrder, out: &mut Decoded) {
-        decode::enter(request, at, state, out);
+    fn enter(request: &[u8], at: Entry, scratch: &mut super::Scratch, state: &mut impl InOrder, out: &mut Decoded) {
+        decode::enter(request, at, scratch.revision, state, out);
     }
 
     fn decode(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut Decoded) {}

@@ -38,6 +38,9 @@ pub(super) struct Point<'a> {
     pub bounds: Vec<f64>,
     /// Its attributes, each a `KeyValue`.
     pub attributes: Vec<&'a [u8]>,
+    /// A summary's quantiles, from 0 to 1, with their values.
+    pub quantiles: Vec<(f64, f64)>,
+    /// False if its flags say that it has no value.
     pub has_value: bool,
 }
 
@@ -133,6 +136,21 @@ impl<'a> Point<'a> {
         match number {
             4 => self.count = field.fixed64()?,
             5 => self.sum = Some(field.double()?),
+            6 => {
+                let (mut quantile, mut value) = (0.0, 0.0);
+                let mut cursor = Cursor::new(field.bytes()?);
+                while let Some((number, field)) = cursor.next()? {
+                    match number {
+                        1 => quantile = field.double()?,
+                        2 => value = field.double()?,
+                        _ => (),
+                    }
+                }
+                // Prometheus' clients report NaN while they have no recent sample.
+                if (0.0..=1.0).contains(&quantile) && value.is_finite() {
+                    self.quantiles.push((quantile, value));
+                }
+            }
             7 => self.attributes.push(field.bytes()?),
             8 => self.flags(field)?,
             _ => (),
@@ -152,7 +170,7 @@ impl<'a> Point<'a> {
         Ok(())
     }
 
-    /// Turns the parsed fields into a histogram with consistent numbers.
+    /// Makes the parsed fields consistent; a number that is not finite counts as missing.
     ///
     /// # Errors
     /// If they are inconsistent.
@@ -164,6 +182,12 @@ impl<'a> Point<'a> {
         if !is_sorted || !fits || !agrees || self.count > COUNT_MAX {
             return Err(Malformed);
         }
+        let finite = |number: Option<f64>| number.filter(|number| number.is_finite());
+        (self.value, self.sum) = (finite(self.value), finite(self.sum));
+        (self.min, self.max) = (finite(self.min), finite(self.max));
+        if self.min.zip(self.max).is_some_and(|(min, max)| min > max) {
+            (self.min, self.max) = (None, None);
+        }
         self.buckets.retain(|(_, count)| *count > 0);
         self.buckets.sort_unstable_by_key(|(key, _)| *key);
         Ok(())
@@ -172,24 +196,35 @@ impl<'a> Point<'a> {
     /// The point as a cumulative total since its start.
     pub fn total(&self, kind: PointKind) -> Total {
         let numbers = match kind {
-            PointKind::Gauge | PointKind::Sum => vec![self.value.unwrap_or_default()],
-            _ => vec![self.count as f64, self.zeros as f64, self.sum.unwrap_or_default()],
+            PointKind::Gauge | PointKind::Sum => vec![self.value.unwrap_or(f64::NAN)],
+            _ => vec![self.count as f64, self.zeros as f64, self.sum.unwrap_or(f64::NAN)],
         };
         // A histogram's sum can decrease if it records negative values.
         let growing = if kind == PointKind::Sum { 1 } else { 2 };
         Total { start: self.start, time: self.time, growing, numbers, scale: self.scale, buckets: self.buckets.clone() }
     }
 
-    /// A sketch of the buckets; `None` if there are none, or a value is too large to represent.
+    /// Replaces the total with its increase. `min` and `max` stay, as bounds for the sketch.
+    pub fn replace_total(&mut self, kind: PointKind, increase: Total) {
+        let number = |at: usize| increase.numbers.get(at).copied().filter(|number| number.is_finite());
+        match kind {
+            PointKind::Gauge | PointKind::Sum => self.value = number(0),
+            _ => {
+                (self.count, self.zeros) = (number(0).unwrap_or_default() as u64, number(1).unwrap_or_default() as u64);
+                (self.sum, self.scale, self.buckets) = (number(2), increase.scale, increase.buckets);
+            }
+        }
+    }
+
+    /// A sketch of the buckets, within `min` and `max`; `None` if there are none, or a value is too large to represent.
     pub fn sketch(&self, kind: PointKind) -> Option<Vec<u8>> {
         let mut sketch = DDSketch::new(Config::defaults());
         if self.zeros > 0 {
-            sketch.add_with_count(0.0, self.zeros);
+            sketch.add_with_count(self.within_range(0.0), self.zeros);
         }
         for ((is_negative, index), count) in &self.buckets {
             let value = if kind == PointKind::Histogram { self.of_bounds(*index)? } else { self.of_index(*index) };
-            let value = if *is_negative { -value } else { value };
-            let value = value.max(self.min.unwrap_or(f64::NEG_INFINITY)).min(self.max.unwrap_or(f64::INFINITY));
+            let value = self.within_range(if *is_negative { -value } else { value });
             if !value.is_finite() {
                 return None;
             }
@@ -198,18 +233,25 @@ impl<'a> Point<'a> {
         (self.zeros > 0 || !self.buckets.is_empty()).then(|| sketch.to_java_bytes())
     }
 
-    /// The midpoint of a bucket's bounds; for the outermost buckets, their only bound.
+    fn within_range(&self, value: f64) -> f64 {
+        value.max(self.min.unwrap_or(f64::NEG_INFINITY)).min(self.max.unwrap_or(f64::INFINITY))
+    }
+
+    /// The midpoint of the part of a bucket that lies within `min` and `max`; for an open-ended part, its only bound.
     fn of_bounds(&self, index: i32) -> Option<f64> {
         let at = usize::try_from(index).ok()?;
-        let lower = at.checked_sub(1).and_then(|at| self.bounds.get(at)).copied();
-        match (lower.or(self.min), self.bounds.get(at).copied().or(self.max)) {
-            (Some(lower), Some(upper)) if lower.is_finite() && upper.is_finite() => Some(f64::midpoint(lower, upper)),
+        let bound = |at: Option<usize>, open: f64| {
+            let bound = at.and_then(|at| self.bounds.get(at)).copied().unwrap_or(open);
+            Some(self.within_range(bound)).filter(|bound| bound.is_finite())
+        };
+        match (bound(at.checked_sub(1), f64::NEG_INFINITY), bound(Some(at), f64::INFINITY)) {
+            (Some(lower), Some(upper)) => Some(f64::midpoint(lower, upper)),
             (lower, upper) => lower.or(upper).or(self.sum.map(|sum| sum / self.count.max(1) as f64)),
         }
     }
 
     /// The geometric midpoint of an exponential bucket.
     fn of_index(&self, index: i32) -> f64 {
-        ((f64::from(index) + 0.5) * f64::from(-self.scale).exp2()).exp2()
+        ((f64::from(index) + 0.5) * (-f64::from(self.scale)).exp2()).exp2()
     }
 }

@@ -1,7 +1,8 @@
-//! statsd intake: values go into the open window; events and checks become messages.
-use super::{Annotation, GaugeDeltas, Lines, Reason, Sample, Value, canonical, parse, redact};
+//! statsd intake: values go into the open window, unless they have their own time; events and checks become messages.
+use super::{Annotation, GaugeDeltas, Lines, Reason, Sample, Value, MetricKind, canonical, parse, parse_in, redact};
 use crate::format::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, Transport, decoded, describe};
 use crate::rows::MessageRows;
+use crate::table::metrics::{MetricRows, Row};
 use crate::wire::limits::PORT_STATSD;
 use crate::wire::v1::SigningKey;
 use serde_json::{Value as Json, json};
@@ -87,7 +88,7 @@ impl Format for Statsd {
         state: &mut impl InOrder,
         out: &mut Decoded,
     ) {
-        let count = parse(datagram, &mut Taken { state, out, at, deltas: scratch.options.gauge_deltas });
+        let count = parse_in(scratch.revision, datagram, &mut Taken { state, out, at, deltas: scratch.options.gauge_deltas });
         state.packet(count);
         if count == 0 {
             out.reject(at, "empty", 1, datagram);
@@ -133,10 +134,41 @@ struct Taken<'a, S> {
     deltas: GaugeDeltas,
 }
 
+impl<S: InOrder> Taken<'_, S> {
+    /// Appends the row of a counter or gauge with its own time.
+    fn push_row(&mut self, sample: &Sample<'_>, number: f64, time: i64) -> Result<(), &'static str> {
+        if !decoded::in_range(time) {
+            return Err("timestamp_out_of_range");
+        }
+        let (name, tags) = canonical(sample.name, sample.tags).map_err(Reason::reason)?;
+        let hostname = self.state.check_series(&name, &tags)?;
+        let kind = sample.kind.name();
+        let mut row = Row { time, start: time, name: &name, kind, hostname, tags: &tags, ..Row::default() };
+        match sample.kind {
+            MetricKind::Gauge => row.value = Some(number),
+            _ => (row.count, row.sum) = (Some(number / sample.rate), Some(number / sample.rate)),
+        }
+        self.out.rows.of::<MetricRows>().push_row(&row);
+        Ok(())
+    }
+}
+
 impl<S: InOrder> Lines for Taken<'_, S> {
     #[inline(always)]
     fn sample(&mut self, sample: Sample<'_>) {
         self.out.add(&self.deltas.apply(sample), self.state, self.at);
+    }
+
+    fn sample_at(&mut self, sample: Sample<'_>, timestamp: i64) {
+        // A delta needs the gauge's current value, which only the open window has.
+        let Value::Number(number) = self.deltas.apply(sample).value else { return self.sample(sample) };
+        match self.push_row(&sample, number, timestamp) {
+            Ok(()) => self.out.counts.fact(),
+            Err(reason) => {
+                self.out.reject(self.at, reason, 1, sample.name);
+                self.state.bad_line();
+            }
+        }
     }
 
     fn message(&mut self, annotation: &Annotation<'_>) {
@@ -200,6 +232,13 @@ impl Lines for Described<'_> {
             }
         }
         self.push(described);
+    }
+
+    fn sample_at(&mut self, sample: Sample<'_>, timestamp: i64) {
+        self.sample(sample);
+        if let Some(described) = self.values.last_mut() {
+            described["timestamp"] = timestamp.into();
+        }
     }
 
     fn message(&mut self, annotation: &Annotation<'_>) {

@@ -3,15 +3,19 @@
 //! ```text
 //! line    = name ":" group *( ":" group )          several groups: etsy's `key:1|c:2|c`
 //! group   = value *( ":" value ) "|" type *( "|" section )   several values: DogStatsD's packing, not for sets
-//! type    = "c" counter | "g" gauge | "ms" "h" "d" timer | "s" set | anything else: a counter
-//! section = "@" rate | "#" tags | anything else, ignored ("T…", "c:…", "e:…", "card:…")
+//! type    = "c" counter | "g" gauge | "ms" "h" "d" timer | "s" set | another word: a counter
+//! section = "@" rate | "#" tags | "T" time | anything else, ignored ("c:…", "e:…", "card:…")
 //! ```
 //! A `:` ends a group only inside the type or the rate, so `k:1|c:2|c` is two values and in
 //! `k:1|c|c:2f4a` the last section is a container. The first `|#` gives the tags of the whole line.
 //! `_e{…}` and `_sc|…` are events and service checks, see [`Annotation`].
 //!
+//! A line is read whole or rejected whole, as one message. It is also rejected if its name has `;`, `,` or `#` tags and
+//! a further `:` follows before the type: in `a,to=db:80:1|c`, 80 may be a port or a value.
+//!
 //! Deliberate differences from etsy's server:
-//! * an empty type is rejected; etsy counts it;
+//! * a type that is empty, or looks like a damaged one (`g@0.5`, `msec`, `G`), is rejected; etsy counts it;
+//! * characters beyond ASCII stay in names, and NUL bytes at the end of a line are ignored;
 //! * a rate of 0, an infinite value, a blank value, an empty name and invalid UTF-8 are rejected;
 //! * `@2e-1` is 0.2; etsy validates the whole number but then uses 2;
 //! * a section that is neither rate nor tags is ignored; etsy treats it as a bad rate. (An empty one is still a bad
@@ -21,10 +25,12 @@
 //! A signed gauge value is a delta in etsy's protocol and absolute in DogStatsD's; [`GaugeDeltas`] decides which
 //! applies to a line.
 //!
-//! The time of a `|T…` section is not used: values belong to the window in which they were received.
+//! A counter or gauge with a `|T…` section (seconds since 1970) is not aggregated, as in DogStatsD: it becomes a row of
+//! its own. All other values belong to the window in which they were received.
 mod annotation;
 mod format;
 mod gauge;
+mod line;
 mod number;
 mod redact;
 mod series;
@@ -33,8 +39,9 @@ pub use crate::window::MetricKind;
 pub use annotation::{Annotation, Check, Event};
 pub use format::{Scratch, Statsd};
 pub use gauge::GaugeDeltas;
-pub use series::{canonical, sanitise};
+pub use series::{canonical, canonical_in, sanitise};
 
+use super::Revision;
 use crate::wire::short::{find, is_byte};
 use memchr::{memchr, memchr2};
 
@@ -49,8 +56,8 @@ pub enum Value<'a> {
     Member(&'a [u8]),
 }
 
-/// One value. `name` and `tags` are raw bytes: the name may still contain Graphite (`;a=b`), InfluxDB (`,a=b`) or
-/// librato (`#a=b`) tags, and `tags` is the text after `|#`, or empty. Kind, name and tags form the raw identity of a
+/// One value. `name` and `tags` are raw bytes: the name may still contain Graphite (`;a=b`), InfluxDB (`,a=b`),
+/// librato (`#a=b`) or SignalFx (`[a=b]`) tags, and `tags` is the text after `|#`, or empty. Kind, name and tags form the raw identity of a
 /// series; [`canonical`] gives the real one.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Sample<'a> {
@@ -75,9 +82,9 @@ pub enum Reason {
     NoName,
     /// No `:`, or nothing between it and the type.
     NoValue,
-    /// No type after the value.
+    /// No type after the value, or a damaged one.
     NoType,
-    /// Not a finite number, or a negative `ms`.
+    /// Not a finite number, a negative `ms`, or several values where only one can be read.
     BadValue,
     /// Neither a number above 0 after `@`, nor any other section.
     BadRate,
@@ -109,15 +116,23 @@ impl Reason {
 pub trait Lines {
     /// A value.
     fn sample(&mut self, sample: Sample<'_>);
+    /// A counter or gauge with its own time, in µs since 1970 UTC, which may be out of range.
+    fn sample_at(&mut self, sample: Sample<'_>, _timestamp: i64) {
+        self.sample(sample);
+    }
     /// An event or a service check.
     fn message(&mut self, message: &Annotation<'_>);
-    /// Called once per refused value; `line` is its whole line.
+    /// A rejected line.
     fn bad(&mut self, line: &[u8], reason: Reason);
 }
 
 /// Parses a datagram's lines and returns their count. Empty lines are skipped, and both `\r\n` and `\n` end a line.
 /// Does not allocate.
 pub fn parse(datagram: &[u8], lines: &mut impl Lines) -> u64 {
+    parse_in(Revision::default(), datagram, lines)
+}
+
+fn parse_in(revision: Revision, datagram: &[u8], lines: &mut impl Lines) -> u64 {
     let mut rest = datagram;
     let mut count = 0;
     while !rest.is_empty() {
@@ -128,9 +143,9 @@ pub fn parse(datagram: &[u8], lines: &mut impl Lines) -> u64 {
             continue;
         }
         let end = memchr(b'\n', rest).unwrap_or(rest.len());
-        let text = rest[..end].strip_suffix(b"\r").unwrap_or(&rest[..end]);
+        let text = line::trimmed(revision, &rest[..end]);
         if !text.is_empty() {
-            line(text, lines);
+            line::read(revision, text, lines);
             count += 1;
         }
         rest = rest.get(end + 1..).unwrap_or_default();
@@ -178,167 +193,14 @@ fn plain_line(bytes: &[u8]) -> Option<(Sample<'_>, usize)> {
         at += 2 + end;
     }
     let sample = Sample { name, tags, kind, value, rate, is_dogstatsd };
-    // A `\r` before the end of the line is not part of the tags.
-    if tags.last() == Some(&b'\r') {
+    // These may be the end of the line, which is not part of the tags.
+    if matches!(tags.last(), Some(b'\r' | 0)) {
         return None;
     }
     match bytes.get(at) {
         None => Some((sample, at)),
         Some(b'\n') => Some((sample, at + 1)),
         Some(_) => None,
-    }
-}
-
-/// A type's constraints on its values: `ms` refuses negative values; `h` and `d` do not.
-#[derive(Clone, Copy)]
-struct Type {
-    kind: MetricKind,
-    negative: bool,
-}
-
-fn type_of(text: &[u8]) -> Result<Type, Reason> {
-    let (kind, negative) = match text.trim_ascii() {
-        b"c" => (MetricKind::Counter, true),
-        b"g" => (MetricKind::Gauge, true),
-        b"ms" => (MetricKind::Timer, false),
-        b"h" | b"d" => (MetricKind::Timer, true),
-        b"s" => (MetricKind::Set, true),
-        b"" => return Err(Reason::NoType),
-        [b'#', ..] => return Err(Reason::NoType),
-        // As in etsy's server, any other type with a numeric value is a counter.
-        _ => (MetricKind::Counter, true),
-    };
-    Ok(Type { kind, negative })
-}
-
-fn line(line: &[u8], lines: &mut impl Lines) {
-    if line.starts_with(b"_e{") || line.starts_with(b"_sc|") {
-        return match annotation::parse(line) {
-            Ok(annotation) => lines.message(&annotation),
-            Err(reason) => lines.bad(line, reason),
-        };
-    }
-    let Some(name_end) = name_end(line) else {
-        return lines.bad(line, Reason::NoValue);
-    };
-    let (name, rest) = (&line[..name_end], &line[name_end + 1..]);
-    let tags = tags_of(rest);
-    let (tags, is_dogstatsd) = (tags.unwrap_or_default(), tags.is_some());
-    let mut sections = rest.split(|byte| *byte == b'|');
-    let mut values = sections.next();
-    while let Some(group) = values {
-        let (r#type, rate) = (Err(Reason::NoType), Ok(1.0));
-        let mut group = Group { line, name, tags, values: group, r#type, rate, is_dogstatsd };
-        values = group.read(&mut sections);
-        group.tell(lines);
-    }
-}
-
-/// Where the name ends: at the first `:` that is not in the tags.
-fn name_end(line: &[u8]) -> Option<usize> {
-    let mut start = 0;
-    loop {
-        let at = start + memchr2(b':', b'|', &line[start..])?;
-        if line[at] == b':' {
-            return Some(at);
-        }
-        if line.get(at + 1) == Some(&b'#') {
-            return None;
-        }
-        start = at + 1;
-    }
-}
-
-/// The first section that begins with `#`.
-fn tags_of(rest: &[u8]) -> Option<&[u8]> {
-    let mut start = 0;
-    while let Some(at) = memchr(b'#', &rest[start..]).map(|at| start + at) {
-        if at > 0 && rest[at - 1] == b'|' {
-            let tags = &rest[at + 1..];
-            return Some(&tags[..memchr(b'|', tags).unwrap_or(tags.len())]);
-        }
-        start = at + 1;
-    }
-    None
-}
-
-/// Values of a line that share type and rate.
-struct Group<'a> {
-    line: &'a [u8],
-    name: &'a [u8],
-    tags: &'a [u8],
-    values: &'a [u8],
-    r#type: Result<Type, Reason>,
-    rate: Result<f64, Reason>,
-    is_dogstatsd: bool,
-}
-
-impl<'a> Group<'a> {
-    /// Reads the type and sections; returns the next group's values, if any.
-    fn read(&mut self, sections: &mut impl Iterator<Item = &'a [u8]>) -> Option<&'a [u8]> {
-        let (r#type, next) = split(sections.next()?);
-        self.r#type = type_of(r#type);
-        // Tags contain their own colons.
-        if next.is_some() && !r#type.starts_with(b"#") {
-            return next;
-        }
-        for section in sections {
-            match section {
-                [b'@', text @ ..] => {
-                    let (rate, next) = split(text);
-                    self.rate = number::number(rate).filter(|rate| *rate > 0.0).ok_or(Reason::BadRate);
-                    if next.is_some() {
-                        return next;
-                    }
-                }
-                [] => self.rate = Err(Reason::BadRate),
-                _ => self.is_dogstatsd |= gauge::is_of_dogstatsd(section),
-            }
-        }
-        None
-    }
-
-    fn tell(&self, lines: &mut impl Lines) {
-        let (r#type, rate) = match (self.name, self.r#type, self.rate) {
-            ([], _, _) => return self.tell_bad(Reason::NoName, lines),
-            (_, Err(reason), _) | (_, _, Err(reason)) => return self.tell_bad(reason, lines),
-            (_, Ok(r#type), Ok(rate)) => (r#type, rate),
-        };
-        let (name, tags, is_dogstatsd) = (self.name, self.tags, self.is_dogstatsd);
-        let sample = |value| Sample { name, tags, kind: r#type.kind, value, rate, is_dogstatsd };
-        if r#type.kind == MetricKind::Set {
-            // etsy's server substitutes this for an empty member.
-            let member = if self.values.is_empty() { b"0" } else { self.values };
-            return lines.sample(sample(Value::Member(member)));
-        }
-        for text in self.values.split(|byte| *byte == b':') {
-            match number::number(text) {
-                Some(number) if r#type.kind == MetricKind::Gauge && matches!(text, [b'+' | b'-', ..]) => {
-                    lines.sample(sample(Value::Delta(number)));
-                }
-                Some(number) if number >= 0.0 || r#type.negative => lines.sample(sample(Value::Number(number))),
-                None if text.is_empty() => lines.bad(self.line, Reason::NoValue),
-                _ => lines.bad(self.line, Reason::BadValue),
-            }
-        }
-    }
-
-    fn tell_bad(&self, reason: Reason, lines: &mut impl Lines) {
-        let values = match self.r#type {
-            Ok(Type { kind: MetricKind::Set, .. }) => 1,
-            _ => self.values.split(|byte| *byte == b':').count(),
-        };
-        for _ in 0..values {
-            lines.bad(self.line, reason);
-        }
-    }
-}
-
-/// Splits at the first `:`.
-fn split(text: &[u8]) -> (&[u8], Option<&[u8]>) {
-    match memchr(b':', text) {
-        Some(at) => (&text[..at], Some(&text[at + 1..])),
-        None => (text, None),
     }
 }
 

@@ -1,13 +1,15 @@
 //! Privacy rules for statsd lines: values are rewritten with redacted tags; events and checks continue as Metlog JSON.
 //!
 //! A rewritten line must parse like the original: in the same dialect (etsy or DogStatsD), even if tag values contain
-//! another syntax's separators. Tags therefore go in the name (`;key=value`) when necessary, and after `|#` otherwise.
-//! Nothing else is kept: no container, timestamp or second tag section.
-use super::series::parts;
+//! another syntax's separators. Tags therefore go in the name (`;key=value`, or `[key=value]` where a colon could
+//! be misread) when necessary, and after `|#` otherwise. Of the other sections, only the rate and the timestamp are kept.
+use super::series::{Parts, parts};
 use super::{Annotation, MetricKind, Lines, Reason, Sample, Value, canonical, parse};
-use crate::format::metlog_json;
+use crate::format::{Revision, metlog_json};
 use crate::privacy::{Redacted, Redactor, UNREADABLE};
 use crate::rows::MessageRows;
+use crate::time::SECOND;
+use crate::wire::Message;
 use std::collections::HashSet;
 
 /// Writes one line per remaining value.
@@ -28,8 +30,9 @@ struct Rewritten<'r> {
     lines: Vec<u8>,
 }
 
-impl Lines for Rewritten<'_> {
-    fn sample(&mut self, sample: Sample<'_>) {
+impl Rewritten<'_> {
+    /// Writes a value's line; `timestamp` is in µs since 1970 UTC.
+    fn write(&mut self, sample: Sample<'_>, timestamp: Option<i64>) {
         let (name, mut tags) = match canonical(sample.name, sample.tags) {
             Ok(clean) => clean,
             Err(reason) => return self.redacted.rejected.push((reason.reason(), 1)),
@@ -50,7 +53,16 @@ impl Lines for Rewritten<'_> {
         let mut line = name.into_bytes();
         let (before, behind): (Vec<_>, Vec<_>) =
             tags.into_iter().partition(|(key, _)| !sample.is_dogstatsd || in_name.contains(key));
+        let fits_brackets = |(key, value): &(String, String)| {
+            let tag = format!("{key}{value}");
+            (tag.contains(':') || sample.kind == MetricKind::Set) && !tag.contains([',', '|', '[', ']', '\n'])
+        };
+        let (bracketed, before): (Vec<_>, Vec<_>) = before.into_iter().partition(fits_brackets);
+        for (key, value) in bracketed {
+            line.extend_from_slice(format!("[{key}={value}]").as_bytes());
+        }
         for (key, value) in before {
+            let key = key.replace(':', "_");
             let value = value.replace([':', ';', '\n'], "_");
             line.extend_from_slice(format!(";{key}={value}").as_bytes());
         }
@@ -68,6 +80,10 @@ impl Lines for Rewritten<'_> {
         if sample.rate != 1.0 {
             line.extend_from_slice(format!("|@{}", sample.rate).as_bytes());
         }
+        if let Some(micros) = timestamp {
+            // An invalid time stays negative, and is rejected when the line is read back.
+            line.extend_from_slice(format!("|T{}.{:06}", micros / SECOND, micros.rem_euclid(SECOND)).as_bytes());
+        }
         if sample.is_dogstatsd {
             line.extend_from_slice(b"|#");
         }
@@ -79,13 +95,43 @@ impl Lines for Rewritten<'_> {
         self.lines.push(b'\n');
     }
 
+    /// True if mixed syntaxes hide a tag covered by a rule inside the name or another tag's value, where no rule can
+    /// reach it.
+    fn hides_a_tag(&self, sample: &Sample<'_>) -> bool {
+        let Ok(Parts { name, tags }) = parts(Revision::default(), sample.name, sample.tags) else { return true };
+        let hides = |text: &str| {
+            let mut fragments = text.split([',', ';', '#', '|', '[']);
+            fragments.any(|part| part.split_once(['=', ':']).is_some_and(|(key, _)| self.rules.covers_tag(key)))
+        };
+        hides(&name) || tags.iter().filter(|(key, _)| !self.rules.covers_tag(key)).any(|(_, value)| hides(value))
+    }
+
+    /// An event's title is free-form text like its body, so payload rules apply to it as well as field rules.
+    fn redact_title(&self, event: &mut Message) -> Result<(), &'static str> {
+        let Some((_, title)) = event.fields.iter_mut().find(|(key, _)| key == "title") else { return Ok(()) };
+        let mut text = Message { r#type: event.r#type.clone(), payload: std::mem::take(title), ..Message::default() };
+        self.rules.message(&mut text)?;
+        *title = text.payload;
+        Ok(())
+    }
+}
+
+impl Lines for Rewritten<'_> {
+    fn sample(&mut self, sample: Sample<'_>) {
+        self.write(sample, None);
+    }
+
+    fn sample_at(&mut self, sample: Sample<'_>, timestamp: i64) {
+        self.write(sample, Some(timestamp));
+    }
+
     fn message(&mut self, annotation: &Annotation<'_>) {
         let mut rows = MessageRows::default();
         let mut row = rows.begin();
         annotation.write(&mut row);
         let timestamp = row.timestamp;
         let mut message = row.to_message(0);
-        match self.rules.message(&mut message) {
+        match self.redact_title(&mut message).and_then(|()| self.rules.message(&mut message)) {
             Ok(()) => self.redacted.moved.push((metlog_json::CODE, metlog_json::as_json(&message, timestamp))),
             Err(reason) => self.redacted.rejected.push((reason, 1)),
         }
@@ -93,18 +139,5 @@ impl Lines for Rewritten<'_> {
 
     fn bad(&mut self, _: &[u8], reason: Reason) {
         self.redacted.rejected.push((reason.reason(), 1));
-    }
-}
-
-impl Rewritten<'_> {
-    /// True if mixed syntaxes hide a tag covered by a rule inside the name or another tag's value, where no rule can
-    /// reach it.
-    fn hides_a_tag(&self, sample: &Sample<'_>) -> bool {
-        let Ok((name, tags)) = parts(sample.name, sample.tags) else { return true };
-        let hides = |text: &str| {
-            let mut fragments = text.split([',', ';', '#', '|']);
-            fragments.any(|part| part.split_once(['=', ':']).is_some_and(|(key, _)| self.rules.covers_tag(key)))
-        };
-        hides(name) || tags.filter(|(key, _)| !self.rules.covers_tag(key)).any(|(_, value)| hides(value))
     }
 }

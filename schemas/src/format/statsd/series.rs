@@ -1,5 +1,6 @@
 //! The canonical identity of a series: one name and sorted tags, however they were spelt.
 use super::Reason;
+use crate::format::Revision;
 use std::collections::HashSet;
 
 /// The value for a tag without one, since carbon refuses empty values.
@@ -7,9 +8,10 @@ const PRESENT: &str = "true";
 
 /// Name and tags of a raw series (see [`super::Sample`]).
 ///
-/// * The name is sanitised as in etsy's server; see [`sanitise`].
+/// * The name is sanitised; see [`sanitise`].
 /// * Tags come from the name (`;a=b;c=d` Graphite, `,a=b,c=d` InfluxDB, `#a=b,c=d` librato; after `,` and `#` only if
-///   each has a `=`) and from `tags` (see [`tag_list`]). They are sorted by key and value, and deduplicated. Multiple
+///   each has a `=`; `[a=b,c=d]` SignalFx, anywhere before those) and from `tags` (see [`tag_list`]).
+///   They are sorted by key and value, and deduplicated. Multiple
 ///   values for a key are all kept, as with message fields: the first keeps the key, and the others get `key#2`,
 ///   `key#3` and so on. Tag order therefore does not matter.
 /// * Tag text is kept except for what carbon cannot accept: whitespace becomes `_`, control characters are removed, and
@@ -18,24 +20,67 @@ const PRESENT: &str = "true";
 /// # Errors
 /// [`Reason::NotUtf8`], or [`Reason::NoName`] if the sanitised name is empty.
 pub fn canonical(name: &[u8], tags: &[u8]) -> Result<(String, Vec<(String, String)>), Reason> {
-    let (name, tags) = parts(name, tags)?;
-    let name = sanitise(name);
+    canonical_in(Revision::default(), name, tags)
+}
+
+/// Like [`canonical`], by the rules of a revision.
+///
+/// # Errors
+/// Same as [`canonical`].
+pub fn canonical_in(revision: Revision, name: &[u8], tags: &[u8]) -> Result<(String, Vec<(String, String)>), Reason> {
+    let Parts { name, tags } = parts(revision, name, tags)?;
+    let mut name = sanitise(&name);
+    if revision == Revision::First {
+        name.retain(|c| c.is_ascii());
+    }
     if name.is_empty() {
         return Err(Reason::NoName);
     }
-    Ok((name, numbered(tags.filter_map(|(key, value)| tag(key, value)).collect())))
+    Ok((name, numbered(tags.into_iter().filter_map(|(key, value)| tag(key, value)).collect())))
 }
 
-/// The bare name and the tags, as received.
-pub(super) fn parts<'a>(
-    name: &'a [u8],
-    tags: &'a [u8],
-) -> Result<(&'a str, impl Iterator<Item = (&'a str, &'a str)>), Reason> {
-    let name = std::str::from_utf8(name).map_err(|_| Reason::NotUtf8)?;
+/// A series' bare name and its tags, as received.
+pub(super) struct Parts<'a> {
+    pub name: String,
+    pub tags: Vec<(&'a str, &'a str)>,
+}
+
+pub(super) fn parts<'a>(revision: Revision, name: &'a [u8], tags: &'a [u8]) -> Result<Parts<'a>, Reason> {
+    let mut rest = std::str::from_utf8(name).map_err(|_| Reason::NotUtf8)?;
     let tags = std::str::from_utf8(tags).map_err(|_| Reason::NotUtf8)?;
-    let (name, divider, in_name) = split_name(name);
-    let in_name = in_name.split(divider).map(|tag| tag.split_once('=').unwrap_or((tag, "")));
-    Ok((name, in_name.chain(tag_list(tags))))
+    let pair = |tag: &'a str| tag.split_once('=').unwrap_or((tag, ""));
+    let mut parts = Parts { name: String::new(), tags: Vec::new() };
+    while let Some((before, inside, after)) = bracket_tags(rest).filter(|_| revision != Revision::First) {
+        parts.name.push_str(before);
+        parts.tags.extend(inside.split(',').map(pair));
+        rest = after;
+    }
+    let (name, divider, in_name) = split_name(rest);
+    parts.name.push_str(name);
+    parts.tags.extend(in_name.split(divider).map(pair).chain(tag_list(tags)));
+    Ok(parts)
+}
+
+/// The text before, in and after the first brackets that hold tags, unless tags in another syntax come first.
+fn bracket_tags(name: &str) -> Option<(&str, &str, &str)> {
+    let mut from = 0;
+    loop {
+        let open = from + name[from..].find(['[', ';', ',', '#'])?;
+        let (inside, after) = name[open..].strip_prefix('[')?.split_once(']')?;
+        if inside.contains('=') {
+            return Some((&name[..open], inside, after));
+        }
+        from = name.len() - after.len();
+    }
+}
+
+/// True if the name ends in a tag value without a closing mark, which a `:` might be part of.
+pub(super) fn ends_in_tags(name: &[u8]) -> bool {
+    let Ok(mut rest) = std::str::from_utf8(name) else { return false };
+    while let Some((_, _, after)) = bracket_tags(rest) {
+        rest = after;
+    }
+    rest.find([';', ',', '#']).is_some_and(|at| rest[at..].contains('='))
 }
 
 /// Parses DogStatsD tags such as `a:b,c=d,e` from values, events and service checks, trimming keys and values. A tag
@@ -96,8 +141,8 @@ fn split_name(name: &str) -> (&str, char, &str) {
     }
 }
 
-/// Builds a key as etsy's server does: whitespace becomes `_`, `/` becomes `-`, and anything else outside `a-z A-Z 0-9
-/// _ - . ; =` is removed.
+/// Builds a key as etsy's server does: whitespace becomes `_`, `/` becomes `-`, and control characters and other ASCII
+/// outside `a-z A-Z 0-9 _ - . ; =` are removed. Unlike there, the rest of Unicode stays, so that such names do not merge.
 pub fn sanitise(text: &str) -> String {
     let mut clean = String::with_capacity(text.len());
     let mut after_space = false;
@@ -108,6 +153,7 @@ pub fn sanitise(text: &str) -> String {
             _ if space => clean.push('_'),
             '/' => clean.push('-'),
             'a'..='z' | 'A'..='Z' | '0'..='9' | '_' | '-' | '.' | ';' | '=' => clean.push(c),
+            _ if !c.is_ascii() && !c.is_control() => clean.push(c),
             _ => (),
         }
         after_space = space;
@@ -187,14 +233,33 @@ mod tests {
     fn names_are_those_of_etsy() {
         check("a  b\t c/d", "", Ok("a_b_c-d"));
         check("a\u{a0}b", "", Ok("a_b"));
-        check("wörld!", "", Ok("wrld"));
+        check("wörld!", "", Ok("wörld"));
         check("a,b#c", "", Ok("abc"));
         check("a,b;c=d", "", Ok("ab;c=d"));
         check("a#b=c", "", Ok("a;b=c"));
-        check("é", "", Err(Reason::NoName));
+        check("!\u{85}", "", Err(Reason::NoName));
         check(";a=b", "", Err(Reason::NoName));
         assert_eq!(canonical(b"a\xff", b""), Err(Reason::NotUtf8));
         assert_eq!(canonical(b"a", b"b:\xff"), Err(Reason::NotUtf8));
+    }
+
+    #[test]
+    fn keeps_names_in_other_scripts_apart() {
+        for name in ["shop.заказы.count", "shop.ошибки.count", "注文", "ข้าว", "ขาว", "vote.👍"] {
+            check(name, "", Ok(name));
+        }
+        let first = |name: &str| canonical_in(Revision::First, name.as_bytes(), b"").map(|(name, _)| name);
+        assert_eq!((first("wörld[a=b]"), first("注文")), (Ok("wrlda=b".into()), Err(Reason::NoName)));
+    }
+
+    #[test]
+    fn reads_signalfx_tags_anywhere_in_the_name() {
+        for name in ["api.hits[b=2,a=1]", "[b=2,a=1]api.hits", "api.[a=1, b=2]hits", "api[a=1].hits[b=2]", "api.hits[a=1];b=2"] {
+            check(name, "", Ok("api.hits;a=1;b=2"));
+        }
+        check("disk[0].io[at=db:80,ssd]", "z:1", Ok("disk0.io;at=db:80;ssd=true;z=1"));
+        check("a;query=x[k=v]", "", Ok("a;query=x[k=v]"));
+        check("a[b=c", "", Ok("ab=c"));
     }
 
     #[test]

@@ -18,6 +18,10 @@ impl Lines for Told {
         let tags = if sample.tags.is_empty() { String::new() } else { format!("#{}", text(sample.tags)) };
         self.0.push(format!("{} {kind} {value}{rate}{tags}", text(sample.name)));
     }
+    fn sample_at(&mut self, sample: Sample<'_>, timestamp: i64) {
+        self.sample(sample);
+        self.0.last_mut().unwrap().push_str(&format!(" at {timestamp}"));
+    }
     fn message(&mut self, message: &Annotation<'_>) {
         self.0.push(match message {
             Annotation::Event(event) => format!("event {}", event.title),
@@ -98,21 +102,21 @@ fn what_etsy_refuses() {
     }
     check(":1|c", &["no_name"]);
     check("ok:1|c\nbad\nok:2|c", &["ok c 1", "no_value", "ok c 2"]);
-    check("ok:1|c:x|c:3|c:", &["ok c 1", "bad_value", "ok c 3", "no_type"]);
+    check("ok:1|c:x|c:3|c:", &["bad_value"]);
 }
 
 #[test]
 fn what_dogstatsd_adds() {
     check("page.views:1:2:32|d", &["page.views t 1", "page.views t 2", "page.views t 32"]);
     check("a:1:2:3|ms|@0.5|#t", &["a t 1@0.5#t", "a t 2@0.5#t", "a t 3@0.5#t"]);
-    check("a:1:x:-3|ms", &["a t 1", "bad_value", "bad_value"]);
-    check("a:1::+3|g", &["a g 1", "no_value", "a g +3"]);
+    check("a:1:x:-3|ms", &["bad_value"]);
+    check("a:1::+3|g", &["no_value"]);
     check("a:1:2|q", &["a c 1", "a c 2"]);
-    check("a:1:2|c|@x", &["bad_rate"; 2]);
+    check("a:1:2|c|@x", &["bad_rate"]);
     check("a:-1|h\na:-1.5|d", &["a t -1", "a t -1.5"]);
     check("ip:fe80::1|s|#x:y", &["ip s 'fe80::1'#x:y"]);
     check("a:1|c|#t:1|@0.5", &["a c 1@0.5#t:1"]);
-    check("a:1|g|T1656581400|#t:1|c:ci-2f4a|e:it-false,cn-nginx|card:low|future", &["a g 1#t:1"]);
+    check("a:1|g|T1656581400|#t:1|c:ci-2f4a|e:it-false,cn-nginx|card:low|future", &["a g 1#t:1 at 1656581400000000"]);
     check("a:1|c|#", &["a c 1"]);
     check("a:1|c|#t:1|", &["bad_rate"]);
     check("_e{5,4}:title|text|#t:1", &["event title"]);
@@ -146,4 +150,64 @@ fn bytes_that_are_no_text_pass_or_fail_but_never_panic() {
     assert_eq!(told.0[0], "\u{fffd}\u{fffd} c 1");
     assert_eq!(canonical(b"\xff\xfe", b""), Err(Reason::NotUtf8));
     assert!(told.0[1..].iter().all(|told| !told.contains(' ')), "{:?}", told.0);
+}
+
+#[test]
+fn rejects_a_line_whole_if_a_colon_may_belong_to_its_name() {
+    for line in [
+        "calls,remote=10.0.0.1:8080:1|c",
+        "took;remote=db:5432:12|ms",
+        "took#remote=db:5432:12|ms|#a:b",
+        "calls,remote=db:80,env=x:1|c",
+        "users,remote=db:80:jo|s",
+        "pool.db:5432.idle:4|g",
+        "app.Shop::Cart.pay:5|ms:6|ms:x|c",
+        "a:1|c:x|c",
+    ] {
+        let reason = if line.contains("::") { "no_value" } else { "bad_value" };
+        check(line, &[reason]);
+    }
+    check("a,k=v:2001:db8::1|s\na,k=v:user:7|s", &["a,k=v s '2001:db8::1'", "a,k=v s 'user:7'"]);
+    check("a:1:2|ms", &["a t 1", "a t 2"]);
+    check("a,k=v:1|ms:2:3|ms", &["a,k=v t 1", "a,k=v t 2", "a,k=v t 3"]);
+    check("a[to=db:80,k=v]:1:2|ms", &["a[to=db:80,k=v] t 1", "a[to=db:80,k=v] t 2"]);
+    check("a[to=db:80]x[k=::1]:1|c", &["a[to=db:80]x[k=::1] c 1"]);
+    check("a[k=v:1|c|#b]:2", &["a[k=v c 1#b]:2"]);
+}
+
+#[test]
+fn damaged_types_never_become_counters() {
+    for r#type in ["g@0.5", "g#env:a", "g;", "g x", "gg", "G", "gauge", "ms\0x", "ms1", "msec", "MS", "us", "timer", "hist"] {
+        check(&format!("a:1|{type}"), &["no_type"]);
+    }
+    check("a:1|gb:2|c", &["no_type"]);
+    check("a:1|cb:2|c", &["no_type"]);
+    check("a:1|meter", &["a c 1"]);
+}
+
+#[test]
+fn ignores_nul_bytes_at_the_end_of_a_line() {
+    check("a:12|g\0", &["a g 12"]);
+    check("a:12|ms|@0.5\0\0", &["a t 12@0.5"]);
+    check("a:12|g|#t\0", &["a g 12#t"]);
+    check("a:12|g\r\n\0", &["a g 12"]);
+}
+
+#[test]
+fn only_counters_and_gauges_have_their_own_time() {
+    check("a:1|c|@0.5|T1700000000", &["a c 1@0.5 at 1700000000000000"]);
+    check("a:1|g|T1700000000.25|#t", &["a g 1#t at 1700000000250000"]);
+    check("a:1:2|ms|T1700000000", &["a t 1", "a t 2"]);
+    check("a:1:2|c|T1700000000", &["bad_value"]);
+    for invalid in ["0", "-5", "12x"] {
+        check(&format!("a:1|c|T{invalid}"), &[&format!("a c 1 at {}", i64::MIN)]);
+    }
+}
+
+#[test]
+fn first_revision_reads_each_value_alone() {
+    let mut told = Told::default();
+    parse_in(Revision::First, b"a,r=x:80:1|c\nb:x:4|g\nc:1|g\0\nd:1|c|T5\ne:1:2|c|@x", &mut told);
+    let expected = ["a,r=x c 80", "a,r=x c 1", "bad_value", "b g 4", "c c 1", "d c 1", "bad_rate", "bad_rate"];
+    assert_eq!(told.0, expected);
 }
