@@ -1,0 +1,52 @@
+"""statsd lines from the socket to SQL, the Graphite sink and the Graphite API."""
+
+import json
+import time
+import urllib.parse
+
+from metlog_process import Carbon, all_stored, until
+
+
+def render(metlog, target):
+    query = urllib.parse.urlencode({"target": target, "from": "-10min", "format": "json"})
+    found = json.loads(metlog.get(f"/render?{query}"))
+    return {series["target"]: [(at, value) for value, at in series["datapoints"] if value] for series in found}
+
+
+def test_keeps_names_and_tags_in_other_scripts_apart(start_metlog):
+    carbon = Carbon()
+    metlog = start_metlog(carbon=carbon)
+    metlog.send(
+        metlog.statsd,
+        ["shop.заказы:1|c\nshop.ошибки:10|c\nvisits[city=Київ]:2|c\nvisits[city=東京]:3|c"],
+    )
+    expected = {
+        "stats.counters.shop.заказы.count": 1,
+        "stats.counters.shop.ошибки.count": 10,
+        "stats.counters.visits.count;city=Київ": 2,
+        "stats.counters.visits.count;city=東京": 3,
+    }
+
+    def counts():
+        return {path: value for (path, _), value in carbon.last().items() if value and path in expected}
+
+    until("carbon has every series", lambda: len(counts()) == len(expected))
+    carbon.close()
+    assert counts() == expected
+    rendered = until("the API has both", lambda: render(metlog, "stats.counters.shop.*.count"))
+    assert {path: [value for _, value in points] for path, points in rendered.items()} == {
+        "stats.counters.shop.заказы.count": [1],
+        "stats.counters.shop.ошибки.count": [10],
+    }
+
+
+def test_serves_a_timestamped_counter_at_its_own_time(start_metlog):
+    metlog = start_metlog()
+    then = int(time.time()) - 120
+    metlog.send(metlog.statsd, [f"late:6|c|T{then}"])
+    until("it is received", lambda: metlog.ledger()["received"] == 1)
+    all_stored(metlog)
+    assert render(metlog, "stats.counters.late.*") == {
+        "stats.counters.late.count": [(then, 6)],
+        "stats.counters.late.rate": [(then, 6)],
+    }
