@@ -1,34 +1,19 @@
 //! OTLP requests: accepted data round-trips from either encoding, and bad input is at worst refused and counted.
 #![allow(clippy::unwrap_used)]
+mod accept_all;
 mod any_trace;
 
+use accept_all::Anything;
 use any_trace::{flat, traces};
 use arrow::array::RecordBatch;
 use metlog_schemas::format::otlp::proto::{put_bytes, put_message};
 use metlog_schemas::format::otlp::{self, Signal, json};
-use metlog_schemas::format::statsd::Sample;
-use metlog_schemas::format::{self, Decoded, Entry, InOrder, Scratch, Verdict};
+use metlog_schemas::format::{self, Decoded, Entry, Scratch};
 use metlog_schemas::span::proto::{Resource, ResourceSpans, ScopeSpans, Span, TracesData};
 use metlog_schemas::span::read::Spans;
 use metlog_schemas::table::Table;
-use metlog_schemas::wire::v1::{Header, Heartbeat};
 use proptest::prelude::*;
 use prost::Message;
-
-/// State that accepts everything.
-struct Anything;
-
-impl InOrder for Anything {
-    fn sender(&mut self, _: &Header<'_>, _: i64) -> Verdict {
-        Verdict::New
-    }
-    fn heartbeat(&mut self, _: &Header<'_>, _: &Heartbeat, _: i64) {}
-    fn add(&mut self, _: &Sample<'_>) -> Result<(), &'static str> {
-        Ok(())
-    }
-    fn packet(&mut self, _: u64) {}
-    fn bad_line(&mut self) {}
-}
 
 fn decode(signal: Signal, request: &[u8]) -> Decoded {
     let (mut scratch, mut out) = (Scratch::default(), Decoded::default());

@@ -1,27 +1,16 @@
 //! One odd value in a JSON request costs at most the items that it belongs to, and those are counted.
 #![allow(clippy::unwrap_used)]
+mod accept_all;
+
+use accept_all::Anything;
 use metlog_schemas::format::otlp::{Signal, json};
-use metlog_schemas::format::statsd::Sample;
-use metlog_schemas::format::{self, Decoded, Entry, InOrder, Redactor, Scratch, Verdict, zipkin};
+use metlog_schemas::format::{self, Decoded, Entry, Redactor, Scratch, zipkin};
 use metlog_schemas::wire::Message;
-use metlog_schemas::wire::v1::{Header, Heartbeat};
 
 const SIGNALS: [Signal; 3] = [Signal::Traces, Signal::Logs, Signal::Metrics];
 
-/// State that accepts everything, and rules that change nothing.
+/// Privacy rules that change nothing.
 struct Permissive;
-
-impl InOrder for Permissive {
-    fn sender(&mut self, _: &Header<'_>, _: i64) -> Verdict {
-        Verdict::New
-    }
-    fn heartbeat(&mut self, _: &Header<'_>, _: &Heartbeat, _: i64) {}
-    fn add(&mut self, _: &Sample<'_>) -> Result<(), &'static str> {
-        Ok(())
-    }
-    fn packet(&mut self, _: u64) {}
-    fn bad_line(&mut self) {}
-}
 
 impl Redactor for Permissive {
     fn message(&self, _: &mut Message) -> Result<(), &'static str> {
@@ -37,7 +26,7 @@ impl Redactor for Permissive {
 fn outcome(code: u8, request: &[u8]) -> (u64, u64) {
     let decode = |request: &[u8]| {
         let (mut scratch, mut out, at) = (Scratch::default(), Decoded::default(), Entry { index: 0, received_at: 7 });
-        format::enter(code, request, at, &mut scratch, &mut Permissive, &mut out);
+        format::enter(code, request, at, &mut scratch, &mut Anything, &mut out);
         format::decode(code, request, at, &mut scratch, &mut out);
         assert_eq!(out.rows.len() as u64, out.counts.facts);
         (out.counts.facts, out.counts.received - out.counts.facts)
