@@ -1,11 +1,6 @@
 //! Why a page part is missing rows: recorded by its queries, whatever the view does with the results, and shown once
 //! with the part.
-use futures::FutureExt;
-use futures::future::BoxFuture;
-use metlog_query::trace::find::SpanSource;
-use metlog_query::{Batches, Error, Pool, Rights};
 use std::cell::RefCell;
-use std::sync::Arc;
 
 tokio::task_local! {
     static REASON: RefCell<Option<String>>;
@@ -28,16 +23,7 @@ pub(crate) async fn collect<T>(part: impl Future<Output = T>) -> (T, Option<Stri
     REASON.scope(RefCell::default(), built).await
 }
 
-/// A pool as a row source for traces.
-pub(crate) struct Noting(pub(crate) Arc<Pool>);
-
-impl SpanSource for Noting {
-    fn rows(&self, sql: String, rights: Rights) -> BoxFuture<'_, Result<Batches, Error>> {
-        async move {
-            let found = self.0.rows(sql, rights).await?;
-            note(found.partial.as_deref());
-            Ok(found)
-        }
-        .boxed()
-    }
+/// True while a part is being built. Anywhere else, such as in a download, a partial result must be an error.
+pub(crate) fn can_be_shown() -> bool {
+    REASON.try_with(|_| ()).is_ok()
 }

@@ -2,6 +2,7 @@
 use crate::cell::Cell;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
+use axum::http::StatusCode;
 use metlog_query::{Error, ErrorKind};
 
 /// Why a part of a page has nothing to show.
@@ -16,6 +17,11 @@ pub struct ViewError {
 }
 
 impl ViewError {
+    /// The status of a failed download.
+    pub(crate) fn status(&self) -> StatusCode {
+        if self.is_temporary { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::BAD_REQUEST }
+    }
+
     /// An error that persists until something is changed.
     pub fn new(message: impl Into<String>) -> ViewError {
         ViewError { message: message.into(), position: None, is_temporary: false }

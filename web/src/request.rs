@@ -129,8 +129,11 @@ impl RequestContext {
         let Some(pool) = &self.site.pool else {
             return Err(ViewError::new("SQL is not available: this server was started with `metlog listen`"));
         };
-        let Batches { schema, batches, partial } = pool.batches(Query::batches(sql, &self.rights)).await?;
-        crate::partial::note(partial.as_deref());
+        let rows = pool.query(Query::batches(sql, &self.rights)).await?;
+        let Batches { schema, batches, partial } = match crate::partial::can_be_shown() {
+            true => rows.report(|reason| crate::partial::note(Some(reason))),
+            false => rows.complete()?,
+        };
         Ok(ResultSet { schema, batches, partial })
     }
 

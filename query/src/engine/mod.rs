@@ -184,8 +184,10 @@ impl SpanSource for Engine {
     fn rows(&self, sql: String, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>> {
         async move {
             let rows = self.query_within(&sql, &permissions, self.config().time_max, false).await?;
-            let (schema, partial) = (rows.schema(), rows.partial());
-            Ok(Batches { schema, batches: rows.collect().await?, partial })
+            let (schema, gaps) = (rows.schema(), rows.gaps().clone());
+            // Unreadable objects show only during the scan.
+            let batches = rows.collect().await?;
+            Ok(Batches { schema, batches, partial: gaps.reason() })
         }
         .boxed()
     }

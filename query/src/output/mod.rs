@@ -7,6 +7,7 @@ mod batches;
 pub(crate) mod frames;
 mod nested;
 mod parquet;
+mod partial;
 mod plan;
 mod spreadsheet;
 mod table;
@@ -14,6 +15,7 @@ mod text;
 
 pub use batches::Batches;
 pub(crate) use batches::batch_bytes;
+pub use partial::MaybePartial;
 pub use text::harmless;
 
 use arrow::array::RecordBatch;

@@ -14,7 +14,12 @@ async fn the_first_rows_come_before_the_last_and_an_error_comes_behind_them() {
     let config = PoolConfig { query, ..PoolConfig::default() };
     let server = Server::new(config, tempfile::tempdir().unwrap(), None);
     let asked = Query::streamed(LONG, &Permissions::everything());
-    let mut streamed = server.pool.stream(asked, watch::Sender::default()).await.unwrap();
+    let mut streamed = server
+        .pool
+        .query_stream(asked, watch::Sender::default())
+        .await
+        .and_then(crate::output::MaybePartial::complete)
+        .unwrap();
     assert_eq!(streamed.schema.field(0).name(), "n");
     let first = streamed.next().await.unwrap().unwrap();
     assert!(first.num_rows() > 0, "although the result is too long");
@@ -25,8 +30,11 @@ async fn the_first_rows_come_before_the_last_and_an_error_comes_behind_them() {
         }
     };
     assert_eq!(error.kind, ErrorKind::Limit, "{}", error.message);
-    let wrong =
-        server.pool.stream(Query::streamed("selec 1", &Permissions::everything()), watch::Sender::default()).await;
+    let wrong = server
+        .pool
+        .query_stream(Query::streamed("selec 1", &Permissions::everything()), watch::Sender::default())
+        .await
+        .and_then(crate::output::MaybePartial::complete);
     assert_eq!(wrong.err().map(|error| error.kind), Some(ErrorKind::Sql));
 }
 
@@ -45,7 +53,8 @@ async fn what_was_read_and_pruned_is_said_to_those_who_see_all() {
     {
         let (told, progress) = watch::channel(Scanned::default());
         let asked = Query::streamed("select payload from messages", &permissions);
-        let mut streamed = server.pool.stream(asked, told).await.unwrap();
+        let mut streamed =
+            server.pool.query_stream(asked, told).await.and_then(crate::output::MaybePartial::complete).unwrap();
         while streamed.next().await.unwrap().is_some() {}
         let scanned = *progress.borrow();
         assert_eq!((scanned.objects, scanned.rows), expected, "{scanned:?}");

@@ -104,28 +104,32 @@ async fn results_come_as_rows_too() {
     let server = Server::empty(PoolConfig::default());
     let rows = server
         .pool
-        .batches(Query::batches("select value as n from range(100000)", &crate::Permissions::everything()))
+        .query(Query::batches("select value as n from range(100000)", &crate::Permissions::everything()))
         .await
+        .and_then(crate::output::MaybePartial::complete)
         .unwrap();
     assert_eq!((rows.rows(), rows.partial.is_none()), (100_000, true));
     let numbers = rows.batches.iter().flat_map(|batch| batch.column(0).as_primitive::<Int64Type>().values().to_vec());
     assert!(numbers.eq(0..100_000), "in order");
     let none = server
         .pool
-        .batches(Query::batches("select type from messages", &crate::Permissions::everything()))
+        .query(Query::batches("select type from messages", &crate::Permissions::everything()))
         .await
+        .and_then(crate::output::MaybePartial::complete)
         .unwrap();
     assert_eq!((none.rows(), none.schema.field(0).name().as_str()), (0, "type"));
     let error = server
         .pool
-        .batches(Query::batches("select typ from messages", &crate::Permissions::everything()))
+        .query(Query::batches("select typ from messages", &crate::Permissions::everything()))
         .await
+        .and_then(crate::output::MaybePartial::complete)
         .unwrap_err();
     assert_eq!(error.kind, ErrorKind::Sql);
     let error = server
         .pool
-        .batches(Query::batches("select arrow_cast('x', 'Int8') from range(9)", &crate::Permissions::everything()))
+        .query(Query::batches("select arrow_cast('x', 'Int8') from range(9)", &crate::Permissions::everything()))
         .await
+        .and_then(crate::output::MaybePartial::complete)
         .unwrap_err();
     assert_eq!(error.kind, ErrorKind::Sql, "{}", error.message);
 }

@@ -4,7 +4,7 @@
 //! that need more must request less at a time.
 use super::{Pool, Query, Reply};
 use crate::error::{Error, ErrorKind};
-use crate::output::Batches;
+use crate::output::{Batches, MaybePartial};
 use crate::permissions::Permissions;
 use crate::plan::statistics::Scanned;
 use crate::trace::find::SpanSource;
@@ -95,7 +95,7 @@ impl Pool {
     ///
     /// # Errors
     /// Any kind; [`ErrorKind::Limit`] if the result exceeds [`BYTES_MAX`].
-    pub async fn batches(self: &Arc<Pool>, query: Query) -> Result<Batches, Error> {
+    pub async fn query(self: &Arc<Pool>, query: Query) -> Result<MaybePartial<Batches>, Error> {
         let mut streamed = Streamed::new(self.submit(query).await?).await?;
         let mut batches = Vec::new();
         while let Some(batch) = streamed.next().await? {
@@ -105,7 +105,8 @@ impl Pool {
                 return Err(Error::new(ErrorKind::Limit, message));
             }
         }
-        Ok(Batches { schema: streamed.schema, batches, partial: streamed.partial })
+        let Streamed { schema, partial, .. } = streamed;
+        Ok(MaybePartial::new(Batches { schema, batches, partial: partial.clone() }, partial))
     }
 
     /// Runs a [`Query::streamed`] query. Scan statistics are reported to `progress`, even before there are rows.
@@ -113,8 +114,32 @@ impl Pool {
     ///
     /// # Errors
     /// Any kind.
+    pub async fn query_stream(
+        self: &Arc<Pool>,
+        query: Query,
+        progress: watch::Sender<Scanned>,
+    ) -> Result<MaybePartial<Streamed>, Error> {
+        let streamed = Streamed::new(self.submit_watched(query, progress).await?).await?;
+        let partial = streamed.partial.clone();
+        Ok(MaybePartial::new(streamed, partial))
+    }
+
+    /// Like [`Pool::query`], but only [`Batches::partial`] says that rows are missing.
+    ///
+    /// # Errors
+    /// The same.
+    #[deprecated(note = "use `Pool::query`, with which a partial result cannot be overlooked")]
+    pub async fn batches(self: &Arc<Pool>, query: Query) -> Result<Batches, Error> {
+        Ok(self.query(query).await?.report(|_| ()))
+    }
+
+    /// Like [`Pool::query_stream`], but only [`Streamed::partial`] says that rows are missing.
+    ///
+    /// # Errors
+    /// The same.
+    #[deprecated(note = "use `Pool::query_stream`, with which a partial result cannot be overlooked")]
     pub async fn stream(self: &Arc<Pool>, query: Query, progress: watch::Sender<Scanned>) -> Result<Streamed, Error> {
-        Streamed::new(self.submit_watched(query, progress).await?).await
+        Ok(self.query_stream(query, progress).await?.report(|_| ()))
     }
 }
 
@@ -124,6 +149,7 @@ fn unreadable(error: &ArrowError) -> Error {
 
 impl SpanSource for Arc<Pool> {
     fn rows(&self, sql: String, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>> {
-        async move { self.batches(Query::batches(sql, &permissions)).await }.boxed()
+        // The reason stays in `Batches::partial`, where `Traces` enforces its caller's choice.
+        async move { Ok(self.query(Query::batches(sql, &permissions)).await?.report(|_| ())) }.boxed()
     }
 }

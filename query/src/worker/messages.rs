@@ -79,17 +79,17 @@ impl Query {
         }
     }
 
-    /// For [`super::Pool::stream`]: the first rows are sent immediately, and progress is reported while it runs.
+    /// For [`super::Pool::query_stream`]: the first rows are sent immediately, and progress is reported while it runs.
     pub fn streamed(sql: impl Into<String>, permissions: &Permissions) -> Query {
         Query { is_live: true, ..Query::new(sql.into(), permissions.clone(), Format::Arrow, false, false) }
     }
 
-    /// For [`super::Pool::batches`]: the columns of a query, which is planned but not run.
+    /// For [`super::Pool::query`]: the columns of a query, which is planned but not run.
     pub fn schema_of(sql: impl Into<String>, permissions: &Permissions) -> Query {
         Query { is_only_planned: true, ..Query::batches(sql, permissions) }
     }
 
-    /// For [`super::Pool::batches`]: unreadable parts of the store are skipped and reported.
+    /// For [`super::Pool::query`]: unreadable parts of the store are skipped and reported.
     pub fn batches(sql: impl Into<String>, permissions: &Permissions) -> Query {
         Query::new(sql.into(), permissions.clone(), Format::Arrow, false, true)
     }

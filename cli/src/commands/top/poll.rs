@@ -116,7 +116,7 @@ pub async fn rows(server: &ApiClient, events: &Sender<Event>) {
 
 async fn query(server: &ApiClient, pane: Pane, sql: &str) -> Result<Vec<Row>, String> {
     let found = async {
-        let response = server.post("/api/sql", &json!({ "query": sql }), "application/json").await?;
+        let response = server.post("/api/sql", &json!({ "query": sql, "strict": true }), "application/json").await?;
         if response.status() == reqwest::StatusCode::NOT_FOUND {
             return Err(Failure::failed("this server does not serve SQL: it was started with `metlog listen`"));
         }

@@ -1,5 +1,6 @@
 //! Catalogue listings: schemas, tables with their columns, and keys (there are none).
 use super::{Flight, status};
+use crate::output::MaybePartial;
 use crate::permissions::Permissions;
 use crate::scan::snapshot::{CATALOG, SCHEMA};
 use crate::worker::Query;
@@ -32,7 +33,12 @@ impl Flight {
         query: CommandGetTables,
         permissions: &Permissions,
     ) -> Result<RecordBatch, Status> {
-        let found = self.pool.batches(Query::batches(TABLES, permissions)).await.map_err(|error| status(&error))?;
+        let found = self
+            .pool
+            .query(Query::batches(TABLES, permissions))
+            .await
+            .and_then(MaybePartial::complete)
+            .map_err(|error| status(&error))?;
         let mut builder = query.into_builder();
         for batch in &found.batches {
             let column = |at: usize| batch.column(at).as_string_opt::<i32>();

@@ -126,20 +126,22 @@ fn none(schema: SchemaRef) -> DoGet<Flight> {
 impl Flight {
     /// A query's columns, found by planning it without running it.
     async fn schema(&self, sql: &str, permissions: &Permissions) -> Result<SchemaRef, Status> {
-        let planned = self.pool.batches(Query::schema_of(sql, permissions)).await;
-        planned.map(|planned| planned.schema).map_err(|error| status(&error))
+        let planned = self.pool.query(Query::schema_of(sql, permissions)).await;
+        // The columns do not depend on the store.
+        planned.map(|planned| planned.report(|_| ()).schema).map_err(|error| status(&error))
     }
 
     /// Runs a query with the caller's permissions.
     async fn run(&self, handle: &[u8], permissions: Permissions) -> DoGet<Flight> {
         let query = Query::streamed(sql_of(handle)?, &permissions);
         let (guard, cancelled) = self.running.begin(handle, &permissions);
-        let streamed = self.pool.stream(query, watch::Sender::<Scanned>::default());
+        let streamed = self.pool.query_stream(query, watch::Sender::<Scanned>::default());
         let streamed = tokio::select! {
             streamed = streamed => streamed.map_err(|error| status(&error))?,
             () = cancelled.notified() => return Err(Status::cancelled("the query was cancelled")),
         };
-        let (schema, partial) = (Arc::clone(&streamed.schema), streamed.partial.clone());
+        let (metadata, streamed, extensions) = super::partial::grpc_response(streamed).into_parts();
+        let schema = Arc::clone(&streamed.schema);
         let rows: BoxStream<'static, Result<RecordBatch, FlightError>> =
             stream::unfold(Some((streamed, guard, cancelled)), |state| async {
                 let (mut streamed, guard, cancelled) = state?;
@@ -155,13 +157,7 @@ impl Flight {
             })
             .boxed();
         let data = FlightDataEncoderBuilder::new().with_schema(schema).build(rows).map_err(Status::from);
-        let mut response = Response::new(Box::pin(data) as <Flight as FlightService>::DoGetStream);
-        if let Some(reason) = partial
-            && let Ok(reason) = crate::output::harmless(&reason).replace(|c: char| !c.is_ascii(), "?").parse()
-        {
-            response.metadata_mut().insert("metlog-partial", reason);
-        }
-        Ok(response)
+        Ok(Response::from_parts(metadata, Box::pin(data) as <Flight as FlightService>::DoGetStream, extensions))
     }
 }
 

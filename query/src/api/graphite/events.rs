@@ -54,7 +54,7 @@ pub(super) async fn get_data(
         return Err(ApiError::request(format!("more than {TAGS_MAX} tags")));
     }
     let is_union = parameters.get("set") == Some("union");
-    let found = graphite.rows(permissions).rows(query(from, until, &tags, is_union)).await?;
+    let found = graphite.rows(permissions).rows(query(from, until, &tags, is_union)).await?.complete()?;
     let mut events: Vec<Value> = Vec::new();
     for batch in &found {
         let column = |name: &str| batch.column_by_name(name);

@@ -6,7 +6,8 @@
 //! (`evaluate`, `functions`). `docs/graphite.md` lists all known differences from carbon and graphite-web.
 //!
 //! **Invariants.** Everything that a request can inflate is bounded: targets, depth, names, points and refetched
-//! ranges. Anything unsupported is an explicit error, never an empty result.
+//! ranges. Anything unsupported is an explicit error, never an empty result. So is a partial read, which Graphite's
+//! clients would draw, and alert on, as if it were complete.
 mod aggregate;
 mod attime;
 mod evaluate;

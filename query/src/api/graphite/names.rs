@@ -133,7 +133,7 @@ impl Names {
             // The missing hours may have been read in the meantime.
             for (begin, end) in self.missing(rows.reader(), first, last, now) {
                 let sql = query(begin, end);
-                let found = rows.rows(sql).await?;
+                let found = rows.rows(sql).await?.complete()?;
                 self.keep(rows.reader(), begin, end, &found, now)?;
             }
         }

@@ -1,5 +1,6 @@
 //! The source of rows: SQL, run with the user's permissions.
 use crate::error::Error;
+use crate::output::MaybePartial;
 use crate::permissions::Permissions;
 use crate::worker::{Pool, Query};
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, StringArray};
@@ -10,7 +11,7 @@ use std::sync::Arc;
 /// Runs SQL for one reader.
 pub trait MetricSource: Send + Sync {
     /// All rows of a result.
-    fn rows(&self, sql: String) -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>>;
+    fn rows(&self, sql: String) -> BoxFuture<'_, Result<MaybePartial<Vec<RecordBatch>>, Error>>;
     /// A key shared by readers who see the same rows.
     fn reader(&self) -> &str;
 }
@@ -30,8 +31,9 @@ impl OfPool {
 }
 
 impl MetricSource for OfPool {
-    fn rows(&self, sql: String) -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>> {
-        async move { Ok(self.pool.batches(Query::batches(sql, &self.permissions)).await?.batches) }.boxed()
+    fn rows(&self, sql: String) -> BoxFuture<'_, Result<MaybePartial<Vec<RecordBatch>>, Error>> {
+        let query = Query::batches(sql, &self.permissions);
+        async move { Ok(self.pool.query(query).await?.map(|rows, _| rows.batches)) }.boxed()
     }
 
     fn reader(&self) -> &str {

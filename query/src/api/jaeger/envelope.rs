@@ -1,6 +1,7 @@
 //! The v1 envelope, `{"data", "total", "limit", "offset", "errors"}`, which also wraps errors.
 use super::parameters::Parameters;
 use crate::error::{Error, ErrorKind};
+use crate::output::MaybePartial;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
@@ -40,9 +41,16 @@ impl<D: Serialize> Envelope<D> {
     }
 }
 
-/// The problem to report for a partial result.
-pub(super) fn partial(reason: Option<String>) -> Option<Problem> {
-    reason.map(|reason| Problem { msg: format!("some spans are missing: {reason}"), ..Problem::default() })
+/// Writes a result; if it is partial, the first of its errors says so, as does a header.
+pub(super) fn marked<D: Serialize>(result: MaybePartial<Envelope<D>>, parameters: &Parameters) -> Response {
+    let write = |mut envelope: Envelope<D>, reason: Option<&str>| {
+        if let Some(reason) = reason {
+            let problem = Problem { msg: format!("some spans are missing: {reason}"), ..Problem::default() };
+            envelope.errors.get_or_insert_default().insert(0, problem);
+        }
+        written(&envelope, parameters)
+    };
+    result.map(write).into_response()
 }
 
 /// An error with its HTTP status.

@@ -8,7 +8,9 @@ use super::grpc_messages::{
 };
 use super::parameters::{LIMIT, LIMIT_MAX, trace_id};
 use super::texts::TRACE_NOT_FOUND;
+use crate::api::partial::grpc_response;
 use crate::error::{Error, ErrorKind};
+use crate::output::MaybePartial;
 use crate::permissions::Permissions;
 use crate::trace::adjust::Adjustments;
 use crate::trace::find::{Found, Search, Summary, Traces};
@@ -60,7 +62,7 @@ async fn unary<Q, A, F>(
 where
     Q: Message + Default + Send + 'static,
     A: Message + Send + 'static,
-    F: Future<Output = Result<A, Status>> + Send + 'static,
+    F: Future<Output = Result<MaybePartial<A>, Status>> + Send + 'static,
 {
     let traces = match traces(&service, &request) {
         Ok(traces) => traces,
@@ -70,7 +72,7 @@ where
     let mut server = Grpc::new(codec).accept_compressed(Gzip).send_compressed(Gzip);
     let answer = tower::service_fn(move |request: tonic::Request<Q>| {
         let result = call(traces.clone(), request.into_inner());
-        async move { result.await.map(tonic::Response::new) }
+        async move { result.await.map(grpc_response) }
     });
     server.unary(answer, request).await.map(Body::new)
 }
@@ -142,26 +144,36 @@ async fn find_summaries(traces: Traces, request: FindTracesRequest) -> Result<Ve
     Ok(pieces.map(|piece| FindTraceSummariesResponse { summaries: piece.iter().map(summary).collect() }).collect())
 }
 
-async fn get_services(traces: Traces, _: GetServicesRequest) -> Result<GetServicesResponse, Status> {
-    Ok(GetServicesResponse { services: traces.services().await.map_err(|error| failed(&error))? })
+async fn get_services(traces: Traces, _: GetServicesRequest) -> Result<MaybePartial<GetServicesResponse>, Status> {
+    let list = |traces: Traces| async move { Ok(GetServicesResponse { services: traces.services().await? }) };
+    traces.allow_partial(list).await.map_err(|error| failed(&error))
 }
 
-async fn get_operations(traces: Traces, request: GetOperationsRequest) -> Result<GetOperationsResponse, Status> {
+async fn get_operations(
+    traces: Traces,
+    request: GetOperationsRequest,
+) -> Result<MaybePartial<GetOperationsResponse>, Status> {
     let filled = |text: &'_ str| (!text.is_empty()).then(|| text.to_owned());
     let (service, kind) = (filled(&request.service), filled(&request.span_kind));
-    let found = traces.operations(service.as_deref(), kind.as_deref()).await.map_err(|error| failed(&error))?;
-    let operations = found.into_iter().map(|of| Operation { name: of.name, span_kind: of.kind });
-    Ok(GetOperationsResponse { operations: operations.collect() })
+    let list = |traces: Traces| async move {
+        let found = traces.operations(service.as_deref(), kind.as_deref()).await?;
+        let operations = found.into_iter().map(|of| Operation { name: of.name, span_kind: of.kind });
+        Ok(GetOperationsResponse { operations: operations.collect() })
+    };
+    traces.allow_partial(list).await.map_err(|error| failed(&error))
 }
 
-async fn get_dependencies(traces: Traces, request: GetDependenciesRequest) -> Result<DependenciesResponse, Status> {
+async fn get_dependencies(
+    traces: Traces,
+    request: GetDependenciesRequest,
+) -> Result<MaybePartial<DependenciesResponse>, Status> {
     let (Some(from), Some(until)) = (request.start_time, request.end_time) else {
         return Err(Status::invalid_argument("start_time and end_time are required"));
     };
     let (found, _) = traces.dependencies(from.nanos(), until.nanos()).await.map_err(|error| failed(&error))?;
     let dependency =
         |of: crate::trace::find::Dependency| Dependency { parent: of.parent, child: of.child, call_count: of.calls };
-    Ok(DependenciesResponse { dependencies: found.into_iter().map(dependency).collect() })
+    Ok(MaybePartial::new(DependenciesResponse { dependencies: found.into_iter().map(dependency).collect() }, None))
 }
 
 fn wanted(query: &TraceQueryParameters) -> Result<Search, Status> {

@@ -35,7 +35,7 @@ pub(crate) struct Service {
 
 impl Service {
     fn traces(&self, permissions: Permissions) -> Traces {
-        Traces::new(Arc::clone(&self.rows), permissions)
+        Traces::complete(Arc::clone(&self.rows), permissions)
     }
 }
 

@@ -1,11 +1,12 @@
 //! v1 `/api/…`: traces, search, services, operations, dependencies, uploads.
-use super::envelope::{ApiError, Envelope, Problem, partial, written};
+use super::envelope::{ApiError, Envelope, Problem, marked, written};
 use super::json::{TraceJson, trace as write};
 use super::parameters::{Parameters, Wanted, now, trace_id};
 use super::{Service, texts};
+use crate::error::Error;
 use crate::permissions::Permissions;
 use crate::trace::adjust::Adjustments;
-use crate::trace::find::Found;
+use crate::trace::find::{Dependency, Found, Traces};
 use crate::trace::{Trace, TraceId, otlp};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
@@ -31,11 +32,18 @@ pub(super) async fn trace(
     parameters.moment("start", 1_000)?;
     parameters.moment("end", 1_000)?;
     let adjustments = parameters.adjustments()?;
-    let found = service.traces(permissions).load(&[id]).await?;
-    if found.is_empty() {
+    let mut is_missing = false;
+    let found = service.traces(permissions).allow_partial(|traces| async move { traces.load(&[id]).await }).await?;
+    let found = found.map(|found, _| {
+        is_missing = found.is_empty();
+        envelope(&found, adjustments)
+    });
+    if is_missing {
+        // It may be in the unreadable part.
+        found.complete()?;
         return Err(ApiError::not_found());
     }
-    Ok(written(&envelope(found, adjustments), &parameters))
+    Ok(marked(found, &parameters))
 }
 
 pub(super) async fn search(
@@ -44,25 +52,29 @@ pub(super) async fn search(
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let wanted = Wanted::read(&parameters, now())?;
-    let traces = service.traces(permissions);
+    let found = service.traces(permissions).allow_partial(|traces| find(traces, wanted)).await?;
+    Ok(marked(found, &parameters))
+}
+
+async fn find(traces: Traces, wanted: Wanted) -> Result<Envelope<Vec<TraceJson>>, Error> {
     let is_search = wanted.ids.is_empty();
-    let (ids, reason) = if is_search { traces.search(&wanted.search).await? } else { (wanted.ids.clone(), None) };
+    let ids = if is_search { traces.search(&wanted.search).await?.0 } else { wanted.ids };
     let found = traces.load(&ids).await?;
-    let missing: Vec<TraceId> = if is_search { Vec::new() } else { found.missing() };
-    let mut envelope = envelope(found, wanted.adjustments).but(partial(reason));
+    let missing: Vec<TraceId> = if is_search || found.partial.is_some() { Vec::new() } else { found.missing() };
+    let mut envelope = envelope(&found, wanted.adjustments);
     for id in missing {
         let problem = Problem { code: None, msg: texts::TRACE_NOT_FOUND.to_owned(), trace_id: Some(id.short()) };
         envelope = envelope.but(Some(problem));
     }
-    Ok(written(&envelope, &parameters))
+    Ok(envelope)
 }
 
-fn envelope(found: Found, adjustments: Adjustments) -> Envelope<Vec<TraceJson>> {
+fn envelope(found: &Found, adjustments: Adjustments) -> Envelope<Vec<TraceJson>> {
     let traces = found.traces().into_iter().map(|mut trace| {
         adjustments.apply(&mut trace);
         write(&trace, found.cut.iter().cloned().collect())
     });
-    Envelope::of(traces.collect(), 0).but(partial(found.partial.clone()))
+    Envelope::of(traces.collect(), 0)
 }
 
 pub(super) async fn archive(
@@ -86,9 +98,13 @@ pub(super) async fn services(
     permissions: Permissions,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let names = service.traces(permissions).services().await?;
-    let total = names.len();
-    Ok(written(&Envelope::of(names, total), &parameters))
+    let names = service.traces(permissions).allow_partial(|traces| async move { traces.services().await }).await?;
+    Ok(marked(names.map(|names, _| counted(names)), &parameters))
+}
+
+fn counted<T: Serialize>(items: Vec<T>) -> Envelope<Vec<T>> {
+    let total = items.len();
+    Envelope::of(items, total)
 }
 
 #[derive(Serialize)]
@@ -104,10 +120,12 @@ pub(super) async fn operations(
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let name = parameters.filled("service").ok_or_else(|| ApiError::bad("parameter 'service' is required"))?;
-    let found = service.traces(permissions).operations(Some(name), parameters.filled("spanKind")).await?;
-    let total = found.len();
-    let operations = found.into_iter().map(|of| OperationJson { name: of.name, span_kind: of.kind });
-    Ok(written(&Envelope::of(operations.collect::<Vec<_>>(), total), &parameters))
+    let kind = parameters.filled("spanKind");
+    let list = |traces: Traces| async move {
+        let found = traces.operations(Some(name), kind).await?;
+        Ok(counted(found.into_iter().map(|of| OperationJson { name: of.name, span_kind: of.kind }).collect()))
+    };
+    Ok(marked(service.traces(permissions).allow_partial(list).await?, &parameters))
 }
 
 pub(super) async fn operations_of_service(
@@ -116,11 +134,13 @@ pub(super) async fn operations_of_service(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let found = service.traces(permissions).operations(Some(&name), None).await?;
-    let mut names: Vec<String> = found.into_iter().map(|operation| operation.name).collect();
-    names.dedup();
-    let total = names.len();
-    Ok(written(&Envelope::of(names, total), &parameters))
+    let list = |traces: Traces| async move {
+        let found = traces.operations(Some(&name), None).await?;
+        let mut names: Vec<String> = found.into_iter().map(|operation| operation.name).collect();
+        names.dedup();
+        Ok(counted(names))
+    };
+    Ok(marked(service.traces(permissions).allow_partial(list).await?, &parameters))
 }
 
 pub(super) async fn transform(_: Permissions, parameters: Parameters, body: Bytes) -> Result<Response, ApiError> {
@@ -144,8 +164,13 @@ pub(super) async fn dependencies(
 ) -> Result<Response, ApiError> {
     let until = parameters.millis("endTs")?.unwrap_or_else(now);
     let lookback = parameters.millis("lookback")?.unwrap_or(LOOKBACK_NANOS);
-    let (found, reason) = service.traces(permissions).dependencies(until.saturating_sub(lookback), until).await?;
-    let of = parameters.filled("service");
+    let read = |traces: Traces| async move { traces.dependencies(until.saturating_sub(lookback), until).await };
+    let found = service.traces(permissions).allow_partial(read).await?;
+    Ok(marked(found.map(|(found, _), _| calls(found, parameters.filled("service"))), &parameters))
+}
+
+/// The calls from or to a service, or all calls.
+fn calls(found: Vec<Dependency>, of: Option<&str>) -> Envelope<Vec<DependencyJson>> {
     let mut calls: BTreeMap<(String, String), u64> = BTreeMap::new();
     for dependency in found {
         if of.is_none_or(|service| dependency.parent == service || dependency.child == service) {
@@ -154,7 +179,7 @@ pub(super) async fn dependencies(
     }
     let dependencies =
         calls.into_iter().map(|((parent, child), call_count)| DependencyJson { parent, child, call_count });
-    Ok(written(&Envelope::of(dependencies.collect::<Vec<_>>(), 0).but(partial(reason)), &parameters))
+    Envelope::of(dependencies.collect(), 0)
 }
 
 pub(super) async fn no_such_path() -> ApiError {

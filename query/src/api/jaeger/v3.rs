@@ -8,7 +8,7 @@ use super::{Service, texts};
 use crate::error::Error;
 use crate::permissions::Permissions;
 use crate::trace::adjust::Adjustments;
-use crate::trace::find::{Found, Order, Search};
+use crate::trace::find::{Found, Order, Search, Traces};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -71,8 +71,8 @@ pub(super) async fn services(
     permissions: Permissions,
     parameters: Parameters,
 ) -> Result<Response, Failure> {
-    let services = service.traces(permissions).services().await?;
-    Ok(written(&ServicesJson { services }, &parameters))
+    let found = service.traces(permissions).allow_partial(|traces| async move { traces.services().await }).await?;
+    Ok(found.map(|services, _| written(&ServicesJson { services }, &parameters)).into_response())
 }
 
 pub(super) async fn operations(
@@ -80,14 +80,15 @@ pub(super) async fn operations(
     permissions: Permissions,
     parameters: Parameters,
 ) -> Result<Response, Failure> {
-    let kind = get(&parameters, "spanKind");
-    let found = service.traces(permissions).operations(parameters.filled("service"), kind).await?;
+    let (name, kind) = (parameters.filled("service"), get(&parameters, "spanKind"));
+    let read = |traces: Traces| async move { traces.operations(name, kind).await };
+    let found = service.traces(permissions).allow_partial(read).await?;
     let operation = |of: crate::trace::find::Operation| {
         let kind = if of.kind.is_empty() { "internal".to_owned() } else { of.kind };
         json!({"name": of.name, "spanKind": kind})
     };
-    let operations: Vec<_> = found.into_iter().map(operation).collect();
-    Ok(written(&json!({ "operations": operations }), &parameters))
+    let found = found.map(|found, _| found.into_iter().map(operation).collect::<Vec<_>>());
+    Ok(found.map(|operations, _| written(&json!({ "operations": operations }), &parameters)).into_response())
 }
 
 pub(super) async fn trace(

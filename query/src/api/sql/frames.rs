@@ -39,12 +39,13 @@ pub(super) async fn respond(pool: &Arc<Pool>, query: Query) -> Result<Response, 
     let began = Instant::now();
     let permissions = query.permissions.clone();
     let (sender, progress) = watch::channel(Scanned::default());
-    let streamed = pool.stream(query, sender).await?;
+    let mut partial = None;
+    let streamed = pool.query_stream(query, sender).await?.report(|reason| partial = Some(reason.to_owned()));
     let mut ticks = interval(PROGRESS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks.reset();
     let schema = line(&schema_line(&streamed.schema));
-    let frames = Frames { streamed, permissions, progress, ticks, began, rows: 0 };
+    let frames = Frames { streamed, partial, permissions, progress, ticks, began, rows: 0 };
     let rest = stream::unfold(Some(frames), |frames| async {
         let (text, rest) = frames?.next().await;
         Some((Ok::<Bytes, Infallible>(Bytes::from(text)), rest))
@@ -55,6 +56,7 @@ pub(super) async fn respond(pool: &Arc<Pool>, query: Query) -> Result<Response, 
 
 struct Frames {
     streamed: Streamed,
+    partial: Option<String>,
     permissions: Permissions,
     progress: watch::Receiver<Scanned>,
     ticks: Interval,
@@ -76,7 +78,7 @@ impl Frames {
             Ok(Some(text)) => (text, Some(self)),
             Ok(None) => {
                 let mut done = self.counts();
-                done["partial"] = json!(self.streamed.partial);
+                done["partial"] = json!(self.partial);
                 (line(&json!({ "done": done })), None)
             }
             Err(error) => (line(&error.to_json()), None),

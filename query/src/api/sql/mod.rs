@@ -16,7 +16,7 @@ use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::rejection::{BytesRejection, QueryRejection};
 use axum::extract::{DefaultBodyLimit, Query as Parsed, State};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Version, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Version, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use futures::stream;
@@ -29,8 +29,7 @@ use std::sync::atomic::Ordering;
 /// Maximum body size: the longest query with every byte escaped.
 const BODY_BYTES_MAX: usize = 8 * crate::plan::prepare::SQL_BYTES_MAX;
 
-/// The header with a human-readable reason why a result is partial.
-pub const PARTIAL: HeaderName = HeaderName::from_static("metlog-partial");
+pub use super::partial::PARTIAL;
 
 /// The `/api/sql` route.
 pub fn router(pool: Arc<Pool>) -> Router {
@@ -144,8 +143,7 @@ fn response(reply: Reply, format: Format) -> Response {
     let headers = response.headers_mut();
     headers.extend(length.map(|length| (header::CONTENT_LENGTH, HeaderValue::from(length))));
     if let Some(reason) = partial {
-        let reason = HeaderValue::from_str(&crate::output::harmless(&reason).replace(|c: char| !c.is_ascii(), "?"));
-        headers.insert(PARTIAL, reason.unwrap_or(HeaderValue::from_static("the store could not be read")));
+        super::partial::mark(headers, &reason);
     }
     response
 }

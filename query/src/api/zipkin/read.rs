@@ -78,9 +78,32 @@ async fn service_names(traces: &Traces) -> Result<BTreeSet<String>, Error> {
 }
 
 pub(super) async fn services(State(rows): State<Store>, permissions: Permissions) -> Result<Response, ApiError> {
-    let found = service_names(&Traces::new(rows, permissions)).await?;
-    let count = found.len();
-    Ok(names(found, count))
+    let list = |traces: Traces| async move {
+        let found = service_names(&traces).await?;
+        let count = found.len();
+        Ok(names(found, count))
+    };
+    Ok(Traces::complete(rows, permissions).allow_partial(list).await?.into_response())
+}
+
+/// Responds with the lower-case names that a query finds.
+async fn list_names(traces: Traces, query: String) -> Result<Response, ApiError> {
+    let list =
+        |traces: Traces| async move { Ok(names(texts(&traces, query).await?, service_names(&traces).await?.len())) };
+    Ok(traces.allow_partial(list).await?.into_response())
+}
+
+/// Responds with the sorted values that a query finds.
+async fn list_values(traces: Traces, query: String) -> Result<Response, ApiError> {
+    let list = |traces: Traces| async move {
+        let mut found = BTreeSet::new();
+        for batch in &traces.sql(query).await?.batches {
+            let column = Columns(batch).texts("value")?;
+            found.extend((0..batch.num_rows()).map(|row| text(&column, row).to_owned()));
+        }
+        Ok(written(&json!(found)))
+    };
+    Ok(traces.allow_partial(list).await?.into_response())
 }
 
 fn service(parameters: &Parameters) -> Result<&str, ApiError> {
@@ -92,10 +115,9 @@ pub(super) async fn span_names(
     permissions: Permissions,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let traces = Traces::new(rows, permissions);
+    let traces = Traces::complete(rows, permissions);
     let of = literal(&service(&parameters)?.to_lowercase());
-    let found = texts(&traces, format!("select distinct name as value from spans where lower(service) = {of}")).await?;
-    Ok(names(found, service_names(&traces).await?.len()))
+    list_names(traces, format!("select distinct name as value from spans where lower(service) = {of}")).await
 }
 
 pub(super) async fn remote_services(
@@ -103,13 +125,13 @@ pub(super) async fn remote_services(
     permissions: Permissions,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let traces = Traces::new(rows, permissions);
+    let traces = Traces::complete(rows, permissions);
     let of = literal(&service(&parameters)?.to_lowercase());
     let query = format!(
         "select distinct attributes['peer.service'] as value from spans \
          where lower(service) = {of} and attributes['peer.service'] is not null"
     );
-    Ok(names(texts(&traces, query).await?, service_names(&traces).await?.len()))
+    list_names(traces, query).await
 }
 
 /// Parses a numeric parameter.
@@ -155,7 +177,7 @@ pub(super) async fn traces(
         limit: usize::try_from(limit).unwrap_or(usize::MAX),
         ..Search::default()
     };
-    let traces = Traces::new(rows, permissions);
+    let traces = Traces::complete(rows, permissions);
     let (ids, _) = traces.search(&search).await?;
     let found = traces.load(&ids).await?.traces();
     Ok(written(&found.iter().map(|trace| json::trace(&trace.spans)).collect()))
@@ -196,7 +218,7 @@ pub(super) async fn trace(
     Path(text): Path<String>,
 ) -> Result<Response, ApiError> {
     let id = id(text.trim())?;
-    let found = Traces::new(rows, permissions).load(&[id]).await?.traces();
+    let found = Traces::complete(rows, permissions).load(&[id]).await?.traces();
     match found.first() {
         Some(trace) => Ok(written(&json::trace(&trace.spans))),
         None => Err(ApiError(StatusCode::NOT_FOUND, format!("{} not found", text.trim()))),
@@ -220,7 +242,7 @@ pub(super) async fn trace_many(
     if ids.len() < 2 {
         return Err(ApiError::bad("traceIds parameter requires at least two distinct trace IDs"));
     }
-    let found = Traces::new(rows, permissions).load(&ids).await?.traces();
+    let found = Traces::complete(rows, permissions).load(&ids).await?.traces();
     Ok(written(&found.iter().map(|trace| json::trace(&trace.spans)).collect()))
 }
 
@@ -236,7 +258,7 @@ pub(super) async fn dependencies(
         return Err(ApiError::bad("endTs and lookback must be positive"));
     }
     let (from, until) = (end.saturating_sub(lookback).saturating_mul(1_000_000), end.saturating_mul(1_000_000));
-    let (found, _) = Traces::new(rows, permissions).dependencies(from, until).await?;
+    let (found, _) = Traces::complete(rows, permissions).dependencies(from, until).await?;
     let link = |of: &crate::trace::find::Dependency| {
         let mut link =
             json!({"parent": of.parent.to_lowercase(), "child": of.child.to_lowercase(), "callCount": of.calls});
@@ -260,12 +282,7 @@ pub(super) async fn keys(State(rows): State<Store>, permissions: Permissions) ->
          (select attributes from spans where {} limit 10000) limit {VALUES_MAX}",
         last_day()
     );
-    let mut found = BTreeSet::new();
-    for batch in &Traces::new(rows, permissions).sql(query).await?.batches {
-        let column = Columns(batch).texts("value")?;
-        found.extend((0..batch.num_rows()).map(|row| text(&column, row).to_owned()));
-    }
-    Ok(written(&json!(found)))
+    list_values(Traces::complete(rows, permissions), query).await
 }
 
 pub(super) async fn values(
@@ -280,10 +297,5 @@ pub(super) async fn values(
          order by 1 limit {VALUES_MAX}",
         last_day()
     );
-    let mut found = Vec::new();
-    for batch in &Traces::new(rows, permissions).sql(query).await?.batches {
-        let column = Columns(batch).texts("value")?;
-        found.extend((0..batch.num_rows()).map(|row| text(&column, row).to_owned()));
-    }
-    Ok(written(&json!(found)))
+    list_values(Traces::complete(rows, permissions), query).await
 }

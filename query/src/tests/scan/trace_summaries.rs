@@ -103,7 +103,7 @@ fn a_stored_summary_stands_in_for_its_object() {
         let reader = |service: &str| Permissions::reader("r", Some(vec![service.into()]));
         for (permissions, expected) in [(Permissions::everything(), 2), (reader("shop"), 1), (reader("bank"), 0)] {
             let (found, _) =
-                Traces::new(engine.clone(), permissions).dependencies(START, START + 9 * MINUTE).await.unwrap();
+                Traces::complete(engine.clone(), permissions).dependencies(START, START + 9 * MINUTE).await.unwrap();
             assert_eq!(found.iter().map(|edge| edge.calls).sum::<u64>(), expected);
         }
         check(ask(&engine, "select count(*) as n from trace_summaries").await, json!([{"n": 1}]));

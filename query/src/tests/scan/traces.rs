@@ -122,7 +122,7 @@ async fn a_restricted_reader_uses_the_index_too() {
     let engine = Arc::new(store.engine(Config::default(), None));
     for (service, expected) in [("shop", 3), ("bank", 0)] {
         let permissions = crate::Permissions::reader("r", Some(vec![service.into()]));
-        let traces = crate::trace::find::Traces::new(engine.clone(), permissions);
+        let traces = crate::trace::find::Traces::complete(engine.clone(), permissions);
         let found = traces.load(&[crate::trace::TraceId(u128::from_be_bytes(TRACE))]).await.unwrap();
         assert_eq!((found.len(), store.requests().0), (expected, vec!["trace_index".to_owned()]));
     }

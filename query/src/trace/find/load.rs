@@ -120,9 +120,7 @@ impl Traces {
             let (within, traces) = (sql::within(starts.0, starts.1), sql::of_traces(&traces));
             let query =
                 format!("select * from spans where {within} and {traces} and span_id in ({})", spans.join(", "));
-            for batch in &self.sql(query).await?.batches {
-                found.rows.push(Spans::new(batch).map_err(|error| unreadable(&error))?);
-            }
+            found.add(self.sql(query).await?)?;
         }
         found.places = places;
         Ok(found)

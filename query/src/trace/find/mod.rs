@@ -20,12 +20,12 @@ pub(crate) use sql::{literal, within};
 pub use summary::{ServiceCount, Summary};
 
 use crate::error::{Error, ErrorKind};
-use crate::output::Batches;
+use crate::output::{Batches, MaybePartial};
 use crate::permissions::Permissions;
 use arrow::array::{Array, AsArray, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Float64Type, Int64Type};
 use futures::future::BoxFuture;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// Spans per read.
 pub const SPANS_A_PAGE: usize = 20_000;
@@ -39,17 +39,49 @@ pub trait SpanSource: Send + Sync {
     fn rows(&self, sql: String, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>>;
 }
 
+/// Receives the reason why a read is partial.
+type Reporter = Arc<dyn Fn(&str) + Send + Sync>;
+
 /// The traces that one user sees.
+///
+/// Every read passes through [`Traces::sql`]. A partial one is an error, unless there is someone to report it to.
 #[derive(Clone)]
 pub struct Traces {
     rows: Arc<dyn SpanSource>,
     permissions: Permissions,
+    reporter: Option<Reporter>,
 }
 
 impl Traces {
-    /// The traces visible with these permissions.
+    /// The traces visible with these permissions. A partial read fails with [`ErrorKind::Storage`].
+    pub fn complete(rows: Arc<dyn SpanSource>, permissions: Permissions) -> Traces {
+        Traces { rows, permissions, reporter: None }
+    }
+
+    /// Accepts partial reads, and passes the reason for each to `tell_reader`.
+    #[must_use]
+    pub fn reporting(self, tell_reader: impl Fn(&str) + Send + Sync + 'static) -> Traces {
+        Traces { reporter: Some(Arc::new(tell_reader)), ..self }
+    }
+
+    /// Accepts partial reads, which only some of the results mention.
+    #[deprecated(note = "use `Traces::complete`, and `Traces::reporting` to accept partial reads")]
     pub fn new(rows: Arc<dyn SpanSource>, permissions: Permissions) -> Traces {
-        Traces { rows, permissions }
+        Traces::complete(rows, permissions).reporting(|_| ())
+    }
+
+    /// Accepts partial reads within `read`; its result is partial if any of them is.
+    pub(crate) async fn allow_partial<T, F: Future<Output = Result<T, Error>>>(
+        self,
+        read: impl FnOnce(Traces) -> F,
+    ) -> Result<MaybePartial<T>, Error> {
+        let first = Arc::new(OnceLock::new());
+        let shared = Arc::clone(&first);
+        let traces = self.reporting(move |reason| {
+            shared.get_or_init(|| reason.to_owned());
+        });
+        let value = read(traces).await?;
+        Ok(MaybePartial::new(value, first.get().cloned()))
     }
 
     /// Runs SQL over them.
@@ -57,7 +89,13 @@ impl Traces {
     /// # Errors
     /// If the query fails.
     pub async fn sql(&self, sql: String) -> Result<Batches, Error> {
-        self.rows.rows(sql, self.permissions.clone()).await
+        let rows = self.rows.rows(sql, self.permissions.clone()).await?;
+        let reason = rows.partial.clone();
+        let rows = MaybePartial::new(rows, reason);
+        match &self.reporter {
+            Some(reporter) => Ok(rows.report(|reason| reporter(reason))),
+            None => rows.complete(),
+        }
     }
 }
 

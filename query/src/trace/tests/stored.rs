@@ -17,7 +17,7 @@ async fn a_trace_of_many_pages_is_whole() {
     let count = SPANS_A_PAGE as u64 + 500;
     // Many spans start together, and each appears twice.
     let spans: Vec<Span> = (0..count).map(|n| at(1 + n / 2, 0, n / 1_000, n)).collect();
-    let traces = Traces::new(engine(&spans).await, Permissions::everything());
+    let traces = Traces::complete(engine(&spans).await, Permissions::everything());
     let found = traces.load(&[TraceId(1)]).await.unwrap();
     assert_eq!((found.len() as u64, found.cut.is_none()), (count, true));
     let trace = &found.traces()[0];
@@ -30,7 +30,7 @@ async fn a_trace_of_many_pages_is_whole() {
 #[tokio::test]
 async fn spans_are_found_in_order() {
     let spans: Vec<Span> = (1..=50).map(|n| at(n, 0, n * 10, n * 10 + (n * 7) % 50)).collect();
-    let traces = Traces::new(engine(&spans).await, Permissions::everything());
+    let traces = Traces::complete(engine(&spans).await, Permissions::everything());
     let order = crate::trace::find::Order::Longest;
     let search = Search { from: T, until: T + 1_000_000, order, limit: 5, offset: 5, ..Search::default() };
     let found = traces.found_spans(&search).await.unwrap().plain();
@@ -71,7 +71,7 @@ async fn the_newest_traces_are_found_window_by_window() {
     let of =
         |(trace, hour): (u128, u64)| Span { trace_id: TraceId(trace), ..at(hour + 1, 0, hour * HOUR, hour * HOUR) };
     let spans = [(1, 48), (2, 47), (1, 46), (2, 45), (3, 44), (4, 30), (1, 2), (5, 0)].map(of);
-    let traces = Traces::new(engine(&spans).await, Permissions::everything());
+    let traces = Traces::complete(engine(&spans).await, Permissions::everything());
     let all = Search { from: T, until: T + 48 * HOUR, limit: 2, ..Search::default() };
     for (offset, expected) in [(0, vec![1, 2]), (1, vec![2, 3]), (3, vec![4, 5]), (usize::MAX, vec![])] {
         let (found, _) = traces.search(&Search { offset, ..all.clone() }).await.unwrap();
@@ -90,7 +90,7 @@ async fn an_outline_joins_halves_and_leaves_out_copies() {
         at(2, 1, 1, 2),
         at(2, 1, 1, 2),
     ];
-    let traces = Traces::new(engine(&spans).await, Permissions::everything());
+    let traces = Traces::complete(engine(&spans).await, Permissions::everything());
     let mut outline = traces.outline(TraceId(1)).await.unwrap().unwrap();
     assert_eq!((outline.total, outline.trace.spans[0].status), (3, Status::Error));
     outline.adjust(adjust::Adjustments::JAEGER);
@@ -101,7 +101,7 @@ async fn an_outline_joins_halves_and_leaves_out_copies() {
 #[tokio::test]
 async fn rates_are_scaled_by_the_sampling_probability() {
     let quarter = Span { trace_state: "ot=th:c".into(), status: Status::Error, ..at(1, 0, 0, 1) };
-    let traces = Traces::new(engine(&[quarter, at(2, 0, 0, 1)]).await, Permissions::everything());
+    let traces = Traces::complete(engine(&[quarter, at(2, 0, 0, 1)]).await, Permissions::everything());
     for (is_scaled, expected) in [(false, (2.0, 1.0)), (true, (5.0, 4.0))] {
         let query = find::RedQuery {
             services: vec![],

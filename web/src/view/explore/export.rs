@@ -27,7 +27,7 @@ pub(super) async fn download(request: RequestContext) -> Response {
     };
     match file(&request, name, format).await {
         Ok(response) => response,
-        Err(error) => refused(StatusCode::BAD_REQUEST, format!("{}\n", error.message)),
+        Err(error) => refused(error.status(), format!("{}\n", error.message)),
     }
 }
 
@@ -39,7 +39,9 @@ fn format_of(name: &str) -> Option<Format> {
 async fn file(request: &RequestContext, name: &str, format: Format) -> Result<Response, ViewError> {
     let pool = request.site.pool.as_ref().ok_or_else(|| ViewError::new("SQL is not available"))?;
     let filled = fill(request.get("sql").unwrap_or_default(), &of_range(&request.range));
-    let streamed = pool.stream(Query::streamed(filled.sql.as_str(), &request.rights), watch::Sender::default()).await?;
+    let streamed = pool.query_stream(Query::streamed(filled.sql.as_str(), &request.rights), watch::Sender::default());
+    // A file has no place to say that rows are missing.
+    let streamed = streamed.await?.complete()?;
     let out = Shared::default();
     let writer = Writer::new(format, &streamed.schema, out.clone()).map_err(|error| ViewError::new(error.to_string()))?;
     let state = Some(State { streamed, writer, out, format });

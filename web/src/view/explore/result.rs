@@ -79,8 +79,8 @@ async fn try_run(request: &RequestContext, sql: &str, filled: &Filled, began: In
     let (told, progress) = watch::channel(Scanned::default());
     let mut ticks = tokio::time::interval(TELL_INTERVAL);
     ticks.tick().await;
-    let mut beginning = std::pin::pin!(pool.stream(Query::streamed(filled.sql.as_str(), &request.rights), told));
-    let mut streamed = loop {
+    let mut beginning = std::pin::pin!(pool.query_stream(Query::streamed(filled.sql.as_str(), &request.rights), told));
+    let begun = loop {
         tokio::select! {
             begun = &mut beginning => break begun?,
             _ = ticks.tick() => {
@@ -89,7 +89,9 @@ async fn try_run(request: &RequestContext, sql: &str, filled: &Filled, began: In
             }
         }
     };
-    let mut kept = ResultSet { schema: streamed.schema.clone(), batches: Vec::new(), partial: streamed.partial.clone() };
+    let mut partial = None;
+    let mut streamed = begun.report(|reason| partial = Some(reason.to_owned()));
+    let mut kept = ResultSet { schema: streamed.schema.clone(), batches: Vec::new(), partial };
     let mut count = 0;
     say_text(pieces, head(&streamed.schema)).await;
     loop {

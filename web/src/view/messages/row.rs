@@ -48,11 +48,13 @@ pub(super) async fn show(request: RequestContext) -> Page {
 /// The message without the page frame, for expanding in the list.
 pub(super) async fn alone(request: RequestContext) -> Response {
     let search = Search::of(&request, PATH);
-    let shown = match find(&request).await {
-        Ok(message) => fields(&request, &search, &message),
-        Err(error) => block::error(&error),
+    let shown = async {
+        match find(&request).await {
+            Ok(message) => fields(&request, &search, &message),
+            Err(error) => block::error(&error),
+        }
     };
-    Html(shown.into_string()).into_response()
+    Html(block::with_partial_banner(shown).await.into_string()).into_response()
 }
 
 fn chosen(request: &RequestContext) -> &'static str {

@@ -3,7 +3,7 @@ use super::{search, traces};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use axum::extract::Path;
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use metlog_query::format::{Format, Writer};
 use metlog_query::jaeger::trace_json;
@@ -27,7 +27,7 @@ pub(super) async fn found(request: RequestContext) -> Response {
 }
 
 fn refusal(error: &ViewError) -> Response {
-    (StatusCode::BAD_REQUEST, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], error.message.clone()).into_response()
+    (error.status(), [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], error.message.clone()).into_response()
 }
 
 async fn file(request: &RequestContext, ids: &[TraceId], name: &str) -> Result<Response, ViewError> {

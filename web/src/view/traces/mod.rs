@@ -18,14 +18,14 @@ mod upload;
 mod waterfall;
 
 use crate::query::ViewError;
-use crate::partial::Noting;
+use crate::partial;
 use crate::site::Site;
 use crate::request::RequestContext;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
 use maud::{Markup, html};
-use metlog_query::trace::find::{SpanSource, Traces};
+use metlog_query::trace::find::Traces;
 use std::sync::Arc;
 
 pub(crate) fn routes() -> Router<Site> {
@@ -45,7 +45,8 @@ pub(crate) fn routes() -> Router<Site> {
 fn traces(request: &RequestContext) -> Result<Traces, ViewError> {
     let pool = request.site.pool.clone();
     let pool = pool.ok_or_else(|| ViewError::new("SQL is not available: this server was started with `metlog listen`"))?;
-    Ok(Traces::new(Arc::new(Noting(pool)) as Arc<dyn SpanSource>, request.rights.clone()))
+    let traces = Traces::complete(Arc::new(pool), request.rights.clone());
+    Ok(if partial::can_be_shown() { traces.reporting(|reason| partial::note(Some(reason))) } else { traces })
 }
 
 /// Another path with this URL's parameters, some of them replaced.

@@ -1,6 +1,7 @@
 //! One trace: its header, then the view selected in the URL: waterfall, flame graph, statistics or calls.
 use super::waterfall::View;
 use super::{calls, flame, format, minimap, statistics, tabs, traces, waterfall};
+use crate::partial;
 use crate::query::ViewError;
 use crate::cell::time;
 use crate::number::grouped;
@@ -34,13 +35,17 @@ pub(super) async fn show(Path(text): Path<String>, request: RequestContext) -> P
         return page;
     };
     // The whole page is about one trace, so look it up first to determine the status code.
-    match load(&request, id).await {
-        Ok(Some((outline, view))) => parts(&mut page, &request, outline, view).await,
-        Ok(None) => {
+    match partial::collect(load(&request, id)).await {
+        (Ok(Some((outline, view))), partial) => parts(&mut page, &request, Outline { partial, ..outline }, view).await,
+        (Ok(None), Some(reason)) => {
+            page.status(StatusCode::SERVICE_UNAVAILABLE);
+            page.now(html! { (block::partial(Some(&reason))) (block::empty("The trace was not found in what could be read.", "Try again later.")) });
+        }
+        (Ok(None), None) => {
             page.status(StatusCode::NOT_FOUND);
             page.now(block::empty("There is no such trace.", "Its spans may not have arrived yet. Try reloading the page."));
         }
-        Err(error) => page.now(block::error(&error)),
+        (Err(error), _) => page.now(block::error(&error)),
     }
     page
 }
@@ -58,15 +63,18 @@ async fn load(request: &RequestContext, id: TraceId) -> Result<Option<(Outline, 
 
 async fn parts(page: &mut Page, request: &RequestContext, outline: Outline, view: View) {
     page.now(head(request, &outline, &view));
-    let shown = match request.get("way").unwrap_or_default() {
+    let shown = async { match request.get("way").unwrap_or_default() {
         "flame" => Ok(flame::show(request, &outline, &view)),
         "statistics" => statistics::show(request, &outline).await,
         "calls" => Ok(calls::table(&outline, &view)),
         "graph" => Ok(calls::graph(request, &outline)),
         _ => waterfall::show(request, &outline, &view).await.map(|rows| html! { (minimap::show(request, &outline, &view)) (rows) }),
-    };
+    } };
+    let (shown, reason) = partial::collect(shown).await;
+    // The head may have said it already.
+    let reason = reason.filter(|_| outline.partial.is_none());
     let shown = shown.unwrap_or_else(|error| block::error(&error));
-    page.now(html! { section.card.trace { (shown) } });
+    page.now(html! { section.card.trace { (block::partial(reason.as_deref())) (shown) } });
 }
 
 fn head(request: &RequestContext, outline: &Outline, view: &View) -> Markup {

@@ -88,3 +88,21 @@ async fn what_is_asked_for_again_is_bounded() {
     let long: Vec<(&str, &str)> = long.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
     assert!(asked(&long).await.unwrap_err().contains("longer than a year"));
 }
+
+#[tokio::test]
+async fn rejects_partial_reads_and_does_not_cache_them() {
+    const NOW: i64 = 1_772_600_400;
+    // Old enough for its names to be cached for hours.
+    let at = NOW - 3 * 86_400;
+    let windows = [window(at, "h", vec![metric("depth", &[], MetricData::Gauge { value: 4.0 })])];
+    let fixture = Fixture::new(&windows, Naming::default(), 0);
+    let (from, until) = ((at - 10).to_string(), at.to_string());
+    let request = [("target", "stats.gauges.depth"), ("from", &from), ("until", &until), ("format", "json")];
+    // First the names are unreadable; the second time they are cached, and the points are unreadable.
+    for _ in 0..2 {
+        fixture.is_store_down.store(true, Ordering::Relaxed);
+        assert_eq!(fixture.render(&request, NOW).await, Err("the store is down".to_owned()));
+        fixture.is_store_down.store(false, Ordering::Relaxed);
+        assert_eq!(fixture.render(&request, NOW).await.unwrap()[0]["datapoints"], serde_json::json!([[4.0, at]]));
+    }
+}

@@ -1,5 +1,5 @@
 //! Tests the API on fixture rows, and functions against graphite-web's results for the same series (`vectors.json`,
-//! written by `xtask/system/graphite_vectors.py`).
+//! written by `tests/graphite/graphite_vectors.py`).
 mod api;
 mod points;
 mod vectors;
@@ -9,6 +9,7 @@ use super::names::Names;
 use super::render::Asked;
 use super::request::{ApiError, Parameters};
 use super::rows::MetricSource;
+use crate::output::MaybePartial;
 use crate::{Config, Decoder, Engine, Error, Hot, HotRows};
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
@@ -21,7 +22,7 @@ use object_store::memory::InMemory;
 use object_store::path::Path;
 use serde_json::Value;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 /// A listener with these windows.
 struct Windows(RecordBatch);
@@ -44,6 +45,8 @@ struct Fixture {
     names: Names,
     idle_after: i64,
     queries: AtomicUsize,
+    /// If set, results are empty and partial.
+    is_store_down: AtomicBool,
     /// See [`MetricSource::reader`].
     reader: &'static str,
 }
@@ -54,7 +57,14 @@ impl Fixture {
         let decoder: Decoder = Arc::new(|_, _| Ok(TableMap::default()));
         let store = Arc::new(InMemory::new());
         let engine = Engine::new(Config::default(), store, Path::default(), Some((hot, decoder))).unwrap();
-        Fixture { engine, names: Names::new(naming), idle_after, queries: AtomicUsize::default(), reader: "" }
+        Fixture {
+            engine,
+            names: Names::new(naming),
+            idle_after,
+            queries: AtomicUsize::default(),
+            is_store_down: false.into(),
+            reader: "",
+        }
     }
 
     async fn render(&self, parameters: &[(&str, &str)], now: i64) -> Result<Value, String> {
@@ -67,9 +77,12 @@ impl Fixture {
 }
 
 impl MetricSource for Fixture {
-    fn rows(&self, sql: String) -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>> {
+    fn rows(&self, sql: String) -> BoxFuture<'_, Result<MaybePartial<Vec<RecordBatch>>, Error>> {
         self.queries.fetch_add(1, Ordering::Relaxed);
-        async move { self.engine.query(&sql).await?.collect().await }.boxed()
+        if self.is_store_down.load(Ordering::Relaxed) {
+            return async { Ok(MaybePartial::new(Vec::new(), Some("the store is down".to_owned()))) }.boxed();
+        }
+        async move { Ok(MaybePartial::new(self.engine.query(&sql).await?.collect().await?, None)) }.boxed()
     }
 
     fn reader(&self) -> &str {

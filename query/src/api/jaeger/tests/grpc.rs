@@ -8,7 +8,7 @@ use metlog_schemas::span::proto::TracesData;
 use prost::Message;
 
 /// Calls a method and returns the gRPC status and messages.
-async fn call(server: &Server, method: &str, message: &impl Message) -> (String, Vec<Vec<u8>>) {
+pub(super) async fn call(server: &Server, method: &str, message: &impl Message) -> (String, Vec<Vec<u8>>) {
     let bytes = message.encode_to_vec();
     let mut framed = vec![0];
     framed.extend((bytes.len() as u32).to_be_bytes());

@@ -1,5 +1,6 @@
 //! Jaeger's APIs from a client's point of view, over synthetic spans.
 mod grpc;
+mod outage;
 mod search;
 mod shapes;
 mod texts;
