@@ -1,7 +1,8 @@
-//! `attribute_values(events, 'exception.type')`: the values for a key in a span's events or links, as a list of
-//! strings. Otherwise SQL can reach maps inside lists only by unnesting them.
+//! `attribute_values(events, 'exception.type')`: the values for a key in a span's events, links or map of attributes,
+//! as a list of strings. Otherwise SQL can reach maps inside lists only by unnesting them, and a repeated key only by
+//! the name that it is stored under (`key#2`).
 use super::documents;
-use arrow::array::{Array, AsArray, ListArray, ListBuilder, MapArray, StringArray, StringBuilder, StructArray};
+use arrow::array::{Array, AsArray, ListArray, ListBuilder, MapArray, StringArray, StringBuilder};
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{ScalarValue, exec_datafusion_err, plan_datafusion_err};
 use datafusion::error::Result;
@@ -44,6 +45,7 @@ impl ScalarUDFImpl for AttributeValues {
     fn return_field_from_args(&self, arguments: ReturnFieldArgs) -> Result<FieldRef> {
         let [of, _] = arguments.arg_fields else { return Err(misused()) };
         let has_attributes = match of.data_type() {
+            DataType::Map(..) => true,
             DataType::List(item) => match item.data_type() {
                 DataType::Struct(parts) => {
                     parts.iter().any(|part| part.name() == ATTRIBUTES && matches!(part.data_type(), DataType::Map(..)))
@@ -60,12 +62,11 @@ impl ScalarUDFImpl for AttributeValues {
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let [of, ColumnarValue::Scalar(key)] = call.args.as_slice() else { return Err(misused()) };
-        let list = of.to_array(call.number_rows)?;
-        let list = list.as_list_opt::<i32>().ok_or_else(misused)?;
+        let rows = of.to_array(call.number_rows)?;
         let ScalarValue::Utf8(Some(key)) = key.cast_to(&DataType::Utf8)? else {
             return Ok(ColumnarValue::Scalar(ScalarValue::try_from(&texts())?));
         };
-        Ok(ColumnarValue::Array(Arc::new(found(list, &key)?)))
+        Ok(ColumnarValue::Array(Arc::new(found(rows.as_ref(), &key)?)))
     }
 }
 
@@ -131,24 +132,28 @@ impl ScalarUDFImpl for EventNames {
 }
 
 /// The key's values for each row, in item order.
-fn found(list: &ListArray, key: &str) -> Result<ListArray> {
-    let unexpected = || exec_datafusion_err!("attribute_values: items without attributes");
-    let items: &StructArray = list.values().as_struct_opt().ok_or_else(unexpected)?;
-    let maps: &MapArray = items.column_by_name(ATTRIBUTES).and_then(|maps| maps.as_map_opt()).ok_or_else(unexpected)?;
+fn found(rows: &dyn Array, key: &str) -> Result<ListArray> {
+    let list = rows.as_list_opt::<i32>();
+    let maps = match list {
+        Some(list) => list.values().as_struct_opt().and_then(|items| items.column_by_name(ATTRIBUTES)?.as_map_opt()),
+        None => rows.as_map_opt(),
+    };
+    let maps: &MapArray = maps.ok_or_else(|| exec_datafusion_err!("attribute_values: items without attributes"))?;
     let text = |column: &Arc<dyn Array>| arrow::compute::cast(column, &DataType::Utf8);
     let (keys, values) = (text(maps.keys())?, text(maps.values())?);
     let (keys, values): (&StringArray, &StringArray) = (keys.as_string(), values.as_string());
     let element = Field::new("element", DataType::Utf8, true);
     let mut builder = ListBuilder::new(StringBuilder::new()).with_field(element);
-    let (offsets, of_maps) = (list.value_offsets(), maps.value_offsets());
-    for row in 0..list.len() {
-        if list.is_null(row) {
+    let first_map = |row: usize| list.map_or(row, |list| list.value_offsets()[row] as usize);
+    let of_maps = maps.value_offsets();
+    for row in 0..rows.len() {
+        if rows.is_null(row) {
             builder.append_null();
             continue;
         }
-        for item in offsets[row] as usize..offsets[row + 1] as usize {
+        for item in first_map(row)..first_map(row + 1) {
             for entry in of_maps[item] as usize..of_maps[item + 1] as usize {
-                if keys.value(entry) == key {
+                if is_key(keys.value(entry), key) {
                     builder.values().append_option(values.is_valid(entry).then(|| values.value(entry)));
                 }
             }
@@ -156,4 +161,10 @@ fn found(list: &ListArray, key: &str) -> Result<ListArray> {
         builder.append(true);
     }
     Ok(builder.finish())
+}
+
+/// True for the key and for its repetitions: `key#2`, `key#3` and so on.
+fn is_key(stored: &str, key: &str) -> bool {
+    let is_repetition = |suffix: &str| suffix.strip_prefix('#').is_some_and(|number| number.parse::<u32>().is_ok());
+    stored.strip_prefix(key).is_some_and(|suffix| suffix.is_empty() || is_repetition(suffix))
 }

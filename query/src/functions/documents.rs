@@ -11,7 +11,7 @@ const OWN: [(&str, &str, &str); 22] = [
     (
         "attribute_values",
         "attribute_values(events, key)",
-        "The values of an attribute across events or links, as a list of strings.",
+        "The values of an attribute across events or links, or of a repeated key in a map, as a list of strings.",
     ),
     ("event_names", "event_names(events)", "The names of a span's events, as a list of strings."),
     ("json_contains", "json_contains(json, key, …)", "True if the path exists."),

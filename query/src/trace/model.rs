@@ -1,7 +1,6 @@
 //! The span model shared by all interfaces: the OpenTelemetry data model plus warnings for the reader.
 use super::ids::{SpanId, TraceId, to_base64};
 pub use metlog_schemas::wire::span::{SpanKind, Status};
-use std::fmt::Write;
 use std::sync::Arc;
 
 /// The value of an attribute.
@@ -122,11 +121,10 @@ fn double_text(value: f64) -> String {
         "NaN".to_owned()
     } else if value.is_infinite() {
         if value > 0.0 { "Infinity" } else { "-Infinity" }.to_owned()
+    } else if value == 0.0 || (1e-6..1e21).contains(&value.abs()) {
+        value.to_string()
     } else {
-        let mut text = String::new();
-        // Writing to a string does not fail.
-        let _ = write!(text, "{value}");
-        text
+        format!("{value:e}")
     }
 }
 

@@ -13,7 +13,7 @@ use crate::error::{Error, ErrorKind};
 use crate::output::MaybePartial;
 use crate::permissions::Permissions;
 use crate::trace::adjust::Adjustments;
-use crate::trace::find::{Found, Search, Summary, Traces};
+use crate::trace::find::{Found, Search, Summary, Traces, shown_service};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -145,7 +145,7 @@ async fn find_summaries(traces: Traces, request: FindTracesRequest) -> Result<Ve
 }
 
 async fn get_services(traces: Traces, _: GetServicesRequest) -> Result<MaybePartial<GetServicesResponse>, Status> {
-    let list = |traces: Traces| async move { Ok(GetServicesResponse { services: traces.services().await? }) };
+    let list = |traces: Traces| async move { Ok(GetServicesResponse { services: traces.shown_services().await? }) };
     traces.allow_partial(list).await.map_err(|error| failed(&error))
 }
 
@@ -171,8 +171,11 @@ async fn get_dependencies(
         return Err(Status::invalid_argument("start_time and end_time are required"));
     };
     let (found, _) = traces.dependencies(from.nanos(), until.nanos()).await.map_err(|error| failed(&error))?;
-    let dependency =
-        |of: crate::trace::find::Dependency| Dependency { parent: of.parent, child: of.child, call_count: of.calls };
+    let dependency = |of: crate::trace::find::Dependency| Dependency {
+        parent: shown_service(&of.parent).to_owned(),
+        child: shown_service(&of.child).to_owned(),
+        call_count: of.calls,
+    };
     Ok(MaybePartial::new(DependenciesResponse { dependencies: found.into_iter().map(dependency).collect() }, None))
 }
 
@@ -210,7 +213,7 @@ fn wanted(query: &TraceQueryParameters) -> Result<Search, Status> {
 fn summary(of: &Summary) -> TraceSummary {
     let count = |count: u64| i32::try_from(count).unwrap_or(i32::MAX);
     let services = of.services.iter().map(|service| ServiceSummary {
-        name: service.name.clone(),
+        name: shown_service(&service.name).to_owned(),
         span_count: count(service.spans),
         error_span_count: count(service.errors),
     });

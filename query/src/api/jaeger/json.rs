@@ -1,5 +1,6 @@
 //! Traces in v1 JSON, which the Jaeger UI and Grafana read. Omits what the format cannot represent: scope and link
 //! attributes, dropped counts and nanoseconds.
+use crate::trace::find::shown_service;
 use crate::trace::{Attribute, Event, Link, Resource, Span, Status, Trace, Value, value_of};
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};
@@ -7,9 +8,6 @@ use std::sync::Arc;
 
 /// JavaScript clients would round anything larger.
 const INTEGER_MAX: i64 = (1 << 53) - 1;
-
-/// The service name for a resource without one.
-const NO_SERVICE: &str = "OTLPResourceNoServiceName";
 
 /// The link attribute that marks an additional parent.
 const REF_TYPE: &str = "opentracing.ref_type";
@@ -103,7 +101,7 @@ pub fn trace(trace: &Trace, warnings: Vec<String>) -> TraceJson {
 fn process(resource: &Resource) -> Process {
     let name = value_of(&resource.attributes, "service.name").map(Value::to_text);
     Process {
-        service_name: name.unwrap_or_else(|| NO_SERVICE.to_owned()),
+        service_name: shown_service(&name.unwrap_or_default()).to_owned(),
         tags: resource.attributes.iter().filter(|attribute| attribute.key != "service.name").map(tag).collect(),
     }
 }
@@ -184,6 +182,12 @@ fn tag(attribute: &Attribute) -> Tag {
     let (r#type, value) = match &attribute.value {
         Value::Bool(value) => ("bool", (*value).into()),
         Value::Int(value) if value.abs_diff(0) <= INTEGER_MAX.unsigned_abs() => ("int64", (*value).into()),
+        // Without `.0`, as Jaeger writes it and as it is searched for.
+        Value::Double(value)
+            if value.abs() <= INTEGER_MAX as f64 && (*value as i64 as f64).to_bits() == value.to_bits() =>
+        {
+            ("float64", (*value as i64).into())
+        }
         Value::Double(value) if value.is_finite() => ("float64", (*value).into()),
         Value::Bytes(_) => ("binary", attribute.value.to_text().into()),
         other => ("string", other.to_text().into()),

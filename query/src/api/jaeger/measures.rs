@@ -150,7 +150,7 @@ async fn measured(
 }
 
 fn metric(series: Series, step: u64, measure: &Measure) -> Metric {
-    let service = Label { name: "service_name", value: series.service };
+    let service = Label { name: "service_name", value: crate::trace::find::shown_service(&series.service).to_owned() };
     let operation = series.operation.map(|value| Label { name: "operation", value });
     let points = series.points.iter().filter_map(|point| {
         let double_value = (measure.value)(point, step)?;

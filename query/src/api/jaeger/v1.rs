@@ -6,7 +6,7 @@ use super::{Service, texts};
 use crate::error::Error;
 use crate::permissions::Permissions;
 use crate::trace::adjust::Adjustments;
-use crate::trace::find::{Dependency, Found, Traces};
+use crate::trace::find::{Dependency, Found, Traces, shown_service};
 use crate::trace::{Trace, TraceId, otlp};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
@@ -98,7 +98,8 @@ pub(super) async fn services(
     permissions: Permissions,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let names = service.traces(permissions).allow_partial(|traces| async move { traces.services().await }).await?;
+    let names =
+        service.traces(permissions).allow_partial(|traces| async move { traces.shown_services().await }).await?;
     Ok(marked(names.map(|names, _| counted(names)), &parameters))
 }
 
@@ -173,8 +174,9 @@ pub(super) async fn dependencies(
 fn calls(found: Vec<Dependency>, of: Option<&str>) -> Envelope<Vec<DependencyJson>> {
     let mut calls: BTreeMap<(String, String), u64> = BTreeMap::new();
     for dependency in found {
-        if of.is_none_or(|service| dependency.parent == service || dependency.child == service) {
-            *calls.entry((dependency.parent, dependency.child)).or_default() += dependency.calls;
+        let (parent, child) = (shown_service(&dependency.parent), shown_service(&dependency.child));
+        if of.is_none_or(|service| parent == service || child == service) {
+            *calls.entry((parent.to_owned(), child.to_owned())).or_default() += dependency.calls;
         }
     }
     let dependencies =

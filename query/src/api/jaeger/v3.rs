@@ -8,7 +8,7 @@ use super::{Service, texts};
 use crate::error::Error;
 use crate::permissions::Permissions;
 use crate::trace::adjust::Adjustments;
-use crate::trace::find::{Found, Order, Search, Traces};
+use crate::trace::find::{Found, Order, Search, Traces, shown_service};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -71,7 +71,8 @@ pub(super) async fn services(
     permissions: Permissions,
     parameters: Parameters,
 ) -> Result<Response, Failure> {
-    let found = service.traces(permissions).allow_partial(|traces| async move { traces.services().await }).await?;
+    let found =
+        service.traces(permissions).allow_partial(|traces| async move { traces.shown_services().await }).await?;
     Ok(found.map(|services, _| written(&ServicesJson { services }, &parameters)).into_response())
 }
 
@@ -137,7 +138,7 @@ pub(super) async fn summaries(
     let summary = |summary: crate::trace::find::Summary| {
         let services = summary.services.iter();
         let services = services
-            .map(|of| json!({"name": of.name, "spanCount": of.spans, "errorSpanCount": of.errors}))
+            .map(|of| json!({"name": shown_service(&of.name), "spanCount": of.spans, "errorSpanCount": of.errors}))
             .collect::<Vec<_>>();
         json!({
             "traceId": summary.id.to_string(),

@@ -188,7 +188,17 @@ pub(super) async fn traces(
 fn annotations(query: &str) -> Vec<String> {
     let terms = query.split(" and ").map(str::trim).filter(|term| !term.is_empty());
     let condition = |term: &str| match term.split_once('=') {
-        Some((key, value)) => format!("attributes[{}] = {}", literal(key.trim()), literal(value.trim())),
+        Some((key, value)) => {
+            let (name, value) = (literal(key.trim()), literal(value.trim()));
+            // Tags that `json::tags` derives for spans of other formats.
+            let derived = match key.trim() {
+                "error" => format!("status = 'error' and coalesce(nullif(status_message, ''), 'true') = {value}"),
+                "otel.scope.name" => format!("scope_name = {value}"),
+                "otel.scope.version" => format!("scope_version = {value}"),
+                _ => "false".to_owned(),
+            };
+            format!("(attributes[{name}] = {value} or resource_attributes[{name}] = {value} or ({derived}))")
+        }
         None => {
             let name = literal(term);
             let error = if term == "error" { " or status = 'error'" } else { "" };

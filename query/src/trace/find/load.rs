@@ -18,7 +18,7 @@ pub(super) const IDS_AT_ONCE: usize = 1_000;
 const PAGE_MIN: usize = 100;
 
 /// The source whose spans arrive in halves, which are joined for all readers.
-const IN_HALVES: &str = "milo";
+pub(super) const IN_HALVES: &str = "milo";
 
 /// Makes one span of what Milo's client and server each reported of a call.
 pub(super) fn join_halves(trace: &mut Trace) {

@@ -10,11 +10,13 @@ mod search;
 mod services;
 mod sql;
 mod summary;
+mod tags;
 
 pub use load::Found;
 pub use outline::{OUTLINE_MAX, Outline};
 pub use red::{Point, Red, RedQuery, Series, span_weight};
 pub use search::{Order, Search};
+pub(crate) use services::shown_service;
 pub use services::{Dependency, Operation};
 pub(crate) use sql::{literal, within};
 pub use summary::{ServiceCount, Summary};

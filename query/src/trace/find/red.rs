@@ -74,7 +74,7 @@ impl RedQuery {
         let list = |names: &[String]| names.iter().map(|name| sql::literal(name)).collect::<Vec<_>>().join(", ");
         let mut conditions = vec![sql::within(self.from, self.until.saturating_sub(1))];
         if !self.services.is_empty() {
-            conditions.push(format!("service in ({})", list(&self.services)));
+            conditions.push(sql::of_services(&self.services));
         }
         if !self.kinds.is_empty() {
             conditions.push(format!("kind in ({})", list(&self.kinds)));

@@ -1,5 +1,5 @@
 //! Trace search: exact over the whole range, sorted across all matches, and paginated.
-use super::{Columns, Found, Traces, sql, text};
+use super::{Columns, Found, Traces, sql, tags, text};
 use crate::error::Error;
 use crate::filter::Filter;
 use crate::trace::TraceId;
@@ -112,11 +112,11 @@ impl Search {
     /// The SQL condition that a span must match.
     pub fn condition(&self) -> String {
         let mut conditions = vec![sql::within(self.from, self.until)];
-        conditions.extend(self.service.iter().map(|service| format!("service = {}", sql::literal(service))));
+        conditions.extend(self.service.iter().map(|service| sql::of_services(&[service])));
         conditions.extend(self.operation.iter().map(|name| format!("name = {}", sql::literal(name))));
         conditions.extend(self.duration_min.map(|nanos| format!("duration_nanos >= {nanos}")));
         conditions.extend(self.duration_max.map(|nanos| format!("duration_nanos <= {nanos}")));
-        conditions.extend(self.tags.iter().map(|(key, value)| sql::tag(key, value)));
+        conditions.extend(self.tags.iter().map(|(key, value)| tags::condition(key, value)));
         conditions.extend(self.filter.iter().filter(|f| !f.is_all()).map(|filter| format!("({})", filter.to_sql())));
         conditions.extend(self.more.iter().cloned());
         sql::all(&conditions)
@@ -209,7 +209,7 @@ impl Traces {
     pub async fn search(&self, search: &Search) -> Result<(Vec<TraceId>, Option<String>), Error> {
         let (mut ranks, mut partial) = (HashMap::new(), None);
         for (from, until) in search.windows() {
-            let window = Search { from, until, ..search.clone() };
+            let window = self.across_halves(Search { from, until, ..search.clone() }).await?;
             let found = self.in_passes(1, |of_pass| window.sql(of_pass)).await?;
             for batch in &found.batches {
                 let ids = Columns(batch).texts("trace_id")?;

@@ -1,10 +1,18 @@
 //! Services, their operations and their dependencies, computed on the fly from spans.
 use super::{Columns, Traces, sql, text};
 use crate::error::Error;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Spans whose calls are counted at a time: some 150 MiB at ten spans a trace.
 const SPANS_A_PASS: usize = 12_000_000;
+
+/// Jaeger's name for the service of spans that have none.
+pub(super) const NO_SERVICE: &str = "OTLPResourceNoServiceName";
+
+/// The name that Jaeger shows for a value of the `service` column.
+pub(crate) fn shown_service(service: &str) -> &str {
+    if service.is_empty() { NO_SERVICE } else { service }
+}
 
 /// An operation of a service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,7 +42,19 @@ impl Traces {
     /// # Errors
     /// If the query fails.
     pub async fn services(&self) -> Result<Vec<String>, Error> {
-        let found = self.sql("select distinct service from spans where service != '' order by service".into()).await?;
+        let mut names = self.distinct_services().await?;
+        names.retain(|name| !name.is_empty());
+        Ok(names)
+    }
+
+    /// Sorted service names, with [`NO_SERVICE`] if a span has none.
+    pub(crate) async fn shown_services(&self) -> Result<Vec<String>, Error> {
+        let names = self.distinct_services().await?;
+        Ok(Vec::from_iter(names.iter().map(|name| shown_service(name).to_owned()).collect::<BTreeSet<_>>()))
+    }
+
+    async fn distinct_services(&self) -> Result<Vec<String>, Error> {
+        let found = self.sql("select distinct service from spans order by service".into()).await?;
         let mut names = Vec::with_capacity(found.rows());
         for batch in &found.batches {
             let texts = Columns(batch).texts("service")?;
@@ -49,7 +69,7 @@ impl Traces {
     /// If the query fails.
     pub async fn operations(&self, service: Option<&str>, kind: Option<&str>) -> Result<Vec<Operation>, Error> {
         let mut conditions: Vec<String> = Vec::new();
-        conditions.extend(service.map(|service| format!("service = {}", sql::literal(service))));
+        conditions.extend(service.map(|service| sql::of_services(&[service])));
         conditions.extend(kind.map(|kind| format!("kind = {}", sql::literal(kind))));
         let conditions = sql::all(&conditions);
         let query = format!("select distinct name, kind from spans where {conditions} order by name, kind");

@@ -1,4 +1,5 @@
 //! SQL fragments over `spans`. Values are only ever inserted as literals.
+use super::services::NO_SERVICE;
 use crate::trace::TraceId;
 use metlog_schemas::time::rfc3339;
 
@@ -40,36 +41,11 @@ pub(super) fn all(conditions: &[String]) -> String {
     if conditions.is_empty() { "true".to_owned() } else { conditions.join(" and ") }
 }
 
-/// Matches a tag as Jaeger and others do: against attributes of the span or its scope, resource, events or links,
-/// compared as text. Some keys refer to columns.
-pub(super) fn tag(key: &str, value: &str) -> String {
-    let (k, v) = (literal(key), literal(value));
-    let lower = literal(&value.to_lowercase());
-    let plain = format!(
-        "attributes[{k}] = {v} or resource_attributes[{k}] = {v} or scope_attributes[{k}] = {v} \
-         or array_has(attribute_values(events, {k}), {v}) or array_has(attribute_values(links, {k}), {v})"
-    );
-    match key {
-        "error" => match value {
-            "true" => "(status = 'error' or attributes['error'] = 'true')".to_owned(),
-            "false" => {
-                "(status != 'error' and (attributes['error'] is null or attributes['error'] != 'true'))".to_owned()
-            }
-            _ => format!("({plain})"),
-        },
-        "span.status" => match lower.as_str() {
-            "'unset'" => "status = ''".to_owned(),
-            _ => format!("status = {lower}"),
-        },
-        "span.kind" => match lower.as_str() {
-            "'unspecified'" => "kind = ''".to_owned(),
-            _ => format!("(kind = {lower} or {plain})"),
-        },
-        "scope.name" => format!("(scope_name = {v} or {plain})"),
-        "scope.version" => format!("(scope_version = {v} or {plain})"),
-        _ => match key.strip_prefix("resource.") {
-            Some(inner) => format!("(resource_attributes[{}] = {v} or {plain})", literal(inner)),
-            None => format!("({plain})"),
-        },
+/// Spans of these services, where [`NO_SERVICE`] also stands for spans without one.
+pub(super) fn of_services<S: AsRef<str>>(names: &[S]) -> String {
+    let mut names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
+    if names.contains(&NO_SERVICE) {
+        names.push("");
     }
+    format!("service in ({})", names.into_iter().map(literal).collect::<Vec<_>>().join(", "))
 }

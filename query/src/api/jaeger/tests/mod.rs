@@ -3,6 +3,7 @@ mod grpc;
 mod outage;
 mod search;
 mod shapes;
+mod tags;
 mod texts;
 
 use crate::Permissions;

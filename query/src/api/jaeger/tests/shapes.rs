@@ -118,7 +118,7 @@ async fn services_and_operations() {
     let other = Span { kind: SpanKind::Unspecified, name: "odd/name".into(), ..span(2, 1, 0, "a/b", 0, 1) };
     let server = Server::over(&[span(1, 1, 0, "a/b", 0, 1), other, span(3, 1, 0, "", 0, 1)]).await;
     let (_, services) = server.get("/api/services").await;
-    assert_eq!((&services["data"], &services["total"]), (&json!(["a/b"]), &json!(1)));
+    assert_eq!((&services["data"], &services["total"]), (&json!(["OTLPResourceNoServiceName", "a/b"]), &json!(2)));
     let (_, operations) = server.get("/api/operations?service=a/b").await;
     let expected = json!([{"name": "a/b-work", "spanKind": "server"}, {"name": "odd/name", "spanKind": ""}]);
     assert_eq!((&operations["data"], &operations["total"]), (&expected, &json!(2)));
@@ -127,7 +127,7 @@ async fn services_and_operations() {
     let (_, names) = server.get("/api/services/a%2Fb/operations").await;
     assert_eq!(names["data"], json!(["a/b-work", "odd/name"]));
     let (_, v3) = server.get("/api/v3/services").await;
-    assert_eq!(v3, json!({"services": ["a/b"]}));
+    assert_eq!(v3, json!({"services": ["OTLPResourceNoServiceName", "a/b"]}));
     let (_, v3) = server.get("/api/v3/operations?service=a/b&span_kind=server").await;
     assert_eq!(v3, json!({"operations": [{"name": "a/b-work", "spanKind": "server"}]}));
     let (_, v3) = server.get("/api/v3/operations?service=a/b").await;

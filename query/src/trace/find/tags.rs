@@ -1,0 +1,98 @@
+//! Tags as SQL conditions on `spans`.
+//!
+//! **Invariant.** A search finds every tag that Jaeger's API shows, including those that it derives from columns, from
+//! adjustments and from the other half of a span.
+use super::load::IN_HALVES;
+use super::sql::{self, literal};
+use super::{Search, Traces};
+use crate::error::Error;
+use crate::trace::halves::CLIENT;
+use std::net::Ipv4Addr;
+
+const ATTRIBUTE_COLUMNS: [&str; 5] = ["attributes", "resource_attributes", "scope_attributes", "events", "links"];
+
+/// How far apart the halves of a span may start, in nanoseconds.
+const HALVES_NANOS: u64 = 3_600 * 1_000_000_000;
+
+/// Matches a tag against attributes of the span or its scope, resource, events or links, compared as text, and against
+/// the column that its key refers to.
+pub(super) fn condition(key: &str, value: &str) -> String {
+    let mut alternatives = Vec::from_iter(derived(key, value));
+    for text in stored_forms(key, value) {
+        alternatives.extend(ATTRIBUTE_COLUMNS.map(|column| has_attribute(column, key, &text)));
+    }
+    format!("({})", alternatives.join(" or "))
+}
+
+fn has_attribute(column: &str, key: &str, value: &str) -> String {
+    format!("array_has(attribute_values({column}, {}), {})", literal(key), literal(value))
+}
+
+/// The condition for a tag that is not stored as an attribute with its key.
+fn derived(key: &str, value: &str) -> Option<String> {
+    let word = |column: &str, unset: &str| {
+        let word = value.to_lowercase();
+        format!("{column} = {}", literal(if word == unset { "" } else { &word }))
+    };
+    let text = |column: &str| format!("{column} = {}", literal(value));
+    Some(match key {
+        "error" if value == "true" => "status = 'error'".to_owned(),
+        "error" if value == "false" => "(status != 'error' and coalesce(attributes['error'], '') != 'true')".to_owned(),
+        "span.status" | "otel.status_code" => word("status", "unset"),
+        "span.kind" => word("kind", "unspecified"),
+        "otel.status_description" => text("status_message"),
+        "scope.name" | "otel.scope.name" => text("scope_name"),
+        "scope.version" | "otel.scope.version" => text("scope_version"),
+        "w3c.tracestate" => text("trace_state"),
+        "event" => format!("array_has(event_names(events), {})", literal(value)),
+        _ => has_attribute("resource_attributes", key.strip_prefix("resource.")?, value),
+    })
+}
+
+/// The texts that a value may be stored as, if it is shown like this.
+fn stored_forms(key: &str, value: &str) -> Vec<String> {
+    let mut forms = vec![value.to_owned()];
+    if let ("ip" | "peer.ipv4", Ok(address)) = (key, value.parse::<Ipv4Addr>()) {
+        forms.extend([address.to_bits().to_string(), address.to_bits().cast_signed().to_string()]);
+    }
+    // JSON libraries differ in when and how they write an exponent. An id such as `123e45` is not a number.
+    let is_scientific = value.split_once('e').is_some_and(|(digits, _)| digits.contains('.') || digits.len() <= 2);
+    if let Some(number) = value.parse::<f64>().ok().filter(|number| is_scientific && number.is_normal())
+        && !(1e-4..1e15).contains(&number.abs())
+    {
+        forms.push(crate::trace::Value::Double(number).to_text());
+    }
+    forms.dedup();
+    forms
+}
+
+impl Traces {
+    /// The search, extended to tags on the other half of a span if there are such spans. That takes a second scan, which
+    /// other searches are spared.
+    pub(super) async fn across_halves(&self, search: Search) -> Result<Search, Error> {
+        if search.tags.is_empty() {
+            return Ok(search);
+        }
+        let is_half = format!("source = '{IN_HALVES}'");
+        let probe = format!("select 1 from spans where {} and {is_half} limit 1", sql::near(search.from, search.until));
+        if self.sql(probe).await?.rows() == 0 {
+            return Ok(search);
+        }
+        let around = sql::near(search.from.saturating_sub(HALVES_NANOS), search.until.saturating_add(HALVES_NANOS));
+        let on_either_half = |(key, value): &(String, String)| {
+            let own = condition(key, value);
+            // A joined span has an error if either half has one.
+            if key == "error" && value == "false" {
+                return own;
+            }
+            let client = format!("(kind = 'client' and service = {})", literal(value));
+            let other = if key == CLIENT { format!("({client} or {own})") } else { own.clone() };
+            format!(
+                "({own} or ({is_half} and concat(trace_id, span_id) in \
+                 (select concat(trace_id, span_id) from spans where {around} and {is_half} and {other})))"
+            )
+        };
+        let more = search.tags.iter().map(on_either_half).chain(search.more.iter().cloned()).collect();
+        Ok(Search { tags: Vec::new(), more, ..search })
+    }
+}
