@@ -10,6 +10,7 @@ import math
 import os
 import sys
 import tempfile
+from collections.abc import Iterator
 
 import whisper
 from graphite_web import GraphiteWeb
@@ -91,6 +92,70 @@ alias(sumSeries(scale(web.a.cpu,2),offset(web.b.cpu,1)),"deep")|aliasByNode(sumS
 !template(stats.gauges.web.$h.cpu,h="a")|!template(scale(stats.gauges.$1.a.cpu,$2),"web",3)|!stats.gauges.app.hits;env=prod;server=a
 """
 
+# Checked over SHORT_SPANS, to keep the file small.
+MORE_TARGETS = """
+add(web.b.cpu,2.7)|add(web.a.disk,-0.5)|exp(db.b9.cpu)|exp(web.c.cpu)|sigmoid(web.c.cpu)|logit(scale(web.b.cpu,0.02))|logit(db.zero)
+pow(web.b.cpu,2)|pow(db.b9.cpu,0.5)|pow(db.zero,-1)|pow(web.a.cpu,1000)|squareRoot(web.b.cpu)|squareRoot(db.b9.cpu)
+log(web.b.cpu)|log(web.a.cpu,2)|log(web.a.cpu,'2')|log(web.a.cpu,2.5)|log(db.zero)|log(db.b9.cpu)
+round(web.b.cpu)|round(web.b.cpu,2)|round(db.a.queries,-1)|round(db.b9.cpu,0)|round(web.a.cpu,400)|round(web.a.cpu,-400)
+offsetToZero(web.b.cpu)|offsetToZero(removeAboveValue(web.a.cpu,-1))|minMax(web.b.cpu)|minMax(db.zero)|minMax(removeAboveValue(web.a.cpu,-1))
+powSeries(web.b.cpu,db.a.cpu)|powSeries(db.a.cpu,db.b9.cpu,web.c.cpu)|powSeries(web.a.disk,db.a.cpu)|powSeries(web.a.cpu)
+interpolate(web.b.cpu)|interpolate(web.b.cpu,1)|interpolate(db.a.rare,5)|interpolate(db.a.rare,4)|interpolate(web.c.cpu,inf)|interpolate(web.b.cpu,'INF')
+changed(round(web.b.cpu,-1))|changed(db.zero)|changed(web.c.cpu)|compressPeriodicGaps(db.a.rare)|compressPeriodicGaps(web.b.cpu)
+integralByInterval(web.b.cpu,"1min")|integralByInterval(web.a.disk,"-90s")|integralByInterval(web.c.cpu,"5s")
+timeSlice(web.b.cpu,"05:14_20260304","05:16_20260304")|timeSlice(web.a.disk,"1772601300","1772601100")
+stdev(web.b.cpu,4)|stdev(web.b.cpu,4,0.75)|stdev(db.b10.cpu,3)|stdev(web.c.cpu,1000000000,0)
+summarize(setXFilesFactor(web.b.cpu,0.8),"1min")|sumSeries(xFilesFactor(web.*.cpu,1))|summarize(group(setXFilesFactor(web.a.cpu,1),web.b.cpu),"1min")
+sumSeriesLists(web.*.cpu,db.*.cpu)|diffSeriesLists(web.b.cpu,web.a.disk)|multiplySeriesLists(web.[bc].cpu,db.b*.cpu)|aggregateSeriesLists(web.b.cpu,web.c.cpu,"max")|aggregateSeriesLists(web.b.cpu,web.c.cpu,"sumSeries",1)
+divideSeriesLists(web.*.cpu,db.*.cpu)|divideSeriesLists(web.a.disk,web.b.cpu)|divideSeriesLists(web.a.cpu,db.zero)
+multiplySeriesWithWildcards(*.*.cpu,3)|pct(web.[ab].cpu)|pct(web.a.cpu,50)
+weightedAverage(web.[ab].cpu,scale(web.[ab].cpu,2),3)|weightedAverage(web.*.cpu,db.*.cpu,3)|weightedAverage(web.b.cpu,db.a.cpu,3)|weightedAverage(web.b.cpu,db.a.cpu)
+reduceSeries(mapSeries(db.a.*,3),"asPercent",4,"cpu","queries")|reduce(map(web.a.*,3),"diffSeries",4,"disk","cpu")|reduce(map(web.*.cpu,3),"sumSeries",-1,"cpu")|reduce(map(web.*.cpu,3),"divideSeries",4,"none")
+averageOutsidePercentile(*.*.cpu,70)|averageOutsidePercentile(*.*.cpu,30)|averageOutsidePercentile(db.*.cpu,100)|removeBetweenPercentile(group(db.*.cpu,web.a.cpu,db.zero),90)|removeBetweenPercentile(group(db.*.cpu,web.a.cpu,db.zero),30)
+mostDeviant(*.*.cpu,2)|mostDeviant(db.*.cpu,-1)|mostDeviant(removeAboveValue(web.a.cpu,-1),1)
+removeAbovePercentile(web.b.cpu,50)|removeBelowPercentile(web.b.cpu,75.5)|removeAbovePercentile(web.a.disk,100)|removeBelowPercentile(removeAboveValue(web.a.cpu,-1),5)
+alpha(web.a.disk,0.5)|color(web.a.disk,"red")|lineWidth(web.a.disk,2)|secondYAxis(web.a.disk)|drawAsInfinite(web.a.disk)|dashed(web.a.disk)|dashed(web.a.disk,2.5)|sumSeries(secondYAxis(web.a.disk))
+stacked(web.*.cpu)|stacked(web.a.*,"one")|group(stacked(web.a.cpu,"x"),stacked(db.a.cpu),stacked(web.b.cpu,stackName="x"))|areaBetween(web.[ab].cpu)|verticalLine("05:15_20260304","deploy","blue")
+legendValue(web.b.cpu,"avg","max","count","odd")|legendValue(scale(web.a.*,1000),"last","si")|legendValue(alias(scale(web.a.disk,-1e7),"x"),"min","total","binary")|legendValue(removeAboveValue(web.a.disk,-1),"last")
+cactiStyle(web.a.*)|cactiStyle(scale(web.a.*,1000),"si")|cactiStyle(scale(web.a.disk,1e5),"binary","B")|cactiStyle(db.b9.cpu,None,"s")|cactiStyle(removeAboveValue(web.a.disk,-1))
+upper(web.a.disk)|upper(web.a.disk,0,-1,999)|lower(alias(web.a.disk,"ÄBC"))|lower(alias(web.a.disk,"ABC"),1)
+holtWintersForecast(web.b.cpu)|holtWintersForecast(web.a.*,"10min","2min")|holtWintersForecast(web.c.cpu,"0s","20s")|holtWintersConfidenceBands(web.b.cpu)|holtWintersConfidenceBands(web.a.*,1.5,"10min","2min")
+holtWintersAberration(web.a.cpu)|holtWintersAberration(web.*.cpu,1,"10min","1min")|holtWintersConfidenceArea(web.b.cpu,2,"5min","1min")
+exponentialMovingAverage(web.b.cpu,5)|exponentialMovingAverage(web.a.*,"2min")|exponentialMovingAverage(web.c.cpu,3)|exponentialMovingAverage(web.a.*,2)
+linearRegression(web.b.cpu)|linearRegression(web.a.*,"05:02_20260304","05:12_20260304")|linearRegression(db.a.rare,"05:10_20260304","05:11_20260304")
+timeStack(web.b.cpu,"2min",0,3)|timeStack(web.a.*,"+1min",1,2)|timeStack(web.a.disk,"1min")|timeStack(web.a.cpu,"1min",3,1)
+applyByNode(web.*.cpu,3,"sumSeries(%.cpu,%.cpu)","% twice")|applyByNode(db.a.*,3,"divideSeries(%.queries,%.cpu)")|applyByNode(web.a.cpu,3,"%.none")|applyByNode(web.a.cpu,-2,"scale(%.cpu,2)")
+aliasQuery(web.a.disk,"disk","cpu","cpu %d")|aliasQuery(db.b*.cpu,"(.*)","scale(\\1,1000.5)","%+09.2f%%")|aliasQuery(web.a.disk,"x","y","%.3g")|aliasQuery(web.a.disk,"x","y","%e")|aliasQuery(web.a.disk,"x","y","<%-8s>")
+useSeriesAbove(db.*.cpu,6.5,"db.b10.cpu","web.a.*")|useSeriesAbove(db.*.cpu,1000,"a","b")
+aggregateLine(web.a.*)|aggregateLine(web.b.cpu,"max",true)|aggregateLine(removeAboveValue(web.a.disk,-1),"sum",true)
+identity("t")|sumSeries(identity("t"))|time("t")|timeFunction("t",45)|sin("s")|sinFunction("s",2.5,30)
+"""
+
+# Each is called with a list that has no series.
+OF_NOTHING = """add(,1) exp() sigmoid() logit() pow(,2) squareRoot() log() round() offsetToZero() minMax() powSeries() interpolate()
+changed() compressPeriodicGaps() integralByInterval(,'1h') timeSlice(,'-1h') stdev(,3) setXFilesFactor(,1) sumSeriesLists(,x.y)
+divideSeriesLists(,x.y) weightedAverage(,x.y,1) multiplySeriesWithWildcards(,1) pct() mapSeries(,1) averageOutsidePercentile(,90)
+removeBetweenPercentile(,90) mostDeviant(,1) removeAbovePercentile(,9) color(,'red') secondYAxis() dashed() stacked() legendValue(,'avg')
+cactiStyle() upper() holtWintersForecast() holtWintersConfidenceBands() holtWintersAberration() exponentialMovingAverage(,3)
+linearRegression() timeStack() applyByNode(,1,'%') aliasQuery(,'a','b','%d') useSeriesAbove(,1,'a','b') aggregateLine()"""
+
+# graphite-web rejects these or fails on them; either way metlog must reject them.
+INVALID = """
+add(web.a.cpu)|add(web.a.cpu,"x")|pow(web.a.cpu)|log(web.a.cpu,1)|log(web.a.cpu,-2)|round(web.a.cpu,1.5)|exp(web.a.cpu,1)|sigmoid(3)
+integralByInterval(web.a.cpu,"0s")|integralByInterval(web.a.cpu,"1x")|timeSlice(web.a.cpu,"someday")|stdev(web.a.cpu)|stdev(web.a.cpu,-1)
+sumSeriesLists(web.*.cpu,db.a.cpu)|divideSeriesLists(web.a.cpu,nothing.here)|aggregateSeriesLists(web.a.cpu,db.a.cpu,"mode")|weightedAverage(web.*.cpu,db.a.cpu,3)
+reduce(map(web.*.cpu,3),"noSuch",4,"cpu")|reduce(map(web.*.cpu,3),"sumSeries",9,"cpu")|removeAbovePercentile(web.a.cpu,0)|averageOutsidePercentile(web.*.cpu,900)
+color(web.a.cpu)|areaBetween(web.*.cpu)|verticalLine("20200101","x")|legendValue(web.a.cpu)|cactiStyle(web.a.cpu,"roman")|upper(web.a.cpu,"x")
+holtWintersForecast(web.a.cpu,"1x")|holtWintersForecast(web.a.cpu,"5min","10s")|exponentialMovingAverage(web.a.cpu,-1)|linearRegression(web.a.cpu,"someday")
+timeStack(web.a.cpu,"1x")|applyByNode(web.a.cpu,3,"noSuch(%)")|aliasQuery(web.a.cpu,"cpu","none","%d")|aliasQuery(web.a.cpu,"x","y","plain")|aliasQuery(web.a.cpu,"x","y","%d %d")
+useSeriesAbove(web.a.cpu,1,"(","x")|aggregateLine(web.a.cpu,"mode")|time()|sin("s",1,"x")
+"""
+
+SHORT_SPANS = [
+    (HOUR + 780, HOUR + 1020, []),
+    (HOUR + 603, HOUR + 1207, [("maxDataPoints", "5"), ("xFilesFactor", "0.6")]),
+]
+
 # From, until, further parameters.
 SPANS = [
     (HOUR + 300, HOUR + 900, []),
@@ -99,11 +164,11 @@ SPANS = [
 ]
 
 
-def targets():
+def targets(text: str) -> Iterator[str]:
     """Each as it is asked: paths are below PREFIX unless it begins with `!`."""
     import re
 
-    for line in TARGETS.strip().splitlines():
+    for line in text.strip().splitlines():
         # A bar is no separator inside of quotes.
         for target in re.findall(r"(?:'[^']*'|\"[^\"]*\"|[^|'\"])+", line):
             if target.startswith("!"):
@@ -133,24 +198,31 @@ def main(destination):
             path = PREFIX + path
             file = web.file_of(path)
             os.makedirs(os.path.dirname(file), exist_ok=True)
-            whisper.create(file, [(step, 86400 // step)])
+            whisper.create(file, [(step, 8 * 86400 // step)])
             points = [(HOUR + at * step, value) for at, value in enumerate(values) if value is not None]
             whisper.update_many(file, points, now=NOW)
             web.tag(path)
             made.append({"path": path, "step": step, "start": HOUR, "values": values})
         renders = []
-        for number, target in enumerate(targets()):
-            spans = SPANS if number % 3 == 0 else SPANS[:2]
+        cases = [(target, SPANS if number % 3 == 0 else SPANS[:2]) for number, target in enumerate(targets(TARGETS))]
+        cases += [(target, SHORT_SPANS) for target in targets(MORE_TARGETS)]
+        cases += [(call.replace("(", "(nothing.here", 1), SHORT_SPANS[:1]) for call in OF_NOTHING.split()]
+        invalid = list(targets(INVALID))
+        cases += [(target, SHORT_SPANS[:1]) for target in invalid]
+        for target, spans in cases:
             for begin, end, more in spans:
                 parameters = [("target", target), ("from", begin), ("until", end), ("now", NOW), ("format", "json")] + more
                 status, body = web.get("/render", parameters)
-                if status == 500:
+                if target in invalid:
+                    assert status != 200, target
+                    status = 400
+                elif status == 500:
                     # A defect of graphite-web, such as a comparison with None.
                     print("500:", target)
                     continue
                 assert status in (200, 400), (status, target, body)
                 renders.append({"parameters": [[k, str(v)] for k, v in parameters], "result": body if status == 200 else None})
-                if status != 200:
+                if status != 200 and target not in invalid:
                     print("400:", target, str(body)[:200])
         import pytz
         from datetime import datetime

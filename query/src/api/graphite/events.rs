@@ -2,8 +2,11 @@
 //! `set=union`) as a token or as their type; otherwise, messages of type `event`, such as DogStatsD events.
 use super::request::{ApiError, Parameters, json};
 use super::rows::{MetricSource, list_of, quoted, text_of};
+use super::series::Series;
 use super::{Graphite, seconds_now};
+use crate::error::{Error, ErrorKind};
 use crate::permissions::Permissions;
+use crate::trace::find::Columns;
 use arrow::array::AsArray;
 use arrow::datatypes::TimestampMicrosecondType;
 use axum::extract::State;
@@ -22,6 +25,33 @@ const SECONDS_MAX: i64 = 31 * 86_400;
 
 /// The query; times in seconds since 1970 UTC.
 fn query(from: i64, until: i64, tags: &[String], is_union: bool) -> String {
+    let events = matching(from, until, tags, is_union);
+    format!("select timestamp, type, logger, payload, tokens from {events} order by timestamp desc limit {EVENTS_MAX}")
+}
+
+/// The number of events in each second from `from` to before `until`; null where there are none.
+pub(super) async fn count(rows: &dyn MetricSource, from: i64, until: i64, tags: &[String]) -> Result<Series, Error> {
+    if tags.len() > TAGS_MAX || until - from > SECONDS_MAX {
+        let message = format!("events: at most {TAGS_MAX} tags and {} days", SECONDS_MAX / 86_400);
+        return Err(Error::new(ErrorKind::Limit, message));
+    }
+    let sql = format!(
+        "select to_unixtime(timestamp) as t, count(*) as n from {} group by 1",
+        matching(from, until, tags, false)
+    );
+    let mut values = vec![None; (until - from).max(0) as usize];
+    for batch in &rows.rows(sql).await?.complete()? {
+        for (at, count) in Columns(batch).numbers("t")?.into_iter().zip(Columns(batch).doubles("n")?) {
+            if let Some(value) = usize::try_from(at - from).ok().and_then(|nth| values.get_mut(nth)) {
+                *value = count;
+            }
+        }
+    }
+    Ok(Series::new("events", (from, until, 1), values))
+}
+
+/// The table and its conditions.
+fn matching(from: i64, until: i64, tags: &[String], is_union: bool) -> String {
     let one = |tag: &String| format!("(array_has(tokens, {0}) or type = {0})", quoted(tag));
     let each: Vec<String> = tags.iter().map(one).collect();
     let condition = match each.as_slice() {
@@ -30,9 +60,8 @@ fn query(from: i64, until: i64, tags: &[String], is_union: bool) -> String {
     };
     let date = |at: i64| Hour::of(at.max(0) * SECOND).date();
     format!(
-        "select timestamp, type, logger, payload, tokens from messages where dt >= '{}' and dt <= '{}' \
-         and timestamp >= to_timestamp_micros({}) and timestamp <= to_timestamp_micros({}) and ({condition}) \
-         order by timestamp desc limit {EVENTS_MAX}",
+        "messages where dt >= '{}' and dt <= '{}' \
+         and timestamp >= to_timestamp_micros({}) and timestamp <= to_timestamp_micros({}) and ({condition})",
         date(from),
         date(until),
         from * SECOND,

@@ -38,6 +38,8 @@ pub struct Span {
     pub now: i64,
     /// How long an idle series is remembered and its zero or last gauge value is sent to Graphite.
     pub idle_after: i64,
+    /// The length of the range that determines the step, if it is not this one.
+    pub step_range: Option<i64>,
 }
 
 /// Pairs of a range length and the minimum step for ranges longer than that, in seconds; longest first.
@@ -46,7 +48,7 @@ const COARSE_STEPS: [(i64, i64); 3] = [(100 * 86_400, 3_600), (14 * 86_400, 600)
 impl Span {
     /// The minimum step in seconds, if the range is long.
     pub fn coarse_step(&self) -> Option<i64> {
-        let length = self.until - self.from;
+        let length = self.step_range.unwrap_or(self.until - self.from);
         COARSE_STEPS.iter().find(|(longer_than, _)| length > *longer_than).map(|(_, step)| *step)
     }
 

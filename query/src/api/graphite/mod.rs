@@ -10,6 +10,7 @@
 //! clients would draw, and alert on, as if it were complete.
 mod aggregate;
 mod attime;
+mod budget;
 mod evaluate;
 mod events;
 mod fetch;

@@ -1,20 +1,27 @@
 //! Formats numbers in series names as Python does, which dashboards rely on.
+use regex::Regex;
+use std::sync::LazyLock;
 
 /// Like `%g`: six digits, without trailing zeros.
 pub fn general(value: f64) -> String {
+    significant(value, 6)
+}
+
+/// Like `%.3g`, for at least one digit.
+fn significant(value: f64, digits: usize) -> String {
     if !value.is_finite() {
         return special(value);
     }
     if value == 0.0 {
         return if value.is_sign_negative() { "-0".to_owned() } else { "0".to_owned() };
     }
-    let scientific = format!("{value:.5e}");
+    let scientific = format!("{value:.0$e}", digits - 1);
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
     let exponent: i32 = exponent.parse().unwrap_or_default();
-    if !(-4..6).contains(&exponent) {
+    if !(-4..digits as i32).contains(&exponent) {
         return format!("{}e{}", trimmed(mantissa), signed(exponent));
     }
-    let decimals = (5 - exponent).max(0) as usize;
+    let decimals = (digits as i32 - 1 - exponent).max(0) as usize;
     trimmed(&format!("{value:.decimals$}")).to_owned()
 }
 
@@ -29,6 +36,43 @@ pub fn shortest(value: f64) -> String {
         return format!("{mantissa}e{}", signed(exponent.parse().unwrap_or_default()));
     }
     format!("{value:?}")
+}
+
+/// Like `%.2f`.
+pub fn fixed(value: f64, places: usize) -> String {
+    if value.is_finite() { format!("{value:.places$}") } else { special(value) }
+}
+
+/// Like `format % value`, for a format with one placeholder of type `d`, `i`, `s`, `f`, `e` or `g`.
+pub fn interpolated(format: &str, value: f64) -> Option<String> {
+    static PLACEHOLDER: LazyLock<Option<Regex>> = LazyLock::new(|| {
+        Regex::new(r"^((?:[^%]|%%)*)%([-+0]*)([0-9]{0,2})(?:\.([0-9]{1,2}))?([disfeg])((?:[^%]|%%)*)$").ok()
+    });
+    let parts = PLACEHOLDER.as_ref()?.captures(format)?;
+    let (flags, width) = (&parts[2], parts[3].parse().unwrap_or(0_usize));
+    let precision = parts.get(4).and_then(|digits| digits.as_str().parse().ok()).unwrap_or(6_usize);
+    let mut text = match &parts[5] {
+        "d" | "i" => fixed(value.trunc() + 0.0, 0),
+        "f" => fixed(value, precision),
+        "g" => significant(value, precision.max(1)),
+        "e" if value.is_finite() => {
+            let text = format!("{value:.precision$e}");
+            let (mantissa, exponent) = text.split_once('e')?;
+            format!("{mantissa}e{}", signed(exponent.parse().ok()?))
+        }
+        _ => shortest(value),
+    };
+    if flags.contains('+') && !text.starts_with('-') {
+        text.insert(0, '+');
+    }
+    let missing = width.saturating_sub(text.len());
+    let (at, padding) = match (flags.contains('-'), flags.contains('0')) {
+        (true, _) => (text.len(), " "),
+        (false, true) => (usize::from(text.starts_with(['+', '-'])), "0"),
+        (false, false) => (0, " "),
+    };
+    text.insert_str(at, &padding.repeat(missing));
+    Some([parts[1].replace("%%", "%"), text, parts[6].replace("%%", "%")].concat())
 }
 
 fn special(value: f64) -> String {
@@ -50,12 +94,22 @@ fn trimmed(text: &str) -> &str {
     if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }
 }
 
-/// Rounds to six decimal places, half to even in decimal.
-pub fn round6(value: f64) -> f64 {
-    if !value.is_finite() || value.abs() >= 1e15 {
+/// Rounds to decimal places, or to tens, hundreds and so on if they are negative; half to even in decimal.
+pub fn round(value: f64, places: i64) -> f64 {
+    if places < 0 {
+        let unit = 10_f64.powi(places.unsigned_abs().min(308) as i32);
+        return (value / unit).round_ties_even() * unit;
+    }
+    // A float has no more than 17 digits.
+    if !value.is_finite() || value.abs() * 10_f64.powi(places.min(308) as i32) >= 1e21 || value == 0.0 {
         return value;
     }
-    format!("{value:.6}").parse().unwrap_or(value)
+    format!("{value:.0$}", places.min(340) as usize).parse().unwrap_or(value)
+}
+
+/// Rounds to six decimal places.
+pub fn round6(value: f64) -> f64 {
+    round(value, 6)
 }
 
 #[cfg(test)]

@@ -60,7 +60,14 @@ impl Asked {
                 _ => return Err(ApiError::request(format!("xFilesFactor must be a number, not `{text}`"))),
             },
         };
-        let context = Context { from: from.min(until), until: from.max(until), now, zone, x_files_factor: factor };
+        let context = Context {
+            from: from.min(until),
+            until: from.max(until),
+            now,
+            zone,
+            x_files_factor: factor,
+            step_range: None,
+        };
         let targets = parameters.all("target");
         if targets.len() > TARGETS_MAX {
             return Err(ApiError::request(format!("more than {TARGETS_MAX} targets")));

@@ -102,6 +102,20 @@ pub fn merged(own: &[(String, Expression)], of_request: &[(String, String)]) -> 
     own.chain(of_request.iter().cloned()).collect()
 }
 
+/// How deeply calls are nested. Pipes nest them without recursion in the parser.
+fn nesting(expression: &Expression) -> usize {
+    match expression {
+        Expression::Call(call) => {
+            let named = call.named.iter().map(|(_, argument)| argument);
+            1 + call.arguments.iter().chain(named).map(nesting).max().unwrap_or_default()
+        }
+        Expression::Template(inner, own) => {
+            1 + own.iter().map(|(_, value)| nesting(value)).fold(nesting(inner), usize::max)
+        }
+        _ => 0,
+    }
+}
+
 struct Parser<'t> {
     text: &'t str,
     at: usize,
@@ -119,6 +133,10 @@ impl<'t> Parser<'t> {
 
     fn mistake(&self, message: &str) -> Mistake {
         Mistake { at: self.at, message: message.to_owned() }
+    }
+
+    fn too_deep(&self) -> Mistake {
+        self.mistake(&format!("calls are nested more than {DEPTH_MAX} deep"))
     }
 
     fn take(&mut self, symbol: char) -> bool {
@@ -143,7 +161,7 @@ impl<'t> Parser<'t> {
     fn piped(&mut self) -> Result<Expression, Mistake> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err(self.mistake(&format!("calls are nested more than {DEPTH_MAX} deep")));
+            return Err(self.too_deep());
         }
         let mut expression = self.single()?;
         while self.take('|') {
@@ -154,6 +172,9 @@ impl<'t> Parser<'t> {
                     expression = Expression::Call(call);
                 }
                 _ => return Err(self.mistake("expected a call after `|`")),
+            }
+            if self.depth + nesting(&expression) > DEPTH_MAX + 1 {
+                return Err(self.too_deep());
             }
         }
         self.depth -= 1;

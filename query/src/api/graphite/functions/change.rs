@@ -1,7 +1,7 @@
 //! Functions that transform each series' values independently.
 use super::super::number::{general, round6, shortest};
 use super::super::series::{Consolidation, Series};
-use super::{Args, Context, SERIES, Spec, Type, Value, needed, optional, spec};
+use super::{Args, CallError, Context, SERIES, Spec, Type, Value, needed, optional, spec};
 
 const TRANSFORM: &str = "Transform";
 
@@ -128,13 +128,13 @@ pub(super) const ALL: &[Spec] = &[
 ];
 
 /// Transforms each value, and renames the series to `function(name…)`.
-fn each(
+pub(super) fn each(
     args: &mut Args,
     behind: &str,
     function: &str,
     tag: Option<(&str, String)>,
     of: impl Fn(Option<f64>) -> Option<f64>,
-) -> Result<Vec<Series>, String> {
+) -> Result<Vec<Series>, CallError> {
     let changed = |mut series: Series| {
         // As in graphite-web, the points overwrite the values, whose count stays the same.
         let points = series.points();
@@ -150,7 +150,7 @@ fn each(
     Ok(args.series(0).into_iter().map(changed).collect())
 }
 
-fn scale_to_seconds(_: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
+fn scale_to_seconds(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let seconds = args.number(1).unwrap_or(1.0);
     let scaled = |mut series: Series| {
         let factor = seconds / series.step as f64;
@@ -164,7 +164,7 @@ fn scale_to_seconds(_: &Context, args: &mut Args) -> Result<Vec<Series>, String>
     Ok(args.series(0).into_iter().map(scaled).collect())
 }
 
-fn transform_null(_: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
+fn transform_null(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let default = args.number(1).unwrap_or_default();
     let tag = shortest(default);
     let tag = if args.value(1).is_none() { "0".to_owned() } else { tag };
@@ -188,7 +188,7 @@ fn transform_null(_: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
     Ok(args.series(0).into_iter().map(changed).collect())
 }
 
-fn keep_last(_: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
+fn keep_last(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let limit = match args.value(1) {
         Some(Value::Integer(limit)) => (*limit).max(0) as usize,
         _ => usize::MAX,
@@ -227,7 +227,7 @@ fn growth(value: Option<f64>, before: Option<f64>, max: Option<f64>, min: Option
     (grown, value)
 }
 
-fn non_negative(args: &mut Args, function: &str, of: fn(f64, i64) -> f64) -> Result<Vec<Series>, String> {
+fn non_negative(args: &mut Args, function: &str, of: fn(f64, i64) -> f64) -> Result<Vec<Series>, CallError> {
     let (max, min) = (args.number(1), args.number(2));
     let grown = |series: Series| {
         let mut before = None;
@@ -242,7 +242,7 @@ fn non_negative(args: &mut Args, function: &str, of: fn(f64, i64) -> f64) -> Res
     Ok(args.series(0).into_iter().map(grown).collect())
 }
 
-fn delay(_: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
+fn delay(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let steps = args.integer(1, 0);
     let delayed = |series: Series| {
         let count = (steps.unsigned_abs() as usize).min(series.values.len());
@@ -257,12 +257,12 @@ fn delay(_: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
     Ok(args.series(0).into_iter().map(delayed).collect())
 }
 
-fn removed(args: &mut Args, function: &str, is_removed: fn(f64, f64) -> bool) -> Result<Vec<Series>, String> {
+fn removed(args: &mut Args, function: &str, is_removed: fn(f64, f64) -> bool) -> Result<Vec<Series>, CallError> {
     let n = args.number(1).unwrap_or_default();
     each(args, &format!(", {}", general(n)), function, None, |value| value.filter(|value| !is_removed(*value, n)))
 }
 
-fn consolidated(args: &mut Args, name: &str) -> Result<Vec<Series>, String> {
+fn consolidated(args: &mut Args, name: &str) -> Result<Vec<Series>, CallError> {
     let consolidation = Consolidation::from_name(name)
         .ok_or_else(|| format!("`{name}` is not one of {}", Consolidation::NAMES.join(", ")))?;
     let by = |series: Series| {

@@ -3,10 +3,11 @@ use super::super::aggregate::{Aggregation, are_enough, percentile};
 use super::super::number::{general, shortest};
 use super::super::series::{Series, normalize, rows};
 use super::rename::{first_path, key_of};
-use super::{Args, Context, Param, SERIES, Spec, Type, Value, many, needed, optional, spec};
-use std::collections::{BTreeMap, HashMap};
+use super::{Args, CallError, Context, Param, SERIES, Spec, Type, Value, any, many, needed, optional, spec};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 const LISTS: &[Param] = &[many("seriesLists", Type::SeriesLists)];
+const PERCENT: &[Param] = &[SERIES, optional("total", Type::Any, "null"), any("nodes", Type::NodeOrTag)];
 const GROUP: &str = "Combine";
 
 pub(super) const ALL: &[Spec] = &[
@@ -30,7 +31,7 @@ pub(super) const ALL: &[Spec] = &[
         "Aggregates all series with the given function.",
         &[SERIES, needed("func", Type::Aggregation), optional("xFilesFactor", Type::Float, "null")],
         |c, a| {
-            let (name, factor) = (name_of(a, 1, "average"), a.number(2));
+            let (name, factor) = (a.shown(1, "average"), a.number(2));
             by_factor(a.series(0), &name, factor.unwrap_or(c.x_files_factor))
         },
     ),
@@ -47,7 +48,7 @@ pub(super) const ALL: &[Spec] = &[
         "Groups series by one node of the name.",
         &[SERIES, needed("nodeNum", Type::NodeOrTag), optional("callback", Type::Aggregation, "\"average\"")],
         |c, a| {
-            let callback = name_of(a, 2, "average");
+            let callback = a.shown(2, "average");
             let nodes = a.values(1).to_vec();
             group_by(c, a.series(0), &callback, |series| key_of(series, &nodes))
         },
@@ -58,7 +59,7 @@ pub(super) const ALL: &[Spec] = &[
         "Groups series by several nodes of the name.",
         &[SERIES, needed("callback", Type::Aggregation), many("nodes", Type::NodeOrTag)],
         |c, a| {
-            let (callback, nodes) = (name_of(a, 1, "average"), a.values(2).to_vec());
+            let (callback, nodes) = (a.shown(1, "average"), a.values(2).to_vec());
             group_by(c, a.series(0), &callback, |series| key_of(series, &nodes))
         },
     ),
@@ -75,7 +76,7 @@ pub(super) const ALL: &[Spec] = &[
         "Aggregates series, ignoring the given nodes of the name.",
         &[SERIES, needed("func", Type::Aggregation), many("positions", Type::Node)],
         |c, a| {
-            let name = name_of(a, 1, "sum");
+            let name = a.shown(1, "sum");
             without_nodes(c, a, &name, 2)
         },
     ),
@@ -94,6 +95,13 @@ pub(super) const ALL: &[Spec] = &[
         |c, a| without_nodes(c, a, "average", 1),
     ),
     spec(
+        "multiplySeriesWithWildcards",
+        GROUP,
+        "Multiplies series, ignoring the given nodes of the name.",
+        &[SERIES, many("position", Type::Node)],
+        |c, a| without_nodes(c, a, "multiply", 1),
+    ),
+    spec(
         "divideSeries",
         GROUP,
         "Each series divided by another one.",
@@ -104,36 +112,25 @@ pub(super) const ALL: &[Spec] = &[
         "asPercent",
         GROUP,
         "Each series as a percentage of a total: their sum, another series, or a number.",
-        &[
-            SERIES,
-            optional("total", Type::Any, "null"),
-            Param { name: "nodes", r#type: Type::NodeOrTag, default: Some("null"), is_multiple: true },
-        ],
+        PERCENT,
         as_percent,
     ),
+    spec("pct", GROUP, "Short for asPercent.", PERCENT, as_percent),
 ];
 
-fn name_of(args: &Args, place: usize, default: &str) -> String {
-    args.text(place).unwrap_or(default).to_owned()
-}
-
-fn all_by(context: &Context, args: &mut Args, name: &str) -> Result<Vec<Series>, String> {
+fn all_by(context: &Context, args: &mut Args, name: &str) -> Result<Vec<Series>, CallError> {
     by_factor(args.series(0), name, context.x_files_factor)
 }
 
 /// The distinct expressions that the series came from.
 fn expressions(series: &[Series]) -> String {
-    let mut found: Vec<&str> = Vec::new();
-    for each in series {
-        if !found.contains(&each.expression.as_str()) {
-            found.push(&each.expression);
-        }
-    }
-    found.join(",")
+    let mut seen = HashSet::new();
+    let distinct = series.iter().map(|series| series.expression.as_str()).filter(|expression| seen.insert(*expression));
+    distinct.collect::<Vec<_>>().join(",")
 }
 
 /// Combines all series into one.
-pub(super) fn by_factor(mut series: Vec<Series>, name: &str, factor: f64) -> Result<Vec<Series>, String> {
+pub(super) fn by_factor(mut series: Vec<Series>, name: &str, factor: f64) -> Result<Vec<Series>, CallError> {
     let name = name.strip_suffix("Series").unwrap_or(name);
     let aggregation = Aggregation::from_name(name).ok_or_else(|| format!("unsupported aggregation `{name}`"))?;
     let Some(times) = normalize(&mut series) else { return Ok(Vec::new()) };
@@ -147,12 +144,12 @@ pub(super) fn by_factor(mut series: Vec<Series>, name: &str, factor: f64) -> Res
     Ok(vec![Series { tags, x_files_factor: factor, ..Series::new(called, times, values) }])
 }
 
-fn multiply(context: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
+fn multiply(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let series = args.series(0);
     if series.len() == 1 { Ok(series) } else { by_factor(series, "multiply", context.x_files_factor) }
 }
 
-fn count(context: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
+fn count(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let mut series = args.series(0);
     let Some(times) = normalize(&mut series) else { return Ok(Vec::new()) };
     let called = format!("countSeries({})", expressions(&series));
@@ -160,10 +157,10 @@ fn count(context: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
     Ok(vec![Series { x_files_factor: context.x_files_factor, ..Series::new(called, times, values) }])
 }
 
-fn percentile_of(context: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
+fn percentile_of(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let (percent, is_interpolated) = (args.number(1).unwrap_or_default(), args.is_true(2));
     if percent <= 0.0 {
-        return Err("the percentile must be greater than 0".to_owned());
+        return Err("the percentile must be greater than 0".into());
     }
     let mut series = args.series(0);
     let Some(times) = normalize(&mut series) else { return Ok(Vec::new()) };
@@ -173,7 +170,7 @@ fn percentile_of(context: &Context, args: &mut Args) -> Result<Vec<Series>, Stri
 }
 
 /// Groups series by key, in order of first appearance.
-fn groups(series: Vec<Series>, key: impl Fn(&Series) -> String) -> Vec<(String, Vec<Series>)> {
+pub(super) fn groups(series: Vec<Series>, key: impl Fn(&Series) -> String) -> Vec<(String, Vec<Series>)> {
     let mut groups: Vec<(String, Vec<Series>)> = Vec::new();
     let mut places: HashMap<String, usize> = HashMap::new();
     for series in series {
@@ -192,7 +189,7 @@ fn group_by(
     series: Vec<Series>,
     callback: &str,
     key: impl Fn(&Series) -> String,
-) -> Result<Vec<Series>, String> {
+) -> Result<Vec<Series>, CallError> {
     // The callback's function name: `avg` is `averageSeries`.
     let name = match callback {
         "avg" => "average",
@@ -209,8 +206,8 @@ fn group_by(
     Ok(made)
 }
 
-fn by_tags(context: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
-    let callback = name_of(args, 1, "average");
+fn by_tags(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
+    let callback = args.shown(1, "average");
     let tags: Vec<String> = args
         .values(2)
         .iter()
@@ -241,25 +238,21 @@ fn by_tags(context: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
         .collect())
 }
 
-fn without_nodes(context: &Context, args: &mut Args, name: &str, place: usize) -> Result<Vec<Series>, String> {
-    let positions: Vec<i64> = args
-        .values(place)
-        .iter()
-        .filter_map(|value| if let Value::Integer(at) = value { Some(*at) } else { None })
-        .collect();
+fn without_nodes(context: &Context, args: &mut Args, name: &str, place: usize) -> Result<Vec<Series>, CallError> {
+    let positions = args.integers(place);
     group_by(context, args.series(0), name, |series| {
         let nodes = series.name.split('.').enumerate().filter(|(at, _)| !positions.contains(&(*at as i64)));
         nodes.map(|(_, node)| node).collect::<Vec<_>>().join(".")
     })
 }
 
-fn divided(a: Option<f64>, b: Option<f64>) -> Option<f64> {
+pub(super) fn divided(a: Option<f64>, b: Option<f64>) -> Option<f64> {
     let (a, b) = (a?, b?);
     (b != 0.0).then(|| a / b)
 }
 
 /// Two series at their common step, row by row.
-fn paired(
+pub(super) fn paired(
     a: &Series,
     b: &Series,
     name: String,
@@ -272,7 +265,7 @@ fn paired(
     Series { x_files_factor: factor, ..Series::new(name, times, values) }
 }
 
-fn divide(context: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
+fn divide(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let (dividends, divisors) = (args.series(0), args.series(1));
     let divisor = match divisors.as_slice() {
         [] => {
@@ -284,7 +277,7 @@ fn divide(context: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
             return Ok(dividends.into_iter().map(missing).collect());
         }
         [divisor] => divisor,
-        more => return Err(format!("the divisor must be exactly one series, not {}", more.len())),
+        more => return Err(format!("the divisor must be exactly one series, not {}", more.len()).into()),
     };
     let quotient = |series: &Series| {
         let name = format!("divideSeries({},{})", series.name, divisor.name);
@@ -297,7 +290,7 @@ fn percent(value: Option<f64>, total: Option<f64>) -> Option<f64> {
     divided(value, total).map(|share| share * 100.0)
 }
 
-fn as_percent(context: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
+fn as_percent(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let factor = context.x_files_factor;
     let nodes = args.values(2).to_vec();
     let total = args.value(1).cloned();
@@ -348,12 +341,13 @@ fn as_percent(context: &Context, args: &mut Args) -> Result<Vec<Series>, String>
             "the total must be a number, one series, or one per input series ({}), not {} series",
             series.len(),
             totals.len()
-        )),
+        )
+        .into()),
         Some(value) => {
             let (number, text) = match value {
                 Value::Integer(number) => (number as f64, number.to_string()),
                 Value::Float(number) => (number, shortest(number)),
-                _ => return Err("the total must be a series list or a number".to_owned()),
+                _ => return Err("the total must be a series list or a number".into()),
             };
             let length = series.first().map_or(0, |series| series.points().len());
             Ok(of_all(&series, &vec![Some(number); length], &text))
@@ -377,12 +371,12 @@ fn percent_by_nodes(
     total: Option<Value>,
     nodes: &[Value],
     factor: f64,
-) -> Result<Vec<Series>, String> {
+) -> Result<Vec<Series>, CallError> {
     let of_series = groups(series, |series| key_of(series, nodes));
     let of_totals = match total {
         None => of_series.clone(),
         Some(Value::Series(totals)) => groups(totals, |series| key_of(series, nodes)),
-        Some(_) => return Err("with nodes, the total must be a series list".to_owned()),
+        Some(_) => return Err("with nodes, the total must be a series list".into()),
     };
     let mut keys: Vec<String> = of_series.iter().map(|(key, _)| key.clone()).collect();
     keys.extend(of_totals.iter().map(|(key, _)| key.clone()).filter(|key| of_series.iter().all(|(k, _)| k != key)));

@@ -1,17 +1,29 @@
 //! Graphite's functions: one file per kind, and one registry that `/functions` lists and targets are checked against.
 //!
 //! Each is a pure function from series and arguments to series. Those that need points outside the requested range
-//! ([`Spec::again`]) declare the range they need, and receive those points.
+//! ([`Spec::again`]) declare the range they need, and receive those points. [`Spec::reads`] does the same for
+//! several ranges, other targets and events.
+mod args;
 mod change;
 mod combine;
+mod drawing;
+mod forecast;
+mod legend;
 mod make;
+mod math;
+mod outliers;
+mod pairs;
 mod rename;
 mod select;
+mod sequence;
+mod subqueries;
 mod windows;
 
+pub use args::{Args, RequestState, Value};
 pub(super) use rename::compile;
 
 use super::series::Series;
+use crate::error::{Error, ErrorKind};
 use arrow::array::timezone::Tz;
 
 /// The context available to a function besides its arguments.
@@ -27,17 +39,55 @@ pub struct Context {
     pub zone: Tz,
     /// The fraction of values that must be present.
     pub x_files_factor: f64,
+    /// The length of the range that determines the step, if it is not this one.
+    pub step_range: Option<i64>,
 }
 
-/// An argument's value.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Value {
-    Series(Vec<Series>),
-    Integer(i64),
-    Float(f64),
-    Text(String),
-    Boolean(bool),
-    None,
+impl Context {
+    /// A range that starts earlier but keeps its step, so that counts per step stay comparable.
+    fn with_history(&self, seconds: i64) -> Context {
+        let step_range = self.step_range.or(Some(self.until - self.from));
+        Context { from: self.from - seconds, step_range, ..self.clone() }
+    }
+
+    /// A new series with the request's `xFilesFactor`.
+    fn series(&self, name: String, times: (i64, i64, i64), values: Vec<Option<f64>>) -> Series {
+        Series { x_files_factor: self.x_files_factor, ..Series::new(name, times, values) }
+    }
+}
+
+/// Why a function cannot be applied to its arguments.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct CallError(String);
+
+impl From<String> for CallError {
+    fn from(message: String) -> CallError {
+        CallError(message)
+    }
+}
+
+impl From<&str> for CallError {
+    fn from(message: &str) -> CallError {
+        CallError(message.to_owned())
+    }
+}
+
+impl From<CallError> for Error {
+    fn from(error: CallError) -> Error {
+        Error::new(ErrorKind::Request, error.0)
+    }
+}
+
+/// Series that a function needs besides its arguments.
+#[derive(Debug)]
+pub enum Read {
+    /// Its first argument, over another range.
+    Range(Context),
+    /// Another target.
+    Target(String),
+    /// The number of events per second that have these tags.
+    Events(Vec<String>),
 }
 
 /// An argument type; Grafana offers an editor for each.
@@ -48,6 +98,10 @@ pub enum Type {
     SeriesLists,
     Float,
     Integer,
+    /// An integer or a float, which names show as it was given.
+    Number,
+    /// A time, in the formats of `from`.
+    Date,
     Text,
     Boolean,
     Interval,
@@ -67,7 +121,8 @@ impl Type {
         match self {
             Type::SeriesList => "seriesList",
             Type::SeriesLists => "seriesLists",
-            Type::Float => "float",
+            Type::Float | Type::Number => "float",
+            Type::Date => "date",
             Type::Integer => "integer",
             Type::Text => "string",
             Type::Boolean => "boolean",
@@ -108,13 +163,21 @@ const fn many(name: &'static str, r#type: Type) -> Param {
     Param { name, r#type, default: None, is_multiple: true }
 }
 
+/// A variadic parameter that may be empty.
+const fn any(name: &'static str, r#type: Type) -> Param {
+    Param { name, r#type, default: Some("null"), is_multiple: true }
+}
+
 const SERIES: Param = needed("seriesList", Type::SeriesList);
 
 /// A function's implementation.
-type Run = fn(&Context, &mut Args) -> Result<Vec<Series>, String>;
+type Run = fn(&Context, &mut Args) -> Result<Vec<Series>, CallError>;
 
 /// The time range for which a function needs its first argument, if not the requested one.
-type Again = fn(&Context, &Args) -> Result<Option<Context>, String>;
+type Again = fn(&Context, &Args) -> Result<Option<Context>, CallError>;
+
+/// What else a function needs to read.
+type Reads = fn(&Context, &Args) -> Result<Vec<Read>, CallError>;
 
 /// A function.
 #[derive(Clone, Copy)]
@@ -129,6 +192,8 @@ pub struct Spec {
     pub params: &'static [Param],
     /// See [`Again`].
     pub again: Option<Again>,
+    /// See [`Reads`].
+    pub reads: Option<Reads>,
     run: Run,
 }
 
@@ -139,24 +204,37 @@ const fn spec(
     params: &'static [Param],
     run: Run,
 ) -> Spec {
-    Spec { name, group, description, params, again: None, run }
+    Spec { name, group, description, params, again: None, reads: None, run }
+}
+
+const fn with_reads(spec: Spec, reads: Reads) -> Spec {
+    Spec { reads: Some(reads), ..spec }
 }
 
 const fn with_again(spec: Spec, again: Again) -> Spec {
     Spec { again: Some(again), ..spec }
 }
 
-/// A call's arguments, each at its parameter's position.
-#[derive(Debug)]
-pub struct Args {
-    values: Vec<Vec<Value>>,
-    /// What [`Spec::again`] asked for.
-    pub again: Option<Vec<Series>>,
-}
-
 /// All functions, in file order.
 pub fn all() -> impl Iterator<Item = &'static Spec> {
-    [combine::ALL, change::ALL, select::ALL, rename::ALL, windows::ALL, make::ALL].into_iter().flatten()
+    [
+        combine::ALL,
+        change::ALL,
+        select::ALL,
+        rename::ALL,
+        windows::ALL,
+        make::ALL,
+        math::ALL,
+        sequence::ALL,
+        pairs::ALL,
+        outliers::ALL,
+        forecast::ALL,
+        legend::ALL,
+        drawing::ALL,
+        subqueries::ALL,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 /// The function with this name.
@@ -169,38 +247,54 @@ impl Spec {
     ///
     /// # Errors
     /// A message if an argument is missing or has the wrong type, or there are too many.
-    pub fn bind(&self, by_place: Vec<Value>, by_name: Vec<(String, Value)>) -> Result<Args, String> {
+    pub fn bind(&self, by_place: Vec<Value>, by_name: Vec<(String, Value)>) -> Result<Args, CallError> {
         let mut values: Vec<Vec<Value>> = vec![Vec::new(); self.params.len()];
         let count = by_place.len();
         for (nth, value) in by_place.into_iter().enumerate() {
             let place = nth.min(self.params.len().saturating_sub(1));
             match self.params.get(place) {
                 Some(param) if nth == place || param.is_multiple => values[place].push(param.typed(self.name, value)?),
-                _ => return Err(format!("{} takes {} arguments, not {count}", self.name, self.params.len())),
+                _ => return Err(format!("{} takes {} arguments, not {count}", self.name, self.params.len()).into()),
             }
         }
         for (name, value) in by_name {
             let found = self.params.iter().position(|param| param.name == name);
             let place = found.ok_or_else(|| format!("{} has no parameter `{name}`", self.name))?;
             if !values[place].is_empty() {
-                return Err(format!("{}: `{name}` is given twice", self.name));
+                return Err(format!("{}: `{name}` is given twice", self.name).into());
             }
             values[place].push(self.params[place].typed(self.name, value)?);
         }
         for (param, values) in self.params.iter().zip(&values) {
             if values.is_empty() && param.default.is_none() {
-                return Err(format!("{}: `{}` is required", self.name, param.name));
+                return Err(format!("{}: `{}` is required", self.name, param.name).into());
             }
         }
-        Ok(Args { values, again: None })
+        Ok(Args::new(values))
     }
 
     /// Calls it.
     ///
     /// # Errors
     /// If its arguments are invalid.
-    pub fn call(&self, context: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
-        (self.run)(context, args).map_err(|why| format!("{}: {why}", self.name))
+    pub fn call(&self, context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
+        (self.run)(context, args).map_err(|why| self.failed(&why))
+    }
+
+    /// The name of its first parameter.
+    pub fn first_parameter(&self) -> &'static str {
+        self.params.first().map_or("", |param| param.name)
+    }
+
+    /// Adds its name to an error.
+    pub fn failed(&self, why: &CallError) -> CallError {
+        format!("{}: {why}", self.name).into()
+    }
+
+    /// True if it may pad every series to the length of the longest.
+    pub fn aligns_series(&self) -> bool {
+        (self.group == "Combine" && self.name != "group")
+            || ["transformNull", "removeBetweenPercentile"].contains(&self.name)
     }
 
     /// Its description for `/functions`.
@@ -231,7 +325,7 @@ impl Spec {
 
 impl Param {
     /// Converts a value to the parameter's type, as graphite-web does.
-    fn typed(&self, function: &str, value: Value) -> Result<Value, String> {
+    fn typed(&self, function: &str, value: Value) -> Result<Value, CallError> {
         let wrong = |value: &Value| {
             let what = match value {
                 Value::Series(_) => "series".to_owned(),
@@ -241,14 +335,20 @@ impl Param {
                 Value::Boolean(truth) => format!("{truth}"),
                 Value::None => "none".to_owned(),
             };
-            format!("{function}: `{}` must be of type {}, not {what}", self.name, self.r#type.name())
+            CallError(format!("{function}: `{}` must be of type {}, not {what}", self.name, self.r#type.name()))
         };
         let typed = match (self.r#type, value) {
             (_, Value::None) if self.default.is_some() => Value::None,
             (Type::SeriesList | Type::SeriesLists | Type::Any, Value::Series(series)) => Value::Series(series),
             (Type::Float, Value::Integer(number)) => Value::Float(number as f64),
-            (Type::Float, Value::Float(number)) => Value::Float(number),
-            (Type::Float, Value::Text(text)) => match text.trim().parse::<f64>() {
+            (Type::Float | Type::Number, Value::Float(number)) => Value::Float(number),
+            (Type::Number, Value::Integer(number)) => Value::Integer(number),
+            (Type::Number, Value::Text(text)) if text.trim().parse::<i64>().is_ok() => {
+                Value::Integer(text.trim().parse().unwrap_or_default())
+            }
+            (Type::Date, value @ (Value::Text(_) | Value::Integer(_))) => Value::Text(value.shown()),
+            (Type::IntOrInf, Value::Text(text)) if text.eq_ignore_ascii_case("inf") => Value::Float(f64::INFINITY),
+            (Type::Float | Type::Number, Value::Text(text)) => match text.trim().parse::<f64>() {
                 Ok(number) => Value::Float(number),
                 Err(_) => return Err(wrong(&Value::Text(text))),
             },
@@ -282,70 +382,6 @@ impl Param {
             (_, value) => return Err(wrong(&value)),
         };
         Ok(typed)
-    }
-}
-
-impl Args {
-    fn first(&self, place: usize) -> Option<&Value> {
-        self.values.get(place).and_then(|values| values.first()).filter(|value| **value != Value::None)
-    }
-
-    /// Takes the series at a position, concatenating multiple lists.
-    pub fn series(&mut self, place: usize) -> Vec<Series> {
-        let values = self.values.get_mut(place).map(std::mem::take).unwrap_or_default();
-        let lists = values.into_iter().filter_map(|value| match value {
-            Value::Series(series) => Some(series),
-            _ => None,
-        });
-        lists.flatten().collect()
-    }
-
-    /// Borrows the series at a position.
-    pub fn seen(&self, place: usize) -> &[Series] {
-        match self.first(place) {
-            Some(Value::Series(series)) => series,
-            _ => &[],
-        }
-    }
-
-    /// The value at a position, if any.
-    pub fn value(&self, place: usize) -> Option<&Value> {
-        self.first(place)
-    }
-
-    /// All values at a position.
-    pub fn values(&self, place: usize) -> &[Value] {
-        self.values.get(place).map_or(&[], Vec::as_slice)
-    }
-
-    /// A number, if given.
-    pub fn number(&self, place: usize) -> Option<f64> {
-        match self.first(place) {
-            Some(Value::Float(number)) => Some(*number),
-            Some(Value::Integer(number)) => Some(*number as f64),
-            _ => None,
-        }
-    }
-
-    /// An integer, or the default if omitted.
-    pub fn integer(&self, place: usize, default: i64) -> i64 {
-        match self.first(place) {
-            Some(Value::Integer(number)) => *number,
-            _ => default,
-        }
-    }
-
-    /// A string, if given.
-    pub fn text(&self, place: usize) -> Option<&str> {
-        match self.first(place) {
-            Some(Value::Text(text)) => Some(text),
-            _ => None,
-        }
-    }
-
-    /// True if it is given and true.
-    pub fn is_true(&self, place: usize) -> bool {
-        matches!(self.first(place), Some(Value::Boolean(true)))
     }
 }
 
@@ -397,7 +433,7 @@ mod tests {
             (vec![series(), text("1h"), text("mode")], vec![], "summarize: unsupported aggregation `mode`"),
             (vec![series(), text("1h")], vec![("x".into(), text("y"))], "summarize has no parameter `x`"),
         ] {
-            assert_eq!(spec.bind(by_place, by_name).map(drop), Err(why.to_owned()));
+            assert_eq!(spec.bind(by_place, by_name).map(drop), Err(why.into()));
         }
     }
 }

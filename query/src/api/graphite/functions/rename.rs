@@ -2,11 +2,13 @@
 use super::super::series::Series;
 use super::super::target::{self, Expression};
 use super::combine::path_of;
-use super::{Args, Context, SERIES, Spec, Type, Value, many, needed, optional, spec};
+use super::{Args, CallError, Context, SERIES, Spec, Type, Value, many, needed, optional, spec};
 use regex::{Regex, RegexBuilder};
 
 /// Memory limit for a compiled pattern, in bytes.
 const REGEX_BYTES_MAX: usize = 1 << 20;
+/// Maximum bytes by which one call may lengthen a name.
+pub(super) const GROWTH_BYTES_MAX: usize = 1_024;
 
 pub(super) const ALL: &[Spec] = &[
     spec("alias", "Alias", "Renames the series.", &[SERIES, needed("newName", Type::Text)], |_, a| {
@@ -19,13 +21,11 @@ pub(super) const ALL: &[Spec] = &[
         "Replaces matches of a regular expression in the names; \\1 is the first group.",
         &[SERIES, needed("search", Type::Text), needed("replace", Type::Text)],
         |_, a| {
-            let (regex, replacement) =
-                (compile(a.text(1).unwrap_or_default())?, replacement(a.text(2).unwrap_or_default()));
-            let sub = |series: Series| {
-                let name = regex.replace_all(&series.name, replacement.as_str()).into_owned();
-                Series { name, ..series }
-            };
-            Ok(a.series(0).into_iter().map(sub).collect())
+            let substitution = Substitution::new(&a.shown(1, ""), &a.shown(2, ""))?;
+            a.series(0)
+                .into_iter()
+                .map(|series| Ok(Series { name: substitution.apply(&series.name)?, ..series }))
+                .collect()
         },
     ),
     spec(
@@ -66,6 +66,35 @@ pub(in super::super) fn compile(pattern: &str) -> Result<Regex, String> {
     built.map_err(|error| format!("invalid regular expression `{pattern}`: {}", error.to_string().replace('\n', " ")))
 }
 
+/// A regular expression and what replaces its matches.
+pub(super) struct Substitution(Regex, String);
+
+impl Substitution {
+    pub(super) fn new(pattern: &str, python_replacement: &str) -> Result<Substitution, CallError> {
+        Ok(Substitution(compile(pattern)?, replacement(python_replacement)))
+    }
+
+    /// Replaces all matches, unless the name grows too much: nested calls would multiply its length.
+    pub(super) fn apply(&self, name: &str) -> Result<String, CallError> {
+        let too_long = || CallError::from(format!("a name grows by more than {GROWTH_BYTES_MAX} bytes"));
+        let (mut result, mut end) = (String::new(), 0);
+        let groups = self.1.matches('$').count();
+        for captures in self.0.captures_iter(name) {
+            let Some(found) = captures.get(0) else { continue };
+            if groups * found.len() > target::TARGET_BYTES_MAX {
+                return Err(too_long());
+            }
+            result.push_str(&name[end..found.start()]);
+            captures.expand(&self.1, &mut result);
+            end = found.end();
+            if result.len() > end + GROWTH_BYTES_MAX {
+                return Err(too_long());
+            }
+        }
+        Ok(result + &name[end..])
+    }
+}
+
 /// Converts `\1` to `${1}`.
 fn replacement(text: &str) -> String {
     let (mut made, mut rest) = (String::new(), text);
@@ -97,7 +126,7 @@ fn replacement(text: &str) -> String {
     made + rest
 }
 
-fn by_nodes(_: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
+fn by_nodes(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let nodes = args.values(1).to_vec();
     let named = |series: Series| Series { name: key_of(&series, &nodes), ..series };
     Ok(args.series(0).into_iter().map(named).collect())
@@ -133,7 +162,7 @@ pub(super) fn first_path(name: &str) -> Option<String> {
 }
 
 /// A list index, counted from the end if negative.
-fn place(at: i64, length: usize) -> usize {
+pub(super) fn place(at: i64, length: usize) -> usize {
     let at = if at < 0 { length as i64 + at } else { at };
     at.clamp(0, length as i64) as usize
 }

@@ -3,13 +3,13 @@ use super::super::aggregate::{Aggregation, are_enough, percentile};
 use super::super::number::{general, shortest};
 use super::super::series::Series;
 use super::rename::compile;
-use super::{Args, Context, Param, SERIES, Spec, Type, needed, optional, spec};
+use super::{Args, CallError, Context, Param, SERIES, Spec, Type, needed, optional, spec};
 use std::cmp::Ordering;
 
-const FILTER: &str = "Filter Series";
+pub(super) const FILTER: &str = "Filter Series";
 const SORT: &str = "Sorting";
-const N: &[Param] = &[SERIES, needed("n", Type::Float)];
-const COUNT: &[Param] = &[SERIES, needed("n", Type::Integer)];
+pub(super) const N: &[Param] = &[SERIES, needed("n", Type::Float)];
+pub(super) const COUNT: &[Param] = &[SERIES, needed("n", Type::Integer)];
 
 pub(super) const ALL: &[Spec] = &[
     spec("currentAbove", FILTER, "Series whose last value is above a number.", N, |_, a| filter(a, "last", ">")),
@@ -78,7 +78,7 @@ pub(super) const ALL: &[Spec] = &[
     spec("nPercentile", "Calculate", "A line at a percentile of each series.", N, |_, a| {
         let n = a.number(1).unwrap_or_default();
         if n == 0.0 {
-            return Err("the percentile must be greater than 0".to_owned());
+            return Err("the percentile must be greater than 0".into());
         }
         let line = |series: Series| {
             let value = percentile(&series.points(), n, false)?;
@@ -124,7 +124,7 @@ const PATTERN: &[Param] = &[SERIES, needed("pattern", Type::Text)];
 const RANKED: &[Param] =
     &[SERIES, optional("n", Type::Integer, "1"), optional("func", Type::Aggregation, "\"average\"")];
 
-fn filter(args: &mut Args, aggregation: &str, operator: &str) -> Result<Vec<Series>, String> {
+fn filter(args: &mut Args, aggregation: &str, operator: &str) -> Result<Vec<Series>, CallError> {
     let n = args.number(1).unwrap_or_default();
     kept(args.series(0), aggregation, operator, n)
 }
@@ -133,7 +133,7 @@ fn aggregate_of(series: &Series, name: &str) -> Option<f64> {
     Aggregation::from_name(name).and_then(|aggregation| aggregation.of(&series.points()))
 }
 
-fn kept(series: Vec<Series>, aggregation: &str, operator: &str, n: f64) -> Result<Vec<Series>, String> {
+fn kept(series: Vec<Series>, aggregation: &str, operator: &str, n: f64) -> Result<Vec<Series>, CallError> {
     let holds: fn(f64, f64) -> bool = match operator {
         "=" => |a, b| a == b,
         "!=" => |a, b| a != b,
@@ -141,19 +141,19 @@ fn kept(series: Vec<Series>, aggregation: &str, operator: &str, n: f64) -> Resul
         ">=" => |a, b| a >= b,
         "<" => |a, b| a < b,
         "<=" => |a, b| a <= b,
-        other => return Err(format!("unsupported operator `{other}`; available: = != > >= < <=")),
+        other => return Err(format!("unsupported operator `{other}`; available: = != > >= < <=").into()),
     };
     let is_kept = |series: &Series| aggregate_of(series, aggregation).is_some_and(|value| holds(value, n));
     Ok(series.into_iter().filter(is_kept).collect())
 }
 
-fn first(mut series: Vec<Series>, count: i64) -> Vec<Series> {
+pub(super) fn first(mut series: Vec<Series>, count: i64) -> Vec<Series> {
     let length = series.len() as i64;
     series.truncate((if count < 0 { length + count } else { count }).clamp(0, length) as usize);
     series
 }
 
-fn sorted(series: Vec<Series>, aggregation: &str, is_reverse: bool) -> Vec<Series> {
+pub(super) fn sorted(series: Vec<Series>, aggregation: &str, is_reverse: bool) -> Vec<Series> {
     let key = |series: Series| (aggregate_of(&series, aggregation).unwrap_or(f64::NEG_INFINITY), series);
     let mut keyed: Vec<(f64, Series)> = series.into_iter().map(key).collect();
     keyed.sort_by(|(a, _), (b, _)| {
@@ -163,17 +163,17 @@ fn sorted(series: Vec<Series>, aggregation: &str, is_reverse: bool) -> Vec<Serie
     keyed.into_iter().map(|(_, series)| series).collect()
 }
 
-fn ranked(args: &mut Args, aggregation: &str, is_highest: bool) -> Result<Vec<Series>, String> {
+fn ranked(args: &mut Args, aggregation: &str, is_highest: bool) -> Result<Vec<Series>, CallError> {
     let count = args.integer(1, 1);
     Ok(first(sorted(args.series(0), aggregation, is_highest), count))
 }
 
-fn ranked_by(args: &mut Args, is_highest: bool) -> Result<Vec<Series>, String> {
+fn ranked_by(args: &mut Args, is_highest: bool) -> Result<Vec<Series>, CallError> {
     let name = args.text(2).unwrap_or("average").to_owned();
     ranked(args, &name, is_highest)
 }
 
-fn grep(args: &mut Args, is_kept: bool) -> Result<Vec<Series>, String> {
+fn grep(args: &mut Args, is_kept: bool) -> Result<Vec<Series>, CallError> {
     let regex = compile(args.text(1).unwrap_or_default())?;
     Ok(args.series(0).into_iter().filter(|series| regex.is_match(&series.name) == is_kept).collect())
 }
@@ -195,7 +195,7 @@ fn natural(name: &str) -> String {
     if digits.is_empty() { made } else { format!("{made}{digits:0>10}") }
 }
 
-fn by_name(_: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
+fn by_name(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let (is_natural, is_reverse) = (args.is_true(1), args.is_true(2));
     let key = |series: &Series| if is_natural { natural(&series.name) } else { series.name.clone() };
     let mut series = args.series(0);

@@ -1,8 +1,9 @@
 //! Functions over time: intervals, moving windows, shifts.
 use super::super::aggregate::{Aggregation, is_enough};
 use super::super::attime::{Unit, localize, parse_offset, unit_of};
+use super::super::fetch::POINTS_MAX;
 use super::super::series::Series;
-use super::{Args, Context, Param, SERIES, Spec, Type, Value, needed, optional, spec, with_again};
+use super::{Args, CallError, Context, Param, SERIES, Spec, Type, Value, needed, optional, spec, with_again};
 use chrono::{Datelike, NaiveTime, TimeZone, Timelike, Utc};
 
 const TRANSFORM: &str = "Transform";
@@ -10,8 +11,8 @@ const CALCULATE: &str = "Calculate";
 const MOVING: &[Param] =
     &[SERIES, needed("windowSize", Type::IntOrInterval), optional("xFilesFactor", Type::Float, "null")];
 
-/// Maximum number of points in a result.
-const POINTS_MAX: i64 = 1_000_000;
+/// Maximum values that the moving windows of a call visit: points times window length.
+const WINDOW_VALUES_MAX: i64 = 4_000_000_000;
 
 pub(super) const ALL: &[Spec] = &[
     spec(
@@ -115,13 +116,13 @@ const fn moving(name: &'static str, description: &'static str, run: super::Run) 
 }
 
 /// The interval at position 1, in seconds.
-fn interval(args: &Args) -> Result<i64, String> {
+fn interval(args: &Args) -> Result<i64, CallError> {
     let seconds = parse_offset(args.text(1).unwrap_or_default())?;
-    if seconds > 0 { Ok(seconds) } else { Err("the interval must be greater than zero".to_owned()) }
+    if seconds > 0 { Ok(seconds) } else { Err("the interval must be greater than zero".into()) }
 }
 
 /// One value for each interval from `start` on, and where the last one ends.
-fn summarized(
+pub(super) fn summarized(
     series: &Series,
     of: impl Fn(&[Option<f64>]) -> Option<f64>,
     interval: i64,
@@ -152,18 +153,18 @@ fn summarized(
     (values, at)
 }
 
-fn aggregation(args: &Args, place: usize) -> Result<(String, Aggregation), String> {
+fn aggregation(args: &Args, place: usize) -> Result<(String, Aggregation), CallError> {
     let name = args.text(place).unwrap_or("sum").to_owned();
     let found = Aggregation::from_name(&name).ok_or_else(|| format!("unsupported aggregation `{name}`"))?;
     Ok((name, found))
 }
 
-fn bounded(series: &[Series], interval: i64) -> Result<(), String> {
-    let most = series.iter().map(|series| (series.end - series.start) / interval).max().unwrap_or_default();
-    if most > POINTS_MAX { Err(format!("more than {POINTS_MAX} intervals")) } else { Ok(()) }
+fn bounded(series: &[Series], interval: i64) -> Result<(), CallError> {
+    let total: i64 = series.iter().map(|series| (series.end - series.start) / interval).sum();
+    if total > POINTS_MAX { Err(format!("more than {POINTS_MAX} intervals").into()) } else { Ok(()) }
 }
 
-fn summarize(_: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
+fn summarize(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let (seconds, (name, aggregation), is_from) = (interval(args)?, aggregation(args, 2)?, args.is_true(3));
     let text = args.text(1).unwrap_or_default().to_owned();
     let series = args.series(0);
@@ -185,7 +186,7 @@ fn summarize(_: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
     Ok(series.into_iter().map(summed).collect())
 }
 
-fn smart_summarize(_: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
+fn smart_summarize(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let (seconds, (name, aggregation)) = (interval(args)?, aggregation(args, 2)?);
     let text = args.text(1).unwrap_or_default().to_owned();
     let series = args.again.take().unwrap_or_else(|| args.series(0));
@@ -200,7 +201,7 @@ fn smart_summarize(_: &Context, args: &mut Args) -> Result<Vec<Series>, String> 
 }
 
 /// The start of the time unit that contains the request's start.
-fn aligned(context: &Context, unit: Unit, word: &str) -> Result<i64, String> {
+fn aligned(context: &Context, unit: Unit, word: &str) -> Result<i64, CallError> {
     let begin = Utc.timestamp_opt(context.from, 0).single().ok_or("out of range")?;
     let local = begin.with_timezone(&context.zone).naive_local();
     let date = local.date();
@@ -218,10 +219,10 @@ fn aligned(context: &Context, unit: Unit, word: &str) -> Result<i64, String> {
         Unit::Minute => date.and_hms_opt(local.hour(), local.minute(), 0),
         Unit::Second => date.and_hms_opt(local.hour(), local.minute(), local.second()),
     };
-    found.map(|local| localize(local, context.zone).timestamp()).ok_or_else(|| "out of range".to_owned())
+    found.map(|local| localize(local, context.zone).timestamp()).ok_or_else(|| "out of range".into())
 }
 
-fn hitcount(_: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
+fn hitcount(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let (seconds, is_aligned) = (interval(args)?, args.is_true(2));
     let text = args.text(1).unwrap_or_default().to_owned();
     let mut series = args.again.take().unwrap_or_else(|| args.series(0));
@@ -274,19 +275,19 @@ fn hits(series: &Series, start: i64, interval: i64, count: usize) -> Vec<Option<
 }
 
 /// Seconds of history before the requested range that a moving window needs.
-fn preview(args: &Args) -> Result<i64, String> {
+pub(super) fn preview(args: &Args) -> Result<i64, CallError> {
     let seconds = match args.value(1) {
         Some(Value::Text(text)) => parse_offset(text)?.abs(),
         Some(Value::Integer(points)) => {
             let step = args.seen(0).iter().map(|series| series.step).max().unwrap_or_default();
-            step.checked_mul(points.abs()).ok_or("the window is too long")?
+            step.checked_mul(points.saturating_abs()).ok_or("the window is too long")?
         }
         _ => 0,
     };
-    if seconds > 366 * 86_400 { Err("the window is longer than a year".to_owned()) } else { Ok(seconds) }
+    if seconds > 366 * 86_400 { Err("the window is longer than a year".into()) } else { Ok(seconds) }
 }
 
-fn before(context: &Context, args: &Args) -> Result<Option<Context>, String> {
+fn before(context: &Context, args: &Args) -> Result<Option<Context>, CallError> {
     let from = context.from - preview(args)?;
     Ok((!args.seen(0).is_empty()).then(|| Context { from, ..context.clone() }))
 }
@@ -296,7 +297,7 @@ fn capitalized(name: &str) -> String {
     characters.next().map_or_else(String::new, |first| first.to_uppercase().collect::<String>() + characters.as_str())
 }
 
-fn moved(_: &Context, args: &mut Args, name: &str, factor_at: usize) -> Result<Vec<Series>, String> {
+fn moved(_: &Context, args: &mut Args, name: &str, factor_at: usize) -> Result<Vec<Series>, CallError> {
     let Some(again) = args.again.take() else { return Ok(Vec::new()) };
     let (seconds, factor) = (preview(args)?, args.number(factor_at));
     let aggregation = Aggregation::from_name(name).ok_or_else(|| format!("unsupported aggregation `{name}`"))?;
@@ -306,6 +307,13 @@ fn moved(_: &Context, args: &mut Args, name: &str, factor_at: usize) -> Result<V
         Some(Value::Text(text)) => (None, format!("\"{text}\"")),
         _ => (None, String::new()),
     };
+    let visits = |series: &Series| {
+        let (count, length) = (series.values.len() as i64, size.unwrap_or(seconds / series.step).max(0));
+        (count - length).max(0) * length
+    };
+    if again.iter().map(visits).sum::<i64>() > WINDOW_VALUES_MAX {
+        return Err("the window is too long for this many points; summarize them first".into());
+    }
     let window = |series: Series| {
         let length = size.unwrap_or(seconds / series.step).max(0) as usize;
         let factor = factor.unwrap_or(series.x_files_factor);
@@ -325,12 +333,12 @@ fn moved(_: &Context, args: &mut Args, name: &str, factor_at: usize) -> Result<V
 }
 
 /// An unsigned shift goes into the past.
-fn shift(args: &Args) -> String {
-    let text = args.text(1).unwrap_or_default();
+pub(super) fn shift(args: &Args) -> String {
+    let text = args.text(1).unwrap_or("1d");
     if text.starts_with(|c: char| c.is_ascii_digit()) { format!("-{text}") } else { text.to_owned() }
 }
 
-fn time_shift(_: &Context, args: &mut Args) -> Result<Vec<Series>, String> {
+fn time_shift(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let (shift, does_reset) = (shift(args), args.value(2).is_none() || args.is_true(2));
     let shifted = args.again.take().unwrap_or_default();
     let Some(original) = args.seen(0).first() else { return Ok(Vec::new()) };

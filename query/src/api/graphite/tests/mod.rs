@@ -1,6 +1,7 @@
 //! Tests the API on fixture rows, and functions against graphite-web's results for the same series (`vectors.json`,
 //! written by `tests/graphite/graphite_vectors.py`).
 mod api;
+mod functions;
 mod points;
 mod vectors;
 

@@ -4,7 +4,7 @@ use super::*;
 use arrow::array::timezone::Tz;
 use std::str::FromStr;
 
-fn vectors() -> Value {
+pub(super) fn vectors() -> Value {
     serde_json::from_str(include_str!("../vectors.json")).unwrap()
 }
 
@@ -80,7 +80,7 @@ async fn renders_as_graphite_web() {
             wrong.push(format!("{parameters:?}\n  ours {}\n  not  {}", end(&found), end(&each["result"].to_string())));
         }
     }
-    assert!(count > 400 && wrong.is_empty(), "{} of {count} differ:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(count > 800 && wrong.is_empty(), "{} of {count} differ:\n{}", wrong.len(), wrong.join("\n"));
 }
 
 /// Strips what only one implementation returns.
