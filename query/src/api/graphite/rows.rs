@@ -6,6 +6,7 @@ use crate::worker::{Pool, Query};
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, StringArray};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+pub use metlog_schemas::sql::string as quoted;
 use std::sync::Arc;
 
 /// Runs SQL for one reader.
@@ -66,9 +67,4 @@ impl Texts {
         let texts = values.as_string_opt::<i32>().map(|texts| texts.iter().flatten().map(str::to_owned).collect());
         texts.unwrap_or_default()
     }
-}
-
-/// An SQL string literal.
-pub fn quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
 }

@@ -1,12 +1,8 @@
 //! SQL fragments over `spans`. Values are only ever inserted as literals.
 use super::services::NO_SERVICE;
 use crate::trace::TraceId;
+pub(crate) use metlog_schemas::sql::string as literal;
 use metlog_schemas::time::rfc3339;
-
-/// Quotes a string as a literal: quotes are doubled, and no other character is special.
-pub(crate) fn literal(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
-}
 
 /// Spans that start within an inclusive range, in nanoseconds. `timestamp` prunes the scan, and the exact column
 /// decides what matches.
