@@ -75,7 +75,7 @@ fn other_runtimes(inside: &Path, binary: &Path) -> Result<(), String> {
     if modules.join("@oven/bun-linux-x64/bin/bun").exists() {
         run(Command::new("env").arg("--chdir").arg(modules.join("bun")).args(["node", "install.js"]))?;
     }
-    let tests = ["client", "ledger", "spans", "vectors"].map(|name| format!("./test/{name}.test.js"));
+    let tests = ["client", "ledger", "shutdown", "spans", "vectors"].map(|name| format!("./test/{name}.test.js"));
     let programs = modules.join(".bin");
     for (name, arguments) in [
         ("bun", &["test", "--timeout", "60000"][..]),

@@ -98,6 +98,7 @@ pub const STAGES: &[Stage] = &[
     ci("rust", Source, &[], |_| run(&mut cargo_test(&["--no-fail-fast"]))),
     full("toy", Source, &[], |_| toy()),
     full("crates", Source, &[], |_| packages::check()),
+    full("targets", Source, &[], |_| packages::check_targets()),
 
     ci("kills", First, &[PYTHON], |it| run(&mut it.script(PYTHON, "tests/pipeline/kills.py"))),
     ci("alerts", First, &[PYTHON], |it| run(&mut it.script(PYTHON, "tests/query/alerts.py"))),

@@ -1,7 +1,8 @@
-//! Checks that the user-facing packages can be published, and that their documentation has no broken links.
+//! Checks of the crates that applications link: they can be published, their documentation builds, and they are portable.
 use crate::command::run;
 use crate::paths::target;
 use crate::workspace::cargo;
+use std::process::Command;
 
 /// The published packages, in publication order.
 const PACKAGES: [&str; 2] = ["metlog-wire", "metlog"];
@@ -21,4 +22,13 @@ pub fn check() -> crate::Outcome {
     packaged?;
     let mut doc = cargo(&[&["doc", "--locked", "--all-features", "--no-deps"][..], &named].concat());
     run(doc.env("RUSTDOCFLAGS", "-D warnings"))
+}
+
+/// Lints the client for the other systems that applications run on. This needs their standard library, but no linker.
+pub fn check_targets() -> crate::Outcome {
+    ["x86_64-pc-windows-gnu", "aarch64-apple-darwin"].into_iter().try_for_each(|target| {
+        run(Command::new("rustup").args(["target", "add", target]))?;
+        let mut clippy = cargo(&["clippy", "--locked", "--package", "metlog", "--lib", "--all-features"]);
+        run(clippy.args(["--target", target, "--", "-D", "warnings"]))
+    })
 }
