@@ -1,4 +1,4 @@
-//! Replaces small files so that a kill or a power cut leaves the old content or the new one.
+//! Replaces files so that a kill or a power cut leaves the old content or the new one.
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
@@ -8,10 +8,15 @@ use std::path::Path;
 /// # Errors
 /// On a disk error. Either the old file or the complete new one remains, never a partial one.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace_with(path, |file| file.write_all(bytes))
+}
+
+/// Like [`replace`], with content that `write` produces piece by piece.
+pub fn replace_with(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let unfinished = path.with_extension("new");
     let written = (|| {
         let mut file = File::create(&unfinished)?;
-        file.write_all(bytes)?;
+        write(&mut file)?;
         file.sync_data()?;
         fs::rename(&unfinished, path)?;
         File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()

@@ -111,6 +111,6 @@ pub fn decode_segment(description: &str, bytes: &[u8]) -> Result<TableMap<Vec<Re
     let state = replay::state_in(segment)
         .or_else(|| state_file::decode(state))
         .ok_or_else(|| in_arrow(io::Error::new(io::ErrorKind::InvalidData, "the state of a segment cannot be read")))?;
-    replay::replay(segment, state, sealed, &mut kept).map_err(in_arrow)?;
+    replay::replay(io::Cursor::new(segment), state, sealed, &mut kept).map_err(in_arrow)?;
     Ok(kept.rows)
 }

@@ -11,6 +11,7 @@ pub mod begin;
 pub(crate) mod cold;
 pub(crate) mod dump;
 pub(crate) mod ordered;
+pub(crate) mod reader;
 pub(crate) mod receipts;
 pub mod record;
 pub(crate) mod replay;

@@ -83,8 +83,41 @@ impl Framing {
         bytes.iter().zip(&self.magic).all(|(byte, magic)| byte == magic)
     }
 
+    /// The first bytes of every record.
+    pub(super) fn magic(&self) -> [u8; 4] {
+        self.magic
+    }
+
+    /// Starts checking the record whose header these bytes begin with; `None` if they cannot be a header.
+    pub(super) fn check(&self, bytes: &[u8]) -> Option<Check> {
+        let header = bytes.first_chunk::<HEADER_BYTES>().filter(|header| header[..4] == self.magic)?;
+        let expected = u32::from_le_bytes([header[8], header[9], header[10], header[11]]);
+        Some(Check { record_bytes: length_of(header)?, expected, crc: self.crc(header) })
+    }
+
     fn crc(&self, record: &[u8]) -> u32 {
         crc32c::crc32c_append(crc32c::crc32c_append(self.seed, &record[4..8]), &record[CHECKED_FROM..])
+    }
+}
+
+/// The check of a record whose header has been read.
+#[derive(Debug)]
+pub(super) struct Check {
+    /// The size that the header declares, including itself.
+    pub record_bytes: usize,
+    expected: u32,
+    crc: u32,
+}
+
+impl Check {
+    /// Adds the next piece of the payload.
+    pub fn add(&mut self, piece: &[u8]) {
+        self.crc = crc32c::crc32c_append(self.crc, piece);
+    }
+
+    /// True if the payload is complete and unchanged.
+    pub fn is_intact(&self) -> bool {
+        self.crc == self.expected
     }
 }
 
@@ -217,20 +250,14 @@ pub fn length_of(header: &[u8]) -> Option<usize> {
 }
 
 fn whole(framing: Framing, bytes: &[u8]) -> Option<(Record<'_>, usize)> {
-    let header = bytes.first_chunk::<HEADER_BYTES>()?;
-    if header[..4] != framing.magic {
-        return None;
-    }
-    let record = bytes.get(..length_of(header)?)?;
-    let crc = u32::from_le_bytes([header[8], header[9], header[10], header[11]]);
-    if framing.crc(record) != crc {
-        return None;
-    }
-    Some((fields(record)?, record.len()))
+    let mut check = framing.check(bytes)?;
+    let record = bytes.get(..check.record_bytes)?;
+    check.add(&record[HEADER_BYTES..]);
+    check.is_intact().then_some((fields(record)?, record.len()))
 }
 
 /// A record's fields; assumes that the bytes are a valid record.
-fn fields(record: &[u8]) -> Option<Record<'_>> {
+pub(super) fn fields(record: &[u8]) -> Option<Record<'_>> {
     let (header, payload) = record.split_first_chunk::<HEADER_BYTES>()?;
     Some(Record { code: header[12], received_at: i64::from_le_bytes(*header[16..].first_chunk()?), payload })
 }

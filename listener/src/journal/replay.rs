@@ -2,7 +2,8 @@
 use crate::aggregate::{Aggregator, Closer, Closing};
 use crate::journal::begin::Begin;
 use crate::journal::ordered::{self, Ordered};
-use crate::journal::record::{Framing, HEADER_BYTES, Read, Record, code, length_of, read};
+use crate::journal::reader::{Entry, Reader};
+use crate::journal::record::{Framing, Record, code};
 use crate::journal::state_file::{self, StateAt};
 use crate::journal::{self, v01};
 use crate::ledger::Totals;
@@ -12,8 +13,8 @@ use metlog_schemas::format::{self, Decoded, Scratch};
 use metlog_schemas::table::{Table, TableMap, metrics_rows};
 use metlog_schemas::window::Window;
 use serde::{Deserialize, Serialize};
-use std::fs::{self, File};
-use std::io::{self, Read as _};
+use std::fs::File;
+use std::io::{self, Read, Seek};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -21,8 +22,6 @@ use std::sync::Arc;
 /// Rows are cut into batches of about this many, or of this many bytes of text.
 const ROWS_PER_BATCH: usize = 32 * 1024;
 const BYTES_PER_BATCH: usize = 16 << 20;
-/// Maximum bytes read from a file to find its first record.
-const BEGIN_BYTES_MAX: u64 = 1 << 30;
 
 /// Where a segment ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,11 +95,13 @@ pub struct Replayed {
     /// Rows, plus values in closed windows.
     pub facts: u64,
     /// Byte ranges of corrupt records, from the start of the file.
-    pub corrupt: Vec<Range<usize>>,
+    pub corrupt: Vec<Range<u64>>,
     /// Byte ranges of records from a newer program.
-    pub unknown: Vec<Range<usize>>,
-    /// The offset of a torn final record, if any.
-    pub torn_at: Option<usize>,
+    pub unknown: Vec<Range<u64>>,
+    /// The byte range of a torn final record, if any.
+    pub torn: Option<Range<u64>>,
+    /// Intact records after the first.
+    pub records: u64,
     /// When its last record was received.
     pub last_received_at: i64,
 }
@@ -135,29 +136,19 @@ impl Replayed {
 /// # Errors
 /// If the file cannot be read.
 pub fn head(path: &Path) -> io::Result<Option<Head>> {
-    let mut file = File::open(path)?;
-    let mut bytes = Vec::new();
-    (&mut file).take(16).read_to_end(&mut bytes)?;
-    let Some((_, start)) = Framing::of(&bytes) else { return Ok(None) };
-    file.by_ref().take((start + HEADER_BYTES - bytes.len()) as u64).read_to_end(&mut bytes)?;
-    let length = bytes.get(start..).and_then(length_of).unwrap_or_default() as u64;
-    let rest = (start as u64 + length).saturating_sub(bytes.len() as u64);
-    file.take(rest.min(BEGIN_BYTES_MAX)).read_to_end(&mut bytes)?;
-    Ok(first_record(&bytes).map(|(head, ..)| head))
+    Ok(start(File::open(path)?)?.map(|(head, _)| head))
 }
 
-/// A segment's head, its framing, and the offset after the head.
-fn first_record(segment: &[u8]) -> Option<(Head, Framing, usize)> {
-    let (framing, start) = Framing::of(segment)?;
-    let Read::Record(Record { code, payload, received_at }, length) = read(framing, &segment[start..])? else {
-        return None;
+/// A segment's head, and a reader of the records after it; `None` if the head cannot be decoded.
+fn start<R: Read + Seek>(segment: R) -> io::Result<Option<(Head, Reader<R>)>> {
+    let Some(mut reader) = Reader::new(segment)? else { return Ok(None) };
+    let Some((_, Entry::Record(Record { code, payload, received_at }, _))) = reader.next()? else { return Ok(None) };
+    let decoded = match code {
+        code::BEGIN => Begin::decode(payload).map(|begin| (begin, None)),
+        code::CHECKPOINT => v01::checkpoint(payload).map(|(begin, state)| (begin, Some(Box::new(state)))),
+        _ => None,
     };
-    let (begin, state) = match code {
-        code::BEGIN => (Begin::decode(payload)?, None),
-        code::CHECKPOINT => v01::checkpoint(payload).map(|(begin, state)| (begin, Some(Box::new(state))))?,
-        _ => return None,
-    };
-    Some((Head { begin, state, begun_at: received_at }, framing, start + length))
+    Ok(decoded.map(|(begin, state)| (Head { begin, state, begun_at: received_at }, reader)))
 }
 
 /// A segment's start state: from its first record, from its state file, or by replaying the previous segment. `None` if
@@ -186,8 +177,8 @@ pub fn state_at(folder: &Path, segment: u64) -> io::Result<Option<StateAt>> {
     };
     while from < segment {
         let next = self::head(&journal::path(folder, from + 1))?.map(|head| head.begin.sealed());
-        let bytes = fs::read(journal::path(folder, from))?;
-        state = replay(&bytes, state, next, &mut Discard)?.state();
+        let file = File::open(journal::path(folder, from))?;
+        state = replay(file, state, next, &mut Discard)?.state();
         from += 1;
     }
     Ok(Some(state))
@@ -222,7 +213,7 @@ pub fn segment_from(
     keep: &mut dyn Collector,
 ) -> io::Result<Replayed> {
     let path = journal::path(folder, number);
-    let bytes = fs::read(&path)?;
+    let file = File::open(&path)?;
     // Between two checks, the state may be written and the previous segment removed.
     let state = match state_at(folder, number)? {
         None => state_file::read(folder, number),
@@ -236,39 +227,28 @@ pub fn segment_from(
             return Err(io::Error::new(io::ErrorKind::InvalidData, lost));
         }
     };
-    replay(&bytes, state, sealed, keep)
+    replay(file, state, sealed, keep)
         .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
 }
 
 /// The state in a segment's first record, if version 0.1 wrote it.
 pub fn state_in(segment: &[u8]) -> Option<StateAt> {
-    first_record(segment)?.0.state.map(|state| *state)
-}
-
-/// Counts a segment's intact records.
-pub fn count_records(bytes: &[u8]) -> u64 {
-    let Some((framing, mut at)) = Framing::of(bytes) else { return 0 };
-    let mut count = 0;
-    while let Some(found) = read(framing, &bytes[at..]) {
-        at += match found {
-            Read::Record(_, length) => {
-                count += 1;
-                length
-            }
-            Read::Corrupt(region) => region.len(),
-            Read::Torn(length) => length,
-        };
-    }
-    count
+    start(io::Cursor::new(segment)).ok()??.0.state.map(|state| *state)
 }
 
 /// Replays a whole segment from its start state.
 ///
 /// # Errors
 /// If it is not a segment, its first record cannot be read, or Arrow refuses the rows.
-pub fn replay(bytes: &[u8], state: StateAt, sealed: Option<Sealed>, keep: &mut dyn Collector) -> io::Result<Replayed> {
+pub fn replay(
+    segment: impl Read + Seek,
+    state: StateAt,
+    sealed: Option<Sealed>,
+    keep: &mut dyn Collector,
+) -> io::Result<Replayed> {
     let bad = "not a journal segment of this version, or its beginning is corrupt";
-    let (head, framing, start) = first_record(bytes).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, bad))?;
+    let (head, mut reader) = start(segment)?.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, bad))?;
+    let framing = reader.framing();
     let Begin { context, totals, window_end, window_serial, .. } = head.begin;
     let now = if window_end > 0 { window_end - 1 } else { head.begun_at };
     let (mut aggregator, closer) =
@@ -280,24 +260,15 @@ pub fn replay(bytes: &[u8], state: StateAt, sealed: Option<Sealed>, keep: &mut d
     let ordered = Ordered { senders: state.senders, aggregator, context, is_v1: framing.is_v1() };
     let (corrupt, unknown) = (Vec::new(), Vec::new());
     let last_received_at = head.begun_at;
-    let replayed = Replayed { ordered, closer, totals, facts: 0, corrupt, unknown, torn_at: None, last_received_at };
+    let replayed =
+        Replayed { ordered, closer, totals, facts: 0, corrupt, unknown, torn: None, records: 0, last_received_at };
     let mut reading = Reading::new(replayed, framing, keep);
-    let mut at = start;
-    while let Some(found) = read(framing, &bytes[at..]) {
-        at += match found {
-            Read::Record(record, length) => {
-                reading.record(&record, at..at + length)?;
-                length
-            }
-            Read::Corrupt(region) => {
-                reading.replayed.corrupt.push(at..at + region.len());
-                region.len()
-            }
-            Read::Torn(length) => {
-                reading.replayed.torn_at = Some(at);
-                length
-            }
-        };
+    while let Some((place, entry)) = reader.next()? {
+        match entry {
+            Entry::Record(record, _) => reading.record(&record, place)?,
+            Entry::Corrupt => reading.replayed.corrupt.push(place),
+            Entry::Torn => reading.replayed.torn = Some(place),
+        }
     }
     reading.finish(sealed)
 }
@@ -321,7 +292,8 @@ impl<'k> Reading<'k> {
         Reading { replayed, framing, scratch, decoded: Decoded::default(), counted: Totals::default(), keep }
     }
 
-    fn record(&mut self, record: &Record<'_>, place: Range<usize>) -> io::Result<()> {
+    fn record(&mut self, record: &Record<'_>, place: Range<u64>) -> io::Result<()> {
+        self.replayed.records += 1;
         match record.code {
             code::BEGIN | code::CHECKPOINT => return Ok(()),
             code::TALLY => self.counted.add(&v01::tally(record.payload).unwrap_or_default()),

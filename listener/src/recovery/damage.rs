@@ -2,11 +2,12 @@
 use crate::config::Config;
 use crate::journal;
 use crate::journal::begin::{Begin, Context};
-use crate::journal::record::{Builder, Framing, code};
+use crate::journal::reader::Reader;
+use crate::journal::record::{Builder, code};
 use crate::journal::segment::Segments;
 use crate::ledger::{Receipts, Totals};
-use std::fs;
-use std::io;
+use std::fs::File;
+use std::io::{self, Write};
 use std::ops::Range;
 
 /// Damage found in the journal; all of it is counted, and none of it prevents start-up.
@@ -57,26 +58,29 @@ pub fn reconcile(totals: &mut Totals, open_values: u64, healed: u64, segments: &
     totals.received += uncounted;
 }
 
-/// Keeps bytes of a segment that are not a record, for an operator; `metlog decode` reads them as a segment.
+/// Keeps bytes of a segment that are not a record, for an operator; `metlog decode` reads them as a segment. `at`
+/// distinguishes the files of one segment.
 ///
 /// # Errors
 /// On a disk error.
-pub fn keep_region(config: &Config, number: u64, at: usize, framing: Framing, region: &[u8]) -> io::Result<()> {
-    let path = config.data.join("set_aside").join(format!("{}.{at}", journal::file_name(number)));
-    fs::write(path, [&framing.head()[..], region].concat())
+pub fn keep_region(
+    config: &Config,
+    number: u64,
+    segment: &mut Reader<File>,
+    region: Range<u64>,
+    at: u64,
+) -> io::Result<()> {
+    let path = config.data.join("set_aside").join(format!("{}.{}", journal::file_name(number), at));
+    let mut file = File::create(path)?;
+    file.write_all(&segment.framing().head())?;
+    segment.read_range(region, |piece| file.write_all(piece))
 }
 
 /// Keeps records from a newer program in a separate segment, which that program's `metlog recover` can offer again.
 ///
 /// # Errors
 /// On a disk error.
-pub fn keep_unknown(
-    config: &Config,
-    number: u64,
-    framing: Framing,
-    segment: &[u8],
-    places: &[Range<usize>],
-) -> io::Result<()> {
+pub fn keep_unknown(config: &Config, number: u64, segment: &mut Reader<File>, places: &[Range<u64>]) -> io::Result<()> {
     if places.is_empty() {
         return Ok(());
     }
@@ -89,9 +93,6 @@ pub fn keep_unknown(
         window_serial: 0,
         receipts: Receipts::default(),
     };
-    let mut bytes = framing.head();
-    bytes.extend_from_slice(Builder::of(code::BEGIN, &begin.encode()).finish(framing, 0));
-    places.iter().for_each(|place| bytes.extend_from_slice(&segment[place.clone()]));
     let path = config.data.join("set_aside").join(format!("{}.newer", journal::file_name(number)));
     tracing::error!(
         "{} records of {} were written by a newer version of metlog: they are kept in {}",
@@ -99,5 +100,8 @@ pub fn keep_unknown(
         journal::file_name(number),
         path.display()
     );
-    fs::write(path, bytes)
+    let (mut file, framing) = (File::create(path)?, segment.framing());
+    file.write_all(&framing.head())?;
+    file.write_all(Builder::of(code::BEGIN, &begin.encode()).finish(framing, 0))?;
+    places.iter().try_for_each(|place| segment.read_range(place.clone(), |piece| file.write_all(piece)))
 }

@@ -10,11 +10,13 @@ pub use damage::Damage;
 pub use redeliver::{Redelivered, redeliver, redeliver_all};
 
 use crate::aggregate::{Aggregator, Closer};
+use crate::atomic_file;
 use crate::config::Config;
 use crate::journal::begin::{Begin, Context};
 use crate::journal::ordered::Ordered;
+use crate::journal::reader::{Entry, Reader};
 use crate::journal::receipts::{self, write_receipts};
-use crate::journal::record::{Framing, Read, length_of, read};
+use crate::journal::record::length_of;
 use crate::journal::replay::{self, Head, MissingState, Replayed, Sealed};
 use crate::journal::reserve::Reserve;
 use crate::journal::segment::{Bounded, Content, Segment, Segments};
@@ -23,7 +25,7 @@ use crate::journal::{self, Journal, Spare};
 use crate::ledger::{Receipts, Totals};
 use std::collections::VecDeque;
 use std::fs::{self, File, TryLockError};
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 /// Locks the data folder for as long as the returned file is open.
@@ -242,16 +244,24 @@ fn on_disk(
 
 /// True for a file with no intact record, whose first record was torn while being written.
 fn is_unused(path: &Path) -> io::Result<bool> {
-    let bytes = fs::read(path)?;
-    if bytes.len() < 16 {
+    if path.metadata()?.len() < 16 {
         return Ok(true);
     }
-    let Some((framing, start)) = Framing::of(&bytes).filter(|(framing, _)| !framing.is_v1()) else { return Ok(false) };
-    let rest = &bytes[start..];
+    let Some(mut reader) = Reader::open(path)?.filter(|reader| !reader.framing().is_v1()) else { return Ok(false) };
+    let rest = match reader.next()? {
+        None => return Ok(true),
+        Some((rest, Entry::Torn)) => rest,
+        Some(_) => return Ok(false),
+    };
     // The write was torn, or a power cut left zeros in its place. Anything else once held data.
-    let is_cut = length_of(rest).is_none_or(|length| rest.len() < length) && framing.begins(rest);
-    let is_alone = !matches!(read(framing, rest), Some(Read::Record(..) | Read::Corrupt(_)));
-    Ok(is_alone && (is_cut || rest.iter().all(|byte| *byte == 0)))
+    let (framing, mut is_cut, mut is_zero) = (reader.framing(), None, true);
+    reader.read_range(rest.clone(), |piece| {
+        let is_short = |length: usize| rest.end - rest.start < length as u64;
+        is_cut.get_or_insert_with(|| framing.begins(piece) && length_of(piece).is_none_or(is_short));
+        is_zero = is_zero && piece.iter().all(|byte| *byte == 0);
+        Ok(())
+    })?;
+    Ok(is_cut == Some(true) || is_zero)
 }
 
 /// A segment with a successor: its counts are the difference between their starting counts.
@@ -279,15 +289,9 @@ fn heal(
     before: Option<&OnDisk>,
 ) -> io::Result<Option<OnDisk>> {
     let folder = config.data.join("journal");
-    let bytes = fs::read(path)?;
     // A header that cannot be read hides the salt, so no record can be found.
-    let Some((framing, start)) = Framing::of(&bytes) else { return Ok(None) };
-    let first = match read(framing, &bytes[start..]) {
-        Some(Read::Corrupt(region)) => region.len(),
-        Some(Read::Record(_, length)) => length,
-        Some(Read::Torn(length)) => length,
-        None => return Ok(None),
-    };
+    let Some(mut reader) = Reader::open(path)? else { return Ok(None) };
+    let Some((first, _)) = reader.next()? else { return Ok(None) };
     let on_disk = state_file::read(&folder, number);
     let (made, totals) = match before {
         Some(before) => {
@@ -306,9 +310,8 @@ fn heal(
     };
     // The state is in a separate file, and may be intact.
     let state = on_disk.unwrap_or(made);
-    let rest = &bytes[start + first..];
-    let begun_at = match read(framing, rest) {
-        Some(Read::Record(record, _)) => record.received_at,
+    let begun_at = match reader.next()? {
+        Some((_, Entry::Record(record, _))) => record.received_at,
         _ => crate::clock::wall(),
     };
     let begin = Begin {
@@ -321,13 +324,16 @@ fn heal(
         receipts: receipts.clone(),
     };
     tracing::error!("the first record of {} cannot be read; it is set aside and rebuilt", path.display());
-    damage::keep_region(config, number, 0, framing, &bytes[start..start + first])?;
+    damage::keep_region(config, number, &mut reader, first.clone(), 0)?;
     let mut builder = journal::record::Builder::of(journal::record::code::BEGIN, &begin.encode());
-    let healed = [&framing.head()[..], builder.finish(framing, begun_at), rest].concat();
     let state_bytes = state_file::write(&folder, number, &state)?;
-    journal::replace(path, &healed)?;
+    atomic_file::replace_with(path, |file| {
+        file.write_all(&reader.framing().head())?;
+        file.write_all(builder.finish(reader.framing(), begun_at))?;
+        reader.read_range(first.end..u64::MAX, |piece| file.write_all(piece))
+    })?;
     let head = Head { begin, state: None, begun_at };
-    let bytes = healed.len() as u64 + state_bytes;
+    let bytes = path.metadata()?.len() + state_bytes;
     Ok(Some(OnDisk { number, bytes, path: path.to_owned(), head, healed: true, has_state: true }))
 }
 
@@ -340,24 +346,22 @@ fn newest(
     now: i64,
     damage: &mut Damage,
 ) -> io::Result<(Segment, Last)> {
-    let OnDisk { number, path, has_state, bytes, .. } = found;
+    let OnDisk { number, path, has_state, mut bytes, .. } = found;
     if !has_state && replay::state_at(folder, number)?.is_none() {
         tracing::error!("the start state of {} is lost: series and senders start afresh", path.display());
     }
     let mut kept = Bounded { content: Content::empty(), bytes_max: config.memory_bytes };
     let mut replayed = replay::segment_from(folder, number, None, MissingState::StartEmpty, &mut kept)?;
-    let file = fs::read(&path)?;
-    let framing = Framing::of(&file).map_or(Framing::V1, |(framing, _)| framing);
+    let mut reader = Reader::open(&path)?.ok_or(io::ErrorKind::InvalidData)?;
     for region in &replayed.corrupt {
-        damage::keep_region(config, number, region.start, framing, &file[region.clone()])?;
+        damage::keep_region(config, number, &mut reader, region.clone(), region.start)?;
     }
-    damage::keep_unknown(config, number, framing, &file, &replayed.unknown)?;
-    let torn = replayed.torn_at.map_or(0, |at| file.len() - at);
-    if let Some(at) = replayed.torn_at {
-        File::options().write(true).open(&path)?.set_len(at as u64)?;
+    damage::keep_unknown(config, number, &mut reader, &replayed.unknown)?;
+    if let Some(torn) = &replayed.torn {
+        File::options().write(true).open(&path)?.set_len(torn.start)?;
+        bytes -= torn.end - torn.start;
         damage.torn_tails += 1;
     }
-    drop(file);
     // What is counted from here on must not be lost to a power cut.
     File::open(&path)?.sync_all()?;
     // No value arrived after its last record, so the window open at that point is over. If a sink already has the
@@ -375,6 +379,5 @@ fn newest(
         by_start: true,
     });
     kept.content.facts = facts;
-    let bytes = bytes - torn as u64;
     Ok((Segment { content: kept.content, sealed, bytes, has_state, ..Segment::new(number, path) }, last))
 }

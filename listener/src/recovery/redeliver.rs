@@ -189,8 +189,8 @@ async fn newer(
     store: &mut dyn Sink,
     receipts: &mut Receipts,
 ) -> io::Result<Redelivered> {
-    let (bytes, mut found) = (fs::read(file)?, replay::Collected::default());
-    let replayed = match replay::replay(&bytes, Default::default(), None, &mut found) {
+    let (segment, mut found) = (fs::File::open(file)?, replay::Collected::default());
+    let replayed = match replay::replay(segment, Default::default(), None, &mut found) {
         Ok(mut replayed) if replayed.unknown.is_empty() => {
             let end = replayed.ordered.aggregator.window_end();
             replayed.close_window(end, &mut found)?;
@@ -207,7 +207,7 @@ async fn newer(
     if let Err(error) = store.write(&batch).await {
         return Ok(left(error));
     }
-    let records = replay::count_records(&bytes).saturating_sub(1);
+    let records = replayed.records;
     let key = format!("{}.newer", journal::file_name(number));
     if receipts.recovered.insert(key, replayed.facts).is_none() {
         receipts.recovered_records += records;
