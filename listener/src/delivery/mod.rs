@@ -15,6 +15,9 @@ use std::time::Duration;
 /// Initial and maximum backoff after a failure; it doubles each time.
 const WAIT_MIN: Duration = Duration::from_millis(100);
 const WAIT_MAX: Duration = Duration::from_secs(30);
+/// Delay before the next attempt while `set_aside` has no room.
+const NO_ROOM_WAIT: Duration = Duration::from_secs(5);
+const NO_ROOM: &str = "set_aside has used up its half of journal.budget, so delivery waits until there is room";
 
 /// Held while a segment's note is read and replaced.
 static NOTING: Mutex<()> = Mutex::new(());
@@ -57,6 +60,7 @@ pub async fn deliver(outbox: Arc<Outbox>, mut sink: Box<dyn Sink>, states: SinkS
                 changed = progress.changed() => if changed.is_err() { return },
                 () = probe.due() => (),
             },
+            Err(error) if error.kind() == std::io::ErrorKind::QuotaExceeded => pause(sink.name(), &states, error).await,
             Err(error) => {
                 tracing::error!("{}: {error}", sink.name());
                 tokio::time::sleep(Duration::from_secs(1)).await;
@@ -88,7 +92,13 @@ async fn segment(outbox: &Arc<Outbox>, sink: &mut dyn Sink, states: &SinkStates)
         set_aside(outbox, number, sink.name(), messages, &format!("{} refused it: {error}", sink.name()))?;
     }
     let name = sink.name();
+    let has_own_files = written.as_ref().is_ok_and(|receipt| receipt.set_aside > 0) && sink.role() == Role::Copy;
     blocking(outbox, move |outbox| outbox.acknowledge(name, number, written.is_err(), unreadable)).await?;
+    // Such a sink sets messages aside by itself, and would go on doing so with the next segment.
+    while has_own_files && !blocking(outbox, |outbox| Ok(outbox.quota.has_room(0))).await? {
+        pause(name, states, NO_ROOM).await;
+    }
+    crate::lock(states).entry(name).or_default().failing.take_if(|why| why == NO_ROOM);
     Ok(true)
 }
 
@@ -140,6 +150,24 @@ async fn pass_over(
     Ok(true)
 }
 
+/// Fails if a segment that is not in `set_aside` yet does not fit there.
+fn require_room(outbox: &Outbox, number: u64, why: &str) -> std::io::Result<()> {
+    let is_there = Note::read(&outbox.config().data.join("set_aside"), number).is_some();
+    if is_there || outbox.quota.has_room(outbox.bytes(number)) {
+        return Ok(());
+    }
+    let stays = format!("{NO_ROOM}; segment {number} stays in the journal: {why}");
+    Err(std::io::Error::new(std::io::ErrorKind::QuotaExceeded, stays))
+}
+
+/// Reports why a sink gets nothing for now, and waits.
+async fn pause(sink: &'static str, states: &SinkStates, why: impl ToString) {
+    let why = why.to_string();
+    tracing::error!("{sink}: {why}");
+    crate::lock(states).entry(sink).or_default().failing = Some(why);
+    tokio::time::sleep(NO_ROOM_WAIT).await;
+}
+
 /// Retries a batch until the sink has it; an error means a permanent refusal.
 async fn write(sink: &mut dyn Sink, batch: &Batch, states: &SinkStates) -> Result<Receipt, SinkError> {
     let mut wait = WAIT_MIN;
@@ -177,8 +205,10 @@ fn note(states: &SinkStates, name: &'static str, result: &Result<Receipt, SinkEr
     }
 }
 
-/// Keeps an undeliverable segment where an operator can find it, even on a full disk.
+/// Keeps an undeliverable segment where an operator can find it, even on a full disk. If `set_aside` has no room for
+/// it, that is an error, and it stays in the journal.
 fn set_aside(outbox: &Outbox, number: u64, sink: &str, messages: u64, why: &str) -> std::io::Result<()> {
+    require_room(outbox, number, why)?;
     let Some(sealed) = outbox.sealed(number) else { return Ok(()) };
     let folder = outbox.config().data.join("set_aside");
     tracing::error!(

@@ -265,6 +265,16 @@ impl Journal {
         self.unsynced.push(file);
     }
 
+    /// The size above which appends are refused.
+    pub(crate) fn budget_bytes(&self) -> u64 {
+        self.config.budget_bytes
+    }
+
+    /// Changes that size, as other files take or return a part of the budget.
+    pub(crate) fn set_budget_bytes(&mut self, bytes: u64) {
+        self.config.budget_bytes = bytes;
+    }
+
     /// Accounts for a new state file of this size.
     pub fn added(&mut self, bytes: u64) {
         self.other_bytes += bytes;

@@ -1,10 +1,34 @@
-//! The `set_aside` directory: segments that a sink did not get, each with a note that says why.
+//! The `set_aside` directory: segments that a sink did not get, each with a note that says why, and its size.
 use super::replay::{self, Sealed};
 use super::state_file;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+
+/// What the directory holds, including the subdirectories of sinks.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Usage {
+    pub files: u64,
+    pub bytes: u64,
+}
+
+impl Usage {
+    /// Measures a directory. Operators may delete files at any time, so what cannot be read is skipped.
+    pub fn measure(folder: &Path) -> Usage {
+        let mut usage = Usage::default();
+        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+            let found = match entry.metadata() {
+                Ok(metadata) if metadata.is_dir() => Usage::measure(&entry.path()),
+                Ok(metadata) => Usage { files: 1, bytes: metadata.len() },
+                Err(_) => continue,
+            };
+            usage.files += found.files;
+            usage.bytes += found.bytes;
+        }
+        usage
+    }
+}
 
 /// Metadata for a segment that was set aside, kept in a file next to it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

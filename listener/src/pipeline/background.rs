@@ -139,6 +139,7 @@ impl Background {
 
     /// Writes files, or waits briefly if none are pending.
     pub fn write(&self) {
+        self.outbox.quota.measure_if_due();
         match self.write_once() {
             Ok(true) => (),
             Ok(false) => self.files.rest(REST),

@@ -12,6 +12,7 @@
 //! | [`Writer`] | the journal's files and their space |
 //! | [`Syncer`] | what is on disk for sure |
 //! | [`Counters`] | what was received, rejected and dropped |
+//! | [`SetAsideQuota`](quota::SetAsideQuota) | the share of the budget for what is set aside |
 //! | [`Outbox`] | segments until every sink has them |
 //! | [`Background`] | work beside intake: rows of closed windows, state files, the next segment's file |
 //! | [`Active`] | the gate, and what is still changing: the workers' rows, the senders, the open window |
@@ -27,6 +28,7 @@ mod ingest;
 mod lock;
 mod memory;
 mod outbox;
+mod quota;
 mod rejects;
 mod seal;
 mod snapshot;

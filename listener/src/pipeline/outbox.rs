@@ -1,6 +1,7 @@
 //! What the pipeline gives the sinks (whole sealed segments, and windows as they close), and what happens to a
 //! delivered segment.
 use super::lock::{Rank, Ranked};
+use super::quota::SetAsideQuota;
 use super::writer::Writer;
 use crate::config::Config;
 use crate::journal::receipts::write_receipts;
@@ -30,6 +31,7 @@ pub struct Outbox {
     config: Arc<Config>,
     writer: Arc<Writer>,
     pub(super) segments: Ranked<Segments>,
+    pub quota: SetAsideQuota,
     acknowledging: Ranked<()>,
     progress: watch::Sender<()>,
     /// Shared by the disk work of deliveries, which outlives an aborted task; a stop takes it to wait for that work.
@@ -39,6 +41,7 @@ pub struct Outbox {
 impl Outbox {
     pub(super) fn new(config: Arc<Config>, segments: Segments, writer: Arc<Writer>) -> Outbox {
         Outbox {
+            quota: SetAsideQuota::new(&config, writer.clone()),
             config,
             writer,
             segments: Ranked::new(Rank::Segments, segments),
@@ -139,6 +142,10 @@ impl Outbox {
     /// # Errors
     /// If the receipt cannot be written; the sink will then get the segment again.
     pub fn acknowledge(&self, sink: &str, number: u64, set_aside: bool, unreadable: u64) -> io::Result<()> {
+        if set_aside || unreadable > 0 {
+            // So that health reports it no later than the ledger does.
+            self.quota.measure();
+        }
         // Concurrent acknowledgements from two sinks must not overwrite each other's receipts.
         let acknowledging = self.acknowledging.lock();
         let mut segments = self.segments.lock();
@@ -180,6 +187,11 @@ impl Outbox {
     /// Where a sealed segment ends.
     pub fn sealed(&self, number: u64) -> Option<Sealed> {
         self.segments.lock().get(number)?.sealed
+    }
+
+    /// The size of a sealed segment's files.
+    pub fn bytes(&self, number: u64) -> u64 {
+        self.segments.lock().get(number).map_or(0, |segment| segment.bytes)
     }
 
     /// True for the sink whose receipt makes a message *stored*.

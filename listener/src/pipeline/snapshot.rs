@@ -53,7 +53,8 @@ impl Pipeline {
     pub fn problems(&self) -> Vec<String> {
         let failures = [&self.memory.failure, &self.writer.failure, &self.background.failure, &self.syncer.failure];
         let failures = failures.into_iter().filter_map(Failure::problem);
-        failures.chain(self.counters.kernel_problem()).chain(self.memory.recent_refusals()).collect()
+        let others = [self.counters.kernel_problem(), self.memory.recent_refusals(), self.outbox.quota.problem()];
+        failures.chain(others.into_iter().flatten()).collect()
     }
 
     /// True if messages were lost recently: refused by the disk or dropped by the kernel.

@@ -18,7 +18,6 @@ pub struct Writer {
     pub(super) failure: Failure,
     /// The `journal` directory.
     pub(super) folder: PathBuf,
-    budget_bytes: u64,
 }
 
 impl Writer {
@@ -30,13 +29,17 @@ impl Writer {
                 "messages are being dropped: the journal cannot be written or its budget is exhausted",
             ),
             folder: config.data.join("journal"),
-            budget_bytes: config.journal.budget_bytes,
         }
     }
 
     /// The size of all segments and states.
     pub fn total_bytes(&self) -> u64 {
         self.journal.lock().total_bytes()
+    }
+
+    /// The journal's budget, less what is set aside.
+    pub fn budget_bytes(&self) -> u64 {
+        self.journal.lock().budget_bytes()
     }
 
     /// True while the disk or its budget refuses writes.
@@ -46,11 +49,13 @@ impl Writer {
 
     /// True if the journal has no room for another large batch.
     pub(super) fn is_full(&self) -> bool {
-        self.total_bytes() + FULL_MARGIN_BYTES > self.budget_bytes
+        let journal = self.journal.lock();
+        journal.total_bytes() + FULL_MARGIN_BYTES > journal.budget_bytes()
     }
 
     /// True if the journal uses more than one `nth` of its budget.
     pub(super) fn uses_more_than(&self, nth: u64) -> bool {
-        self.total_bytes() > self.budget_bytes / nth
+        let journal = self.journal.lock();
+        journal.total_bytes() > journal.budget_bytes() / nth
     }
 }

@@ -34,7 +34,7 @@ pub struct SinkRow {
 pub struct JournalRow {
     /// Its size.
     pub bytes: u64,
-    /// The size limit, above which messages are dropped.
+    /// The size limit, above which messages are dropped: the budget, less what is set aside.
     pub budget_bytes: u64,
     /// Number of files.
     pub segments: u64,
@@ -66,7 +66,7 @@ impl Listener {
     /// The journal.
     pub fn journal(&self) -> JournalRow {
         let pipeline = &self.inner.pipeline;
-        let budget_bytes = pipeline.config.journal.budget_bytes;
+        let budget_bytes = pipeline.writer.budget_bytes();
         JournalRow { bytes: pipeline.writer.total_bytes(), budget_bytes, segments: pipeline.outbox.segment_count() }
     }
 

@@ -10,6 +10,7 @@ mod privacy;
 mod probe;
 mod redeliver;
 mod registry;
+mod set_aside;
 mod submit;
 mod tls;
 mod upgrade;

@@ -6,9 +6,9 @@ use std::io::Write;
 
 /// A store that returns permanent refusals until told otherwise.
 #[derive(Clone, Default)]
-struct Fussy {
-    store: Store,
-    takes: Arc<AtomicBool>,
+pub struct Fussy {
+    pub store: Store,
+    pub takes: Arc<AtomicBool>,
 }
 
 impl Sink for Fussy {

@@ -1,0 +1,74 @@
+//! The share of the journal's budget that the `set_aside` directory uses.
+//!
+//! It may use half. Beyond that, what a sink rejects waits in the journal instead. The journal always keeps the other
+//! half, so a directory that is already too large does not stop intake while the sinks work.
+use super::writer::Writer;
+use crate::config::Config;
+use crate::journal::set_aside::Usage;
+use crate::lock;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+/// The least time between periodic measurements.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
+/// With many files, the interval is this multiple of the time that measuring takes.
+const REST_FACTOR: u32 = 20;
+
+/// Measures the directory, which sinks add to and operators delete from, and charges it to the journal.
+#[derive(Debug)]
+pub struct SetAsideQuota {
+    folder: PathBuf,
+    budget_bytes: u64,
+    writer: Arc<Writer>,
+    /// The last measurement, and when the next is due.
+    measured: Mutex<(Usage, Instant)>,
+}
+
+impl SetAsideQuota {
+    pub(super) fn new(config: &Config, writer: Arc<Writer>) -> SetAsideQuota {
+        let (folder, budget_bytes) = (config.data.join("set_aside"), config.journal.budget_bytes);
+        let measured = Mutex::new((Usage::default(), Instant::now()));
+        let quota = SetAsideQuota { folder, budget_bytes, writer, measured };
+        quota.measure();
+        quota
+    }
+
+    fn bytes_max(&self) -> u64 {
+        self.budget_bytes / 2
+    }
+
+    /// Measures the directory now. Blocking.
+    pub fn measure(&self) -> Usage {
+        let started = Instant::now();
+        let usage = Usage::measure(&self.folder);
+        *lock(&self.measured) = (usage, started + MEASURE_INTERVAL.max(started.elapsed() * REST_FACTOR));
+        self.writer.journal.lock().set_budget_bytes(self.budget_bytes - usage.bytes.min(self.bytes_max()));
+        usage
+    }
+
+    pub(super) fn measure_if_due(&self) {
+        let (_, due) = *lock(&self.measured);
+        if Instant::now() >= due {
+            self.measure();
+        }
+    }
+
+    /// Whether this many more bytes may be set aside. An empty directory takes a segment of any size. Blocking.
+    pub fn has_room(&self, bytes: u64) -> bool {
+        let usage = self.measure();
+        usage.files == 0 || usage.bytes + bytes <= self.bytes_max()
+    }
+
+    /// Describes the directory, unless it is empty.
+    pub(super) fn problem(&self) -> Option<String> {
+        let (Usage { files, bytes }, _) = *lock(&self.measured);
+        (files > 0).then(|| {
+            format!(
+                "set_aside holds data that was not delivered or cannot be read (files: {files}, bytes: {bytes} of at \
+                 most {}, counted against journal.budget): run `metlog recover`, and delete what it leaves",
+                self.bytes_max()
+            )
+        })
+    }
+}
