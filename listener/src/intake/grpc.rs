@@ -151,7 +151,8 @@ pub async fn receive(submit: &Submit, request: Request, bytes_max: usize) -> Res
         1 => Encoding::of_name(named).filter(|encoding| *encoding != Encoding::Identity),
         _ => return Err(cut()),
     };
-    let unknown = || Status::new(Code::Unimplemented, format!("`{named}` is not supported: use gzip or identity"));
+    let unknown =
+        || Status::new(Code::Unimplemented, format!("`{named}` is not supported: use gzip, zstd, snappy or identity"));
     let encoding = encoding.ok_or_else(unknown)?;
     bytes.drain(..PREFIX_BYTES);
     Ok(Call { message: bytes, encoding, room })
@@ -187,7 +188,7 @@ pub async fn unimplemented(request: Request) -> Response {
 }
 
 fn accepted() -> (HeaderName, HeaderValue) {
-    (ACCEPTED, HeaderValue::from_static("identity,gzip"))
+    (ACCEPTED, HeaderValue::from_static("identity,gzip,zstd,snappy"))
 }
 
 /// A message followed by success trailers.

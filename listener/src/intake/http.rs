@@ -4,7 +4,7 @@
 //! once. The body says how many were accepted, and which were not and why.
 use super::bagheera;
 use super::body::{self, Unread};
-use super::inflate::{Encoding, Refused, inflate};
+use super::inflate::{Encoding, Refused, UNSUPPORTED, inflate};
 use super::submit::{Room, Submit, Submitted, Unavailable};
 use crate::config::submit::SubmitConfig;
 use crate::pipeline::Source;
@@ -81,13 +81,8 @@ pub(super) fn peer_of(request: &Request) -> Source {
 /// The error response to send.
 pub(super) async fn read_items(submit: &Submit, request: Request) -> Result<(Vec<u8>, Vec<Vec<u8>>, Room), Response> {
     let (head, body) = request.into_parts();
-    let encoding = match head.headers.get(header::CONTENT_ENCODING) {
-        None => Some(Encoding::Identity),
-        Some(name) => name.to_str().ok().and_then(Encoding::of_name),
-    };
-    let Some(encoding) = encoding else {
-        let encodings = "the content encoding must be gzip, deflate or identity";
-        return Err(refusal(StatusCode::UNSUPPORTED_MEDIA_TYPE, encodings));
+    let Some(encoding) = Encoding::from_headers(&head.headers) else {
+        return Err(refusal(StatusCode::UNSUPPORTED_MEDIA_TYPE, UNSUPPORTED));
     };
     let read = body::read(submit, &head, body, BODY_BYTES_MAX).await;
     let (body, mut room) = read.map_err(|unread| match unread {

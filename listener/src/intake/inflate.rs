@@ -1,10 +1,18 @@
 //! Inflates compressed requests incrementally, so that a few bytes cannot expand beyond the request size limit.
 use super::submit::{Room, Unavailable};
+use axum::http::{HeaderMap, header};
 use flate2::bufread::{MultiGzDecoder, ZlibDecoder};
 use std::io::Read;
 
 /// Bytes inflated per step.
 const STEP_BYTES: usize = 256 << 10;
+/// A growing vector may allocate twice its length.
+const COPIES: usize = 2;
+/// The first bytes of Snappy's framing format. No valid block starts like this.
+const SNAPPY_FRAMED: &[u8] = b"\xff\x06\0\0sNaPpY";
+
+/// The response to any other content encoding.
+pub const UNSUPPORTED: &str = "the content encoding must be gzip, deflate, zstd, snappy or identity";
 
 /// How a body is compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,17 +23,28 @@ pub enum Encoding {
     Gzip,
     /// `deflate`: zlib.
     Deflate,
+    /// `zstd`
+    Zstd,
+    /// `snappy`: framed or a single block. Senders use the name for both.
+    Snappy,
 }
 
 impl Encoding {
     /// Parses the name in a header; `None` if it is unknown.
     pub fn of_name(name: &str) -> Option<Encoding> {
-        match name.trim() {
+        match name.trim().to_ascii_lowercase().as_str() {
             "" | "identity" => Some(Encoding::Identity),
             "gzip" | "x-gzip" => Some(Encoding::Gzip),
             "deflate" => Some(Encoding::Deflate),
+            "zstd" => Some(Encoding::Zstd),
+            "snappy" | "x-snappy-framed" => Some(Encoding::Snappy),
             _ => None,
         }
+    }
+
+    /// The encoding of an HTTP body; `None` if it is unknown.
+    pub fn from_headers(headers: &HeaderMap) -> Option<Encoding> {
+        Encoding::of_name(headers.get(header::CONTENT_ENCODING).map_or(Ok(""), |name| name.to_str()).ok()?)
     }
 }
 
@@ -48,21 +67,48 @@ pub fn inflate(encoding: Encoding, body: Vec<u8>, bytes_max: usize, room: &mut R
     match encoding {
         Encoding::Identity if body.len() > bytes_max => Err(Refused::TooLong),
         Encoding::Identity => Ok(body),
-        Encoding::Gzip => read(MultiGzDecoder::new(&body[..]), body.len(), bytes_max, room),
-        Encoding::Deflate => read(ZlibDecoder::new(&body[..]), body.len(), bytes_max, room),
+        Encoding::Gzip => read(MultiGzDecoder::new(&body[..]), body.len(), COPIES, bytes_max, room),
+        Encoding::Deflate => read(ZlibDecoder::new(&body[..]), body.len(), COPIES, bytes_max, room),
+        // Streaming encoders write nothing for an empty message.
+        Encoding::Zstd | Encoding::Snappy if body.is_empty() => Ok(body),
+        Encoding::Zstd => {
+            let decoder = zstd::Decoder::with_buffer(&body[..]).map_err(invalid)?;
+            // Its window holds up to another copy of the output.
+            read(decoder, body.len(), COPIES + 1, bytes_max, room)
+        }
+        Encoding::Snappy if body.starts_with(SNAPPY_FRAMED) => {
+            read(snap::read::FrameDecoder::new(&body[..]), body.len(), COPIES, bytes_max, room)
+        }
+        Encoding::Snappy => {
+            let length = snap::raw::decompress_len(&body).map_err(invalid)?;
+            if length > bytes_max {
+                return Err(Refused::TooLong);
+            }
+            room.reach(body.len() + length).map_err(Refused::Unavailable)?;
+            snap::raw::Decoder::new().decompress_vec(&body).map_err(invalid)
+        }
     }
 }
 
-fn read(mut decoder: impl Read, held: usize, bytes_max: usize, room: &mut Room) -> Result<Vec<u8>, Refused> {
+/// Reads a decoder to its end, reserving `held` bytes plus `copies` times the output so far.
+fn read(
+    mut decoder: impl Read,
+    held: usize,
+    copies: usize,
+    bytes_max: usize,
+    room: &mut Room,
+) -> Result<Vec<u8>, Refused> {
     let mut inflated = Vec::new();
     loop {
-        // A growing vector may allocate twice its length.
-        room.reach(held + 2 * (inflated.len() + STEP_BYTES).min(bytes_max)).map_err(Refused::Unavailable)?;
-        let step = (&mut decoder).take(STEP_BYTES as u64).read_to_end(&mut inflated);
-        match step.map_err(|error| Refused::Invalid(error.to_string()))? {
+        room.reach(held + copies * (inflated.len() + STEP_BYTES).min(bytes_max)).map_err(Refused::Unavailable)?;
+        match (&mut decoder).take(STEP_BYTES as u64).read_to_end(&mut inflated).map_err(invalid)? {
             0 => return Ok(inflated),
             _ if inflated.len() > bytes_max => return Err(Refused::TooLong),
             _ => (),
         }
     }
+}
+
+fn invalid(error: impl std::error::Error) -> Refused {
+    Refused::Invalid(error.to_string())
 }

@@ -4,7 +4,7 @@
 use super::{Failed, Form, REQUEST_BYTES_MAX, Received, export, partial, rejected_name, response};
 use crate::intake::body::{self, Unread};
 use crate::intake::grpc::{Code, Status};
-use crate::intake::inflate::Encoding;
+use crate::intake::inflate::{Encoding, UNSUPPORTED};
 use crate::intake::server::{Server, Service};
 use crate::intake::submit::{Submit, Unavailable};
 use axum::extract::connect_info::ConnectInfo;
@@ -72,11 +72,8 @@ async fn answer(
         let types = "the content type must be application/x-protobuf or application/json";
         return refusal(Form::Json, StatusCode::UNSUPPORTED_MEDIA_TYPE, Code::InvalidArgument, types);
     };
-    let encoding =
-        head.headers.get(header::CONTENT_ENCODING).map(|name| name.to_str().ok().and_then(Encoding::of_name));
-    let Some(encoding) = encoding.unwrap_or(Some(Encoding::Identity)) else {
-        let encodings = "the content encoding must be gzip, deflate or identity";
-        return refusal(form, StatusCode::UNSUPPORTED_MEDIA_TYPE, Code::InvalidArgument, encodings);
+    let Some(encoding) = Encoding::from_headers(&head.headers) else {
+        return refusal(form, StatusCode::UNSUPPORTED_MEDIA_TYPE, Code::InvalidArgument, UNSUPPORTED);
     };
     let (bytes, room) = match body::read(&submit, &head, body, REQUEST_BYTES_MAX).await {
         Ok(read) => read,

@@ -11,7 +11,7 @@ pub use scribe::{MILO, SCRIBE};
 pub use zipkin::ZIPKIN;
 
 use super::body::{self, Unread};
-use super::inflate::{Encoding, Refused, inflate};
+use super::inflate::{Encoding, Refused, UNSUPPORTED, inflate};
 use super::submit::{Room, Submit, Unavailable, Whole};
 use crate::pipeline::Source;
 use axum::extract::Request;
@@ -90,10 +90,8 @@ async fn take(
 async fn take_http(submit: &Submit, request: Request, kind: RequestFormat) -> Response {
     let source = source_of(&request);
     let (head, body) = request.into_parts();
-    let named = head.headers.get(header::CONTENT_ENCODING).map(|name| name.to_str().ok().and_then(Encoding::of_name));
-    let Some(encoding) = named.unwrap_or(Some(Encoding::Identity)) else {
-        return (StatusCode::UNSUPPORTED_MEDIA_TYPE, "the content encoding must be gzip, deflate or identity\n")
-            .into_response();
+    let Some(encoding) = Encoding::from_headers(&head.headers) else {
+        return (StatusCode::UNSUPPORTED_MEDIA_TYPE, format!("{UNSUPPORTED}\n")).into_response();
     };
     let (bytes, room) = match body::read(submit, &head, body, REQUEST_BYTES_MAX).await {
         Ok(read) => read,
