@@ -54,7 +54,7 @@ pub use recovery::{
 pub use status::{Health, JournalRow, SinkRow, metric};
 
 use clock::SystemClock;
-use config::Config;
+use config::{Config, Options};
 use delivery::SinkStates;
 use intake::SocketState;
 use intake::server::BoundServer;
@@ -164,6 +164,19 @@ impl Listener {
     /// # Errors
     /// [`StartError`]; nothing is left running.
     pub fn start(config: Config, sinks: Vec<Box<dyn Sink>>, runtime: &Handle) -> Result<Listener, StartError> {
+        Listener::start_with(config, Options::default(), sinks, runtime)
+    }
+
+    /// Like [`Listener::start`], with more settings.
+    ///
+    /// # Errors
+    /// [`StartError`]; nothing is left running.
+    pub fn start_with(
+        config: Config,
+        options: Options,
+        sinks: Vec<Box<dyn Sink>>,
+        runtime: &Handle,
+    ) -> Result<Listener, StartError> {
         let mut stores = sinks.iter().filter(|sink| sink.role() == Role::Store);
         let (Some(store), None) = (stores.next(), stores.next()) else { return Err(StartError::Store) };
         let store = store.name();
@@ -173,7 +186,7 @@ impl Listener {
         let tls = PortTls::load(config.tls.as_ref()).map_err(StartError::Tls)?;
         let folder_lock = recovery::lock(&config.data).map_err(data)?;
         let mut left_out = Vec::new();
-        let sources = intake::bind_all(&config, &mut left_out).map_err(StartError::Bind)?;
+        let sources = intake::bind_all(&config, &options.unix, &mut left_out).map_err(StartError::Bind)?;
         let http = bind_http(&config).map_err(StartError::Bind)?;
         let servers = intake::server::bind_all(&config, &mut left_out).map_err(StartError::Bind)?;
         left_out.iter().for_each(|warning| tracing::warn!("{warning}"));
@@ -184,7 +197,8 @@ impl Listener {
         let pipeline = Arc::new(Pipeline::new(config, workers, found, clock));
         let states = SinkStates::default();
         let end_intake = Arc::new(AtomicBool::new(false));
-        let submit = Submit::new(&pipeline, first_of_requests, end_intake.clone(), sampling.clone());
+        let origins = options.cors_origins.into();
+        let submit = Submit::new(&pipeline, first_of_requests, end_intake.clone(), sampling.clone(), origins);
         let active = pipeline.active.clone();
         let following = runtime.spawn(sampling.follow(move || active.subscribe()));
         let mut inner = Inner {

@@ -3,6 +3,7 @@ pub(crate) mod submit;
 
 use crate::privacy::Rule;
 use crate::sampling::SamplingConfig;
+use axum::http::HeaderValue;
 use metlog_schemas::budget::Budget;
 use metlog_schemas::format::statsd::GaugeDeltas;
 use metlog_schemas::format::{self, Socket};
@@ -79,6 +80,31 @@ impl Config {
         }
         true
     }
+}
+
+/// Settings that a listener can do without: see [`Listener::start_with`](crate::Listener::start_with).
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Options {
+    /// Origins of web pages that may send to the OTLP and Zipkin addresses, such as `https://www.example.org`; `*` for
+    /// any.
+    pub cors_origins: Vec<String>,
+    /// Who may send to the Unix sockets.
+    pub unix: UnixPermissions,
+}
+
+/// The permissions of Unix socket files. Sending needs write permission.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct UnixPermissions {
+    /// Permission bits. The default is 0660 if there is a group, and otherwise what the umask leaves.
+    pub mode: Option<u32>,
+    /// A group's name or number. The default is the process's group.
+    pub group: Option<String>,
+}
+
+/// True if a configured list of origins includes this one.
+pub(crate) fn is_listed_origin(listed: &[String], origin: &HeaderValue) -> bool {
+    listed.iter().any(|listed| listed == "*" || listed.as_bytes() == origin.as_bytes())
 }
 
 /// The certificate for the TCP addresses.

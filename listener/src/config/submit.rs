@@ -132,8 +132,7 @@ impl SubmitConfig {
     /// [`Denied::Origin`].
     pub fn allow_origin(&self, headers: &HeaderMap) -> Result<Option<HeaderValue>, Denied> {
         let Some(origin) = headers.get(header::ORIGIN) else { return Ok(None) };
-        let is_listed = self.origins.iter().any(|listed| listed == "*" || listed.as_bytes() == origin.as_bytes());
-        if is_listed { Ok(Some(origin.clone())) } else { Err(Denied::Origin) }
+        if super::is_listed_origin(&self.origins, origin) { Ok(Some(origin.clone())) } else { Err(Denied::Origin) }
     }
 
     fn allow_token(

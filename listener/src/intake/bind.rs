@@ -1,10 +1,11 @@
 //! Sockets: creation, options, binding; and what the kernel granted.
+use super::permissions;
+use crate::config::UnixPermissions;
 use nix::sys::socket::{self as kernel, sockopt};
-use socket2::{Domain, Protocol, SockAddr, Socket, Type};
+use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::FileTypeExt;
-use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::time::Duration;
 
@@ -52,11 +53,11 @@ pub fn udp(address: SocketAddr, shared: bool, receive_buffer: usize) -> io::Resu
 ///
 /// # Errors
 /// Kernel errors, with the path.
-pub fn unix(path: &Path, receive_buffer: usize) -> io::Result<Bound> {
+pub fn unix(path: &Path, permissions: &UnixPermissions, receive_buffer: usize) -> io::Result<Bound> {
     let bind = || {
         make_room(path)?;
         let socket = Socket::new(Domain::UNIX, Type::DGRAM, None)?;
-        socket.bind(&SockAddr::unix(path)?)?;
+        permissions::bind(&socket, path, permissions)?;
         finish(socket, format!("unix:{}", path.display()), receive_buffer)
     };
     bind().map_err(|error| named(&format!("unix socket {}", path.display()), &error))
@@ -74,9 +75,15 @@ pub fn tcp(address: SocketAddr) -> io::Result<Socket> {
 ///
 /// # Errors
 /// Kernel errors, with the path.
-pub fn unix_stream(path: &Path) -> io::Result<Socket> {
-    let bound = make_room(path).and_then(|()| UnixListener::bind(path));
-    bound.map(Socket::from).map_err(|error| named(&format!("unix socket {}", path.display()), &error))
+pub fn unix_stream(path: &Path, permissions: &UnixPermissions) -> io::Result<Socket> {
+    let bind = || {
+        make_room(path)?;
+        let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+        permissions::bind(&socket, path, permissions)?;
+        socket.listen(libc::SOMAXCONN)?;
+        Ok(socket)
+    };
+    bind().map_err(|error| named(&format!("unix socket {}", path.display()), &error))
 }
 
 /// Removes a socket file left by an earlier process.

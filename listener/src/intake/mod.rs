@@ -6,10 +6,12 @@ pub mod bagheera;
 mod bind;
 pub mod body;
 pub mod connections;
+mod cors;
 pub mod grpc;
 pub mod http;
 pub mod inflate;
 mod otlp;
+mod permissions;
 mod receive;
 mod roster;
 pub mod sampling;
@@ -22,7 +24,7 @@ mod uploads;
 
 pub use receive::SocketState;
 
-use crate::config::{At, Config, Listen};
+use crate::config::{At, Config, Listen, UnixPermissions};
 use crate::pipeline::Ingest;
 use backlog::Backlog;
 use bind::Bound;
@@ -53,14 +55,14 @@ enum SourceKind {
 ///
 /// # Errors
 /// The first bind failure, with its address.
-pub fn bind_all(config: &Config, left_out: &mut Vec<String>) -> std::io::Result<Vec<Source>> {
+pub fn bind_all(config: &Config, unix: &UnixPermissions, left_out: &mut Vec<String>) -> std::io::Result<Vec<Source>> {
     let (mut sources, mut backlog) = (Vec::new(), Backlog::default());
     let (yielding, firm): (Vec<_>, Vec<_>) = config.sockets.iter().partition(|listen| listen.is_default);
     for listen in firm {
-        bind_one(listen, config, &mut backlog, &mut sources)?;
+        bind_one(listen, config, unix, &mut backlog, &mut sources)?;
     }
     for listen in yielding {
-        match bind_one(listen, config, &mut backlog, &mut sources) {
+        match bind_one(listen, config, unix, &mut backlog, &mut sources) {
             Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => {
                 let At::Addresses(addresses) = &listen.at else { return Err(error) };
                 left_out.extend(addresses.iter().map(|address| server::in_use(listen.socket.key, *address)));
@@ -71,16 +73,22 @@ pub fn bind_all(config: &Config, left_out: &mut Vec<String>) -> std::io::Result<
     Ok(sources)
 }
 
-fn bind_one(listen: &Listen, config: &Config, backlog: &mut Backlog, sources: &mut Vec<Source>) -> std::io::Result<()> {
+fn bind_one(
+    listen: &Listen,
+    config: &Config,
+    unix: &UnixPermissions,
+    backlog: &mut Backlog,
+    sources: &mut Vec<Source>,
+) -> std::io::Result<()> {
     let socket = listen.socket;
     match (&listen.at, socket.transport) {
         (At::Path(path), Transport::UnixLines) => {
-            let (listener, address) = (bind::unix_stream(path)?, format!("unix:{}", path.display()));
+            let (listener, address) = (bind::unix_stream(path, unix)?, format!("unix:{}", path.display()));
             sources.push(Source { socket, address, kind: SourceKind::Lines(listener) });
         }
         (At::Path(path), _) => {
             backlog.ensure();
-            let bound = bind::unix(path, config.receive_buffer)?;
+            let bound = bind::unix(path, unix, config.receive_buffer)?;
             sources.push(Source { socket, address: bound.address.clone(), kind: SourceKind::Datagrams(bound) });
         }
         (At::Addresses(addresses), Transport::TcpLines) => {

@@ -2,6 +2,7 @@
 //!
 //! One sync serves all waiters (`pipeline/sync.rs`). A request that cannot be accepted now is refused with a retry
 //! delay.
+use super::cors::Origins;
 use super::uploads::Uploads;
 use crate::pipeline::{Ingest, Journaled, Pipeline, Source, Syncer, Trust};
 use crate::sampling::Sampling;
@@ -92,6 +93,8 @@ pub struct Submit {
     sampling: Arc<Sampling>,
     /// The read API served at the addresses that Zipkin clients send to.
     reads: Arc<OnceLock<Router>>,
+    /// The web pages that may send spans, logs and metrics.
+    pub(super) cors_origins: Origins,
 }
 
 impl Submit {
@@ -100,6 +103,7 @@ impl Submit {
         first_worker: usize,
         end: Arc<AtomicBool>,
         sampling: Arc<Sampling>,
+        cors_origins: Origins,
     ) -> Submit {
         let memory = Arc::new(Semaphore::new(BYTES_MAX));
         Submit {
@@ -112,6 +116,7 @@ impl Submit {
             end,
             sampling,
             reads: Arc::default(),
+            cors_origins,
         }
     }
 

@@ -5,6 +5,7 @@
 //! becomes the `submit_id` field; the same document with the same id is not stored again while it is remembered.
 mod repeats;
 
+use super::cors::{self, PREFLIGHT_SECONDS};
 use super::http::{peer_of, read_items, refusal, retry_later};
 use super::submit::{Submit, Submitted, Unavailable};
 use crate::config::submit::{Denied, SubmitConfig};
@@ -24,8 +25,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 const LOGGER_BYTES_MAX: usize = 255;
 /// Maximum id length, in bytes.
 const ID_BYTES_MAX: usize = 64;
-/// How long a browser may cache a preflight response, in seconds.
-const PREFLIGHT_SECONDS: &str = "7200";
 /// Retry delay if the same document is already in flight.
 const UNDER_WAY_WAIT: Duration = Duration::from_secs(1);
 
@@ -61,12 +60,7 @@ async fn answer(State(intake): State<Intake>, request: Request) -> Response {
         Method::POST | Method::PUT => intake.take(request).await,
         _ => refusal(StatusCode::FORBIDDEN, "only POST and PUT are allowed here: nothing can be read or deleted"),
     };
-    if let Some(origin) = origin {
-        // Cookies are ignored here, but browsers require this for `sendBeacon`, which sends them.
-        response.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-        response.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
-    }
-    response.headers_mut().append(header::VARY, HeaderValue::from_static("Origin"));
+    cors::allow(response.headers_mut(), origin);
     response
 }
 

@@ -3,6 +3,7 @@
 //! A response uses the request's format. 429 and 503 say when to retry; other errors are final.
 use super::{Failed, Form, REQUEST_BYTES_MAX, Received, export, partial, rejected_name, response};
 use crate::intake::body::{self, Unread};
+use crate::intake::cors;
 use crate::intake::grpc::{Code, Status};
 use crate::intake::inflate::{Encoding, UNSUPPORTED};
 use crate::intake::server::{Server, Service};
@@ -10,6 +11,7 @@ use crate::intake::submit::{Submit, Unavailable};
 use axum::extract::connect_info::ConnectInfo;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Extension, Router};
@@ -47,6 +49,7 @@ fn router(submit: Submit) -> Router {
             let paths = "not found: the paths are /v1/traces, /v1/logs and /v1/metrics";
             refusal(form_of(&headers).unwrap_or(Form::Json), StatusCode::NOT_FOUND, Code::NotFound, paths)
         })
+        .layer(from_fn_with_state(submit.cors_origins.clone(), cors::open_posts))
         .with_state(submit)
 }
 

@@ -1,11 +1,13 @@
 //! Zipkin's collector: `POST /api/v2/spans` in JSON or protobuf, and `POST /api/v1/spans` in JSON or Thrift. Also
 //! routes to the read API at the same address.
 use super::{RequestFormat, content_type, take_http};
+use crate::intake::cors;
 use crate::intake::server::{Server, Service};
 use crate::intake::submit::Submit;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
+use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use metlog_schemas::format::zipkin::{self, request};
@@ -58,7 +60,8 @@ fn router(submit: Submit) -> Router {
             .route(&format!("{prefix}/api/v1/spans"), post(v1).fallback(read))
             .route(&format!("{prefix}/api/v2/spans"), post(v2).fallback(read));
     }
-    router.fallback(read).with_state(submit)
+    let cors = from_fn_with_state(submit.cors_origins.clone(), cors::open_posts);
+    router.route_layer(cors).fallback(read).with_state(submit)
 }
 
 /// Everything else goes to the read API, if one is installed.

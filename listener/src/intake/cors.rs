@@ -1,0 +1,58 @@
+//! CORS: which web pages may send data, and the headers that tell their browser so.
+use crate::config::is_listed_origin;
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use std::sync::Arc;
+
+/// How long a browser may cache a preflight response, in seconds.
+pub const PREFLIGHT_SECONDS: &str = "7200";
+
+/// Origins such as `https://www.example.org`, or `*` for any.
+pub type Origins = Arc<[String]>;
+
+/// Lets the page at `origin`, if any, read a response.
+pub fn allow(headers: &mut HeaderMap, origin: Option<HeaderValue>) {
+    if let Some(origin) = origin {
+        headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+        // Cookies are ignored here, but browsers require this for `sendBeacon`, which sends them.
+        headers.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
+    }
+    headers.append(header::VARY, HeaderValue::from_static("Origin"));
+}
+
+/// Middleware that opens POST to pages from the listed origins. Other methods stay closed to them: Zipkin's read API
+/// shares its paths with intake.
+pub async fn open_posts(State(origins): State<Origins>, request: Request, next: Next) -> Response {
+    if origins.is_empty() {
+        return next.run(request).await;
+    }
+    let headers = request.headers();
+    let origin = headers.get(header::ORIGIN).filter(|origin| is_listed_origin(&origins, origin)).cloned();
+    let is_preflight = request.method() == Method::OPTIONS
+        && headers.get(header::ACCESS_CONTROL_REQUEST_METHOD).is_some_and(|method| method == "POST");
+    let mut response = match (is_preflight, &origin) {
+        (true, Some(_)) => preflight(headers),
+        (true, None) => {
+            (StatusCode::FORBIDDEN, "this origin is not allowed: see `cors_origins` in [listener]\n").into_response()
+        }
+        (false, _) if request.method() == Method::POST => {
+            let mut response = next.run(request).await;
+            // Exporters wait as long as this header says.
+            response.headers_mut().insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, header::RETRY_AFTER.into());
+            response
+        }
+        (false, _) => return next.run(request).await,
+    };
+    allow(response.headers_mut(), origin);
+    response
+}
+
+/// Allows whatever headers the page asks for: exporters can be configured to send any.
+fn preflight(request: &HeaderMap) -> Response {
+    let fixed = [(header::ACCESS_CONTROL_ALLOW_METHODS, "POST"), (header::ACCESS_CONTROL_MAX_AGE, PREFLIGHT_SECONDS)];
+    let requested = request.get(header::ACCESS_CONTROL_REQUEST_HEADERS);
+    let allowed = requested.map(|names| [(header::ACCESS_CONTROL_ALLOW_HEADERS, names.clone())]);
+    (StatusCode::NO_CONTENT, fixed, allowed, ()).into_response()
+}
