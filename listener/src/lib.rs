@@ -17,6 +17,7 @@ mod live;
 mod pipeline;
 pub mod privacy;
 mod recovery;
+mod retries;
 mod scheduling;
 pub mod senders;
 mod status;

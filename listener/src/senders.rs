@@ -85,6 +85,9 @@ pub struct Senders {
     /// Running totals of cumulative series. They have their own section in the state file.
     #[serde(skip)]
     pub(crate) totals: crate::aggregate::cumulative::Totals,
+    /// Their recent requests, which also have their own section.
+    #[serde(skip)]
+    pub(crate) requests: crate::retries::RecentRequests,
 }
 
 impl Senders {

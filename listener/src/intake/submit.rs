@@ -5,6 +5,7 @@
 use super::cors::Origins;
 use super::uploads::Uploads;
 use crate::pipeline::{Ingest, Journaled, Pipeline, Source, Syncer, Trust};
+use crate::retries::DUPLICATE;
 use crate::sampling::Sampling;
 use axum::Router;
 use metlog_schemas::budget::{Reservation, Use};
@@ -22,8 +23,8 @@ const ITEM_BYTES_MAX: usize = 65_536;
 pub const WORKERS: usize = 2;
 /// Retry delay if there are too many concurrent requests.
 pub(super) const BUSY_WAIT: Duration = Duration::from_secs(1);
-/// Retry delay if the journal is full or the disk refuses writes.
-const FULL_WAIT: Duration = Duration::from_secs(10);
+/// The journal is full or the disk refuses writes.
+const FULL: Unavailable = Unavailable::Full(Duration::from_secs(10));
 
 /// The outcome of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -174,7 +175,7 @@ impl Submit {
         let (journaled, room) = journaled.map_err(|_| Unavailable::Stopping)?;
         let (submitted, position) = journaled?;
         if !self.syncer.synced(position).wait().await {
-            return Err(Unavailable::Full(FULL_WAIT));
+            return Err(FULL);
         }
         drop(room);
         Ok(submitted)
@@ -190,7 +191,24 @@ impl Submit {
         &self,
         code: u8,
         source: Source,
+        room: Room,
+        make: impl FnOnce(&mut Room) -> Result<B, E> + Send + 'static,
+    ) -> Result<Whole, E>
+    where
+        B: AsRef<[u8]>,
+        E: From<Unavailable> + Send + 'static,
+    {
+        self.submit_request(code, source, room, |_| false, make).await
+    }
+
+    /// Like [`Submit::submit_whole`], and a retry of a request that `is_unique` is acknowledged without being stored
+    /// again.
+    pub(super) async fn submit_request<B, E>(
+        &self,
+        code: u8,
+        source: Source,
         mut room: Room,
+        is_unique: impl FnOnce(&[u8]) -> bool + Send + 'static,
         make: impl FnOnce(&mut Room) -> Result<B, E> + Send + 'static,
     ) -> Result<Whole, E>
     where
@@ -200,16 +218,22 @@ impl Submit {
         let this = self.clone();
         let journal = move || {
             let request = make(&mut room)?;
-            let journaled = this.offer(code, std::iter::once((request.as_ref(), source)), Trust::Signature)?;
-            Ok::<_, E>((journaled, room))
+            let (request, worker) = (request.as_ref(), this.worker());
+            let journaled = match is_unique(request) {
+                true => this.ingest.offer_unique(worker, code, request, source),
+                false => this.ingest.offer(worker, code, std::iter::once((request, source)), Trust::Signature),
+            };
+            Ok::<_, E>((journaled.ok_or(FULL)?, room))
         };
         let journaled = tokio::task::spawn_blocking(journal).await;
         // Keep the reservation until then: shutdown waits for it.
-        let (Journaled { position, counts }, _room) = journaled.map_err(|_| Unavailable::Stopping)??;
+        let (Journaled { position, mut counts }, _room) = journaled.map_err(|_| Unavailable::Stopping)??;
         if !self.syncer.synced(position).wait().await {
-            return Err(Unavailable::Full(FULL_WAIT).into());
+            return Err(FULL.into());
         }
-        Ok(Whole { accepted: counts.facts, rejected: counts.rejected.into_iter().collect() })
+        // To the sender of a retry, its items are accepted.
+        let accepted = counts.facts + counts.rejected.remove(DUPLICATE).unwrap_or_default();
+        Ok(Whole { accepted, rejected: counts.rejected.into_iter().collect() })
     }
 
     /// What clients are told to sample.
@@ -252,15 +276,9 @@ impl Submit {
         self.memory.clone().try_acquire_many_owned(permits).map_err(|_| Unavailable::Busy(BUSY_WAIT))
     }
 
-    /// Journals items through the next of the workers that serve requests.
-    fn offer<'i>(
-        &self,
-        code: u8,
-        items: impl Iterator<Item = (&'i [u8], Source)>,
-        trust: Trust,
-    ) -> Result<Journaled, Unavailable> {
-        let worker = self.first_worker + self.next_worker.fetch_add(1, Ordering::Relaxed) % WORKERS;
-        self.ingest.offer(worker, code, items, trust).ok_or(Unavailable::Full(FULL_WAIT))
+    /// The next of the workers that serve requests.
+    fn worker(&self) -> usize {
+        self.first_worker + self.next_worker.fetch_add(1, Ordering::Relaxed) % WORKERS
     }
 
     /// Journals the valid items; returns the outcome and the end position.
@@ -285,7 +303,11 @@ impl Submit {
             }
         }
         let accepted = good.len() as u64;
-        let position = if good.is_empty() { 0 } else { self.offer(code, good.into_iter(), trust)?.position };
+        let position = if good.is_empty() {
+            0
+        } else {
+            self.ingest.offer(self.worker(), code, good.into_iter(), trust).ok_or(FULL)?.position
+        };
         for (at, reason) in &rejected {
             self.ingest.reject(reason, 1, source, &items[*at]);
         }

@@ -1,12 +1,14 @@
 //! Reads and writes journal records: framed, tagged by kind, checksummed.
 //!
 //! A file begins with its magic and, since version 2, a salt of 8 random bytes. A record is `magic u32, length u32,
-//! crc32c u32, code u8, three zero bytes, received_at i64`, then `length` bytes of payload; all numbers are
+//! crc32c u32, code u8, flags u8, two zero bytes, received_at i64`, then `length` bytes of payload; all numbers are
 //! little-endian, and the checksum covers everything after it. A datagram payload repeats `length u32` followed by that
 //! many bytes.
 //!
 //! The record magic and checksum seed derive from the file's salt, which no sender knows, so bytes inside a datagram
 //! are never mistaken for a record, even if the enclosing record is torn.
+
+use crate::retries::Digest;
 
 /// What a record holds.
 pub mod code {
@@ -31,6 +33,10 @@ const RECORD_MAGIC_V1: [u8; 4] = [0xF5, b'R', b'E', b'C'];
 /// Bytes before the payload.
 pub const HEADER_BYTES: usize = 24;
 const CHECKED_FROM: usize = 12;
+/// The offset of the flags. Programs that know none ignore them.
+const FLAGS_AT: usize = 13;
+/// A flag: the record is a request whose retries are recognised.
+const UNIQUE: u8 = 1;
 /// Maximum buffer capacity kept between records.
 const KEPT_BYTES_MAX: usize = 4 << 20;
 /// Largest plausible payload: far more than one append writes.
@@ -168,6 +174,16 @@ impl Builder {
         builder
     }
 
+    /// Marks the record as a request whose retries are recognised.
+    pub(crate) fn mark_unique(&mut self) {
+        self.bytes[FLAGS_AT] |= UNIQUE;
+    }
+
+    /// See [`digest`].
+    pub(crate) fn digest(&self) -> Option<Digest> {
+        digest(&self.bytes)
+    }
+
     /// Adds a datagram.
     pub fn datagram(&mut self, datagram: &[u8]) {
         self.bytes.extend_from_slice(&(datagram.len() as u32).to_le_bytes());
@@ -254,6 +270,12 @@ fn whole(framing: Framing, bytes: &[u8]) -> Option<(Record<'_>, usize)> {
     let record = bytes.get(..check.record_bytes)?;
     check.add(&record[HEADER_BYTES..]);
     check.is_intact().then_some((fields(record)?, record.len()))
+}
+
+/// The digest of a valid record, if it is marked as a request whose retries are recognised.
+pub(super) fn digest(record: &[u8]) -> Option<Digest> {
+    let Record { code, payload, .. } = fields(record)?;
+    (record[FLAGS_AT] & UNIQUE != 0).then(|| Digest::new(code, payload))
 }
 
 /// A record's fields; assumes that the bytes are a valid record.

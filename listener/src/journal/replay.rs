@@ -3,10 +3,11 @@ use crate::aggregate::{Aggregator, Closer, Closing};
 use crate::journal::begin::Begin;
 use crate::journal::ordered::{self, Ordered};
 use crate::journal::reader::{Entry, Reader};
-use crate::journal::record::{Framing, Record, code};
+use crate::journal::record::{Framing, Record, code, digest};
 use crate::journal::state_file::{self, StateAt};
 use crate::journal::{self, v01};
 use crate::ledger::Totals;
+use crate::retries::Digest;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use metlog_schemas::format::{self, Decoded, Scratch};
@@ -265,7 +266,7 @@ pub fn replay(
     let mut reading = Reading::new(replayed, framing, keep);
     while let Some((place, entry)) = reader.next()? {
         match entry {
-            Entry::Record(record, _) => reading.record(&record, place)?,
+            Entry::Record(record, bytes) => reading.record(&record, digest(bytes), place)?,
             Entry::Corrupt => reading.replayed.corrupt.push(place),
             Entry::Torn => reading.replayed.torn = Some(place),
         }
@@ -292,7 +293,7 @@ impl<'k> Reading<'k> {
         Reading { replayed, framing, scratch, decoded: Decoded::default(), counted: Totals::default(), keep }
     }
 
-    fn record(&mut self, record: &Record<'_>, place: Range<u64>) -> io::Result<()> {
+    fn record(&mut self, record: &Record<'_>, digest: Option<Digest>, place: Range<u64>) -> io::Result<()> {
         self.replayed.records += 1;
         match record.code {
             code::BEGIN | code::CHECKPOINT => return Ok(()),
@@ -307,7 +308,7 @@ impl<'k> Reading<'k> {
                 self.replayed.unknown.push(place);
                 return Ok(());
             }
-            _ => return self.datagrams(record),
+            _ => return self.datagrams(record, digest),
         }
         Ok(())
     }
@@ -321,7 +322,7 @@ impl<'k> Reading<'k> {
         self.replayed.closed(closing, self.keep)
     }
 
-    fn datagrams(&mut self, record: &Record<'_>) -> io::Result<()> {
+    fn datagrams(&mut self, record: &Record<'_>, digest: Option<Digest>) -> io::Result<()> {
         if self.framing.is_v1() {
             self.close_until(record.received_at)?;
         }
@@ -329,6 +330,9 @@ impl<'k> Reading<'k> {
         ordered::enter(record, &mut self.replayed.ordered, &mut self.scratch, &mut self.decoded);
         if ordered::decode(record, &mut self.scratch, &mut self.decoded) {
             ordered::settle(record, &mut self.replayed.ordered, &mut self.decoded);
+        }
+        if let Some(digest) = digest.filter(|_| self.decoded.counts.facts > 0) {
+            self.replayed.ordered.senders.requests.insert(digest, None, record.received_at, 0);
         }
         self.counted.count(&std::mem::take(&mut self.decoded.counts));
         self.decoded.rejects.clear();

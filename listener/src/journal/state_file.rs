@@ -1,4 +1,5 @@
-//! A segment's start state, in a file next to it: series, the open window, senders and their totals.
+//! A segment's start state, in a file next to it: series, the open window, senders, their totals and their
+//! recent requests.
 //!
 //! `METLOGS1`, then sections: `name length u8, name, version u32, length u64, crc32c u32`, all little-endian, followed
 //! by that many bytes. A reader skips unknown sections, and reads only known versions of those it needs. The file is
@@ -15,6 +16,7 @@ const MAGIC: [u8; 8] = *b"METLOGS1";
 const AGGREGATE: (&str, u32) = ("aggregate", 1);
 const SENDERS: (&str, u32) = ("senders", 1);
 const TOTALS: (&str, u32) = ("totals", 1);
+const REQUESTS: (&str, u32) = ("requests", 1);
 
 /// All state that depends on journal order.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -51,6 +53,9 @@ pub fn encode(state: &StateAt) -> io::Result<Vec<u8>> {
     if !state.senders.totals.is_empty() {
         section(&mut bytes, TOTALS, &postcard::to_allocvec(&state.senders.totals).map_err(io::Error::other)?);
     }
+    if !state.senders.requests.is_empty() {
+        section(&mut bytes, REQUESTS, &postcard::to_allocvec(&state.senders.requests).map_err(io::Error::other)?);
+    }
     Ok(bytes)
 }
 
@@ -63,17 +68,22 @@ pub fn read(folder: &Path, segment: u64) -> Option<StateAt> {
 pub fn decode(bytes: &[u8]) -> Option<StateAt> {
     let mut rest = bytes.strip_prefix(&MAGIC)?;
     let (mut aggregate, mut senders, mut totals) = (None, None::<Senders>, Some(Totals::default()));
+    let mut requests = None;
     while !rest.is_empty() {
         let Section { name, version, content, rest: after } = next(rest)?;
         match (name, version) {
             (name, version) if (name, version) == (AGGREGATE.0.as_bytes(), AGGREGATE.1) => aggregate = read_as(content),
             (name, version) if (name, version) == (SENDERS.0.as_bytes(), SENDERS.1) => senders = read_as(content),
             (name, version) if (name, version) == (TOTALS.0.as_bytes(), TOTALS.1) => totals = read_as(content),
+            (name, version) if (name, version) == (REQUESTS.0.as_bytes(), REQUESTS.1) => requests = read_as(content),
             _ => (),
         }
         rest = after;
     }
-    Some(StateAt { aggregate: aggregate?, senders: Senders { totals: totals?, ..senders? } })
+    Some(StateAt {
+        aggregate: aggregate?,
+        senders: Senders { totals: totals?, requests: requests.unwrap_or_default(), ..senders? },
+    })
 }
 
 fn read_as<T: DeserializeOwned>(content: &[u8]) -> Option<T> {

@@ -5,12 +5,14 @@ use crate::dry_run;
 use crate::privacy::Rules;
 use metlog_schemas::format;
 use metlog_schemas::wire::v1::SigningKey;
+use std::hash::{BuildHasher, RandomState};
 
 /// The configured checks.
 #[derive(Debug)]
 pub struct Admission {
     keys: Vec<SigningKey>,
     rules: Rules,
+    hasher: RandomState,
 }
 
 /// How a sender is known to be allowed.
@@ -43,12 +45,17 @@ pub enum Admitted {
 impl Admission {
     /// Builds the checks from the configuration.
     pub fn new(config: &Config) -> Admission {
-        Admission { keys: config.keys.clone(), rules: Rules::new(config.privacy.clone()) }
+        Admission { keys: config.keys.clone(), rules: Rules::new(config.privacy.clone()), hasher: RandomState::new() }
     }
 
     /// The rejected bytes that are safe to show: none from a message that privacy rules were not applied to.
     pub fn shown<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
         if self.rules.is_empty() { bytes } else { b"" }
+    }
+
+    /// A hash of input that privacy rules may change, for as long as the process runs; `None` without rules.
+    pub fn hash_original(&self, bytes: &[u8]) -> Option<u64> {
+        (!self.rules.is_empty()).then(|| self.hasher.hash_one(bytes))
     }
 
     /// Decides on a datagram. `is_tight`: the journal is low on space, so anything that would be rejected later is

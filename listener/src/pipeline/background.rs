@@ -174,6 +174,10 @@ impl Background {
         match self.files.pop() {
             None => return Ok(false),
             Some(File::State(segment, state)) => {
+                // After a power cut, the state must not remember a request whose record was lost.
+                if !state.senders.requests.is_empty() {
+                    self.syncer.sync();
+                }
                 match reserve.with(|| state_file::write(folder, segment, &state)) {
                     Ok(bytes) => {
                         // So that the next one can be written even on a full disk.

@@ -4,12 +4,15 @@ use super::admission::{Admission, Admitted, Trust};
 use super::counters::Counters;
 use super::memory::Memory;
 use super::rejects::Source;
+use super::sync::Syncer;
 use super::writer::Writer;
 use crate::config::Config;
 use crate::journal::record::{Builder, code};
 use crate::journal::{Refused, ordered};
 use crate::ledger::Totals;
+use crate::retries::DUPLICATE;
 use metlog_schemas::budget::Budget;
+use metlog_schemas::format;
 use std::sync::Arc;
 
 /// Once the journal uses more than one nth of its budget, input that would be rejected anyway is not journaled.
@@ -18,19 +21,24 @@ const TIGHT_FROM_NTH: u64 = 2;
 /// A batch that was journaled, or rejected for its content, and counted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Journaled {
-    /// Where it ends in the journal: see [`Syncer::synced`](super::Syncer::synced).
+    /// Where it ends in the journal: see [`Syncer::synced`].
     pub position: u64,
     /// The counts of its contents.
     pub counts: Totals,
 }
 
-/// What becomes of a batch that the journal has no room for.
+/// What a batch's sender does if it is not acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum WhenFull {
-    /// It is counted as dropped.
-    Drop,
-    /// It is not counted, since its sender will retry.
-    Return,
+enum Retry {
+    /// Nothing, so what the journal refuses is counted as dropped.
+    Never,
+    /// It sends the batch again, so what the journal refuses is not counted.
+    Unrecognised,
+    /// The same, and an identical batch can only be such a retry.
+    Recognised {
+        /// See [`Admission::hash_original`].
+        original: Option<u64>,
+    },
 }
 
 /// The way into the pipeline. `worker` arguments must be less than the number of workers.
@@ -41,11 +49,18 @@ pub struct Ingest {
     active: Arc<Active>,
     counters: Arc<Counters>,
     memory: Arc<Memory>,
+    syncer: Arc<Syncer>,
 }
 
 impl Ingest {
-    pub(super) fn new(config: &Config, active: Arc<Active>, counters: Arc<Counters>, memory: Arc<Memory>) -> Ingest {
-        Ingest { admission: Admission::new(config), writer: active.writer.clone(), active, counters, memory }
+    pub(super) fn new(
+        config: &Config,
+        active: Arc<Active>,
+        counters: Arc<Counters>,
+        memory: Arc<Memory>,
+        syncer: Arc<Syncer>,
+    ) -> Ingest {
+        Ingest { admission: Admission::new(config), writer: active.writer.clone(), active, counters, memory, syncer }
     }
 
     /// The memory budget, for what intake holds before it gets here.
@@ -61,7 +76,7 @@ impl Ingest {
         code: u8,
         datagrams: impl Iterator<Item = (&'d [u8], Source)>,
     ) -> Option<Journaled> {
-        self.ingest(worker, code, datagrams, Trust::Signature, WhenFull::Drop)
+        self.ingest(worker, code, datagrams, Trust::Signature, Retry::Never)
     }
 
     /// Like [`Ingest::take`], for a source that can wait: after `None` nothing is counted, and the input may be offered
@@ -73,10 +88,14 @@ impl Ingest {
         datagrams: impl Iterator<Item = (&'d [u8], Source)>,
         trust: Trust,
     ) -> Option<Journaled> {
-        if self.writer.is_full() || (self.writer.is_failing() && !self.probe()) {
-            return None;
-        }
-        self.ingest(worker, code, datagrams, trust, WhenFull::Return)
+        self.ingest(worker, code, datagrams, trust, Retry::Unrecognised)
+    }
+
+    /// Like [`Ingest::offer`], for a request that differs from all others by its ids or times. If a recent one was
+    /// identical, its items are counted as [`DUPLICATE`], and the position is that of the first.
+    pub fn offer_unique(&self, worker: usize, code: u8, request: &[u8], source: Source) -> Option<Journaled> {
+        let retry = Retry::Recognised { original: self.admission.hash_original(request) };
+        self.ingest(worker, code, std::iter::once((request, source)), Trust::Signature, retry)
     }
 
     /// Checks an item before journaling; returns the reason it would be rejected, or `None` if it is valid.
@@ -108,17 +127,23 @@ impl Ingest {
         code: u8,
         datagrams: impl Iterator<Item = (&'d [u8], Source)>,
         trust: Trust,
-        when_full: WhenFull,
+        retry: Retry,
     ) -> Option<Journaled> {
+        if retry != Retry::Never && (self.writer.is_full() || (self.writer.is_failing() && !self.probe())) {
+            return None;
+        }
         self.active.close_window_if_due();
         let slot = self.active.slots.get(worker)?;
         let _gate = self.active.gate.shared();
         let mut slot = slot.lock();
         let mut refused = Totals::default();
         self.fill(&mut slot, code, datagrams, trust, &mut refused);
-        let position = self.append_all(&mut slot, when_full, &mut refused);
+        if matches!(retry, Retry::Recognised { .. }) {
+            slot.builder.mark_unique();
+        }
+        let position = self.append_all(&mut slot, retry, &mut refused);
         slot.builder.shrink();
-        if position.is_none() && when_full == WhenFull::Return {
+        if position.is_none() && retry != Retry::Never {
             // What was rejected will be rejected again on retry; once is enough.
             return None;
         }
@@ -169,20 +194,24 @@ impl Ingest {
 
     /// Appends the slot's record, and any records its messages were moved to. Returns where the last one ends, or
     /// `None` if the journal refused them all.
-    fn append_all(&self, slot: &mut Slot, when_full: WhenFull, refused: &mut Totals) -> Option<u64> {
+    fn append_all(&self, slot: &mut Slot, retry: Retry, refused: &mut Totals) -> Option<u64> {
         let mut moved = std::mem::take(&mut slot.moved).into_iter().peekable();
         let mut position = None;
         loop {
             if !slot.builder.is_empty() {
-                match self.append(slot) {
+                match self.append(slot, retry, refused) {
                     Some(end) => position = Some(end),
                     // Once a part is journaled, the rest cannot be retried without it.
-                    None if position.is_none() && when_full == WhenFull::Return => return None,
+                    None if position.is_none() && retry != Retry::Never => return None,
                     None => refused.drop(slot.messages()),
                 }
             }
             let Some((code, message)) = moved.next() else { break };
             slot.begin(code);
+            // Spans that privacy rules have rewritten. Messages that came with them have no time to tell them apart.
+            if matches!(retry, Retry::Recognised { .. }) && format::is_whole(code) {
+                slot.builder.mark_unique();
+            }
             slot.builder.datagram(&message);
             while let Some((_, message)) = moved.next_if(|(of, _)| *of == code) {
                 slot.builder.datagram(&message);
@@ -192,7 +221,7 @@ impl Ingest {
     }
 
     /// Appends the slot's record and applies it; returns where it ends.
-    fn append(&self, slot: &mut Slot) -> Option<u64> {
+    fn append(&self, slot: &mut Slot, retry: Retry, refused: &mut Totals) -> Option<u64> {
         if self.writer.reserve.is_given_up() {
             self.writer.failure.began("dropping messages: the disk is full");
             return None;
@@ -200,9 +229,19 @@ impl Ingest {
         if !self.memory.admits_rows() {
             return None;
         }
-        let Slot { builder, decoded, scratch, sources, .. } = slot;
+        let original = if let Retry::Recognised { original } = retry { original } else { None };
+        let digest = slot.builder.digest();
         let received_at = self.active.clock.now().wall;
         let mut journal = self.writer.journal.lock();
+        // Under the journal's lock, so that of two identical requests at once, the second finds the first.
+        let first =
+            digest.and_then(|digest| self.active.ordered.lock().senders.requests.find(digest, original, received_at));
+        if let Some(position) = first.filter(|position| !self.syncer.has_failed(*position)) {
+            drop(journal);
+            self.refuse(&[(DUPLICATE, slot.messages())], slot.sources.first().copied().flatten(), b"", refused);
+            return Some(position);
+        }
+        let Slot { builder, decoded, scratch, sources, .. } = slot;
         if let Err(error) = journal.append(builder, received_at) {
             drop(journal);
             self.writer.failure.began(format_args!("dropping messages: {error}"));
@@ -214,10 +253,17 @@ impl Ingest {
         drop(journal);
         self.writer.failure.ended();
         let Some(record) = builder.record() else { return Some(position) };
+        if let Some(digest) = digest {
+            ordered.senders.requests.insert(digest, original, received_at, position);
+        }
+        let facts_before = decoded.counts.facts;
         ordered::enter(&record, &mut ordered, scratch, decoded);
         drop(ordered);
         if ordered::decode(&record, scratch, decoded) {
             ordered::settle(&record, &mut self.active.ordered.lock(), decoded);
+        }
+        if let Some(digest) = digest.filter(|_| decoded.counts.facts == facts_before) {
+            self.active.ordered.lock().senders.requests.remove(digest);
         }
         for reject in decoded.rejects.drain(..) {
             let source = sources.get(reject.index).copied().flatten();

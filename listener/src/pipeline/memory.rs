@@ -56,12 +56,14 @@ impl Memory {
     /// Measures the pipeline's memory. `rows` is that of the active segment's rows; returns true if it must be sealed.
     pub(super) fn measure(&self, rows: u64) -> bool {
         let budget = self.budget();
-        let (series, senders) = self
-            .active
-            .with_ordered(|ordered| (ordered.aggregator.memory_bytes() as u64, ordered.senders.count() as u64));
+        let (series, senders) = self.active.with_ordered(|ordered| {
+            let senders =
+                ordered.senders.count() as u64 * SENDER_BYTES + ordered.senders.requests.memory_bytes() as u64;
+            (ordered.aggregator.memory_bytes() as u64, senders)
+        });
         budget.measured(Use::Rows, rows);
         budget.measured(Use::Series, series);
-        budget.measured(Use::Senders, senders * SENDER_BYTES);
+        budget.measured(Use::Senders, senders);
         let for_rows = budget.bytes_max().saturating_sub(budget.committed().saturating_sub(rows));
         let usual = (self.config.journal.roll_bytes / 100 * MEMORY_PERCENT).max(MEMORY_BYTES_MIN);
         let limit =

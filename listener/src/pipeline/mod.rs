@@ -82,7 +82,7 @@ impl Pipeline {
         let active = Arc::new(Active::new(workers, ordered, clock, writer.clone(), outbox.clone(), background.clone()));
         let memory = Arc::new(Memory::new(config.clone(), active.clone()));
         let sealer = Sealer::new(config.clone(), active.clone(), counters.clone(), memory.clone());
-        let ingest = Arc::new(Ingest::new(&config, active.clone(), counters.clone(), memory.clone()));
+        let ingest = Arc::new(Ingest::new(&config, active.clone(), counters.clone(), memory.clone(), syncer.clone()));
         Pipeline { config, writer, syncer, counters, outbox, background, active, memory, sealer, ingest }
     }
 

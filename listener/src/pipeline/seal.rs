@@ -101,6 +101,7 @@ impl Sealer {
             *background.spare.lock() = Some(spare);
             return Err(error);
         }
+        ordered.senders.requests.expire(now.wall);
         let (cut, senders, number) = (ordered.aggregator.cut(), ordered.senders.clone(), journal.segment());
         drop((ordered, journal));
         // They are included in the totals in the first record.

@@ -69,6 +69,11 @@ impl Syncer {
         synced
     }
 
+    /// True if the append that ends at `position` will never be known to be on disk.
+    pub(super) fn has_failed(&self, position: u64) -> bool {
+        position > 0 && self.reached.borrow().failed >= position
+    }
+
     /// Waits up to `at_most` for a sync request.
     pub fn wait_for_request(&self, at_most: Duration) {
         let wanted = self.wanted.0.lock().unwrap_or_else(PoisonError::into_inner);

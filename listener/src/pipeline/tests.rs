@@ -175,3 +175,16 @@ fn a_segment_that_is_set_aside_without_its_state_file_can_be_read_back() {
         1
     );
 }
+
+#[test]
+fn retry_is_journaled_again_if_the_first_attempt_failed_to_sync() {
+    let folder = tempfile::tempdir().unwrap();
+    let pipeline = pipeline(folder.path());
+    let offer = || pipeline.ingest.offer_unique(0, 2, br#"{"type":"t"}"#, None).unwrap();
+    let first = offer();
+    let retry = offer();
+    assert_eq!((retry.position, retry.counts.facts), (first.position, 0), "it waits for the first one's sync");
+    owe_what_cannot_be_synced(&pipeline);
+    assert!(!pipeline.syncer.sync());
+    assert_eq!(offer().counts.facts, 1);
+}

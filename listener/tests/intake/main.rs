@@ -10,6 +10,7 @@ mod privacy;
 mod probe;
 mod redeliver;
 mod registry;
+mod retries;
 mod set_aside;
 mod submit;
 mod tls;

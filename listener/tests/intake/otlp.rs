@@ -9,14 +9,15 @@ use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-fn with_otlp(data: &Path) -> Config {
+pub fn with_otlp(data: &Path) -> Config {
     let any = || vec!["127.0.0.1:0".parse().unwrap()];
     let serve = |key| Serve { key, addresses: any(), is_default: false };
-    Config { servers: vec![serve("otlp_http"), serve("otlp_grpc")], ..config(data) }
+    let keys = ["otlp_http", "otlp_grpc", "zipkin", "jaeger_http", "scribe"];
+    Config { servers: keys.map(serve).into(), ..config(data) }
 }
 
 /// Posts a body; returns the response's status, lower-cased headers and body.
-fn post(to: &str, path: &str, headers: &str, body: &[u8]) -> (u16, String, Vec<u8>) {
+pub fn post(to: &str, path: &str, headers: &str, body: &[u8]) -> (u16, String, Vec<u8>) {
     let mut stream = TcpStream::connect(to).unwrap();
     let length = body.len();
     let head = format!(
@@ -32,10 +33,10 @@ fn post(to: &str, path: &str, headers: &str, body: &[u8]) -> (u16, String, Vec<u
     (status, head, answer[end + 4..].to_vec())
 }
 
-const JSON: &str = "Content-Type: application/json; charset=utf-8";
+pub const JSON: &str = "Content-Type: application/json; charset=utf-8";
 const PROTOBUF: &str = "Content-Type: application/x-protobuf";
 
-fn spans(count: u64, name: &str) -> Value {
+pub fn spans(count: u64, name: &str) -> Value {
     let span = |nth| {
         json!({"traceId": format!("{:032x}", nth + 1), "spanId": format!("{:016x}", nth + 1), "name": name,
             "startTimeUnixNano": "1544712660000000000", "endTimeUnixNano": "1544712661000000000"})
@@ -44,13 +45,13 @@ fn spans(count: u64, name: &str) -> Value {
     json!({"resourceSpans": [{"scopeSpans": [{"spans": spans}]}]})
 }
 
-fn gzip(bytes: &[u8]) -> Vec<u8> {
+pub fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     encoder.write_all(bytes).unwrap();
     encoder.finish().unwrap()
 }
 
-fn names(store: &Store) -> Vec<String> {
+pub fn names(store: &Store) -> Vec<String> {
     texts(&store.rows(Table::Spans), "name")
 }
 
@@ -208,7 +209,9 @@ async fn cumulative_counters_are_counted_once() {
             // So that only some of it is in a sealed segment.
             tokio::time::sleep(Duration::from_millis(120)).await;
         }
-        let (_, _, body) = post(&to, "/v1/metrics", JSON, point(sent).as_bytes());
+        // The same point in a different request: an identical one would be acknowledged as a retry.
+        let repeated = point(sent).replace(r#""name":"#, r#""description":"again","name":"#);
+        let (_, _, body) = post(&to, "/v1/metrics", JSON, repeated.as_bytes());
         let partial: Value = serde_json::from_slice(&body).unwrap();
         assert_eq!(partial["partialSuccess"]["rejectedDataPoints"], "1", "{partial}");
         let next = folder.path().join(format!("data{}", round + 1));

@@ -2,6 +2,7 @@
 //! span by span afterwards, and is acknowledged once it is on disk.
 mod grpc;
 mod http;
+mod unique;
 
 pub use grpc::GRPC;
 pub use http::HTTP;
@@ -66,7 +67,9 @@ struct Received {
 /// Accepts a request and returns once it is on disk. A request that can never be accepted counts as one message.
 async fn export(submit: &Submit, received: Received, source: Source, room: Room) -> Result<Whole, Failed> {
     let signal = received.signal;
-    let exported = submit.submit_whole(signal.code(), source, room, move |room| to_journal(received, room)).await;
+    let is_unique = move |request: &[u8]| unique::is_unique(signal, request);
+    let exported =
+        submit.submit_request(signal.code(), source, room, is_unique, move |room| to_journal(received, room)).await;
     match &exported {
         Err(Failed::TooLong) => submit.refuse("otlp_too_long", source, b""),
         Err(Failed::Invalid(_)) => submit.refuse(UNREADABLE, source, b""),

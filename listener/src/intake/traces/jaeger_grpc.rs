@@ -20,6 +20,7 @@ pub static JAEGER_GRPC: Server = Server {
 const POST_SPANS: RequestFormat = RequestFormat {
     code: jaeger::CODE,
     unreadable: "jaeger_unreadable",
+    has_spans: |_| true,
     to_journal: |bytes| match jaeger::request::is_post_spans(&bytes) {
         true => Ok(bytes),
         false => Err("not a valid PostSpansRequest".to_owned()),

@@ -20,6 +20,7 @@ pub static JAEGER_HTTP: Server = Server {
 const BATCH: RequestFormat = RequestFormat {
     code: jaeger::CODE,
     unreadable: "jaeger_unreadable",
+    has_spans: |_| true,
     to_journal: |bytes| {
         jaeger::request::batch(&bytes).map_err(|error| format!("not a valid Thrift batch: {}", error.reason()))
     },

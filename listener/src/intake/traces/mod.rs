@@ -62,6 +62,8 @@ pub(super) struct RequestFormat {
     unreadable: &'static str,
     /// Validates it and returns the bytes to journal.
     to_journal: fn(Vec<u8>) -> Result<Vec<u8>, String>,
+    /// Whether those bytes have spans, so that an identical request must be a retry.
+    has_spans: fn(&[u8]) -> bool,
 }
 
 /// Accepts a request and returns once it is on disk. A request that can never be accepted counts as one message.
@@ -78,7 +80,7 @@ async fn take(
         room.reach(2 * bytes.len())?;
         (kind.to_journal)(bytes).map_err(Failed::Invalid)
     };
-    let taken = submit.submit_whole(kind.code, source, room, make).await;
+    let taken = submit.submit_request(kind.code, source, room, kind.has_spans, make).await;
     if matches!(taken, Err(Failed::TooLong | Failed::Invalid(_))) {
         submit.refuse(kind.unreadable, source, b"");
     }

@@ -35,6 +35,7 @@ const PROTOCOL_ERROR: i32 = 7;
 const LOG: RequestFormat = RequestFormat {
     code: scribe::CODE,
     unreadable: "scribe_unreadable",
+    has_spans: scribe::has_spans,
     to_journal: |bytes| match scribe::is_list(&bytes) {
         true => Ok(bytes),
         false => Err("not a list of log entries".to_owned()),

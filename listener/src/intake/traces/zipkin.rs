@@ -26,6 +26,7 @@ const UNREADABLE: &str = "zipkin_unreadable";
 const JSON: RequestFormat = RequestFormat {
     code: zipkin::CODE,
     unreadable: UNREADABLE,
+    has_spans: |_| true,
     to_journal: |bytes| {
         let list = bytes.trim_ascii();
         request::check_json(list).map_err(|why| format!("not a JSON list: {why}"))?;
@@ -36,6 +37,7 @@ const JSON: RequestFormat = RequestFormat {
 const THRIFT: RequestFormat = RequestFormat {
     code: zipkin::CODE,
     unreadable: UNREADABLE,
+    has_spans: |_| true,
     to_journal: |bytes| match request::is_thrift(&bytes) {
         true => Ok(bytes),
         false => Err("not a list of Thrift spans".to_owned()),
@@ -45,6 +47,7 @@ const THRIFT: RequestFormat = RequestFormat {
 const PROTO: RequestFormat = RequestFormat {
     code: zipkin::CODE,
     unreadable: UNREADABLE,
+    has_spans: |_| true,
     to_journal: |bytes| match request::is_proto(&bytes) {
         // An empty span list encodes to no bytes; use the JSON equivalent.
         true if bytes.is_empty() => Ok(b"[]".to_vec()),

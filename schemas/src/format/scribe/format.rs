@@ -65,6 +65,11 @@ pub fn is_list(list: &[u8]) -> bool {
     each(list).all(|entry| entry.is_ok())
 }
 
+/// True if any entry in the list carries spans.
+pub fn has_spans(list: &[u8]) -> bool {
+    each(list).any(|entry| matches!(entry, Ok((milo::CATEGORY | CATEGORY_ZIPKIN, _))))
+}
+
 impl Format for Scribe {
     const NAME: &'static str = "scribe";
     const CODE: u8 = CODE;

@@ -7,7 +7,7 @@ pub mod milo;
 #[cfg(test)]
 mod tests;
 
-pub use format::{CODE, Scribe, entries, is_list};
+pub use format::{CODE, Scribe, entries, has_spans, is_list};
 
 /// Keeps no state from one entry to the next.
 #[derive(Debug, Default)]

@@ -1,0 +1,40 @@
+//! Whether an OTLP request can be told from every other by its content, so that an identical one must be a retry.
+use metlog_schemas::format::otlp::Signal;
+use metlog_schemas::format::otlp::proto::{Cursor, Value};
+
+/// `time_unix_nano` and `observed_time_unix_nano` of a log record.
+const LOG_TIMES: &[u32] = &[1, 11];
+/// The kinds of data that a metric may have.
+const METRIC_DATA: &[u32] = &[5, 7, 9, 10, 11];
+/// `time_unix_nano` of every kind of data point.
+const POINT_TIME: &[u32] = &[3];
+
+/// True if a protobuf request has a span, or a record or point with a time. Without one, a sender may well report the
+/// same thing twice.
+pub fn is_unique(signal: Signal, request: &[u8]) -> bool {
+    let scopes = messages(request, &[1]).flat_map(|resource| messages(resource, &[2]));
+    let mut items = scopes.flat_map(|scope| messages(scope, &[2]));
+    match signal {
+        Signal::Traces => items.next().is_some(),
+        Signal::Logs => items.any(|record| has_time(record, LOG_TIMES)),
+        Signal::Metrics => {
+            let data = items.flat_map(|metric| messages(metric, METRIC_DATA));
+            data.flat_map(|data| messages(data, &[1])).any(|point| has_time(point, POINT_TIME))
+        }
+    }
+}
+
+fn has_time(message: &[u8], numbers: &'static [u32]) -> bool {
+    fields(message, numbers).any(|time| time.fixed64().is_ok_and(|nanos| nanos > 0))
+}
+
+fn messages<'m>(message: &'m [u8], numbers: &'static [u32]) -> impl Iterator<Item = &'m [u8]> {
+    fields(message, numbers).filter_map(|value| value.bytes().ok())
+}
+
+/// The values of the fields with these numbers, up to the first error.
+fn fields<'m>(message: &'m [u8], numbers: &'static [u32]) -> impl Iterator<Item = Value<'m>> {
+    let mut cursor = Cursor::new(message);
+    let all = std::iter::from_fn(move || cursor.next().ok().flatten());
+    all.filter(|(number, _)| numbers.contains(number)).map(|(_, value)| value)
+}

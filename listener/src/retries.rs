@@ -1,0 +1,141 @@
+//! Recently journaled requests, so that one that is retried because its response was lost is not stored twice.
+//!
+//! A request is known by a digest of its journal record, so replay finds the same ones again after a kill. That is its
+//! content after decompression and privacy rules: a digest of the original would put a trace of the secret on disk.
+//! Requests that the rules make equal are told apart by a hash of the original that stays in memory.
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// The reason under which the items of a retry are counted.
+pub const DUPLICATE: &str = "duplicate";
+/// How long a request is remembered: twice as long as the OpenTelemetry Collector retries by default.
+const WINDOW_MICROS: u64 = 600_000_000;
+/// A request is remembered until at least this many later ones, and at most twice as many.
+const GENERATION_REQUESTS: usize = 65_536;
+
+/// Identifies a request's content.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Digest([u8; 16]);
+
+impl Digest {
+    /// The digest of a record with this code and payload.
+    pub fn new(code: u8, payload: &[u8]) -> Digest {
+        let digest = Sha256::new().chain_update([code]).chain_update(payload).finalize();
+        Digest(std::array::from_fn(|at| digest[at]))
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+struct Seen {
+    received_at: i64,
+    /// Where its record ends in the journal; 0 if an earlier process wrote it.
+    #[serde(skip)]
+    position: u64,
+    /// A hash of the request before privacy rules, if there are any and this process received it.
+    #[serde(skip)]
+    original: Option<u64>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Generation {
+    /// Copy-on-write, so that sealing a segment does not wait for a copy.
+    requests: Arc<HashMap<Digest, Seen>>,
+    first_at: i64,
+    last_at: i64,
+}
+
+/// Two generations of requests: when the newer is full or old, the older is forgotten as a whole.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct RecentRequests {
+    newer: Generation,
+    older: Generation,
+}
+
+/// The clock may have been set either way.
+fn is_recent(then: i64, now: i64) -> bool {
+    then.abs_diff(now) <= WINDOW_MICROS
+}
+
+impl RecentRequests {
+    /// The journal position of a recent request with this digest.
+    pub fn find(&self, digest: Digest, original: Option<u64>, now: i64) -> Option<u64> {
+        let seen = self.newer.requests.get(&digest).or_else(|| self.older.requests.get(&digest))?;
+        let is_same = seen.original.is_none() || seen.original == original;
+        (is_same && is_recent(seen.received_at, now)).then_some(seen.position)
+    }
+
+    /// Remembers a request whose record ends at `position`.
+    pub fn insert(&mut self, digest: Digest, original: Option<u64>, received_at: i64, position: u64) {
+        if self.newer.requests.len() >= GENERATION_REQUESTS || !is_recent(self.newer.first_at, received_at) {
+            self.older = std::mem::take(&mut self.newer);
+            self.newer.first_at = received_at;
+        }
+        self.newer.last_at = received_at;
+        Arc::make_mut(&mut self.newer.requests).insert(digest, Seen { received_at, position, original });
+    }
+
+    /// Forgets a request of which nothing was accepted: its retry must get the same response.
+    pub fn remove(&mut self, digest: Digest) {
+        for generation in [&mut self.newer, &mut self.older] {
+            if generation.requests.contains_key(&digest) {
+                Arc::make_mut(&mut generation.requests).remove(&digest);
+            }
+        }
+    }
+
+    /// Frees the generations that have no recent request.
+    pub fn expire(&mut self, now: i64) {
+        for generation in [&mut self.newer, &mut self.older] {
+            if !is_recent(generation.last_at, now) {
+                generation.requests = Arc::default();
+            }
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.newer.requests.is_empty() && self.older.requests.is_empty()
+    }
+
+    /// Approximate memory use.
+    pub fn memory_bytes(&self) -> usize {
+        (self.newer.requests.capacity() + self.older.requests.capacity()) * size_of::<(Digest, Seen)>()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WINDOW: i64 = WINDOW_MICROS as i64;
+
+    fn digest(nth: usize) -> Digest {
+        Digest((nth as u128).to_le_bytes())
+    }
+
+    #[test]
+    fn remembers_each_request_for_exactly_the_window() {
+        let mut recent = RecentRequests::default();
+        let at = |nth: usize| 5 * WINDOW + nth as i64 * WINDOW / 4;
+        for nth in 0..20 {
+            recent.expire(at(nth));
+            recent.insert(digest(nth), None, at(nth), nth as u64);
+            let found: Vec<u64> = (0..20).filter_map(|other| recent.find(digest(other), None, at(nth))).collect();
+            assert_eq!(found, Vec::from_iter(nth.saturating_sub(4) as u64..=nth as u64));
+        }
+        assert_eq!(recent.find(digest(19), None, at(19) + WINDOW + 1), None);
+        recent.expire(at(19) + WINDOW + 1);
+        assert!(recent.is_empty());
+    }
+
+    #[test]
+    fn keeps_between_one_and_two_generations_of_requests() {
+        let mut recent = RecentRequests::default();
+        for nth in 0..=2 * GENERATION_REQUESTS {
+            recent.insert(digest(nth), None, 0, 0);
+        }
+        assert_eq!(recent.find(digest(GENERATION_REQUESTS), None, 0), Some(0));
+        assert_eq!(recent.find(digest(GENERATION_REQUESTS - 1), None, 0), None);
+    }
+}
