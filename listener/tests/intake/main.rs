@@ -1,10 +1,12 @@
 //! A complete listener with an in-memory store: input from real sockets is stored once, whatever happens to the process
 //! in between. A kill is simulated by copying a running listener's data folder.
 #![allow(clippy::unwrap_used)]
+mod compression;
 mod damage;
 mod formats;
 mod http;
 mod memory;
+mod options;
 mod otlp;
 mod privacy;
 mod probe;

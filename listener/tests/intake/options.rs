@@ -1,0 +1,85 @@
+//! Who may send: web pages from the listed origins, and local users with permission for a Unix socket.
+use super::otlp::{JSON, post, with_otlp};
+use super::*;
+use metlog_listener::StartError;
+use metlog_listener::config::{Options, UnixPermissions};
+use std::io::{Read, Write};
+use std::os::unix::fs::MetadataExt;
+
+const SHOP: &str = "https://shop.example";
+const ALLOWED: &str = "access-control-allow-origin: https://shop.example";
+
+fn start_with(config: Config, set: impl FnOnce(&mut Options)) -> Result<Listener, StartError> {
+    let mut options = Options::default();
+    set(&mut options);
+    Listener::start_with(config, options, vec![Box::new(Store::default())], &tokio::runtime::Handle::current())
+}
+
+/// The lower-cased response to a request without a body.
+fn exchange(to: &str, method: &str, path: &str, headers: &str) -> String {
+    let (mut stream, mut response) = (std::net::TcpStream::connect(to).unwrap(), String::new());
+    write!(stream, "{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}\r\n\r\n").unwrap();
+    stream.read_to_string(&mut response).unwrap();
+    response.to_lowercase()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cors_opens_only_posts_and_only_to_listed_origins() {
+    for (origins, is_allowed) in
+        [(&[][..], false), (&["https://shop.example.org"], false), (&["http://a", SHOP], true), (&["*"], true)]
+    {
+        let folder = tempfile::tempdir().unwrap();
+        let set = |options: &mut Options| options.cors_origins = origins.iter().map(|text| text.to_string()).collect();
+        let listener = start_with(with_otlp(&folder.path().join("data")), set).unwrap();
+        listener.serve_zipkin_reads(axum::Router::new().fallback(axum::routing::get(|| async { "private" })));
+        for (server, path, good) in [("otlp_http", "/v1/logs", b"{}"), ("zipkin", "/api/v2/spans", b"[]")] {
+            let to = address(&listener, server);
+            let asks = "Access-Control-Request-Method: POST\r\nAccess-Control-Request-Headers: content-type,x-team";
+            let preflight = exchange(&to, "OPTIONS", path, &format!("Origin: {SHOP}\r\n{asks}"));
+            for part in ["http/1.1 204", ALLOWED, "access-control-allow-headers: content-type,x-team"] {
+                assert_eq!(preflight.contains(part), is_allowed, "{origins:?} {part}: {preflight}");
+            }
+            for (body, is_accepted) in [(good, true), (b"{[", false)] {
+                let (status, head, _) = post(&to, path, &format!("{JSON}\r\nOrigin: {SHOP}"), body);
+                assert_eq!((status < 300, head.contains(ALLOWED)), (is_accepted, is_allowed), "{origins:?}: {head}");
+            }
+        }
+        for path in ["/api/v2/spans", "/api/v2/services"] {
+            let read = exchange(&address(&listener, "zipkin"), "GET", path, &format!("Origin: {SHOP}"));
+            assert!(read.ends_with("private") && !read.contains("access-control"), "{read}");
+        }
+        stop(&listener).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_unix_socket_gets_the_configured_mode_and_group() {
+    let folder = tempfile::tempdir().unwrap();
+    let own = folder.path().metadata().unwrap();
+    // Only root may choose a group that it is not a member of.
+    let group = if own.uid() == 0 { 4321 } else { own.gid() };
+    for (nth, (mode, group, expected)) in
+        [(Some(0o666), None, 0o666), (None, Some(group), 0o660), (Some(0o620), Some(group), 0o620)]
+            .into_iter()
+            .enumerate()
+    {
+        let config = config(&folder.path().join(format!("data{nth}")));
+        let unix = UnixPermissions { mode, group: group.map(|id| id.to_string()) };
+        let listener = start_with(config.clone(), |options| options.unix = unix).unwrap();
+        let paths = config.sockets.iter().filter_map(|listen| match &listen.at {
+            At::Path(path) => path.metadata().ok(),
+            At::Addresses(_) => None,
+        });
+        let found: Vec<_> = paths.map(|file| (file.mode() & 0o7777, file.gid())).collect();
+        assert_eq!(found, [(expected, group.unwrap_or(own.gid())); 4]);
+        stop(&listener).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unknown_unix_group_prevents_the_start() {
+    let folder = tempfile::tempdir().unwrap();
+    let set = |options: &mut Options| options.unix.group = Some("no-such-group".into());
+    let error = start_with(config(&folder.path().join("data")), set).unwrap_err().to_string();
+    assert!(error.contains("unix socket") && error.contains("cannot find the group `no-such-group`"), "{error}");
+}
