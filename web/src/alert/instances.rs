@@ -13,17 +13,28 @@ pub const INSTANCES_MAX: usize = 1_000;
 /// Maximum length of a label value, in characters.
 const LABEL_CHARACTERS_MAX: usize = 200;
 
-/// The threshold breaches in a result. String columns become labels.
+/// What a rule's query returned.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Evaluation {
+    /// The value of each label set that breaches the threshold.
+    pub breaches: BTreeMap<Labels, f64>,
+    /// The highest value of all rows, or the lowest if low values breach; `None` without rows.
+    pub worst: Option<f64>,
+}
+
+/// Finds the threshold breaches in a result. String columns become labels.
 ///
 /// # Errors
 /// If no column can be compared, or there are more than [`INSTANCES_MAX`] instances.
-pub fn instances(rule: &Rule, batches: &[RecordBatch]) -> Result<BTreeMap<Labels, f64>, String> {
-    let mut found: BTreeMap<Labels, f64> = BTreeMap::new();
+pub fn instances(rule: &Rule, batches: &[RecordBatch]) -> Result<Evaluation, String> {
+    let worse = if rule.comparison.is_downward() { f64::min } else { f64::max };
+    let mut found = Evaluation::default();
     for batch in batches {
         let values = value_column(rule, batch)?;
         let texts = label_columns(batch);
         for row in (0..batch.num_rows()).filter(|row| values.is_valid(*row)) {
             let value = values.value(row);
+            found.worst = Some(found.worst.map_or(value, |worst| worse(worst, value)));
             if !rule.comparison.holds(value, rule.threshold) {
                 continue;
             }
@@ -32,14 +43,8 @@ pub fn instances(rule: &Rule, batches: &[RecordBatch]) -> Result<BTreeMap<Labels
                 .filter(|(_, column)| column.is_valid(row))
                 .map(|(name, column)| (name.clone(), column.value(row).chars().take(LABEL_CHARACTERS_MAX).collect()))
                 .collect();
-            let is_worse = |known: &f64| if rule.comparison.is_downward() { value < *known } else { value > *known };
-            match found.get(&labels) {
-                Some(known) if !is_worse(known) => (),
-                _ => {
-                    found.insert(labels, value);
-                }
-            }
-            if found.len() > INSTANCES_MAX {
+            found.breaches.entry(labels).and_modify(|known| *known = worse(*known, value)).or_insert(value);
+            if found.breaches.len() > INSTANCES_MAX {
                 return Err(format!("more than {INSTANCES_MAX} rows breach the threshold; group them"));
             }
         }
@@ -75,8 +80,12 @@ fn label_columns(batch: &RecordBatch) -> Vec<(String, arrow::array::StringArray)
     texts.collect()
 }
 
-/// Letters, digits and `_`, as Alertmanager requires.
+/// Letters, digits and `_`, as Alertmanager requires. A name that every alert already has gets a prefix, or the rows
+/// that it tells apart would share a fingerprint.
 fn label_name(name: &str) -> String {
+    if matches!(name, "alertname" | "rule") {
+        return format!("exported_{name}");
+    }
     let name: String = name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
     if name.starts_with(|c: char| c.is_ascii_digit()) || name.is_empty() { format!("_{name}") } else { name }
 }

@@ -1,19 +1,23 @@
-//! Alerts: reports with a threshold, evaluated periodically, sent to a webhook and shown on the overview.
+//! Alerts: reports with a threshold, evaluated periodically, sent to a webhook and shown in the web UI.
 //!
 //! `rule` parses a report's `[alert]`, `instances` finds threshold breaches in its rows, `state` decides what is
-//! pending, firing or resolved, `payload` formats that as Alertmanager does, and `watch` runs it all and persists the
-//! state. Everything but `watch` is pure; time is an argument.
+//! pending, firing or resolved, and `payload` formats that as Alertmanager does. These are pure; time is an argument.
+//! `runner` drives them, `webhook` posts, and `state_file` persists the state.
 //!
-//! **Invariants.** Anything the webhook has not accepted is resent, even after a restart. A rule that cannot be read or
-//! evaluated raises an alert itself; meanwhile its other alerts stay unchanged.
+//! **Invariants.** An alert is recorded before it is posted, and is resent until the webhook accepts it, even after a
+//! restart. It resolves with the labels it fired with. A rule that cannot be read, or evaluated on complete data,
+//! raises an alert itself; meanwhile its other alerts stay unchanged.
 mod instances;
 mod payload;
 mod rule;
+mod runner;
 mod state;
+mod state_file;
 #[cfg(test)]
 mod tests;
-mod watch;
+mod webhook;
 
 pub use rule::{Rule, RuleError};
+pub use runner::{Alerts, Config, Seen};
+pub(crate) use state::RuleState;
 pub use state::{Alert, Phase};
-pub use watch::{Alerts, Config, Seen};

@@ -1,31 +1,21 @@
 //! Alerts in Alertmanager's formats: its webhook body (version 4), and the list that its API accepts.
-use super::state::{Alert, Phase};
+use super::state::{Alert, Group, Phase, Tracked};
 use crate::range::Micros;
 use metlog_schemas::time::rfc3339;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
 use serde_json::{Map, Value, json};
 
+/// What is escaped in a rule's name.
+const PATH_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 /// The placeholder end time for an ongoing alert.
 const NO_END: &str = "0001-01-01T00:00:00Z";
 
-/// Where a rule is shown.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Origin {
-    /// The server's URL, without a trailing slash: `https://logs.example`.
-    pub url: String,
-    /// The rule's name.
-    pub rule: String,
-    /// Its title.
-    pub title: String,
-    /// Its severity.
-    pub severity: String,
-}
-
-fn labels(origin: &Origin, alert: &Alert) -> Map<String, Value> {
+fn labels(group: &Group, tracked: &Tracked) -> Map<String, Value> {
     let mut labels: Map<String, Value> =
-        alert.labels.iter().map(|(name, value)| (name.clone(), Value::from(value.as_str()))).collect();
-    labels.insert("alertname".to_owned(), origin.title.clone().into());
-    labels.insert("rule".to_owned(), origin.rule.clone().into());
-    labels.entry("severity").or_insert_with(|| origin.severity.clone().into());
+        tracked.alert.labels.iter().map(|(name, value)| (name.clone(), Value::from(value.as_str()))).collect();
+    labels.insert("alertname".to_owned(), tracked.title.clone().into());
+    labels.insert("rule".to_owned(), group.rule.clone().into());
+    labels.insert("severity".to_owned(), tracked.severity().into());
     labels
 }
 
@@ -46,8 +36,8 @@ fn fingerprint(labels: &Map<String, Value>) -> String {
     format!("{hash:016x}")
 }
 
-fn generator(origin: &Origin) -> String {
-    format!("{}/reports/{}", origin.url, origin.rule)
+fn generator(url: &str, group: &Group) -> String {
+    format!("{url}/reports/{}", percent_encoding::utf8_percent_encode(&group.rule, PATH_SEGMENT))
 }
 
 /// The entries common to all alerts.
@@ -64,36 +54,35 @@ fn status(phase: Phase) -> &'static str {
     if phase == Phase::Resolved { "resolved" } else { "firing" }
 }
 
-/// The webhook body for one rule's alerts.
-pub fn webhook(origin: &Origin, alerts: &[&Alert]) -> Value {
-    let all: Vec<Value> = alerts
-        .iter()
-        .map(|alert| {
-            let labels = labels(origin, alert);
-            json!({
-                "status": status(alert.phase), "fingerprint": fingerprint(&labels), "labels": labels,
-                "annotations": annotations(alert), "startsAt": rfc3339(alert.since),
-                "endsAt": alert.until.map_or_else(|| NO_END.to_owned(), rfc3339), "generatorURL": generator(origin),
-            })
+/// The webhook body. `url` is this server's, without a trailing slash.
+pub fn for_webhook(url: &str, group: &Group) -> Value {
+    let one = |tracked: &Tracked| {
+        let (alert, labels) = (&tracked.alert, labels(group, tracked));
+        json!({
+            "status": status(alert.phase), "fingerprint": fingerprint(&labels), "labels": labels,
+            "annotations": annotations(alert), "startsAt": rfc3339(alert.since),
+            "endsAt": alert.until.map_or_else(|| NO_END.to_owned(), rfc3339), "generatorURL": generator(url, group),
         })
-        .collect();
-    let is_firing = alerts.iter().any(|alert| alert.phase == Phase::Firing);
-    let group = json!({ "alertname": origin.title });
+    };
+    let all: Vec<Value> = group.alerts.values().map(one).collect();
+    let is_firing = group.alerts.values().any(|tracked| tracked.alert.phase == Phase::Firing);
     json!({
-        "version": "4", "groupKey": format!("{{}}:{{rule={:?}}}", origin.rule), "truncatedAlerts": 0,
-        "status": if is_firing { "firing" } else { "resolved" }, "receiver": "metlog", "groupLabels": group,
+        "version": "4", "groupKey": format!("{{}}:{{rule={:?}}}", group.rule), "truncatedAlerts": 0,
+        "status": if is_firing { "firing" } else { "resolved" }, "receiver": "metlog",
+        "groupLabels": { "alertname": group.title, "rule": group.rule },
         "commonLabels": common(&all, "labels"), "commonAnnotations": common(&all, "annotations"),
-        "externalURL": origin.url, "alerts": all,
+        "externalURL": url, "alerts": all,
     })
 }
 
 /// The body for Alertmanager's `/api/v2/alerts`; firing alerts expire at `end` unless resent.
-pub fn for_alertmanager(origin: &Origin, alerts: &[&Alert], end: Micros) -> Value {
-    let one = |alert: &&Alert| {
+pub fn for_alertmanager(url: &str, group: &Group, end: Micros) -> Value {
+    let one = |tracked: &Tracked| {
+        let alert = &tracked.alert;
         json!({
-            "labels": labels(origin, alert), "annotations": annotations(alert), "startsAt": rfc3339(alert.since),
-            "endsAt": rfc3339(alert.until.unwrap_or(end)), "generatorURL": generator(origin),
+            "labels": labels(group, tracked), "annotations": annotations(alert), "startsAt": rfc3339(alert.since),
+            "endsAt": rfc3339(alert.until.unwrap_or(end)), "generatorURL": generator(url, group),
         })
     };
-    alerts.iter().map(one).collect()
+    group.alerts.values().map(one).collect()
 }

@@ -9,6 +9,8 @@ use toml::{Table, Value};
 pub const RULES_MAX: usize = 200;
 /// Maximum size of a rule file.
 const FILE_BYTES_MAX: u64 = 256 * 1024;
+/// The `severity` label of a rule that sets none.
+pub const DEFAULT_SEVERITY: &str = "warning";
 /// The default evaluation interval.
 const EVERY: Duration = Duration::from_secs(60);
 /// The minimum evaluation interval.
@@ -56,6 +58,11 @@ impl Comparison {
             Comparison::Equal => value == threshold,
             Comparison::Other => value != threshold,
         }
+    }
+
+    /// The operator, as written in a rule.
+    pub(crate) fn symbol(self) -> &'static str {
+        Comparison::SYMBOLS.iter().find(|(_, comparison)| *comparison == self).map_or("", |(symbol, _)| symbol)
     }
 
     /// True if the smaller of two values is the worse one.
@@ -144,7 +151,7 @@ impl Rule {
             window: micros(window),
             severity: text_of(alert, "severity")
                 .map_err(|why| wrong(format!("alert.{why}")))?
-                .unwrap_or_else(|| "warning".to_owned()),
+                .unwrap_or_else(|| DEFAULT_SEVERITY.to_owned()),
         }))
     }
 }
@@ -231,10 +238,16 @@ fn parameters(report: &Table) -> Vec<(String, Literal)> {
 }
 
 /// The rules in a folder, sorted by name; a missing folder has none.
-pub fn read_folder(folder: &Path) -> (Vec<Rule>, Vec<RuleError>) {
+///
+/// # Errors
+/// If the folder exists but cannot be listed, which says nothing about the rules in it.
+pub fn read_folder(folder: &Path) -> std::io::Result<(Vec<Rule>, Vec<RuleError>)> {
     let (mut rules, mut errors) = (Vec::new(), Vec::new());
-    let Ok(entries) = std::fs::read_dir(folder) else { return (rules, errors) };
-    let mut files: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
+    let entries = match std::fs::read_dir(folder) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok((rules, errors)),
+        entries => entries?,
+    };
+    let mut files = entries.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
     files.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
     files.sort();
     for path in files {
@@ -254,7 +267,7 @@ pub fn read_folder(folder: &Path) -> (Vec<Rule>, Vec<RuleError>) {
             Err(error) => errors.push(error),
         }
     }
-    (rules, errors)
+    Ok((rules, errors))
 }
 
 #[cfg(test)]

@@ -1,12 +1,18 @@
-//! Which alerts are pending, firing or resolved, and which the webhook has accepted.
-use super::instances::Labels;
-use super::rule::Rule;
+//! Which alerts are pending, firing or resolved, and what the webhook knows of them.
+use super::instances::{Evaluation, INSTANCES_MAX, Labels};
+use super::rule::{DEFAULT_SEVERITY, Rule};
 use crate::range::Micros;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The file format version.
 const VERSION: u32 = 1;
+/// The changes of phase that are kept for each rule.
+const HISTORY_MAX: usize = 20;
+/// How many of a rule's resolved alerts wait for a webhook that is down; beyond this, the oldest are dropped.
+const RESOLVED_MAX: usize = 5 * INSTANCES_MAX;
+/// The key of the alert for a rule that cannot be evaluated; no label set serialises to this.
+const BROKEN: &str = "broken";
 
 /// An alert's lifecycle phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,38 +47,112 @@ pub struct Alert {
     pub told: Option<(Phase, Micros)>,
 }
 
+/// An alert with all that it takes to resolve it once its rule has changed or is gone.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Tracked {
+    /// The alert.
+    #[serde(flatten)]
+    pub alert: Alert,
+    /// Its rule's title when it began.
+    #[serde(default)]
+    pub title: String,
+    /// Its rule's severity when it began; `None` in files from releases that did not record it, see [`State::upgrade`].
+    #[serde(default)]
+    severity: Option<String>,
+    /// True if the webhook may know of it, whether or not a response arrived.
+    #[serde(default)]
+    was_posted: bool,
+}
+
+impl Tracked {
+    fn new(labels: Labels, title: &str, severity: &str, now: Micros) -> Tracked {
+        let (summary, phase) = (String::new(), Phase::Pending);
+        let alert = Alert { labels, summary, value: None, phase, since: now, until: None, told: None };
+        Tracked { alert, title: title.to_owned(), severity: Some(severity.to_owned()), was_posted: false }
+    }
+
+    /// The `severity` label: its row's, or else its rule's.
+    pub fn severity(&self) -> &str {
+        self.alert.labels.get("severity").or(self.severity.as_ref()).map_or(DEFAULT_SEVERITY, String::as_str)
+    }
+
+    /// Receivers tell alerts apart by all their labels, so a new title or severity makes a new alert.
+    fn key(&self) -> String {
+        let labels: String = self.alert.labels.iter().map(|(name, value)| format!("{name:?}={value:?},")).collect();
+        format!("{labels}{:?},{:?}", self.title, self.severity())
+    }
+
+    /// Changes the phase, and records that if it is a change.
+    fn enter(&mut self, phase: Phase, now: Micros, history: &mut VecDeque<Transition>) {
+        if self.alert.phase == phase {
+            return;
+        }
+        (self.alert.phase, self.alert.until) = (phase, (phase == Phase::Resolved).then_some(now));
+        let Alert { labels, summary, .. } = self.alert.clone();
+        history.push_front(Transition { at: now, phase, labels, summary });
+        history.truncate(HISTORY_MAX);
+    }
+
+    /// True if the webhook has not accepted its phase, or it is firing and was last accepted at least `repeat` ago.
+    fn is_due(&self, now: Micros, repeat: Micros) -> bool {
+        match (self.alert.phase, self.alert.told) {
+            (Phase::Pending, _) => false,
+            (_, None) => true,
+            (phase, Some((accepted, at))) => phase != accepted || !(0..repeat).contains(&(now - at)),
+        }
+    }
+}
+
+/// An alert that began to fire, or resolved.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Transition {
+    /// When, µs since 1970 UTC.
+    pub at: Micros,
+    /// The new phase.
+    pub phase: Phase,
+    /// The alert's labels.
+    pub labels: Labels,
+    /// Its summary when it last breached the threshold.
+    pub summary: String,
+}
+
 /// A rule's state.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct OfRule {
+#[serde(default)]
+pub struct RuleState {
     /// Its report's title.
     pub title: String,
     /// When it was last evaluated.
-    #[serde(default)]
     pub evaluated: Option<Micros>,
     /// Why it cannot be evaluated.
-    #[serde(default)]
     pub error: Option<String>,
+    /// The worst value of the last evaluation, whether or not it breached the threshold.
+    pub value: Option<f64>,
     /// Its alerts, keyed by their serialised labels.
-    #[serde(default)]
-    pub alerts: BTreeMap<String, Alert>,
+    pub alerts: BTreeMap<String, Tracked>,
+    /// Its latest transitions, newest first.
+    pub history: VecDeque<Transition>,
 }
 
 /// Everything that persists across restarts.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct State {
     /// The file format version.
-    #[serde(default)]
     pub version: u32,
     /// Keyed by rule name.
-    #[serde(default)]
-    pub rules: BTreeMap<String, OfRule>,
+    pub rules: BTreeMap<String, RuleState>,
 }
 
-/// The key of the alert for a rule that cannot be evaluated; no label set serialises to this.
-const BROKEN: &str = "broken";
-
-fn key_of(labels: &Labels) -> String {
-    labels.iter().map(|(name, value)| format!("{name}\u{1f}{value}\u{1e}")).collect()
+/// One notification: all of a rule's firing alerts, and the resolved ones that the webhook has not accepted.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Group {
+    /// The rule's name.
+    pub rule: String,
+    /// Its title.
+    pub title: String,
+    /// The alerts, by key.
+    pub alerts: BTreeMap<String, Tracked>,
 }
 
 impl State {
@@ -81,115 +161,129 @@ impl State {
         State { version: VERSION, rules: BTreeMap::new() }
     }
 
-    /// Records a rule's evaluation and its threshold breaches.
-    pub fn evaluated(&mut self, rule: &Rule, instances: BTreeMap<Labels, f64>, now: Micros) {
-        let known = self.rules.entry(rule.name.clone()).or_default();
-        known.title.clone_from(&rule.title);
-        (known.evaluated, known.error) = (Some(now), None);
-        let mut seen = Vec::new();
-        for (labels, value) in instances {
-            let key = key_of(&labels);
-            seen.push(key.clone());
-            let summary = format!("{}: {}", rule.title, shown(value));
-            let begin = || Alert {
-                labels,
-                summary: String::new(),
-                value: None,
-                phase: Phase::Pending,
-                since: now,
-                until: None,
-                told: None,
-            };
-            let alert = known.alerts.entry(key).or_insert_with(begin);
-            if alert.phase == Phase::Resolved {
-                // The resolution has not been reported yet, so to receivers it is still firing.
-                (alert.phase, alert.until) = (Phase::Firing, None);
-            }
-            (alert.value, alert.summary) = (Some(value), summary);
-            if alert.phase == Phase::Pending && now - alert.since >= rule.hold {
-                alert.phase = Phase::Firing;
+    /// Completes alerts from an earlier release, which took title and severity from the rule whenever it posted.
+    pub fn upgrade(&mut self, rules: &[Rule]) {
+        for (name, known) in &mut self.rules {
+            let severity = rules.iter().find(|rule| rule.name == *name).map_or(DEFAULT_SEVERITY, |rule| &rule.severity);
+            for (mut key, mut tracked) in std::mem::take(&mut known.alerts) {
+                if tracked.severity.is_none() {
+                    (tracked.title, tracked.severity) = (known.title.clone(), Some(severity.to_owned()));
+                    tracked.was_posted = tracked.alert.phase != Phase::Pending;
+                    key = if key == BROKEN { key } else { tracked.key() };
+                }
+                known.alerts.insert(key, tracked);
             }
         }
-        known.end(|key| !seen.iter().any(|seen| seen == key), now);
     }
 
-    /// Raises an alert for a rule that cannot be read or evaluated, keeping its existing alerts.
-    pub fn failed(&mut self, name: &str, title: &str, why: &str, now: Micros) {
-        let known = self.rules.entry(name.to_owned()).or_default();
-        known.title = title.to_owned();
-        (known.evaluated, known.error) = (Some(now), Some(why.to_owned()));
-        let labels = Labels::from([("problem".to_owned(), "rule_cannot_be_evaluated".to_owned())]);
-        let begin = || Alert {
-            labels,
-            summary: String::new(),
-            value: None,
-            phase: Phase::Firing,
-            since: now,
-            until: None,
-            told: None,
-        };
-        let alert = known.alerts.entry(BROKEN.to_owned()).or_insert_with(begin);
-        if alert.phase != Phase::Firing {
-            (alert.phase, alert.since, alert.until) = (Phase::Firing, now, None);
+    /// Records a rule's evaluation.
+    pub fn evaluated(&mut self, rule: &Rule, evaluation: Evaluation, now: Micros) {
+        let known = self.rules.entry(rule.name.clone()).or_default();
+        known.title.clone_from(&rule.title);
+        (known.evaluated, known.error, known.value) = (Some(now), None, evaluation.worst);
+        let mut breaching = BTreeSet::new();
+        for (labels, value) in evaluation.breaches {
+            let new = Tracked::new(labels, &rule.title, &rule.severity, now);
+            let key = new.key();
+            let tracked = known.alerts.entry(key.clone()).or_insert(new);
+            breaching.insert(key);
+            let alert = &mut tracked.alert;
+            (alert.value, alert.summary) = (Some(value), format!("{}: {}", rule.title, format_value(value)));
+            // If it is resolved, the webhook has not accepted that yet, so to receivers it may still be firing.
+            if alert.phase == Phase::Resolved || now - alert.since >= rule.hold {
+                tracked.enter(Phase::Firing, now, &mut known.history);
+            }
         }
-        alert.summary = format!("{title} cannot be evaluated: {why}");
+        known.resolve_all_but(&breaching, now);
+    }
+
+    /// Raises an alert for a rule that cannot be evaluated, or read (then `rule` is `None`), keeping its other alerts.
+    pub fn failed(&mut self, name: &str, rule: Option<&Rule>, why: &str, now: Micros) {
+        let untitled = || RuleState { title: name.to_owned(), ..RuleState::default() };
+        let known = self.rules.entry(name.to_owned()).or_insert_with(untitled);
+        if let Some(rule) = rule {
+            known.title.clone_from(&rule.title);
+        }
+        (known.evaluated, known.error, known.value) = (Some(now), Some(why.to_owned()), None);
+        let labels = Labels::from([("problem".to_owned(), "rule_cannot_be_evaluated".to_owned())]);
+        let new = Tracked::new(labels, &known.title, rule.map_or(DEFAULT_SEVERITY, |rule| &rule.severity), now);
+        let tracked = known.alerts.entry(BROKEN.to_owned()).or_insert(new);
+        tracked.alert.summary = format!("{} cannot be evaluated: {why}", known.title);
+        tracked.enter(Phase::Firing, now, &mut known.history);
     }
 
     /// Keeps only these rules, resolving the alerts of all others.
     pub fn keep_rules(&mut self, names: &[&str], now: Micros) {
         for (_, known) in self.rules.iter_mut().filter(|(name, _)| !names.contains(&name.as_str())) {
-            known.error = None;
-            known.end(|_| true, now);
+            (known.error, known.value) = (None, None);
+            known.resolve_all_but(&BTreeSet::new(), now);
         }
         self.rules.retain(|name, known| names.contains(&name.as_str()) || !known.alerts.is_empty());
     }
 
-    /// Records that the webhook accepted these alerts of a rule, as they were when they were sent.
-    pub fn told(&mut self, rule: &str, title: &str, sent: &[(&String, &Alert)], now: Micros) {
-        let removed = || OfRule { title: title.to_owned(), ..OfRule::default() };
-        let known = self.rules.entry(rule.to_owned()).or_insert_with(removed);
-        for &(key, sent) in sent {
-            // It ended while the request was in flight, and now the webhook must hear that too.
-            let ended = || Alert { phase: Phase::Resolved, until: Some(now), ..sent.clone() };
-            known.alerts.entry(key.clone()).or_insert_with(ended).told = Some((sent.phase, now));
-        }
-        let is_done = |alert: &Alert| {
-            alert.phase == Phase::Resolved && alert.told.is_some_and(|(phase, _)| phase == Phase::Resolved)
-        };
-        known.alerts.retain(|_, alert| !is_done(alert));
+    /// The rules that need a notification: an alert has changed, or a firing one was last accepted `repeat` ago.
+    pub fn due(&self, now: Micros, repeat: Micros) -> Vec<String> {
+        let is_due = |known: &RuleState| known.alerts.values().any(|tracked| tracked.is_due(now, repeat));
+        self.rules.iter().filter(|(_, known)| is_due(known)).map(|(name, _)| name.clone()).collect()
     }
 
-    /// Rules with alerts to send to the webhook: those that changed, and firing ones last sent more than `again` ago.
-    pub fn untold(&self, now: Micros, again: Micros) -> Vec<(&str, Vec<(&String, &Alert)>)> {
-        let must = |alert: &Alert| match (alert.phase, alert.told) {
-            (Phase::Pending, _) => false,
-            (Phase::Firing | Phase::Resolved, None) => true,
-            (phase, Some((told, at))) => phase != told || (phase == Phase::Firing && now - at >= again),
-        };
-        self.rules
-            .iter()
-            .filter_map(|(name, known)| {
-                let alerts: Vec<_> = known.alerts.iter().filter(|(_, alert)| must(alert)).collect();
-                (!alerts.is_empty()).then_some((name.as_str(), alerts))
-            })
-            .collect()
-    }
-}
-
-impl OfRule {
-    /// Resolves alerts. Pending ones were never reported, so they need no notification.
-    fn end(&mut self, is_over: impl Fn(&str) -> bool, now: Micros) {
-        for (_, alert) in self.alerts.iter_mut().filter(|(key, alert)| is_over(key) && alert.phase != Phase::Resolved) {
-            (alert.phase, alert.until) = (Phase::Resolved, Some(now));
+    /// Records that a rule's notification is about to be posted, and returns it; `None` if it would be empty.
+    pub fn prepare(&mut self, rule: &str) -> Option<Group> {
+        let known = self.rules.get_mut(rule)?;
+        let mut alerts = BTreeMap::new();
+        for (key, tracked) in known.alerts.iter_mut().filter(|(_, tracked)| tracked.alert.phase != Phase::Pending) {
+            tracked.was_posted = true;
+            // Until a response arrives, the webhook may believe either phase.
+            let phase = tracked.alert.phase;
+            tracked.alert.told.take_if(|(accepted, _)| *accepted != phase);
+            alerts.insert(key.clone(), tracked.clone());
         }
-        self.alerts.retain(|_, alert| {
-            let was_told = alert.told.is_some_and(|(phase, _)| phase == Phase::Firing);
-            alert.phase != Phase::Resolved || was_told
+        (!alerts.is_empty()).then(|| Group { rule: rule.to_owned(), title: known.title.clone(), alerts })
+    }
+
+    /// Records that the webhook accepted a notification. Its alerts may have changed while it was in flight.
+    pub fn accepted(&mut self, group: &Group, now: Micros) {
+        let Some(known) = self.rules.get_mut(&group.rule) else { return };
+        known.alerts.retain(|key, tracked| {
+            let Some(sent) = group.alerts.get(key) else { return true };
+            tracked.alert.told = Some((sent.alert.phase, now));
+            (sent.alert.phase, tracked.alert.phase) != (Phase::Resolved, Phase::Resolved)
         });
     }
+
+    /// Drops resolved alerts, for when there is no webhook to notify.
+    pub fn forget_resolved(&mut self) {
+        for known in self.rules.values_mut() {
+            known.alerts.retain(|_, tracked| tracked.alert.phase != Phase::Resolved);
+        }
+    }
 }
 
-/// Formats a value for display.
-fn shown(value: f64) -> String {
+impl RuleState {
+    /// Ends all alerts but those with these keys. Only the ones that were posted need a notification.
+    fn resolve_all_but(&mut self, keys: &BTreeSet<String>, now: Micros) {
+        self.alerts.retain(|key, tracked| {
+            if keys.contains(key) {
+                return true;
+            }
+            if tracked.alert.phase == Phase::Firing {
+                tracked.enter(Phase::Resolved, now, &mut self.history);
+            }
+            tracked.was_posted
+        });
+        let resolved = self.alerts.iter().filter_map(|(key, tracked)| Some((tracked.alert.until?, key.clone())));
+        let mut resolved: Vec<(Micros, String)> = resolved.collect();
+        if resolved.len() > RESOLVED_MAX {
+            let dropped = resolved.len() - RESOLVED_MAX;
+            tracing::warn!(dropped, rule = self.title, "too many resolved alerts are waiting for the webhook");
+            resolved.sort_unstable();
+            for (_, key) in &resolved[..dropped] {
+                self.alerts.remove(key);
+            }
+        }
+    }
+}
+
+fn format_value(value: f64) -> String {
     if value.fract() == 0.0 && value.abs() < 1e15 { format!("{value}") } else { format!("{value:.6}") }
 }

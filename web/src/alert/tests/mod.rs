@@ -1,14 +1,15 @@
 //! Rules over fake results, and a webhook that listens on a real socket.
-use super::instances::instances;
+mod notifications;
+
+use super::instances::{Evaluation, instances};
 use super::rule::Rule;
+use super::runner::{Alerts, Config, RunQuery};
 use super::state::{Phase, State};
-use super::watch::{Alerts, Ask, Config};
 use arrow::array::{ArrayRef, Float64Array, RecordBatch, StringArray};
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::post;
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -24,7 +25,7 @@ fn rows(rows: &[(&str, f64)]) -> RecordBatch {
     RecordBatch::try_from_iter([("logger", loggers), ("rate", rates)]).unwrap()
 }
 
-fn found(of: &Rule, batch: &RecordBatch) -> BTreeMap<BTreeMap<String, String>, f64> {
+fn found(of: &Rule, batch: &RecordBatch) -> Evaluation {
     instances(of, std::slice::from_ref(batch)).unwrap()
 }
 
@@ -32,12 +33,19 @@ fn found(of: &Rule, batch: &RecordBatch) -> BTreeMap<BTreeMap<String, String>, f
 fn rows_beyond_the_threshold_are_instances() {
     let batch = rows(&[("a", 1.0), ("b", 6.0), ("b", 8.0), ("c", 5.0)]);
     let values = |of: &Rule| {
-        found(of, &batch).into_iter().map(|(labels, value)| (labels["logger"].clone(), value)).collect::<Vec<_>>()
+        found(of, &batch)
+            .breaches
+            .into_iter()
+            .map(|(labels, value)| (labels["logger"].clone(), value))
+            .collect::<Vec<_>>()
     };
     assert_eq!(values(&rule("threshold = 5")), [("b".to_owned(), 8.0)]);
     assert_eq!(values(&rule("threshold = \"< 6\"")), [("a".to_owned(), 1.0), ("c".to_owned(), 5.0)]);
     assert!(instances(&rule("threshold = 5\ncolumn = \"no\""), std::slice::from_ref(&batch)).is_err());
-    assert!(instances(&rule("threshold = 5\ncolumn = \"logger\""), &[batch]).is_ok_and(|found| found.is_empty()));
+    assert!(
+        instances(&rule("threshold = 5\ncolumn = \"logger\""), &[batch])
+            .is_ok_and(|found| found == Evaluation::default())
+    );
 }
 
 /// Guarantees: nothing is sent before the duration has passed, and an alert that ends sooner is discarded.
@@ -45,15 +53,16 @@ fn rows_beyond_the_threshold_are_instances() {
 fn an_alert_holds_before_it_fires() {
     let (of, mut state) = (rule("threshold = 5\nfor = \"5m\""), State::new());
     let above = || found(&of, &rows(&[("a", 9.0)]));
-    let phases = |state: &State| state.rules["errors"].alerts.values().map(|alert| alert.phase).collect::<Vec<_>>();
+    let phases =
+        |state: &State| state.rules["errors"].alerts.values().map(|tracked| tracked.alert.phase).collect::<Vec<_>>();
     state.evaluated(&of, above(), 0);
     state.evaluated(&of, above(), 299 * SECOND);
-    assert_eq!((phases(&state), state.untold(0, 1).len()), (vec![Phase::Pending], 0));
-    state.evaluated(&of, BTreeMap::new(), 299 * SECOND);
+    assert_eq!((phases(&state), state.due(0, 1).len()), (vec![Phase::Pending], 0));
+    state.evaluated(&of, Evaluation::default(), 299 * SECOND);
     assert!(phases(&state).is_empty());
     state.evaluated(&of, above(), 300 * SECOND);
     state.evaluated(&of, above(), 600 * SECOND);
-    assert_eq!((phases(&state), state.untold(0, 1).len()), (vec![Phase::Firing], 1));
+    assert_eq!((phases(&state), state.due(0, 1).len()), (vec![Phase::Firing], 1));
 }
 
 #[test]
@@ -61,14 +70,17 @@ fn an_alert_that_ends_while_it_is_sent_is_resolved() {
     let (of, mut state) = (rule("threshold = 5"), State::new());
     state.evaluated(&of, found(&of, &rows(&[("a", 9.0)])), 0);
     for phase in [Phase::Firing, Phase::Resolved] {
-        let sent = state.clone();
-        let [(name, alerts)] = sent.untold(0, SECOND).try_into().unwrap();
-        assert_eq!(alerts[0].1.phase, phase);
-        state.evaluated(&of, BTreeMap::new(), 0);
-        state.told(name, &of.title, &alerts, 0);
+        assert_eq!(state.due(0, SECOND), ["errors"]);
+        let group = state.prepare("errors").unwrap();
+        assert_eq!(group.alerts.values().map(|tracked| tracked.alert.phase).collect::<Vec<_>>(), [phase]);
+        state.evaluated(&of, Evaluation::default(), 0);
+        state.accepted(&group, 0);
     }
     assert!(state.rules["errors"].alerts.is_empty());
 }
+
+/// With this status the receiver keeps the notification, as if a proxy had lost its response.
+const RESPONSE_LOST: StatusCode = StatusCode::GATEWAY_TIMEOUT;
 
 /// A webhook with a configurable response, which records its requests.
 struct Receiver {
@@ -82,8 +94,11 @@ impl Receiver {
         let (status, bodies) = (Arc::new(AtomicU16::new(200)), Arc::new(Mutex::new(Vec::new())));
         let (answer, kept) = (Arc::clone(&status), Arc::clone(&bodies));
         let receive = move |body: String| async move {
+            if body.contains("unacceptable") {
+                return StatusCode::BAD_REQUEST;
+            }
             let status = StatusCode::from_u16(answer.load(Ordering::SeqCst)).unwrap();
-            if status.is_success() {
+            if status.is_success() || status == RESPONSE_LOST {
                 kept.lock().unwrap().push(serde_json::from_str(&body).unwrap());
             }
             status
@@ -100,12 +115,20 @@ impl Receiver {
     }
 }
 
+/// A body's status, then each alert's `logger` and status.
+fn statuses(body: &Value) -> String {
+    let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
+    let one = |alert: &Value| format!("{} {}", text(&alert["labels"]["logger"]), text(&alert["status"]));
+    let alerts: Vec<String> = body["alerts"].as_array().unwrap().iter().map(one).collect();
+    format!("{}: {}", text(&body["status"]), alerts.join(", "))
+}
+
 type Outcome = Result<Vec<RecordBatch>, String>;
 
 /// Alerts over a result that a test changes.
 fn alerts(folder: &std::path::Path, webhook: &str, outcome: &Arc<Mutex<Outcome>>) -> Alerts {
     let outcome = Arc::clone(outcome);
-    let ask: Ask = Arc::new(move |sql| {
+    let run_query: RunQuery = Arc::new(move |sql| {
         assert!(sql.contains("timestamp '"), "{sql}");
         let outcome = outcome.lock().unwrap().clone();
         Box::pin(async move { outcome })
@@ -117,7 +140,7 @@ fn alerts(folder: &std::path::Path, webhook: &str, outcome: &Arc<Mutex<Outcome>>
         url: "https://logs.example".into(),
         state: folder.join("alerts.json"),
     };
-    Alerts::new(config, ask).unwrap()
+    Alerts::new(config, run_query).unwrap()
 }
 
 fn write_rule(folder: &std::path::Path, text: &str) {
@@ -184,8 +207,8 @@ async fn a_broken_rule_is_an_alert() {
     alerts.evaluate_due(10 * SECOND).await;
     assert!(alerts.tell(10 * SECOND).await);
     let [body] = receiver.taken().try_into().unwrap();
-    assert_eq!(body["alerts"].as_array().unwrap().len(), 1, "of the one that was firing nothing is said");
-    assert_eq!(body["alerts"][0]["annotations"]["summary"], "Error rate cannot be evaluated: no such column");
+    assert_eq!(statuses(&body), "firing: a firing, - firing");
+    assert_eq!(body["alerts"][1]["annotations"]["summary"], "Error rate cannot be evaluated: no such column");
     write_rule(folder.path(), "title = 3");
     alerts.evaluate_due(20 * SECOND).await;
     let seen = alerts.seen();
@@ -198,7 +221,7 @@ async fn a_broken_rule_is_an_alert() {
     alerts.evaluate_due(40 * SECOND).await;
     assert!(alerts.tell(40 * SECOND).await);
     let [body] = receiver.taken().try_into().unwrap();
-    assert_eq!(body["status"], "resolved");
+    assert_eq!(statuses(&body), "firing: a firing, - resolved");
     assert_eq!((alerts.seen()[0].alerts.len(), &alerts.seen()[0].error), (1, &None));
     std::fs::remove_file(folder.path().join("reports/errors.toml")).unwrap();
     alerts.evaluate_due(50 * SECOND).await;

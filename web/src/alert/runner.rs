@@ -1,0 +1,249 @@
+//! Evaluates rules when they are due, and notifies the webhook of what changed.
+use super::instances::instances;
+use super::rule::{Rule, RuleError, read_folder};
+use super::state::{Alert, RuleState, State};
+use super::state_file;
+use super::webhook::{Webhook, WebhookError};
+use crate::parameter;
+use crate::range::{Micros, Range};
+use arrow::array::RecordBatch;
+use futures::future::BoxFuture;
+use metlog_query::{Pool, Query, Rights};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+/// How often to check for due rules and changed rule files.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Minimum and maximum backoff after a webhook failure.
+const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+
+/// Runs SQL, and returns either all of its rows or why it cannot.
+pub type RunQuery = Arc<dyn Fn(String) -> BoxFuture<'static, Result<Vec<RecordBatch>, String>> + Send + Sync>;
+
+/// Where rules and state are kept, and whom to notify.
+#[derive(Debug, Clone)]
+pub struct Config {
+    /// The reports folder.
+    pub rules: PathBuf,
+    /// The webhook to notify, if any.
+    pub webhook: Option<String>,
+    /// Sent with each request.
+    pub headers: Vec<(String, String)>,
+    /// This server's URL for links in alerts, without a trailing slash.
+    pub url: String,
+    /// The state file.
+    pub state: PathBuf,
+}
+
+/// A rule and its state, for the page.
+#[derive(Debug, Clone, PartialEq, serde::Serialize)]
+pub struct Seen {
+    /// Name of its file, without `.toml`.
+    pub rule: String,
+    /// Its title.
+    pub title: String,
+    /// When it was last evaluated, µs since 1970 UTC.
+    pub evaluated: Option<Micros>,
+    /// Why it cannot be evaluated.
+    pub error: Option<String>,
+    /// Its alerts: pending, firing or resolved.
+    pub alerts: Vec<Alert>,
+}
+
+/// This server's alerts, shared through an `Arc`.
+pub struct Alerts {
+    config: Config,
+    webhook: Option<Webhook>,
+    run_query: RunQuery,
+    state: Mutex<State>,
+    /// What the file holds. Locked while it is written: evaluating and notifying both do that.
+    saved: Mutex<State>,
+    /// Rules that could be read.
+    rules: Mutex<Vec<Rule>>,
+    /// Why the webhook did not accept the last request.
+    webhook_error: Mutex<Option<String>>,
+}
+
+impl std::fmt::Debug for Alerts {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Alerts").field("rules", &self.config.rules).finish_non_exhaustive()
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Alerts {
+    /// Resumes from the state file.
+    ///
+    /// # Errors
+    /// A description, if a header or TLS cannot be set up.
+    pub fn new(config: Config, run_query: RunQuery) -> Result<Alerts, String> {
+        let webhook = config.webhook.as_ref().map(|url| Webhook::new(url, &config.headers, &config.url));
+        let webhook = webhook.transpose().map_err(|error| error.to_string())?;
+        let saved = state_file::read(&config.state);
+        let (rules, _) = read_folder(&config.rules).unwrap_or_default();
+        let mut state = saved.clone();
+        state.upgrade(&rules);
+        let (state, saved, rules) = (Mutex::new(state), Mutex::new(saved), Mutex::new(rules));
+        Ok(Alerts { config, webhook, run_query, state, saved, rules, webhook_error: Mutex::default() })
+    }
+
+    /// Evaluates rules until the last reference to the result is dropped. Needs a runtime.
+    ///
+    /// # Errors
+    /// Same as [`Alerts::new`].
+    pub fn start(config: Config, pool: Arc<Pool>) -> Result<Arc<Alerts>, String> {
+        let run_query: RunQuery = Arc::new(move |sql| Box::pin(complete_rows(Arc::clone(&pool), sql)));
+        let alerts = Arc::new(Alerts::new(config, run_query)?);
+        tokio::spawn(evaluate_periodically(Arc::downgrade(&alerts)));
+        tokio::spawn(notify_periodically(Arc::downgrade(&alerts)));
+        Ok(alerts)
+    }
+
+    /// The state of each rule.
+    pub fn seen(&self) -> Vec<Seen> {
+        let seen = |(name, known): (&String, &RuleState)| Seen {
+            rule: name.clone(),
+            title: known.title.clone(),
+            evaluated: known.evaluated,
+            error: known.error.clone(),
+            alerts: known.alerts.values().map(|tracked| tracked.alert.clone()).collect(),
+        };
+        lock(&self.state).rules.iter().map(seen).collect()
+    }
+
+    /// Each rule's name and full state, and its definition unless its file is invalid or gone.
+    pub(crate) fn snapshot(&self) -> Vec<(String, RuleState, Option<Rule>)> {
+        let states = lock(&self.state).rules.clone();
+        let rules = lock(&self.rules);
+        let rule = |name: &str| rules.iter().find(|rule| rule.name == name).cloned();
+        states.into_iter().map(|(name, state)| (name.clone(), state, rule(&name))).collect()
+    }
+
+    /// Why the webhook is not accepting notifications.
+    pub fn webhook_error(&self) -> Option<String> {
+        lock(&self.webhook_error).clone()
+    }
+
+    /// Reads the rules, evaluates those that are due, and writes the state if it changed.
+    pub async fn evaluate_due(&self, now: Micros) {
+        let folder = self.config.rules.clone();
+        let Ok(read) = tokio::task::spawn_blocking(move || read_folder(&folder)).await else { return };
+        let (rules, errors) = read.unwrap_or_else(|error| {
+            let message = format!("{} cannot be listed: {error}", self.config.rules.display());
+            let unreadable = |name: &String| RuleError { name: name.clone(), message: message.clone() };
+            (Vec::new(), lock(&self.state).rules.keys().map(unreadable).collect())
+        });
+        lock(&self.rules).clone_from(&rules);
+        {
+            let mut state = lock(&self.state);
+            let names = rules.iter().map(|rule| rule.name.as_str());
+            let names: Vec<&str> = names.chain(errors.iter().map(|error| error.name.as_str())).collect();
+            state.keep_rules(&names, now);
+            for RuleError { name, message } in &errors {
+                let is_known = state.rules.get(name).is_some_and(|known| known.error.as_ref() == Some(message));
+                if !is_known {
+                    state.failed(name, None, message, now);
+                }
+            }
+        }
+        let last = |rule: &Rule| lock(&self.state).rules.get(&rule.name).and_then(|known| known.evaluated);
+        // A clock that was set back does not stop a rule.
+        let due: Vec<&Rule> =
+            rules.iter().filter(|rule| last(rule).is_none_or(|at| !(0..rule.every).contains(&(now - at)))).collect();
+        for rule in due {
+            let found = (self.run_query)(filled(rule, now)).await.and_then(|batches| instances(rule, &batches));
+            let mut state = lock(&self.state);
+            match found {
+                Ok(found) => state.evaluated(rule, found, now),
+                Err(why) => state.failed(&rule.name, Some(rule), &why, now),
+            }
+        }
+        self.save();
+    }
+
+    /// A failure is only logged: a full disk must not keep an alert about it from being sent.
+    fn save(&self) {
+        let mut saved = lock(&self.saved);
+        let state = lock(&self.state).clone();
+        if state == *saved {
+            return;
+        }
+        if let Err(error) = state_file::write(&self.config.state, &state) {
+            tracing::error!(%error, file = %self.config.state.display(), "cannot write the alert state");
+            return;
+        }
+        *saved = state;
+    }
+
+    /// Sends outstanding notifications to the webhook. False if it did not accept them all.
+    pub async fn tell(&self, now: Micros) -> bool {
+        let Some(webhook) = &self.webhook else {
+            lock(&self.state).forget_resolved();
+            return true;
+        };
+        let due = lock(&self.state).due(now, webhook.repeat_interval());
+        if due.is_empty() {
+            return true;
+        }
+        let mut failure = None;
+        for rule in due {
+            let Some(group) = lock(&self.state).prepare(&rule) else { continue };
+            self.save();
+            let Err(error) = webhook.post(&group, now).await else {
+                lock(&self.state).accepted(&group, now);
+                continue;
+            };
+            tracing::warn!(why = %error, rule, "alert webhook failed");
+            failure = Some(error.to_string());
+            // A webhook that rejects one rule's notification may still accept the others'.
+            if !matches!(error, WebhookError::Status(_)) {
+                break;
+            }
+        }
+        self.save();
+        let is_delivered = failure.is_none();
+        *lock(&self.webhook_error) = failure;
+        is_delivered
+    }
+}
+
+/// A row that is missing from a partial result would resolve its alert, and a count that is too low could raise one.
+async fn complete_rows(pool: Arc<Pool>, sql: String) -> Result<Vec<RecordBatch>, String> {
+    let found = pool.batches(Query::batches(sql, &Rights::everything())).await.map_err(|error| error.to_string())?;
+    found.partial.map_or(Ok(found.batches), |why| Err(format!("the result is partial: {why}")))
+}
+
+/// The rule's SQL with its parameters.
+fn filled(rule: &Rule, now: Micros) -> String {
+    let range = Range { from: String::new(), to: String::new(), start: now - rule.window, end: now };
+    let mut values = parameter::of_range(&range);
+    values.extend(rule.parameters.iter().cloned());
+    parameter::fill(&rule.sql, &values).sql
+}
+
+fn now() -> Micros {
+    chrono::Utc::now().timestamp_micros()
+}
+
+async fn evaluate_periodically(alerts: Weak<Alerts>) {
+    loop {
+        let Some(alerts) = alerts.upgrade() else { return };
+        alerts.evaluate_due(now()).await;
+        drop(alerts);
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn notify_periodically(alerts: Weak<Alerts>) {
+    let mut wait = BACKOFF.0;
+    loop {
+        let Some(alerts) = alerts.upgrade() else { return };
+        wait = if alerts.tell(now()).await { BACKOFF.0 } else { (wait * 2).min(BACKOFF.1) };
+        drop(alerts);
+        tokio::time::sleep(wait).await;
+    }
+}
