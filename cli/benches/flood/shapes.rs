@@ -9,8 +9,6 @@ const DATAGRAM_BYTES: usize = 1_432;
 pub const STEADY_MESSAGES_PER_SECOND: u64 = 300_000;
 const JAEGER_SPANS_PER_SECOND: u64 = 100_000;
 const STATSD_LINES_PER_SECOND: u64 = 2_500_000;
-/// Real Metlog messages, one per line; the path is relative to this package. They are not part of the project.
-const REAL_MESSAGES: &str = "../../shared/corpus/metlog/metrics_hdfs.log";
 
 /// A port of the process.
 #[derive(Clone, Copy)]
@@ -56,7 +54,7 @@ pub const SHAPES: [Shape; 8] = [
         name: "json",
         what: "Metlog JSON, nested fields, one a datagram",
         to: To::Metlog,
-        send: |socket, until| send_json(socket, nested_datagrams(), until),
+        send: |socket, until| send_json(socket, json_datagrams(true), until),
     },
     Shape {
         name: "json-flat",
@@ -134,18 +132,6 @@ fn send_lines(socket: &UdpSocket, until: Instant, bytes: usize, per_second: Opti
         }
     }
     sent
-}
-
-/// The real messages, unchanged. All are from the same hour, so they form one partition, like a live stream.
-fn real_datagrams() -> Option<Vec<Vec<u8>>> {
-    let text = std::fs::read_to_string(REAL_MESSAGES).ok()?;
-    let datagrams: Vec<_> = text.lines().filter(|line| !line.is_empty()).map(|line| line.as_bytes().to_vec()).collect();
-    (!datagrams.is_empty()).then_some(datagrams)
-}
-
-/// Nested messages: the real ones, if available.
-fn nested_datagrams() -> Vec<Vec<u8>> {
-    real_datagrams().unwrap_or_else(|| json_datagrams(true))
 }
 
 fn json_datagrams(nested: bool) -> Vec<Vec<u8>> {

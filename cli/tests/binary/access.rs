@@ -325,15 +325,9 @@ fn base64(text: &str) -> String {
 fn tls_is_served_and_spoken() {
     let folder = tempfile::tempdir().unwrap();
     let [certificate, key] = ["certificate.pem", "key.pem"].map(|name| folder.path().join(name));
-    let made = std::process::Command::new("openssl")
-        .args(["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN=localhost"])
-        .args(["-addext", "basicConstraints=critical,CA:FALSE"])
-        .args(["-addext", "subjectAltName=IP:127.0.0.1,DNS:localhost", "-keyout"])
-        .arg(&key)
-        .arg("-out")
-        .arg(&certificate)
-        .output();
-    assert!(made.unwrap().status.success());
+    let signed = rcgen::generate_simple_self_signed(["127.0.0.1", "localhost"].map(String::from)).unwrap();
+    std::fs::write(&certificate, signed.cert.pem()).unwrap();
+    std::fs::write(&key, signed.signing_key.serialize_pem()).unwrap();
     let (token, lines) = token(&["x"]);
     let running = Running::up(&format!("{lines}[access.tls]\ncertificate = {certificate:?}\nkey = {key:?}\n"));
     let address = running.http().trim_start_matches("https://").to_owned();

@@ -1,5 +1,6 @@
 //! Commands that need no server.
-use crate::running::{NOBODY, run, stdout_of, with_stdin};
+use crate::running::{NOBODY, metlog, run, stdout_of, with_stdin};
+use crate::terminal::Terminal;
 use std::net::UdpSocket;
 use std::process::Output;
 use std::time::Duration;
@@ -135,13 +136,17 @@ fn sinks_are_tried_where_that_is_asked() {
 fn a_prompt_takes_queries() {
     let folder = tempfile::tempdir().unwrap();
     let url = format!("file://{}", folder.path().display());
-    let keys = r"select 40 + 2\nas answer;\n|select nothing;\n|select count(*) as n from messa\t;\n|\\q\n";
-    let mut command = std::process::Command::new("python3");
-    command.args(["tests/binary/terminal.py", keys, env!("CARGO_BIN_EXE_metlog"), "query", "--warehouse", &url]);
+    let mut command = metlog();
+    command.args(["query", "--warehouse", &url]);
     command.env("HOME", folder.path()).env_remove("XDG_STATE_HOME").env("TERM", "xterm");
-    let output = command.stdin(std::process::Stdio::null()).output().unwrap();
-    let shown = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.success(), "{shown} {}", stderr_of(&output));
+    let mut terminal = Terminal::spawn(command);
+    for keys in ["select 40 + 2\nas answer;\n", "select nothing;\n", "select count(*) as n from messa\t;\n", "\\q\n"] {
+        // The line editor turns on bracketed paste when it is ready; keys typed before that may be discarded.
+        terminal.expect("\x1b[?2004h");
+        terminal.type_keys(keys);
+    }
+    let (status, shown) = terminal.finish();
+    assert!(status.success(), "{shown}");
     for words in ["answer", "42", "error: 1:8: ", "from messages", "| 0"] {
         assert!(shown.contains(words), "{words} in {shown}");
     }
@@ -212,9 +217,9 @@ fn escape_sequences_do_not_reach_a_terminal() {
     let folder = tempfile::tempdir().unwrap();
     let sql = "select chr(27) || ']0;x' as a; select cast(chr(27) || ']0;x' as int)";
     let query = ["query", "--warehouse", folder.path().to_str().unwrap(), "--format", "csv", sql];
-    let mut command = std::process::Command::new("python3");
-    let output = command.args(["tests/binary/terminal.py", "", env!("CARGO_BIN_EXE_metlog")]).args(query).output();
-    let shown = String::from_utf8(output.unwrap().stdout).unwrap();
+    let mut command = metlog();
+    command.args(query);
+    let (_, shown) = Terminal::spawn(command).finish();
     assert!(!shown.contains('\u{1b}') && shown.matches("\\u{1b}]0;x").count() == 2, "{shown:?}");
     assert_eq!(run(&query).stdout, b"a\n\x1b]0;x\n", "a pipe gets the exact bytes");
 }

@@ -19,6 +19,7 @@ fn what_is_sent_is_answered_stored_and_accounted_for() {
     stdout_of(&["send", "--to", &metlog.address("metlog"), "--type", "hello", "--field", "user=25", "first"]);
     metlog.send("metlog", r#"{"type":"json","payload":"second","fields":{"a":{"b":1}},"env_version":"0.8"}"#);
     metlog.send("statsd", "logins:3|c\nnonsense");
+    metlog.expect_rejected(1);
     until("all is received", || metlog.ledger()["received"] == 4);
     until("the window is closed", || metlog.query("select count(*) as n from metrics") == json!([{"n": 1}]));
     let rows =
@@ -143,16 +144,14 @@ fn a_table_fits_its_width() {
 fn a_large_result_is_not_held() {
     let metlog = Running::up("");
     let sql = "select value as n, 'some text of a row that is a few words long' as t from range(900000)";
-    let query = format!("{} query --server {} --format ndjson \"{sql}\"", env!("CARGO_BIN_EXE_metlog"), metlog.http());
-    // The result is about 65 MB; the kernel reports the client's peak memory.
-    let measured = "import resource, subprocess, sys; \
-        lines = subprocess.run(sys.argv[1], shell=True, stdout=subprocess.PIPE).stdout.count(b'\\n'); \
-        print(lines, resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss // 1024)";
-    let output = std::process::Command::new("python3").args(["-c", measured, &query]).output().unwrap();
-    let printed = String::from_utf8(output.stdout).unwrap();
-    let numbers: Vec<u64> = printed.split_whitespace().map(|number| number.parse().unwrap()).collect();
-    let [lines, memory_mib] = numbers[..] else { panic!("{printed}") };
-    assert_eq!(lines, 900_000);
+    let query = ["query", "--server", &metlog.http(), "--format", "ndjson", sql];
+    let mut client = crate::running::metlog().args(query).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(client.stdout.take().unwrap()).lines();
+    // The result is about 65 MB. Its last rows do not fit into the pipe, so the client is still there to be measured.
+    assert_eq!(lines.by_ref().take(850_000).count(), 850_000);
+    let memory_mib = crate::running::peak_memory(client.id()) >> 20;
+    assert_eq!(lines.count(), 50_000);
+    assert!(client.wait().unwrap().success());
     assert!(memory_mib < 150, "{memory_mib} MiB");
 }
 

@@ -1,6 +1,7 @@
 //! The binary from outside, as a user or a script sees it: exit codes, output, and the whole pipeline.
 #![allow(clippy::unwrap_used)]
 mod access;
+mod alerts;
 mod attacks;
 mod client_loss;
 mod commands;
@@ -15,6 +16,7 @@ mod shipping;
 mod sight;
 mod states;
 mod strays;
+mod terminal;
 mod top;
 #[cfg(feature = "toy")]
 mod toy;

@@ -294,6 +294,7 @@ fn fill(server: &Server) {
         server.running.send("metlog", &event.to_string());
     }
     server.running.send("metlog", &format!("{{broken {SECRET}"));
+    server.running.expect_rejected(1);
     server.running.send("statsd", "sync.requests:1|c\nbrowserid.hunter2:1|c\nbrowserid.requests:1|c|#who:hunter2\na.hunter2:5|ms|#logger:browserid,who:hunter2,hunter2-key:x");
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros() as u64;
     let span = |trace: &str, id: u64, parent: Option<u64>, service: &str, name: &str| {

@@ -1,10 +1,14 @@
 //! Runs `metlog up` or `metlog listen` with its own folder and free ports, for the tests in this folder.
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use regex::Regex;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpStream, UdpSocket};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -59,6 +63,18 @@ pub fn flush(client: &metlog::Client) {
     until("the client has sent everything", || client.flush());
 }
 
+/// The peak resident memory of a running process, in bytes.
+pub fn peak_memory(pid: u32) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+    line.trim().trim_end_matches("kB").trim().parse::<u64>().unwrap() << 10
+}
+
+/// Sends a signal to a child.
+pub fn signal(process: &Child, which: Signal) {
+    kill(Pid::from_raw(process.id().cast_signed()), which).unwrap();
+}
+
 /// Lines for `[listener]`, with every address they do not mention disabled: many tests run concurrently on one host.
 fn without_defaults(lines: &str) -> String {
     let sockets = metlog_schemas::format::sockets().into_iter().filter(|socket| socket.yields).map(|socket| socket.key);
@@ -68,18 +84,30 @@ fn without_defaults(lines: &str) -> String {
     format!("{lines}{off}")
 }
 
-/// A running server.
+/// A running server. Unless a test kills it, it must stop cleanly at the end, with everything that it received stored.
 pub struct Running {
     pub folder: TempDir,
     /// Its start-up output.
     pub start_text: String,
     process: Child,
+    /// How many messages the test expects to be rejected.
+    rejected: AtomicU64,
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        let is_running = self.process.try_wait().is_ok_and(|status| status.is_none());
+        let stop = AssertUnwindSafe(|| {
+            if is_running && !std::thread::panicking() {
+                self.signal("TERM");
+                assert!(self.wait().success(), "{}", self.stderr());
+            }
+        });
+        let stopped = catch_unwind(stop);
+        self.kill();
+        if let Err(panic) = stopped {
+            resume_unwind(panic);
+        }
     }
 }
 
@@ -101,9 +129,7 @@ impl Running {
 
     /// The peak memory of the server itself.
     pub fn peak_memory(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
-        line.trim().trim_end_matches("kB").trim().parse::<u64>().unwrap() << 10
+        peak_memory(self.process.id())
     }
 
     /// Starts in a folder, which may have been used before.
@@ -136,7 +162,7 @@ impl Running {
         }
         // Drain the rest, so that the pipe never fills or breaks.
         std::thread::spawn(move || lines.for_each(drop));
-        Running { folder, start_text, process }
+        Running { folder, start_text, process, rejected: AtomicU64::new(0) }
     }
 
     /// The address after a name in the start-up output.
@@ -201,8 +227,18 @@ impl Running {
 
     /// Sends a signal: `TERM` or `INT`.
     pub fn signal(&self, name: &str) {
-        let status = Command::new("kill").args(["-s", name, &self.process.id().to_string()]).status().unwrap();
-        assert!(status.success());
+        signal(&self.process, format!("SIG{name}").parse().unwrap());
+    }
+
+    /// Kills it, for tests that leave messages unstored on purpose.
+    pub fn kill(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+
+    /// Declares that this many more messages were sent to be rejected.
+    pub fn expect_rejected(&self, count: u64) {
+        self.rejected.fetch_add(count, Ordering::Relaxed);
     }
 
     /// Its process id.
@@ -212,8 +248,7 @@ impl Running {
 
     /// Kills it and restarts it with the same folder and addresses.
     pub fn kill_and_start(&mut self, more: &str) {
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
+        self.kill();
         self.start_again(more);
     }
 
@@ -224,14 +259,27 @@ impl Running {
         *self = Running::start(folder, more, &["up", "--metlog", &metlog, "--http", &http]);
     }
 
-    /// Waits for it to exit.
+    /// Waits for it to exit. If it reports success, everything must be stored.
     pub fn wait(&mut self) -> ExitStatus {
         let mut ended = None;
         until("it ends", || {
             ended = self.process.try_wait().unwrap();
             ended.is_some()
         });
-        ended.unwrap()
+        let status = ended.unwrap();
+        if status.success() {
+            self.assert_all_stored();
+        }
+        status
+    }
+
+    /// Checks the final ledger. That it balances is not enough: it also does when good data is rejected or set aside.
+    fn assert_all_stored(&self) {
+        let stderr = self.stderr();
+        let line = Regex::new(r"stopped: ([\d,]+) messages? received = ([\d,]+) stored").unwrap();
+        let counts = line.captures(&stderr).unwrap_or_else(|| panic!("no final ledger: {stderr}"));
+        let [received, stored] = [1, 2].map(|at| counts[at].replace(',', "").parse::<u64>().unwrap());
+        assert_eq!(stored + self.rejected.load(Ordering::Relaxed), received, "not everything is stored: {stderr}");
     }
 
     /// Its stderr output so far.

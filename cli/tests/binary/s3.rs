@@ -171,7 +171,7 @@ fn away() -> String {
 /// Guarantees: SQL sees all rows of all tables, including those only in the journal.
 #[test]
 fn what_is_only_in_the_journal_is_seen() {
-    let metlog = Running::up(&format!("memory = \"1MiB\"\n---\n{}", away()));
+    let mut metlog = Running::up(&format!("memory = \"1MiB\"\n---\n{}", away()));
     let payload = "x".repeat(4_000);
     for round in 1..=4 {
         for n in 0..250 {
@@ -186,13 +186,14 @@ fn what_is_only_in_the_journal_is_seen() {
                   (select cast(sum(count) as bigint) from metrics where name = 'hits') as h";
     until("windows are closed", || metlog.ask(counts)[0]["h"] == 4);
     assert_eq!(metlog.ask(counts), serde_json::json!([{"m": 1000, "d": 1000, "h": 4}]));
+    metlog.kill();
 }
 
 /// Scenario: the store goes down while a segment is on its way.
 /// Guarantees: held rows are still returned, marked as partial; a strict query gets an error.
 #[test]
 fn what_is_held_is_seen_while_the_store_is_away() {
-    let metlog = Running::up(&away());
+    let mut metlog = Running::up(&away());
     metlog.send("metlog", r#"{"type":"x","payload":"held"}"#);
     until("it is received", || metlog.ledger()["received"] == 1);
     let sql = "select payload from messages";
@@ -207,4 +208,5 @@ fn what_is_held_is_seen_while_the_store_is_away() {
     assert!(said.contains("partial result: stored rows are missing"), "{said}");
     assert_eq!(query(&["--strict"]).status.code(), Some(1));
     assert_eq!(metlog.get("/health").0, 200, "messages are taken");
+    metlog.kill();
 }

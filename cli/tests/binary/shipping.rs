@@ -223,6 +223,12 @@ fn kills_neither_skip_nor_repeat() {
     let output = Shipper::new(&metlog, &to, &[]).run(&file);
     assert!(text_of(&output.stdout).starts_with("0 messages"), "{}", text_of(&output.stdout));
     assert_eq!(metlog.ask(COUNTS), json!([{"n": LINES, "d": LINES}]));
+    expect_duplicates(&metlog);
+}
+
+/// A shipper resends whatever it does not know to have arrived, and the server rejects the second copy.
+fn expect_duplicates(metlog: &Running) {
+    metlog.expect_rejected(metlog.ledger()["rejected_by_reason"]["duplicate"].as_u64().unwrap_or(0));
 }
 
 fn append(file: &Path, text: &str) {
@@ -274,6 +280,7 @@ fn a_log_is_followed_through_every_rotation() {
     until("what came meanwhile too", || metlog.ask(COUNTS) == json!([{"n": 218, "d": 218}]));
     process.kill().unwrap();
     process.wait().unwrap();
+    expect_duplicates(&metlog);
 }
 
 fn end_of_old(metlog: &Running) {
@@ -310,6 +317,7 @@ fn metlog_json_keeps_its_meaning() {
     until("the counter is one", || {
         metlog.ask("select count from metrics where name = 'hits'") == json!([{"count": 3.0}])
     });
+    expect_duplicates(&metlog);
 }
 
 #[test]
@@ -329,4 +337,5 @@ fn a_state_belongs_to_one_and_needs_a_server() {
     let output = run(&["replay", "--to", NOBODY, "--state", state.to_str().unwrap(), file.to_str().unwrap()]);
     assert_eq!(output.status.code(), Some(2));
     assert!(text_of(&output.stderr).contains("--server ADDR is required"), "{}", text_of(&output.stderr));
+    expect_duplicates(&metlog);
 }

@@ -1,38 +1,24 @@
 //! `metlog top` on a real terminal: what it draws, keys, signals, and a server that goes away.
-use crate::running::{Running, run, stdout_of, until};
-use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use crate::running::{Running, metlog, run, stdout_of, until};
+use crate::terminal::Terminal;
+use nix::sys::signal::Signal;
 
-/// The terminal it runs in.
-struct Screen {
-    script: Child,
-    answers: BufReader<ChildStdout>,
+const LEAVE_ALTERNATE_SCREEN: &str = "\x1b[?1049l";
+const SHOW_CURSOR: &str = "\x1b[?25h";
+
+fn top(server: &Running) -> Terminal {
+    let mut command = metlog();
+    command.args(["top", "--server", &server.http()]).env("TERM", "xterm-256color");
+    Terminal::spawn(command)
 }
 
-impl Screen {
-    fn of(metlog: &Running) -> Screen {
-        let mut command = Command::new("python3");
-        command.args(["tests/binary/screen.py", env!("CARGO_BIN_EXE_metlog"), "top", "--server", &metlog.http()]);
-        command.env("TERM", "xterm-256color");
-        let mut script = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let answers = BufReader::new(script.stdout.take().unwrap());
-        Screen { script, answers }
-    }
-
-    fn step(&mut self, step: &str) -> String {
-        writeln!(self.script.stdin.as_mut().unwrap(), "{step}").unwrap();
-        let mut answer = String::new();
-        self.answers.read_line(&mut answer).unwrap();
-        assert!(!answer.is_empty(), "{step}: see above");
-        answer.trim_end().to_owned()
-    }
-}
-
-impl Drop for Screen {
-    fn drop(&mut self) {
-        let _ = self.script.kill();
-        let _ = self.script.wait();
-    }
+#[track_caller]
+fn assert_exits_and_restores(mut screen: Terminal) {
+    let (status, drawn) = screen.finish();
+    assert_eq!(status.code(), Some(0), "{drawn:?}");
+    let last = drawn.rsplit("accepting messages").next().unwrap();
+    assert!(last.contains(LEAVE_ALTERNATE_SCREEN) && last.contains(SHOW_CURSOR), "{last:?}");
+    assert!(screen.has_initial_modes());
 }
 
 /// Scenario: a sender's type contains escape sequences; keys are pressed; the server is killed and comes back; the
@@ -43,24 +29,24 @@ fn a_server_is_watched_through_a_restart() {
     let mut metlog = Running::restartable();
     metlog.send("metlog", "{\"type\":\"evil\\u001b[2Jname\",\"logger\":\"a\",\"payload\":\"x\"}");
     until("it is received", || metlog.ledger()["received"] == 1);
-    let mut screen = Screen::of(&metlog);
-    screen.step("wait accepting messages");
-    screen.step("send \\t");
-    screen.step("wait evil\\\\u{1b}[2Jname");
-    screen.step("send ?");
-    screen.step("wait reverse the order");
-    screen.step("send q");
+    let mut screen = top(&metlog);
+    screen.expect("accepting messages");
+    screen.type_keys("\t");
+    screen.expect("evil\\u{1b}[2Jname");
+    screen.type_keys("?");
+    screen.expect("reverse the order");
+    screen.type_keys("q");
     metlog.signal("KILL");
     metlog.wait();
-    screen.step("wait disconnected");
+    screen.expect("disconnected");
     metlog.start_again("");
-    screen.step("wait accepting messages");
-    screen.step("signal TERM");
-    assert_eq!(screen.step("end"), "0 restored");
-    let mut screen = Screen::of(&metlog);
-    screen.step("wait accepting messages");
-    screen.step("send q");
-    assert_eq!(screen.step("end"), "0 restored");
+    screen.expect("accepting messages");
+    screen.signal(Signal::SIGTERM);
+    assert_exits_and_restores(screen);
+    let mut screen = top(&metlog);
+    screen.expect("accepting messages");
+    screen.type_keys("q");
+    assert_exits_and_restores(screen);
 }
 
 #[test]

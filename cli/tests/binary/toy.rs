@@ -31,6 +31,7 @@ fn a_toy_goes_the_whole_way() {
     metlog.wait();
     let folder = std::mem::replace(&mut metlog.folder, tempfile::tempdir().unwrap());
     let mut metlog = Running::start(folder, LISTENER, &["up"]);
+    metlog.expect_rejected(1);
     assert_eq!(metlog.query(ROWS), expected(), "read back from the journal");
     metlog.signal("TERM");
     assert_eq!(metlog.wait().code(), Some(0), "{}", metlog.stderr());
