@@ -2,7 +2,6 @@
 import { readable, zone } from "./time.js";
 
 const COLOURS = 8;
-const HEIGHT_PX = 220;
 /** A drag shorter than this is a click. */
 const DRAG_MIN_PX = 6;
 
@@ -132,7 +131,7 @@ export function chart(figure, choose) {
   });
   const options = {
     width: place.clientWidth,
-    height: HEIGHT_PX,
+    height: place.clientHeight,
     tzDate: (seconds) => (zone() === "utc" ? uPlot.tzDate(new Date(seconds * 1000), "Etc/UTC") : new Date(seconds * 1000)),
     scales: {
       x: data.range ? { range: () => extent(data) } : {},
@@ -164,7 +163,7 @@ export function chart(figure, choose) {
   const removed = new AbortController();
   new ResizeObserver((_, observer) => {
     if (place.isConnected) {
-      plot.setSize({ width: place.clientWidth, height: HEIGHT_PX });
+      plot.setSize({ width: place.clientWidth, height: place.clientHeight });
       return;
     }
     // A chart replaced by a refresh would otherwise stay in memory and keep receiving its successor's drags.

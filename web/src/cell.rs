@@ -71,10 +71,10 @@ impl Cell {
         }
     }
 
-    /// Renders a readable table cell: fractions show six digits, and the rest on demand.
+    /// Renders a readable table cell: fractions show three significant digits, and the rest on demand.
     pub fn show_rounded(&self) -> Markup {
         match self {
-            Cell::Number(digits, number) if digits.contains('.') && digits.len() > 8 => {
+            Cell::Number(digits, number) if digits.contains('.') => {
                 html! { span title=(digits) { (number::rounded(*number)) } }
             }
             other => other.show(),

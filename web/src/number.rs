@@ -30,15 +30,18 @@ pub fn short(value: f64) -> String {
     plain(value, 3)
 }
 
-/// With six significant digits.
+/// With three significant digits, but every digit before the point: `0.0333`, `12.3`, `12346`.
 pub fn rounded(value: f64) -> String {
-    plain(value, 6)
+    plain(value, 3)
 }
 
 /// With `digits` significant digits and no trailing zeros.
 fn plain(value: f64, digits: usize) -> String {
     if value == 0.0 || !value.is_finite() {
         return if value == 0.0 { "0".to_owned() } else { value.to_string() };
+    }
+    if value.abs() < 1e-6 {
+        return format!("{value:.*e}", digits - 1);
     }
     let whole = value.abs().log10().floor() as i32 + 1;
     let places = usize::try_from((digits as i32 - whole).max(0)).unwrap_or(0).min(9);
@@ -97,6 +100,7 @@ mod tests {
         );
         assert_eq!([short(0.0), short(0.0512), short(12.0), short(999.4)], ["0", "0.0512", "12", "999"]);
         assert_eq!([short(1_234.0), short(-5.67e7), short(1e15)], ["1.23k", "-56.7M", "1000T"]);
+        assert_eq!([1.0 / 30.0, 12.345, 12_345.6, -1.234e-12].map(rounded), ["0.0333", "12.3", "12346", "-1.23e-12"]);
         assert_eq!([bytes(0), bytes(1_536), bytes(5 << 30)], ["0 B", "1.5 KiB", "5.0 GiB"]);
         assert_eq!([span(0.05), span(42.0), span(600.0), span(90_000.0)], ["50 ms", "42 s", "10 min", "25 h"]);
     }

@@ -181,6 +181,7 @@ pub const VIEWS: &[Line] = &[
     ("GET /traces/{id}", Rows, "/traces/11"),
     ("GET /traces/{id}", NotTheirs, "/traces/22"),
     ("GET /traces/{id}/export", Rows, "/traces/11/export?format=jaeger"),
+    ("GET /alerts", Nothing, "/alerts"),
     ("GET /live", Nothing, "/live"),
     // Pings are between hosts and belong to no logger.
     ("GET /mesh", Nothing, "/mesh"),

@@ -6,9 +6,9 @@ export default async function mesh(browser, server) {
   const page = await browser.open("/mesh?from=-25m");
   check(await page.locator("table.mesh tbody td").count() === 16, "four racks, each to each");
   check(await page.locator("table.mesh tbody td.n").count() === 16, "a number in each cell");
-  check(await page.locator("#verdicts tbody tr", { hasText: "eu-2/b" }).filter({ hasText: "up side" }).count() === 1, "the way up from the lossy rack is to blame");
+  check(await page.locator("#verdicts tbody tr", { hasText: "eu-2/b" }).filter({ hasText: "uplink packet loss" }).count() === 1, "the way up from the lossy rack is to blame");
   check(await page.locator("#verdicts tbody tr").count() === 1, "and nothing else");
-  check(await page.locator("#what-the-agents-cost tbody tr").count() === 12, "what each agent costs");
+  check(await page.locator("#agent-overhead tbody tr").count() === 12, "what each agent costs");
   await browser.judge(page, "mesh");
 
   await page.locator("table.mesh tbody td a").nth(1).click();
@@ -27,7 +27,7 @@ export default async function mesh(browser, server) {
 
   await page.locator("table.mesh td.bad a").first().click();
   await page.waitForURL(/\/mesh\/pair/);
-  await page.locator("#lost .u-over").first().waitFor();
+  await page.locator("#packet-loss .u-over").first().waitFor();
   await page.locator("#spans-of-both-hosts .empty, #spans-of-both-hosts table").first().waitFor();
   check(await page.locator("#in-each-direction tbody tr").count() === 2, "both directions");
   check(await page.locator("#verdicts tbody tr", { hasText: "eu-2/b" }).count() === 1, "the verdict about the rack is one about the pair");
@@ -42,7 +42,7 @@ export default async function mesh(browser, server) {
 
   // What nobody measured, and what hostile agents call themselves.
   await page.goto(`${server.base}/mesh?from=2001-01-01&to=2001-01-02`);
-  check((await page.locator("#from-and-to").textContent()).includes("No node has measured anything"), "nothing in that time");
+  check((await page.locator("#heat-map").textContent()).includes("No node has measured anything"), "nothing in that time");
   await page.goto(`${server.base}/mesh/pair?source=${encodeURIComponent("<script>alert(1)</script>' or 1=1")}&target=b`);
   check(await page.locator(".fault").count() === 0 && (await page.locator("h1").textContent()).includes("<script>"), "a name is text");
 }

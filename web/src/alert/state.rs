@@ -1,6 +1,7 @@
 //! Which alerts are pending, firing or resolved, and what the webhook knows of them.
 use super::instances::{Evaluation, INSTANCES_MAX, Labels};
 use super::rule::{DEFAULT_SEVERITY, Rule};
+use crate::number::rounded;
 use crate::range::Micros;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -188,7 +189,7 @@ impl State {
             let tracked = known.alerts.entry(key.clone()).or_insert(new);
             breaching.insert(key);
             let alert = &mut tracked.alert;
-            (alert.value, alert.summary) = (Some(value), format!("{}: {}", rule.title, format_value(value)));
+            (alert.value, alert.summary) = (Some(value), format!("{}: {}", rule.title, rounded(value)));
             // If it is resolved, the webhook has not accepted that yet, so to receivers it may still be firing.
             if alert.phase == Phase::Resolved || now - alert.since >= rule.hold {
                 tracked.enter(Phase::Firing, now, &mut known.history);
@@ -282,8 +283,4 @@ impl RuleState {
             }
         }
     }
-}
-
-fn format_value(value: f64) -> String {
-    if value.fract() == 0.0 && value.abs() < 1e15 { format!("{value}") } else { format!("{value:.6}") }
 }

@@ -1,7 +1,7 @@
 //! A time series chart. The server renders a static version with a data table below it; a script replaces it with one
 //! that shows values and lets the user drag to select a time range.
 use crate::cell::time;
-use crate::number::short;
+use crate::number::{rounded, short};
 use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
 use serde_json::json;
@@ -100,7 +100,7 @@ impl Chart {
                             th.t scope="row" { (time(*micros)) }
                             @for series in shown { td.n {
                                 @match series.values.get(at).copied().flatten() {
-                                    Some(value) => { (value) }
+                                    Some(value) => { span title=(value) { (rounded(value)) } }
                                     None => { span.null { "–" } }
                                 }
                             } }

@@ -59,10 +59,13 @@ impl Search {
                 }
                 button.primary type="submit" { "Search" }
             }
-            @if let Some(error) = &self.error { (self.wrong(request, error)) } @else { (self.chips(request)) }
-            details.help {
-                summary { "Filter syntax" }
-                (help())
+            @if let Some(error) = &self.error { (self.wrong(request, error)) }
+            div.chips {
+                @if self.error.is_none() { (self.chips(request)) }
+                details.help {
+                    summary { "Filter syntax" }
+                    (help())
+                }
             }
         }
     }
@@ -94,16 +97,14 @@ impl Search {
         let sql =
             format!("select *\nfrom messages\nwhere {}\norder by timestamp desc\nlimit 100", self.condition(request));
         html! {
-            div.chips {
-                @for (at, part) in parts.iter().enumerate() {
-                    span.chip { code { (visible(&part.to_string())) } a href=(self.here(request, &without(at))) title="Remove this condition" { "×" span.sr { " Remove " (visible_plain(&part.to_string())) } } }
-                }
-                @if self.path != LIVE { a.watch href=(request.link(LIVE, &[("filter", &self.text)])) { "Watch live" } }
-                details.sql {
-                    summary { "SQL" }
-                    pre tabindex="0" { code { (visible_lines(&sql)) } }
-                    p { a href=(request.link("/explore", &[("sql", &sql)])) { "Open in Explore" } }
-                }
+            @for (at, part) in parts.iter().enumerate() {
+                span.chip { code { (visible(&part.to_string())) } a href=(self.here(request, &without(at))) title="Remove this condition" { "×" span.sr { " Remove " (visible_plain(&part.to_string())) } } }
+            }
+            @if self.path != LIVE { a.watch href=(request.link(LIVE, &[("filter", &self.text)])) { "Watch live" } }
+            details.sql {
+                summary { "SQL" }
+                pre tabindex="0" { code { (visible_lines(&sql)) } }
+                p { a href=(request.link("/explore", &[("sql", &sql)])) { "Open in Explore" } }
             }
         }
     }

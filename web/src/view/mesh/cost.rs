@@ -1,4 +1,4 @@
-//! What the agents cost: CPU, memory, packets, bytes and rows of each, and how often a host was too busy to measure.
+//! Agent overhead: CPU, memory, packets, bytes and rows of each, and how often a host was too busy to measure.
 use crate::query::ViewError;
 use crate::part::block;
 use crate::part::table::Table;
@@ -11,9 +11,9 @@ const AGENTS_MAX: usize = 50;
 pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> {
     let sql = format!(
         "select source as agent, count(distinct target) as peers, \
-           1.0 * sum(sent) / greatest(1, (cast(max(timestamp) as bigint) - cast(min(timestamp) as bigint)) / 1000000 + max(interval_seconds)) as probes_per_second, \
-           8.0 * sum(sent * (payload_bytes + 42)) / 1000 / greatest(1, (cast(max(timestamp) as bigint) - cast(min(timestamp) as bigint)) / 1000000 + max(interval_seconds)) as kbit_per_second, \
-           count(*) as rows, 1.0 * count(*) / nullif(sum(sent), 0) as rows_per_probe, 100.0 * sum(host_late) / nullif(sum(sent), 0) as host_late_percent \
+           1.0 * sum(sent) / greatest(1, (cast(max(timestamp) as bigint) - cast(min(timestamp) as bigint)) / 1000000 + max(interval_seconds)) as \"probes/s\", \
+           8.0 * sum(sent * (payload_bytes + 42)) / 1000 / greatest(1, (cast(max(timestamp) as bigint) - cast(min(timestamp) as bigint)) / 1000000 + max(interval_seconds)) as \"traffic (kbit/s)\", \
+           count(*) as rows, 1.0 * count(*) / nullif(sum(sent), 0) as \"rows per probe\", 100.0 * sum(host_late) / nullif(sum(sent), 0) as \"late probes (%)\" \
          from pings where {} group by 1 order by sum(sent) desc, 1 limit {AGENTS_MAX}",
         request.range.condition("timestamp")
     );
@@ -27,7 +27,7 @@ pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> 
             p.note { "CPU and memory of the whole process, which under " code { "metlog up" } " includes the listener." }
             (Table::new(&usage, "CPU and memory of each agent").show())
         }
-        p.note { "Probes that each agent sends, with their headers. At most the " (AGENTS_MAX) " busiest agents are listed." }
+        p.note { "Probe traffic includes packet headers. At most the " (AGENTS_MAX) " busiest agents are listed." }
         (Table::new(&rows, "Traffic of each agent").show())
     })
 }
@@ -37,8 +37,8 @@ fn usage_sql(request: &RequestContext) -> String {
     let [cpu, seconds, probes, resident] =
         ["cpu_micros", "seconds", "probes", "resident_bytes"].map(|name| format!("try_cast(fields['{name}'] as double)"));
     format!(
-        "select hostname as agent, round(sum({cpu}) / nullif(sum({seconds}), 0) / 1e4, 2) as cpu_percent, \
-           round(sum({cpu}) / nullif(sum({probes}), 0), 1) as cpu_us_per_probe, round(max({resident}) / 1e6, 1) as resident_mb \
+        "select hostname as agent, sum({cpu}) / nullif(sum({seconds}), 0) / 1e4 as \"CPU (%)\", \
+           sum({cpu}) / nullif(sum({probes}), 0) as \"CPU per probe (µs)\", max({resident}) / 1e6 as \"resident memory (MB)\" \
          from messages where {} and logger = 'mesh' and type = 'mesh.agent' group by 1 order by 2 desc, 1 limit {AGENTS_MAX}",
         request.range.condition("timestamp")
     )

@@ -65,7 +65,7 @@ pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> 
     if rows.is_empty() {
         return Ok(block::empty(
             "No node has measured anything in this time range.",
-            "Start `metlog mesh` on each node, or `metlog up` with a section [mesh].",
+            "Start `metlog mesh` on each node, or `metlog up` with a [mesh] section.",
         ));
     }
     let number = |cell: &crate::cell::Cell| cell.number();
@@ -80,11 +80,11 @@ pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> 
         })
         .collect();
     let matrix = Matrix::of(&measured, request.range.end);
-    let caption = format!("{title} from each to each of the {plural}, {unit}");
+    let caption = format!("{title} between {plural} ({unit})");
     Ok(html! {
         (block::partial(rows.partial.as_deref()))
         @for pattern in patterns(&matrix, measure, by) { p.banner { (visible(&pattern)) } }
-        @if matrix.names.len() > GROUPS_MAX { p.banner.warn { "Showing " (GROUPS_MAX) " of " (matrix.names.len()) " " (plural) ". Choose a coarser level, then a cell of it." } }
+        @if matrix.names.len() > GROUPS_MAX { p.banner.warn { "Showing " (GROUPS_MAX) " of " (matrix.names.len()) " " (plural) ". Group by a coarser level, then select a cell." } }
         (table(request, &matrix, measure, by, &caption))
         (legend(measure))
     })
@@ -96,7 +96,7 @@ fn table(request: &RequestContext, matrix: &Matrix, measure: Measure, by: &str, 
         div.scroll tabindex="0" role="region" aria-label=(caption) {
             table.heat.mesh {
                 caption.sr { (caption) }
-                thead { tr { th scope="col" { "from \\ to" } @for name in names { th scope="col" { (visible(name)) } } } }
+                thead { tr { th scope="col" { "source \\ destination" } @for name in names { th scope="col" { (visible(name)) } } } }
                 tbody { @for (source, row) in names.iter().zip(&matrix.cells) { tr {
                     th scope="row" { (visible(source)) }
                     @for (target, cell) in names.iter().zip(row) { (drawn(request, (source, target), *cell, measure, by)) }
@@ -123,12 +123,12 @@ fn drawn(request: &RequestContext, (source, target): (&String, &String), cell: C
                 Grade::Warn => "n warn",
                 Grade::Bad => "n bad",
             };
-            let tip = format!("{title} from {source} to {target}: {value:.3} {unit}");
+            let tip = format!("{title} from {source} to {target}: {} {unit}", crate::number::rounded(value));
             return html! { td class=(class) title=(tip) { a href=(link) { (short(value)) } } };
         }
         Cell::NoData => ("nodata", "no data"),
         Cell::NotProbed => ("unprobed", "not probed"),
-        Cell::Leaving => ("leaving", "leaving: nobody probes it any more"),
+        Cell::Leaving => ("leaving", "leaving the mesh: no longer probed"),
     };
     let tip = format!("from {source} to {target}: {words}");
     html! { td class=(class) title=(tip) { span.sr { (words) } } }
@@ -139,11 +139,11 @@ fn legend(measure: Measure) -> Markup {
     html! {
         ul.legend.mesh {
             li { span.key.good {} "below " (warn) " " (unit) }
-            li { span.key.warn {} "from " (warn) " " (unit) }
-            li { span.key.bad {} "from " (bad) " " (unit) }
-            li { span.key.nodata {} "no data: the source does not report" }
-            li { span.key.unprobed {} "not probed, by the plan" }
-            li { span.key.leaving {} "leaving: nobody probes it any more" }
+            li { span.key.warn {} "at least " (warn) " " (unit) }
+            li { span.key.bad {} "at least " (bad) " " (unit) }
+            li { span.key.nodata {} "no data: the source is not reporting" }
+            li { span.key.unprobed {} "not in the probe plan" }
+            li { span.key.leaving {} "leaving the mesh: no longer probed" }
         }
     }
 }

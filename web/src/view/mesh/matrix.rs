@@ -14,9 +14,9 @@ pub(super) enum Measure {
 
 impl Measure {
     pub(super) const ALL: [(Measure, &'static str, &'static str, &'static str); 3] = [
-        (Measure::Loss, "loss", "loss", "%"),
-        (Measure::Median, "p50", "median round trip", "ms"),
-        (Measure::P99, "p99", "99th percentile of round trips", "ms"),
+        (Measure::Loss, "loss", "packet loss", "%"),
+        (Measure::Median, "p50", "median RTT", "ms"),
+        (Measure::P99, "p99", "p99 RTT", "ms"),
     ];
 
     pub(super) fn of(name: &str) -> Measure {
@@ -25,7 +25,7 @@ impl Measure {
 
     pub(super) fn named(self) -> (&'static str, &'static str, &'static str) {
         let found = Measure::ALL.into_iter().find(|(measure, ..)| *measure == self);
-        found.map_or(("loss", "loss", "%"), |(_, key, title, unit)| (key, title, unit))
+        found.map_or(("loss", "packet loss", "%"), |(_, key, title, unit)| (key, title, unit))
     }
 
     /// The thresholds for suspicious and bad values: from the Pingmesh paper for round trips, and beyond any healthy

@@ -10,8 +10,8 @@ const CHANGES_MAX: usize = 20;
 
 pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> {
     let sql = format!(
-        "select fields['node'] as node, fields['state'] as state, min(timestamp) as first_seen, max(timestamp) as last_seen, \
-           count(distinct hostname) as seen_by \
+        "select fields['node'] as node, fields['state'] as state, min(timestamp) as \"first seen\", max(timestamp) as \"last seen\", \
+           count(distinct hostname) as \"reporting agents\" \
          from messages where {} and logger = 'mesh' and type = 'mesh.node' group by 1, 2 order by 4 desc, 1 limit {CHANGES_MAX}",
         request.range.condition("timestamp")
     );
@@ -19,5 +19,5 @@ pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> 
     if rows.is_empty() {
         return Ok(block::empty("No node joined, left or was lost in this time range.", ""));
     }
-    Ok(Table::new(&rows, "The latest changes of membership").show())
+    Ok(Table::new(&rows, "Recent membership changes").show())
 }

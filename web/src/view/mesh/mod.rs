@@ -1,7 +1,7 @@
 //! The mesh view: a heat map of the agents' measurements between nodes, what is at fault, and agent overhead.
 //!
 //! `matrix` is the heat map's cells and what their states mean, `pattern` names what a whole map looks like, `heat` draws it,
-//! `verdicts` is the timeline, `pair` the drill to two nodes, `members` who came and went, `cost` what the agents take.
+//! `verdicts` is the timeline, `pair` the drill to two nodes, `members` who came and went, `cost` the agents' overhead.
 mod cost;
 mod heat;
 mod matrix;
@@ -28,17 +28,17 @@ async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Mesh");
     page.now(heat::form(&request));
     let asking = request.clone();
-    page.later("From and to", async move { heat::part(&asking).await });
+    page.later("Heat map", async move { heat::part(&asking).await });
     let asking = request.clone();
     page.later("Verdicts", async move { verdicts::part(&asking, None).await });
     let asking = request.clone();
     page.later("Membership", async move { members::part(&asking).await });
-    page.later("What the agents cost", async move { cost::part(&request).await });
-    page.now(html! { p.note { "Rows of " code { "pings" } ": see them in " a href=(visit_explore()) { "Explore" } "." } });
+    page.later("Agent overhead", async move { cost::part(&request).await });
+    page.now(html! { p.note { "Query the raw " code { "pings" } " table in " a href=(explore_link()) { "Explore" } "." } });
     page
 }
 
-fn visit_explore() -> String {
+fn explore_link() -> String {
     crate::request::address("/explore", [("sql", "select * from pings where timestamp >= :from order by timestamp desc limit 100")].into_iter())
 }
 

@@ -21,15 +21,15 @@ pub(super) async fn show(request: RequestContext) -> Page {
     let (Some(source), Some(target)) = (named("source"), named("target")) else {
         let mut page = request.page("Pair of nodes");
         page.status(StatusCode::BAD_REQUEST);
-        page.now(block::empty("Which pair?", "Choose a cell of the heat map by node."));
+        page.now(block::empty("Which pair?", "Group the heat map by node, then select a cell."));
         return page;
     };
     let mut page = request.page(format!("{source} and {target}"));
     page.now(links(&request, &source, &target));
     page.begin("grid");
     for (title, value, unit) in [
-        ("Lost", "100.0 * sum(lost_forward + lost_reverse + lost_unknown + refused) / nullif(sum(sent), 0)", "%"),
-        ("99th percentile of round trips", "sketch_quantile(sketch_merge(sketch), 0.99) / 1000", "ms"),
+        ("Packet loss", "100.0 * sum(lost_forward + lost_reverse + lost_unknown + refused) / nullif(sum(sent), 0)", "%"),
+        ("p99 RTT", "sketch_quantile(sketch_merge(sketch), 0.99) / 1000", "ms"),
     ] {
         let (asking, pair) = (request.clone(), both(&source, &target));
         page.later(title, async move { course(&asking, &pair, title, value, unit).await });
@@ -50,7 +50,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
     });
     let of = format!("coalesce(resource_attributes['host.name'], '') in ({}, {})", quoted(&source), quoted(&target));
     page.later("Spans of both hosts", async move {
-        let sql = "select timestamp, service, name, duration_nanos / 1000000.0 as ms, status, trace_id from spans";
+        let sql = "select timestamp, service, name, duration_nanos / 1000000.0 as \"duration (ms)\", status, trace_id from spans";
         list(&request, sql, &of, "Spans of both hosts").await
     });
     page.end();
@@ -67,7 +67,7 @@ fn links(request: &RequestContext, source: &str, target: &str) -> Markup {
     html! {
         p { a href=(request.link(PATH, &[("by", "node")])) { "← Mesh" } }
         p.actions {
-            a.button href=(request.here_with(&[("source", target), ("target", source)])) { "The other way round" }
+            a.button href=(request.here_with(&[("source", target), ("target", source)])) { "Swap nodes" }
             a.button href=(messages(source)) { "Messages of " (visible(source)) }
             a.button href=(messages(target)) { "Messages of " (visible(target)) }
         }
@@ -94,10 +94,11 @@ async fn course(request: &RequestContext, pair: &str, title: &str, value: &str, 
 
 async fn directions(request: &RequestContext, pair: &str) -> Result<Markup, ViewError> {
     let sql = format!(
-        "select source, target, kind, sum(sent) as sent, sum(received) as received, sum(lost_forward) as lost_forward, \
-           sum(lost_reverse) as lost_reverse, sum(lost_unknown) as lost_unknown, sum(refused) as refused, sum(host_late) as host_late, \
-           sum(syn_retransmits) as syn_retransmits, min(rtt_min) as rtt_min_us, \
-           sketch_quantile(sketch_merge(sketch), 0.5) as rtt_p50_us, sketch_quantile(sketch_merge(sketch), 0.99) as rtt_p99_us, max(rtt_max) as rtt_max_us \
+        "select source, target, kind, sum(sent) as sent, sum(received) as received, sum(lost_forward) as \"lost outbound\", \
+           sum(lost_reverse) as \"lost inbound\", sum(lost_unknown) as \"lost (direction unknown)\", sum(refused) as refused, sum(host_late) as late, \
+           sum(syn_retransmits) as \"SYN retransmits\", min(rtt_min) as \"min RTT (µs)\", \
+           sketch_quantile(sketch_merge(sketch), 0.5) as \"p50 RTT (µs)\", sketch_quantile(sketch_merge(sketch), 0.99) as \"p99 RTT (µs)\", \
+           max(rtt_max) as \"max RTT (µs)\" \
          from pings where {} and {pair} group by 1, 2, 3 order by 1, 2, 3",
         request.range.condition("timestamp")
     );
@@ -106,7 +107,8 @@ async fn directions(request: &RequestContext, pair: &str) -> Result<Markup, View
 
 async fn probes(request: &RequestContext, pair: &str) -> Result<Markup, ViewError> {
     let sql = format!(
-        "select timestamp, source, target, kind, source_port, outcome, rtt as rtt_us, syn_retransmits, host_late, source_late, target_late \
+        "select timestamp, source, target, kind, source_port as \"source port\", outcome, rtt as \"RTT (µs)\", \
+           syn_retransmits as \"SYN retransmits\", host_late as late, source_late as \"source delay (µs)\", target_late as \"target delay (µs)\" \
          from probes where {} and {pair} order by timestamp desc limit {ROWS_MAX}",
         request.range.condition("timestamp")
     );

@@ -15,6 +15,11 @@ pub(super) fn patterns(matrix: &Matrix, measure: Measure, level: &str) -> Vec<St
     }
     let is_bad = |cell: Cell| matches!(cell, Cell::Value(value) if measure.grade(value) == Grade::Bad);
     let is_white = |cell: Cell| cell == Cell::NoData;
+    // A round trip has no direction.
+    let [symptom, outbound, inbound] = match measure {
+        Measure::Loss => ["packet loss", "outbound packet loss", "inbound packet loss"],
+        Measure::Median | Measure::P99 => ["high latency"; 3],
+    };
     let mut found = Vec::new();
     for (at, name) in matrix.names.iter().enumerate() {
         let others = (0..count).filter(|other| *other != at);
@@ -26,13 +31,13 @@ pub(super) fn patterns(matrix: &Matrix, measure: Measure, level: &str) -> Vec<St
         if share(&row, is_white) >= MOST && share(&column, is_bad) >= MOST {
             found.push(format!("White row and red column: {level} {name} is down."));
         } else if share(&row, is_white) >= MOST && !row.is_empty() {
-            found.push(format!("White row: {level} {name} does not report."));
+            found.push(format!("White row: {level} {name} is not reporting."));
         } else if share(&row, is_bad) >= MOST && share(&column, is_bad) >= MOST {
-            found.push(format!("Red cross: all that goes to and from {level} {name} is bad, so its own switches or links are to blame."));
+            found.push(format!("Red cross: {symptom} in both directions at {level} {name}. Check its switches and uplinks."));
         } else if share(&row, is_bad) >= MOST {
-            found.push(format!("Red row: what goes out from {level} {name} is bad."));
+            found.push(format!("Red row: {outbound} from {level} {name}."));
         } else if share(&column, is_bad) >= MOST {
-            found.push(format!("Red column: what goes to {level} {name} is bad."));
+            found.push(format!("Red column: {inbound} to {level} {name}."));
         }
     }
     let (mut own, mut other) = (Vec::new(), Vec::new());
@@ -45,7 +50,7 @@ pub(super) fn patterns(matrix: &Matrix, measure: Measure, level: &str) -> Vec<St
     if share(&other, is_bad) >= MOST {
         // Every group also forms a red cross, but a single sentence is clearer than one per group.
         found = match share(&own, is_good) >= MOST {
-            true => vec![format!("Green diagonal, red elsewhere: within each {level} all is well, so the spine between them is to blame.")],
+            true => vec![format!("Green diagonal, red elsewhere: {symptom} between {level}s but not within them. Check the spine.")],
             false => vec!["Red everywhere.".to_owned()],
         };
     }

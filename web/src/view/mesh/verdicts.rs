@@ -2,6 +2,7 @@
 use crate::alert::Rule;
 use crate::query::ViewError;
 use crate::cell::time;
+use crate::number::rounded;
 use crate::parameter::{Value, fill, of_range};
 use crate::part::block;
 use crate::text::visible;
@@ -75,8 +76,8 @@ async fn timeline(request: &RequestContext, pair: Option<(&str, &str)>, start: i
     let report = request.link_with_range("/reports/mesh-verdicts", &[]);
     if blamed.is_empty() {
         return Ok(html! {
-            (block::empty("Nothing is to blame in the closed windows of this time range.", "A window is closed 30 seconds after its end."))
-            p.note { "By the SQL of the report " a href=(report) { "Verdicts of the mesh" } "." }
+            (block::empty("No faults found in this time range.", "A window is evaluated 30 seconds after it ends."))
+            p.note { "Computed by the report " a href=(report) { "Verdicts of the mesh" } "." }
         });
     }
     let mut blamed: Vec<_> = blamed.into_iter().collect();
@@ -84,23 +85,36 @@ async fn timeline(request: &RequestContext, pair: Option<(&str, &str)>, start: i
     Ok(html! {
         (block::partial(rows.partial.as_deref()))
         div.scroll tabindex="0" role="region" aria-label="Verdicts" { table.data {
-            caption.sr { "What was to blame, from its first to its last window" }
+            caption.sr { "Faults, from their first window to their last" }
             thead { tr {
                 th scope="col" { "from" } th scope="col" { "to" } th scope="col" { "verdict" } th scope="col" { "subject" }
-                th.n scope="col" { "confidence" } th.n scope="col" { "affected, %" } th scope="col" { "evidence" }
+                th.n scope="col" { "confidence" } th.n scope="col" { "affected (%)" } th scope="col" { "evidence" }
             } }
             tbody { @for ((verdict, level, subject), found) in &blamed { tr {
                 td.t { (time(found.first)) (course(request, found, window)) }
                 td.t { (time(found.last + window * 1_000_000)) }
-                td { span.badge.bad[verdict != "host"].warn[verdict == "host"] { (visible(&verdict.replace('_', " "))) } }
+                td.t { span.badge.bad[verdict != "host"].warn[verdict == "host"] { (visible(&describe(verdict))) } }
                 td { @if level != "spine" { (visible(level)) " " } strong { (visible(subject)) } }
-                td.n { (format!("{:.2}", found.confidence)) }
-                td.n { (format!("{:.2}", 100.0 * found.lost / found.sent.max(1.0))) }
+                td.n { (rounded(found.confidence)) }
+                td.n { (rounded(100.0 * found.lost / found.sent.max(1.0))) }
                 td { (visible(&found.evidence)) }
             } } }
         } }
-        p.note { "By the SQL of the report " a href=(report) { "Verdicts of the mesh" } ", in windows of " (window) " seconds." }
+        p.note { "Computed by the report " a href=(report) { "Verdicts of the mesh" } ", in windows of " (window) " seconds." }
     })
+}
+
+/// A verdict's code, as network engineers would say it. The codes are alert labels, so they stay as they are.
+fn describe(verdict: &str) -> String {
+    match verdict {
+        "up_side" => "uplink packet loss".to_owned(),
+        "down_side" => "downlink packet loss".to_owned(),
+        "cut_off" => "unreachable".to_owned(),
+        "host" => "host down or overloaded".to_owned(),
+        "spine" => "spine packet loss".to_owned(),
+        "black_hole_tuple" => "5-tuple black hole".to_owned(),
+        other => other.replace('_', " "),
+    }
 }
 
 /// The time range as a bar, filled in the windows that have the verdict.
@@ -125,7 +139,7 @@ fn concerns(level: &str, subject: &str, source: &str, target: &str) -> bool {
 }
 
 fn sql(request: &RequestContext, start: i64, window: i64) -> Result<String, ViewError> {
-    let broken = || ViewError::new("the shipped report of verdicts is no rule");
+    let broken = || ViewError::new("the built-in verdicts report has no [alert] table");
     let rule = Rule::read("mesh-verdicts", REPORT).map_err(|error| ViewError::new(error.message))?.ok_or_else(broken)?;
     let mut range = request.range.clone();
     range.start = start;

@@ -2,7 +2,6 @@
 //!
 //! `state` is the one-word status and its reasons, `ledger` the flow, `rates` the incoming data, `places` the sinks,
 //! journal and senders, and `first` what an empty installation shows.
-mod alerts;
 mod first;
 mod ledger;
 mod places;
@@ -38,7 +37,7 @@ async fn show(request: RequestContext) -> Page {
         let status = live.status();
         page.now(state::banner(&request, &status));
         if let Some(alerts) = &request.site.alerts {
-            page.now(alerts::card(alerts));
+            page.now(super::alerts::active::card(&request, alerts));
         }
         if status.ledger.received == 0 {
             page.now(first::commands(&status));

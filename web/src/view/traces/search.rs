@@ -164,7 +164,7 @@ async fn of_traces(request: &RequestContext) -> Result<Markup, ViewError> {
     }
     let longest = found.iter().map(Summary::duration).max().unwrap_or_default().max(1);
     let sorted = |order: Order, title: &str| html! {
-        th scope="col" aria-sort=[(search.order == order).then_some("descending")] {
+        th.n[order != Order::Newest] scope="col" aria-sort=[(search.order == order).then_some("descending")] {
             a href=(request.here_with(&[("sort", order.name()), ("offset", "")])) { (title) }
         }
     };

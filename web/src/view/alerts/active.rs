@@ -1,8 +1,10 @@
-//! Alerts: what is firing, what is about to, and rules that cannot be evaluated.
+//! The card of current alerts: firing, pending, and resolved ones that the webhook has not accepted yet.
 use crate::alert::{Alert, Alerts, Phase, Seen};
-use crate::cell::time;
+use crate::number::counted;
+use crate::request::{RequestContext, segment};
 use crate::text::visible;
 use maud::{Markup, html};
+use std::collections::BTreeMap;
 
 /// Maximum alerts listed.
 const ALERTS_MAX: usize = 50;
@@ -16,7 +18,7 @@ fn order(phase: Phase) -> u8 {
     }
 }
 
-fn badge(phase: Phase) -> Markup {
+pub(super) fn badge(phase: Phase) -> Markup {
     match phase {
         Phase::Firing => html! { span.badge.bad { "firing" } },
         Phase::Pending => html! { span.badge.warn { "pending" } },
@@ -24,8 +26,16 @@ fn badge(phase: Phase) -> Markup {
     }
 }
 
+pub(super) fn labels(labels: &BTreeMap<String, String>) -> Markup {
+    html! { @for (name, value) in labels { code { (visible(name)) "=" (visible(value)) } " " } }
+}
+
+pub(super) fn report_link(request: &RequestContext, rule: &str) -> String {
+    request.link(&format!("/reports/{}", segment(rule)), &[])
+}
+
 /// The card; empty if there are no rules.
-pub(super) fn card(alerts: &Alerts) -> Markup {
+pub(crate) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
     let (seen, webhook_error) = (alerts.seen(), alerts.webhook_error());
     let mut all: Vec<(&Seen, &Alert)> =
         seen.iter().flat_map(|rule| rule.alerts.iter().map(move |alert| (rule, alert))).collect();
@@ -36,7 +46,7 @@ pub(super) fn card(alerts: &Alerts) -> Markup {
     html! {
         @if !seen.is_empty() || webhook_error.is_some() {
             section.card #alerts {
-                div.card-head { h2 { "Alerts" } span.note { (seen.len()) " rules, " (firing) " firing" } }
+                div.card-head { h2 { "Active alerts" } span.note { (counted(seen.len() as u64, "rule")) ", " (firing) " firing" } }
                 @if let Some(why) = &webhook_error {
                     p { span.badge.bad { "webhook" } " " span.note { "Delivery failed and will be retried: " (visible(why)) } }
                 }
@@ -44,10 +54,10 @@ pub(super) fn card(alerts: &Alerts) -> Markup {
                     div.scroll tabindex="0" role="region" aria-label="Alerts" { table.data {
                         thead { tr { th scope="col" { "state" } th scope="col" { "alert" } th scope="col" { "labels" } th scope="col" { "since" } } }
                         tbody { @for (rule, alert) in &all { tr {
-                            td { (badge(alert.phase)) }
-                            td { a href={ "/reports/" (percent_encoding::utf8_percent_encode(&rule.rule, percent_encoding::NON_ALPHANUMERIC)) } { (visible(&alert.summary)) } }
-                            td { @for (name, value) in &alert.labels { code { (visible(name)) "=" (visible(value)) } " " } }
-                            td { (time(alert.since)) }
+                            td.t { (badge(alert.phase)) }
+                            td.wide { a href=(report_link(request, &rule.rule)) { (visible(&alert.summary)) } }
+                            td.wide { (labels(&alert.labels)) }
+                            td.t { (super::to_the_second(alert.since)) }
                         } } }
                     } }
                     @if more > 0 { p.note { (more) " more" } }

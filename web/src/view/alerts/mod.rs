@@ -1,0 +1,123 @@
+//! Alerts: every rule with its state, value and last evaluation, the alerts that are active, and recent history.
+pub(super) mod active;
+
+use crate::alert::{Phase, Rule, RuleState};
+use crate::cell::time;
+use crate::number::{rounded, span};
+use crate::part::block;
+use crate::request::RequestContext;
+use crate::site::Site;
+use crate::text::visible;
+use crate::view::page::Page;
+use active::{badge, labels, report_link};
+use axum::Router;
+use axum::routing::get;
+use maud::{Markup, html};
+use std::cmp::Reverse;
+
+const REFRESH_SECONDS: u32 = 5;
+/// Maximum transitions listed, over all rules.
+const HISTORY_MAX: usize = 100;
+
+/// A rule's name and state, and its definition if its file is valid.
+type Row = (String, RuleState, Option<Rule>);
+
+pub(crate) fn routes() -> Router<Site> {
+    Router::new().route("/alerts", get(show))
+}
+
+async fn show(request: RequestContext) -> Page {
+    let mut page = request.page("Alerts");
+    if request.rights.is_restricted() {
+        page.now(block::empty("Alerts require access to all loggers.", "A rule may query any logger's data."));
+        return page;
+    }
+    let Some(alerts) = &request.site.alerts else {
+        let advice = "Rules are evaluated by `metlog up`, from the directory that `reports` in [web] names.";
+        page.now(block::empty("This server evaluates no alert rules.", advice));
+        return page;
+    };
+    page.refresh(REFRESH_SECONDS);
+    let mut rows = alerts.snapshot();
+    if rows.is_empty() {
+        page.now(block::empty("No alert rules.", "Add an [alert] table with a threshold to one of your reports."));
+        return page;
+    }
+    rows.sort_by_key(|(_, state, _)| Reverse([Phase::Firing, Phase::Pending].map(|phase| count(state, phase) > 0)));
+    page.now(rules(&request, &rows));
+    page.now(active::card(&request, alerts));
+    page.now(history(&request, &rows));
+    page
+}
+
+fn count(state: &RuleState, phase: Phase) -> usize {
+    state.alerts.values().filter(|tracked| tracked.alert.phase == phase).count()
+}
+
+fn rules(request: &RequestContext, rows: &[Row]) -> Markup {
+    html! {
+        section.card #rules {
+            div.card-head { h2 { "Rules" } span.note { "The value is the worst of a rule's rows." } }
+            div.scroll tabindex="0" role="region" aria-label="Rules" { table.data {
+                thead { tr {
+                    th scope="col" { "state" } th scope="col" { "rule" } th.n scope="col" { "value" }
+                    th scope="col" { "condition" } th.n scope="col" { "interval" } th scope="col" { "last evaluation" }
+                } }
+                tbody { @for (name, state, rule) in rows { tr {
+                    td.t { (state_badge(state, rule.is_some())) }
+                    td.wide {
+                        a href=(report_link(request, name)) { (visible(&state.title)) }
+                        @if let Some(why) = &state.error { br; span.note { (visible(why)) } }
+                    }
+                    td.n { @match state.value {
+                        Some(value) => { span title=(value) { (rounded(value)) } }
+                        None => { span.null { @if state.error.is_some() { "unknown" } @else { "no rows" } } }
+                    } }
+                    td.t { @if let Some(rule) = rule {
+                        code { (rule.comparison.symbol()) " " (rule.threshold) }
+                        @if rule.hold > 0 { " for " (span(rule.hold as f64 / 1e6)) }
+                    } }
+                    td.n { @if let Some(rule) = rule { (span(rule.every as f64 / 1e6)) } }
+                    td.t { @if let Some(at) = state.evaluated { (to_the_second(at)) } }
+                } } }
+            } }
+        }
+    }
+}
+
+fn state_badge(state: &RuleState, is_defined: bool) -> Markup {
+    match (count(state, Phase::Firing), count(state, Phase::Pending)) {
+        _ if state.error.is_some() => html! { span.badge.bad { "error" } },
+        _ if !is_defined => html! { span.badge { "removed" } },
+        (0, 0) => html! { span.badge.good { "normal" } },
+        (0, pending) => html! { span.badge.warn { (pending) " pending" } },
+        (firing, _) => html! { span.badge.bad { (firing) " firing" } },
+    }
+}
+
+fn history(request: &RequestContext, rows: &[Row]) -> Markup {
+    let mut transitions: Vec<_> =
+        rows.iter().flat_map(|(name, state, _)| state.history.iter().map(move |transition| (name, transition))).collect();
+    transitions.sort_by_key(|(_, transition)| Reverse(transition.at));
+    transitions.truncate(HISTORY_MAX);
+    html! {
+        section.card #history {
+            div.card-head { h2 { "Recent history" } }
+            @if transitions.is_empty() { p.note { "No alert has fired yet." } } @else {
+                div.scroll tabindex="0" role="region" aria-label="Recent history" { table.data {
+                    thead { tr { th scope="col" { "time" } th scope="col" { "state" } th scope="col" { "alert" } th scope="col" { "labels" } } }
+                    tbody { @for (rule, transition) in transitions { tr {
+                        td.t { (to_the_second(transition.at)) }
+                        td.t { (badge(transition.phase)) }
+                        td.wide { a href=(report_link(request, rule)) { (visible(&transition.summary)) } }
+                        td.wide { (labels(&transition.labels)) }
+                    } } }
+                } }
+            }
+        }
+    }
+}
+
+fn to_the_second(micros: i64) -> Markup {
+    time(micros - micros.rem_euclid(1_000_000))
+}
