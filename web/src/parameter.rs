@@ -23,7 +23,7 @@ impl Value {
     /// As a literal.
     fn literal(&self) -> String {
         match self {
-            Value::Text(text) => format!("'{}'", text.replace('\'', "''")),
+            Value::Text(text) => metlog_schemas::sql::string(text),
             Value::Number(number) if number.fract() == 0.0 && number.abs() < 9e15 => format!("{}", *number as i64),
             Value::Number(number) => format!("{number:?}"),
             Value::Boolean(truth) => truth.to_string(),

@@ -1,5 +1,5 @@
 //! The page over a fake listener: what everyone sees, what is hidden from users restricted to some loggers, and what an
-//! empty installation shows. Tests with SQL run in a browser; see `xtask/system/page`.
+//! empty installation shows. Tests with SQL run in a browser; see `tests/page`.
 use crate::live::{Ledger, Live, LiveRows, Rejected, Sender, Sink, Status};
 use crate::{Site, router};
 use axum::Extension;

@@ -117,10 +117,10 @@ fn command(typed: &str) -> Option<Command> {
         "\\d" => return Some(Command::Sql(TABLES.to_owned())),
         _ => (),
     }
-    let table = typed.strip_prefix("\\d ")?.trim().replace('\'', "''");
+    let table = metlog_schemas::sql::string(typed.strip_prefix("\\d ")?.trim());
     Some(Command::Sql(format!(
         "select column_name, data_type from information_schema.columns \
-         where table_schema = 'public' and table_name = '{table}' order by ordinal_position"
+         where table_schema = 'public' and table_name = {table} order by ordinal_position"
     )))
 }
 

@@ -8,6 +8,7 @@ use crate::part::block;
 use crate::text::visible;
 use crate::request::RequestContext;
 use maud::{Markup, html};
+use metlog_schemas::sql;
 
 /// Maximum groups per map, so that adjacent cells stay readable.
 const GROUPS_MAX: usize = 64;
@@ -152,9 +153,9 @@ fn legend(measure: Measure) -> Markup {
 /// node's own measurements show that it is reporting.
 fn sql(request: &RequestContext, group: &str, measure: Measure) -> String {
     let of = |side: &str| group.replace(":side", side);
-    let kind = request.get("kind").map_or_else(String::new, |kind| format!(" and kind = {}", super::quoted(kind)));
+    let kind = request.get("kind").map_or_else(String::new, |kind| format!(" and kind = {}", sql::string(kind)));
     let selected = selection(request).map_or_else(String::new, |(group, source, target)| {
-        let groups = format!("({}, {})", super::quoted(source), super::quoted(target));
+        let groups = format!("({}, {})", sql::string(source), sql::string(target));
         ["source", "target"].map(|side| format!(" and {} in {groups}", group.replace(":side", side))).concat()
     });
     let condition = format!("{}{kind}{selected}", request.range.condition("timestamp"));

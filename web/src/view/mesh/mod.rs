@@ -41,8 +41,3 @@ async fn show(request: RequestContext) -> Page {
 fn explore_link() -> String {
     crate::request::address("/explore", [("sql", "select * from pings where timestamp >= :from order by timestamp desc limit 100")].into_iter())
 }
-
-/// Quotes a string as a SQL literal.
-fn quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
-}

@@ -1,5 +1,5 @@
 //! A node pair: probes over time in both directions, individual probes, and what both hosts logged and did meanwhile.
-use super::{PATH, quoted, verdicts};
+use super::{PATH, verdicts};
 use crate::query::ViewError;
 use crate::view::page::Page;
 use crate::part::block;
@@ -9,6 +9,7 @@ use crate::text::visible;
 use crate::request::RequestContext;
 use axum::http::StatusCode;
 use maud::{Markup, html};
+use metlog_schemas::sql;
 use metlog_query::filter::term;
 
 /// Points per chart.
@@ -41,14 +42,14 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page.later("In each direction", async move { directions(&asking, &pair).await });
     let (asking, pair) = (request.clone(), both(&source, &target));
     page.later("Probes", async move { probes(&asking, &pair).await });
-    let hosts = format!("hostname in ({}, {})", quoted(&source), quoted(&target));
+    let hosts = format!("hostname in ({}, {})", sql::string(&source), sql::string(&target));
     page.begin("grid");
     let (asking, of) = (request.clone(), hosts.clone());
     page.later("Messages of both hosts", async move {
         let sql = "select timestamp, hostname, severity, type, logger, payload from messages";
         list(&asking, sql, &of, "Messages of both hosts").await
     });
-    let of = format!("coalesce(resource_attributes['host.name'], '') in ({}, {})", quoted(&source), quoted(&target));
+    let of = format!("coalesce(resource_attributes['host.name'], '') in ({}, {})", sql::string(&source), sql::string(&target));
     page.later("Spans of both hosts", async move {
         let sql = "select timestamp, service, name, duration_nanos / 1000000.0 as \"duration (ms)\", status, trace_id from spans";
         list(&request, sql, &of, "Spans of both hosts").await
@@ -58,7 +59,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
 }
 
 fn both(source: &str, target: &str) -> String {
-    let (source, target) = (quoted(source), quoted(target));
+    let (source, target) = (sql::string(source), sql::string(target));
     format!("((source = {source} and target = {target}) or (source = {target} and target = {source}))")
 }
 

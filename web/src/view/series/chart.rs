@@ -10,6 +10,7 @@ use crate::part::pivot::{Missing, Pivot};
 use crate::text::visible;
 use crate::request::RequestContext;
 use maud::{Markup, html};
+use metlog_schemas::sql;
 use std::collections::BTreeMap;
 
 /// How many names are drawn if none is selected.
@@ -73,12 +74,8 @@ async fn tags(request: &RequestContext, choice: &Choice) -> Result<Vec<String>, 
     Ok(request.query(&sql).await?.iter().map(|row| row[0].text()).collect())
 }
 
-fn literal(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
-}
-
 fn list<'a>(texts: impl Iterator<Item = &'a str>) -> String {
-    texts.map(literal).collect::<Vec<_>>().join(", ")
+    texts.map(sql::string).collect::<Vec<_>>().join(", ")
 }
 
 /// The query for the names of one kind. A window belongs to the bucket containing its last instant.
@@ -86,7 +83,7 @@ fn sql(request: &RequestContext, choice: &Choice, kind: &str, names: &[&str], st
     let name = match &choice.by {
         By::Nothing => "name".to_owned(),
         By::Host => "concat(name, ' ', hostname)".to_owned(),
-        By::Tag(tag) => format!("concat(name, ' ', coalesce(tags[{}], '(none)'))", literal(tag)),
+        By::Tag(tag) => format!("concat(name, ' ', coalesce(tags[{}], '(none)'))", sql::string(tag)),
     };
     let values = statistics.iter().map(|statistic| format!("{} as \"{}\"", statistic.sql(), statistic.name()));
     format!(
@@ -95,7 +92,7 @@ fn sql(request: &RequestContext, choice: &Choice, kind: &str, names: &[&str], st
         choice.every,
         values.collect::<Vec<_>>().join(", "),
         choice.found(request),
-        literal(kind),
+        sql::string(kind),
         list(names.iter().copied())
     )
 }

@@ -49,7 +49,7 @@ fn condition(request: &RequestContext) -> String {
         conditions.push(SERVED.to_owned());
     }
     if let Some(service) = request.get("service") {
-        conditions.push(format!("service = '{}'", service.replace('\'', "''")));
+        conditions.push(format!("service = {}", metlog_schemas::sql::string(service)));
     }
     conditions.join(" and ")
 }

@@ -80,11 +80,11 @@ fn heat(part: u64, of: u64) -> u64 {
 
 /// Each span's value for an attribute, from the span or its resource.
 async fn attribute(request: &RequestContext, outline: &Outline, key: &str) -> Result<HashMap<SpanId, String>, ViewError> {
-    let key = key.replace('\'', "''");
+    let key = metlog_schemas::sql::string(key);
     let rows = request
         .query(&format!(
-            "select span_id, coalesce(attributes['{key}'], resource_attributes['{key}']) as value from spans \
-             where trace_id = '{}' and coalesce(attributes['{key}'], resource_attributes['{key}']) is not null",
+            "select span_id, coalesce(attributes[{key}], resource_attributes[{key}]) as value from spans \
+             where trace_id = '{}' and coalesce(attributes[{key}], resource_attributes[{key}]) is not null",
             outline.trace.id
         ))
         .await?;
