@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+pub use metlog_schemas::status::Ledger;
+
 /// Counts since the data folder was created. Written as JSON: fields may be added, and missing ones are 0.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -73,40 +75,6 @@ impl Totals {
     /// Total rejected.
     pub fn rejected(&self) -> u64 {
         self.rejected.values().sum()
-    }
-}
-
-/// What users see at `/api/ledger`. The field names are a stable API.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct Ledger {
-    /// Everything received.
-    pub received: u64,
-    /// Refused permanently: bad bytes, wrong signature, too many series.
-    pub rejected: u64,
-    /// Refused by the disk or its budget.
-    pub dropped: u64,
-    /// In the store, acknowledged.
-    pub stored: u64,
-    /// On disk in `set_aside`, for an operator; includes `missing`.
-    pub set_aside: u64,
-    /// The part of `set_aside` that was journaled but whose files are gone.
-    pub missing: u64,
-    /// In the journal, on the way to the store.
-    pub held: u64,
-    /// `rejected`, by reason.
-    pub rejected_by_reason: BTreeMap<String, u64>,
-    /// Datagrams that never arrived, according to the senders' sequence numbers.
-    pub lost: u64,
-    /// Messages that clients dropped before sending.
-    pub dropped_by_clients: u64,
-    /// Datagrams that the kernel dropped at our sockets since the process started.
-    pub dropped_by_kernel: u64,
-}
-
-impl Ledger {
-    /// True if each message is in exactly one column.
-    pub fn is_balanced(&self) -> bool {
-        self.received == self.rejected + self.dropped + self.stored + self.set_aside + self.held
     }
 }
 

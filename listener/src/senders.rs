@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::sync::Arc;
 
+pub use metlog_schemas::status::SenderRow;
+
 /// Sequence numbers remembered for each sender.
 const SEEN: u64 = 1_024;
 pub(crate) const WORDS: usize = (SEEN / 64) as usize;
@@ -43,35 +45,6 @@ pub(crate) struct Sender {
     pub first_seen: i64,
     pub last_seen: i64,
     /// Datagrams with an implausible sequence number.
-    pub implausible: u64,
-}
-
-/// One sender, as users see it. Counts are datagrams, except `dropped`, which is messages.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct SenderRow {
-    /// Its identity, in hex.
-    pub sender: String,
-    /// Its host.
-    pub hostname: Arc<str>,
-    /// Its logger.
-    pub logger: Arc<str>,
-    /// Its process id.
-    pub pid: u32,
-    /// Datagrams accepted.
-    pub datagrams: u64,
-    /// Datagrams that never arrived.
-    pub lost: u64,
-    /// Datagrams that arrived out of order.
-    pub late: u64,
-    /// Duplicate datagrams.
-    pub duplicates: u64,
-    /// Messages it dropped before sending.
-    pub dropped: u64,
-    /// µs since 1970 UTC.
-    pub first_seen: i64,
-    /// µs since 1970 UTC.
-    pub last_seen: i64,
-    /// Datagrams rejected for an implausible sequence number.
     pub implausible: u64,
 }
 

@@ -19,6 +19,7 @@ mod privacy;
 pub mod rows;
 pub mod span;
 pub mod sql;
+pub mod status;
 pub mod table;
 pub mod time;
 pub mod trace_index;

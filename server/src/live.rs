@@ -2,7 +2,7 @@
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use metlog_listener::{Listener, LiveEvent};
-use metlog_web::{Journal, Ledger, Live, LiveRows, Rejected, Sender, Sink, Status};
+use metlog_web::{Live, LiveRows, Rejected, Sender, Status};
 use std::sync::Arc;
 
 /// A listener's state and live rows, for the web UI.
@@ -15,13 +15,12 @@ struct LiveListener(Listener);
 impl Live for LiveListener {
     fn status(&self) -> Status {
         let health = self.0.health();
-        let journal = self.0.journal();
         Status {
             ok: health.ok,
             problems: health.problems,
-            ledger: ledger(self.0.ledger()),
-            sinks: self.0.sinks().into_iter().map(sink).collect(),
-            journal: Journal { bytes: journal.bytes, budget_bytes: journal.budget_bytes, segments: journal.segments },
+            ledger: self.0.ledger(),
+            sinks: self.0.sinks(),
+            journal: self.0.journal(),
             addresses: self.0.addresses(),
             kernel_drops: self.0.kernel_drops(),
             series: self.0.series(),
@@ -29,30 +28,14 @@ impl Live for LiveListener {
     }
 
     fn senders(&self) -> Vec<Sender> {
-        let sender = |row: metlog_listener::senders::SenderRow| Sender {
-            sender: row.sender,
-            hostname: row.hostname.to_string(),
-            logger: row.logger.to_string(),
-            pid: row.pid,
-            datagrams: row.datagrams,
-            lost: row.lost,
-            late: row.late,
-            duplicates: row.duplicates,
-            dropped: row.dropped,
-            first_seen: row.first_seen,
-            last_seen: row.last_seen,
-        };
-        self.0.senders().into_iter().map(sender).collect()
+        self.0.senders()
     }
 
     fn rejected(&self) -> Vec<Rejected> {
         let rejected = |row: metlog_listener::Rejected| Rejected {
             received_at: row.received_at,
             reason: row.reason.to_owned(),
-            source: serde_json::to_value(row.source)
-                .ok()
-                .and_then(|at| at.as_str().map(str::to_owned))
-                .unwrap_or_default(),
+            source: row.source.map(|address| address.to_string()).unwrap_or_default(),
             text: row.text,
         };
         self.0.rejected().into_iter().map(rejected).collect()
@@ -67,33 +50,5 @@ impl Live for LiveListener {
             Some((rows, live))
         };
         stream::unfold(self.0.subscribe(), next).boxed()
-    }
-}
-
-fn ledger(ledger: metlog_listener::ledger::Ledger) -> Ledger {
-    Ledger {
-        received: ledger.received,
-        rejected: ledger.rejected_by_reason,
-        dropped: ledger.dropped,
-        stored: ledger.stored,
-        set_aside: ledger.set_aside,
-        missing: ledger.missing,
-        held: ledger.held,
-        lost: ledger.lost,
-        dropped_by_clients: ledger.dropped_by_clients,
-        dropped_by_kernel: ledger.dropped_by_kernel,
-    }
-}
-
-fn sink(row: metlog_listener::SinkRow) -> Sink {
-    Sink {
-        name: row.sink,
-        batches: row.batches,
-        written: row.written,
-        failures: row.failures,
-        set_aside: row.set_aside,
-        failing: row.failing,
-        segments_waiting: row.segments_waiting,
-        lag_seconds: row.lag_seconds,
     }
 }

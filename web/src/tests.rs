@@ -20,8 +20,8 @@ impl Live for Fake {
 
     fn senders(&self) -> Vec<Sender> {
         let of = |logger: &str| Sender {
-            logger: logger.to_owned(),
-            hostname: format!("host-of-{logger}"),
+            logger: logger.into(),
+            hostname: format!("host-of-{logger}").into(),
             lost: 3,
             ..Sender::default()
         };
@@ -42,10 +42,11 @@ fn busy() -> Status {
         received: 1_234_567,
         stored: 1_234_000,
         held: 560,
-        rejected: [("not_json".to_owned(), 7)].into(),
+        rejected: 7,
+        rejected_by_reason: [("not_json".to_owned(), 7)].into(),
         ..Ledger::default()
     };
-    let sinks = vec![Sink { name: "parquet".to_owned(), ..Sink::default() }];
+    let sinks = vec![Sink { sink: "parquet".to_owned(), ..Sink::default() }];
     Status { ok: true, ledger, sinks, ..Status::default() }
 }
 

@@ -3,42 +3,9 @@
 pub mod metric;
 mod report;
 
-pub use report::Health;
+pub use metlog_schemas::status::{Health, JournalRow, SinkRow};
 
 use crate::{Listener, lock};
-use serde::Serialize;
-
-/// A sink and its backlog. The field names are a stable API: `/api/sinks`.
-#[derive(Debug, Clone, Default, PartialEq, Serialize)]
-pub struct SinkRow {
-    /// Its name: `parquet`.
-    pub sink: String,
-    /// Batches delivered since start-up.
-    pub batches: u64,
-    /// Messages or metrics delivered since start-up.
-    pub written: u64,
-    /// Messages it refused permanently since start-up.
-    pub set_aside: u64,
-    /// Failed attempts since start-up.
-    pub failures: u64,
-    /// Why the last attempt or the start-up check failed; null if neither did.
-    pub failing: Option<String>,
-    /// Sealed segments it has not received.
-    pub segments_waiting: u64,
-    /// How long the oldest of them has been waiting, in seconds; 0 if there is none.
-    pub lag_seconds: f64,
-}
-
-/// The journal on disk.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-pub struct JournalRow {
-    /// Its size.
-    pub bytes: u64,
-    /// The size limit, above which messages are dropped: the budget, less what is set aside.
-    pub budget_bytes: u64,
-    /// Number of files.
-    pub segments: u64,
-}
 
 impl Listener {
     /// Each sink, by name.

@@ -6,21 +6,10 @@ use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray, TimestampMicr
 use arrow::datatypes::{Field, Schema};
 use arrow::error::ArrowError;
 use metlog_schemas::budget::Use;
-use serde::Serialize;
+use metlog_schemas::status::Health;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-
-/// Whether messages are being accepted and delivered.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Health {
-    /// True while messages are accepted, even if a sink is down: the journal keeps what it has not received.
-    pub ok: bool,
-    /// Descriptions of current problems.
-    pub problems: Vec<String>,
-    /// Notices that do not affect `ok`: default addresses that are in use, and past kernel drops by socket.
-    pub warnings: Vec<String>,
-}
 
 impl Listener {
     /// Whether messages are being accepted and delivered.

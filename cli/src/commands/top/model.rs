@@ -1,8 +1,9 @@
 //! Everything that the screen shows, and how events change it.
 use super::grid::{Cell, Pane, Row, Sort, arranged};
 use super::keys::{self, Action};
-use super::sample::{LINES, Ledger, Sample};
+use super::sample::{LINES, Sample};
 use metlog_query::format::harmless;
+use metlog_schemas::status::{Ledger, SenderRow};
 use ratatui::crossterm::event::KeyEvent;
 use ratatui::widgets::TableState;
 use std::collections::{HashMap, VecDeque};
@@ -196,13 +197,13 @@ impl Model {
         let before: HashMap<&str, u64> =
             first.senders.iter().map(|sender| (sender.sender.as_str(), sender.datagrams)).collect();
         let newest = last.senders.iter().map(|sender| sender.last_seen).max().unwrap_or_default();
-        let row = |sender: &super::sample::Sender| {
+        let row = |sender: &SenderRow| {
             let before = before.get(sender.sender.as_str()).copied().unwrap_or_default();
             let rate = per_second(before, sender.datagrams, last.at - first.at);
             vec![
-                Cell::Text(sender.hostname.clone()),
-                Cell::Text(sender.logger.clone()),
-                Cell::Whole(sender.pid),
+                Cell::Text(sender.hostname.to_string()),
+                Cell::Text(sender.logger.to_string()),
+                Cell::Whole(sender.pid.into()),
                 Cell::Number(sender.datagrams as f64),
                 rate.map_or(Cell::Unknown, Cell::Number),
                 Cell::Number(sender.lost as f64),

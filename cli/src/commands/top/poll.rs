@@ -1,7 +1,7 @@
 //! Polls the server: its state twice a second, SQL tables less often. If it does not respond, retries until it does.
 use super::grid::{Cell, Pane, Row};
 use super::model::Event;
-use super::sample::Sample;
+use super::sample::{Sample, parse};
 use crate::client::ApiClient;
 use crate::failure::Failure;
 use metlog_query::format::harmless;
@@ -101,7 +101,8 @@ async fn get<T: DeserializeOwned>(server: &ApiClient, path: &str, even_if_failed
     if !response.status().is_success() && !even_if_failed {
         return Err(server.error(response).await);
     }
-    response.json().await.map_err(|error| Failure::failed(format!("{path}: {error}")))
+    let invalid = |error: &dyn std::error::Error| Failure::failed(format!("{path}: {error}"));
+    parse(response.json().await.map_err(|error| invalid(&error))?).map_err(|error| invalid(&error))
 }
 
 /// The tables that need SQL.

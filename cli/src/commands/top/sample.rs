@@ -1,6 +1,9 @@
 //! The state that the server reports at one moment.
 use metlog_query::format::harmless;
-use serde::{Deserialize, Deserializer};
+use metlog_schemas::status::{Health, JournalRow, Ledger, SenderRow, SinkRow};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 /// A snapshot of the state.
 #[derive(Debug, Clone, Default)]
@@ -12,31 +15,7 @@ pub struct Sample {
     pub health: Health,
     pub ledger: Ledger,
     pub sinks: Sinks,
-    pub senders: Vec<Sender>,
-}
-
-/// `/health`.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
-pub struct Health {
-    pub ok: bool,
-    #[serde(deserialize_with = "texts")]
-    pub problems: Vec<String>,
-}
-
-/// `/api/ledger`.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
-pub struct Ledger {
-    pub received: u64,
-    pub stored: u64,
-    pub held: u64,
-    pub set_aside: u64,
-    pub rejected: u64,
-    pub dropped: u64,
-    pub lost: u64,
-    pub dropped_by_clients: u64,
-    pub dropped_by_kernel: u64,
+    pub senders: Vec<SenderRow>,
 }
 
 /// A line of the ledger.
@@ -71,58 +50,23 @@ const fn line(name: &'static str, count: fn(&Ledger) -> u64, is_loss: bool, has_
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct Sinks {
-    pub sinks: Vec<Sink>,
-    pub journal: Journal,
+    pub sinks: Vec<SinkRow>,
+    pub journal: JournalRow,
 }
 
-/// A sink.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
-pub struct Sink {
-    #[serde(deserialize_with = "text")]
-    pub sink: String,
-    #[serde(deserialize_with = "maybe_text")]
-    pub failing: Option<String>,
-    pub failures: u64,
-    pub segments_waiting: u64,
-    pub lag_seconds: f64,
-}
-
-/// The journal.
-#[derive(Debug, Clone, Copy, Default, Deserialize)]
-#[serde(default)]
-pub struct Journal {
-    pub bytes: u64,
-    pub budget_bytes: u64,
-}
-
-/// A row of `/api/senders`.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
-pub struct Sender {
-    #[serde(deserialize_with = "text")]
-    pub sender: String,
-    #[serde(deserialize_with = "text")]
-    pub hostname: String,
-    #[serde(deserialize_with = "text")]
-    pub logger: String,
-    pub pid: i64,
-    pub datagrams: u64,
-    pub lost: u64,
-    pub late: u64,
-    pub dropped: u64,
-    /// µs since 1970.
-    pub last_seen: i64,
-}
-
-fn text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    String::deserialize(deserializer).map(|text| harmless(&text))
-}
-
-fn maybe_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
-    Ok(Option::<String>::deserialize(deserializer)?.map(|text| harmless(&text)))
-}
-
-fn texts<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
-    Ok(Vec::<String>::deserialize(deserializer)?.iter().map(|text| harmless(text)).collect())
+/// Reads a response, making every string in it safe for a terminal.
+///
+/// # Errors
+/// If it does not have the expected shape.
+pub fn parse<T: DeserializeOwned>(mut response: Value) -> Result<T, serde_json::Error> {
+    fn sanitise(value: &mut Value) {
+        match value {
+            Value::String(text) => *text = harmless(text),
+            Value::Array(items) => items.iter_mut().for_each(sanitise),
+            Value::Object(members) => members.values_mut().for_each(sanitise),
+            _ => (),
+        }
+    }
+    sanitise(&mut response);
+    serde_json::from_value(response)
 }

@@ -4,8 +4,9 @@
 use super::grid::{Pane, short, span};
 use super::keys::HELP;
 use super::model::Model;
-use super::sample::{LINES, Sample, Sink};
+use super::sample::{LINES, Sample};
 use crate::output::plural::grouped;
+use metlog_schemas::status::SinkRow;
 use ratatui::Frame;
 use ratatui::layout::{Alignment, Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
@@ -157,7 +158,7 @@ fn journal(sample: &Sample, look: Look) -> Line<'static> {
     Line::styled(text, style)
 }
 
-fn sink(sink: &Sink, look: Look) -> Line<'static> {
+fn sink(sink: &SinkRow, look: Look) -> Line<'static> {
     match &sink.failing {
         Some(why) => {
             Line::styled(format!("!{:<9} failing, {} behind: {why}", sink.sink, span(sink.lag_seconds)), look.bad())

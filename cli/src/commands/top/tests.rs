@@ -1,23 +1,24 @@
 //! Tests the screen and key bindings on a simulated terminal.
 use super::grid::{Cell, Pane, short, span};
 use super::model::{Event, Model};
-use super::sample::{Sample, Sender, Sink};
+use super::sample::{Sample, parse};
 use super::{once, screen};
+use metlog_schemas::status::{SenderRow, SinkRow};
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use serde_json::json;
 
 fn sample(at: f64, received: u64) -> Sample {
-    let senders = (0..150_u32).map(|n| Sender {
+    let senders = (0..150_u32).map(|n| SenderRow {
         sender: format!("{n:016x}"),
-        hostname: format!("web-{n:03}"),
+        hostname: format!("web-{n:03}").into(),
         logger: "accounts".into(),
-        pid: i64::from(n),
+        pid: n,
         datagrams: u64::from(n) * 10 + received / 100,
         lost: if n == 42 { 7 } else { 0 },
         last_seen: 1_000_000 * i64::from(n),
-        ..Sender::default()
+        ..SenderRow::default()
     });
     let mut sample = Sample { at, clock: "12:03:04Z".into(), senders: senders.collect(), ..Sample::default() };
     sample.health.ok = true;
@@ -27,12 +28,12 @@ fn sample(at: f64, received: u64) -> Sample {
     sample.sinks.journal.bytes = 10 << 20;
     sample.sinks.journal.budget_bytes = 1 << 30;
     sample.sinks.sinks = vec![
-        Sink { sink: "parquet".into(), segments_waiting: 1, lag_seconds: 3.0, ..Sink::default() },
-        Sink {
+        SinkRow { sink: "parquet".into(), segments_waiting: 1, lag_seconds: 3.0, ..SinkRow::default() },
+        SinkRow {
             sink: "graphite".into(),
             failing: Some("connection refused".into()),
             lag_seconds: 200.0,
-            ..Sink::default()
+            ..SinkRow::default()
         },
     ];
     sample
@@ -181,9 +182,9 @@ fn what_goes_wrong_is_said() {
 #[test]
 fn escape_sequences_in_names_are_harmless() {
     let evil = "\u{1b}[2J\u{1b}]0;owned\u{7}\u{202e}\r\nx";
-    let health = serde_json::from_value(json!({"ok": true, "problems": [evil]})).unwrap();
-    let senders = serde_json::from_value(json!([{"sender": evil, "hostname": evil, "logger": evil}])).unwrap();
-    let sinks = serde_json::from_value(json!({"sinks": [{"sink": evil, "failing": evil}]})).unwrap();
+    let health = parse(json!({"ok": true, "problems": [evil]})).unwrap();
+    let senders = parse(json!([{"sender": evil, "hostname": evil, "logger": evil}])).unwrap();
+    let sinks = parse(json!({"sinks": [{"sink": evil, "failing": evil}]})).unwrap();
     let mut model = Model::new(evil, true);
     let sample = Sample { health, senders, sinks, ..sample(0.0, 10) };
     model.update(Event::Sample(Box::new(sample)));

@@ -15,7 +15,7 @@ pub(super) fn card(request: &RequestContext, status: &Status) -> Markup {
     let ledger = &status.ledger;
     let senders = || request.link("/explore", &[("sql", SENDERS_WITH_LOSSES)]);
     let loss = |name, count, unit, meaning, link: String| Loss { name, count, unit, meaning, link, is_wait: false };
-    let accepted = ledger.received.saturating_sub(ledger.rejected_sum() + ledger.dropped);
+    let accepted = ledger.received.saturating_sub(ledger.rejected + ledger.dropped);
     let stages = [
         Stage {
             name: "Created",
@@ -33,7 +33,7 @@ pub(super) fn card(request: &RequestContext, status: &Status) -> Markup {
             count: Some(ledger.received),
             meaning: "messages and statsd values",
             losses: vec![
-                loss("rejected", ledger.rejected_sum(), "messages", "invalid or not allowed", request.link(REJECTED, &[])),
+                loss("rejected", ledger.rejected, "messages", "invalid or not allowed", request.link(REJECTED, &[])),
                 loss("dropped", ledger.dropped, "messages", "no space in the journal", "#journal".to_owned()),
             ],
         },

@@ -72,7 +72,7 @@ async fn rejected(request: RequestContext) -> Page {
         page.now(block::empty("Nothing to show here.", "Rejected input is only available on a server that receives messages, and requires access to all loggers."));
         return page;
     };
-    let reasons = live.status().ledger.rejected;
+    let reasons = live.status().ledger.rejected_by_reason;
     let sample = live.rejected();
     page.now(html! {
         p.note { "Invalid input is rejected and counted by reason. The most recent inputs are sampled here, up to 256 bytes each." }

@@ -23,7 +23,7 @@ pub(super) fn sinks(status: &Status) -> Markup {
             table.bars {
                 thead { tr { th scope="col" { "sink" } th scope="col" { "state" } th.n scope="col" { "lag" } th.n scope="col" { "waiting" } th.n scope="col" { "written" } th.n scope="col" { "failures" } } }
                 tbody { @for sink in &status.sinks { tr {
-                    th scope="row" { (sink.name) }
+                    th scope="row" { (sink.sink) }
                     td {
                         @match &sink.failing {
                             Some(why) => { span.badge.bad { "failing" } " " span.note { (visible(why)) } }

@@ -94,7 +94,7 @@ fn judge(request: &RequestContext, status: &Status) -> (State, Vec<Wrong>) {
 
 /// The place on the page that has more about a problem.
 fn place_of(request: &RequestContext, status: &Status, problem: &str) -> (String, &'static str) {
-    let sink = status.sinks.iter().any(|sink| problem.starts_with(&format!("{}: ", sink.name)));
+    let sink = status.sinks.iter().any(|sink| problem.starts_with(&format!("{}: ", sink.sink)));
     match problem {
         _ if sink => ("#sinks".to_owned(), "Sinks"),
         text if text.contains("journal") => ("#journal".to_owned(), "Journal"),
@@ -148,7 +148,7 @@ mod tests {
     fn it_is_good_only_where_nothing_is_wrong_and_nothing_was_lost() {
         let good = Status { ok: true, ..Status::default() };
         assert_eq!(judged(&good), (State::Good, Vec::new()));
-        let rejected = Ledger { rejected: [("json".to_owned(), 3)].into(), ..Ledger::default() };
+        let rejected = Ledger { rejected: 3, rejected_by_reason: [("json".to_owned(), 3)].into(), ..Ledger::default() };
         assert_eq!(judged(&Status { ledger: rejected, ..good.clone() }).0, State::Good, "bad input is no loss of ours");
         for ledger in [
             Ledger { lost: 1, ..Ledger::default() },
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn what_is_wrong_says_since_when_and_where_to_read() {
-        let sinks = vec![Sink { name: "graphite".to_owned(), ..Sink::default() }];
+        let sinks = vec![Sink { sink: "graphite".to_owned(), ..Sink::default() }];
         let problems = vec!["graphite: connection refused".to_owned()];
         let (state, wrong) = judged(&Status { ok: true, problems, sinks, ..Status::default() });
         assert_eq!((state, wrong[0].since, wrong[0].read.0.as_str()), (State::Attention, Some(7), "#sinks"));

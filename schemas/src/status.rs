@@ -1,0 +1,128 @@
+//! A listener's status, as the server sends it and the web UI and the commands read it.
+//!
+//! The field names are a stable API. A missing field reads as its default, so that an older server can be watched.
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Whether messages are being accepted and delivered.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Health {
+    /// True while messages are accepted, even if a sink is down: the journal keeps what it has not received.
+    pub ok: bool,
+    /// Descriptions of current problems.
+    pub problems: Vec<String>,
+    /// Notices that do not affect `ok`: default addresses that are in use, and past kernel drops by socket.
+    pub warnings: Vec<String>,
+}
+
+/// What users see at `/api/ledger`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Ledger {
+    /// Everything received.
+    pub received: u64,
+    /// Refused permanently: bad bytes, wrong signature, too many series.
+    pub rejected: u64,
+    /// Refused by the disk or its budget.
+    pub dropped: u64,
+    /// In the store, acknowledged.
+    pub stored: u64,
+    /// On disk in `set_aside`, for an operator; includes `missing`.
+    pub set_aside: u64,
+    /// The part of `set_aside` that was journaled but whose files are gone.
+    pub missing: u64,
+    /// In the journal, on the way to the store.
+    pub held: u64,
+    /// `rejected`, by reason.
+    pub rejected_by_reason: BTreeMap<String, u64>,
+    /// Datagrams that never arrived, according to the senders' sequence numbers.
+    pub lost: u64,
+    /// Messages that clients dropped before sending.
+    pub dropped_by_clients: u64,
+    /// Datagrams that the kernel dropped at our sockets since the process started.
+    pub dropped_by_kernel: u64,
+}
+
+impl Ledger {
+    /// True if each message is in exactly one column.
+    pub fn is_balanced(&self) -> bool {
+        self.received == self.rejected + self.dropped + self.stored + self.set_aside + self.held
+    }
+
+    /// The same as `rejected`.
+    #[doc(hidden)]
+    pub fn rejected_sum(&self) -> u64 {
+        self.rejected
+    }
+
+    /// Everything that was accepted or sent and is not where it should be.
+    pub fn losses(&self) -> [u64; 5] {
+        [self.dropped_by_kernel, self.lost, self.dropped, self.dropped_by_clients, self.set_aside]
+    }
+}
+
+/// A sink and its backlog. A row of `/api/sinks`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SinkRow {
+    /// Its name: `parquet`.
+    pub sink: String,
+    /// Batches delivered since start-up.
+    pub batches: u64,
+    /// Messages or metrics delivered since start-up.
+    pub written: u64,
+    /// Messages it refused permanently since start-up.
+    pub set_aside: u64,
+    /// Failed attempts since start-up.
+    pub failures: u64,
+    /// Why the last attempt or the start-up check failed; null if neither did.
+    pub failing: Option<String>,
+    /// Sealed segments it has not received.
+    pub segments_waiting: u64,
+    /// How long the oldest of them has been waiting, in seconds; 0 if there is none.
+    pub lag_seconds: f64,
+}
+
+/// The journal on disk.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct JournalRow {
+    /// Its size.
+    pub bytes: u64,
+    /// The size limit, above which messages are dropped: the budget, less what is set aside.
+    pub budget_bytes: u64,
+    /// Number of files.
+    pub segments: u64,
+}
+
+/// One sender, as users see it. Counts are datagrams, except `dropped`, which is messages.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SenderRow {
+    /// Its identity, in hex.
+    pub sender: String,
+    /// Its host.
+    pub hostname: Arc<str>,
+    /// Its logger.
+    pub logger: Arc<str>,
+    /// Its process id.
+    pub pid: u32,
+    /// Datagrams accepted.
+    pub datagrams: u64,
+    /// Datagrams that never arrived.
+    pub lost: u64,
+    /// Datagrams that arrived out of order.
+    pub late: u64,
+    /// Duplicate datagrams.
+    pub duplicates: u64,
+    /// Messages it dropped before sending.
+    pub dropped: u64,
+    /// µs since 1970 UTC.
+    pub first_seen: i64,
+    /// µs since 1970 UTC.
+    pub last_seen: i64,
+    /// Datagrams rejected for an implausible sequence number.
+    pub implausible: u64,
+}
