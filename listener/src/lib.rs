@@ -40,6 +40,7 @@ pub mod sampling {
 
 pub use config::submit::{LoggerPattern, SubmitConfig, SubmitToken};
 pub use intake::connections::{Limits, raise_descriptor_limit, serve, serve_grpc};
+pub use intake::openapi::OPENAPI;
 pub use intake::server::{SERVERS, Server};
 pub use intake::submit::{Submit, Submitted, Unavailable};
 pub use intake::tls::Tls;

@@ -39,8 +39,8 @@ pub fn router(submit: Submit, config: Arc<SubmitConfig>) -> Router {
         true => "not found: the paths are /api/messages and /submit/{logger}",
         false => "not found: the only path is /api/messages",
     };
-    Router::new()
-        .route("/api/messages", methods)
+    super::openapi::MESSAGES
+        .register(Router::new(), Router::route, [("/api/messages", methods)])
         .with_state((submit.clone(), Arc::clone(&config)))
         .merge(bagheera::router(submit, config))
         .fallback(move || async move { refusal(StatusCode::NOT_FOUND, paths) })

@@ -10,6 +10,7 @@ mod cors;
 pub mod grpc;
 pub mod http;
 pub mod inflate;
+pub mod openapi;
 mod otlp;
 mod permissions;
 mod receive;

@@ -24,12 +24,16 @@ pub const GRPC_PATH: &str = "/jaeger.api_v2.SamplingManager/GetSamplingStrategy"
 const NAME_BYTES_MAX: usize = 4096;
 
 fn router(submit: Submit) -> Router {
-    Router::new()
-        .route("/sampling", get(strategy))
-        .route("/api/sampling", get(strategy))
-        .route("/", get(legacy))
+    let routes = [
+        ("/sampling", get(strategy)),
+        ("/api/sampling", get(strategy)),
         // Jaeger's clients request baggage restrictions; there are never any.
-        .route("/baggageRestrictions", get(|| async { ([(header::CONTENT_TYPE, "application/json")], "[]") }))
+        ("/baggageRestrictions", get(|| async { ([(header::CONTENT_TYPE, "application/json")], "[]") })),
+    ];
+    super::openapi::SAMPLING
+        .register(Router::new(), Router::route, routes)
+        // Not described: on the server's own address, this path is the web UI.
+        .route("/", get(legacy))
         .route(GRPC_PATH, post(grpc))
         .fallback(fallback)
         .with_state(submit)

@@ -6,6 +6,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
+use metlog_schemas::openapi::Description;
 use metlog_schemas::table::Table;
 use serde::Deserialize;
 use serde_json::json;
@@ -23,9 +24,12 @@ fn messages() -> String {
     Table::Messages.name().to_owned()
 }
 
+/// The description of the routes.
+pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
+
 /// The `/api/filter` route.
 pub fn router<S: Clone + Send + Sync + 'static>() -> Router<S> {
-    Router::new().route("/api/filter", get(explain))
+    OPENAPI.register(Router::new(), Router::route, [("/api/filter", get(explain))])
 }
 
 async fn explain(query: Result<Query<FilterQuery>, QueryRejection>) -> Response {

@@ -29,7 +29,7 @@ mod text;
 mod words;
 
 pub use error::FilterError;
-pub use http::router;
+pub use http::{OPENAPI, router};
 pub use text::{quoted, term};
 
 use arrow::array::{BooleanArray, RecordBatch};

@@ -3,7 +3,8 @@ use axum::Router;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use metlog_query::Rights;
+use metlog_query::api::{graphite, jaeger, sql, zipkin};
+use metlog_query::{Rights, filter};
 use metlog_schemas::openapi::Description;
 use serde_json::Value;
 use std::sync::LazyLock;
@@ -12,22 +13,15 @@ use std::sync::LazyLock;
 const BASE: Description = Description::new(include_str!("base.json"));
 
 /// The description of every router.
-const PARTS: [Description; 10] = [
-    BASE,
-    crate::access::OPENAPI,
-    crate::monitoring::OPENAPI,
-    crate::status::OPENAPI,
-    Description::new(include_str!("sql.json")),
-    Description::new(include_str!("filter.json")),
-    Description::new(include_str!("graphite.json")),
-    Description::new(include_str!("jaeger.json")),
-    Description::new(include_str!("zipkin.json")),
-    Description::new(include_str!("intake.json")),
-];
+fn parts() -> impl Iterator<Item = Description> {
+    let own = [BASE, crate::access::OPENAPI, crate::monitoring::OPENAPI, crate::status::OPENAPI];
+    let query = [sql::OPENAPI, filter::OPENAPI, graphite::OPENAPI, jaeger::OPENAPI, zipkin::OPENAPI];
+    own.into_iter().chain(query).chain(metlog_listener::OPENAPI)
+}
 
 static DOCUMENT: LazyLock<String> = LazyLock::new(|| {
     let mut whole = Value::Null;
-    for part in PARTS {
+    for part in parts() {
         merge(&mut whole, part.to_json());
     }
     whole.to_string()
@@ -75,7 +69,7 @@ mod tests {
             let members = items.flat_map(|item| item.as_object().unwrap().values());
             members.filter(|member| member.get("responses").is_some()).count()
         };
-        let separate: usize = PARTS.into_iter().map(|part| operations(part.to_json())).sum();
+        let separate: usize = parts().map(|part| operations(part.to_json())).sum();
         assert_eq!(operations(document()), separate);
     }
 

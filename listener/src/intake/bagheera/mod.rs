@@ -42,7 +42,9 @@ pub fn router(submit: Submit, config: Arc<SubmitConfig>) -> Router {
         return Router::new();
     }
     let intake = Intake { submit, config, repeats: Repeats::default() };
-    Router::new().route("/submit/{*rest}", any(answer)).with_state(intake)
+    crate::intake::openapi::SUBMIT
+        .register(Router::new(), Router::route, [("/submit/{*rest}", any(answer))])
+        .with_state(intake)
 }
 
 /// The current time, for token expiry.

@@ -41,10 +41,10 @@ fn router(submit: Submit) -> Router {
             refused
         })
     };
-    Router::new()
-        .route("/v1/traces", of(Signal::Traces))
-        .route("/v1/logs", of(Signal::Logs))
-        .route("/v1/metrics", of(Signal::Metrics))
+    let routes =
+        [("/v1/traces", of(Signal::Traces)), ("/v1/logs", of(Signal::Logs)), ("/v1/metrics", of(Signal::Metrics))];
+    crate::intake::openapi::OTLP
+        .register(Router::new(), Router::route, routes)
         .fallback(|headers: HeaderMap| async move {
             let paths = "not found: the paths are /v1/traces, /v1/logs and /v1/metrics";
             refusal(form_of(&headers).unwrap_or(Form::Json), StatusCode::NOT_FOUND, Code::NotFound, paths)

@@ -27,9 +27,9 @@ const BATCH: RequestFormat = RequestFormat {
 };
 
 fn router(submit: Submit) -> Router {
-    Router::new()
-        .route("/api/traces", post(traces))
-        // Where its clients fetched strategies before agents did.
+    crate::intake::openapi::JAEGER
+        .register(Router::new(), Router::route, [("/api/traces", post(traces))])
+        // Where its clients fetched strategies before agents did; described with the sampling server.
         .route("/api/sampling", get(crate::intake::sampling::strategy))
         .with_state(submit)
 }

@@ -57,12 +57,11 @@ const PROTO: RequestFormat = RequestFormat {
 };
 
 fn router(submit: Submit) -> Router {
-    let mut router = Router::new();
-    for prefix in ["", "/zipkin"] {
-        router = router
-            .route(&format!("{prefix}/api/v1/spans"), post(v1).fallback(read))
-            .route(&format!("{prefix}/api/v2/spans"), post(v2).fallback(read));
-    }
+    let routes = [("/api/v1/spans", post(v1).fallback(read)), ("/api/v2/spans", post(v2).fallback(read))];
+    let add = |router: Router<Submit>, path: &str, methods: axum::routing::MethodRouter<Submit>| {
+        router.route(path, methods.clone()).route(&format!("/zipkin{path}"), methods)
+    };
+    let router = crate::intake::openapi::ZIPKIN.register(Router::new(), add, routes);
     let cors = from_fn_with_state(submit.cors_origins.clone(), cors::open_posts);
     router.route_layer(cors).fallback(read).with_state(submit)
 }

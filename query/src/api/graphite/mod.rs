@@ -37,6 +37,7 @@ use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
 use axum::routing::{MethodRouter, get};
 use metlog_schemas::carbon::Naming;
+use metlog_schemas::openapi::Description;
 use names::Names;
 use request::BODY_BYTES_MAX;
 use rows::{MetricSource, OfPool};
@@ -77,27 +78,31 @@ fn asked<T: 'static>(answer: impl Handler<T, Graphite>) -> MethodRouter<Graphite
     get(answer.clone()).post(answer)
 }
 
-/// Graphite's API routes, each with and without a trailing slash.
+/// The description of the routes.
+pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
+
+/// Graphite's API routes. Those that end in neither a parameter nor a file name also take a trailing slash.
 pub fn router(pool: Arc<Pool>, config: Config) -> Router {
     let idle_after = config.idle_after.as_secs() as i64;
     let state = Graphite { pool, names: Arc::new(Names::new(config.naming)), idle_after };
-    let mut router = Router::new()
-        .route("/metrics/index.json", asked(find::index))
-        .route("/functions/{name}", get(find::function))
-        .route("/tags/{tag}", get(tag_views::tag));
-    for slash in ["", "/"] {
-        let path = |path: &str| format!("{path}{slash}");
-        router = router
-            .route(&path("/render"), asked(render::render))
-            .route(&path("/metrics/find"), asked(find::find))
-            .route(&path("/metrics/expand"), asked(find::expand))
-            .route(&path("/functions"), get(find::functions))
-            .route(&path("/version"), get(find::version))
-            .route(&path("/tags"), get(tag_views::tags))
-            .route(&path("/tags/findSeries"), asked(tag_views::find_series))
-            .route(&path("/tags/autoComplete/tags"), asked(tag_views::complete_tags))
-            .route(&path("/tags/autoComplete/values"), asked(tag_views::complete_values))
-            .route(&path("/events/get_data"), asked(events::get_data));
-    }
-    router.layer(DefaultBodyLimit::max(BODY_BYTES_MAX)).with_state(state)
+    let routes = [
+        ("/metrics/index.json", asked(find::index)),
+        ("/functions/{name}", get(find::function)),
+        ("/tags/{tag}", get(tag_views::tag)),
+        ("/render", asked(render::render)),
+        ("/metrics/find", asked(find::find)),
+        ("/metrics/expand", asked(find::expand)),
+        ("/functions", get(find::functions)),
+        ("/version", get(find::version)),
+        ("/tags", get(tag_views::tags)),
+        ("/tags/findSeries", asked(tag_views::find_series)),
+        ("/tags/autoComplete/tags", asked(tag_views::complete_tags)),
+        ("/tags/autoComplete/values", asked(tag_views::complete_values)),
+        ("/events/get_data", asked(events::get_data)),
+    ];
+    let add = |router: Router<Graphite>, path: &str, methods: MethodRouter<Graphite>| match path.contains(['{', '.']) {
+        true => router.route(path, methods),
+        false => router.route(path, methods.clone()).route(&format!("{path}/"), methods),
+    };
+    OPENAPI.register(Router::new(), add, routes).layer(DefaultBodyLimit::max(BODY_BYTES_MAX)).with_state(state)
 }

@@ -25,6 +25,7 @@ use crate::trace::find::{SpanSource, Traces};
 use crate::worker::Pool;
 use axum::Router;
 use axum::routing::{get, post};
+use metlog_schemas::openapi::Description;
 use std::sync::Arc;
 
 /// State shared between requests.
@@ -39,6 +40,9 @@ impl Service {
     }
 }
 
+/// The description of the routes.
+pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
+
 /// The routes of Jaeger's HTTP APIs, at the root and under `/jaeger`, to merge into the server's router.
 pub fn router(pool: Arc<Pool>) -> Router {
     over(Arc::new(pool))
@@ -52,26 +56,29 @@ pub(crate) fn over(rows: Arc<dyn SpanSource>) -> Router {
 }
 
 fn paths(service: Service) -> Router {
-    Router::new()
-        .route("/api/traces", get(v1::search))
-        .route("/api/traces/{id}", get(v1::trace))
-        .route("/api/archive/{id}", post(v1::archive))
-        .route("/api/services", get(v1::services))
-        .route("/api/services/{service}/operations", get(v1::operations_of_service))
-        .route("/api/operations", get(v1::operations))
-        .route("/api/transform", post(v1::transform))
-        .route("/api/dependencies", get(v1::dependencies))
-        .route("/api/deep-dependencies", get(paths::deep_dependencies))
-        .route("/api/metrics/latencies", get(measures::latencies))
-        .route("/api/metrics/calls", get(measures::calls))
-        .route("/api/metrics/errors", get(measures::errors))
-        .route("/api/metrics/minstep", get(measures::minstep))
-        .route("/api/quality-metrics", get(measures::quality))
-        .route("/api/v3/services", get(v3::services))
-        .route("/api/v3/operations", get(v3::operations))
-        .route("/api/v3/traces", get(v3::search))
-        .route("/api/v3/traces/{id}", get(v3::trace))
-        .route("/api/v3/trace-summaries", get(v3::summaries))
+    let routes = [
+        ("/api/traces", get(v1::search)),
+        ("/api/traces/{id}", get(v1::trace)),
+        ("/api/archive/{id}", post(v1::archive)),
+        ("/api/services", get(v1::services)),
+        ("/api/services/{service}/operations", get(v1::operations_of_service)),
+        ("/api/operations", get(v1::operations)),
+        ("/api/transform", post(v1::transform)),
+        ("/api/dependencies", get(v1::dependencies)),
+        ("/api/deep-dependencies", get(paths::deep_dependencies)),
+        ("/api/metrics/latencies", get(measures::latencies)),
+        ("/api/metrics/calls", get(measures::calls)),
+        ("/api/metrics/errors", get(measures::errors)),
+        ("/api/metrics/minstep", get(measures::minstep)),
+        ("/api/quality-metrics", get(measures::quality)),
+        ("/api/v3/services", get(v3::services)),
+        ("/api/v3/operations", get(v3::operations)),
+        ("/api/v3/traces", get(v3::search)),
+        ("/api/v3/traces/{id}", get(v3::trace)),
+        ("/api/v3/trace-summaries", get(v3::summaries)),
+    ];
+    OPENAPI
+        .register(Router::new(), Router::route, routes)
         .layer(axum::extract::DefaultBodyLimit::max(v1::BODY_BYTES_MAX))
         .with_state(service)
 }

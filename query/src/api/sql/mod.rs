@@ -20,6 +20,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, Version, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use futures::stream;
+use metlog_schemas::openapi::Description;
 use negotiate::{Form, negotiate};
 use serde::Deserialize;
 use std::io;
@@ -38,8 +39,12 @@ pub fn router(pool: Arc<Pool>) -> Router {
         (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET, HEAD, POST")], axum::Json(error.to_json()))
             .into_response()
     });
-    Router::new().route("/api/sql", methods).layer(DefaultBodyLimit::max(BODY_BYTES_MAX)).with_state(pool)
+    let router = OPENAPI.register(Router::new(), Router::route, [("/api/sql", methods)]);
+    router.layer(DefaultBodyLimit::max(BODY_BYTES_MAX)).with_state(pool)
 }
+
+/// The description of the routes.
+pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

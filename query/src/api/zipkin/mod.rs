@@ -7,7 +7,11 @@ use crate::trace::find::SpanSource;
 use crate::worker::Pool;
 use axum::Router;
 use axum::routing::get;
+use metlog_schemas::openapi::Description;
 use std::sync::Arc;
+
+/// The description of the routes.
+pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 
 /// The read API's routes, to merge into a server's router.
 pub fn router(pool: Arc<Pool>) -> Router {
@@ -16,18 +20,19 @@ pub fn router(pool: Arc<Pool>) -> Router {
 
 /// The same routes over any row source.
 pub(crate) fn over(rows: Arc<dyn SpanSource>) -> Router {
-    let paths = Router::new()
-        .route("/api/v2/services", get(read::services))
-        .route("/api/v2/spans", get(read::span_names))
-        .route("/api/v2/remoteServices", get(read::remote_services))
-        .route("/api/v2/traces", get(read::traces))
-        .route("/api/v2/trace/{id}", get(read::trace))
-        .route("/api/v2/trace/", get(read::no_trace))
-        .route("/api/v2/traceMany", get(read::trace_many))
-        .route("/api/v2/dependencies", get(read::dependencies))
-        .route("/api/v2/autocompleteKeys", get(read::keys))
-        .route("/api/v2/autocompleteValues", get(read::values))
-        .with_state(rows);
+    let routes = [
+        ("/api/v2/services", get(read::services)),
+        ("/api/v2/spans", get(read::span_names)),
+        ("/api/v2/remoteServices", get(read::remote_services)),
+        ("/api/v2/traces", get(read::traces)),
+        ("/api/v2/trace/{id}", get(read::trace)),
+        ("/api/v2/trace/", get(read::no_trace)),
+        ("/api/v2/traceMany", get(read::trace_many)),
+        ("/api/v2/dependencies", get(read::dependencies)),
+        ("/api/v2/autocompleteKeys", get(read::keys)),
+        ("/api/v2/autocompleteValues", get(read::values)),
+    ];
+    let paths = OPENAPI.register(Router::new(), Router::route, routes).with_state(rows);
     Router::new().merge(paths.clone()).nest("/zipkin", paths)
 }
 

@@ -1,0 +1,14 @@
+//! The OpenAPI description of each HTTP intake, which its router registers its routes with.
+use metlog_schemas::openapi::Description;
+
+pub const MESSAGES: Description = Description::new(include_str!("messages.json"));
+pub const SUBMIT: Description = Description::new(include_str!("submit.json"));
+pub const OTLP: Description = Description::new(include_str!("otlp.json"));
+pub const JAEGER: Description = Description::new(include_str!("jaeger.json"));
+pub const ZIPKIN: Description = Description::new(include_str!("zipkin.json"));
+pub const SAMPLING: Description = Description::new(include_str!("sampling.json"));
+/// The tags and components that they have in common.
+const SHARED: Description = Description::new(include_str!("shared.json"));
+
+/// The description of all HTTP intakes, in parts.
+pub const OPENAPI: [Description; 7] = [SHARED, MESSAGES, SUBMIT, OTLP, JAEGER, ZIPKIN, SAMPLING];
