@@ -2,7 +2,7 @@
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use metlog_query::Rights;
+use metlog_query::Permissions;
 use serde_json::{Value, json};
 
 /// An error of this kind.
@@ -23,9 +23,9 @@ pub fn forbidden(error: &metlog_query::Error) -> Response {
 }
 
 /// Rejects users restricted to some loggers, since totals cover all loggers.
-pub fn reject_restricted(rights: &Rights) -> Option<Response> {
+pub fn reject_restricted(permissions: &Permissions) -> Option<Response> {
     let message =
         "these counts cover all loggers, and this user is restricted to some of them: use /api/senders or SQL";
     let error = || metlog_query::Error::new(metlog_query::ErrorKind::Forbidden, message);
-    rights.is_restricted().then(|| forbidden(&error()))
+    permissions.is_restricted().then(|| forbidden(&error()))
 }

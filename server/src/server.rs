@@ -1,7 +1,7 @@
 //! Binds the addresses that expose data, with TLS and authentication if configured.
 use crate::access::{Access, AccessConfig, protect};
 use metlog_listener::{Limits, Listener, Tls};
-use metlog_query::{Pool, Rights, graphite};
+use metlog_query::{Permissions, Pool, graphite};
 use metlog_schemas::budget::Budget;
 use metlog_web::Site;
 use std::net::SocketAddr;
@@ -120,7 +120,7 @@ impl Server {
         let Some(pool) = pool else { return servers };
         for (address, listener) in self.flight {
             let access = Arc::clone(&self.access);
-            let start_session = Arc::new(move |rights: &Rights| access.start_session(rights.clone()).0);
+            let start_session = Arc::new(move |permissions: &Permissions| access.start_session(permissions.clone()).0);
             let routes = metlog_query::flight_router(Arc::clone(&pool), start_session);
             let routes = protect(&self.access, routes, address, is_tls);
             let tls = self.tls.clone();

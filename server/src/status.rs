@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use metlog_listener::Listener;
-use metlog_query::Rights;
+use metlog_query::Permissions;
 use metlog_schemas::openapi::Description;
 use metlog_web::alert::Alerts;
 use serde::Deserialize;
@@ -33,24 +33,24 @@ pub fn routes(listener: Listener, rules: Option<Arc<Alerts>>) -> Router {
 }
 
 /// A bounded sample of rejected input, newest first.
-async fn rejected(rights: Rights, State(listener): State<Listener>) -> Response {
+async fn rejected(permissions: Permissions, State(listener): State<Listener>) -> Response {
     // There is no telling whose bytes these are.
-    if let Err(error) = rights.require_admin() {
+    if let Err(error) = permissions.require_admin() {
         return forbidden(&error);
     }
     Json(listener.rejected()).into_response()
 }
 
-async fn ledger(rights: Rights, State(listener): State<Listener>) -> Response {
-    if let Some(response) = reject_restricted(&rights) {
+async fn ledger(permissions: Permissions, State(listener): State<Listener>) -> Response {
+    if let Some(response) = reject_restricted(&permissions) {
         return response;
     }
     Json(listener.ledger()).into_response()
 }
 
 /// Rules and their alerts. Only for users who may see everything, since a rule may query anything.
-async fn alerts(State(alerts): State<Option<Arc<Alerts>>>, rights: Rights) -> Response {
-    if rights.is_restricted() {
+async fn alerts(State(alerts): State<Option<Arc<Alerts>>>, permissions: Permissions) -> Response {
+    if permissions.is_restricted() {
         return error::response(StatusCode::FORBIDDEN, "request", "alerts require access to all loggers");
     }
     let webhook_error = alerts.as_ref().and_then(|alerts| alerts.webhook_error());
@@ -66,7 +66,7 @@ struct SendersQuery {
 }
 
 async fn senders(
-    rights: Rights,
+    permissions: Permissions,
     State(listener): State<Listener>,
     query: Result<Query<SendersQuery>, QueryRejection>,
 ) -> Response {
@@ -75,7 +75,7 @@ async fn senders(
         Err(rejection) => return bad_request(&rejection.body_text(), json!({})),
     };
     let mut senders = listener.senders();
-    senders.retain(|row| rights.sees_logger(&row.logger));
+    senders.retain(|row| permissions.sees_logger(&row.logger));
     if let Some(sender) = query.sender {
         senders.retain(|row| row.sender == sender);
     }
@@ -83,15 +83,15 @@ async fn senders(
 }
 
 /// This listener's bound addresses, so that a sender knows whose counts it is comparing against.
-async fn addresses(_: Rights, State(listener): State<Listener>) -> Response {
+async fn addresses(_: Permissions, State(listener): State<Listener>) -> Response {
     let bound = listener.addresses().into_iter();
     let bound: Vec<_> = bound.map(|(name, address)| json!({"name": name, "address": address})).collect();
     Json(bound).into_response()
 }
 
 /// The progress of each sink and of the journal.
-async fn sinks(rights: Rights, State(listener): State<Listener>) -> Response {
-    if let Some(response) = reject_restricted(&rights) {
+async fn sinks(permissions: Permissions, State(listener): State<Listener>) -> Response {
+    if let Some(response) = reject_restricted(&permissions) {
         return response;
     }
     Json(json!({"sinks": listener.sinks(), "journal": listener.journal()})).into_response()

@@ -12,7 +12,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures::stream;
 use metlog_listener::{Listener, Live, LiveEvent};
-use metlog_query::Rights;
+use metlog_query::Permissions;
 use metlog_query::filter::{Filter, FilterError, term};
 use metlog_query::format::{Format, Writer};
 use metlog_schemas::table::Table;
@@ -73,7 +73,7 @@ impl TailQuery {
 /// Streams until the reader disconnects or the listener stops.
 pub(crate) async fn tail(
     State(listener): State<Listener>,
-    rights: Rights,
+    permissions: Permissions,
     query: Result<Query<TailQuery>, QueryRejection>,
 ) -> Response {
     let query = match query {
@@ -90,7 +90,7 @@ pub(crate) async fn tail(
     if query.rate.is_some_and(|rate| !(1..=RATE_MAX).contains(&rate)) {
         return bad_request(&format!("rate must be from 1 to {RATE_MAX} messages per second"), json!({}));
     }
-    let tail = Tail::new(listener.subscribe(), rights, filter, query.rate);
+    let tail = Tail::new(listener.subscribe(), permissions, filter, query.rate);
     let lines = stream::unfold(tail, |mut tail| async move {
         let lines = tail.next_lines().await?;
         Some((Ok::<Bytes, Infallible>(lines.into()), tail))
@@ -139,15 +139,15 @@ impl Budget {
 /// One reader.
 struct Tail {
     live: Live,
-    rights: Rights,
+    permissions: Permissions,
     filter: Filter,
     counts: Counts,
     budget: Option<Budget>,
 }
 
 impl Tail {
-    fn new(live: Live, rights: Rights, filter: Filter, rate: Option<u32>) -> Tail {
-        Tail { live, rights, filter, counts: Counts::default(), budget: rate.map(Budget::new) }
+    fn new(live: Live, permissions: Permissions, filter: Filter, rate: Option<u32>) -> Tail {
+        Tail { live, permissions, filter, counts: Counts::default(), budget: rate.map(Budget::new) }
     }
 
     /// The next available lines, never empty; `None` once the listener has stopped.
@@ -183,7 +183,7 @@ impl Tail {
 
     /// Restricted readers must not learn how much others send.
     fn missed(&mut self, batches: u64, messages: u64) -> Vec<u8> {
-        if self.rights.is_restricted() {
+        if self.permissions.is_restricted() {
             return line(&json!({ MISSED: batches }));
         }
         self.counts.missed += messages;
@@ -194,7 +194,7 @@ impl Tail {
     }
 
     fn render(&mut self, batch: &RecordBatch) -> Result<Vec<u8>, ArrowError> {
-        let seen = self.rights.filter(Table::Messages, batch)?;
+        let seen = self.permissions.filter(Table::Messages, batch)?;
         let matched = self.filter.apply(&seen)?;
         let most = self.budget.as_ref().map_or(usize::MAX, |budget| budget.left);
         let shown = matched.slice(0, matched.num_rows().min(most));

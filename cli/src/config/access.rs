@@ -3,7 +3,7 @@ use super::document::{Document, Section};
 use super::query::QueryConfig;
 use super::values;
 use ipnet::IpNet;
-use metlog_query::{Rights, Role};
+use metlog_query::{Permissions, Role};
 use metlog_server::access::{AccessConfig, TlsFiles, Token, User, password, token};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -76,9 +76,9 @@ fn users(section: &mut Section<'_>, may_lack_passwords: bool) -> Vec<User> {
         if !user.has("password") && !may_lack_passwords {
             user.problem("password", "is required: generate it with `metlog password`");
         }
-        let rights = rights(&mut user, name.as_deref());
+        let permissions = permissions(&mut user, name.as_deref());
         user.finish();
-        users.extend(name.zip(rights).map(|(name, rights)| User { name, password, rights }));
+        users.extend(name.zip(permissions).map(|(name, permissions)| User { name, password, permissions }));
     }
     users
 }
@@ -92,9 +92,9 @@ fn tokens(section: &mut Section<'_>) -> Vec<Token> {
             token.problem("sha256", "is required: generate it with `metlog token`");
         }
         let expires = token.read("expires", time);
-        let rights = rights(&mut token, name.as_deref());
+        let permissions = permissions(&mut token, name.as_deref());
         token.finish();
-        tokens.extend(sha256.zip(rights).map(|(sha256, rights)| Token { sha256, expires, rights }));
+        tokens.extend(sha256.zip(permissions).map(|(sha256, permissions)| Token { sha256, expires, permissions }));
     }
     tokens
 }
@@ -110,7 +110,7 @@ pub(super) fn name(section: &mut Section<'_>, names: &mut BTreeSet<String>) -> O
     name
 }
 
-fn rights(section: &mut Section<'_>, name: Option<&str>) -> Option<Rights> {
+fn permissions(section: &mut Section<'_>, name: Option<&str>) -> Option<Permissions> {
     let role = section.read("role", values::choice(&[("reader", Role::Reader), ("admin", Role::Admin)]));
     let loggers = section.read("loggers", values::texts);
     let name = name?;
@@ -122,8 +122,8 @@ fn rights(section: &mut Section<'_>, name: Option<&str>) -> Option<Rights> {
             section.problem("loggers", "an admin sees all loggers: remove this key, or use the reader role");
             None
         }
-        Role::Admin => Some(Rights::admin(name)),
-        Role::Reader => Some(Rights::reader(name, loggers)),
+        Role::Admin => Some(Permissions::admin(name)),
+        Role::Reader => Some(Permissions::reader(name, loggers)),
     }
 }
 

@@ -8,15 +8,15 @@ mod commands;
 mod end_to_end;
 mod filters;
 mod json_logs;
+mod permissions;
 mod results;
-mod rights;
 mod running;
 mod s3;
 mod shipping;
-mod sight;
 mod states;
 mod strays;
 mod terminal;
 mod top;
 #[cfg(feature = "toy")]
 mod toy;
+mod visibility;

@@ -1,5 +1,5 @@
 //! What views show without rows: each part displays its own empty or error state, and the page stays complete.
-use crate::rights::VIEWS;
+use crate::permissions::VIEWS;
 use crate::running::Running;
 
 /// Views that are pages, and their addresses.

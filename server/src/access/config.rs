@@ -1,6 +1,6 @@
 //! Who has access, and how they authenticate.
 use ipnet::IpNet;
-use metlog_query::Rights;
+use metlog_query::Permissions;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ pub struct User {
     /// An argon2id hash; `None` for users authenticated by a proxy.
     pub password: Option<String>,
     /// What they may see.
-    pub rights: Rights,
+    pub permissions: Permissions,
 }
 
 /// A program's secret.
@@ -53,19 +53,19 @@ pub struct Token {
     /// Seconds since 1970 UTC; `None` if it never expires.
     pub expires: Option<i64>,
     /// What the bearer may see; the token's name serves as the user name.
-    pub rights: Rights,
+    pub permissions: Permissions,
 }
 
 impl std::fmt::Debug for User {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("User").field("rights", &self.rights).finish_non_exhaustive()
+        f.debug_struct("User").field("permissions", &self.permissions).finish_non_exhaustive()
     }
 }
 
 impl std::fmt::Debug for Token {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Token { rights, expires, .. } = self;
-        f.debug_struct("Token").field("rights", rights).field("expires", expires).finish_non_exhaustive()
+        let Token { permissions, expires, .. } = self;
+        f.debug_struct("Token").field("permissions", permissions).field("expires", expires).finish_non_exhaustive()
     }
 }
 

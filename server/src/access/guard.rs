@@ -23,7 +23,7 @@ struct Endpoint {
 }
 
 /// Guards the routes served at `address`: passes authorised requests through, each with its sender's
-/// [`metlog_query::Rights`].
+/// [`metlog_query::Permissions`].
 pub fn protect(access: &Arc<Access>, routes: Router, address: SocketAddr, is_tls: bool) -> Router {
     let endpoint = Endpoint { is_loopback: address.ip().to_canonical().is_loopback(), is_tls };
     let access = Arc::clone(access);
@@ -63,18 +63,18 @@ async fn admit(access: &Access, mut request: Request, endpoint: Endpoint) -> Res
     let is_tls =
         endpoint.is_tls || (is_trusted && headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https"));
     let is_open = OPEN_PATHS.contains(&uri.path()) || uri.path().starts_with(OPEN_FOLDER);
-    let rights = match access.authenticate(headers, peer, is_tls).await {
-        Ok(rights) => Some(rights),
+    let permissions = match access.authenticate(headers, peer, is_tls).await {
+        Ok(permissions) => Some(permissions),
         Err(_) if is_open => None,
         Err(error) => return Err(unauthenticated(&request, error)),
     };
-    let has_session = rights.is_some() && access.has_session(headers, is_tls);
+    let has_session = permissions.is_some() && access.has_session(headers, is_tls);
     request.extensions_mut().insert(login::Connection { is_tls });
     if has_session {
         request.extensions_mut().insert(metlog_web::Session);
     }
-    if let Some(rights) = rights {
-        request.extensions_mut().insert(rights);
+    if let Some(permissions) = permissions {
+        request.extensions_mut().insert(permissions);
     }
     Ok(request)
 }

@@ -5,7 +5,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
-use metlog_query::Rights;
+use metlog_query::Permissions;
 use metlog_schemas::openapi::Description;
 use metlog_web::{LOGIN_POLICY, Notice, login_page};
 use serde::Deserialize;
@@ -37,11 +37,11 @@ struct Next {
 
 async fn form(
     Query(Next { next }): Query<Next>,
-    rights: Option<Extension<Rights>>,
+    permissions: Option<Extension<Permissions>>,
     Extension(Connection { is_tls }): Extension<Connection>,
     headers: HeaderMap,
 ) -> Response {
-    if rights.is_some() {
+    if permissions.is_some() {
         return Redirect::to(path_of(&next)).into_response();
     }
     // The cookie has outlived its session: the session expired, or the server restarted.
@@ -63,8 +63,8 @@ async fn log_in(
     Form(Login { user, password, next }): Form<Login>,
 ) -> Response {
     match access.by_password(&user, &password).await {
-        Ok(rights) => {
-            let (session, seconds) = access.start_session(rights);
+        Ok(permissions) => {
+            let (session, seconds) = access.start_session(permissions);
             with_cookie(Redirect::to(path_of(&next)), &credentials::set_cookie(&session, is_tls, seconds))
         }
         Err(error) => page(&next, &user, Some(error), false),
@@ -82,10 +82,10 @@ async fn log_out(
     with_cookie(Redirect::to("/login"), &credentials::set_cookie("", is_tls, 0))
 }
 
-/// The current user and their rights.
-async fn user(rights: Rights) -> Response {
-    let role = if rights.is_admin() { "admin" } else { "reader" };
-    Json(json!({"user": rights.user(), "role": role, "loggers": rights.loggers()})).into_response()
+/// The current user and their permissions.
+async fn user(permissions: Permissions) -> Response {
+    let role = if permissions.is_admin() { "admin" } else { "reader" };
+    Json(json!({"user": permissions.user(), "role": role, "loggers": permissions.loggers()})).into_response()
 }
 
 fn with_cookie(response: Redirect, cookie: &str) -> Response {

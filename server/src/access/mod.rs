@@ -19,7 +19,7 @@ pub(crate) use login::OPENAPI;
 
 use axum::http::HeaderMap;
 use credentials::Authorization;
-use metlog_query::Rights;
+use metlog_query::Permissions;
 use password::{Outcome, Passwords};
 use sessions::Sessions;
 use std::net::IpAddr;
@@ -74,20 +74,25 @@ impl Access {
     ///
     /// # Errors
     /// If the sender is not authorised.
-    pub async fn authenticate(&self, headers: &HeaderMap, peer: IpAddr, is_tls: bool) -> Result<Rights, AuthError> {
+    pub async fn authenticate(
+        &self,
+        headers: &HeaderMap,
+        peer: IpAddr,
+        is_tls: bool,
+    ) -> Result<Permissions, AuthError> {
         if let Some(authorization) = credentials::authorization(headers).filter(|_| self.config.is_required()) {
             return match authorization {
                 Authorization::Basic(user, password) => self.by_password(&user, &password).await,
                 // Flight SQL's handshake issues a session as the bearer token.
                 Authorization::Bearer(token) => match self.by_session(&token) {
-                    Some(rights) => Ok(rights),
+                    Some(permissions) => Ok(permissions),
                     None => self.by_token(&token),
                 },
                 Authorization::Unreadable => Err(AuthError::Wrong),
             };
         }
         if !self.config.is_required() {
-            return Ok(Rights::everything());
+            return Ok(Permissions::everything());
         }
         if let Some(user) = self.proxied(headers, peer) {
             return self
@@ -95,7 +100,7 @@ impl Access {
                 .users
                 .iter()
                 .find(|known| known.name == user)
-                .map(|known| known.rights.clone())
+                .map(|known| known.permissions.clone())
                 .ok_or(AuthError::Unknown);
         }
         let session = credentials::session(headers, is_tls).ok_or(AuthError::Missing)?;
@@ -106,11 +111,11 @@ impl Access {
     ///
     /// # Errors
     /// If they do not match.
-    pub async fn by_password(&self, user: &str, password: &str) -> Result<Rights, AuthError> {
+    pub async fn by_password(&self, user: &str, password: &str) -> Result<Permissions, AuthError> {
         let known = self.config.users.iter().find(|known| known.name == user);
         let hash = known.and_then(|known| known.password.as_deref());
         match (self.passwords.compare(user, hash, password).await, known) {
-            (Outcome::Right, Some(known)) => Ok(known.rights.clone()),
+            (Outcome::Right, Some(known)) => Ok(known.permissions.clone()),
             (Outcome::TooMany, _) => Err(AuthError::TooMany),
             _ => {
                 tracing::warn!(?user, "login failed");
@@ -123,7 +128,7 @@ impl Access {
     ///
     /// # Errors
     /// If the token is unknown or has expired.
-    pub fn by_token(&self, token: &str) -> Result<Rights, AuthError> {
+    pub fn by_token(&self, token: &str) -> Result<Permissions, AuthError> {
         let hash = token::hash(token);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs().cast_signed());
         // Compare all tokens, regardless of which one matches.
@@ -133,12 +138,12 @@ impl Access {
             .iter()
             .fold(None, |found, known| if bool::from(known.sha256.ct_eq(&hash)) { Some(known) } else { found });
         let valid = found.filter(|known| known.expires.is_none_or(|expires| now < expires));
-        valid.map(|known| known.rights.clone()).ok_or(AuthError::Wrong)
+        valid.map(|known| known.permissions.clone()).ok_or(AuthError::Wrong)
     }
 
-    /// The rights of the session's user.
-    pub fn by_session(&self, session: &str) -> Option<Rights> {
-        self.sessions.rights(session, Instant::now())
+    /// The permissions of the session's user.
+    pub fn by_session(&self, session: &str) -> Option<Permissions> {
+        self.sessions.permissions(session, Instant::now())
     }
 
     /// True if the request is authenticated by a session cookie.
@@ -148,8 +153,8 @@ impl Access {
     }
 
     /// Starts a session; returns it with its lifetime in seconds.
-    pub fn start_session(&self, rights: Rights) -> (String, u64) {
-        (self.sessions.start(rights, Instant::now()), self.sessions.time().as_secs())
+    pub fn start_session(&self, permissions: Permissions) -> (String, u64) {
+        (self.sessions.start(permissions, Instant::now()), self.sessions.time().as_secs())
     }
 
     /// An IPv4-mapped IPv6 address counts as IPv4.

@@ -1,5 +1,5 @@
 //! Login sessions, kept in memory so that a restart ends them all.
-use metlog_query::Rights;
+use metlog_query::Permissions;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 const SESSIONS_MAX: usize = 10_000;
 
 struct Session {
-    rights: Rights,
+    permissions: Permissions,
     until: Instant,
 }
 
@@ -26,7 +26,7 @@ impl Sessions {
     }
 
     /// Starts a session and returns its cookie value.
-    pub fn start(&self, rights: Rights, now: Instant) -> String {
+    pub fn start(&self, permissions: Permissions, now: Instant) -> String {
         let id = hex::encode(rand::random::<[u8; 32]>());
         let mut sessions = self.lock();
         sessions.retain(|_, session| session.until > now);
@@ -34,15 +34,15 @@ impl Sessions {
             let first = sessions.iter().min_by_key(|(_, session)| session.until).map(|(key, _)| *key);
             first.and_then(|first| sessions.remove(&first));
         }
-        sessions.insert(key(&id), Session { rights, until: now + self.time });
+        sessions.insert(key(&id), Session { permissions, until: now + self.time });
         id
     }
 
-    /// The rights of the session's user.
-    pub fn rights(&self, id: &str, now: Instant) -> Option<Rights> {
+    /// The permissions of the session's user.
+    pub fn permissions(&self, id: &str, now: Instant) -> Option<Permissions> {
         let sessions = self.lock();
         let session = sessions.get(&key(id))?;
-        (session.until > now).then(|| session.rights.clone())
+        (session.until > now).then(|| session.permissions.clone())
     }
 
     /// Ends the session.
@@ -71,9 +71,10 @@ mod tests {
     #[test]
     fn sessions_end() {
         let (sessions, now) = (Sessions::new(Duration::from_secs(60)), Instant::now());
-        let [a, b] = [(); 2].map(|()| sessions.start(Rights::admin("ann"), now));
+        let [a, b] = [(); 2].map(|()| sessions.start(Permissions::admin("ann"), now));
         assert_ne!(a, b);
-        let user = |id: &str, at| sessions.rights(id, at).and_then(|rights| rights.user().map(str::to_owned));
+        let user =
+            |id: &str, at| sessions.permissions(id, at).and_then(|permissions| permissions.user().map(str::to_owned));
         assert_eq!(user(&a, now).as_deref(), Some("ann"));
         assert_eq!(user("", now), None);
         sessions.end(&a);
@@ -84,11 +85,11 @@ mod tests {
     #[test]
     fn sessions_are_bounded() {
         let (sessions, now) = (Sessions::new(Duration::from_secs(60)), Instant::now());
-        let first = sessions.start(Rights::admin("first"), now);
+        let first = sessions.start(Permissions::admin("first"), now);
         for second in 0..SESSIONS_MAX {
-            sessions.start(Rights::admin("ann"), now + Duration::from_micros(1 + second as u64));
+            sessions.start(Permissions::admin("ann"), now + Duration::from_micros(1 + second as u64));
         }
         assert_eq!(sessions.lock().len(), SESSIONS_MAX);
-        assert!(sessions.rights(&first, now).is_none());
+        assert!(sessions.permissions(&first, now).is_none());
     }
 }

@@ -4,7 +4,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use metlog_query::api::{graphite, jaeger, sql, zipkin};
-use metlog_query::{Rights, filter};
+use metlog_query::{Permissions, filter};
 use metlog_schemas::openapi::Description;
 use serde_json::Value;
 use std::sync::LazyLock;
@@ -45,7 +45,7 @@ pub fn routes() -> Router {
     BASE.register(Router::new(), Router::route, [("/api", get(show))])
 }
 
-async fn show(_: Rights) -> Response {
+async fn show(_: Permissions) -> Response {
     ([(header::CONTENT_TYPE, "application/json")], DOCUMENT.as_str()).into_response()
 }
 
