@@ -35,7 +35,7 @@ fn store_outage_keeps_an_alert_firing_and_reports_the_rule() {
     ));
     until("the rule is evaluated", || alerts(&metlog) != std::slice::from_ref(&firing));
     assert_eq!(alerts(&metlog), [firing.clone(), json!(["firing", {"problem": "rule_cannot_be_evaluated"}])]);
-    assert!(metlog.get("/api/alerts").1.contains("partial"));
+    assert!(metlog.get("/api/alerts").1.contains("stored rows are missing"));
 
     metlog.kill_and_start(&web);
     until("the rule recovers", || alerts(&metlog) == std::slice::from_ref(&firing));

@@ -8,7 +8,8 @@ use crate::parameter;
 use crate::range::{Micros, Range};
 use arrow::array::RecordBatch;
 use futures::future::BoxFuture;
-use metlog_query::{Pool, Query, Rights};
+use metlog_query::output::MaybePartial;
+use metlog_query::{Permissions, Pool, Query};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -213,8 +214,8 @@ impl Alerts {
 
 /// A row that is missing from a partial result would resolve its alert, and a count that is too low could raise one.
 async fn complete_rows(pool: Arc<Pool>, sql: String) -> Result<Vec<RecordBatch>, String> {
-    let found = pool.batches(Query::batches(sql, &Rights::everything())).await.map_err(|error| error.to_string())?;
-    found.partial.map_or(Ok(found.batches), |why| Err(format!("the result is partial: {why}")))
+    let found = pool.query(Query::batches(sql, &Permissions::everything())).await.and_then(MaybePartial::complete);
+    found.map(|found| found.batches).map_err(|error| error.to_string())
 }
 
 /// The rule's SQL with its parameters.
