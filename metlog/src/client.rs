@@ -10,12 +10,8 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long dropping the last [`Client`] or the guard of [`init`](crate::init) waits for the queue to empty.
-// Unit tests rely on flushes, also on a machine that stalls for seconds.
-pub const CLOSE_WAIT: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 2 });
-
 /// A client that is not global. Clones are cheap and share everything; when the last one is dropped, everything
-/// queued is sent, within [`CLOSE_WAIT`].
+/// queued is sent, within [`Config::exit_timeout`].
 ///
 /// No call blocks, panics or fails, whatever the state of network and listener. A forked child may continue to
 /// use it: the child gets a queue, a sender thread and an identity of its own with its first call.
@@ -43,7 +39,7 @@ struct Owner {
 
 impl Drop for Owner {
     fn drop(&mut self) {
-        self.emitter.pipes.close(CLOSE_WAIT);
+        self.emitter.pipes.close(self.emitter.settings.exit_timeout);
     }
 }
 
@@ -206,7 +202,7 @@ impl Client {
 
     /// Like [`Client::count`], sampled at `rate`; the listener scales it up again.
     pub fn count_with_rate(&self, name: &str, increment: impl Number, rate: f64) -> Outcome {
-        Statsd::on(&self.emitter().statsd, |statsd| statsd.count(name, increment.value(), rate))
+        Statsd::on(&self.emitter().statsd, |statsd| statsd.count(name, increment.quantity(), rate))
     }
 
     /// Sets a gauge. The value may be negative.
@@ -216,12 +212,12 @@ impl Client {
 
     /// Like [`Client::gauge`], sampled at `rate`.
     pub fn gauge_with_rate(&self, name: &str, value: impl Number, rate: f64) -> Outcome {
-        Statsd::on(&self.emitter().statsd, |statsd| statsd.gauge(name, value.value(), rate))
+        Statsd::on(&self.emitter().statsd, |statsd| statsd.gauge(name, value.quantity(), rate))
     }
 
     /// Adds to a gauge, or subtracts from it.
     pub fn gauge_delta(&self, name: &str, delta: impl Number) -> Outcome {
-        Statsd::on(&self.emitter().statsd, |statsd| statsd.gauge_delta(name, delta.value()))
+        Statsd::on(&self.emitter().statsd, |statsd| statsd.gauge_delta(name, delta.quantity()))
     }
 
     /// Records a duration. Sent in milliseconds with three decimals.
@@ -261,16 +257,20 @@ impl Client {
     }
 
     /// Returns a cadence client on the same queue, for tags, histograms and distributions; `None` if statsd is off. Its
-    /// calls allocate but do not block. Requires the `cadence` feature.
-    #[cfg(feature = "cadence")]
+    /// calls allocate but do not block.
     pub fn statsd(&self) -> Option<&cadence::StatsdClient> {
         self.emitter().statsd.as_ref().map(Statsd::cadence)
     }
 
-    /// Waits up to [`CLOSE_WAIT`] for everything queued so far to be sent, and returns false on timeout. Services
-    /// rarely need it: dropping the last client does the same.
+    /// Waits up to [`Config::flush_timeout`] for everything queued so far to be sent, and returns false on timeout.
+    /// Services rarely need it: dropping the last client does the same.
     pub fn flush(&self) -> bool {
-        self.emitter().pipes.flush(CLOSE_WAIT)
+        self.emitter().pipes.flush()
+    }
+
+    /// Like [`Client::flush`], but waits up to `timeout`.
+    pub fn flush_timeout(&self, timeout: Duration) -> bool {
+        self.emitter().pipes.flush_timeout(timeout)
     }
 
     /// Returns this client's running totals in this process.

@@ -18,6 +18,7 @@ pub(crate) enum Target {
         host: String,
         port: u16,
     },
+    #[cfg_attr(not(unix), allow(dead_code, reason = "such a destination is rejected"))]
     Unix(PathBuf),
     Capture(Captured),
     Noop,
@@ -37,7 +38,7 @@ impl Destination {
         Destination(Target::Noop)
     }
 
-    /// A Unix datagram socket.
+    /// A Unix datagram socket. On Windows, which has none, a configuration with one is invalid.
     pub fn unix(path: impl Into<PathBuf>) -> Destination {
         Destination(Target::Unix(path.into()))
     }

@@ -39,7 +39,7 @@ impl Drop for Guard {
             EMITTER.replace(newest, None);
         }
         if self.client.is_shared() {
-            self.client.flush();
+            self.client.flush_timeout(self.client.emitter().settings.exit_timeout);
         }
     }
 }
@@ -126,7 +126,7 @@ pub fn count(name: &str, increment: impl Number) -> Outcome {
 
 /// As [`count`], sampled at `rate`; the listener scales it up again.
 pub fn count_with_rate(name: &str, increment: impl Number, rate: f64) -> Outcome {
-    on_statsd(|statsd| statsd.count(name, increment.value(), rate))
+    on_statsd(|statsd| statsd.count(name, increment.quantity(), rate))
 }
 
 /// Sets a gauge. The value may be negative.
@@ -136,12 +136,12 @@ pub fn gauge(name: &str, value: impl Number) -> Outcome {
 
 /// As [`gauge`], sampled at `rate`.
 pub fn gauge_with_rate(name: &str, value: impl Number, rate: f64) -> Outcome {
-    on_statsd(|statsd| statsd.gauge(name, value.value(), rate))
+    on_statsd(|statsd| statsd.gauge(name, value.quantity(), rate))
 }
 
 /// Adds to a gauge, or subtracts from it.
 pub fn gauge_delta(name: &str, delta: impl Number) -> Outcome {
-    on_statsd(|statsd| statsd.gauge_delta(name, delta.value()))
+    on_statsd(|statsd| statsd.gauge_delta(name, delta.quantity()))
 }
 
 /// Records a duration. Sent in milliseconds with three decimals.
@@ -192,16 +192,20 @@ pub fn time<R>(name: &str, run: impl FnOnce() -> R) -> R {
 }
 
 /// Returns a cadence client on the same queue, for tags, histograms and distributions; `None` before [`init`] or if
-/// statsd is off. Requires the `cadence` feature.
-#[cfg(feature = "cadence")]
+/// statsd is off.
 pub fn statsd() -> Option<&'static cadence::StatsdClient> {
     emitter()?.statsd.as_ref().map(Statsd::cadence)
 }
 
-/// Waits until everything queued so far has been sent, at most for [`CLOSE_WAIT`](crate::CLOSE_WAIT). Returns false
+/// Waits until everything queued so far has been sent, at most for [`Config::flush_timeout`]. Returns false
 /// if it has not. A service does not need it: dropping the guard does the same.
 pub fn flush() -> bool {
-    emitter().is_none_or(|emitter| emitter.pipes.flush(crate::CLOSE_WAIT))
+    emitter().is_none_or(|emitter| emitter.pipes.flush())
+}
+
+/// Like [`flush`], but waits up to `timeout`.
+pub fn flush_timeout(timeout: Duration) -> bool {
+    emitter().is_none_or(|emitter| emitter.pipes.flush_timeout(timeout))
 }
 
 /// Returns the process-wide client's running totals; all zero if there is none.

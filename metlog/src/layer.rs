@@ -206,7 +206,7 @@ mod tests {
 
     fn captured(run: impl FnOnce()) -> Vec<Message> {
         let (destination, captured) = Destination::capture();
-        let client = Client::new(Config::default().destination(destination).statsd(false)).unwrap();
+        let client = Client::new(Config::for_tests().destination(destination).statsd(false)).unwrap();
         let subscriber = tracing_subscriber::registry().with(Layer::with_client(client.clone()));
         tracing::subscriber::with_default(subscriber, run);
         assert!(client.flush());
@@ -249,7 +249,7 @@ mod tests {
         let subscriber = tracing_subscriber::registry().with(Layer::new().of_type("x"));
         tracing::subscriber::with_default(subscriber, || {
             tracing::info!("too early");
-            let guard = crate::init(Config::default().destination(destination).statsd(false)).unwrap();
+            let guard = crate::init(Config::for_tests().destination(destination).statsd(false)).unwrap();
             tracing::info!("in time");
             drop(guard);
             tracing::info!("too late");

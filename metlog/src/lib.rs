@@ -37,8 +37,10 @@
 //! severity = 6                   # default severity of messages
 //! type = "metlog"                # default type of messages
 //! hostname = "web1"              # default: the kernel's
-//! datagram_bytes = 1432          # 512 across the internet, 8932 in jumbo frames, 65507 on loopback
+//! datagram_bytes = 8932          # a hard limit; if unset, batches have 1432 and a long message up to 65507
 //! queue_bytes = 1048576          # memory for queued messages
+//! flush_timeout_ms = 2000        # how long `flush` waits
+//! exit_timeout_ms = 2000         # how long dropping the guard or the last client waits
 //! key_id = "web"                 # with `key`: datagrams of messages are signed
 //! key = "a shared secret"         # or `hex:` and hexadecimal digits
 //! disabled_timers = ["slow.one"] # or ["*"]
@@ -79,7 +81,8 @@
 //! # What happens to a message
 //! The calling thread encodes it straight into the datagram that will carry it, under a mutex that is never held
 //! while anything is sent. A sender thread checks the queue every 20 ms. The memory for datagrams is allocated at the
-//! start; when it is full, messages are dropped and counted. A process that ends without dropping the [`Guard`]
+//! start; when it is full, messages are dropped and counted. A message too long for a batch gets a datagram of its own,
+//! which the call allocates and charges to the queue. A process that ends without dropping the [`Guard`]
 //! loses what is still queued. In a forked child the first call starts a queue, a sender thread and an identity of its
 //! own. Do not call this library from signal handlers.
 //!
@@ -87,8 +90,8 @@
 //! that a listener can do as well.
 //!
 //! # Features
-//! None is on by default: `tracing` (a subscriber layer), `log` (a logger), `metrics` (a recorder), `tower` (layers for
-//! axum, hyper and tonic) and `cadence` (a cadence client on the same queue). See also `README.md` and `MIGRATING.md`.
+//! None is on by default: `tracing` (a subscriber layer), `log` (a logger), `metrics` (a recorder) and `tower` (layers
+//! for axum, hyper and tonic). See also `README.md` and `MIGRATING.md`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod capture;
@@ -114,19 +117,17 @@ mod text;
 pub mod tower;
 mod trace;
 
-#[cfg(feature = "cadence")]
 pub use cadence;
 pub use capture::{Captured, CapturedSpan};
-pub use client::{CLOSE_WAIT, Client};
-pub use config::{Config, ConfigError, QUEUE_BYTES_DEFAULT, QUEUE_DATAGRAMS_MIN, TYPE_DEFAULT};
+pub use client::Client;
+pub use config::{CLOSE_WAIT, Config, ConfigError, QUEUE_BYTES_DEFAULT, QUEUE_DATAGRAMS_MIN, TYPE_DEFAULT};
 pub use destination::{Destination, MalformedDestination};
 pub use filter::Filters;
-#[cfg(feature = "cadence")]
 pub use global::statsd;
 pub use global::{
-    Guard, count, count_with_rate, flush, gauge, gauge_delta, gauge_with_rate, incr, incr_with_rate, init, message,
-    send, set, set_with_rate, span, span_of, start_span, start_span_of, stats, time, timer, timer_with_rate, timing,
-    timing_with_rate,
+    Guard, count, count_with_rate, flush, flush_timeout, gauge, gauge_delta, gauge_with_rate, incr, incr_with_rate,
+    init, message, send, set, set_with_rate, span, span_of, start_span, start_span_of, stats, time, timer,
+    timer_with_rate, timing, timing_with_rate,
 };
 #[cfg(feature = "tracing")]
 pub use layer::{LAYER_TYPE_DEFAULT, Layer};

@@ -29,6 +29,7 @@ impl Origin {
 }
 
 /// The host's name as the kernel has it; `localhost` where it has none.
+#[cfg(unix)]
 pub(crate) fn hostname() -> String {
     let mut name = [0u8; 256];
     // SAFETY: the pointer and the length are those of a live buffer that nobody else sees, and
@@ -42,6 +43,12 @@ pub(crate) fn hostname() -> String {
     }
 }
 
+/// The computer's name, which Windows puts into every process's environment; `localhost` without it.
+#[cfg(not(unix))]
+pub(crate) fn hostname() -> String {
+    std::env::var("COMPUTERNAME").ok().filter(|name| !name.is_empty()).unwrap_or_else(|| "localhost".to_owned())
+}
+
 /// Now, in µs since 1970 UTC.
 pub(crate) fn now() -> i64 {
     nanos() / 1_000
@@ -50,6 +57,7 @@ pub(crate) fn now() -> i64 {
 /// Now, in ns since 1970 UTC. Read from the vDSO: no system call.
 ///
 /// Calls libc directly: `SystemTime` and its conversions cost a tenth of a `send`.
+#[cfg(unix)]
 #[inline]
 pub(crate) fn nanos() -> i64 {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
@@ -61,6 +69,13 @@ pub(crate) fn nanos() -> i64 {
     }
     #[allow(clippy::unnecessary_cast, reason = "their width is the platform's")]
     (time.tv_sec as i64).wrapping_mul(1_000_000_000).wrapping_add(time.tv_nsec as i64)
+}
+
+/// Now, in ns since 1970 UTC.
+#[cfg(not(unix))]
+#[inline]
+pub(crate) fn nanos() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |age| i64::try_from(age.as_nanos()).unwrap_or(i64::MAX))
 }
 
 /// A moment in µs since 1970 UTC.

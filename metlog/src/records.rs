@@ -187,7 +187,7 @@ impl log::Log for Log {
     /// As [`Client::flush`]: waits until everything queued has been sent.
     fn flush(&self) {
         if let Some(emitter) = self.emitter() {
-            emitter.pipes.flush(crate::CLOSE_WAIT);
+            emitter.pipes.flush();
         }
         if let Some((logger, _)) = &self.other {
             logger.flush();

@@ -27,17 +27,17 @@ fn check(client: &Client, name: &str, call: impl Fn() -> Outcome, expected: Outc
         assert!(answered, "{name}: never {expected:?}");
         assert_eq!(counted, 0, "{name}: allocations in {calls} calls");
     }
-    assert!(client.flush());
+    assert!(client.flush_timeout(Duration::from_secs(60)));
 }
 
-/// Guarantees: no call allocates, be it queued, dropped, filtered, oversize or sampled out.
+/// Guarantees: no call with a message that fits a batch allocates, be it queued, dropped, filtered, oversize or sampled out.
 #[test]
 fn no_call_allocates_once_warm() {
     let noop = || Destination::noop();
     let config = Config::default().destination(noop()).statsd_destination(noop()).statsd_prefix("sync").logger("sync");
     let client = Client::new(config).unwrap();
     let payload = "x".repeat(100);
-    let long = "x".repeat(5_000);
+    let long = "x".repeat(70_000);
     check(&client, "send", || client.send(["browserid", "login", "ok"], &payload), Outcome::Queued);
     check(&client, "send, oversize", || client.send(["a"], &long), Outcome::Oversize);
     let built = || {

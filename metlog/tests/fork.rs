@@ -1,4 +1,5 @@
 //! A real fork: the child of a process whose other threads are in the middle of a call.
+#![cfg(unix)]
 #![allow(clippy::unwrap_used)]
 use metlog::{Client, Config, Outcome};
 use metlog_wire::v1::Datagram;
@@ -8,6 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 const FORKS: usize = 30;
+/// Outlasts the stalls of a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What a datagram of the child says.
 #[derive(Debug, PartialEq)]
@@ -78,11 +81,11 @@ fn a_child_sends_as_itself() {
     let parents = UdpSocket::bind("127.0.0.1:0").unwrap();
     let busy = Client::new(Config::default().destination(parents.local_addr().unwrap()).statsd(false)).unwrap();
     let config = Config::default().destination(listener.local_addr().unwrap()).hostname("web1").statsd(false);
-    let quiet = Client::new(config).unwrap();
+    let quiet = Client::new(config.exit_timeout(TIMEOUT)).unwrap();
     // A thread that is starting holds a lock of the standard library, without which a child could start none of its
     // own. So all threads run before the first fork.
-    busy.flush();
-    quiet.flush();
+    busy.flush_timeout(TIMEOUT);
+    quiet.flush_timeout(TIMEOUT);
     let started = Barrier::new(3 + 1);
     let done = AtomicBool::new(false);
     let mut senders = Vec::new();
@@ -98,10 +101,12 @@ fn a_child_sends_as_itself() {
         started.wait();
         for _ in 0..FORKS {
             let (pid, code) = forked(|| {
-                let first = busy.send(["child"], "on the busy client") == Outcome::Queued && busy.flush();
-                let second = quiet.send(["child"], "child") == Outcome::Queued && quiet.flush();
+                let first =
+                    busy.send(["child"], "on the busy client") == Outcome::Queued && busy.flush_timeout(TIMEOUT);
+                let second = quiet.send(["child"], "child") == Outcome::Queued && quiet.flush_timeout(TIMEOUT);
                 let fresh = quiet.stats().queued == 1;
-                let send = || quiet.send(["grandchild"], "grandchild") == Outcome::Queued && quiet.flush();
+                let send =
+                    || quiet.send(["grandchild"], "grandchild") == Outcome::Queued && quiet.flush_timeout(TIMEOUT);
                 first && second && fresh && forked(send).1 == 0
             });
             assert_eq!(code, 0, "the child's answers");

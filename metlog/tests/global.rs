@@ -1,8 +1,6 @@
 //! The client of the process: `init`, calls from anywhere, and the end. One test, since there is one process.
 #![allow(clippy::unwrap_used)]
 use metlog::{Config, Destination, Outcome};
-use std::net::UdpSocket;
-use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
 #[test]
@@ -10,12 +8,12 @@ fn from_init_to_the_end() {
     assert_eq!((metlog::send(["a"], "b"), metlog::incr("a")), (Outcome::Off, Outcome::Off));
     assert_eq!((metlog::message("a").send(), metlog::timer("a").stop()), (Outcome::Off, Outcome::Off));
     assert!(metlog::flush());
-    #[cfg(feature = "cadence")]
     assert!(metlog::statsd().is_none());
     assert_eq!(metlog::time("a", || 1), 1);
 
     let (destination, captured) = Destination::capture();
     let config = Config::default().destination(destination.clone()).statsd_destination(destination);
+    let config = config.exit_timeout(Duration::from_secs(60));
     let guard = metlog::init(config.clone()).unwrap();
     assert!(metlog::init(Config::default().destination("nowhere")).is_err());
     std::thread::spawn(|| {
@@ -38,7 +36,7 @@ fn from_init_to_the_end() {
     })
     .join()
     .unwrap();
-    assert!(metlog::flush());
+    assert!(metlog::flush_timeout(Duration::MAX));
     let kinds: Vec<String> = captured.messages().into_iter().map(|message| message.r#type).collect();
     assert_eq!(kinds, ["metlog", "login"]);
     let lines = captured.statsd_lines();
@@ -63,8 +61,12 @@ fn from_init_to_the_end() {
 }
 
 /// Scenario: real sockets of each kind, as a listener has them.
+#[cfg(unix)]
 #[test]
 fn over_sockets() {
+    use std::net::UdpSocket;
+    use std::os::unix::net::UnixDatagram;
+
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("metlog.sock");
     let unix = UnixDatagram::bind(&path).unwrap();

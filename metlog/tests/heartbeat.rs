@@ -5,6 +5,9 @@ use metlog_wire::v1::{Datagram, Heartbeat};
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
+/// Outlasts the stalls of a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
 /// What one datagram says.
 #[derive(Debug, PartialEq, Clone, Copy)]
 enum Seen {
@@ -16,7 +19,7 @@ fn listener() -> (UdpSocket, Config) {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
     let config = Config::default().destination(socket.local_addr().unwrap()).statsd(false);
-    (socket, config)
+    (socket, config.flush_timeout(TIMEOUT).exit_timeout(TIMEOUT))
 }
 
 fn receive(socket: &UdpSocket) -> Seen {
@@ -39,7 +42,7 @@ fn a_silent_client_repeats_how_many_it_has_sent() {
     let Seen::Messages { sender, sequence: 0 } = receive(&socket) else { panic!("the message comes first") };
     let once = Seen::Heartbeat(Heartbeat { sender, next: 1, dropped: 0 });
     assert_eq!([receive(&socket), receive(&socket)], [once, once]);
-    assert_eq!(client.send(["a"], "x".repeat(2_000)), Outcome::Oversize);
+    assert_eq!(client.send(["a"], "x".repeat(70_000)), Outcome::Oversize);
     client.send(["a"], "second");
     let mut seen = receive(&socket);
     while seen == once || seen == Seen::Heartbeat(Heartbeat { sender, next: 1, dropped: 1 }) {

@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 fn client(change: impl FnOnce(Config) -> Config) -> (Client, Captured) {
     let (destination, captured) = Destination::capture();
-    let config = Config::default().destination(destination.clone()).statsd_destination(destination);
+    let config = Config::for_tests().destination(destination.clone()).statsd_destination(destination);
     (Client::new(change(config)).unwrap(), captured)
 }
 
@@ -127,7 +127,7 @@ fn the_last_clone_closes() {
 #[test]
 fn without_destinations_nothing_leaves() {
     let none: [Destination; 0] = [];
-    let client = Client::new(Config::default().destinations(none).statsd(false)).unwrap();
+    let client = Client::new(Config::for_tests().destinations(none).statsd(false)).unwrap();
     assert_eq!((client.send(["a"], "b"), client.incr("a")), (Outcome::Off, Outcome::Off));
     assert!(client.flush());
     assert_eq!(client.stats(), Stats::default());
@@ -136,7 +136,7 @@ fn without_destinations_nothing_leaves() {
 #[test]
 fn a_noop_destination_takes_everything() {
     let client =
-        Client::new(Config::default().destination(Destination::noop()).statsd_destination(Destination::noop()));
+        Client::new(Config::for_tests().destination(Destination::noop()).statsd_destination(Destination::noop()));
     let client = client.unwrap();
     assert_eq!((client.send(["a"], "b"), client.incr("a")), (Outcome::Queued, Outcome::Queued));
     assert!(client.flush());
@@ -148,7 +148,7 @@ fn a_noop_destination_takes_everything() {
 /// Guarantees: callers see nothing of it, and the errors are counted.
 #[test]
 fn an_unreachable_destination_is_counted() {
-    let config = Config::default().destination("unix:/nonexistent/metlog.sock").statsd(false);
+    let config = Config::for_tests().destination("unix:/nonexistent/metlog.sock").statsd(false);
     let client = Client::new(config).unwrap();
     assert_eq!(client.send(["a"], "b"), Outcome::Queued);
     assert!(client.flush());

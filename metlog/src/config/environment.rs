@@ -6,6 +6,7 @@ use metlog_wire::Severity;
 use metlog_wire::v1::secret;
 use std::cell::Cell;
 use std::str::FromStr;
+use std::time::Duration;
 
 impl Config {
     /// The defaults, overridden by the environment.
@@ -19,7 +20,8 @@ impl Config {
     /// This configuration, changed by the variables that are set: `METLOG_DESTINATION` (several with commas
     /// between), `METLOG_STATSD` (`true` or `false`), `METLOG_STATSD_DESTINATION`, `METLOG_STATSD_PREFIX`,
     /// `METLOG_STATSD_DATAGRAM_BYTES`, `METLOG_LOGGER`, `METLOG_HOSTNAME`, `METLOG_SEVERITY`, `METLOG_TYPE`,
-    /// `METLOG_DATAGRAM_BYTES`, `METLOG_QUEUE_BYTES`, `METLOG_KEY_ID`, `METLOG_KEY` (`hex:` and digits, or the text
+    /// `METLOG_DATAGRAM_BYTES`, `METLOG_QUEUE_BYTES`, `METLOG_FLUSH_TIMEOUT_MS`, `METLOG_EXIT_TIMEOUT_MS`,
+    /// `METLOG_KEY_ID`, `METLOG_KEY` (`hex:` and digits, or the text
     /// itself), `METLOG_DISABLED_TIMERS` (commas), `METLOG_SAMPLING` (0 to 1); and of the filters `METLOG_SEVERITY_MAX`,
     /// `METLOG_TYPE_BLACKLIST`, `METLOG_TYPE_WHITELIST` (commas) and `METLOG_TYPE_SEVERITY_MAX` (`login=4,sync=3`).
     ///
@@ -65,11 +67,20 @@ impl Config {
         }
         for (name, place) in [
             ("METLOG_STATSD_DATAGRAM_BYTES", &mut self.statsd_datagram_bytes),
-            ("METLOG_DATAGRAM_BYTES", &mut self.datagram_bytes),
             ("METLOG_QUEUE_BYTES", &mut self.queue_bytes),
         ] {
             if let Some(text) = get(name) {
                 *place = number(name, &text)?;
+            }
+        }
+        if let Some(text) = get("METLOG_DATAGRAM_BYTES") {
+            self.datagram_bytes = Some(number("METLOG_DATAGRAM_BYTES", &text)?);
+        }
+        for (name, place) in
+            [("METLOG_FLUSH_TIMEOUT_MS", &mut self.flush_timeout), ("METLOG_EXIT_TIMEOUT_MS", &mut self.exit_timeout)]
+        {
+            if let Some(text) = get(name) {
+                *place = Duration::from_millis(number(name, &text)?);
             }
         }
         if let Some(text) = get("METLOG_SEVERITY") {

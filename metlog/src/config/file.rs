@@ -8,6 +8,7 @@ use metlog_wire::v1::secret;
 use serde::{Deserialize, Deserializer, de};
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
+use std::time::Duration;
 
 /// The service's file. Other sections are ignored.
 #[derive(Deserialize)]
@@ -30,6 +31,8 @@ struct Section {
     r#type: Option<String>,
     datagram_bytes: Option<usize>,
     queue_bytes: Option<usize>,
+    flush_timeout_ms: Option<u64>,
+    exit_timeout_ms: Option<u64>,
     key_id: Option<String>,
     key: Option<String>,
     disabled_timers: Option<OneOrMany>,
@@ -119,8 +122,10 @@ impl Section {
             hostname: self.hostname,
             severity: self.severity.map_or(default.severity, |level| level.0),
             r#type: self.r#type.unwrap_or(default.r#type),
-            datagram_bytes: self.datagram_bytes.unwrap_or(default.datagram_bytes),
+            datagram_bytes: self.datagram_bytes,
             queue_bytes: self.queue_bytes.unwrap_or(default.queue_bytes),
+            flush_timeout: self.flush_timeout_ms.map_or(default.flush_timeout, Duration::from_millis),
+            exit_timeout: self.exit_timeout_ms.map_or(default.exit_timeout, Duration::from_millis),
             key_id: self.key_id,
             key: self.key.as_deref().map(secret),
             disabled_timers: self

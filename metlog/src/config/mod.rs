@@ -17,7 +17,10 @@ use metlog_wire::limits::{
 };
 use metlog_wire::v1::SigningKey;
 use std::collections::HashSet;
+use std::time::Duration;
 
+/// The default of [`Config::flush_timeout`] and [`Config::exit_timeout`].
+pub const CLOSE_WAIT: Duration = Duration::from_secs(2);
 /// Memory for messages and statsd lines that wait for the sender thread, unless configured otherwise.
 pub const QUEUE_BYTES_DEFAULT: usize = 1 << 20;
 /// A queue has room for at least this many datagrams.
@@ -46,8 +49,10 @@ pub struct Config {
     hostname: Option<String>,
     severity: Severity,
     r#type: String,
-    datagram_bytes: usize,
+    datagram_bytes: Option<usize>,
     queue_bytes: usize,
+    flush_timeout: Duration,
+    exit_timeout: Duration,
     key_id: Option<String>,
     /// As it was typed; an error if it is invalid.
     key: Option<Result<Vec<u8>, &'static str>>,
@@ -68,8 +73,10 @@ impl Default for Config {
             hostname: None,
             severity: Severity::INFORMATIONAL,
             r#type: TYPE_DEFAULT.into(),
-            datagram_bytes: DATAGRAM_BYTES_DEFAULT,
+            datagram_bytes: None,
             queue_bytes: QUEUE_BYTES_DEFAULT,
+            flush_timeout: CLOSE_WAIT,
+            exit_timeout: CLOSE_WAIT,
             key_id: None,
             key: None,
             disabled_timers: HashSet::new(),
@@ -142,15 +149,31 @@ impl Config {
     }
 
     /// Largest datagram of messages, in bytes: 512 is safe across the internet, 8,932 in a jumbo frame, 65,507
-    /// on loopback. Default 1,432.
+    /// on loopback. A message that does not fit is dropped and counted.
+    ///
+    /// If this is not set, messages are batched into datagrams of 1,432 bytes, and a longer message gets its own of up
+    /// to 65,507, which the network may fragment.
     pub fn datagram_bytes(mut self, bytes: usize) -> Config {
-        self.datagram_bytes = bytes;
+        self.datagram_bytes = Some(bytes);
         self
     }
 
     /// Queue capacity in bytes, allocated up front. If statsd is on, it gets a quarter. Default 1 MiB.
     pub fn queue_bytes(mut self, bytes: usize) -> Config {
         self.queue_bytes = bytes;
+        self
+    }
+
+    /// How long [`flush`](crate::flush) waits for the queue to empty. Default 2 s.
+    pub fn flush_timeout(mut self, timeout: Duration) -> Config {
+        self.flush_timeout = timeout;
+        self
+    }
+
+    /// How long dropping the [`Guard`](crate::Guard) or the last [`Client`](crate::Client) waits for the queue to
+    /// empty. Default 2 s.
+    pub fn exit_timeout(mut self, timeout: Duration) -> Config {
+        self.exit_timeout = timeout;
         self
     }
 
@@ -193,7 +216,7 @@ impl Config {
         for (key, name) in [("logger", &self.logger), ("hostname", &hostname), ("type", &self.r#type)] {
             check_name(key, name)?;
         }
-        check_datagram("datagram_bytes", self.datagram_bytes)?;
+        let datagram_bytes = check_datagram("datagram_bytes", self.datagram_bytes.unwrap_or(DATAGRAM_BYTES_DEFAULT))?;
         if !self.sampling.is_valid() {
             return Err(invalid("sampling", "must be a number from 0 to 1".into()));
         }
@@ -203,8 +226,11 @@ impl Config {
             statsd,
             severity: self.severity,
             r#type: self.r#type.clone(),
-            datagram_bytes: self.datagram_bytes,
-            message_datagrams: self.message_queue_bytes() / self.datagram_bytes,
+            datagram_bytes,
+            long_datagram_bytes: self.datagram_bytes.is_none().then_some(DATAGRAM_BYTES_MAX),
+            message_datagrams: self.message_queue_bytes() / datagram_bytes,
+            flush_timeout: self.flush_timeout,
+            exit_timeout: self.exit_timeout,
             key: self.signing_key()?,
             all_timers_disabled: self.disabled_timers.contains("*"),
             disabled_timers: self.disabled_timers.clone(),
@@ -262,7 +288,7 @@ impl Config {
     fn check_sizes(&self, settings: &Settings) -> Result<(), ConfigError> {
         let key_bytes = settings.key.as_ref().map_or(0, |key| key.id.len() + MAC_BYTES);
         let header_bytes = HEADER_BYTES_FIXED + settings.hostname.len() + settings.logger.len() + key_bytes;
-        if self.datagram_bytes < header_bytes + BODY_BYTES_MIN {
+        if settings.datagram_bytes < header_bytes + BODY_BYTES_MIN {
             let least = header_bytes + BODY_BYTES_MIN;
             let reason = format!("must be at least {least} with this hostname, logger and key_id");
             return Err(invalid("datagram_bytes", reason));
@@ -301,6 +327,7 @@ fn check_datagram(key: &'static str, bytes: usize) -> Result<usize, ConfigError>
 fn check_destination(key: &'static str, destination: &Destination) -> Result<(), ConfigError> {
     match &destination.0 {
         Target::Malformed(text) => Err(invalid(key, format!("`{text}` is neither host:port nor unix:/path"))),
+        Target::Unix(_) if !cfg!(unix) => Err(invalid(key, "this platform has no Unix datagram sockets".into())),
         _ => Ok(()),
     }
 }
@@ -316,8 +343,12 @@ pub(crate) struct Settings {
     pub severity: Severity,
     pub r#type: String,
     pub datagram_bytes: usize,
+    /// The limit for a message that exceeds `datagram_bytes`; `None` if such a message is dropped.
+    pub long_datagram_bytes: Option<usize>,
     /// How many datagrams of messages there is memory for.
     pub message_datagrams: usize,
+    pub flush_timeout: Duration,
+    pub exit_timeout: Duration,
     pub key: Option<SigningKey>,
     pub all_timers_disabled: bool,
     pub disabled_timers: HashSet<String>,

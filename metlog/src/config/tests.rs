@@ -30,6 +30,23 @@ fn every_key_of_the_documentation() {
     assert!(settings.filters.passes("login", Severity::WARNING));
 }
 
+impl Config {
+    /// The defaults, with timeouts that outlast the stalls of a busy machine.
+    pub(crate) fn for_tests() -> Config {
+        Config::default().flush_timeout(Duration::from_secs(60)).exit_timeout(Duration::from_secs(60))
+    }
+}
+
+#[test]
+fn timeouts_default_to_two_seconds_and_can_be_set() {
+    let timeouts = |settings: Settings| [settings.flush_timeout, settings.exit_timeout].map(|limit| limit.as_millis());
+    assert_eq!(timeouts(settings("[metlog]")), [2_000, 2_000]);
+    assert_eq!(timeouts(settings("[metlog]\nflush_timeout_ms = 7\nexit_timeout_ms = 0")), [7, 0]);
+    let config = from_variables(&[("METLOG_FLUSH_TIMEOUT_MS", "5"), ("METLOG_EXIT_TIMEOUT_MS", "9")]).unwrap();
+    assert_eq!(timeouts(config.settings().unwrap()), [5, 9]);
+    check_refused("[metlog]\nexit_timeout_ms = -1", &["exit_timeout_ms"]);
+}
+
 #[test]
 fn defaults() {
     let settings = settings("[metlog]\n[other]\nunknown = 1\n");

@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn spans_become_spans() {
         let (destination, captured) = Destination::capture();
-        let client = Client::new(Config::default().destination(destination).statsd(false)).unwrap();
+        let client = Client::new(Config::for_tests().destination(destination).statsd(false)).unwrap();
         let subscriber = tracing_subscriber::registry().with(Layer::with_client(client.clone()).with_spans());
         let ours = client.span("ours");
         let outside = ours.context().span_id_text();
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn without_being_asked_no_span_is_sent() {
         let (destination, captured) = Destination::capture();
-        let client = Client::new(Config::default().destination(destination).statsd(false)).unwrap();
+        let client = Client::new(Config::for_tests().destination(destination).statsd(false)).unwrap();
         let subscriber = tracing_subscriber::registry().with(Layer::with_client(client.clone()));
         tracing::subscriber::with_default(subscriber, || tracing::info_span!("s").in_scope(|| tracing::info!("m")));
         assert!(client.flush());

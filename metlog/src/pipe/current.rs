@@ -41,8 +41,13 @@ impl Pipes {
         }
     }
 
+    /// Flushes with the configured timeout.
+    pub fn flush(&self) -> bool {
+        self.flush_timeout(self.settings.flush_timeout)
+    }
+
     /// Waits until this process's pipe, where it has one, is empty.
-    pub fn flush(&self, limit: Duration) -> bool {
+    pub fn flush_timeout(&self, limit: Duration) -> bool {
         self.started().is_none_or(|pipe| pipe.flush(limit))
     }
 

@@ -1,7 +1,7 @@
 //! The sender thread: takes full datagrams out of a pipe, numbers them and sends them.
 use super::clock::{Clock, Measure};
 use super::heartbeat::{CLOSING_PAUSES, Schedule};
-use super::lane::{Datagram, Lane, Lines};
+use super::lane::{Datagram, Lane, Lines, restore_pool};
 use super::send::Outlet;
 use super::{Control, Life, Pipe, State, TICK};
 use crate::config::Settings;
@@ -65,12 +65,13 @@ pub(super) struct Sender {
 
 /// The two ends of a pipe.
 pub(super) fn prepare(settings: &Settings, origin: Origin) -> (State, Sender) {
-    let encoder = || {
+    let encoder = |bytes| {
         let (hostname, logger) = (&settings.hostname, &settings.logger);
-        Encoder::new(settings.datagram_bytes, origin.sender, origin.pid, hostname, logger, settings.key.clone())
+        Encoder::new(bytes, origin.sender, origin.pid, hostname, logger, settings.key.clone())
     };
     let with_messages = (!settings.destinations.is_empty()).then(|| {
-        let (lane, spare) = Lane::new(settings.message_datagrams, encoder);
+        let (mut lane, spare) = Lane::new(settings.message_datagrams, || encoder(settings.datagram_bytes));
+        lane.long = settings.long_datagram_bytes.map(encoder);
         (lane, Drain::new(spare, settings.destinations.iter().cloned().map(Outlet::new).collect()))
     });
     let with_statsd = settings.statsd.as_ref().map(|statsd| {
@@ -246,18 +247,19 @@ impl<D: Traffic> Drain<D> {
 
     /// Sends what waits, oldest first; a datagram that was sent is free again.
     fn run(&mut self, pipe: &Pipe, waiting: Waiting) {
-        let mut left = waiting.full;
-        while left > 0 || !self.batch.is_empty() {
+        let (mut left, mut taken) = (waiting.full, 0);
+        while left > 0 || taken > 0 {
             // One lock a batch: those that were sent go back, and the next are taken.
             let mut state = pipe.lock();
-            self.count(&mut state, self.batch.len());
+            self.count(&mut state, taken);
             let dropped = state.control.stats.dropped;
             let Some(lane) = D::lane(&mut state) else { return };
             lane.free.append(&mut self.batch);
-            let taken = left.min(BATCH_DATAGRAMS).min(lane.full.len());
+            taken = left.min(BATCH_DATAGRAMS).min(lane.full.len());
             self.batch.extend(lane.full.drain(..taken));
             drop(state);
             self.batch.iter_mut().for_each(|datagram| self.gate.send(datagram, dropped));
+            restore_pool(&mut self.batch, &self.spare);
             left = if taken == 0 { 0 } else { left - taken };
         }
         if waiting.spare {

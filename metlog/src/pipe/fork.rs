@@ -2,10 +2,9 @@
 //!
 //! A forked child has none of its parent's threads, and may have inherited a mutex that one of them holds.
 //! So each pipe remembers the generation it was made in, and is left alone in any other.
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 static GENERATION: AtomicU64 = AtomicU64::new(0);
-static WATCHING: AtomicBool = AtomicBool::new(false);
 
 /// How many forks lie between this process and the first that watched.
 #[inline]
@@ -14,12 +13,15 @@ pub(crate) fn generation() -> u64 {
 }
 
 /// Runs in the child, before `fork` returns there. An atomic addition is all that is safe here.
+#[cfg(unix)]
 extern "C" fn in_child() {
     GENERATION.fetch_add(1, Ordering::Relaxed);
 }
 
 /// Counts forks from now on. A `clone` system call made past the C library is not seen.
+#[cfg(unix)]
 pub(crate) fn watch() {
+    static WATCHING: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
     if WATCHING.swap(true, Ordering::Relaxed) {
         return;
     }
@@ -31,3 +33,7 @@ pub(crate) fn watch() {
         WATCHING.store(false, Ordering::Relaxed); // out of memory: the next client tries again
     }
 }
+
+/// Other platforms cannot fork.
+#[cfg(not(unix))]
+pub(crate) fn watch() {}

@@ -1,12 +1,17 @@
 //! Datagrams of one kind, from the one that is being written to those that wait to be sent.
 //!
-//! All of them are made at the start, so memory is bounded and no call allocates.
+//! A pool of them is made at the start, so memory is bounded and ordinary calls do not allocate. A message too long for
+//! a pooled datagram gets its own, and pooled ones of the same total size are freed until it has been sent.
 use crate::outcome::Outcome;
 use metlog_wire::v1::{DoesNotFit, Encoder};
 use std::collections::VecDeque;
 
 /// A datagram that is filled on one side and sent on the other.
-pub(crate) trait Datagram {
+pub(crate) trait Datagram: Clone {
+    /// The size of its buffer.
+    fn buffer_bytes(&self) -> usize;
+    /// A copy with no more memory than its contents need.
+    fn to_fitted(&self) -> Self;
     fn is_empty(&self) -> bool;
     /// Forgets what is in it; its memory stays.
     fn clear(&mut self);
@@ -19,6 +24,14 @@ pub(crate) trait Datagram {
 }
 
 impl Datagram for Encoder {
+    fn buffer_bytes(&self) -> usize {
+        Encoder::buffer_bytes(self)
+    }
+
+    fn to_fitted(&self) -> Encoder {
+        Encoder::to_fitted(self)
+    }
+
     fn is_empty(&self) -> bool {
         Encoder::is_empty(self)
     }
@@ -81,6 +94,14 @@ impl Lines {
 }
 
 impl Datagram for Lines {
+    fn buffer_bytes(&self) -> usize {
+        self.capacity
+    }
+
+    fn to_fitted(&self) -> Lines {
+        Lines { capacity: self.bytes.len(), ..self.clone() }
+    }
+
     fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
@@ -105,32 +126,58 @@ pub(crate) struct Lane<D> {
     pub current: D,
     pub full: VecDeque<D>,
     pub free: Vec<D>,
+    /// Scratch space for a message too long for a pooled datagram; `None` if such messages are dropped.
+    pub long: Option<D>,
 }
 
-impl<D: Datagram + Clone> Lane<D> {
+impl<D: Datagram> Lane<D> {
     /// `datagrams` in all, each made by `make`; one of them is the sender thread's.
     pub fn new(datagrams: usize, make: impl Fn() -> D) -> (Lane<D>, D) {
         let waiting = datagrams.saturating_sub(2).max(1);
         let free = (0..waiting).map(|_| make()).collect();
-        (Lane { current: make(), full: VecDeque::with_capacity(waiting), free }, make())
+        (Lane { current: make(), full: VecDeque::with_capacity(waiting), free, long: None }, make())
     }
-}
 
-impl<D: Datagram> Lane<D> {
     /// Writes into the current datagram, or into the next if that is full. Also returns whether the sender should hurry.
     ///
-    /// It is a loop so that `write` has a single call site and is inlined. An empty datagram never answers "try the next".
+    /// `write` is also told whether its datagram is of the largest size. It is a loop so that `write` has a single call
+    /// site and is inlined. An empty datagram never answers "try the next".
     #[inline]
-    pub fn push(&mut self, mut write: impl FnMut(&mut D) -> Result<(), DoesNotFit>) -> (Outcome, bool) {
-        let mut urgent = false;
+    pub fn push(&mut self, mut write: impl FnMut(&mut D, bool) -> Result<(), DoesNotFit>) -> (Outcome, bool) {
+        let (mut urgent, mut is_long) = (false, false);
         loop {
-            match write(&mut self.current) {
+            let (datagram, is_largest) = match &mut self.long {
+                Some(long) if is_long => (long, true),
+                long => (&mut self.current, long.is_none()),
+            };
+            match write(datagram, is_largest) {
+                // A few of these fill the queue, so the sender thread does not wait for its tick.
+                Ok(()) if is_long => return (self.queue_long(), true),
                 Ok(()) => return (Outcome::Queued, urgent),
-                Err(DoesNotFit { never: true }) => return (Outcome::Oversize, urgent),
+                Err(DoesNotFit { never: true }) if is_largest => return (Outcome::Oversize, urgent),
+                Err(DoesNotFit { never: true }) => is_long = true,
                 Err(_) if self.rotate() => urgent = self.is_urgent(),
                 Err(_) => return (Outcome::Dropped, urgent),
             }
         }
+    }
+
+    /// Queues the message in the scratch space behind the earlier ones, in place of pooled datagrams.
+    #[cold]
+    fn queue_long(&mut self) -> Outcome {
+        let Some(scratch) = &mut self.long else { return Outcome::Oversize };
+        let datagram = scratch.to_fitted();
+        scratch.clear();
+        let displaced = datagram.buffer_bytes().div_ceil(self.current.buffer_bytes());
+        if self.free.len() < displaced + usize::from(!self.current.is_empty()) {
+            return Outcome::Dropped;
+        }
+        if !self.current.is_empty() {
+            self.rotate();
+        }
+        self.free.truncate(self.free.len() - displaced);
+        self.full.push_back(datagram);
+        Outcome::Queued
     }
 
     /// Begins another datagram. False: all are full.
@@ -157,6 +204,18 @@ impl<D: Datagram> Lane<D> {
     pub fn is_empty(&self) -> bool {
         self.full.is_empty() && self.current.is_empty()
     }
+}
+
+/// Replaces the long datagrams in `sent` by the pooled ones that they displaced, which are copies of `pooled`.
+pub(super) fn restore_pool<D: Datagram>(sent: &mut Vec<D>, pooled: &D) {
+    let size = pooled.buffer_bytes();
+    let displaced: usize = sent.iter().map(|datagram| datagram.buffer_bytes().div_ceil(size)).sum();
+    sent.retain(|datagram| datagram.buffer_bytes() == size);
+    sent.resize_with(displaced, || {
+        let mut datagram = pooled.clone();
+        datagram.clear();
+        datagram
+    });
 }
 
 #[cfg(test)]

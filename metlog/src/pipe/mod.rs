@@ -149,7 +149,7 @@ impl Pipe {
         T: ExactSizeIterator<Item = &'t str> + Clone,
         F: ExactSizeIterator<Item = (&'f str, &'f str)> + Clone,
     {
-        self.push_frame(|encoder, now| {
+        self.push_frame(|encoder, now, _| {
             draft.timestamp = timestamp.unwrap_or(now);
             encoder.push(now, &draft, tokens(), fields())
         })
@@ -158,10 +158,10 @@ impl Pipe {
     /// Queues an ended span, [shrinking](shrink) it if it fits no datagram.
     pub fn push_span(&self, span: &SpanDraft<'_>) -> Outcome {
         let mut span = *span;
-        self.push_frame(|encoder, now| {
+        self.push_frame(|encoder, now, is_largest| {
             loop {
                 let pushed = encoder.push_span(now, &span);
-                if pushed != Err(DoesNotFit { never: true }) || !shrink(&mut span) {
+                if pushed != Err(DoesNotFit { never: true }) || !is_largest || !shrink(&mut span) {
                     return pushed;
                 }
             }
@@ -170,23 +170,23 @@ impl Pipe {
 
     /// Queues a mesh result.
     pub fn push_ping(&self, ping: &Ping<'_>) -> Outcome {
-        self.push_frame(|encoder, now| encoder.push_ping(now, ping))
+        self.push_frame(|encoder, now, _| encoder.push_ping(now, ping))
     }
 
     /// Queues a single mesh probe.
     pub fn push_probe(&self, probe: &Probe<'_>) -> Outcome {
-        self.push_frame(|encoder, now| encoder.push_probe(now, probe))
+        self.push_frame(|encoder, now, _| encoder.push_probe(now, probe))
     }
 
-    /// Queues the frame that `push` writes, given the current time in µs.
+    /// Queues the frame that `push` writes, given the current time in µs and whether there is no larger datagram.
     #[inline]
-    fn push_frame(&self, mut push: impl FnMut(&mut Encoder, i64) -> Result<(), DoesNotFit>) -> Outcome {
+    fn push_frame(&self, mut push: impl FnMut(&mut Encoder, i64, bool) -> Result<(), DoesNotFit>) -> Outcome {
         let ticks = clock::ticks(); // the time of the call, however long locking takes
         let mut guard = self.lock();
         let State { messages, control, clock, .. } = &mut *guard;
         let (Some(lane), Life::Running) = (messages, control.life) else { return control.refuse() };
         let now = clock.micros(ticks);
-        let (outcome, urgent) = lane.push(|encoder| push(encoder, now));
+        let (outcome, urgent) = lane.push(|encoder, is_largest| push(encoder, now, is_largest));
         self.finish(guard, urgent, outcome, |stats| stats.queued += 1)
     }
 
@@ -195,7 +195,7 @@ impl Pipe {
         let mut guard = self.lock();
         let State { statsd, control, .. } = &mut *guard;
         let (Some(lane), Life::Running) = (statsd, control.life) else { return control.refuse() };
-        let (outcome, urgent) = lane.push(|lines| lines.push(parts));
+        let (outcome, urgent) = lane.push(|lines, _| lines.push(parts));
         self.finish(guard, urgent, outcome, |stats| stats.statsd_queued += 1)
     }
 
@@ -266,9 +266,9 @@ impl Pipe {
         limit: Duration,
         waiting: impl Fn(&Control) -> bool,
     ) -> MutexGuard<'s, State> {
-        let until = Instant::now() + limit;
+        let started = Instant::now();
         while waiting(&state.control) {
-            let left = until.saturating_duration_since(Instant::now());
+            let left = limit.saturating_sub(started.elapsed());
             if left.is_zero() {
                 break;
             }

@@ -1,8 +1,11 @@
 //! Sends datagrams to one destination, on the sender thread. Failed sends are not retried: the listener sees a gap in
 //! the sequence.
 use crate::destination::{Destination, Target};
+use metlog_wire::limits::DATAGRAM_BYTES_MAX;
+use socket2::SockRef;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+#[cfg(unix)]
 use std::os::unix::net::UnixDatagram;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError, sync_channel};
 use std::time::{Duration, Instant};
@@ -20,9 +23,16 @@ const FIRST_LOOK_UP_WAIT: Duration = Duration::from_secs(1);
 /// How long a full socket is waited for, once, until it has room again.
 const CONGESTION_WAIT: Duration = Duration::from_millis(20);
 
+#[cfg(unix)]
+const ENOBUFS: i32 = libc::ENOBUFS;
+/// Winsock's `WSAENOBUFS`.
+#[cfg(not(unix))]
+const ENOBUFS: i32 = 10_055;
+
 #[derive(Debug)]
 enum Socket {
     Udp(UdpSocket),
+    #[cfg(unix)]
     Unix(UnixDatagram),
 }
 
@@ -145,13 +155,15 @@ impl Outlet {
                     }
                 }
             },
+            #[cfg(unix)]
             Target::Unix(path) => {
                 let socket = UnixDatagram::unbound()?;
                 socket.set_nonblocking(true)?;
+                allow_long_datagrams(&SockRef::from(&socket));
                 socket.connect(path)?;
                 Ok(Socket::Unix(socket))
             }
-            Target::Capture(_) | Target::Noop | Target::Malformed(_) => Err(ErrorKind::Unsupported.into()),
+            _ => Err(ErrorKind::Unsupported.into()),
         }
     }
 
@@ -195,15 +207,25 @@ impl Outlet {
 
 /// A full receiver says `WouldBlock` on a Unix socket; a full queue of the device says `ENOBUFS`.
 fn is_full(error: &io::Error) -> bool {
-    error.kind() == ErrorKind::WouldBlock || error.raw_os_error() == Some(libc::ENOBUFS)
+    error.kind() == ErrorKind::WouldBlock || error.raw_os_error() == Some(ENOBUFS)
 }
 
 impl Socket {
     fn send(&self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Socket::Udp(socket) => socket.send(bytes),
+            #[cfg(unix)]
             Socket::Unix(socket) => socket.send(bytes),
         }
+    }
+}
+
+/// macOS and the BSDs reject a datagram larger than the send buffer, which is at most 9,216 bytes by default.
+fn allow_long_datagrams(socket: &SockRef<'_>) {
+    let needed = 2 * DATAGRAM_BYTES_MAX;
+    if socket.send_buffer_size().is_ok_and(|bytes| bytes < needed) {
+        // If this fails, long datagrams count as send errors.
+        let _ = socket.set_send_buffer_size(needed);
     }
 }
 
@@ -214,6 +236,7 @@ fn open_udp(address: SocketAddr) -> io::Result<Socket> {
     };
     let socket = UdpSocket::bind(any)?;
     socket.set_nonblocking(true)?;
+    allow_long_datagrams(&SockRef::from(&socket));
     socket.connect(address)?;
     Ok(Socket::Udp(socket))
 }
@@ -302,6 +325,16 @@ mod tests {
     }
 
     #[test]
+    fn a_small_send_buffer_is_enlarged() {
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let socket = SockRef::from(&socket);
+        socket.set_send_buffer_size(9_216).unwrap();
+        allow_long_datagrams(&socket);
+        assert!(socket.send_buffer_size().unwrap() > DATAGRAM_BYTES_MAX);
+    }
+
+    #[cfg(unix)]
+    #[test]
     fn a_full_unix_socket_refuses_and_is_waited_for_once() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("socket");
@@ -318,6 +351,7 @@ mod tests {
         assert!(outlet.send_lines(b"a:1|c") && !outlet.congested);
     }
 
+    #[cfg(unix)]
     #[test]
     fn a_unix_listener_may_restart() {
         let folder = tempfile::tempdir().unwrap();

@@ -79,12 +79,12 @@ fn a_message_leaves_within_the_promised_time() {
 fn an_oversize_message_is_counted_and_reported() {
     let (destination, captured) = Destination::capture();
     let pipe = pipe(Config::default().destination(destination).statsd(false));
-    assert_eq!(push(&pipe, &"x".repeat(2_000)), Outcome::Oversize);
+    assert_eq!(push(&pipe, &"x".repeat(70_000)), Outcome::Oversize);
     assert_eq!(push(&pipe, "fits"), Outcome::Queued);
     assert!(pipe.flush(Duration::from_secs(10)));
     let header = |bytes: &[u8]| metlog_wire::v1::Datagram::decode(bytes).map(|datagram| datagram.header.dropped);
     assert_eq!(captured.datagrams().iter().map(|bytes| header(bytes)).collect::<Vec<_>>(), [Ok(1)]);
-    assert_eq!(push(&pipe, &"x".repeat(2_000)), Outcome::Oversize);
+    assert_eq!(push(&pipe, &"x".repeat(70_000)), Outcome::Oversize);
     assert!(pipe.close(Duration::from_secs(10)));
     assert_eq!(captured.datagrams().last().map(|bytes| header(bytes)), Some(Ok(2)), "carried without a message");
     assert_eq!((pipe.stats().dropped, pipe.stats().oversize), (2, 2));
@@ -94,9 +94,7 @@ fn an_oversize_message_is_counted_and_reported() {
 /// Guarantees: an outcome, a count, no panic and no wait.
 #[test]
 fn without_a_sender_thread_messages_are_dropped() {
-    let (state, sender) = drain::prepare(&Config::default().settings().unwrap(), Origin::of_this_process());
-    let (wake, done, filtered) = Default::default();
-    let pipe = Pipe { generation: 0, state: Mutex::new(state), wake, done, filtered };
+    let (pipe, sender) = stalled_pipe(Config::default());
     drop(sender);
     pipe.ended();
     assert_eq!(push(&pipe, "x"), Outcome::Dropped);
@@ -109,10 +107,7 @@ fn without_a_sender_thread_messages_are_dropped() {
 /// Guarantees: the memory is that of the configuration, and what does not fit is counted.
 #[test]
 fn a_full_queue_drops_and_counts() {
-    let config = Config::default().queue_bytes(64 << 10).statsd(false);
-    let (state, _sender) = drain::prepare(&config.settings().unwrap(), Origin::of_this_process());
-    let (wake, done, filtered) = Default::default();
-    let pipe = Pipe { generation: 0, state: Mutex::new(state), wake, done, filtered };
+    let (pipe, _sender) = stalled_pipe(Config::default().queue_bytes(64 << 10).statsd(false));
     let payload = "x".repeat(100);
     let queued = (0..1_000).filter(|_| push(&pipe, &payload) == Outcome::Queued).count();
     assert!((400..600).contains(&queued), "{queued} messages of some 110 bytes in 64 KiB");
@@ -120,6 +115,40 @@ fn a_full_queue_drops_and_counts() {
     assert_eq!((stats.queued, stats.dropped), (queued as u64, 1_000 - queued as u64));
     assert_eq!(pipe.lock().messages.as_ref().map(|lane| lane.full.len()), Some((64 << 10) / 1_432 - 2));
     assert!(pipe.lock().control.urgent, "the sender thread was called");
+}
+
+/// A pipe whose sender thread has not started.
+fn stalled_pipe(config: Config) -> (Arc<Pipe>, drain::Sender) {
+    let (state, sender) = drain::prepare(&config.settings().unwrap(), Origin::of_this_process());
+    let (wake, done, filtered) = Default::default();
+    (Arc::new(Pipe { generation: 0, state: Mutex::new(state), wake, done, filtered }), sender)
+}
+
+#[test]
+fn long_messages_are_charged_to_the_queue_until_they_are_sent() {
+    let (destination, captured) = Destination::capture();
+    let (pipe, sender) = stalled_pipe(Config::default().destination(destination).queue_bytes(70_000).statsd(false));
+    let free = || pipe.lock().messages.as_ref().unwrap().free.iter().map(Encoder::buffer_bytes).collect::<Vec<_>>();
+    let pool = free();
+    let long = "x".repeat(20_000);
+    let outcomes = [&long, &long, &long, "short"].map(|payload| push(&pipe, payload));
+    assert_eq!((outcomes, free().len()), ([Outcome::Queued; 4], pool.len() - 3 * 15));
+    assert_eq!(push(&pipe, &long), Outcome::Dropped);
+    sender.spawn(pipe.clone());
+    assert!(pipe.flush(Duration::MAX));
+    assert_eq!(free(), pool);
+    assert_eq!(captured.messages().len(), 4);
+    assert_eq!(pipe.stats(), Stats { queued: 4, dropped: 1, datagrams: 4, ..Stats::default() });
+    assert!(pipe.close(Duration::MAX));
+}
+
+#[test]
+fn flush_and_close_time_out_while_the_sender_thread_is_stalled() {
+    let (pipe, _sender) = stalled_pipe(Config::default().destination(Destination::noop()).statsd(false));
+    push(&pipe, "waits");
+    let (started, limit) = (Instant::now(), Duration::from_millis(10));
+    assert!(!pipe.flush(limit) && !pipe.close(limit));
+    assert!(started.elapsed() >= 2 * limit);
 }
 
 /// Scenario: a caller's `AsRef` panics while its message is being written.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 fn client(change: impl FnOnce(Config) -> Config) -> (Client, Captured) {
     let (destination, captured) = Destination::capture();
-    let config = Config::default().destination(destination.clone()).statsd_destination(destination);
+    let config = Config::for_tests().destination(destination.clone()).statsd_destination(destination);
     (Client::new(change(config)).unwrap(), captured)
 }
 

@@ -39,7 +39,7 @@ impl log::Log for Other {
 
 #[test]
 fn a_record_keeps_what_it_says() {
-    let (client, captured) = client(Config::default().logger("shop"));
+    let (client, captured) = client(Config::for_tests().logger("shop"));
     let log = Log::with_client(client.clone()).level(LevelFilter::Trace).of_type("app");
     let pairs: &[(&str, kv::Value<'_>)] = &[
         ("user", 25.into()),
@@ -81,7 +81,7 @@ fn a_record_keeps_what_it_says() {
 #[test]
 fn levels_by_target_and_the_configured_filters() {
     let filters = Filters { type_blacklist: ["noise".to_owned()].into(), ..Filters::default() };
-    let (client, captured) = client(Config::default().filters(filters));
+    let (client, captured) = client(Config::for_tests().filters(filters));
     let log = Log::with_client(client.clone()).level_of("hyper", LevelFilter::Warn);
     let log = log.level_of("hyper::proto", LevelFilter::Trace).level_of("off", LevelFilter::Off);
     assert_eq!(log.max_level(), LevelFilter::Trace);
@@ -107,7 +107,7 @@ fn levels_by_target_and_the_configured_filters() {
 
 #[test]
 fn another_logger_gets_the_records_that_it_wants() {
-    let (client, captured) = client(Config::default());
+    let (client, captured) = client(Config::for_tests());
     let other = Other::default();
     let log = Log::with_client(client).level(LevelFilter::Error).also(other.clone(), LevelFilter::Info);
     assert_eq!(log.max_level(), LevelFilter::Info);
@@ -133,7 +133,7 @@ fn what_is_logged_while_logging_is_dropped_and_counted() {
         }
     }
 
-    let (client, captured) = client(Config::default());
+    let (client, captured) = client(Config::for_tests());
     let inner: &'static Log = Box::leak(Box::new(Log::with_client(client.clone())));
     let other = Other { again: Some(inner), ..Other::default() };
     let log: &'static Log = Box::leak(Box::new(Log::with_client(client.clone()).also(other, LevelFilter::Error)));

@@ -1,5 +1,4 @@
-//! statsd values: cadence's client over our queue, so that no call makes a system call. Cadence's types are public only
-//! with the cargo feature `cadence`.
+//! statsd values: cadence's client over our queue, so that no call makes a system call.
 //!
 //! Cadence writes each line into a `String` of its own, and has no signed gauge deltas, negative gauges,
 //! fractional timers or sets of texts. So our calls hand it lines of ours (its `Metric` trait is made for
@@ -59,7 +58,7 @@ impl MetricSink for QueueSink {
     }
 
     fn flush(&self) -> io::Result<()> {
-        let flushed = self.pipes.flush(crate::CLOSE_WAIT);
+        let flushed = self.pipes.flush();
         if flushed { Ok(()) } else { Err(io::ErrorKind::TimedOut.into()) }
     }
 }
@@ -80,7 +79,6 @@ impl Statsd {
         Statsd { cadence, prefix: prefix.to_owned(), pipes }
     }
 
-    #[cfg(feature = "cadence")]
     pub fn cadence(&self) -> &StatsdClient {
         &self.cadence
     }

@@ -1,15 +1,19 @@
 //! The numbers that statsd calls take.
+use cadence::ext::MetricValue;
 use std::fmt;
 
 mod sealed {
     pub trait Sealed {
         /// The number as a line has it.
-        fn value(self) -> super::Quantity;
+        fn quantity(self) -> super::Quantity;
     }
 }
 
 /// A number of a statsd call: any integer or float of up to 64 bits. A float that is not finite is dropped.
-pub trait Number: sealed::Sealed {}
+pub trait Number: sealed::Sealed {
+    /// The number as cadence's value type.
+    fn value(self) -> MetricValue;
+}
 
 /// A number in its widest type. Nobody outside of the crate can name it.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -32,10 +36,14 @@ impl fmt::Display for Quantity {
 macro_rules! number {
     ($variant:ident($inner:ty): $($of:ty),+) => {
         $(
-            impl Number for $of {}
+            impl Number for $of {
+                fn value(self) -> MetricValue {
+                    MetricValue::$variant(self as $inner)
+                }
+            }
             impl sealed::Sealed for $of {
                 #[inline]
-                fn value(self) -> Quantity {
+                fn quantity(self) -> Quantity {
                     Quantity::$variant(self as $inner)
                 }
             }

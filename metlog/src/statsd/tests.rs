@@ -4,7 +4,7 @@ use std::time::Duration;
 
 fn client(change: impl FnOnce(Config) -> Config) -> (Client, Captured) {
     let (destination, captured) = Destination::capture();
-    let config = Config::default().destination(destination.clone()).statsd_destination(destination);
+    let config = Config::for_tests().destination(destination.clone()).statsd_destination(destination);
     (Client::new(change(config)).unwrap(), captured)
 }
 
@@ -43,7 +43,6 @@ fn lines() {
     assert_eq!(client.stats().statsd_queued, 12, "a negative gauge is one value");
 }
 
-#[cfg(feature = "cadence")]
 #[test]
 fn cadences_own_calls_share_the_queue() {
     let (client, captured) = client(|config| config.statsd_prefix("sync."));
@@ -134,7 +133,6 @@ fn statsd_off() {
         client.timer("a").stop(),
     ];
     assert_eq!(outcomes, [Outcome::Off; 8]);
-    #[cfg(feature = "cadence")]
     assert!(client.statsd().is_none());
     client.send(["a"], "messages still leave");
     assert!(client.flush());

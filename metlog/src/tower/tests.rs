@@ -75,7 +75,7 @@ fn app(client: &Client) -> Router {
 /// its own.
 #[tokio::test]
 async fn a_request_is_a_span_of_the_callers_trace() {
-    let (client, captured) = client(Config::default().logger("shop"));
+    let (client, captured) = client(Config::for_tests().logger("shop"));
     let headers =
         [("traceparent", &*format!("00-{TRACE}-00f067aa0ba902b7-01")), ("baggage", "user=jo"), ("user-agent", "t")];
     let response = app(&client).oneshot(request("GET", "/users/25?token=secret", &headers)).await.unwrap();
@@ -99,7 +99,7 @@ async fn a_request_is_a_span_of_the_callers_trace() {
 /// Guarantees: names are bounded, whatever clients ask for.
 #[tokio::test]
 async fn names_are_bounded() {
-    let (client, captured) = client(Config::default());
+    let (client, captured) = client(Config::for_tests());
     for (method, path) in [("GET", "/nowhere/1"), ("BREW", "/users/2"), ("POST", "/fails"), ("HEAD", "/users/3")] {
         let response = app(&client).oneshot(request(method, path, &[])).await.unwrap();
         drop(response.into_body().collect().await.unwrap());
@@ -125,7 +125,7 @@ async fn names_are_bounded() {
 /// waited for is 499.
 #[tokio::test]
 async fn a_request_ends_with_its_body() {
-    let (client, captured) = client(Config::default());
+    let (client, captured) = client(Config::for_tests());
     let mut response = app(&client).oneshot(request("GET", "/chunks", &[])).await.unwrap();
     for expected in ["a", "b"] {
         assert_eq!(sent(&client, &captured).0, [], "it has not ended");
@@ -159,7 +159,7 @@ async fn a_request_ends_with_its_body() {
 /// Guarantees: a service that fails, that panics, or whose future is dropped ends its request, each in its own way.
 #[tokio::test]
 async fn failures_panics_and_cancelled_requests() {
-    let (client, captured) = client(Config::default());
+    let (client, captured) = client(Config::for_tests());
     let layer = Layer::with_client(client.clone());
     let mut fails = tower_layer::Layer::layer(
         &layer,
@@ -186,7 +186,7 @@ async fn failures_panics_and_cancelled_requests() {
 /// is not there names no span.
 #[tokio::test]
 async fn grpc() {
-    let (client, captured) = client(Config::default());
+    let (client, captured) = client(Config::for_tests());
     let serve = |request: Request<Full<Bytes>>| async move {
         let trailers = |status: &str| HeaderMap::from_iter([("grpc-status".parse().unwrap(), status.parse().unwrap())]);
         let frames =
@@ -235,7 +235,7 @@ async fn grpc() {
 /// name, and is passed on; baggage also without a trace.
 #[tokio::test]
 async fn propagation() {
-    let (client, captured) = client(Config::default().statsd(false));
+    let (client, captured) = client(Config::for_tests().statsd(false));
     let seen = service_fn(|_: Request<()>| async {
         let context = crate::current_context().unwrap();
         let mut headers = HeaderMap::new();
@@ -277,7 +277,7 @@ async fn propagation() {
 
 #[tokio::test]
 async fn baggage_without_a_trace_and_a_trace_that_comes_twice() {
-    let (client, captured) = client(Config::default().statsd(false));
+    let (client, captured) = client(Config::for_tests().statsd(false));
     let seen = service_fn(|_: Request<()>| async {
         let user = crate::current_context().and_then(|context| context.baggage("user").map(str::to_owned));
         Ok::<_, Infallible>(Response::new(Full::new(Bytes::from(user.unwrap_or_default()))))
@@ -296,7 +296,7 @@ async fn baggage_without_a_trace_and_a_trace_that_comes_twice() {
 /// Guarantees: a call is a child of the span that its caller is in, says so in its headers, and a status from 400 on is an error.
 #[tokio::test]
 async fn calls_of_a_client() {
-    let (client, captured) = client(Config::default().statsd(false));
+    let (client, captured) = client(Config::for_tests().statsd(false));
     let remote = service_fn(|request: Request<()>| async move {
         assert!(!request.headers().contains_key("tracestate"), "what a proxy passes on is of another span");
         let parent = request.headers()["traceparent"].to_str().unwrap().to_owned();
@@ -329,7 +329,7 @@ async fn calls_of_a_client() {
 #[tokio::test]
 async fn over_a_connection() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    let (client, captured) = client(Config::default().sampling(Sampling::All));
+    let (client, captured) = client(Config::for_tests().sampling(Sampling::All));
     let endless = || async {
         AxumBody::from_stream(stream::unfold((), |()| async {
             tokio::task::yield_now().await;
@@ -361,7 +361,7 @@ async fn over_a_connection() {
 #[tokio::test]
 async fn headers_are_read_as_the_vectors_say() {
     use serde_json::Value as Json;
-    let (client, captured) = client(Config::default().statsd(false));
+    let (client, captured) = client(Config::for_tests().statsd(false));
     let text = std::fs::read_to_string("../schemas/examples/propagation.vectors.json").unwrap();
     let vectors: Json = serde_json::from_str(&text).unwrap();
     let seen = service_fn(|_: Request<()>| async {
@@ -401,7 +401,7 @@ async fn headers_are_read_as_the_vectors_say() {
 #[tokio::test]
 async fn requests_go_on_as_the_w3c_says() {
     use serde_json::Value as Json;
-    let (client, captured) = client(Config::default().statsd(false).sampling(Sampling::All));
+    let (client, captured) = client(Config::for_tests().statsd(false).sampling(Sampling::All));
     let text = std::fs::read_to_string("../schemas/examples/propagation.requests.json").unwrap();
     let examples: Json = serde_json::from_str(&text).unwrap();
     let echo = service_fn(|request: Request<()>| async move {

@@ -100,7 +100,7 @@ fn hostile_headers_are_bounded() {
 
 #[test]
 fn spans_nest_through_a_thread_and_messages_carry_their_ids() {
-    let (client, captured) = client(Config::default().logger("shop"));
+    let (client, captured) = client(Config::for_tests().logger("shop"));
     client.send(["a"], "outside");
     {
         let outer = client.span("outer");
@@ -139,7 +139,7 @@ fn spans_nest_through_a_thread_and_messages_carry_their_ids() {
 
 #[test]
 fn a_context_from_elsewhere_is_the_parent_and_decides() {
-    let (client, captured) = client(Config::default().sampling(Sampling::None));
+    let (client, captured) = client(Config::for_tests().sampling(Sampling::None));
     let parent = |flags| {
         let header = format!("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-{flags}");
         Context::extract([("traceparent", header.as_str()), ("tracestate", "ot=th:8"), ("baggage", "user=jo")]).unwrap()
@@ -164,7 +164,7 @@ fn a_context_from_elsewhere_is_the_parent_and_decides() {
 /// Guarantees: a trace is sent whole or not at all, and its spans tell how likely that was.
 #[test]
 fn sampling_is_decided_at_the_root() {
-    let (client, captured) = client(Config::default().sampling(Sampling::Share(0.5)));
+    let (client, captured) = client(Config::for_tests().sampling(Sampling::Share(0.5)));
     for _ in 0..200 {
         let _root = client.span("root");
         let _child = client.span("child");
@@ -189,7 +189,7 @@ impl Future for Once {
 
 #[test]
 fn tasks_on_one_thread_keep_their_own_spans() {
-    let (client, captured) = client(Config::default());
+    let (client, captured) = client(Config::for_tests());
     let task = |name: &'static str| {
         let of_task = client.clone();
         let inside = async move {
@@ -217,7 +217,7 @@ fn tasks_on_one_thread_keep_their_own_spans() {
 
 #[test]
 fn guards_may_be_dropped_in_any_order_and_on_other_threads() {
-    let (client, captured) = client(Config::default());
+    let (client, captured) = client(Config::for_tests());
     let (first, second) = (client.span("first"), client.span("second"));
     drop(first);
     assert_eq!(current().as_ref(), Some(second.context()));
@@ -239,7 +239,7 @@ fn guards_may_be_dropped_in_any_order_and_on_other_threads() {
 /// dropped, and counted.
 #[test]
 fn what_does_not_fit_is_left_out_and_counted() {
-    let (client, captured) = client(Config::default().datagram_bytes(512));
+    let (client, captured) = client(Config::for_tests().datagram_bytes(512));
     {
         let span = client.span("large");
         for n in 0..SPAN_PARTS_MAX + 10 {
@@ -264,7 +264,7 @@ fn without_a_client_spans_are_harmless() {
     let span = crate::start_span("nobody listens");
     assert!(!span.is_recording());
     assert_eq!(span.end(), Outcome::SampledOut);
-    let (client, captured) = client(Config::default());
+    let (client, captured) = client(Config::for_tests());
     let span = client.start_span("the client is gone");
     drop(client);
     assert_eq!(span.end(), Outcome::Off);
@@ -274,7 +274,7 @@ fn without_a_client_spans_are_harmless() {
 /// Guarantees: neither a long error nor a caller's long `tracestate` keeps a span out of its trace.
 #[test]
 fn long_texts_do_not_cost_the_span() {
-    let (client, captured) = client(Config::default());
+    let (client, captured) = client(Config::for_tests().datagram_bytes(1_432));
     let state = (0..10).map(|n| format!("k{n}={}", "v".repeat(250))).collect::<Vec<_>>().join(",");
     let ids = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
     let parent = Context::extract([("traceparent", ids), ("tracestate", &state)]);
@@ -285,7 +285,7 @@ fn long_texts_do_not_cost_the_span() {
 
 #[test]
 fn a_message_keeps_its_own_trace_id() {
-    let (client, captured) = client(Config::default());
+    let (client, captured) = client(Config::for_tests());
     let _span = client.span("s");
     client.message("m").field("trace_id", "mine").send();
     client.flush();

@@ -1,6 +1,6 @@
 //! The sizes that must agree everywhere, each with its unit in its name.
 
-/// Largest datagram a client sends unless configured otherwise: one Ethernet frame.
+/// Largest batch a client sends unless configured otherwise: one Ethernet frame.
 pub const DATAGRAM_BYTES_DEFAULT: usize = 1_432;
 /// Largest datagram that crosses the internet unfragmented nearly everywhere.
 pub const DATAGRAM_BYTES_INTERNET: usize = 512;

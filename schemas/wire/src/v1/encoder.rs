@@ -98,6 +98,17 @@ impl Encoder {
         self.bytes.get(self.body_end..).unwrap_or_default()
     }
 
+    /// The size of its buffer in bytes: the largest datagram that it can write.
+    pub fn buffer_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// A copy whose buffer is exactly as large as the datagram written so far. Allocates.
+    pub fn to_fitted(&self) -> Encoder {
+        let end = self.body_end + if self.key.is_some() { MAC_BYTES } else { 0 };
+        Encoder { bytes: self.bytes[..end].to_vec(), capacity: self.body_end, key: self.key.clone(), ..*self }
+    }
+
     /// Removes its messages, keeping the header and the buffer.
     pub fn clear(&mut self) {
         self.body_end = self.header_end;
