@@ -11,6 +11,7 @@ import time
 
 import metlog_process
 import pytest
+from apps import patient
 from reader import messages, read
 
 import metlog
@@ -46,7 +47,7 @@ def received(server):
 
 def captured(**config):
     capture = metlog.Captured()
-    return metlog.Client(destinations=capture, **config), capture
+    return patient.Client(destinations=capture, **config), capture
 
 
 def test_never_raises():
@@ -126,7 +127,7 @@ def test_queue_full_and_dropped_is_told():
 
 
 def test_too_large():
-    client, capture = captured()
+    client, capture = captured(datagram_bytes=1_432)
     assert client.send(("t",), "x" * 1_433) is Outcome.OVERSIZE
     assert client.send(("t",), "\u00e4" * 1_000) is Outcome.QUEUED  # the thread sees that it is 2,000 bytes
     assert client.send(("t",), "x" * 1_200) is Outcome.QUEUED
@@ -172,10 +173,10 @@ def test_filters():
 
 
 def test_statsd_off_and_disabled_timers():
-    client = metlog.Client(destinations=[], statsd=False)
+    client = patient.Client(destinations=[], statsd=False)
     assert {client.incr("a"), client.gauge("a", 1), client.timing("a", 1)} == {Outcome.OFF}
     lines = metlog.Captured()
-    client = metlog.Client(destinations=[], statsd_destination=lines, disabled_timers=["slow"])
+    client = patient.Client(destinations=[], statsd_destination=lines, disabled_timers=["slow"])
     assert client.timing("slow", 1) is Outcome.OFF
     assert client.timing("fast", 1) is Outcome.QUEUED
     client.close()
@@ -184,7 +185,7 @@ def test_statsd_off_and_disabled_timers():
 
 def test_sampling_is_decided_for_each_call():
     lines = metlog.Captured()
-    client = metlog.Client(destinations=[], statsd_destination=lines, queue_messages=100_000)
+    client = patient.Client(destinations=[], statsd_destination=lines, queue_messages=100_000)
 
     @client.timer("work", rate=0.5)
     def work():
@@ -204,7 +205,7 @@ def test_timers_of_blocks_functions_and_coroutines():
     import asyncio
 
     lines = metlog.Captured()
-    client = metlog.Client(destinations=[], statsd_destination=lines)
+    client = patient.Client(destinations=[], statsd_destination=lines)
     with client.timer("block") as timer:
         pass
     assert timer.result is not None
@@ -224,7 +225,7 @@ def test_timers_of_blocks_functions_and_coroutines():
 
 
 def test_listener_gone(sink):
-    client = metlog.Client(destinations=[address(sink)], statsd=False)
+    client = patient.Client(destinations=[address(sink)], statsd=False)
     client.send(("a",), "1")
     client.flush()
     assert len(received(sink)) >= 1
@@ -252,7 +253,7 @@ def test_listener_gone(sink):
 
 def test_unix_socket_that_comes_later(tmp_path):
     path = str(tmp_path / "metlog.sock")
-    client = metlog.Client(destinations=["unix:" + path], statsd=False)
+    client = patient.Client(destinations=["unix:" + path], statsd=False)
     client.send(("a",), "nobody listens")
     client.flush()
     assert client.stats().send_errors == 1
@@ -271,7 +272,7 @@ def test_unix_socket_that_comes_later(tmp_path):
 
 
 def test_heartbeats(sink):
-    client = metlog.Client(destinations=[address(sink)], statsd=False)
+    client = patient.Client(destinations=[address(sink)], statsd=False)
     client.send(("a",), "1")
     first, *beats = map(read, [sink.recv(65_536), sink.recv(65_536), *received(sink)])
     assert first[0]["sequence"] == 0
@@ -283,7 +284,7 @@ def test_key(sink):
     import hashlib
     import hmac
 
-    client = metlog.Client(destinations=[address(sink)], statsd=False, key_id="web", key="hex:00ff")
+    client = patient.Client(destinations=[address(sink)], statsd=False, key_id="web", key="hex:00ff")
     client.send(("a",), "1")
     client.flush()
     datagram = sink.recv(65_536)
@@ -315,7 +316,7 @@ def test_without_a_thread():
 
 def test_forked_children(sink):
     """Parent and children each have a sender of their own, and none says what another was told to."""
-    client = metlog.Client(destinations=[address(sink)], statsd=False)
+    client = patient.Client(destinations=[address(sink)], statsd=False)
     for n in range(50):
         client.send(("parent",), str(n))
     children = []
@@ -342,7 +343,7 @@ def test_forked_children(sink):
 
 def test_a_forked_child_leaves_foreign_sockets_alone(sink):
     """A child that closed every descriptor has other files under the old numbers."""
-    client = metlog.Client(destinations=[address(sink)], statsd=False)
+    client = patient.Client(destinations=[address(sink)], statsd=False)
     client.send(("a",), "1")
     client.flush()
     received(sink)
@@ -365,10 +366,9 @@ def test_a_forked_child_leaves_foreign_sockets_alone(sink):
 
 @pytest.mark.parametrize("ending", ["", "sys.exit(3)", "raise SystemExit(3)", "1 / 0"])
 def test_exit(sink, ending):
-    program = "import sys, metlog, patient; metlog.init(destinations=[sys.argv[1]], statsd=False)\n"
+    program = "import sys, metlog; metlog.init(destinations=[sys.argv[1]], statsd=False)\n"
     program += "for n in range(100): metlog.send(('a',), str(n))\n" + ending
-    path = [os.path.dirname(metlog.__path__[0]), os.path.join(os.path.dirname(__file__), "apps")]
-    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(path)}
+    environment = {**os.environ, "PYTHONPATH": os.path.dirname(metlog.__path__[0])}
     command = [sys.executable, "-c", program, address(sink)]
     subprocess.run(command, env=environment, timeout=60, stderr=subprocess.DEVNULL, check=False)
     seen = [message["payload"] for _, content in map(read, received(sink)) for message in content]

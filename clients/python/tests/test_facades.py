@@ -12,6 +12,7 @@ import time
 
 import metlog_process
 import pytest
+from apps import patient
 
 import metlog
 from metlog.compat import datadog
@@ -112,7 +113,7 @@ def capture():
 
 @pytest.fixture
 def queued(capture):
-    client = metlog.Client(destinations=[], statsd_destination=capture, queue_messages=1_000)
+    client = patient.Client(destinations=[], statsd_destination=capture, queue_messages=1_000)
     yield client
     client.close()
 
@@ -247,7 +248,7 @@ def test_initialize_changes_where_values_go():
 
 
 def test_what_is_full_or_refused_is_counted(capture):
-    full = metlog.Client(destinations=[], statsd_destination=capture, queue_messages=4, thread="native")
+    full = patient.Client(destinations=[], statsd_destination=capture, queue_messages=4, thread="native")
     statsd, dogstatsd = StatsClient(), DogStatsd()
     statsd.metlog = dogstatsd.metlog = full
     full._pipe._draining.acquire()  # nothing is taken out

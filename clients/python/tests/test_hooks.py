@@ -20,6 +20,7 @@ import pytest
 import requests
 import sqlalchemy
 import urllib3
+from apps import patient
 from reader import messages
 
 import metlog
@@ -34,7 +35,7 @@ def sent():
 
 @pytest.fixture
 def client(sent):
-    client = metlog.Client(destinations=sent, statsd=False, logger="api")
+    client = patient.Client(destinations=sent, statsd=False, logger="api")
     yield client
     client.close()
     metlog.hooks.uninstall()
@@ -43,7 +44,7 @@ def client(sent):
 @pytest.fixture
 def unsampled():
     """A client that keeps no trace."""
-    client = metlog.Client(destinations=metlog.Captured(), statsd=False, sampling=0.0)
+    client = patient.Client(destinations=metlog.Captured(), statsd=False, sampling=0.0)
     yield client
     client.close()
     metlog.hooks.uninstall()

@@ -4,6 +4,7 @@ import asyncio
 import logging
 
 import pytest
+from apps import patient
 from reader import messages
 
 import metlog
@@ -14,7 +15,7 @@ import metlog.wsgi
 
 def capturing():
     sent, lines = metlog.Captured(), metlog.Captured()
-    return metlog.Client(destinations=sent, statsd_destination=lines), sent, lines
+    return patient.Client(destinations=sent, statsd_destination=lines), sent, lines
 
 
 def values(client, lines):
@@ -187,7 +188,7 @@ def test_fastapi():
 
 
 def test_a_handlers_lock_can_be_used_as_one():
-    handler = metlog.handler.Handler(metlog.Client(destinations=metlog.Captured(), statsd=False))
+    handler = metlog.handler.Handler(patient.Client(destinations=metlog.Captured(), statsd=False))
     # As ``logging`` does since Python 3.13, and over a fork.
     with handler.lock:
         handler.acquire()
@@ -201,7 +202,7 @@ def test_records_that_cannot_be_written_fail_nobody():
             raise RuntimeError("no")
 
     sent = metlog.Captured()
-    client = metlog.Client(destinations=sent, statsd=False)
+    client = patient.Client(destinations=sent, statsd=False)
     handler = metlog.handler.Handler(client)
     handler.setFormatter(logging.Formatter("%(levelname)s %(message)s"))
     logger = logging.Logger("strange")

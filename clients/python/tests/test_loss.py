@@ -9,6 +9,7 @@ import time
 
 import metlog_process
 import pytest
+from apps import patient
 
 import metlog
 
@@ -28,7 +29,7 @@ def listener():
 
 def client(listener, **config):
     config = {"destinations": f"127.0.0.1:{listener.metlog}", "statsd": False, "logger": "loss", **config}
-    return metlog.Client(**config)
+    return patient.Client(**config)
 
 
 def counted(listener):
@@ -98,7 +99,7 @@ def test_what_is_dropped_last_is_told_too(listener):
 
 
 def test_what_is_too_large(listener):
-    ours = client(listener)
+    ours = client(listener, datagram_bytes=1_432)
     outcomes = [
         ours.send(("n",), "x" * 2_000),
         ours.message("x", fields={"f": "x" * 2_000}),

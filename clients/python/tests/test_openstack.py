@@ -14,6 +14,7 @@ import urllib.request
 
 import metlog_process
 import pytest
+from apps import patient
 
 import metlog
 from metlog import _jaeger, sampling
@@ -211,7 +212,7 @@ def test_batches_are_what_jaegers_own_thrift_reads():
     captured = metlog.Captured()
     destination = metlog.Destination(captured)
     destination.is_jaeger = True
-    client = metlog.Client(destinations=[destination], statsd=False, logger="Server1")
+    client = patient.Client(destinations=[destination], statsd=False, logger="Server1")
     with client._pipe._draining:  # or the sender thread may send a partial datagram
         with client.span("GET", "server", {"n": -3, "f": 0.5, "ok": True, "no": False, "b": b"\0", "l": [1]}) as span:
             span.event("retry", {"n": 1}).link(Context(1 << 127, 2)).status("error", "why")

@@ -12,6 +12,7 @@ from collections import Counter
 
 import metlog_process
 import pytest
+from apps import patient
 from test_hooks import memcached  # noqa: F401 - a fixture
 
 import metlog
@@ -103,7 +104,7 @@ ROOT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 class Ours:
     def __init__(self, app, sampling=1.0):
         self.sent = metlog.Captured()
-        self.client = metlog.Client(destinations=self.sent, statsd=False, sampling=sampling)
+        self.client = patient.Client(destinations=self.sent, statsd=False, sampling=sampling)
         self.app = metlog.wsgi.Middleware(app, self.client)
 
     def spans(self):
@@ -325,7 +326,7 @@ def messaging(serializer):
 
     cfg.CONF([])
     sent = metlog.Captured()
-    ours = metlog.Client(destinations=sent, statsd=False, logger="x")
+    ours = patient.Client(destinations=sent, statsd=False, logger="x")
     endpoint = Endpoint(ours)
     topic = f"topic-{id(endpoint)}"
     transport = oslo_messaging.get_rpc_transport(cfg.CONF, "fake://")

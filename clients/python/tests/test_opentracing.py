@@ -3,6 +3,7 @@
 import asyncio
 
 import opentracing
+from apps import patient
 from opentracing.harness.api_check import APICompatibilityCheckMixin
 from opentracing.harness.scope_check import ScopeCompatibilityCheckMixin
 from reader import messages
@@ -13,7 +14,7 @@ import metlog.opentracing
 
 class TestApi(APICompatibilityCheckMixin):
     def tracer(self):
-        client = metlog.Client(destinations=metlog.Captured(), statsd=False)
+        client = patient.Client(destinations=metlog.Captured(), statsd=False)
         return metlog.opentracing.Tracer(client)
 
     def is_parent(self, parent, span):
@@ -39,7 +40,7 @@ class TestScopesOfTasks(TestScopes):
 
 def traced():
     sent = metlog.Captured()
-    client = metlog.Client(destinations=sent, statsd=False, logger="checkout")
+    client = patient.Client(destinations=sent, statsd=False, logger="checkout")
     return client, metlog.opentracing.Tracer(client), sent
 
 

@@ -5,6 +5,7 @@ import contextlib
 import types
 
 import pytest
+from apps import patient
 from reader import messages
 
 import metlog
@@ -19,7 +20,7 @@ BODY = {"type": "http.response.body"}
 def serve(app):
     """Runs one request through ``app(client, receive, send)``. Returns the spans in order of ending, and counters."""
     sent, lines = metlog.Captured(), metlog.Captured()
-    client = metlog.Client(destinations=sent, statsd_destination=lines)
+    client = patient.Client(destinations=sent, statsd_destination=lines)
 
     async def server(_message=None):
         return {"type": "http.disconnect"}

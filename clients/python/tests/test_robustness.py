@@ -9,6 +9,7 @@ import time
 import types
 
 import pytest
+from apps import patient
 from reader import messages, read
 from test_vectors import frame
 
@@ -36,7 +37,7 @@ def sent():
 
 @pytest.fixture
 def client(sent):
-    client = metlog.Client(destinations=sent, statsd_destination=metlog.Captured(), disabled_timers=["off"])
+    client = patient.Client(destinations=sent, statsd_destination=metlog.Captured(), disabled_timers=["off"])
     yield client
     client.close()
 
@@ -97,7 +98,7 @@ def test_cyclic_and_exponential_values_end(client, sent):
 
 
 def test_fast_paths_write_the_bytes_of_the_reference_encoder(sent, monkeypatch):
-    client = metlog.Client(destinations=sent, datagram_bytes=9_000)
+    client = patient.Client(destinations=sent, datagram_bytes=9_000)
     dice, now, expected = random.Random(1), 1_800_000_000_000_000, []
     monkeypatch.setattr(_client, "time_ns", lambda: now * 1_000 + 999)
     values = [(25, "25"), (2.0, "2"), (True, "true"), (None, "null")]
@@ -143,7 +144,7 @@ def test_look_up_neither_blocks_the_caller_nor_loses_messages(thread, monkeypatc
     with socket.socket(type=socket.SOCK_DGRAM) as server:
         server.bind(("127.0.0.1", 0))
         server.settimeout(30)
-        client = metlog.Client(destinations=f"slow.invalid:{server.getsockname()[1]}", statsd=False, thread=thread)
+        client = patient.Client(destinations=f"slow.invalid:{server.getsockname()[1]}", statsd=False, thread=thread)
         assert client.send(("a",), "early") is Outcome.QUEUED
         assert not client.flush(0.01) and not answered
         answer.set()
@@ -151,7 +152,8 @@ def test_look_up_neither_blocks_the_caller_nor_loses_messages(thread, monkeypatc
         assert read(server.recv(65_536))[1][0]["payload"] == "early"
 
 
-def test_span_too_large(client, sent):
+def test_span_too_large(sent):
+    client = patient.Client(destinations=sent, statsd=False, datagram_bytes=1_432)
     parent = metlog.Context(1, 2, 1, "a=" + "s" * 4_000)
     with contextlib.suppress(ValueError), client.span("long", "server", {"url.path": "/" * 5_000, "n": 1}, parent):
         raise ValueError("x" * 5_000)
@@ -177,7 +179,7 @@ def test_a_long_log_record_is_truncated_not_dropped(client, sent):
     logger = logging.Logger("shop")
     logger.addHandler(metlog.handler.Handler(client))
     with client.span("s"):
-        logger.error("ä" * 3_000, exc_info=ValueError("x" * 3_000 + " the end"), extra={"user": 25})
+        logger.error("ä" * 70_000, exc_info=ValueError("x" * 70_000 + " the end"), extra={"user": 25})
     client.flush()
     record = messages(sent)[0]
     fields = dict(record["fields"])
@@ -186,7 +188,7 @@ def test_a_long_log_record_is_truncated_not_dropped(client, sent):
 
 
 def test_sampling_leaves_the_applications_random_numbers_alone(sent):
-    client, state = metlog.Client(destinations=sent, statsd_destination=sent, sampling=0.5), random.getstate()
+    client, state = patient.Client(destinations=sent, statsd_destination=sent, sampling=0.5), random.getstate()
     with client.span("s"):
         client.incr("n", rate=0.5)
     client.close()
@@ -194,7 +196,7 @@ def test_sampling_leaves_the_applications_random_numbers_alone(sent):
 
 
 def test_messages_are_off_with_only_a_jaeger_agent():
-    client = metlog.Client(destinations="jaeger:127.0.0.1:9")
+    client = patient.Client(destinations="jaeger:127.0.0.1:9")
     assert (client.send((), ""), client.message("x")) == (Outcome.OFF, Outcome.OFF)
 
 
@@ -210,7 +212,7 @@ def test_propagation_is_bounded_and_never_raises():
 @pytest.mark.parametrize("config", [{"key": 5, "key_id": "k"}, {"destinations": 5}, {"filters": 5}])
 def test_wrong_types_are_config_errors(config):
     with pytest.raises(metlog.ConfigError, match=next(iter(config))):
-        metlog.Client(**config)
+        patient.Client(**config)
 
 
 def test_an_environment_filter_keeps_the_configured_ones(sent, monkeypatch):

@@ -194,7 +194,7 @@ def test_killed_processes_show_as_what_they_are(listener, environment):
     """What a killed process had sent is there; what it still held is lost, and nothing else."""
     environment["METLOG_HOSTNAME"] = "killed"
     program = (
-        "import metlog, patient, sys, time\nmetlog.init()\n"
+        "import metlog, sys, time\nmetlog.init()\n"
         "for n in range(100): metlog.send(('a',), str(n))\n"
         "metlog.flush(); print('sent', flush=True); time.sleep(60)"
     )
@@ -209,7 +209,7 @@ def test_killed_processes_show_as_what_they_are(listener, environment):
 def test_full_queues_balance(listener, environment):
     """created = dropped by clients + received, to the message."""
     program = (
-        "import metlog, patient\nclient = metlog.init(queue_messages=50, hostname='full')\n"
+        "import metlog\nclient = metlog.init(queue_messages=50, hostname='full')\n"
         "client._pipe._draining.acquire()\n"
         "outcomes = [metlog.send(('a',), 'x') for _ in range(1000)]\n"
         "client._pipe._draining.release()\n"
@@ -229,7 +229,7 @@ def test_full_queues_balance(listener, environment):
 def test_spans_are_rows_and_messages_carry_their_ids(listener, environment):
     environment["METLOG_HOSTNAME"] = "spans"
     program = (
-        "import metlog, patient\nmetlog.init(logger='checkout')\n"
+        "import metlog\nmetlog.init(logger='checkout')\n"
         "for n in range(100):\n"
         "    with metlog.span('outer', 'server', {'n': n, 'list': [1, 'a']}) as outer, metlog.span('inner') as inner:\n"
         "        metlog.send(('in',), str(n))\n"

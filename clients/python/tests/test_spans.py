@@ -6,6 +6,7 @@ import pathlib
 import threading
 
 import pytest
+from apps import patient
 from reader import messages, read
 
 import metlog
@@ -19,7 +20,7 @@ EXAMPLES = pathlib.Path(__file__).resolve().parents[3] / "schemas" / "examples"
 
 def capturing(**config):
     sent = metlog.Captured()
-    return metlog.Client(destinations=sent, statsd=False, logger="checkout", **config), sent
+    return patient.Client(destinations=sent, statsd=False, logger="checkout", **config), sent
 
 
 def spans(sent):

@@ -8,6 +8,7 @@ import threading
 
 import pytest
 import thrift.Thrift
+from apps import patient
 from reader import messages
 from thrift_peers import KINDS, LIBRARIES, Client, Server, Service, Wire, processor
 
@@ -25,7 +26,7 @@ def sent():
 
 @pytest.fixture
 def client(sent):
-    made = metlog.Client(destinations=sent, statsd=False, logger="shop")
+    made = patient.Client(destinations=sent, statsd=False, logger="shop")
     yield made
     made.close()
 

@@ -17,6 +17,7 @@ import weakref
 import metlog_process
 import pytest
 import thriftpy2.contrib.aio.client
+from apps import patient
 from test_thrift import (  # noqa: F401 - fixtures too
     PING,
     calling,
@@ -221,7 +222,7 @@ def test_faults_of_tracing_reach_no_service(opened, client, sent, library, monke
 @pytest.mark.parametrize("library", LIBRARIES)
 def test_what_is_not_kept_is_not_sent_and_goes_on_unkept(opened, client, sent, library, kind, carrier):  # noqa: F811
     """With THeader and Finagle the server is told; Milo's calls say nothing then, so that its server decides."""
-    unkept = metlog.Client(destinations=sent, statsd=False, sampling=0.0)
+    unkept = patient.Client(destinations=sent, statsd=False, sampling=0.0)
     server = serving(opened, library, kind, client)
     seen = []
     server.service.seen = lambda: seen.append(metlog.current_context())

@@ -3,6 +3,8 @@
 import json
 import pathlib
 
+from apps import patient
+
 import metlog
 from metlog import _messages, _wire
 
@@ -52,7 +54,7 @@ def test_datagrams():
 def test_lines():
     for example in json.loads((EXAMPLES / "client.statsd.json").read_text()):
         captured = metlog.Captured()
-        client = metlog.Client(destinations=[], statsd_destination=captured)
+        client = patient.Client(destinations=[], statsd_destination=captured)
         call = getattr(client, example["call"])
         arguments = [example["name"]] + ([example["value"]] if "value" in example else [])
         assert call(*arguments) is metlog.Outcome.QUEUED

@@ -48,13 +48,18 @@ def init(
         severity = 6                          # the default severity of messages
         type = "metlog"                       # the default type of messages
         hostname = …                          # defaults to the system's hostname
-        datagram_bytes = 1432                 # also statsd_datagram_bytes
+        datagram_bytes = None                 # a hard limit; None: batches of 1432, a long message up to 65507
+        statsd_datagram_bytes = 1432
         queue_messages = 10000                # messages beyond this are dropped and counted
         key_id, key = …                       # datagrams of messages are signed
         disabled_timers = []                  # names, or ["*"]
         filters = {}                          # severity_max, type_blacklist, type_whitelist, type_severity_max
         sampling = 1.0                        # the fraction of new traces to sample
         thread = "native"                     # "none": the calling thread sends, when a datagram is full
+        flush_timeout_ms = 1000               # how long `flush` and `close` wait
+        exit_timeout_ms = 250                 # how long an exiting process waits
+        send_timeout_ms = 20                  # how long the sender waits for a full socket
+        sampling_timeout_ms = 2000            # how long a sampling server may take to respond
 
     Raises:
         ConfigError: if an option is invalid. The old configuration stays in effect.

@@ -10,13 +10,12 @@ import atexit
 import functools
 import inspect
 import os
-import sys
 import threading
 import weakref
 from time import perf_counter_ns, time_ns
 from typing import Any, Callable, Mapping, Optional, Sequence, TypeVar, Union
 
-from . import _config, _lines, _messages, _spans, _values, sampling
+from . import _config, _lines, _messages, _spans, _values, _workers, sampling
 from ._lines import Number
 from ._messages import VARINTS
 from ._outcome import DROPPED, FILTERED, OFF, OVERSIZE, QUEUED, SAMPLED_OUT, Outcome, Stats
@@ -31,9 +30,6 @@ _join = ",".join
 _keys = _messages.keys
 _current_span = _spans.current.get
 _Function = TypeVar("_Function", bound=Callable[..., Any])
-
-#: How long an exiting process waits for the queue to drain, in seconds.
-EXIT_WAIT = 0.25
 
 
 class Client:
@@ -66,7 +62,7 @@ class Client:
         self._all_timed = not settings.disabled_timers
         self.sampler = _sampler(settings)
         self._pipe = Pipe(settings)
-        _at_the_end_of_children()
+        _workers.watch(_flush_all, _close_all)
 
     # Messages.
 
@@ -151,9 +147,12 @@ class Client:
         if ids is not None:
             pairs += [pair for pair in ids.items() if not fields or pair[0] not in fields]
         flags, body = head[0], head[1] + _messages.tail(payload, pairs)
-        if len(body) > pipe.body_max:
+        if len(body) > pipe.long_body_max:
             pipe.count_dropped(is_oversize=True)
             return OVERSIZE
+        if len(body) > pipe.body_max and not pipe.reserve_long(len(body)):
+            pipe.count_dropped()
+            return DROPPED
         item = (flags, body) if timestamp is None else (None, _messages.Dated(_micros(timestamp), flags, body))
         return _enqueue(pipe, pipe.messages, pipe.limit, (time_ns(), *item))
 
@@ -295,17 +294,17 @@ class Client:
 
     # The client itself.
 
-    def flush(self, seconds: float = 1.0) -> bool:
-        """Sends everything queued so far. Returns False if that takes longer than ``seconds``."""
+    def flush(self, seconds: Optional[float] = None) -> bool:
+        """Sends everything queued so far. Returns False after ``seconds``, by default ``flush_timeout_ms``."""
         pipe = self._of_this_process()
-        return pipe is _OFF or bool(pipe.flush(seconds))
+        return pipe is _OFF or bool(pipe.flush(_timeout(pipe, seconds)))
 
-    def close(self, seconds: float = 1.0) -> bool:
+    def close(self, seconds: Optional[float] = None) -> bool:
         """Flushes, then turns the client off. Returns False if the flush timed out."""
         pipe, self._pipe = self._pipe, _OFF
         self._settings = None
         self.sampler = sampling.Share(0.0)
-        return pipe is _OFF or not pipe.mine[0] or bool(pipe.close(seconds))
+        return pipe is _OFF or not pipe.mine[0] or bool(pipe.close(_timeout(pipe, seconds)))
 
     def stats(self) -> Stats:
         """Returns this process's running totals."""
@@ -336,7 +335,7 @@ class Client:
             if self._pipe is pipe:
                 pipe.abandon()
                 self._pipe = mine
-        _at_the_end_of_children()
+        _workers.watch(_flush_all, _close_all)
         return self._pipe
 
     def _failed(self, error: Exception) -> Outcome:
@@ -396,11 +395,17 @@ def _enqueue(pipe: Any, queue: Any, limit: int, item: Any) -> Outcome:
     return QUEUED
 
 
+def _timeout(pipe: Pipe, seconds: Optional[float]) -> float:
+    return pipe.settings.flush_timeout if seconds is None else seconds
+
+
 def _sampler(settings: _config.Settings) -> Any:
     if not settings.destinations:
         return sampling.Share(0.0)
     wanted = settings.sampling
-    return sampling.Remote(wanted, settings.logger) if isinstance(wanted, str) else sampling.Share(wanted)
+    if isinstance(wanted, str):
+        return sampling.Remote(wanted, settings.logger, settings.sampling_timeout)
+    return sampling.Share(wanted)
 
 
 def _micros(timestamp: Any) -> int:
@@ -419,7 +424,7 @@ class _Off:
 
     messages: "tuple[()]" = ()
     values: "tuple[()]" = ()
-    limit = plain_limit = values_limit = body_max = name_max = 0
+    limit = plain_limit = values_limit = body_max = long_body_max = name_max = 0
     mine = b"\1"
     asleep = False
 
@@ -433,27 +438,29 @@ class _Off:
 _OFF: Any = _Off()
 _clients: "weakref.WeakSet[Client]" = weakref.WeakSet()
 _becoming = threading.RLock()
-_ends_of_children: "set[tuple[str, int]]" = set()
 
 
 def _close_all() -> None:
     for client in list(_clients):
-        client.close(EXIT_WAIT)
+        settings = client._settings
+        if settings is not None:
+            client.close(settings.exit_timeout)
+
+
+def _flush_all() -> None:
+    for client in list(_clients):
+        pipe = client._pipe
+        if pipe is not _OFF and pipe.mine[0] and pipe.has_unsent():
+            client.flush()
 
 
 def _after_fork_in_child() -> None:
     # Another thread may have held the lock at the time of the fork.
     global _becoming
     _becoming = threading.RLock()
-
-
-def _at_the_end_of_children() -> None:
-    """Flushes at exit in multiprocessing and billiard (Celery) workers, which skip ``atexit``."""
-    for module in ("multiprocessing.util", "billiard.util"):
-        util = sys.modules.get(module)
-        if util is not None and (module, _getpid()) not in _ends_of_children:
-            _ends_of_children.add((module, _getpid()))
-            util.Finalize(None, _close_all, exitpriority=-100)
+    # Now, because a thread may make the first call after the worker has run its finalizers.
+    if any(client._settings is not None for client in _clients):
+        _workers.watch(_flush_all, _close_all)
 
 
 atexit.register(_close_all)

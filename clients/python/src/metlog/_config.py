@@ -9,6 +9,7 @@ import importlib
 import os
 import re
 import socket
+import threading
 from typing import Any, Dict, FrozenSet, List, Mapping, NamedTuple, Optional, Tuple, Union
 
 from . import _wire
@@ -16,6 +17,8 @@ from ._outlet import Captured, Destination
 
 #: Default capacity of the message queue, and of the statsd queue.
 QUEUE_MESSAGES_DEFAULT = 10_000
+#: The options that set timeouts.
+TIMEOUTS = ("flush_timeout_ms", "exit_timeout_ms", "send_timeout_ms", "sampling_timeout_ms")
 PORT_METLOG = 5565
 PORT_STATSD = 8125
 #: Bytes of a datagram that header and signature must leave for messages.
@@ -58,6 +61,8 @@ class Settings(NamedTuple):
     type: str
     hostname: str
     datagram_bytes: int
+    #: The limit for a datagram with a single message; at least ``datagram_bytes``.
+    long_datagram_bytes: int
     queue_messages: int
     key: Optional[_wire.Key]
     disabled_timers: FrozenSet[str]
@@ -66,6 +71,12 @@ class Settings(NamedTuple):
     sampling: Union[float, str]
     #: "native" or "none".
     thread: str
+    #: Timeouts, in seconds.
+    flush_timeout: float
+    exit_timeout: float
+    sampling_timeout: float
+    #: ``None``: the default for the kind of socket.
+    send_timeout: Optional[float]
 
 
 _FILTERS = ("severity_max", "type_blacklist", "type_whitelist", "type_severity_max")
@@ -73,7 +84,7 @@ KEYS = frozenset(
     (
         "destinations", "statsd", "statsd_destination", "statsd_prefix", "statsd_datagram_bytes", "logger", "severity",
         "type", "hostname", "datagram_bytes", "queue_messages", "queue_bytes", "key_id", "key", "disabled_timers",
-        "filters", "thread", "sampling",
+        "filters", "thread", "sampling", *TIMEOUTS,
     )
 )  # fmt: skip
 
@@ -89,6 +100,7 @@ def settings(given: Mapping[str, Any]) -> Settings:
         raise ConfigError(f"`{unknown[0]}` is not a metlog option; the options are {', '.join(sorted(KEYS))}")
     get = given.get
     statsd_on = _truth("statsd", get("statsd", True))
+    datagram_bytes = _datagram("datagram_bytes", get("datagram_bytes"))
     result = Settings(
         destinations=_destinations(get("destinations", [f"127.0.0.1:{PORT_METLOG}"])),
         statsd_destination=(
@@ -102,13 +114,18 @@ def settings(given: Mapping[str, Any]) -> Settings:
         severity=_severity("severity", get("severity", 6)),
         type=_name("type", get("type", "metlog")),
         hostname=_name("hostname", get("hostname") or _hostname()),
-        datagram_bytes=_datagram("datagram_bytes", get("datagram_bytes")),
+        datagram_bytes=datagram_bytes,
+        long_datagram_bytes=_wire.DATAGRAM_BYTES_MAX if get("datagram_bytes") is None else datagram_bytes,
         queue_messages=_queue(given),
         key=_key(get("key_id"), get("key")),
         disabled_timers=frozenset(_texts("disabled_timers", get("disabled_timers", ()))),
         filters=_filters(get("filters") or {}),
         sampling=_share("sampling", get("sampling", 1.0)),
         thread=_choice("thread", get("thread", "native"), ("native", "none")),
+        flush_timeout=_seconds("flush_timeout_ms", get("flush_timeout_ms", 1_000)),
+        exit_timeout=_seconds("exit_timeout_ms", get("exit_timeout_ms", 250)),
+        sampling_timeout=_seconds("sampling_timeout_ms", get("sampling_timeout_ms", 2_000)),
+        send_timeout=_seconds("send_timeout_ms", given["send_timeout_ms"]) if "send_timeout_ms" in given else None,
     )
     room = _wire.Datagrams(result.datagram_bytes, 0, 0, result.hostname, result.logger, result.key).body_bytes_max
     if room < _BODY_BYTES_MIN:
@@ -234,6 +251,11 @@ def _whole(key: str, value: Any) -> int:
     if isinstance(value, bool) or not re.fullmatch(r"\s*[0-9]+\s*", str(value)):
         raise _wrong(key, value, "a non-negative integer")
     return int(value)
+
+
+def _seconds(key: str, milliseconds: Any) -> float:
+    """Converts a timeout, capped so that locks and sockets accept it."""
+    return min(_whole(key, milliseconds), int(threading.TIMEOUT_MAX)) / 1_000
 
 
 def _severity(key: str, value: Any) -> int:

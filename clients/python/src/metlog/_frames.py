@@ -36,6 +36,8 @@ class Frames:
     ) -> None:
         """``route`` sees each item of the third form, and returns whether it belongs in a datagram."""
         self._settings, self._room = settings, room
+        #: The room for an item that has a datagram to itself.
+        self.long_room = room + settings.long_datagram_bytes - settings.datagram_bytes
         self._send, self._route, self._count_dropped = send, route, count_dropped
         #: Items taken from the queue so far.
         self.taken = 0
@@ -103,7 +105,7 @@ class Frames:
                 self._free -= len(frame)
                 self._parts.append(frame.decode("latin-1"))
                 return
-            while (frame := item.frame(now)) is None or len(frame) > self._room:
+            while (frame := item.frame(now)) is None or len(frame) > self.long_room:
                 if not item.shrink():
                     self._count_dropped(is_oversize=True)
                     return
@@ -112,6 +114,8 @@ class Frames:
             complain("cannot encode a message", error)
             return
         self._open(now, frame.decode("latin-1"))
+        if self._free < 0:
+            self.send()
 
     def _open(self, now: int, frame: str) -> None:
         self.send()

@@ -12,7 +12,7 @@ import ipaddress
 import time
 from typing import Any, List, Optional, Tuple
 
-from . import _native
+from . import _native, _wire
 
 #: After an error, how long until a destination is opened again, in seconds.
 REOPEN_UDP_AFTER = 5.0
@@ -21,7 +21,7 @@ REOPEN_UNIX_AFTER = 0.1
 LOOK_UP_AGAIN_AFTER = 60.0
 #: How long messages stay queued for the first DNS lookup, in seconds.
 FIRST_LOOK_UP_WAIT = 1.0
-#: How long to wait for a full socket, once per episode of congestion, in seconds.
+#: How long to wait for a full socket by default, once per episode of congestion, in seconds.
 CONGESTION_WAIT = 0.02
 
 _FULL = (errno.EAGAIN, errno.ENOBUFS, errno.EWOULDBLOCK)
@@ -68,6 +68,11 @@ class Destination:
                 raise _malformed(where)
         else:
             raise _malformed(where)
+
+
+def is_numeric_udp(destination: Destination) -> bool:
+    """True if sending involves neither DNS nor a peer that can apply back pressure."""
+    return destination.framing is None and destination.host is not None and _literal(destination.host) is not None
 
 
 def _malformed(where: Any) -> ValueError:
@@ -130,10 +135,12 @@ class Outlet:
         "_look_up",
         "_congested",
         "_is_steady",
+        "_timeout",
     )
 
-    def __init__(self, destination: Destination) -> None:
+    def __init__(self, destination: Destination, timeout: Optional[float] = None) -> None:
         self.destination = destination
+        self._timeout = timeout
         self._socket: Any = None
         self._address: Optional[Tuple[int, Any]] = None
         self._opened_at: Optional[float] = None
@@ -191,7 +198,7 @@ class Outlet:
             self._socket = None
 
     def _try(self, datagram: bytes) -> None:
-        give_up_at = time.monotonic() + CONGESTION_WAIT
+        give_up_at = time.monotonic() + (CONGESTION_WAIT if self._timeout is None else self._timeout)
         while True:
             try:
                 self._socket.send(datagram)
@@ -261,11 +268,22 @@ def connected(family: int, kind: int, address: Any, timeout: float) -> Any:
     opened = _socket.socket(family, kind)
     try:
         opened.settimeout(timeout)
+        _allow_long_datagrams(opened)
         opened.connect(address)
     except BaseException:
         opened.close()
         raise
     return opened
+
+
+def _allow_long_datagrams(opened: Any) -> None:
+    """macOS and the BSDs reject a datagram larger than the send buffer, which is at most 9,216 bytes by default."""
+    needed = 2 * _wire.DATAGRAM_BYTES_MAX
+    try:
+        if opened.getsockopt(_socket.SOL_SOCKET, _socket.SO_SNDBUF) < needed:
+            opened.setsockopt(_socket.SOL_SOCKET, _socket.SO_SNDBUF, needed)
+    except OSError:
+        pass  # long datagrams will count as send errors
 
 
 def _literal(host: str) -> Optional[int]:

@@ -4,7 +4,8 @@ Queues, sequence, sender ID, sockets and thread belong to the process that creat
 its own on its first call, and never touches its parent's.
 
 Callers only append to a deque, so no lock can be held across a fork or signal. The sender thread polls every
-:data:`TICK` while there is traffic, and sleeps otherwise.
+:data:`TICK` while there is traffic, and sleeps otherwise. In a process that ``multiprocessing`` may terminate without
+warning, callers send directly while calls are infrequent, and the thread only sends heartbeats.
 """
 
 from __future__ import annotations
@@ -14,11 +15,11 @@ import time
 from collections import deque
 from typing import Any, Deque, Dict, List, Optional, Tuple
 
-from . import _messages, _native, _process, _wire
+from . import _messages, _native, _process, _wire, _workers
 from ._config import Filters, Settings
 from ._frames import FRAME_OVERHEAD, Frames
 from ._jaeger import Agent
-from ._outlet import FIRST_LOOK_UP_WAIT, Outlet
+from ._outlet import FIRST_LOOK_UP_WAIT, Outlet, is_numeric_udp
 from ._statsd import Lines
 from ._stderr import complain
 from ._values import as_text
@@ -32,6 +33,10 @@ HEARTBEAT_PAUSES = (0.0, 0.005, 0.015, 0.1, 1.0, 5.0, 30.0)
 _AFTER_TRAFFIC = 3
 #: Without a thread, the next call sends a partial datagram once it is this old, in nanoseconds.
 _INLINE_AGE_MAX = 100_000_000
+#: Direct sending ends for good once a process has sent more datagrams than this, plus as many for each second.
+_DIRECT_DATAGRAMS = 1_000
+#: Seconds between checks for a due heartbeat while callers send directly.
+_DIRECT_POLL = 1.0
 
 
 class Pipe:
@@ -64,9 +69,10 @@ class Pipe:
         self.datagrams = _wire.Datagrams(
             settings.datagram_bytes, sender, self.pid, settings.hostname, settings.logger, settings.key
         )
-        self._outlets = [Outlet(destination) for destination in settings.destinations if not destination.is_jaeger]
+        timeout = settings.send_timeout
+        self._outlets = [Outlet(where, timeout) for where in settings.destinations if not where.is_jaeger]
         self._agents = [
-            Agent(Outlet(destination), settings.logger, settings.hostname, self.pid)
+            Agent(Outlet(destination, timeout), settings.logger, settings.hostname, self.pid)
             for destination in settings.destinations
             if destination.is_jaeger
         ]
@@ -76,8 +82,14 @@ class Pipe:
         self.refused = self.sequence = self.thread_restarts = 0
         room = self.datagrams.body_bytes_max
         self.frames = Frames(settings, room, self._send_datagram, self._route, self.count_dropped)
-        #: Largest message body that fits a datagram; negative if no destination takes messages.
+        #: Largest message body that fits a batch; negative if no destination takes messages.
         self.body_max = room - FRAME_OVERHEAD if self._outlets else -1
+        #: Likewise for a datagram of its own.
+        self.long_body_max = self.frames.long_room - FRAME_OVERHEAD if self._outlets else -1
+        #: Bytes of long messages that were queued since the queue was last taken.
+        self._long_bytes = 0
+        self._is_direct = all(is_numeric_udp(outlet.destination) for outlet in self._all_outlets())
+        self._created_at = time.monotonic()
         #: Results of :meth:`head`, by its arguments.
         self.heads: Dict[Any, Tuple[str, str]] = {}
         self._inline_since = 0
@@ -117,6 +129,13 @@ class Pipe:
             self.dropped += 1
             self.oversize += is_oversize
 
+    def reserve_long(self, size: int) -> bool:
+        """Returns whether a long message may be queued: together they get the memory of a full queue of short ones."""
+        if self._long_bytes >= self.limit * self.body_max:
+            return False
+        self._long_bytes += size
+        return True
+
     def count_filtered(self) -> None:
         """Counts a message that a filter rejected."""
         with self._counting:
@@ -127,7 +146,11 @@ class Pipe:
         if self.is_inline or (not self._started and _native.forks_later()):
             self._send_inline()
             return
-        self.asleep = False
+        if self._is_direct and not self._send_directly():
+            self._is_direct = False
+        if self._is_direct and self._started:
+            return
+        self.asleep = self._is_direct
         if not self._started:
             self._started = True
             try:
@@ -141,6 +164,11 @@ class Pipe:
             self._wake.release()
         except RuntimeError:
             pass  # it is awake already
+
+    def _send_directly(self) -> bool:
+        """Sends the queue on the caller's thread. Returns False if the sender thread should take over."""
+        allowed = _DIRECT_DATAGRAMS * (1 + time.monotonic() - self._created_at)
+        return self.sequence + self.lines.sent < allowed and _workers.may_be_terminated() and self._drain(0, False)
 
     def _send_inline(self) -> None:
         """Without a thread: fills the open datagrams, which leave when they are full or old."""
@@ -161,6 +189,12 @@ class Pipe:
     def flush(self, seconds: float) -> bool:
         """Drains the queues on the caller's thread. Returns False on timeout."""
         return self._drain(seconds, True)
+
+    def has_unsent(self) -> bool:
+        """False if a flush would have nothing to send."""
+        is_queued = bool(self.messages or self.values) or self.dropped > self._announced
+        # Checked last, because an item leaves the queue only while the lock is held.
+        return is_queued or self.is_inline or self._draining.locked()
 
     def close(self, seconds: float) -> bool:
         """Stops accepting items, drains the queues, and sends the final heartbeats."""
@@ -201,6 +235,11 @@ class Pipe:
 
     def _loop(self) -> None:
         quiet, pid = 0, self.pid
+        while self._is_direct and not self.is_closed and pid == os.getpid():
+            self._wake.acquire(True, _DIRECT_POLL)
+            due = self._next_heartbeat
+            if due is not None and due[0] <= time.monotonic():
+                self._drain(1.0, False)
         while not self.is_closed and pid == os.getpid():
             if quiet >= QUIET_TICKS:
                 self._sleep()
@@ -261,6 +300,7 @@ class Pipe:
         """Encodes the items queued so far. Later ones wait for the next round, so that this one terminates."""
         if self.values:
             self.lines.take(self.values, len(self.values))
+        self._long_bytes = 0
         if self.messages:
             self.frames.take(self.messages, len(self.messages))
 

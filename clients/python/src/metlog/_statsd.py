@@ -17,7 +17,7 @@ class Lines:
 
     def __init__(self, settings: Settings, count_dropped: Callable[..., None]) -> None:
         where = settings.statsd_destination
-        self.outlet: Optional[Outlet] = outlet_of(where) if where is not None else None
+        self.outlet: Optional[Outlet] = outlet_of(where, settings.send_timeout) if where is not None else None
         #: Values that were taken, datagrams that were sent or refused, values in refused ones.
         self.taken = self.sent = self.refused = self.lost = 0
         self._prefix, self._room = settings.statsd_prefix, settings.statsd_datagram_bytes

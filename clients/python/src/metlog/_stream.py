@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import _socket
 import errno
-from typing import Any
+from typing import Any, Optional
 
 from ._outlet import Destination, Outlet, connected
 
-#: How long the sender thread waits for a connection, and for room in it, in seconds.
+#: How long the sender thread waits by default for a connection, and for room in it, in seconds.
 STREAM_WAIT = 1.0
 
 
@@ -20,8 +20,8 @@ class StreamOutlet(Outlet):
 
     __slots__ = ("_is_prefixed",)
 
-    def __init__(self, destination: Destination) -> None:
-        super().__init__(destination)
+    def __init__(self, destination: Destination, timeout: Optional[float]) -> None:
+        super().__init__(destination, timeout)
         #: Blocks have a 4-byte little-endian length prefix, as Datadog's agent expects, instead of a final newline.
         self._is_prefixed = destination.framing == "lengths"
 
@@ -40,7 +40,8 @@ class StreamOutlet(Outlet):
         return True
 
     def _connect(self, family: int, address: Any) -> None:
-        self._socket = connected(family, _socket.SOCK_STREAM, address, STREAM_WAIT)
+        timeout = STREAM_WAIT if self._timeout is None else self._timeout
+        self._socket = connected(family, _socket.SOCK_STREAM, address, timeout)
 
 
 class EitherOutlet(StreamOutlet):
@@ -48,8 +49,8 @@ class EitherOutlet(StreamOutlet):
 
     __slots__ = ("_is_stream",)
 
-    def __init__(self, destination: Destination) -> None:
-        super().__init__(destination)
+    def __init__(self, destination: Destination, timeout: Optional[float]) -> None:
+        super().__init__(destination, timeout)
         self._is_prefixed = True
         self._is_stream = False
 
@@ -75,8 +76,8 @@ def _is_stream(path: str) -> bool:
     return False
 
 
-def outlet(destination: Destination) -> Outlet:
+def outlet(destination: Destination, timeout: Optional[float]) -> Outlet:
     """The outlet of a destination for statsd lines."""
     if destination.framing == "either":
-        return EitherOutlet(destination)
-    return StreamOutlet(destination) if destination.framing is not None else Outlet(destination)
+        return EitherOutlet(destination, timeout)
+    return StreamOutlet(destination, timeout) if destination.framing is not None else Outlet(destination, timeout)

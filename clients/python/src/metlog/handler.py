@@ -98,7 +98,7 @@ class Handler(logging.Handler):
             return
         self._inside.is_emitting = True
         try:
-            room = self._client._pipe.body_max - _RESERVED_BYTES - len(self._type) - len(str(record.name))
+            room = self._client._pipe.long_body_max - _RESERVED_BYTES - len(self._type) - len(str(record.name))
             text, fields = _fit(self._text(record), dict(_values.flat(self._fields(record))), room)
             self._client.message(
                 text,

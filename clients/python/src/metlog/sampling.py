@@ -20,7 +20,6 @@ from .propagation import SAMPLED
 REFRESH_INTERVAL = 60.0
 #: Seconds until the next poll after a failure.
 RETRY_INTERVAL = 5.0
-_ANSWER_WAIT = 2.0
 _ANSWER_BYTES_MAX = 1 << 20
 
 #: The root span's flags, and its sampling probability if known.
@@ -128,10 +127,11 @@ def _number(value: Any) -> float:
 class Remote:
     """Polls ``http://host:port/sampling?service=…`` on a background thread, starting with the first trace."""
 
-    __slots__ = ("_due", "_lock", "_pid", "_service", "_url", "strategy")
+    __slots__ = ("_due", "_lock", "_pid", "_service", "_timeout", "_url", "strategy")
 
-    def __init__(self, url: str, service: str) -> None:
+    def __init__(self, url: str, service: str, timeout: float = 2.0) -> None:
         self.strategy = NOTHING
+        self._timeout = timeout
         self._url = urllib.parse.urlsplit(url)
         self._service = service
         self._due = 0.0
@@ -172,7 +172,7 @@ class Remote:
         """Polls once, and returns the decoded JSON."""
         query = "service=" + urllib.parse.quote(self._service, safe="")
         path = (self._url.path or "/sampling") + "?" + query
-        connection = http.client.HTTPConnection(self._url.hostname or "", self._url.port or 5778, timeout=_ANSWER_WAIT)
+        connection = http.client.HTTPConnection(self._url.hostname or "", self._url.port or 5778, timeout=self._timeout)
         try:
             connection.request("GET", path, headers={"Accept": "application/json"})
             response = connection.getresponse()

@@ -2,13 +2,15 @@
 
 >>> application = metlog.wsgi.Middleware(application)
 
-A request ends when its body has been sent or closed, so streamed responses are timed in full.
+A request ends when its body has been sent or closed, so streamed responses are timed in full. Servers choose
+between Content-Length, chunks and ``sendfile`` by the type of the body, so the body that they get is of the same kind.
 """
 
 from __future__ import annotations
 
 import contextvars
-from typing import Any, Callable, Iterable, Iterator, Optional
+import functools
+from typing import Any, Callable, Iterable, Iterator, Optional, cast
 
 from . import default
 from ._client import Client
@@ -52,12 +54,8 @@ class Middleware:
             # Some servers treat an explicit None differently from no argument.
             return start_response(status, headers, exc_info) if exc_info else start_response(status, headers)
 
-        try:
-            body = request.inside.run(self.app, environ, start)
-        except BaseException as error:
-            request.end(None, error)
-            raise
-        return _SizedBody(body, request) if hasattr(body, "__len__") else _Body(body, request)
+        body = request.call(self.app, environ, start)
+        return _observed(body, request, environ)
 
 
 class _Request:
@@ -83,6 +81,20 @@ class _Request:
         names = (name[5:].replace("_", "-").lower() for name in environ if name.startswith("HTTP_UBERCTX_"))
         self.span = self.inside.run(measures.span, self._method, path, wsgi_getter(environ), names)
 
+    def call(self, function: Callable[..., Any], *arguments: Any) -> Any:
+        """Runs application code in the request's context. An exception ends the request."""
+        try:
+            return self.inside.run(function, *arguments)
+        except BaseException as error:
+            self.end(None, error)
+            raise
+
+    def close(self, close_body: Optional[Callable[[], Any]]) -> None:
+        """Ends the request once the server is done with its body."""
+        if close_body is not None:
+            self.call(close_body)
+        self.end(self.status)
+
     def end(self, status: Optional[int], error: Optional[BaseException] = None) -> None:
         if not self._has_ended:
             self._has_ended = True
@@ -96,50 +108,109 @@ class _Request:
             self._measures.end(self._began, self._method, status)
 
 
+def _observed(body: Any, request: _Request, environ: "dict[str, Any]") -> Iterable[bytes]:
+    """Returns a body that the server treats like ``body``, and whose end ends the request."""
+    if _is_special(body, environ.get("wsgi.file_wrapper")):
+        try:
+            body.close = functools.partial(request.close, getattr(body, "close", None))
+        except AttributeError:
+            request.end(request.status)
+        return cast("Iterable[bytes]", body)
+    if not hasattr(body, "__len__"):
+        return _Body(body, request)
+    sized = _ListBody(body, request) if isinstance(body, list) else _SizedBody(body, request)
+    # Eventlet's first pass only computes Content-Length. It always closes the body.
+    sized.ends_request = "eventlet.input" not in environ
+    return sized
+
+
+def _is_special(body: Any, file_wrapper: Any) -> bool:
+    """True if the server must get this very object: a file to send, or a bare string, which uWSGI accepts."""
+    if isinstance(body, (bytes, str)):
+        return True
+    if isinstance(file_wrapper, type):
+        return isinstance(body, file_wrapper)
+    # uWSGI's wrapper is a function that returns the file itself.
+    return file_wrapper is not None and hasattr(body, "read")
+
+
 class _Body:
     """The application's body, whose end ends the request."""
 
-    __slots__ = ("_body", "_items", "_request")
+    def __init__(self, body: Any, request: _Request) -> None:
+        self._body, self.request = body, request
+        #: Whether exhausting the next iterator means that the body has been sent.
+        self.ends_request = True
+        self._chunks: Optional[Iterator[bytes]] = None
 
-    def __init__(self, body: Iterable[bytes], request: _Request) -> None:
-        self._body, self._request = body, request
-        self._items: Optional[Iterator[bytes]] = None
+    def __iter__(self) -> Iterator[bytes]:
+        return _Chunks(self, self.request.call(self._iterate))
+
+    def _iterate(self) -> Iterator[bytes]:
+        return iter(self._body)
+
+    def __next__(self) -> bytes:
+        if self._chunks is None:
+            self._chunks = iter(self)
+        return next(self._chunks)
+
+    def close(self) -> None:
+        """Called by the server when it is done with the body, whatever happened."""
+        self.request.close(getattr(self._body, "close", None))
+
+
+class _SizedBody(_Body):
+    """Servers derive Content-Length from a body that has a length. Gevent does so in a second, nested pass."""
+
+    def __len__(self) -> int:
+        return len(self._body)
+
+    def __iter__(self) -> Iterator[bytes]:
+        chunks = super().__iter__()
+        self.ends_request = False
+        return chunks
+
+
+class _ListBody(_SizedBody, list):  # type: ignore[type-arg]
+    """Granian sends a list in one piece, and anything else in chunks."""
+
+    def __init__(self, body: "list[bytes]", request: _Request) -> None:
+        super().__init__(body, request)
+        self.extend(body)
+
+    # An outer middleware may edit the list.
+    __len__ = list.__len__
+
+    def _iterate(self) -> Iterator[bytes]:
+        return list.__iter__(self)
+
+    def __del__(self) -> None:
+        # WebOb reads a list by index, and may then discard it without closing it.
+        self.request.end(self.request.status)
+
+
+class _Chunks:
+    """One pass over a body."""
+
+    __slots__ = ("_chunks", "_ends_request", "_request", "close")
+
+    def __init__(self, body: _Body, chunks: Iterator[bytes]) -> None:
+        self._chunks, self._request, self._ends_request = chunks, body.request, body.ends_request
+        self.close = body.close
 
     def __iter__(self) -> Iterator[bytes]:
         return self
 
     def __next__(self) -> bytes:
-        request = self._request
-        try:
-            if self._items is None:
-                self._items = request.inside.run(iter, self._body)
-            return request.inside.run(next, self._items)
-        except StopIteration:
-            request.end(request.status)
-            raise
-        except BaseException as error:
-            request.end(None, error)
-            raise
-
-    def close(self) -> None:
-        """Called by the server when it is done with the body, whatever happened."""
-        try:
-            close = getattr(self._body, "close", None)
-            if close is not None:
-                self._request.inside.run(close)
-        except BaseException as error:
-            self._request.end(None, error)
-            raise
-        self._request.end(self._request.status)
+        chunk: bytes = self._request.call(next, self._chunks, _END)
+        if chunk is _END:
+            if self._ends_request:
+                self._request.end(self._request.status)
+            raise StopIteration
+        return chunk
 
 
-class _SizedBody(_Body):
-    """Servers derive Content-Length from a one-item body. Some, such as waitress, call any ``__len__`` they find."""
-
-    __slots__ = ()
-
-    def __len__(self) -> int:
-        return len(self._body)  # type: ignore[arg-type]
+_END: Any = object()
 
 
 def _code(status: str) -> int:

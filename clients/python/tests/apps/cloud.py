@@ -20,7 +20,7 @@ import time  # noqa: E402
 import wsgiref.simple_server  # noqa: E402
 
 import oslo_messaging  # noqa: E402
-import patient  # noqa: E402, F401
+import patient  # noqa: E402
 import pymemcache  # noqa: E402
 import requests  # noqa: E402
 import sqlalchemy  # noqa: E402
@@ -132,7 +132,7 @@ def main():
     ini = pathlib.Path(FOLDER) / "api-paste.ini"
     ini.write_text(INI.format(destination=DESTINATION))
     placement, nova = (loadapp(f"config:{ini}", name=name) for name in ("placement", "nova"))
-    conductor = metlog.Client(destinations=[DESTINATION], statsd=False, logger="nova-conductor")
+    conductor = patient.Client(destinations=[DESTINATION], statsd=False, logger="nova-conductor")
     # In the process of a service of its own, the filter's `hooks` would do.
     metlog.hooks.install(client=conductor)
     serializer = metlog.openstack.Serializer(oslo_messaging.NoOpSerializer())

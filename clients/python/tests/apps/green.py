@@ -21,7 +21,6 @@ else:
             thread.wait()
 
     spawn = eventlet.spawn
-import patient  # noqa: E402, F401
 
 import metlog  # noqa: E402 - after the patching, as in every such service
 

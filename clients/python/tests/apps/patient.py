@@ -1,19 +1,13 @@
-"""Importing this extends the client's deadlines.
+"""Timeout options for tests that expect every message to arrive, and so must outlast the stalls of a busy machine.
 
-By design, the client gives up on a stalled sender thread, listener or sampling server within a moment. Tests that
-expect every message to arrive must outlast the stalls of a busy machine.
+``test_timeouts.py`` covers the defaults.
 """
 
-from metlog import _outlet, _pipe, _stream, sampling
+import functools
 
-SECONDS = 30.0
-#: The wait at exit. Anything shorter comes from a test of the timeout itself.
-SHORTEST_DEFAULT = 0.25
+import metlog
 
-
-def extended(method):
-    return lambda pipe, seconds: method(pipe, SECONDS if seconds >= SHORTEST_DEFAULT else seconds)
-
-
-_pipe.Pipe.flush, _pipe.Pipe.close = extended(_pipe.Pipe.flush), extended(_pipe.Pipe.close)
-_outlet.CONGESTION_WAIT = _stream.STREAM_WAIT = sampling._ANSWER_WAIT = SECONDS
+OPTIONS = dict.fromkeys(("flush_timeout_ms", "exit_timeout_ms", "send_timeout_ms", "sampling_timeout_ms"), 30_000)
+#: The same for ``metlog.init`` and the facades, in this process and its children.
+ENVIRONMENT = {f"METLOG_{key.upper()}": str(value) for key, value in OPTIONS.items()}
+Client = functools.partial(metlog.Client, **OPTIONS)

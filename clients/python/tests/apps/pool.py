@@ -3,8 +3,6 @@
 import multiprocessing
 import sys
 
-import patient  # noqa: F401
-
 import metlog
 
 barriers = []

@@ -14,12 +14,12 @@ elif KIND == "gevent":
 
 import time  # noqa: E402
 
-import patient  # noqa: E402, F401
+import patient  # noqa: E402
 
 import metlog  # noqa: E402
 from metlog import sampling  # noqa: E402
 
-client = metlog.Client(destinations=metlog.Captured(), statsd=False, sampling=URL, logger="x")
+client = patient.Client(destinations=metlog.Captured(), statsd=False, sampling=URL, logger="x")
 deadline = time.monotonic() + 20
 while client.sampler.strategy is sampling.NOTHING and time.monotonic() < deadline:
     with client.span("a"):

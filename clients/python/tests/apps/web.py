@@ -3,8 +3,6 @@
 import os
 import urllib.parse
 
-import patient  # noqa: F401
-
 import metlog
 
 metlog.init(logger="web")  # the destination is in the environment

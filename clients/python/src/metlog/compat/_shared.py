@@ -7,7 +7,7 @@ import socket
 import threading
 from typing import Any, Dict, Tuple
 
-from .. import _wire
+from .. import _config, _wire
 from .._client import Client
 from .._outlet import Destination
 
@@ -31,7 +31,8 @@ def client(destination: Destination, datagram_bytes: int) -> Client:
             found = _clients.get(where)
             if found is None:
                 size = max(_wire.DATAGRAM_BYTES_MIN, min(datagram_bytes, _wire.DATAGRAM_BYTES_MAX))
-                found = Client(destinations=[], statsd_destination=destination, statsd_datagram_bytes=size)
+                timeouts = {key: text for key, text in _config.from_environment().items() if key in _config.TIMEOUTS}
+                found = Client(destinations=[], statsd_destination=destination, statsd_datagram_bytes=size, **timeouts)
                 _clients[where] = found
     return found
 
