@@ -33,7 +33,8 @@ export interface Config {
 export interface MessageOptions {
   type?: string
   tokens?: Iterable<unknown>
-  fields?: Record<string, unknown> | Map<string, unknown>
+  /** An object or a `Map`. */
+  fields?: object
   severity?: Severity | number
   /** A `Date`, or milliseconds since 1970. */
   timestamp?: Date | number
@@ -95,3 +96,6 @@ export declare const time: Client['time']
 export declare const flush: Client['flush']
 export declare const close: Client['close']
 export declare const stats: Client['stats']
+
+declare const metlog: Omit<typeof import('./browser.mjs'), 'default'>
+export default metlog

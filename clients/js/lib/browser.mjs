@@ -409,3 +409,7 @@ export const time = client.time.bind(client)
 export const flush = client.flush.bind(client)
 export const close = client.close.bind(client)
 export const stats = client.stats.bind(client)
+
+export default {
+  Client, ConfigError, Outcome, client, init, send, message, incr, count, decr, timing, timer, time, flush, close, stats,
+} // prettier-ignore

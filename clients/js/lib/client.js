@@ -15,9 +15,6 @@ const { FILTERED, SAMPLED_OUT, OFF } = Outcome
 const TIMESTAMP_MS_MAX = 8.64e15
 const NOTHING = Object.freeze([])
 
-/** Open clients, which are flushed at exit. */
-const open = new Set()
-
 class Client {
   constructor(config) {
     this.pipe = undefined
@@ -33,7 +30,6 @@ class Client {
     this.pipe = new Pipe(settings)
     this.plain = { severity: settings.severity, type: settings.type, tokens: NOTHING, payload: '', fields: undefined }
     if (before) before.close()
-    open.add(this)
   }
 
   /** Sends a message of the default type. `tokens` are strings that classify it; `payload` is its text. */
@@ -175,16 +171,15 @@ class Client {
     return observe(run, stop, stop)
   }
 
-  /** Resolves to true once everything queued has been sent, or to false if that cannot be done within a second. */
-  async flush() {
-    return this.pipe === undefined || this.pipe.flush()
+  /** Resolves to true once everything queued has been sent, or to false after `timeoutMs`. */
+  async flush(timeoutMs = undefined) {
+    return this.pipe === undefined || this.pipe.flush(timeoutMs)
   }
 
   /** Flushes, then turns the client off. */
   async close() {
     const { pipe } = this
     this.pipe = undefined
-    open.delete(this)
     return pipe === undefined || pipe.close()
   }
 
@@ -269,16 +264,6 @@ function observe(run, done, failed) {
   } catch (error) {
     return fail(error)
   }
-}
-
-if (typeof process.on === 'function') {
-  // Only queued data keeps the process alive.
-  process.on('beforeExit', () => {
-    for (const { pipe } of open) if (pipe) pipe.beforeExit()
-  })
-  process.on('exit', () => {
-    for (const { pipe } of open) if (pipe) pipe.exit()
-  })
 }
 
 module.exports = { Client, Outcome }

@@ -16,6 +16,7 @@ const BODY_BYTES_MIN = 128
 const KEYS = [
   'destinations', 'statsd', 'statsdDestination', 'statsdPrefix', 'statsdDatagramBytes', 'logger', 'severity', 'type',
   'hostname', 'datagramBytes', 'queueBytes', 'keyId', 'key', 'disabledTimers', 'filters', 'sampling',
+  'flushTimeoutMs', 'exitTimeoutMs', 'handleSignals',
 ] // prettier-ignore
 const FILTERS = ['severityMax', 'typeBlacklist', 'typeWhitelist', 'typeSeverityMax']
 
@@ -69,7 +70,12 @@ function settings(given) {
     disabledTimers: new Set(list('disabledTimers', get('disabledTimers', []))),
     sampling: share('sampling', get('sampling', 1)),
     filters: readFilters(get('filters', {})),
+    flushTimeoutMs: whole('flushTimeoutMs', get('flushTimeoutMs', 1_000)),
+    exitTimeoutMs: whole('exitTimeoutMs', get('exitTimeoutMs', 250)),
+    handleSignals: truth('handleSignals', get('handleSignals', true)),
   }
+  // A size that is set is a hard limit.
+  result.longDatagramBytes = get('datagramBytes') === undefined ? DATAGRAM_BYTES_MAX : result.datagramBytes
   const names = [result.hostname, result.logger, ...(result.key ? [result.key.id] : [])]
   const header = 43 + names.reduce((sum, one) => sum + 1 + Buffer.byteLength(one), 0) + (result.key ? 32 : 0)
   if (result.datagramBytes < header + BODY_BYTES_MIN) {

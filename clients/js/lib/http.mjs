@@ -2,3 +2,5 @@
 import http from './http.js'
 
 export const { express, fastify, hono, koa } = http
+
+export default http

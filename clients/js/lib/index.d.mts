@@ -1,1 +1,4 @@
+import * as metlog from './index.js'
+
 export * from './index.js'
+export default metlog

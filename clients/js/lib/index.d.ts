@@ -38,7 +38,7 @@ export interface Config {
   /** The default type of messages. Default `metlog`. */
   type?: string
   hostname?: string
-  /** Default 1432. */
+  /** A hard limit. If unset, batches have 1,432 bytes and a long message up to 65,507. */
   datagramBytes?: number
   /** Queue capacity. Default 1 MiB. */
   queueBytes?: number
@@ -50,13 +50,19 @@ export interface Config {
   filters?: Filters
   /** The fraction of new traces to sample. Default 1. */
   sampling?: number
+  /** How long `flush` and `close` wait. Default 1,000. */
+  flushTimeoutMs?: number
+  /** How long an exiting process waits. Default 250. */
+  exitTimeoutMs?: number
+  /** False: SIGTERM and SIGINT do not flush. Default true. */
+  handleSignals?: boolean
 }
 
 export interface MessageOptions {
   type?: string
   tokens?: Iterable<unknown>
-  /** Nested values get dotted keys. */
-  fields?: Record<string, unknown> | Map<string, unknown>
+  /** An object or a `Map`. Nested values get dotted keys. */
+  fields?: object
   severity?: Severity | number
   logger?: string
   /** A `Date`, or milliseconds since 1970. */
@@ -84,7 +90,7 @@ export interface Timer {
 
 export interface SpanOptions {
   kind?: 'internal' | 'server' | 'client' | 'producer' | 'consumer'
-  attributes?: Record<string, unknown>
+  attributes?: object
   /** A context from `extract` in `metlog/propagation`. Default: the current span. */
   parent?: Context
 }
@@ -95,9 +101,9 @@ export declare class Span {
   readonly isRecording: boolean
   name: string
   set(key: string, value: unknown): this
-  set(attributes: Record<string, unknown>): this
-  event(name: string, attributes?: Record<string, unknown>): this
-  link(context: Context, attributes?: Record<string, unknown>): this
+  set(attributes: object): this
+  event(name: string, attributes?: object): this
+  link(context: Context, attributes?: object): this
   status(status: 'ok' | 'error' | 'unset', message?: string): this
   exception(error: unknown): this
   /** Runs a function with this span as the current one. */
@@ -134,7 +140,7 @@ export declare class Client {
   /** Runs a sync or async function in a new span, and returns its result. */
   trace<T>(name: string, run: (span: Span) => T): Settled<T>
   trace<T>(name: string, options: SpanOptions, run: (span: Span) => T): Settled<T>
-  flush(): Promise<boolean>
+  flush(timeoutMs?: number): Promise<boolean>
   close(): Promise<boolean>
   stats(): Stats
 }

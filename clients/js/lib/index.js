@@ -1,7 +1,7 @@
 /**
  * metlog: messages, counters and timers from an application, fire and forget.
  *
- *     const metlog = require('metlog')            // or: import * as metlog from 'metlog'
+ *     const metlog = require('metlog')            // or: import metlog from 'metlog'
  *     metlog.init({ logger: 'sync' })
  *     metlog.send(['browserid', 'login'], 'user 25')
  */

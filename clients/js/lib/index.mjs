@@ -5,3 +5,5 @@ export const {
   Captured, Client, ConfigError, Outcome, Span, client, currentContext, init, send, message, incr, decr, count, gauge, gaugeDelta, timing,
   histogram, set, timer, time, span, trace, flush, close, stats,
 } = metlog // prettier-ignore
+
+export default metlog

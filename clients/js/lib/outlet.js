@@ -7,12 +7,14 @@
 
 const dgram = require('node:dgram')
 const dns = require('node:dns')
+const { isExiting } = require('./shutdown.js')
 
 const LOOK_UP_AGAIN_AFTER_MS = 60_000
 const REOPEN_AFTER_MS = 5_000
-const FLUSH_WITHIN_MS = 1_000
 /** Headroom beyond the queue limit, for the open datagram and heartbeats. */
 const ACCEPTED_BYTES_MAX = 65_536
+/** macOS and the BSDs reject a datagram larger than the send buffer, which is at most 9,216 bytes by default. */
+const SEND_BUFFER_BYTES_MIN = 131_072
 
 class Outlet {
   /**
@@ -38,9 +40,9 @@ class Outlet {
     if (!destination.captured) this.open()
   }
 
-  /** False: there is no room for more. */
+  /** False: there is no room for more, or the process exits before the socket can open. */
   get hasRoom() {
-    return this.bytes < this.bytesMax
+    return this.bytes < this.bytesMax && (this.isConnected || this.destination.captured !== undefined || !isExiting())
   }
 
   /** Sends a datagram, or keeps it until the socket is open. */
@@ -58,7 +60,7 @@ class Outlet {
   }
 
   /** Resolves to whether the queue emptied in time. */
-  async drained(withinMs = FLUSH_WITHIN_MS) {
+  async drained(withinMs) {
     const until = performance.now() + withinMs
     while (this.bytes > 0 && !this.retry && performance.now() < until) await new Promise((resolve) => setTimeout(resolve, 1))
     return this.bytes === 0
@@ -107,11 +109,12 @@ class Outlet {
       if (this.isConnected) this.onError()
       else this.retryLater()
     })
-    socket.on('connect', () => this.connected(socket))
+    // Deno sends synchronously, as an exiting process needs, only once its event loop has polled the socket.
+    socket.on('connect', () => (globalThis.Deno ? setTimeout(() => this.connected(socket), 1) : this.connected(socket)))
     try {
       socket.connect(this.destination.port, address)
       // Node is already connected, but its event comes too late for an immediate exit. Other runtimes throw here.
-      if (socket.remoteAddress()) this.connected(socket)
+      if (!globalThis.Deno && socket.remoteAddress()) this.connected(socket)
     } catch {
       // 'connect' or 'error' follows.
     }
@@ -120,6 +123,11 @@ class Outlet {
   connected(socket) {
     if (socket !== this.socket || this.isConnected) return
     this.isConnected = true
+    try {
+      if (socket.getSendBufferSize() < SEND_BUFFER_BYTES_MIN) socket.setSendBufferSize(SEND_BUFFER_BYTES_MIN)
+    } catch {
+      // Long datagrams may count as send errors.
+    }
     for (const datagram of this.waiting.splice(0)) {
       this.bytes -= datagram.length
       this.pass(datagram)

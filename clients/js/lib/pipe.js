@@ -8,6 +8,7 @@ const { randomBytes } = require('node:crypto')
 const { Outcome } = require('./outcome.js')
 const { Datagram } = require('./wire.js')
 const { Outlet } = require('./outlet.js')
+const { isEnding, isExiting, unwatch, watch } = require('./shutdown.js')
 
 const { QUEUED, DROPPED, OVERSIZE } = Outcome
 /** How long a datagram that is not full waits for more. */
@@ -15,8 +16,6 @@ const TICK_MS = 20
 /** Milliseconds between heartbeats (see `schemas/wire.v1.md`). The first three follow a flush. */
 const HEARTBEAT_PAUSES_MS = [0, 5, 15, 100, 1_000, 5_000, 30_000]
 const AFTER_TRAFFIC = 3
-/** How long an exiting process waits for the queue to drain. */
-const EXIT_WITHIN_MS = 250
 const MICROS = 1_000
 
 /** Now, in µs since 1970. The wall clock, with the resolution of the monotonic one. */
@@ -52,7 +51,7 @@ class Pipe {
       hostname: settings.hostname,
       logger: settings.logger,
       key: settings.key,
-    })
+    }, settings.longDatagramBytes)
     this.lines = ''
     /** The size of the lines, including a newline after each. */
     this.lineBytes = 0
@@ -62,6 +61,7 @@ class Pipe {
     this.beatTimer = undefined
     this.isClosed = false
     this.hasEnded = false
+    watch(this)
   }
 
   /** Queues a message (`push`) or a span (`pushSpan`). */
@@ -74,6 +74,7 @@ class Pipe {
       else if (!item.shrink?.()) return this.drop(OVERSIZE)
     }
     this.stats.queued += 1
+    if (datagram.isLong) this.sendMessages()
     return this.queued()
   }
 
@@ -100,10 +101,16 @@ class Pipe {
   drop(outcome = DROPPED) {
     this.stats.dropped += 1
     if (outcome === OVERSIZE) this.stats.oversize += 1
+    if (isExiting()) this.flushNow()
     return outcome
   }
 
   arm() {
+    if (isEnding()) {
+      this.flushNow()
+      this.sendHeartbeat()
+      return
+    }
     this.timer = setTimeout(() => {
       this.timer = undefined
       this.sendAll()
@@ -165,17 +172,18 @@ class Pipe {
   }
 
   /** Sends everything queued, and resolves to whether that succeeded. */
-  async flush() {
+  async flush(timeoutMs) {
     this.flushNow()
     if (this.stats.datagrams > 0) this.schedule(0)
-    return this.drained()
+    // `flush` may be passed as an event listener, whose argument is no timeout.
+    return this.drained(typeof timeoutMs === 'number' ? timeoutMs : undefined)
   }
 
   all() {
     return this.statsdOutlet ? [...this.outlets, this.statsdOutlet] : this.outlets
   }
 
-  async drained(withinMs) {
+  async drained(withinMs = this.settings.flushTimeoutMs) {
     const drained = await Promise.all(this.all().map((outlet) => outlet.drained(withinMs)))
     return drained.every(Boolean)
   }
@@ -191,6 +199,7 @@ class Pipe {
 
   async close() {
     this.isClosed = true
+    unwatch(this)
     this.flushNow()
     if (this.stats.datagrams > 0) {
       for (const pause of HEARTBEAT_PAUSES_MS.slice(0, AFTER_TRAFFIC)) {
@@ -209,13 +218,16 @@ class Pipe {
   beforeExit() {
     if (this.hasEnded || (this.datagram.isEmpty && this.lines === '' && this.all().every((outlet) => outlet.bytes === 0))) return
     this.flushNow()
-    this.drained(EXIT_WITHIN_MS).then((isDone) => {
+    this.drained(this.settings.exitTimeoutMs).then((isDone) => {
       this.hasEnded = !isDone
     })
   }
 
   /** No asynchronous work runs at exit, so this sends what the socket accepts immediately. */
   exit() {
+    // So that the next call reaches `arm`.
+    clearTimeout(this.timer)
+    this.timer = undefined
     this.flushNow()
     for (let i = 0; i < AFTER_TRAFFIC; i += 1) this.sendHeartbeat()
   }

@@ -14,7 +14,8 @@ export interface Context {
 
 export type Format = 'w3c' | 'jaeger' | 'b3' | 'b3multi'
 export declare const FORMATS: readonly Format[]
-export type Carrier = Record<string, string | string[] | undefined> | Map<string, string> | Headers
+/** Headers as an object, a `Map`, `Headers` or pairs. */
+export type Carrier = object
 
 /** Returns the context of the first format that is present, with the baggage of all of them. */
 export declare function extract(carrier: Carrier, formats?: readonly Format[]): Context | undefined

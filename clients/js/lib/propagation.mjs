@@ -2,3 +2,5 @@
 import propagation from './propagation.js'
 
 export const { FORMATS, extract, inject, isValid } = propagation
+
+export default { FORMATS, extract, inject, isValid }

@@ -124,6 +124,7 @@ class Span {
   /** Appends attributes to `pairs`. Any beyond the limit, or that cannot be read, are counted as dropped. */
   copy(attributes, pairs = []) {
     try {
+      if (attributes instanceof Map) return this.copy(Object.fromEntries(attributes), pairs)
       for (const key of Object.keys(attributes ?? {})) {
         if (pairs.length >= ATTRIBUTES_MAX) this.leftOut[0] += 1
         else pairs.push([key, snapshot(attributes[key])])

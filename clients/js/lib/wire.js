@@ -34,13 +34,14 @@ class Datagram {
   /**
    * @param {number} capacity most bytes of a datagram
    * @param {{sender: bigint, pid: number, hostname: string, logger: string, key?: {id: string, secret: Buffer}}} origin
+   * @param {number} longCapacity most bytes of a datagram with a single message
    */
-  constructor(capacity, { sender, pid, hostname, logger, key }) {
+  constructor(capacity, { sender, pid, hostname, logger, key }, longCapacity = capacity) {
     this.sender = sender
     this.key = key
     const names = [hostname, logger, ...(key ? [key.id] : [])].map(cutName)
     const headerBytes = 36 + names.reduce((sum, name) => sum + 1 + name.length, 0)
-    this.buffer = Buffer.alloc(Math.max(capacity, 7 + headerBytes + MAC_BYTES))
+    this.buffer = Buffer.alloc(Math.max(longCapacity, 7 + headerBytes + MAC_BYTES))
     this.buffer.set([...MAGIC, VERSION, key ? FLAG_SIGNED : 0])
     this.buffer.writeUInt16LE(headerBytes, 5)
     this.buffer.writeBigUInt64LE(sender, 7)
@@ -53,6 +54,7 @@ class Datagram {
     }
     this.start = at
     this.limit = capacity - (key ? MAC_BYTES : 0)
+    this.longLimit = longCapacity - (key ? MAC_BYTES : 0)
     this.end = at
     this.messages = 0
     this.openedAt = 0
@@ -62,9 +64,14 @@ class Datagram {
     return this.messages === 0
   }
 
-  /** Room for frames in an empty datagram. */
+  /** True if it holds one message that exceeds a batch. */
+  get isLong() {
+    return this.end > this.limit
+  }
+
+  /** Room for a frame in an empty datagram. */
   get room() {
-    return this.limit - this.start
+    return this.longLimit - this.start
   }
 
   /**
@@ -120,7 +127,7 @@ class Datagram {
   /** Commits the frame that begins at `start`, if it fits. */
   close(start) {
     const size = this.at - start - 2
-    if (this.at > this.limit || size > FRAME_BYTES_MAX) return false
+    if (this.at > (this.messages === 0 ? this.longLimit : this.limit) || size > FRAME_BYTES_MAX) return false
     this.buffer[start] = size & 0xff
     this.buffer[start + 1] = size >>> 8
     this.end = this.at

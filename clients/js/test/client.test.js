@@ -12,26 +12,15 @@ const metlog = require('../lib/index.js')
 const { decimal } = require('../lib/values.js')
 const { sleep, until } = require('./metlog_process.js')
 const { messages, read } = require('./reader.js')
-require('./patient.js')
+const PATIENT = require('./patient.js')
+const { sink } = require('./sink.js')
 
 const INDEX = path.join(__dirname, '../lib/index.js')
-const PATIENT = path.join(__dirname, 'patient.js')
 
 function capturing(config = {}) {
   const sent = new metlog.Captured()
   const lines = new metlog.Captured()
   return { sent, lines, client: new metlog.Client({ destinations: sent, statsdDestination: lines, ...config }) }
-}
-
-async function sink(t) {
-  const socket = dgram.createSocket({ type: 'udp4', recvBufferSize: 1 << 20 })
-  const received = []
-  socket.on('message', (datagram) => received.push(datagram))
-  socket.bind(0, '127.0.0.1')
-  await once(socket, 'listening')
-  t.after(() => socket.close())
-  const { port } = socket.address()
-  return { address: `127.0.0.1:${port}`, port, received, messages: () => received.flatMap((one) => read(one).messages) }
 }
 
 test('never throws', async () => {
@@ -90,7 +79,7 @@ test('datagrams are filled and numbered', async () => {
 })
 
 test('too large, and names that are too long', async () => {
-  const { client, sent } = capturing()
+  const { client, sent } = capturing({ datagramBytes: 1_432 })
   assert.equal(client.send(['t'], 'x'.repeat(1_433)), 'oversize')
   assert.equal(client.send(['t'], 'ä'.repeat(1_000)), 'oversize')
   assert.equal(client.message('y', { type: 'ä'.repeat(200) }), 'queued')
@@ -103,9 +92,40 @@ test('too large, and names that are too long', async () => {
   await client.close()
 })
 
+test('long and short messages arrive in order', async () => {
+  for (const options of [{}, { keyId: 'web', key: 'secret' }]) {
+    const { client, sent } = capturing({ hostname: 'web1', ...options })
+    // Every size around the limit of a batch, with short messages in between.
+    const sizes = [...Array.from({ length: 200 }, (_, n) => 1_300 + n), 10_000, 65_000].flatMap((size) => [size, size % 3])
+    const payloads = [...sizes.map((size) => 'x'.repeat(size)), '€'.repeat(21_000)]
+    assert.ok(payloads.every((payload) => client.send(['a'], payload) === 'queued'))
+    await client.close()
+    assert.deepEqual(messages(sent).map(({ payload }) => payload), payloads)
+    assert.ok(sent.datagrams.every((datagram) => datagram.length <= 1_432 || read(datagram).messages.length === 1))
+  }
+})
+
+test('the longest message fills a UDP datagram', async (t) => {
+  const server = await sink(t)
+  const client = new metlog.Client({ ...PATIENT, destinations: [server.address], statsd: false, keyId: 'web', key: 'secret' })
+  let longest = 65_507
+  while (client.send(['a'], 'x'.repeat(longest)) === 'oversize') longest -= 1
+  await client.close()
+  await until('the message', () => server.messages().length === 1)
+  assert.deepEqual([server.received[0].length, server.messages()[0].payload.length], [65_507, longest])
+  assert.ok(longest > 65_000)
+})
+
+test('a span keeps a long stack trace', async () => {
+  const { client, sent } = capturing()
+  client.span('failed').set(new Map([['exception.stacktrace', 'x'.repeat(10_000)]])).end()
+  await client.close()
+  assert.deepEqual(messages(sent)[0].attributes, [['exception.stacktrace', 'x'.repeat(10_000)]])
+})
+
 test('what a socket does not take is counted, however it says so', async (t) => {
   const server = await sink(t)
-  const client = new metlog.Client({ destinations: [server.address], statsd: false })
+  const client = new metlog.Client({ ...PATIENT, destinations: [server.address], statsd: false })
   const [outlet] = client.pipe.outlets
   await until('connected', () => outlet.isConnected)
   const { socket } = outlet
@@ -207,7 +227,7 @@ test('numbers have no exponent', () => {
 
 test('sends over UDP, with heartbeats, and says who it is', async (t) => {
   const server = await sink(t)
-  const client = new metlog.Client({ destinations: [server.address], statsd: false, keyId: 'web', key: 'hex:00ff' })
+  const client = new metlog.Client({ ...PATIENT, destinations: [server.address], statsd: false, keyId: 'web', key: 'hex:00ff' })
   client.send(['a'], '1')
   assert.equal(await client.flush(), true)
   await until('heartbeats', () => server.received.length >= 3)
@@ -220,7 +240,7 @@ test('sends over UDP, with heartbeats, and says who it is', async (t) => {
 
 test('a listener that is gone shows in the sequence', async (t) => {
   const server = await sink(t)
-  const client = new metlog.Client({ destinations: ['127.0.0.1:1', server.address], statsd: false })
+  const client = new metlog.Client({ ...PATIENT, destinations: ['127.0.0.1:1', server.address], statsd: false })
   for (let n = 0; n < 3; n += 1) {
     client.send(['a'], String(n))
     await client.flush()
@@ -240,7 +260,7 @@ test('the address that is sent from is the kernel\'s choice', async (t) => {
   socket.bind(0, '127.0.0.2')
   await once(socket, 'listening')
   t.after(() => socket.close())
-  const client = new metlog.Client({ destinations: [`127.0.0.2:${socket.address().port}`], statsd: false })
+  const client = new metlog.Client({ ...PATIENT, destinations: [`127.0.0.2:${socket.address().port}`], statsd: false })
   client.send(['a'], '1')
   await client.flush()
   await until('the datagram', () => from.length > 0)
@@ -251,7 +271,7 @@ test('the address that is sent from is the kernel\'s choice', async (t) => {
 
 test('a name is looked up once', async (t) => {
   const server = await sink(t)
-  const client = new metlog.Client({ destinations: [`localhost:${server.port}`], statsd: false })
+  const client = new metlog.Client({ ...PATIENT, destinations: [`localhost:${server.port}`], statsd: false })
   for (let n = 0; n < 100; n += 1) client.send(['a'], 'x'.repeat(500))
   assert.equal(await client.flush(), true)
   await until('all', () => server.messages().length === 100)
@@ -268,8 +288,7 @@ for (const [how, ending] of [
   test(`a process that ends ${how} has sent all`, async (t) => {
     const server = await sink(t)
     const program = `const metlog = require(${JSON.stringify(INDEX)})
-      require(${JSON.stringify(PATIENT)})
-      const { pipe } = metlog.init({ destinations: ['${server.address}'], statsd: false })
+      const { pipe } = metlog.init({ destinations: ['${server.address}'], statsd: false, ...${JSON.stringify(PATIENT)} })
       // After a stall all timers fire in one turn, which leaves Bun and Deno no time to send.
       const isSending = () => (globalThis.Bun || globalThis.Deno) && (!pipe.datagram.isEmpty || pipe.outlets[0].bytes > 0)
       const later = (end) => setTimeout(() => (isSending() ? later(end) : end()), 100)
@@ -294,8 +313,7 @@ test('threads have identities of their own', async (t) => {
   const server = await sink(t)
   const program = `const { Worker, isMainThread } = require('node:worker_threads')
     const metlog = require(${JSON.stringify(INDEX)})
-    require(${JSON.stringify(PATIENT)})
-    metlog.init({ destinations: ['${server.address}'], statsd: false })
+    metlog.init({ destinations: ['${server.address}'], statsd: false, ...${JSON.stringify(PATIENT)} })
     for (let n = 0; n < 10; n += 1) metlog.send(['a'], String(n))
     if (isMainThread) for (let n = 0; n < 3; n += 1) new Worker(process.env.PROGRAM, { eval: true })
     metlog.close()`

@@ -8,7 +8,7 @@ const path = require('node:path')
 const test = require('node:test')
 const metlog = require('../lib/index.js')
 const { Metlog, WITH_BINARY, isBalanced, sleep, until } = require('./metlog_process.js')
-require('./patient.js')
+const PATIENT = require('./patient.js')
 
 const PROGRAM = path.join(__dirname, 'ledger_program.js')
 const IS_NODE = !globalThis.Bun && !globalThis.Deno
@@ -77,9 +77,20 @@ test('a queue that is full, and messages that are too large', WITH_BINARY, async
   await check(before, 'full', { stored: queued, dropped })
 })
 
+test('long messages are stored whole', WITH_BINARY, async () => {
+  const before = await listener.ledger()
+  const client = new metlog.Client({ ...PATIENT, destinations: [listener.destination], statsd: false, logger: 'long' })
+  const payloads = ['x'.repeat(1_500), 'y'.repeat(9_000), 'z'.repeat(65_000)]
+  for (const payload of payloads) client.send(['a'], payload)
+  await client.close()
+  await check(before, 'long', { stored: 3 })
+  const found = await listener.sql("select payload from messages where logger = 'long' order by payload")
+  assert.deepEqual(found.map(({ payload }) => payload), payloads)
+})
+
 test('a listener that is killed and started again', WITH_BINARY, async () => {
   const before = await listener.ledger()
-  const client = new metlog.Client({ destinations: [listener.destination], statsd: false, logger: 'killed_listener' })
+  const client = new metlog.Client({ ...PATIENT, destinations: [listener.destination], statsd: false, logger: 'killed_listener' })
   const send = async (count) => {
     for (let n = 0; n < count; n += 1) client.send(['a', String(n)], LARGE)
     await client.flush()

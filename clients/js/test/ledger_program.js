@@ -4,7 +4,7 @@
 const cluster = require('node:cluster')
 const { Worker, isMainThread, workerData } = require('node:worker_threads')
 const metlog = require('../lib/index.js')
-require('./patient.js')
+const PATIENT = require('./patient.js')
 
 const [name, destination] = isMainThread ? process.argv.slice(2) : workerData
 const THREADS = 3
@@ -13,7 +13,7 @@ const IS_NODE = !globalThis.Bun && !globalThis.Deno
 const CALLS = 200
 
 function begin(more) {
-  metlog.init({ destinations: [destination], statsd: false, logger: name, ...more })
+  metlog.init({ ...PATIENT, destinations: [destination], statsd: false, logger: name, ...more })
 }
 
 function calls(count, text) {
@@ -78,7 +78,7 @@ async function killed() {
 /** More in one turn of the event loop than the queue holds, and some that fit in no datagram. */
 async function full() {
   begin({ queueBytes: 8_192 })
-  for (let n = 0; n < 7; n += 1) metlog.send([name], 'x'.repeat(1_500))
+  for (let n = 0; n < 7; n += 1) metlog.send([name], 'x'.repeat(70_000))
   calls(2_000, 'x'.repeat(900))
   const { queued, dropped, oversize } = metlog.stats()
   console.log(JSON.stringify({ queued, dropped, oversize }))

@@ -25,6 +25,13 @@ test('the package, installed', (t) => {
     console.log(JSON.stringify([${SUBPATHS.map((_, n) => `Object.keys(m${n})`)}]))`
   const exported = JSON.parse(execFileSync(process.execPath, ['--input-type=module', '-e', imports], { cwd: folder }))
   assert.ok(exported.every((keys) => keys.length > 0))
+  const defaults = `import assert from 'node:assert/strict'
+    for (const name of ${JSON.stringify(SUBPATHS)}) {
+      const { default: whole, ...named } = await import(name)
+      assert.ok(whole, name)
+      assert.deepEqual({ ...whole }, named, name)
+    }`
+  execFileSync(process.execPath, ['--input-type=module', '-e', defaults], { cwd: folder })
   const required = SUBPATHS.filter((name) => name !== 'metlog/browser').map((name) => `require('${name}')`)
   execFileSync(process.execPath, ['-e', required.join('\n')], { cwd: folder })
   const reference = fs.readFileSync(path.join(ROOT, 'API.md'), 'utf8')

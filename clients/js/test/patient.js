@@ -1,12 +1,7 @@
 /**
- * Loading this extends the client's deadline for draining. By design it gives up within a second, but tests that expect
- * every message to arrive must outlast the stalls of a busy machine.
+ * Timeout options for tests that expect every message to arrive, and so must outlast the stalls of a busy machine.
+ * `shutdown.test.js` covers the defaults.
  */
 'use strict'
 
-const { Outlet } = require('../lib/outlet.js')
-
-const { drained } = Outlet.prototype
-Outlet.prototype.drained = function () {
-  return drained.call(this, 30_000)
-}
+module.exports = { flushTimeoutMs: 30_000, exitTimeoutMs: 30_000 }

@@ -93,7 +93,8 @@ for (const failing of ['lookup', 'connect']) {
 }
 
 test('span_too_large', async () => {
-  const { client, sent } = capturing()
+  const sent = new metlog.Captured()
+  const client = new metlog.Client({ destinations: sent, statsd: false, datagramBytes: 1_432 })
   client.span('long', { attributes: { path: '/'.repeat(5_000) } }).exception(new Error('x'.repeat(5_000))).end()
   client.trace('many', (span) => Array.from({ length: 100 }, () => span.event('e'.repeat(50))))
   await client.close()
@@ -126,10 +127,10 @@ test('hostile headers cost linear time and bounded memory', () => {
 test('pino: long stacks, level labels, split characters and odd lines', async () => {
   const sent = new metlog.Captured()
   const stream = pino({ destinations: sent, statsd: false })
-  const bytes = Buffer.from(`${JSON.stringify({ msg: 'é', level: 'error', err: { stack: 's'.repeat(5_000) } })}\nnull\n`)
+  const bytes = Buffer.from(`${JSON.stringify({ msg: 'é', level: 'error', err: { stack: 's'.repeat(70_000) } })}\nnull\n`)
   stream.write(bytes.subarray(0, 9))
   await once(stream.end(bytes.subarray(9)), 'finish')
   const [error, odd] = messages(sent)
   assert.deepEqual([error.payload, error.severity, odd.payload], ['é', 3, 'null'])
-  assert.match(error.fields[0][1], /^s{900,}…$/)
+  assert.match(error.fields[0][1], /^s{40000,}…$/)
 })

@@ -15,4 +15,15 @@ page.init({ url: 'https://metlog.example.org', logger: 'web' }).incr('clicks')
 page.init({ url: '' })
 // @ts-expect-error: a severity is 0 to 7
 metlog.init({ severity: 9 })
+
+interface Order {
+  id: number
+}
+declare const order: Order
+metlog.message('x', { fields: order })
+metlog.message('x', { fields: new Map([['id', 7]]) })
+metlog.span('x', { attributes: order }).set(order).event('paid', order)
+page.message('x', { fields: order })
+// @ts-expect-error: fields have keys
+metlog.message('x', { fields: 'id' })
 export { outcome, promise, result }

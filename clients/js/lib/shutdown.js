@@ -1,0 +1,104 @@
+/** Flushes the open pipes when the process ends: on its own, by `process.exit`, or by SIGTERM or SIGINT. */
+'use strict'
+
+const SIGNALS = ['SIGTERM', 'SIGINT']
+/** Marks the listeners of every copy of this package, so that none waits for another to end the process. */
+const OURS = Symbol.for('metlog.listener')
+
+/** @type {Set<import('./pipe.js').Pipe>} */
+const pipes = new Set()
+let hasExited = false
+let signalsInProgress = 0
+let handlesSignals = false
+
+/**
+ * True once `exit` handlers run, after which no asynchronous work does.
+ * @returns {boolean}
+ */
+function isExiting() {
+  // The runtime's own flag covers a handler that loads this module, or that runs before ours.
+  return hasExited || ('_exiting' in process && process._exiting === true)
+}
+
+/**
+ * True if the process may end before a timer fires, so that calls must be sent at once.
+ * @returns {boolean}
+ */
+function isEnding() {
+  return signalsInProgress > 0 || isExiting()
+}
+
+/**
+ * Flushes a pipe at shutdown, until it is passed to `unwatch`.
+ * @param {import('./pipe.js').Pipe} pipe
+ */
+function watch(pipe) {
+  pipes.add(pipe)
+  if (handlesSignals || !pipe.settings.handleSignals || pipe.all().every((outlet) => outlet.destination.captured)) return
+  // The listeners stay for good: removing one discards a signal that is waiting for the event loop.
+  handlesSignals = true
+  try {
+    for (const signal of SIGNALS) listen(signal)
+  } catch {
+    // This runtime has no signals.
+  }
+}
+
+/** @param {import('./pipe.js').Pipe} pipe */
+function unwatch(pipe) {
+  pipes.delete(pipe)
+}
+
+/**
+ * Flushes on a signal, which then has the effect that it would have had without us.
+ * @param {string} signal
+ */
+function listen(signal) {
+  // A `once` listener that runs before ours is gone by the time we look for listeners.
+  let hasOtherRun = false
+  process.on('removeListener', (event, listener) => {
+    if (event !== signal || OURS in listener) return
+    hasOtherRun = true
+    process.nextTick(() => (hasOtherRun = false))
+  })
+  const onSignal = async () => {
+    const isHandled = hasOtherRun || process.listeners(signal).some((listener) => !(OURS in listener))
+    // We step aside, because libraries such as signal-exit end the process only if theirs is the last listener.
+    process.removeListener(signal, onSignal)
+    signalsInProgress += 1
+    for (const pipe of pipes) pipe.exit()
+    if (!isHandled) {
+      await Promise.all([...pipes].map((pipe) => pipe.drained(pipe.settings.exitTimeoutMs)))
+      raise(signal)
+    }
+    setImmediate(() => {
+      signalsInProgress -= 1
+      process.prependListener(signal, onSignal)
+    })
+  }
+  onSignal[OURS] = true
+  process.prependListener(signal, onSignal)
+}
+
+/** @param {string} signal */
+function raise(signal) {
+  try {
+    process.kill(process.pid, signal)
+  } catch {
+    // Deno may lack the permission.
+    process.exit(signal === 'SIGINT' ? 130 : 143)
+  }
+}
+
+if (typeof process.on === 'function') {
+  // Only queued data keeps the process alive.
+  process.on('beforeExit', () => {
+    for (const pipe of pipes) pipe.beforeExit()
+  })
+  process.on('exit', () => {
+    hasExited = true
+    for (const pipe of pipes) pipe.exit()
+  })
+}
+
+module.exports = { isEnding, isExiting, unwatch, watch }
