@@ -9,6 +9,10 @@ use metlog::{Client, Config, Destination, Outcome};
 use metlog_schemas::wire::v1::Datagram;
 use std::borrow::Cow;
 use std::path::Path;
+use std::time::Duration;
+
+/// Long enough for the client's thread to run on a busy machine.
+const ENCODE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends the message, and checks with the server if one is known.
 ///
@@ -81,8 +85,7 @@ fn datagrams(options: &SendOptions, payload: &str) -> Result<Vec<Vec<u8>>, Failu
         }
         outcome => return Err(Failure::failed(format!("not sent: {outcome:?}"))),
     }
-    // On a busy machine the client's thread may need longer than one flush waits.
-    if !(0..30).any(|_| client.flush()) {
+    if !client.flush_timeout(ENCODE_TIMEOUT) {
         return Err(Failure::failed("not sent: timed out while encoding the message"));
     }
     Ok(captured.datagrams())

@@ -141,7 +141,7 @@ mod tests {
             for _ in 0..1_000 {
                 client.ping(&metlog::Ping { pair, ..Default::default() });
             }
-            assert!((0..60).any(|_| client.flush()), "the client's thread never ran");
+            assert!(client.flush_timeout(Duration::from_secs(120)), "the client's thread never ran");
             assert!(!queue.send(&mut sink).await);
         }
         while queue.send(&mut sink).await {}

@@ -210,7 +210,7 @@ mod tests {
             shop.checkout(&client);
             shop.error(&client);
         }
-        assert!(client.flush());
+        assert!(client.flush_timeout(Duration::from_secs(120)));
         let types: Vec<String> = captured.messages().into_iter().map(|message| message.r#type).collect();
         assert_eq!(types, ["page", "login", "checkout", "error"].repeat(3));
     }

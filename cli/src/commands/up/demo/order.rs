@@ -73,7 +73,7 @@ mod tests {
         let (destination, captured) = Destination::capture();
         let client = Client::new(Config::default().destination(destination).statsd(false).logger("shop.web")).unwrap();
         place(&client, &mut StdRng::seed_from_u64(7), 0.0);
-        assert!((0..60).any(|_| client.flush()), "the client's thread never ran");
+        assert!(client.flush_timeout(Duration::from_secs(120)), "the client's thread never ran");
         let spans = captured.spans();
         assert!(spans.len() >= 4, "{spans:?}");
         assert!(spans.iter().all(|span| span.trace_id == spans[0].trace_id));
