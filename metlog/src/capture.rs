@@ -1,5 +1,5 @@
 //! Decodes the datagrams that [`Destination::capture`](crate::Destination) collects for tests.
-use crate::trace::hex;
+use crate::text::hex;
 use metlog_wire::Message;
 use metlog_wire::span::{SpanKind, Status, Value};
 use metlog_wire::v1::{Attributes, Datagram, Frame, SpanView};

@@ -1,11 +1,12 @@
 //! The client: what applications call, for one configuration.
-use crate::config::{Config, ConfigError, Settings};
+use crate::config::{Config, ConfigError};
+use crate::emitter::Emitter;
 use crate::message::MessageBuilder;
 use crate::outcome::{Outcome, Stats};
-use crate::pipe::Pipes;
-use crate::statsd::{Number, Statsd, Timer};
-use crate::trace::{self, Context, Entered, Span, To};
-use metlog_wire::v1::{Draft, Ping, Probe};
+use crate::statsd::{Number, Statsd};
+use crate::timer::Timer;
+use crate::trace::{Context, Entered, Span, To};
+use metlog_wire::v1::{Ping, Probe};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,91 +44,13 @@ impl Drop for Owner {
     }
 }
 
-/// The state behind every call, shared by [`Client`] and the crate's free functions.
-#[derive(Debug)]
-pub(crate) struct Emitter {
-    pub(crate) settings: Arc<Settings>,
-    pub(crate) pipes: Arc<Pipes>,
-    /// `None`: `statsd = false`.
-    pub(crate) statsd: Option<Statsd>,
-    /// No filter is set.
-    unfiltered: bool,
-}
-
-impl Emitter {
-    #[inline]
-    pub fn send<S: AsRef<str>>(&self, tokens: &[S], payload: &str) -> Outcome {
-        let (severity, r#type) = (self.settings.severity, self.settings.r#type.as_str());
-        let draft = Draft { severity, r#type, payload, ..Draft::default() };
-        self.emit(None, draft, || tokens.iter().map(S::as_ref), std::iter::empty)
-    }
-
-    /// `timestamp`: `None` for now.
-    #[inline]
-    pub fn emit<'t, T, F>(
-        &self,
-        timestamp: Option<i64>,
-        draft: Draft<'_>,
-        tokens: impl Fn() -> T,
-        fields: impl Fn() -> F,
-    ) -> Outcome
-    where
-        T: ExactSizeIterator<Item = &'t str> + Clone,
-        F: ExactSizeIterator<Item = (&'t str, &'t str)> + Clone,
-    {
-        let pipe = self.pipes.current();
-        if !self.unfiltered && !self.settings.filters.passes(draft.r#type, draft.severity) {
-            pipe.count_filtered();
-            return Outcome::Filtered;
-        }
-        if trace::is_in_use()
-            && let Some(ids) = trace::ids_of_current()
-            && !fields().any(|(key, _)| key == "trace_id")
-        {
-            return pipe.push(timestamp, draft, tokens, || WithIds { fields: fields(), ids: ids.fields(), next: 0 });
-        }
-        pipe.push(timestamp, draft, tokens, fields)
-    }
-}
-
-/// A message's fields, followed by the current span's IDs.
-#[derive(Clone)]
-struct WithIds<'i, F> {
-    fields: F,
-    ids: [(&'i str, &'i str); 2],
-    next: usize,
-}
-
-impl<'i, 'f: 'i, F: ExactSizeIterator<Item = (&'f str, &'f str)>> Iterator for WithIds<'i, F> {
-    type Item = (&'i str, &'i str);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        self.fields.next().or_else(|| {
-            let id = self.ids.get(self.next).copied();
-            self.next += 1;
-            id
-        })
-    }
-
-    fn size_hint(&self) -> (usize, Option<usize>) {
-        let left = self.fields.len() + self.ids.len().saturating_sub(self.next);
-        (left, Some(left))
-    }
-}
-
-impl<'i, 'f: 'i, F: ExactSizeIterator<Item = (&'f str, &'f str)>> ExactSizeIterator for WithIds<'i, F> {}
-
 impl Client {
     /// Creates a client and its sender thread. DNS lookups and sockets wait for the first message.
     ///
     /// # Errors
     /// If the configuration is invalid. A missing network or thread is not an error: messages are dropped and counted.
     pub fn new(config: Config) -> Result<Client, ConfigError> {
-        let settings = Arc::new(config.settings()?);
-        let pipes = Arc::new(Pipes::start(settings.clone()));
-        let statsd = settings.statsd.as_ref().map(|statsd| Statsd::new(&statsd.prefix, pipes.clone()));
-        let unfiltered = settings.filters.is_empty();
-        let emitter = Arc::new(Emitter { settings, pipes, statsd, unfiltered });
+        let emitter = Arc::new(Emitter::new(config.settings()?));
         Ok(Client { owner: Arc::new(Owner { emitter }) })
     }
 

@@ -1,16 +1,15 @@
 //! The process-wide client. Its functions are safe to call from anywhere, even before `init`.
-use crate::client::{Client, Emitter};
+use crate::client::Client;
 use crate::config::{Config, ConfigError};
+use crate::emitter::{Emitter, GLOBAL};
 use crate::message::MessageBuilder;
 use crate::outcome::{Outcome, Stats};
-use crate::slot::Slot;
-use crate::statsd::{Number, Statsd, Timer};
+use crate::statsd::{Number, Statsd};
+use crate::timer::Timer;
 use crate::trace::{Context, Entered, Span, To};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
-
-static EMITTER: Slot<Emitter> = Slot::empty();
 
 /// Held by unit tests that set up the process's client, or rely on there being none.
 #[cfg(test)]
@@ -34,9 +33,9 @@ impl Guard {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        let newest = EMITTER.get();
+        let newest = GLOBAL.get();
         if newest.is_some_and(|newest| std::ptr::eq(newest, Arc::as_ptr(self.client.emitter()))) {
-            EMITTER.replace(newest, None);
+            GLOBAL.replace(newest, None);
         }
         if self.client.is_shared() {
             self.client.flush_timeout(self.client.emitter().settings.exit_timeout);
@@ -51,13 +50,8 @@ impl Drop for Guard {
 /// If the configuration is invalid; then nothing has changed.
 pub fn init(config: Config) -> Result<Guard, ConfigError> {
     let client = Client::new(config)?;
-    while !EMITTER.replace(EMITTER.get(), Some(client.emitter().clone())) {}
+    while !GLOBAL.replace(GLOBAL.get(), Some(client.emitter().clone())) {}
     Ok(Guard { client })
-}
-
-#[inline]
-pub(crate) fn emitter() -> Option<&'static Emitter> {
-    EMITTER.get()
 }
 
 /// Starts and enters a child of the current span, or a new trace. Dropping the guard ends and sends it.
@@ -86,7 +80,7 @@ pub fn start_span_of(parent: Option<&Context>, name: &str) -> Span {
 }
 
 fn on_statsd(call: impl FnOnce(&Statsd) -> Outcome) -> Outcome {
-    emitter().map_or(Outcome::Off, |emitter| Statsd::on(&emitter.statsd, call))
+    Emitter::global().map_or(Outcome::Off, |emitter| Statsd::on(&emitter.statsd, call))
 }
 
 /// Sends a message with the configured type, logger and severity.
@@ -96,7 +90,7 @@ fn on_statsd(call: impl FnOnce(&Statsd) -> Outcome) -> Outcome {
 /// ```
 #[inline]
 pub fn send<S: AsRef<str>>(tokens: impl AsRef<[S]>, payload: impl AsRef<str>) -> Outcome {
-    emitter().map_or(Outcome::Off, |emitter| emitter.send(tokens.as_ref(), payload.as_ref()))
+    Emitter::global().map_or(Outcome::Off, |emitter| emitter.send(tokens.as_ref(), payload.as_ref()))
 }
 
 /// A message builder that sets type, logger, severity, tokens, fields or timestamp before sending.
@@ -106,7 +100,7 @@ pub fn send<S: AsRef<str>>(tokens: impl AsRef<[S]>, payload: impl AsRef<str>) ->
 /// metlog::message("bad password").of_type("login").severity(Severity::WARNING).field("userid", 25).send();
 /// ```
 pub fn message(payload: &str) -> MessageBuilder<'_> {
-    MessageBuilder::new(emitter(), payload)
+    MessageBuilder::new(Emitter::global(), payload)
 }
 
 /// Adds one to a counter.
@@ -151,7 +145,7 @@ pub fn timing(name: &str, elapsed: Duration) -> Outcome {
 
 /// As [`timing`], sampled at `rate`; the listener scales the count up again.
 pub fn timing_with_rate(name: &str, elapsed: Duration, rate: f64) -> Outcome {
-    emitter().map_or(Outcome::Off, |emitter| emitter.timing(name, elapsed, rate))
+    Emitter::global().map_or(Outcome::Off, |emitter| emitter.timing(name, elapsed, rate))
 }
 
 /// Adds a member to a set; the listener counts distinct members.
@@ -177,7 +171,7 @@ pub fn timer(name: &str) -> Timer<'_> {
 
 /// As [`timer`], sampled at `rate`. Calls that are not sampled do not even read the clock.
 pub fn timer_with_rate(name: &str, rate: f64) -> Timer<'_> {
-    Timer::start(emitter(), name, rate)
+    Timer::start(Emitter::global(), name, rate)
 }
 
 /// Measures the duration of a closure.
@@ -194,21 +188,21 @@ pub fn time<R>(name: &str, run: impl FnOnce() -> R) -> R {
 /// Returns a cadence client on the same queue, for tags, histograms and distributions; `None` before [`init`] or if
 /// statsd is off.
 pub fn statsd() -> Option<&'static cadence::StatsdClient> {
-    emitter()?.statsd.as_ref().map(Statsd::cadence)
+    Emitter::global()?.statsd.as_ref().map(Statsd::cadence)
 }
 
 /// Waits until everything queued so far has been sent, at most for [`Config::flush_timeout`]. Returns false
 /// if it has not. A service does not need it: dropping the guard does the same.
 pub fn flush() -> bool {
-    emitter().is_none_or(|emitter| emitter.pipes.flush())
+    Emitter::global().is_none_or(|emitter| emitter.pipes.flush())
 }
 
 /// Like [`flush`], but waits up to `timeout`.
 pub fn flush_timeout(timeout: Duration) -> bool {
-    emitter().is_none_or(|emitter| emitter.pipes.flush_timeout(timeout))
+    Emitter::global().is_none_or(|emitter| emitter.pipes.flush_timeout(timeout))
 }
 
 /// Returns the process-wide client's running totals; all zero if there is none.
 pub fn stats() -> Stats {
-    emitter().map_or(Stats::default(), |emitter| emitter.pipes.current().stats())
+    Emitter::global().map_or(Stats::default(), |emitter| emitter.pipes.current().stats())
 }

@@ -1,8 +1,8 @@
 //! Events of the `tracing` crate as messages, and its spans as spans (cargo feature `tracing`).
 mod spans;
 
-use crate::client::{Client, Emitter};
-use crate::global;
+use crate::client::Client;
+use crate::emitter::Emitter;
 use crate::message::{MessageBuilder, Value};
 use crate::trace::{Span, To};
 use metlog_wire::Severity;
@@ -70,7 +70,7 @@ impl Layer {
     fn emitter(&self) -> Option<&Emitter> {
         match &self.client {
             Some(client) => Some(client.emitter()),
-            None => global::emitter(),
+            None => Emitter::global(),
         }
     }
 }

@@ -98,6 +98,7 @@ mod capture;
 mod client;
 mod config;
 mod destination;
+mod emitter;
 mod filter;
 mod global;
 #[cfg(feature = "tracing")]
@@ -110,9 +111,11 @@ mod pipe;
 mod recorder;
 #[cfg(feature = "log")]
 mod records;
+mod sampling;
 mod slot;
 mod statsd;
 mod text;
+mod timer;
 #[cfg(feature = "tower")]
 pub mod tower;
 mod trace;
@@ -142,10 +145,10 @@ pub use outcome::{Outcome, Stats};
 pub use recorder::{RECORDER_SERIES_MAX, Recorder};
 #[cfg(feature = "log")]
 pub use records::{LOG_TYPE_DEFAULT, Log};
-pub use statsd::{Number, Timer};
-pub use trace::{
-    Context, Entered, Format, Instrument, Instrumented, SPAN_PARTS_MAX, Sampling, Span, current as current_context,
-};
+pub use sampling::Sampling;
+pub use statsd::Number;
+pub use timer::Timer;
+pub use trace::{Context, Entered, Format, Instrument, Instrumented, SPAN_PARTS_MAX, Span, current as current_context};
 
 /// The README's examples.
 #[cfg(all(doctest, feature = "tracing", feature = "log", feature = "metrics", feature = "tower"))]

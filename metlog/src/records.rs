@@ -1,8 +1,9 @@
 //! Records of the `log` crate as messages (cargo feature `log`).
-use crate::client::{Client, Emitter};
+use crate::Severity;
+use crate::client::Client;
+use crate::emitter::Emitter;
 use crate::message::{MessageBuilder, Value};
 use crate::text::InlineText;
-use crate::{Severity, global};
 use log::kv::{self, Key, VisitSource, VisitValue};
 use log::{Level, LevelFilter, Metadata, Record, SetLoggerError};
 use std::cell::Cell;
@@ -116,7 +117,7 @@ impl Log {
     fn emitter(&self) -> Option<&Emitter> {
         match &self.client {
             Some(client) => Some(client.emitter()),
-            None => global::emitter(),
+            None => Emitter::global(),
         }
     }
 

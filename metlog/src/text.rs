@@ -1,5 +1,13 @@
-//! A short text that lives where it is declared, and moves to the heap only where it grows long.
+//! Text helpers: hexadecimal digits, and a short text that moves to the heap only when it grows long.
 use std::fmt;
+
+/// The hexadecimal digits.
+pub(crate) const DIGITS: &[u8; 16] = b"0123456789abcdef";
+
+/// Bytes as lower-case hexadecimal.
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|digit| char::from(DIGITS[usize::from(digit)])).collect()
+}
 
 /// Up to `N` bytes in place.
 #[derive(Clone)]

@@ -1,7 +1,7 @@
 //! Reads the configuration from `METLOG_<OPTION>` environment variables.
 use super::{Config, ConfigError};
 use crate::destination::Destination;
-use crate::trace::parse_sampling;
+use crate::sampling::parse_sampling;
 use metlog_wire::Severity;
 use metlog_wire::v1::secret;
 use std::cell::Cell;

@@ -2,7 +2,7 @@
 use super::{Config, ConfigError};
 use crate::destination::Destination;
 use crate::filter::Filters;
-use crate::trace::parse_sampling;
+use crate::sampling::parse_sampling;
 use metlog_wire::Severity;
 use metlog_wire::v1::secret;
 use serde::{Deserialize, Deserializer, de};

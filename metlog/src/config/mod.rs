@@ -10,7 +10,7 @@ pub use error::ConfigError;
 use crate::destination::{Destination, Target};
 use crate::filter::Filters;
 use crate::origin;
-use crate::trace::Sampling;
+use crate::sampling::Sampling;
 use metlog_wire::Severity;
 use metlog_wire::limits::{
     DATAGRAM_BYTES_DEFAULT, DATAGRAM_BYTES_MAX, DATAGRAM_BYTES_MIN, MAC_BYTES, NAME_BYTES_MAX, PORT_METLOG, PORT_STATSD,

@@ -1,9 +1,10 @@
 //! The message builder, which borrows its contents until it is sent.
+mod emit;
 mod value;
 
 pub use value::Value;
 
-use crate::client::Emitter;
+use crate::emitter::Emitter;
 use crate::origin;
 use crate::outcome::Outcome;
 use metlog_wire::Severity;

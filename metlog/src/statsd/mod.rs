@@ -5,19 +5,16 @@
 //! that), which live on the stack; its own calls go through the same sink.
 mod line;
 mod number;
-mod sample;
-mod timer;
+pub(crate) mod sample;
 #[cfg(feature = "metrics")]
 mod value;
 
 pub use number::Number;
 #[cfg(feature = "metrics")]
 pub(crate) use number::Quantity;
-pub use timer::Timer;
 #[cfg(feature = "metrics")]
 pub(crate) use value::{Form, clean};
 
-use crate::client::Emitter;
 use crate::outcome::Outcome;
 use crate::pipe::Pipes;
 use cadence::ext::MetricBackend;
@@ -161,30 +158,6 @@ impl Statsd {
             Ok(()) => Outcome::Queued,
             Err(error) => outcome_of(&error),
         }
-    }
-}
-
-impl Emitter {
-    /// `disabled_timers` says which names are not timed.
-    pub(crate) fn is_timed(&self, name: &str) -> bool {
-        let settings = &self.settings;
-        self.statsd.is_some()
-            && !settings.all_timers_disabled
-            && (settings.disabled_timers.is_empty() || !settings.disabled_timers.contains(name))
-    }
-
-    pub(crate) fn timing(&self, name: &str, elapsed: Duration, rate: f64) -> Outcome {
-        if !self.is_timed(name) {
-            return Outcome::Off;
-        }
-        if !sample::takes(rate) {
-            return Outcome::SampledOut;
-        }
-        self.timed(name, elapsed, rate)
-    }
-
-    fn timed(&self, name: &str, elapsed: Duration, rate: f64) -> Outcome {
-        Statsd::on(&self.statsd, |statsd| statsd.timed(name, elapsed, rate))
     }
 }
 

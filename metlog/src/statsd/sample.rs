@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 
 /// Returns true with probability `rate`; never for NaN.
 #[inline]
-pub(super) fn takes(rate: f64) -> bool {
+pub(crate) fn takes(rate: f64) -> bool {
     rate >= 1.0 || (rate > 0.0 && uniform() < rate)
 }
 

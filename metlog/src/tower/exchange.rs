@@ -128,7 +128,7 @@ impl Exchange {
         }
         self.span.end_here();
         if let Some(counted) = &self.counted {
-            let count = |emitter: &crate::client::Emitter| {
+            let count = |emitter: &crate::emitter::Emitter| {
                 emitter.timing(&counted.timer, self.began.elapsed(), 1.0);
                 // As in the other clients: what is no status of HTTP is 0.
                 let status = if (100..=599).contains(&status) { status } else { 0 };

@@ -1,5 +1,5 @@
 //! W3C `baggage`, and the percent encoding that it shares with Jaeger's headers.
-use super::context::hex;
+use crate::text::hex;
 
 /// The most members that are propagated.
 const ITEMS_MAX: usize = 512;

@@ -1,8 +1,7 @@
 //! A span's propagated context: IDs, sampling decision, trace state and baggage.
 use super::baggage::Item;
+use crate::text::{DIGITS, hex};
 use std::fmt;
-
-const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
 /// The identity of a span as it travels between programs. Made by [`Span::context`](crate::Span::context), or from
 /// headers by [`Context::extract`].
@@ -87,11 +86,6 @@ impl fmt::Display for Context {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "00-{}-{}-{:02x}", hex(&self.trace_id), hex(&self.span_id), self.flags())
     }
-}
-
-/// Bytes as lower-case hexadecimal.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|digit| char::from(DIGITS[usize::from(digit)])).collect()
 }
 
 /// An id as text that needs no allocation.

@@ -9,7 +9,7 @@ thread_local! {
 }
 
 /// 64 random bits, not zero: xoroshiro128+ with a seed of its own for each thread of each process. Not secret.
-pub(super) fn random() -> u64 {
+pub(crate) fn random() -> u64 {
     let seeded = STATE.with(Cell::get).filter(|(_, forks)| *forks == generation());
     let ([a, b], forks) = seeded.unwrap_or_else(|| {
         let seed = || Origin::of_this_process().sender | 1;
@@ -23,7 +23,7 @@ pub(super) fn random() -> u64 {
 }
 
 /// An id of a trace.
-pub(super) fn trace_id() -> [u8; 16] {
+pub(crate) fn trace_id() -> [u8; 16] {
     (u128::from(random()) << 64 | u128::from(random())).to_be_bytes()
 }
 

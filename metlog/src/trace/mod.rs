@@ -5,25 +5,21 @@
 mod baggage;
 mod context;
 mod current;
-mod ids;
+pub(crate) mod ids;
 mod propagation;
-mod sampling;
 mod span;
 mod w3c;
 
 pub use context::Context;
 pub use current::current;
 pub use propagation::Format;
-pub use sampling::Sampling;
 pub use span::{Entered, Instrument, Instrumented, Span};
 
 #[cfg(feature = "tower")]
 pub(crate) use baggage::Item;
-pub(crate) use context::hex;
 pub(crate) use current::{ids_of_current, is_in_use};
 #[cfg(feature = "tower")]
 pub(crate) use propagation::extract;
-pub(crate) use sampling::parse as parse_sampling;
 pub(crate) use span::To;
 
 /// The most attributes, events and links (each) of a span. Further ones are dropped and counted.

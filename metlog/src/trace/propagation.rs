@@ -1,7 +1,8 @@
 //! Extracts and injects W3C, Jaeger and B3 headers. Input is untrusted.
 use super::baggage::{self, Item};
-use super::context::{Context, hex, id};
+use super::context::{Context, id};
 use super::w3c;
+use crate::text::hex;
 
 /// Bytes of a header's value that are looked at; a longer one is ignored.
 const VALUE_BYTES_MAX: usize = 8_192;

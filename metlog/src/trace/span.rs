@@ -1,11 +1,10 @@
 //! Open spans, which are sent when dropped.
 use super::baggage::Item;
 use super::context::Context;
-use super::sampling::Sampling;
 use super::{SPAN_PARTS_MAX, current, ids};
-use crate::client::Emitter;
+use crate::emitter::Emitter;
+use crate::origin;
 use crate::outcome::Outcome;
-use crate::{global, origin};
 use metlog_wire::span::{SpanKind, Status, Value};
 use metlog_wire::v1::{Encoded, SpanDraft};
 use std::marker::PhantomData;
@@ -59,7 +58,7 @@ pub(crate) enum To {
 impl To {
     pub(crate) fn with<R>(&self, call: impl FnOnce(&Emitter) -> R) -> Option<R> {
         match self {
-            To::Global => global::emitter().map(call),
+            To::Global => Emitter::global().map(call),
             To::Client(client) => client.upgrade().map(|emitter| call(&emitter)),
         }
     }
@@ -87,7 +86,11 @@ impl Span {
         let context = match parent {
             Some(parent) => Context {
                 span_id: ids::span_id(),
-                sampled: Some(parent.sampled.unwrap_or_else(|| sampling.is_some_and(Sampling::decide_late))),
+                sampled: Some(
+                    parent
+                        .sampled
+                        .unwrap_or_else(|| sampling.is_some_and(|sampling| sampling.decide_late(ids::random()))),
+                ),
                 remote: false,
                 ..parent.clone()
             },

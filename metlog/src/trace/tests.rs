@@ -1,7 +1,7 @@
 //! Spans nest, travel, are sampled as a whole, and never cost their host more than they may.
 use super::baggage::Item;
 use super::*;
-use crate::{CapturedSpan, Client, Config, Destination, Outcome, SpanKind, Status};
+use crate::{CapturedSpan, Client, Config, Destination, Outcome, Sampling, SpanKind, Status};
 use serde_json::{Value as Json, json};
 use std::task::{Poll, Waker};
 

@@ -1,7 +1,7 @@
 //! A guard that records its lifetime as a timer.
-use super::sample;
-use crate::client::Emitter;
+use crate::emitter::Emitter;
 use crate::outcome::Outcome;
+use crate::statsd::sample;
 use std::time::{Duration, Instant};
 
 /// Measures monotonic time from its creation until it is stopped or dropped. Sampling is decided at creation.

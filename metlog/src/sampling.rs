@@ -1,5 +1,4 @@
 //! Which traces are sampled: decided once, at the root, and passed on.
-use super::ids;
 use std::fmt::Write;
 
 /// Random bits of a trace id that decide, as OpenTelemetry's threshold has them.
@@ -30,7 +29,7 @@ impl Sampling {
     }
 
     /// Whether a new trace is sampled, and the state that says how likely that was.
-    pub(super) fn decide(self, trace_id: [u8; 16]) -> (bool, String) {
+    pub(crate) fn decide(self, trace_id: [u8; 16]) -> (bool, String) {
         let threshold = self.threshold();
         let low = u64::from_be_bytes(trace_id[8..].try_into().unwrap_or_default()) & ((1 << BITS) - 1);
         let is_sampled = low >= threshold;
@@ -45,9 +44,9 @@ impl Sampling {
         (is_sampled, state)
     }
 
-    /// A root of a trace that began elsewhere and whose sampling nobody decided.
-    pub(super) fn decide_late(self) -> bool {
-        ids::random() >> (64 - BITS) >= self.threshold()
+    /// Decides by 64 random bits for a trace that began elsewhere and whose sampling nobody decided.
+    pub(crate) fn decide_late(self, random: u64) -> bool {
+        random >> (64 - BITS) >= self.threshold()
     }
 
     pub(crate) fn is_valid(self) -> bool {
@@ -56,7 +55,7 @@ impl Sampling {
 }
 
 /// A share as it is written in configurations: a number from 0 to 1.
-pub(crate) fn parse(share: f64) -> Sampling {
+pub(crate) fn parse_sampling(share: f64) -> Sampling {
     match share {
         1.0 => Sampling::All,
         0.0 => Sampling::None,
@@ -67,6 +66,7 @@ pub(crate) fn parse(share: f64) -> Sampling {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::trace::ids;
 
     #[test]
     fn a_share_is_sampled_and_told() {
@@ -76,7 +76,7 @@ mod tests {
         assert_eq!(Sampling::Share(0.5).decide([0; 16]), (false, String::new()));
         assert_eq!(Sampling::Share(1.0).decide([0; 16]), (true, String::new()));
         let sampled = (0..10_000).filter(|_| Sampling::Share(0.1).decide(ids::trace_id()).0).count();
-        let late = (0..10_000).filter(|_| Sampling::Share(0.1).decide_late()).count();
+        let late = (0..10_000).filter(|_| Sampling::Share(0.1).decide_late(ids::random())).count();
         // 10,000 draws of one in ten: beyond 9 standard deviations.
         assert!((730..1_270).contains(&sampled) && (730..1_270).contains(&late), "{sampled} {late}");
         assert!(!Sampling::Share(f64::NAN).is_valid() && !Sampling::Share(1.5).is_valid());
