@@ -65,6 +65,8 @@ fn reexports(root: &str) -> BTreeMap<&str, &str> {
             exported.extend(names.map(|name| (name, leading_name(path))));
         }
     }
+    // A function may share its name with a module, and paths through that name mean the module.
+    exported.retain(|name, _| !root.contains(&format!("mod {name};")));
     exported
 }
 
@@ -122,7 +124,7 @@ mod tests {
 
     /// The breaches of a crate in which `a` imports `b`.
     fn breaches(file: &str, text: &str) -> Vec<String> {
-        let root = "//! x\nmod a;\nmod b;\npub use a::{Engine, inner::Old as New};\n";
+        let root = "//! x\nmod a;\nmod b;\nmod e;\npub use a::{Engine, e, inner::Old as New};\n";
         let b = "#[cfg(test)]\nmod simulation;\n";
         let sources = [("x/src/lib.rs", root), ("x/src/a.rs", "use crate::b::B;"), ("x/src/b.rs", b), (file, text)];
         let mut breaches = Vec::new();
@@ -152,6 +154,7 @@ mod tests {
             ("x/src/b/simulation.rs", "use crate::a::A;"),
             ("x/src/b/c.rs", "fn f() {}\n#[cfg(test)]\nmod tests {\n    use crate::a::A;\n}"),
             ("x/src/b/c.rs", "/// See [`crate::a::A`].\nuse super::a::A;\nuse crate::c::{a, b};"),
+            ("x/src/b/c.rs", "use crate::e::E;"),
             ("y/src/b/c.rs", "use crate::a::A;"),
         ];
         for (file, text) in harmless {
