@@ -175,7 +175,7 @@ fn queries_come_from_files_and_stdin() {
 
 #[test]
 fn what_is_not_sent_ends_with_1() {
-    let large = "x".repeat(2_000);
+    let large = "x".repeat(70_000);
     let output = run(&["send", "--to", "127.0.0.1:9", &large]);
     assert_eq!(output.status.code(), Some(1));
     assert!(String::from_utf8(output.stderr).unwrap().contains("too large for a datagram"));

@@ -60,7 +60,7 @@ pub fn until(what: &str, mut is_true: impl FnMut() -> bool) {
 /// Waits until a client has sent everything, which on a busy machine takes longer than `flush` waits.
 #[track_caller]
 pub fn flush(client: &metlog::Client) {
-    until("the client has sent everything", || client.flush());
+    assert!(client.flush_timeout(PATIENCE), "the client has not sent everything within {PATIENCE:?}");
 }
 
 /// The peak resident memory of a running process, in bytes.
