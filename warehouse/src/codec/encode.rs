@@ -1,5 +1,6 @@
 //! The layout of merged and rewritten objects: the sink's encodings, with an order and row groups that need few requests.
 use super::Output;
+use super::series::SeriesSummary;
 use super::sort::Order;
 use crate::error::Result;
 use crate::layout::{self, Kind};
@@ -39,6 +40,7 @@ pub(super) fn merged_order(table: Table) -> &'static [&'static str] {
 pub(super) struct Encoder {
     writer: ArrowWriter<Vec<u8>>,
     spans: Option<SpanGroups>,
+    series: Option<SeriesSummary>,
 }
 
 /// Collects spans into row groups, to sort and summarise each.
@@ -57,7 +59,11 @@ fn config(compression_level: i32) -> Config {
 impl Encoder {
     fn new(table: Table, properties: WriterPropertiesBuilder) -> Result<Encoder> {
         let properties = properties.set_max_row_group_bytes(Some(GROUP_BYTES_MAX)).build();
-        Ok(Encoder { writer: ArrowWriter::try_new(Vec::new(), table.schema(), Some(properties))?, spans: None })
+        Ok(Encoder {
+            writer: ArrowWriter::try_new(Vec::new(), table.schema(), Some(properties))?,
+            spans: None,
+            series: None,
+        })
     }
 
     /// Writes like the sink.
@@ -88,7 +94,10 @@ impl Encoder {
             .set_max_row_group_row_count(Some(group_rows))
             .set_data_page_row_count_limit(group_rows / KEYED_GROUP_PAGES);
         let is_table_order = order == table.definition().order;
-        Encoder::new(table, if is_table_order { properties } else { properties.set_sorting_columns(None) })
+        let properties = if is_table_order { properties } else { properties.set_sorting_columns(None) };
+        let has_series = table.definition().owner == Some(Owner::Series);
+        let series = has_series.then(|| SeriesSummary::new(table.schema(), properties.clone().build())).transpose()?;
+        Ok(Encoder { series, ..Encoder::new(table, properties)? })
     }
 
     /// Writes some of the rows of an existing object, in their order there.
@@ -100,6 +109,9 @@ impl Encoder {
     }
 
     pub(super) fn write(&mut self, batch: RecordBatch) -> Result<()> {
+        if let Some(series) = &mut self.series {
+            series.add(&batch)?;
+        }
         let Some(spans) = &mut self.spans else { return Ok(self.writer.write(&batch)?) };
         if spans.bytes >= GROUP_BYTES_MAX || spans.rows + batch.num_rows() > Config::default().row_group_rows {
             spans.flush(&mut self.writer)?;
@@ -112,7 +124,7 @@ impl Encoder {
 
     /// Finishes the object, and checks that it has this many rows.
     pub(super) fn finish(mut self, rows: u64) -> Result<Output> {
-        let mut summary = None;
+        let mut summary = self.series.map(SeriesSummary::finish).transpose()?;
         if let Some(mut spans) = self.spans {
             spans.flush(&mut self.writer)?;
             summary = Some(spans.summaries.into_inner()?.into());

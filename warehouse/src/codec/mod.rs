@@ -2,6 +2,7 @@
 mod decode;
 mod encode;
 mod index;
+mod series;
 mod sort;
 #[cfg(test)]
 mod tests;
@@ -53,7 +54,7 @@ pub(crate) trait Merger {
 #[derive(Debug)]
 pub(crate) struct Output {
     pub(crate) object: Bytes,
-    /// The trace summaries of spans.
+    /// The trace summaries of spans, or the series of metrics.
     pub(crate) summary: Option<Bytes>,
 }
 

@@ -1,0 +1,92 @@
+//! The summary of merged metrics: a few of the object's own rows, among which every one of its series occurs.
+//!
+//! A row is kept if its series has not occurred with these percentiles, or only with shorter windows. Graphite's names
+//! need nothing else, and real rows keep the table's columns and permissions.
+use crate::error::Result;
+use arrow::array::{AsArray, BooleanArray, MapArray, RecordBatch, StringArray};
+use arrow::compute::filter_record_batch;
+use arrow::datatypes::{Float64Type, SchemaRef};
+use arrow::error::ArrowError;
+use bytes::Bytes;
+use parquet::arrow::ArrowWriter;
+use parquet::file::properties::WriterProperties;
+use std::collections::HashMap;
+
+/// Beyond this, series are forgotten, which only makes the summary repeat some.
+const REMEMBERED_BYTES_MAX: usize = 16 << 20;
+/// The memory of a remembered series besides its key.
+const ENTRY_BYTES: usize = 64;
+/// Ends a text in a key; UTF-8 never has this byte.
+const END: u8 = 0xff;
+
+pub(super) struct SeriesSummary {
+    writer: ArrowWriter<Vec<u8>>,
+    /// The longest window of each series so far, in seconds.
+    longest: HashMap<Vec<u8>, f64>,
+    remembered_bytes: usize,
+}
+
+fn push_texts(key: &mut Vec<u8>, map: &MapArray, texts: &StringArray, row: usize) {
+    let offsets = map.value_offsets();
+    for at in offsets[row] as usize..offsets[row + 1] as usize {
+        key.extend_from_slice(texts.value(at).as_bytes());
+        key.push(END);
+    }
+    key.push(END - 1);
+}
+
+impl SeriesSummary {
+    pub(super) fn new(schema: SchemaRef, properties: WriterProperties) -> Result<SeriesSummary> {
+        let writer = ArrowWriter::try_new(Vec::new(), schema, Some(properties))?;
+        Ok(SeriesSummary { writer, longest: HashMap::new(), remembered_bytes: 0 })
+    }
+
+    pub(super) fn add(&mut self, rows: &RecordBatch) -> Result<()> {
+        let is_new = self.new_rows(rows).ok_or_else(|| ArrowError::SchemaError("these rows are not metrics".into()))?;
+        Ok(self.writer.write(&filter_record_batch(rows, &is_new)?)?)
+    }
+
+    fn new_rows(&mut self, rows: &RecordBatch) -> Option<BooleanArray> {
+        let text = |name| rows.column_by_name(name)?.as_string_opt::<i32>();
+        let labels = [text("name")?, text("kind")?, text("hostname")?];
+        let (tags, percentiles) =
+            (rows.column_by_name("tags")?.as_map_opt()?, rows.column_by_name("percentiles")?.as_map_opt()?);
+        let lists = [
+            (tags, tags.keys().as_string_opt::<i32>()?),
+            (tags, tags.values().as_string_opt::<i32>()?),
+            (percentiles, percentiles.keys().as_string_opt::<i32>()?),
+        ];
+        let seconds = rows.column_by_name("window_seconds")?.as_primitive_opt::<Float64Type>()?;
+        let mut key = Vec::new();
+        let is_new = |row| {
+            key.clear();
+            for label in labels {
+                key.extend_from_slice(label.value(row).as_bytes());
+                key.push(END);
+            }
+            lists.iter().for_each(|(map, texts)| push_texts(&mut key, map, texts, row));
+            Some(self.remember(&key, seconds.value(row)))
+        };
+        Some((0..rows.num_rows()).map(is_new).collect())
+    }
+
+    /// True if the series is new, or its window the longest so far.
+    fn remember(&mut self, key: &[u8], seconds: f64) -> bool {
+        if let Some(longest) = self.longest.get_mut(key) {
+            let is_longer = seconds > *longest;
+            *longest = longest.max(seconds);
+            return is_longer;
+        }
+        self.remembered_bytes += key.len() + ENTRY_BYTES;
+        if self.remembered_bytes > REMEMBERED_BYTES_MAX {
+            self.longest.clear();
+            self.remembered_bytes = key.len() + ENTRY_BYTES;
+        }
+        self.longest.insert(key.to_vec(), seconds);
+        true
+    }
+
+    pub(super) fn finish(self) -> Result<Bytes> {
+        Ok(self.writer.into_inner()?.into())
+    }
+}
