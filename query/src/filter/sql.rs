@@ -5,6 +5,7 @@
 //! missing.
 use super::column::{Column, ColumnType};
 use super::expression::{Expression, Literal, Test};
+use metlog_schemas::sql;
 use metlog_schemas::time::rfc3339;
 
 /// Longer chains are split in halves: a chain in SQL is as deep as it is long.
@@ -48,10 +49,10 @@ fn term(column: &Column, test: &Test) -> String {
         Test::Equal(literal) => format!("{value} = {}", written(literal)),
         Test::Order(order, literal) => format!("{} {} {}", number(column), order.sign(), written(literal)),
         Test::Matches(pattern) if column.kind == ColumnType::List => {
-            format!("array_regexp_like({value}, {})", text(pattern.as_str()))
+            format!("array_regexp_like({value}, {})", sql::string(pattern.as_str()))
         }
-        Test::Matches(pattern) => format!("{value} ~ {}", text(pattern.as_str())),
-        Test::Contains(part) => format!("contains({value}, {})", text(part)),
+        Test::Matches(pattern) => format!("{value} ~ {}", sql::string(pattern.as_str())),
+        Test::Contains(part) => format!("contains({value}, {})", sql::string(part)),
     }
 }
 
@@ -67,7 +68,7 @@ fn negated(column: &Column, test: &Test) -> String {
         }
         Test::Contains(_) => or_null(&value, format!("not {}", term(column, test))),
         Test::Equal(literal) => or_null(&value, format!("{value} != {}", written(literal))),
-        Test::Matches(pattern) => or_null(&value, format!("{value} !~ {}", text(pattern.as_str()))),
+        Test::Matches(pattern) => or_null(&value, format!("{value} !~ {}", sql::string(pattern.as_str()))),
         Test::Order(order, literal) => {
             let number = number(column);
             let opposite = format!("{number} {} {}", order.negated().sign(), written(literal));
@@ -78,7 +79,7 @@ fn negated(column: &Column, test: &Test) -> String {
 
 fn value(column: &Column) -> String {
     match &column.key {
-        Some(key) => format!("{}[{}]", column.name, text(key)),
+        Some(key) => format!("{}[{}]", column.name, sql::string(key)),
         None => column.name.clone(),
     }
 }
@@ -91,18 +92,13 @@ fn number(column: &Column) -> String {
     }
 }
 
-/// A string literal: quotes are doubled, and no other character is special.
-fn text(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
-}
-
 fn written(literal: &Literal) -> String {
     match literal {
-        Literal::Text(value) => text(value),
+        Literal::Text(value) => sql::string(value),
         Literal::Whole(number) => number.to_string(),
         // Includes a decimal point or exponent, so that it is not an integer.
         Literal::Number(number) => format!("{number:?}"),
-        Literal::Time(time) => text(&rfc3339(*time)),
+        Literal::Time(time) => sql::string(&rfc3339(*time)),
         Literal::Truth(truth) => truth.to_string(),
     }
 }

@@ -17,6 +17,7 @@ use datafusion::logical_expr::{Cast, Expr, LogicalPlan, LogicalPlanBuilder, cast
 use datafusion::physical_plan::collect;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::{StreamExt, stream};
+use metlog_schemas::sql;
 use metlog_schemas::table::Table;
 use std::sync::Arc;
 use std::time::Duration;
@@ -106,9 +107,9 @@ impl RowSearch {
         let batches = collect(plan, Arc::clone(&self.context)).await.ok()?;
         let row = batches.iter().find(|batch| batch.num_rows() > 0)?;
         let terms = row.schema_ref().fields().iter().zip(row.columns()).map(|(field, column)| {
-            let value = message::shortened(&array_value_to_string(column, 0).ok()?).replace('\'', "''");
-            let quote = if field.data_type().is_numeric() { "" } else { "'" };
-            Some(format!("{} = {quote}{value}{quote}", field.name()))
+            let value = message::shortened(&array_value_to_string(column, 0).ok()?);
+            let literal = if field.data_type().is_numeric() { value } else { sql::string(&value) };
+            Some(format!("{} = {literal}", field.name()))
         });
         Some(terms.collect::<Option<Vec<_>>>()?.join(" and "))
     }
