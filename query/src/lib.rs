@@ -35,7 +35,8 @@ pub use permissions::{Permissions, Role};
 pub use plan::prepare::SQL_BYTES_MAX;
 pub use plan::statistics::Scanned;
 pub use scan::hot::Hot;
-pub use worker::{Launch, Opened, Pool, PoolConfig, Query, Streamed, memory_within, run_worker};
+pub use scan::store::cache::ObjectCache;
+pub use worker::{Launch, Opened, Pool, PoolConfig, Query, StoreOptions, Streamed, memory_within, run_worker};
 
 // Other paths to the same items, which programs written against a release use.
 pub use api::flight::{BeginSession, flight_router};

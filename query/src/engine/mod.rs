@@ -1,40 +1,46 @@
 //! The engine: what is set up once (functions, limits, the footer cache), and how one query runs.
 pub(crate) mod result;
 
-use crate::error::Error;
+use crate::error::{Error, is_missing_object};
 use crate::functions;
 use crate::output::Batches;
 use crate::permissions::Permissions;
 use crate::plan::aggregate_cache::{self, AggregateCache};
 use crate::plan::explain;
 use crate::plan::failed_cast::RowSearch;
-use crate::plan::{prepare, single_stage, window_memory};
+use crate::plan::{newest_first, prepare, single_stage, window_memory};
 use crate::scan::hot::{Hot, LocalSource, Source};
-use crate::scan::partial;
-use crate::scan::snapshot::{CATALOG, SCHEMA, Snapshot};
-use crate::scan::store::Gaps;
-use crate::scan::store::listings::Listings;
-use crate::scan::warehouse::{OnlyStore, Warehouse};
+use crate::scan::objects::OnlyStore;
+use crate::scan::snapshot::{CATALOG, SCHEMA, Snapshot, Sources};
+use crate::scan::store::cache::RangeCache;
+use crate::scan::store::{Gaps, SharedStore};
 use crate::trace::find::SpanSource;
+use arrow::array::RecordBatch;
+use datafusion::error::DataFusionError;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::memory_pool::{GreedyMemoryPool, MemoryPool};
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::prelude::SessionConfig;
-use futures::FutureExt;
 use futures::future::BoxFuture;
+use futures::{FutureExt, TryStreamExt, stream};
 use metlog_schemas::hot::Decoder;
 use object_store::ObjectStore;
 use object_store::path::Path;
 use result::{Bounds, ResultRows};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 /// Memory for object footers, which are cached across queries.
 const FOOTERS_BYTES_MAX: usize = 32 << 20;
+
+/// How often a query starts again because an object that it had listed is gone.
+const RESTARTS_MAX: usize = 2;
 
 /// Query limits.
 #[derive(Debug, Clone)]
@@ -68,12 +74,11 @@ impl Default for Config {
 }
 
 /// Runs SQL over one warehouse and, if there is one, the listener that fills it.
+#[derive(Clone)]
 pub struct Engine {
     config: Config,
-    state: SessionState,
-    store: Arc<dyn ObjectStore>,
-    prefix: Path,
-    listings: Arc<Listings>,
+    state: Arc<SessionState>,
+    store: SharedStore,
     aggregates: Arc<AggregateCache>,
     source: Option<Arc<dyn Source>>,
 }
@@ -106,7 +111,21 @@ impl Engine {
             .with_metadata_cache_limit(FOOTERS_BYTES_MAX)
             .build_arc()?;
         let aggregates = AggregateCache::new(config.cache_bytes);
-        Ok(Engine { config, state: state(runtime)?, store, prefix, listings: Arc::default(), aggregates, source })
+        let store = SharedStore::new(store, prefix, runtime.cache_manager.get_file_metadata_cache());
+        Ok(Engine { config, state: Arc::new(state(runtime)?), store, aggregates, source })
+    }
+
+    /// Declares that the warehouse is this local directory. Objects that are added or deleted by hand are then noticed
+    /// at once, even in hours that have been merged.
+    pub fn with_directory(mut self, directory: PathBuf) -> Engine {
+        self.store.set_directory(directory);
+        self
+    }
+
+    /// Keeps what it fetches in this cache.
+    pub(crate) fn with_cache(mut self, cache: Arc<dyn RangeCache>) -> Engine {
+        self.store.ranges = Some(cache);
+        self
     }
 
     /// The limits it was created with.
@@ -135,48 +154,68 @@ impl Engine {
         time: Duration,
         is_strict: bool,
     ) -> Result<ResultRows, Error> {
-        let until = Instant::now() + time;
-        let gaps = Gaps::new(is_strict);
+        let (until, gaps, time_max) = (Instant::now() + time, Gaps::new(is_strict), self.config.time_max);
         let pool: Arc<dyn MemoryPool> = Arc::new(GreedyMemoryPool::new(self.config.memory_bytes));
-        let stream = timeout_at(until, self.start(sql, permissions, &gaps, Arc::clone(&pool), until));
-        let started = stream.await.map_err(|_| self.too_late())?;
-        if gaps.is_stale() {
-            self.listings.clear();
-        }
-        let bounds = Bounds { rows_max: self.config.rows_max, until, time_max: self.config.time_max, pool };
-        let (stream, plan) = started?;
-        Ok(ResultRows::new(stream, bounds, gaps, Arc::clone(&self.listings), plan))
+        let (sql, permissions) = (sql.to_owned(), permissions.clone());
+        let run = Run { engine: self.clone(), sql, permissions, gaps: gaps.clone(), pool: Arc::clone(&pool), until };
+        let (rows, plan) = timeout_at(until, run.start()).await.map_err(|_| crate::error::too_late(time_max))??;
+        let schema = rows.schema();
+        let rows = stream::try_unfold((run, rows, RESTARTS_MAX), Run::advance);
+        let bounds = Bounds { rows_max: self.config.rows_max, until, time_max, pool };
+        Ok(ResultRows::new(Box::pin(RecordBatchStreamAdapter::new(schema, rows)), bounds, gaps, plan))
     }
+}
 
-    async fn start(
-        &self,
-        sql: &str,
-        permissions: &Permissions,
-        gaps: &Gaps,
-        memory_pool: Arc<dyn MemoryPool>,
-        until: Instant,
-    ) -> Result<(SendableRecordBatchStream, Arc<dyn ExecutionPlan>), Error> {
-        let mut state = self.state.clone();
-        let (store, listings) = (Arc::clone(&self.store), Arc::clone(&self.listings));
-        let warehouse = Warehouse::new(store, self.prefix.clone(), listings, self.config.store_wait, gaps.clone());
-        state.register_catalog_list(Snapshot::catalogs(&warehouse, self.source.as_ref(), permissions)?);
+/// One query, with all that it takes to start it again.
+struct Run {
+    engine: Engine,
+    sql: String,
+    permissions: Permissions,
+    gaps: Gaps,
+    pool: Arc<dyn MemoryPool>,
+    until: Instant,
+}
+
+/// A query, its remaining rows, and how often it may still start again.
+type Running = (Run, SendableRecordBatchStream, usize);
+
+impl Run {
+    async fn start(&self) -> Result<(SendableRecordBatchStream, Arc<dyn ExecutionPlan>), Error> {
+        let Run { engine, sql, permissions, gaps, pool, until } = self;
+        let mut state = SessionState::clone(&engine.state);
+        let sources =
+            Sources::new(engine.store.for_query(engine.config.store_wait, gaps.clone()), engine.source.clone());
+        state.register_catalog_list(Snapshot::catalogs(&sources, permissions)?);
         // Files and their statistics cover other users' rows too.
         state.config_mut().options_mut().explain.logical_plan_only = permissions.is_restricted();
         state.mark_start_execution();
         let logical = prepare::plan(&state, sql).await?;
         explain::check(&logical, permissions)?;
-        let plan = window_memory::count_windows(state.create_physical_plan(&logical).await?)?;
-        let plan = single_stage::large_aggregates(plan)?;
-        let plan = aggregate_cache::apply(plan, &self.aggregates, gaps, state.config().target_partitions())?;
-        let plan = partial::leave_out_what_fails(plan, gaps)?;
-        let runtime = RuntimeEnv { memory_pool, ..state.runtime_env().as_ref().clone() };
+        let optimized = newest_first::apply(state.optimize(&logical)?, &state, &sources)?;
+        let plan = state.query_planner().create_physical_plan(&optimized, &state).await?;
+        let plan = single_stage::large_aggregates(window_memory::count_windows(plan)?)?;
+        let plan = aggregate_cache::apply(plan, &engine.aggregates, gaps, state.config().target_partitions())?;
+        let runtime = RuntimeEnv { memory_pool: Arc::clone(pool), ..state.runtime_env().as_ref().clone() };
         let context = Arc::new(TaskContext::from(&state).with_runtime(Arc::new(runtime)));
         let rows = execute_stream(Arc::clone(&plan), Arc::clone(&context))?;
-        Ok((RowSearch { state, plan: logical, context, until }.watch(rows), plan))
+        Ok((RowSearch { state, plan: logical, context, until: *until }.watch(rows), plan))
     }
 
-    pub(crate) fn too_late(&self) -> Error {
-        crate::error::too_late(self.config.time_max)
+    /// The next batch. Merging and retention delete objects all the time, so a query that misses one starts again, as
+    /// long as it has returned no rows.
+    async fn advance(running: Running) -> Result<Option<(RecordBatch, Running)>, DataFusionError> {
+        let (run, mut rows, mut restarts) = running;
+        loop {
+            let error = match rows.try_next().await {
+                Ok(batch) => return Ok(batch.map(|batch| (batch, (run, rows, 0)))),
+                Err(error) if is_missing_object(&error) => error,
+                Err(error) => return Err(error),
+            };
+            run.engine.store.invalidate();
+            restarts = restarts.checked_sub(1).ok_or(error)?;
+            drop(rows);
+            (rows, _) = run.start().await.map_err(|error| DataFusionError::External(Box::new(error)))?;
+        }
     }
 }
 

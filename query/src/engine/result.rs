@@ -2,7 +2,6 @@
 use crate::error::{Error, ErrorKind, too_late};
 use crate::output::batch_bytes;
 use crate::scan::store::Gaps;
-use crate::scan::store::listings::Listings;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use datafusion::execution::SendableRecordBatchStream;
@@ -28,7 +27,6 @@ pub struct ResultRows {
     bounds: Bounds,
     rows: usize,
     gaps: Gaps,
-    listings: Arc<Listings>,
     plan: Arc<dyn ExecutionPlan>,
 }
 
@@ -37,10 +35,9 @@ impl ResultRows {
         stream: SendableRecordBatchStream,
         bounds: Bounds,
         gaps: Gaps,
-        listings: Arc<Listings>,
         plan: Arc<dyn ExecutionPlan>,
     ) -> ResultRows {
-        ResultRows { stream, bounds, rows: 0, gaps, listings, plan }
+        ResultRows { stream, bounds, rows: 0, gaps, plan }
     }
 
     /// The plan, whose metrics show how much has been read.
@@ -77,12 +74,7 @@ impl ResultRows {
         let batch = match next {
             Err(_) => return Some(Err(self.stop(too_late(self.bounds.time_max)))),
             Ok(None) => return None,
-            Ok(Some(Err(error))) => {
-                if self.gaps.is_stale() {
-                    self.listings.clear();
-                }
-                return Some(Err(self.stop(error.into())));
-            }
+            Ok(Some(Err(error))) => return Some(Err(self.stop(error.into()))),
             Ok(Some(Ok(batch))) => batch,
         };
         self.rows += batch.num_rows();

@@ -149,7 +149,7 @@ impl From<DataFusionError> for Error {
 
 /// True if a listed object no longer exists. The Parquet reader keeps only the text of some errors, so the object
 /// store's message is checked as well.
-fn is_missing_object(error: &DataFusionError) -> bool {
+pub(crate) fn is_missing_object(error: &DataFusionError) -> bool {
     let is_storage = matches!(root_of(error), DataFusionError::ParquetError(_) | DataFusionError::ObjectStore(_));
     let mut source: Option<&(dyn StdError + 'static)> = Some(error);
     while let Some(current) = source {

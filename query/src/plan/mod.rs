@@ -5,6 +5,7 @@ pub(crate) mod expansion;
 pub(crate) mod explain;
 pub(crate) mod failed_cast;
 pub(crate) mod hints;
+pub(crate) mod newest_first;
 pub(crate) mod prepare;
 pub(crate) mod single_stage;
 pub(crate) mod statistics;

@@ -1,8 +1,8 @@
 //! Scan statistics: what a query has read from the store and what it pruned. Taken from the plan's metrics, even while
 //! it runs.
 use crate::plan::aggregate_cache::CachedAggregateExec;
-use datafusion::datasource::physical_plan::ParquetSource;
-use datafusion::datasource::source::DataSourceExec;
+use crate::plan::newest_first::NewestFirstExec;
+use crate::scan::objects::ObjectScan;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::metrics::MetricValue;
 use serde::{Deserialize, Serialize};
@@ -35,11 +35,9 @@ pub(crate) fn scanned(plan: &Arc<dyn ExecutionPlan>) -> Scanned {
 }
 
 fn add(plan: &Arc<dyn ExecutionPlan>, sum: &mut Scanned) {
-    if let Some(source) = plan.downcast_ref::<DataSourceExec>()
-        && let Some((config, _)) = source.downcast_to_file_source::<ParquetSource>()
-    {
-        sum.objects += config.file_groups.iter().map(|group| group.len() as u64).sum::<u64>();
-        let metrics = source.metrics().unwrap_or_default();
+    if let Some(scan) = ObjectScan::of(plan) {
+        sum.objects += scan.objects().len() as u64;
+        let metrics = plan.metrics().unwrap_or_default();
         for metric in metrics.iter() {
             match metric.value() {
                 MetricValue::OutputRows(rows) => sum.rows += rows.value() as u64,
@@ -51,14 +49,11 @@ fn add(plan: &Arc<dyn ExecutionPlan>, sum: &mut Scanned) {
                     let (pruned, matched) = (pruning_metrics.pruned() as u64, pruning_metrics.matched() as u64);
                     match name.as_ref() {
                         "files_ranges_pruned_statistics" => sum.objects_pruned += pruned,
-                        "row_groups_pruned_statistics" => {
-                            sum.row_groups_pruned += pruned;
-                            sum.row_groups += matched;
-                        }
-                        // What remains of the row groups that survived pruning by bounds.
+                        "row_groups_pruned_statistics" => sum.row_groups_pruned += pruned,
+                        // These are the row groups that survived pruning by bounds.
                         "row_groups_pruned_bloom_filter" => {
                             sum.row_groups_pruned += pruned;
-                            sum.row_groups = sum.row_groups.saturating_sub(pruned);
+                            sum.row_groups += matched;
                         }
                         _ => (),
                     }
@@ -71,6 +66,9 @@ fn add(plan: &Arc<dyn ExecutionPlan>, sum: &mut Scanned) {
         let objects = aggregate.cached_objects() as u64;
         sum.objects += objects;
         sum.objects_cached += objects;
+    }
+    for window in plan.downcast_ref::<NewestFirstExec>().iter().flat_map(|node| node.plans()) {
+        add(&window, sum);
     }
     for child in plan.children() {
         add(child, sum);

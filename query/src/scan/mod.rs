@@ -2,7 +2,7 @@
 pub(crate) mod footers;
 pub(crate) mod hot;
 pub(crate) mod map_values;
-pub(crate) mod partial;
+pub(crate) mod objects;
 pub(crate) mod partition;
 pub(crate) mod pass_through;
 pub(crate) mod restricted;

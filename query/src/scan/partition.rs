@@ -7,6 +7,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::physical_optimizer::pruning::{PruningPredicate, PruningPredicateBuilder};
+use metlog_schemas::object_path::Partition;
 use metlog_schemas::time::{HOUR, Hour};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -27,6 +28,16 @@ pub(crate) struct Hours {
 impl Hours {
     pub(crate) fn of_object(hour: Hour) -> Hours {
         Hours { first: hour, last: hour }
+    }
+
+    /// The hours that the rows of a partition may be from.
+    pub(crate) fn of_partition(partition: Partition) -> Hours {
+        partition.hour().map_or(ALL, Hours::of_object)
+    }
+
+    /// Each of them.
+    pub(crate) fn iter(self) -> impl Iterator<Item = Hour> {
+        (self.first.0..=self.last.0).map(Hour)
     }
 
     /// Splits the range into at most [`PARTS`] parts.
@@ -53,8 +64,25 @@ impl Hours {
     }
 }
 
-/// The pruning predicate for a scan's filters. Without one, everything is kept.
-pub(crate) struct Pruning(Option<PruningPredicate>);
+/// As an extension of the session, restricts scans to some stored hours; `None` is an open end. The rows that belong to
+/// no stored hour, which are the hot and the unpartitioned ones, are in the newest window.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct HourWindow {
+    pub(crate) from: Option<Hour>,
+    pub(crate) before: Option<Hour>,
+}
+
+impl HourWindow {
+    fn overlaps(self, hours: Hours) -> bool {
+        self.from.is_none_or(|from| from <= hours.last) && self.before.is_none_or(|before| hours.first < before)
+    }
+}
+
+/// The hours that a scan's filters and window leave. Without either, everything is kept.
+pub(crate) struct Pruning {
+    predicate: Option<PruningPredicate>,
+    window: Option<HourWindow>,
+}
 
 impl Pruning {
     /// `filters` refer to `schema`, which includes the partition columns. An unsupported filter prunes nothing; it is
@@ -65,13 +93,24 @@ impl Pruning {
             let expression = state.create_physical_expr(filter, &columns).ok()?;
             PruningPredicateBuilder::new().with_file_schema(Arc::clone(schema)).try_build(expression).ok()
         });
-        Pruning(predicate.filter(|predicate| !predicate.always_true()))
+        let window = state.config().get_extension::<HourWindow>().map(|window| *window);
+        Pruning { predicate: predicate.filter(|predicate| !predicate.always_true()), window }
+    }
+
+    /// True if the scan is one of several that go through the table from its newest rows on.
+    pub(crate) fn has_window(&self) -> bool {
+        self.window.is_some()
+    }
+
+    /// True if the scan includes the rows that belong to no stored hour.
+    pub(crate) fn keeps_unpartitioned(&self) -> bool {
+        self.window.is_none_or(|window| window.before.is_none())
     }
 
     /// The hours that survive pruning, if there are at most `hours_max`.
     pub(crate) fn few_hours(&self, hours_max: usize) -> Result<Option<Vec<Hour>>> {
         let mut stretches = vec![ALL];
-        while self.0.is_some() && stretches.len() <= hours_max {
+        while stretches.len() <= hours_max {
             if stretches.iter().all(|hours| hours.first == hours.last) {
                 return Ok(Some(stretches.into_iter().map(|hours| hours.first).collect()));
             }
@@ -80,16 +119,10 @@ impl Pruning {
         Ok(None)
     }
 
-    /// True if all of these hours survive pruning.
-    pub(crate) fn keeps_all(&self, hours: Hours) -> Result<bool> {
-        let all: Vec<Hour> = (hours.first.0..=hours.last.0).map(Hour).collect();
-        let count = all.len();
-        Ok(self.keep(all, |hour| Hours::of_object(*hour))?.len() == count)
-    }
-
     /// The items whose hours may hold matching rows, in order.
-    pub(crate) fn keep<T>(&self, items: Vec<T>, hours: impl Fn(&T) -> Hours) -> Result<Vec<T>> {
-        let Some(predicate) = self.0.as_ref().filter(|_| !items.is_empty()) else { return Ok(items) };
+    pub(crate) fn keep<T>(&self, mut items: Vec<T>, hours: impl Fn(&T) -> Hours) -> Result<Vec<T>> {
+        items.retain(|item| self.window.is_none_or(|window| window.overlaps(hours(item))));
+        let Some(predicate) = self.predicate.as_ref().filter(|_| !items.is_empty()) else { return Ok(items) };
         let kept = predicate.prune(&Statistics(items.iter().map(hours).collect()))?;
         Ok(items.into_iter().zip(kept).filter(|(_, kept)| *kept).map(|(item, _)| item).collect())
     }

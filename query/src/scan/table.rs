@@ -4,12 +4,13 @@
 //! and its objects are hidden; one stored earlier is in the listing, whatever the listener releases afterwards.
 use crate::scan::hot;
 use crate::scan::map_values::Wanted;
-use crate::scan::partition::Pruning;
+use crate::scan::objects::{Object, Reading, summary_of};
+use crate::scan::partition::{Hours, Pruning};
 use crate::scan::restricted::is_of_times;
-use crate::scan::snapshot::Shared;
+use crate::scan::snapshot::Sources;
 use crate::scan::time_range::{self, Times};
 use crate::scan::trace_index;
-use crate::scan::warehouse::{Object, Reading, Warehouse, file_schema};
+use crate::scan::unpartitioned::file_schema;
 use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
 use datafusion::catalog::{Session, TableProvider};
@@ -28,17 +29,23 @@ use std::sync::Arc;
 pub(crate) struct FactTable {
     table: Table,
     schema: SchemaRef,
-    warehouse: Warehouse,
-    /// State shared by all tables in the query.
-    shared: Arc<Shared>,
+    sources: Arc<Sources>,
     /// Objects that are not read.
     left_out: BTreeSet<ObjectPath>,
+    /// True if an object may be represented by its summary.
+    takes_summaries: bool,
 }
 
 impl FactTable {
-    pub(crate) fn new(table: Table, warehouse: Warehouse, shared: Arc<Shared>) -> FactTable {
+    pub(crate) fn new(table: Table, sources: Arc<Sources>) -> FactTable {
         let schema = Arc::clone(file_schema(table).table_schema());
-        FactTable { table, schema, warehouse, shared, left_out: BTreeSet::new() }
+        FactTable { table, schema, sources, left_out: BTreeSet::new(), takes_summaries: false }
+    }
+
+    /// Rows of `metrics`, at least one for each series and hour: a merged object that is wanted whole is represented by
+    /// its summary.
+    pub(crate) fn of_series(sources: Arc<Sources>) -> FactTable {
+        FactTable { takes_summaries: true, ..FactTable::new(Table::Metrics, sources) }
     }
 
     /// The same without the rows of these objects.
@@ -81,39 +88,47 @@ impl TableProvider for FactTable {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let hot = self.shared.hot().await?;
+        let (hot, warehouse) = self.sources.get().await?;
         let pruning = Pruning::new(state, &self.schema, filters);
-        let first_segment = hot.map(|hot| hot.snapshot.first_segment());
         let indexed = match trace_index::wanted(filters).filter(|_| self.table == Table::Spans) {
-            Some(ids) => self.warehouse.with_traces(state, &ids, first_segment).await?,
+            Some(ids) => warehouse.with_traces(state, &ids).await?,
             None => None,
         };
         let is_lookup = indexed.is_some() && filters.iter().all(trace_index::is_only_ids);
         let mut objects = match indexed {
-            Some(objects) => self.warehouse.of_interest(objects, &pruning)?,
-            None => self.warehouse.list(self.table, &pruning, first_segment).await?,
+            Some(objects) => pruning.keep(objects, |object| Hours::of_partition(object.path.partition))?,
+            None => warehouse.list(self.table, &pruning).await?,
         };
+        objects.retain(|object| !self.left_out.contains(&object.path));
         let time = self.table.definition().time;
         let times = Times::of(time, filters);
-        objects.retain(|object| !self.left_out.contains(&object.path));
         let wanted = Wanted::of(filters, time, times.range()).map(Arc::new);
-        let is_selective = wanted.is_some() || (self.table == Table::Spans && !filters.is_empty());
-        let warehouse = if is_selective { self.warehouse.selective(wanted) } else { self.warehouse.clone() };
+        let reading = Reading {
+            // Most rows in the remaining objects fall within the requested time range.
+            filters_first: !filters.iter().all(|filter| is_of_times(self.table, filter)),
+            is_selective: wanted.is_some() || (self.table == Table::Spans && !filters.is_empty()),
+            wanted,
+            newest_first_by: pruning.has_window().then_some(time),
+            ..Reading::default()
+        };
         let columns = times.columns(&self.schema, time, projection)?;
         // The limit counts rows that pass the filter, not rows read.
         let limit_below = limit.filter(|_| times.is_empty());
         let mut inputs: Vec<Arc<dyn ExecutionPlan>> = Vec::new();
-        if let Some(hot) = hot {
-            objects.retain(|object| !hot.covers(&object.path));
+        if let Some(hot) = hot.filter(|_| pruning.keeps_unpartitioned()) {
             let partitions = state.config().target_partitions();
             inputs.extend(hot::plan::scan(hot, self.table, &self.schema, columns.as_ref(), limit_below, partitions)?);
         }
-        // Most rows in the remaining objects fall within the requested time range.
-        let filters_first = !filters.iter().all(|filter| is_of_times(self.table, filter));
         let is_within = |object: &Object| object.path.partition.hour().is_some_and(|hour| times.hold_throughout(hour));
-        let (within, others): (Vec<Object>, Vec<Object>) = objects.into_iter().partition(is_within);
+        let (mut within, others): (Vec<Object>, Vec<Object>) = objects.into_iter().partition(is_within);
+        if self.takes_summaries {
+            within = within
+                .into_iter()
+                .map(|object| summary_of(&object, object.summary.clone()).unwrap_or(object))
+                .collect();
+        }
         if !others.is_empty() {
-            let reading = Reading { projection: columns, limit: limit_below, filters_first };
+            let reading = Reading { projection: columns, limit: limit_below, ..reading.clone() };
             inputs.push(warehouse.scan(state, self.table, others, reading)?);
         }
         if !inputs.is_empty() {
@@ -121,7 +136,7 @@ impl TableProvider for FactTable {
             inputs = vec![times.apply(state, UnionExec::try_new(inputs)?, width)?];
         }
         if !within.is_empty() {
-            let reading = Reading { projection: projection.cloned(), limit, filters_first };
+            let reading = Reading { projection: projection.cloned(), limit, ..reading };
             inputs.push(match trace_index::wanted(filters).filter(|_| is_lookup) {
                 Some(ids) => warehouse.scan_traces(state, within, ids, reading).await?,
                 None => warehouse.scan(state, self.table, within, reading)?,

@@ -3,18 +3,19 @@
 //! **Invariant.** It covers exactly the spans that the same query sees in `spans`. A stored summary is only ever read in
 //! place of its object of `spans`, and only if the query wants all of that object. Hot rows, objects without a summary,
 //! objects that the time range cuts through, and everything that a restricted reader sees are summarised on the way.
+use crate::scan::objects::{Object, Reading, summary_of};
 use crate::scan::partition::Pruning;
 use crate::scan::pass_through::PassThrough;
-use crate::scan::snapshot::Shared;
+use crate::scan::snapshot::Sources;
+use crate::scan::store::REQUESTS_MAX;
 use crate::scan::table::FactTable;
 use crate::scan::time_range::{self, Times};
-use crate::scan::warehouse::{Object, Reading, Warehouse};
+use crate::scan::warehouse::Warehouse;
 use crate::scan::{footers, trace_index};
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
 use datafusion::catalog::{Session, TableProvider};
-use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::provider_as_source;
 use datafusion::error::Result;
 use datafusion::execution::memory_pool::MemoryLimit;
@@ -25,25 +26,22 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
-use metlog_schemas::object_path::ObjectPath;
 use metlog_schemas::table::Table;
 use metlog_schemas::trace_summary::{self, NAME, SPAN_COLUMNS};
-use object_store::ObjectMeta;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
 
 const TIME: &str = "timestamp";
 /// Most bytes of spans that one partition summarises at a time. The more, the fewer rows a trace has.
 const CHUNK_BYTES_MAX: usize = 32 << 20;
-const FOOTERS_AT_ONCE: usize = 16;
 
 /// The table as one query sees it.
 pub(crate) struct Summaries {
     /// `spans`, as far as the user may see it.
     pub(crate) spans: Arc<dyn TableProvider>,
     /// `None` for a restricted reader: stored summaries cover all services.
-    pub(crate) stored: Option<(Warehouse, Arc<Shared>)>,
+    pub(crate) stored: Option<Arc<Sources>>,
 }
 
 impl fmt::Debug for Summaries {
@@ -81,60 +79,50 @@ impl TableProvider for Summaries {
         _limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let columns = projection.cloned().unwrap_or_else(|| (0..self.schema().fields().len()).collect());
-        let Some((warehouse, shared)) = self.stored.as_ref().filter(|_| trace_index::wanted(filters).is_none()) else {
+        let Some(sources) = self.stored.as_ref().filter(|_| trace_index::wanted(filters).is_none()) else {
             return computed(state, Arc::clone(&self.spans), filters, columns).await;
         };
-        let hot = shared.hot().await?;
-        let first_segment = hot.map(|hot| hot.snapshot.first_segment());
-        let pruning = Pruning::new(state, &self.spans.schema(), filters);
-        let mut objects = warehouse.list(Table::Spans, &pruning, first_segment).await?;
-        objects.retain(|object| hot.is_none_or(|hot| !hot.covers(&object.path)));
-        let stored = warehouse.summaries(state, objects, &Times::of(TIME, filters), first_segment).await?;
-        let files: Vec<_> = stored.values().cloned().map(PartitionedFile::new_from_meta).collect();
-        let rest = FactTable::new(Table::Spans, warehouse.clone(), Arc::clone(shared)).without(stored.into_keys());
+        let (_, warehouse) = sources.get().await?;
+        let objects = warehouse.list(Table::Spans, &Pruning::new(state, &self.spans.schema(), filters)).await?;
+        let stored = warehouse.summaries(objects, &Times::of(TIME, filters)).await?;
+        let rest = FactTable::new(Table::Spans, Arc::clone(sources)).without(stored.iter().map(|of| of.path.clone()));
         let mut plans = vec![computed(state, Arc::new(rest), filters, columns.clone()).await?];
-        if !files.is_empty() {
+        if !stored.is_empty() {
             let reading = Reading { projection: Some(columns), ..Reading::default() };
-            plans.push(warehouse.read(state, self.schema().into(), files, reading)?);
+            plans.push(warehouse.read(state, self.schema().into(), stored, reading)?);
         }
         UnionExec::try_new(plans)
     }
 }
 
 impl Warehouse {
-    /// The stored summaries of those objects that lie wholly within the time range.
-    async fn summaries(
-        &self,
-        state: &dyn Session,
-        objects: Vec<Object>,
-        times: &Times,
-        first_segment: Option<u64>,
-    ) -> Result<BTreeMap<ObjectPath, ObjectMeta>> {
-        let days: BTreeSet<String> = objects.iter().filter_map(|of| Some(of.path.partition.hour()?.date())).collect();
-        let mut listed = HashMap::new();
-        for day in days {
-            let listing = self.listing_of(&format!("{NAME}/dt={day}"), first_segment).await?;
-            let whole = listing.objects.iter().filter(|meta| meta.size > 0);
-            listed.extend(whole.map(|meta| (meta.location.clone(), meta.clone())));
-        }
+    /// The stored summaries of those objects that lie wholly within the time range, each under its object's path.
+    async fn summaries(&self, objects: Vec<Object>, times: &Times) -> Result<Vec<Object>> {
+        let originals = objects.iter().filter(|object| !object.is_merged());
+        let days: BTreeSet<String> = originals.filter_map(|of| Some(of.path.partition.hour()?.date())).collect();
+        let directories: Vec<String> = days.iter().map(|day| format!("{NAME}/dt={day}")).collect();
+        let listed = self.files(&directories).await?.into_iter().map(|meta| (meta.location.clone(), meta));
+        let mut listed: HashMap<_, _> = listed.collect();
         let mut checks = Vec::new();
         for object in objects {
-            if let Some(summary) = listed.remove(&self.path(&trace_summary::key(&object.path))) {
-                checks
-                    .push(async move { self.is_within(state, &object, times).await.then_some((object.path, summary)) });
-            }
+            let summary = match object.is_merged() {
+                true => object.summary.clone(),
+                false => listed.remove(&self.path(&trace_summary::key(&object.path))),
+            };
+            let summary = summary_of(&object, summary);
+            checks
+                .extend(summary.map(|summary| async move { self.is_within(&object, times).await.then_some(summary) }));
         }
-        let checked: Vec<_> = stream::iter(checks).buffer_unordered(FOOTERS_AT_ONCE).collect().await;
+        let checked: Vec<_> = stream::iter(checks).buffered(REQUESTS_MAX).collect().await;
         Ok(checked.into_iter().flatten().collect())
     }
 
     /// False also if the footer cannot be read: the scan of the object then reports why.
-    async fn is_within(&self, state: &dyn Session, object: &Object, times: &Times) -> bool {
+    async fn is_within(&self, object: &Object, times: &Times) -> bool {
         if object.path.partition.hour().is_some_and(|hour| times.hold_throughout(hour)) {
             return true;
         }
-        let Ok(mut reader) = self.open(state, object.meta.clone()) else { return false };
-        let Ok(footer) = reader.get_metadata(None).await else { return false };
+        let Ok(footer) = self.open(object.meta.clone()).reader().get_metadata(None).await else { return false };
         let mut bounds = footer.row_groups().iter().map(|group| footers::bounds(group, TIME));
         bounds.all(|bounds| bounds.zip(times.range()).is_some_and(|(is, wanted)| wanted.0 <= is.0 && is.1 <= wanted.1))
     }

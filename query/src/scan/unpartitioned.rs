@@ -1,8 +1,7 @@
 //! Objects with rows from many hours (`Partition::Unknown`), whose `dt` and `hour` come from `timestamp` rather than
 //! the path. Partition filters never prune these objects, but their pages are pruned by time.
-use crate::scan::warehouse::file_schema;
 use arrow::array::{Array, ArrayRef, Int32Array, RecordBatch, StringBuilder, TimestampMicrosecondArray};
-use arrow::datatypes::{DataType, Schema};
+use arrow::datatypes::{DataType, Field, Schema};
 use datafusion::common::{internal_datafusion_err, internal_err};
 use datafusion::datasource::table_schema::TableSchema;
 use datafusion::error::Result;
@@ -11,19 +10,16 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::projection::ProjectionExec;
-use metlog_schemas::object_path::Partition;
 use metlog_schemas::table::{PARTITION_COLUMNS, Table};
 use metlog_schemas::time::Hour;
-use object_store::path::Path;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// True for the table folder that holds these objects.
-pub(crate) fn is_folder(path: &Path) -> bool {
-    let folder = Partition::Unknown.folder();
-    let name = folder.split('/').next();
-    path.parts().next_back().is_some_and(|part| Some(part.as_ref()) == name)
+/// A table's file columns, plus those derived from paths.
+pub(crate) fn file_schema(table: Table) -> TableSchema {
+    let partition = PARTITION_COLUMNS.map(|(name, kind)| Arc::new(Field::new(name, kind, false)));
+    TableSchema::builder(table.schema()).with_table_partition_cols(partition.to_vec()).build()
 }
 
 /// The plan that reads these objects, with the same columns as the plan for the others. `read` builds the plan that

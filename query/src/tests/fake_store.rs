@@ -6,18 +6,28 @@ use object_store::{
     CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, PutMultipartOptions, PutOptions,
     PutPayload, PutResult, Result as StoreResult,
 };
+use std::collections::HashMap;
 use std::fmt;
+use std::time::Duration;
 
 /// How a request is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Behavior {
     Fine,
+    /// After [`Behavior::DELAY`].
+    Slow,
+    /// After the same delay, with the error of S3 for an object in an archive tier.
+    Archived,
     /// With an immediate error.
     Failing,
     /// Never.
     Silent,
     /// Never, and the calling thread blocks.
     Stuck,
+}
+
+impl Behavior {
+    pub(super) const DELAY: Duration = Duration::from_millis(20);
 }
 
 /// Objects per S3 listing response.
@@ -28,6 +38,10 @@ pub(super) struct FakeStore {
     pub(super) inner: Arc<InMemory>,
     pub(super) listing: Mutex<Behavior>,
     pub(super) reading: Mutex<Behavior>,
+    /// Exceptions to `reading`, by key.
+    pub(super) reading_of: Mutex<HashMap<String, Behavior>>,
+    /// Reads in flight: now, and at most.
+    in_flight: Mutex<(usize, usize)>,
     /// The listed folders, one entry per request that S3 would have received.
     pub(super) listed: Mutex<Vec<String>>,
     pub(super) reads: Mutex<usize>,
@@ -36,12 +50,18 @@ pub(super) struct FakeStore {
 impl FakeStore {
     pub(super) fn new(inner: Arc<InMemory>) -> Arc<FakeStore> {
         let [listing, reading] = [Behavior::Fine, Behavior::Fine].map(Mutex::new);
-        Arc::new(FakeStore { inner, listing, reading, listed: Mutex::default(), reads: Mutex::default() })
+        let (reading_of, in_flight, listed, reads) = Default::default();
+        Arc::new(FakeStore { inner, listing, reading, reading_of, in_flight, listed, reads })
     }
 
     pub(super) fn engine(self: &Arc<FakeStore>, config: Config, hot: Option<Arc<FakeHot>>) -> Engine {
         let hot = hot.map(|hot| (hot as Arc<dyn Hot>, decoder()));
         Engine::new(config, Arc::clone(self) as Arc<dyn ObjectStore>, Path::default(), hot).unwrap()
+    }
+
+    /// The most reads that were in flight at once since the last call.
+    pub(super) fn most_in_flight(&self) -> usize {
+        std::mem::take(&mut self.in_flight.lock().unwrap().1)
     }
 
     /// The listings and the number of reads since the last call.
@@ -53,10 +73,18 @@ impl FakeStore {
 async fn tell(behavior: Behavior) -> StoreResult<()> {
     match behavior {
         Behavior::Fine => Ok(()),
+        Behavior::Slow => {
+            tokio::time::sleep(Behavior::DELAY).await;
+            Ok(())
+        }
+        Behavior::Archived => {
+            tokio::time::sleep(Behavior::DELAY).await;
+            Err(object_store::Error::PermissionDenied { path: String::new(), source: "InvalidObjectState".into() })
+        }
         Behavior::Failing => Err(object_store::Error::Generic { store: "fake", source: "out of order".into() }),
         Behavior::Silent => futures::future::pending().await,
         Behavior::Stuck => loop {
-            std::thread::sleep(std::time::Duration::from_secs(1));
+            std::thread::sleep(Duration::from_secs(1));
         },
     }
 }
@@ -81,8 +109,15 @@ impl ObjectStore for FakeStore {
     }
     async fn get_opts(&self, path: &Path, options: GetOptions) -> StoreResult<GetResult> {
         *self.reads.lock().unwrap() += 1;
-        let behavior = *self.reading.lock().unwrap();
-        tell(behavior).await?;
+        let exception = self.reading_of.lock().unwrap().get(path.as_ref()).copied();
+        let behavior = exception.unwrap_or(*self.reading.lock().unwrap());
+        {
+            let mut in_flight = self.in_flight.lock().unwrap();
+            *in_flight = (in_flight.0 + 1, in_flight.1.max(in_flight.0 + 1));
+        }
+        let told = tell(behavior).await;
+        self.in_flight.lock().unwrap().0 -= 1;
+        told?;
         self.inner.get_opts(path, options).await
     }
     fn delete_stream(&self, paths: BoxStream<'static, StoreResult<Path>>) -> BoxStream<'static, StoreResult<Path>> {

@@ -36,6 +36,15 @@ pub(super) fn question(sql: &str) -> String {
     json!({"query": sql}).to_string()
 }
 
+fn launch(folder: &TempDir, is_stuck: bool) -> Launch {
+    Launch {
+        program: std::env::current_exe().unwrap(),
+        arguments: ["--exact", "tests::workers::worker", "--nocapture"].map(Into::into).to_vec(),
+        environment: vec![(IS_WORKER.into(), "1".into())],
+        store: json!({"folder": folder.path(), "is_stuck": is_stuck}),
+    }
+}
+
 /// A pool over a folder, served over HTTP.
 pub(super) struct Server {
     pub(super) router: axum::Router,
@@ -49,13 +58,7 @@ impl Server {
     }
 
     fn start(config: PoolConfig, folder: TempDir, hot: Option<Arc<FakeHot>>, is_stuck: bool) -> Server {
-        let launch = Launch {
-            program: std::env::current_exe().unwrap(),
-            arguments: ["--exact", "tests::workers::worker", "--nocapture"].map(Into::into).to_vec(),
-            environment: vec![(IS_WORKER.into(), "1".into())],
-            store: json!({"folder": folder.path(), "is_stuck": is_stuck}),
-        };
-        let pool = Pool::new(config, launch, hot.map(|hot| hot as Arc<dyn Hot>));
+        let pool = Pool::new(config, launch(&folder, is_stuck), hot.map(|hot| hot as Arc<dyn Hot>));
         let router = crate::router(Arc::clone(&pool)).layer(axum::Extension(crate::Permissions::everything()));
         Server { router, pool, _folder: folder }
     }
@@ -291,4 +294,24 @@ async fn readers_that_do_not_read_hold_nobody_up() {
     let text = server.pool.metrics_text();
     let dropped = text.lines().find_map(|line| line.strip_prefix("metlog_query_readers_dropped_total ")).unwrap();
     assert!(dropped.parse::<u32>().unwrap() >= 2, "{text}");
+}
+
+/// Scenario: after one worker has read an object, its bytes are wiped without a change of version.
+/// Guarantees: another worker still finds the rows, in the server's cache.
+#[tokio::test(flavor = "multi_thread")]
+async fn workers_share_the_object_cache() {
+    let (folder, own) = (tempfile::tempdir().unwrap(), key(Table::Messages, HOUR, "a", 1));
+    put(&LocalFileSystem::new_with_prefix(&folder).unwrap(), &own, &messages(HOUR, &["x", "y"])).await;
+    let cache = Arc::new(crate::ObjectCache::in_memory(1 << 20, Default::default()));
+    for _ in 0..2 {
+        let options = crate::StoreOptions { cache: Some(Arc::clone(&cache)), directory: None };
+        let pool = Pool::with_options(PoolConfig::default(), launch(&folder, false), None, options);
+        let router = crate::router(Arc::clone(&pool)).layer(axum::Extension(crate::Permissions::everything()));
+        let server = Server { router, pool, _folder: tempfile::tempdir().unwrap() };
+        server.check("select max(payload) as p from messages", json!([{"p": "y"}])).await;
+        let file = std::fs::File::options().write(true).open(folder.path().join(&own)).unwrap();
+        let before = file.metadata().unwrap();
+        file.set_len(0).and_then(|()| file.set_len(before.len())).unwrap();
+        file.set_modified(before.modified().unwrap()).unwrap();
+    }
 }

@@ -8,8 +8,10 @@ use crate::error::{Error, ErrorKind, too_late};
 use crate::output::batch_bytes;
 use crate::plan::statistics::Scanned;
 use crate::scan::hot::{self, RowRange, chunk, missing};
+use crate::scan::store::cache::RangeCache;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
+use bytes::Bytes;
 use metlog_schemas::hot::HotRows;
 use metlog_schemas::table::Table;
 use std::io;
@@ -202,6 +204,7 @@ impl Exchange {
                     let is_clean = failed.is_clean;
                     Some(Outcome::Failed(failed.error(), is_clean))
                 }),
+                FrameKind::CacheGet | FrameKind::CachePut => self.use_cache(frame).await.map(|()| None),
                 _ => self.reply(&frame).await.map(|()| None),
             };
             match outcome {
@@ -234,6 +237,17 @@ impl Exchange {
         permit.send(chunk);
         self.until += began.elapsed();
         None
+    }
+
+    async fn use_cache(&mut self, frame: Frame) -> io::Result<()> {
+        let key = *frame.payload.first_chunk().ok_or(io::ErrorKind::InvalidData)?;
+        let Some(cache) = self.pool.options.cache.clone() else { return Err(io::ErrorKind::InvalidData.into()) };
+        if frame.kind == FrameKind::CachePut {
+            cache.put(key, Bytes::from(frame.payload).slice(key.len()..)).await;
+            return Ok(());
+        }
+        let found = cache.get(key).await.unwrap_or_default();
+        self.worker.send(&Frame::new(FrameKind::Reply, frame.id, found.into())).await
     }
 
     /// Answers a request from the worker.

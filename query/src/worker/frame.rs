@@ -1,4 +1,5 @@
 //! Frames on the channel between server and worker: a kind, a request id and a payload.
+use crate::scan::store::cache::{ENTRY_BYTES_MAX, Key};
 use std::io::{self, Read, Write};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -9,7 +10,7 @@ const HEADER_BYTES: usize = 1 + 4 + 4;
 pub(crate) const BYTES_MAX_TO_WORKER: usize = 256 << 20;
 
 /// Maximum payload that the server accepts from a worker.
-pub(crate) const BYTES_MAX_TO_SERVER: usize = 1 << 20;
+pub(crate) const BYTES_MAX_TO_SERVER: usize = size_of::<Key>() + ENTRY_BYTES_MAX;
 
 /// The frame type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,10 +44,14 @@ pub(crate) enum FrameKind {
     Failed = 24,
     /// Worker: scan progress ([`crate::Scanned`]).
     Progress = 25,
+    /// Worker: a key of the object cache; the reply is its bytes, or empty.
+    CacheGet = 26,
+    /// Worker: a key of the object cache, followed by its bytes. There is no reply.
+    CachePut = 27,
 }
 
 impl FrameKind {
-    const ALL: [FrameKind; 14] = [
+    const ALL: [FrameKind; 16] = [
         FrameKind::Setup,
         FrameKind::Query,
         FrameKind::Reply,
@@ -61,6 +66,8 @@ impl FrameKind {
         FrameKind::Done,
         FrameKind::Failed,
         FrameKind::Progress,
+        FrameKind::CacheGet,
+        FrameKind::CachePut,
     ];
 }
 

@@ -1,4 +1,5 @@
 //! Messages between server and worker. Both are the same program, so there is no versioning.
+use super::StoreOptions;
 use crate::engine::Config;
 use crate::error::{Error, ErrorKind};
 use crate::output::Format;
@@ -9,6 +10,7 @@ use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::ffi::OsString;
 use std::time::Duration;
 
 /// The first message to a worker.
@@ -23,12 +25,17 @@ pub(crate) struct Setup {
     pub(crate) store: Value,
     /// True if there is a listener.
     pub(crate) has_hot: bool,
+    /// True if the server has an object cache.
+    pub(crate) has_cache: bool,
+    /// The warehouse's directory, if it is local.
+    pub(crate) directory: Option<OsString>,
 }
 
 impl Setup {
-    pub(crate) fn new(config: &Config, store: Value, has_hot: bool) -> Setup {
+    pub(crate) fn new(config: &Config, store: Value, has_hot: bool, options: &StoreOptions) -> Setup {
+        let (has_cache, directory) = (options.cache.is_some(), options.directory.clone().map(Into::into));
         let Config { memory_bytes, cache_bytes, rows_max, time_max, store_wait, .. } = *config;
-        Setup { memory_bytes, cache_bytes, rows_max, time_max, store_wait, store, has_hot }
+        Setup { memory_bytes, cache_bytes, rows_max, time_max, store_wait, store, has_hot, has_cache, directory }
     }
 
     /// Its engine's limits.

@@ -24,5 +24,5 @@ mod text;
 pub use batches::Streamed;
 pub(crate) use exchange::Reply;
 pub use messages::Query;
-pub use pool::{Launch, Pool, PoolConfig, memory_within};
+pub use pool::{Launch, Pool, PoolConfig, StoreOptions, memory_within};
 pub use run::{Opened, run_worker};

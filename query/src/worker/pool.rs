@@ -9,6 +9,7 @@ use crate::engine::Config;
 use crate::error::{Error, ErrorKind, too_late};
 use crate::plan::statistics::Scanned;
 use crate::scan::hot::Hot;
+use crate::scan::store::cache::ObjectCache;
 use metlog_schemas::budget::{Budget, Reservation, Use};
 use serde_json::Value;
 use std::ffi::OsString;
@@ -74,6 +75,16 @@ impl Default for PoolConfig {
     }
 }
 
+/// What a pool knows of its store besides how to open it.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct StoreOptions {
+    /// The warehouse's directory, if it is local: see [`crate::Engine::with_directory`].
+    pub directory: Option<PathBuf>,
+    /// Where its workers keep what they fetch. Not used for a directory.
+    pub cache: Option<Arc<ObjectCache>>,
+}
+
 /// Counts since start-up.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
@@ -89,6 +100,7 @@ pub(crate) struct Counts {
 pub struct Pool {
     pub(crate) config: PoolConfig,
     launch: Launch,
+    pub(crate) options: StoreOptions,
     pub(crate) hot: Option<Arc<dyn Hot>>,
     idle: Mutex<Vec<Worker>>,
     scheduler: Arc<Scheduler>,
@@ -99,9 +111,27 @@ impl Pool {
     /// Creates a pool and immediately starts its first worker in the background. Must be called in the runtime it will
     /// run on.
     pub fn new(config: PoolConfig, launch: Launch, hot: Option<Arc<dyn Hot>>) -> Arc<Pool> {
+        Pool::with_options(config, launch, hot, StoreOptions::default())
+    }
+
+    /// The same, with more about the store.
+    pub fn with_options(
+        config: PoolConfig,
+        launch: Launch,
+        hot: Option<Arc<dyn Hot>>,
+        options: StoreOptions,
+    ) -> Arc<Pool> {
         // Queries waiting for readers may together hold as much memory as one query may use.
         let scheduler = Scheduler::new(config.query.concurrency, config.query.memory_bytes as u64);
-        let pool = Arc::new(Pool { config, launch, hot, idle: Mutex::default(), scheduler, counts: Counts::default() });
+        let pool = Arc::new(Pool {
+            config,
+            launch,
+            options,
+            hot,
+            idle: Mutex::default(),
+            scheduler,
+            counts: Counts::default(),
+        });
         pool.keep_one_ready();
         tokio::spawn(stop_idle_workers(Arc::downgrade(&pool)));
         pool
@@ -187,7 +217,8 @@ impl Pool {
         if budget.committed().saturating_add(bytes) > budget.bytes_max() {
             idle.retain(|worker| worker.spare.is_none());
         }
-        match budget.used_by(Use::Queries) {
+        let cached = || self.options.cache.as_ref().map_or(0, |cache| cache.memory_bytes());
+        match budget.used_by(Use::Queries).saturating_sub(cached()) {
             0 => Some(budget.charge(Use::Queries, bytes)),
             _ => budget.reserve(Use::Queries, bytes),
         }
@@ -228,7 +259,7 @@ impl Pool {
     async fn start(&self) -> Result<Worker, Error> {
         let start = async {
             let mut worker = Worker::start(&self.launch).await.map_err(|error| not_started(&error))?;
-            let setup = Setup::new(&self.config.query, self.launch.store.clone(), self.hot.is_some());
+            let setup = Setup::new(&self.config.query, self.launch.store.clone(), self.hot.is_some(), &self.options);
             let setup = Frame::json(FrameKind::Setup, 0, &setup).map_err(|error| not_started(&error))?;
             worker.send(&setup).await.map_err(|error| not_started(&error))?;
             match worker.receive().await {

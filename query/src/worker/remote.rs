@@ -1,9 +1,13 @@
-//! The worker's view of the hot rows: they stay in the server, and come over the channel as the plan reads them.
+//! The worker's view of the hot rows and the object cache: they stay in the server, and come over the channel as the
+//! plan reads them.
 use super::frame::{Frame, FrameKind};
 use super::messages::{BytesOf, RowsOf, Taken, from_ipc};
 use crate::scan::hot::{HotSnapshot, RowRange, Source, TableRows, missing};
+use crate::scan::store::cache::{Key, RangeCache};
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
+use async_trait::async_trait;
+use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use metlog_schemas::hot::Decoder;
@@ -50,12 +54,29 @@ impl Channel {
     }
 
     async fn request(&self, kind: FrameKind, value: &impl serde::Serialize) -> Result<Vec<u8>, ArrowError> {
+        self.exchange(Frame::json(kind, 0, value)?).await
+    }
+
+    async fn exchange(&self, request: Frame) -> Result<Vec<u8>, ArrowError> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let (sender, reply) = oneshot::channel();
         self.requests.lock().unwrap_or_else(PoisonError::into_inner).insert(id, sender);
-        self.send(Frame::json(kind, id, value)?).await?;
+        self.send(Frame { id, ..request }).await?;
         let gone = |_| ArrowError::from(io::Error::from(io::ErrorKind::BrokenPipe));
         reply.await.map_err(gone)?.map_err(ArrowError::ComputeError)
+    }
+}
+
+#[async_trait]
+impl RangeCache for Channel {
+    async fn get(&self, key: Key) -> Option<Bytes> {
+        let reply = self.exchange(Frame::new(FrameKind::CacheGet, 0, key.to_vec())).await;
+        reply.ok().filter(|bytes| !bytes.is_empty()).map(Bytes::from)
+    }
+
+    async fn put(&self, key: Key, bytes: Bytes) {
+        // If the server is gone, this process is about to end.
+        let _ = self.send(Frame::new(FrameKind::CachePut, 0, [&key[..], &bytes].concat())).await;
     }
 }
 

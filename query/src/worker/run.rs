@@ -61,6 +61,11 @@ pub fn run_worker(open: impl FnOnce(&Value) -> Result<Opened, String>, decoder: 
     let source = setup.has_hot.then(|| Arc::new(Remote { line: Arc::clone(&line), decoder }) as Arc<dyn Source>);
     let opened = open(&setup.store).map_err(|message| Error::new(ErrorKind::Storage, message));
     let engine = opened.and_then(|Opened { store, prefix }| Engine::with_source(config.clone(), store, prefix, source));
+    let engine = engine.map(|engine| match setup.directory {
+        Some(directory) => engine.with_directory(directory.into()),
+        None if setup.has_cache => engine.with_cache(Arc::clone(&line) as _),
+        None => engine,
+    });
     let little = confine::cap(config.memory_bytes)?;
     let (queries, received) = mpsc::unbounded_channel();
     let settled = Arc::clone(&line);

@@ -83,9 +83,9 @@ impl Recorder {
     async fn advance(mut self) -> Result<Option<(RecordBatch, Recorder)>> {
         let bytes_max = self.session.entry_bytes_max();
         let Some(batch) = self.input.try_next().await? else {
-            // A lenient scan ends without an error when the store fails.
+            // Unless the query is strict, a scan skips objects that it cannot read.
             if self.bytes <= bytes_max
-                && !self.gaps.cannot_read()
+                && !self.gaps.has_skipped_objects()
                 && let Ok(states) = concat_batches(&self.input.schema(), &self.batches)
             {
                 self.session.put(self.key, states);

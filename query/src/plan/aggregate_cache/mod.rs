@@ -13,11 +13,9 @@ mod recipe;
 pub(crate) use entries::AggregateCache;
 pub(crate) use execute::CachedAggregateExec;
 
+use crate::scan::objects::ObjectScan;
 use crate::scan::store::Gaps;
-use chunk::Chunk;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::datasource::physical_plan::{FileGroup, FileScanConfig, ParquetSource};
-use datafusion::datasource::source::DataSourceExec;
 use datafusion::error::Result;
 use datafusion::physical_plan::analyze::AnalyzeExec;
 use datafusion::physical_plan::coop::CooperativeExec;
@@ -28,6 +26,7 @@ use datafusion::physical_plan::{ExecutionPlan, Partitioning, ReplaceChildrenOpti
 use entries::{Key, Session};
 use execute::Task;
 use recipe::Recipe;
+use std::ops::Range;
 use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -77,10 +76,9 @@ impl Split<'_> {
         if let Some(recipe) = recipe.with_operator(plan) {
             return self.below(plan, &recipe);
         }
-        if let Some(source) = plan.downcast_ref::<DataSourceExec>()
-            && let Some((scan, _)) = source.downcast_to_file_source::<ParquetSource>()
-            && let Some(chunks) = chunk::split(&scan.file_groups, self.threads)
-            && let Some(recipe) = recipe.with_scan(scan)
+        if let Some(scan) = ObjectScan::of(plan)
+            && let Some(chunks) = chunk::split(scan.objects(), self.threads)
+            && let Some(recipe) = recipe.with_scan(scan.config())
         {
             let recipe = self.session.intern(recipe);
             for chunk in chunks {
@@ -107,14 +105,12 @@ impl Split<'_> {
         }
     }
 
-    fn task(&self, scan: &FileScanConfig, recipe: &Arc<Recipe>, chunk: Chunk) -> Result<Task> {
-        let key = Key { recipe: Arc::clone(recipe), objects: chunk.digest() };
+    fn task(&self, scan: &ObjectScan, recipe: &Arc<Recipe>, chunk: Range<usize>) -> Result<Task> {
+        let key = Key { recipe: Arc::clone(recipe), objects: chunk::digest(&scan.objects()[chunk.clone()]) };
         if let Some(states) = self.session.get(&key) {
-            return Ok(Task::Hit { states, objects: chunk.files.len() });
+            return Ok(Task::Hit { states, objects: chunk.len() });
         }
-        let mut scan = scan.clone();
-        scan.file_groups = vec![FileGroup::new(chunk.files)];
-        let scan: Plan = DataSourceExec::from_data_source(scan);
+        let scan = scan.of_objects(chunk);
         Ok(Task::Miss { key, plan: self.operators.iter().rev().try_fold(scan, with_input)? })
     }
 }

@@ -13,7 +13,6 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use futures::stream::{self, Stream, StreamExt, TryStreamExt};
-use metlog_schemas::object_path::ObjectPath;
 use metlog_schemas::table::Table;
 use metlog_schemas::time::Hour;
 use std::collections::HashMap;
@@ -45,11 +44,6 @@ impl HotView {
     pub(crate) fn new(snapshot: Arc<dyn HotSnapshot>) -> HotView {
         let cold = (0..snapshot.cold()).map(|_| tokio::sync::Mutex::default()).collect();
         HotView { snapshot, planned: Mutex::default(), cold }
-    }
-
-    /// True for an object whose rows are also among the hot rows.
-    pub(crate) fn covers(&self, object: &ObjectPath) -> bool {
-        object.segment >= self.snapshot.first_segment() && object.listener == self.snapshot.listener()
     }
 
     fn planned(&self, table: Table) -> usize {

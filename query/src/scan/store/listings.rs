@@ -6,6 +6,9 @@
 //! listing is refreshed. Other listeners' objects can appear at any time, and become visible within [`FRESH_TIME`].
 //! Without a listener nothing is reused unless the store fails: then a stale listing is better than none, and the
 //! result says so.
+use metlog_schemas::object_path::Partition;
+use metlog_schemas::table::Table;
+use metlog_warehouse::Object;
 use object_store::ObjectMeta;
 use object_store::path::Path;
 use std::collections::HashMap;
@@ -16,28 +19,32 @@ use tokio::time::Instant;
 /// How long a listing is reused.
 const FRESH_TIME: Duration = Duration::from_secs(5);
 
-/// Maximum number of cached objects and folders across all listings.
-const ENTRIES_MAX: usize = 200_000;
+/// Maximum number of cached objects and directories across all listings.
+const ENTRIES_MAX: usize = 100_000;
 
 /// What a listing covers.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Of {
-    /// The folders in a folder.
-    Folders(Path),
-    /// All objects under a folder.
-    Objects(Path),
+    /// The directories in a directory.
+    Directories(Path),
+    /// All objects under a directory.
+    Files(Path),
+    /// The objects that the catalog chooses for a partition.
+    Partition(Table, Partition),
 }
 
-/// The entries found.
-#[derive(Debug, Clone, Default)]
+/// The entries found; which kind depends on [`Of`].
+#[derive(Debug, Default)]
 pub(crate) struct Listing {
-    pub(crate) folders: Vec<Path>,
-    pub(crate) objects: Vec<ObjectMeta>,
+    pub(crate) directories: Vec<Path>,
+    pub(crate) files: Vec<ObjectMeta>,
+    pub(crate) objects: Vec<Arc<Object>>,
 }
 
 impl Listing {
+    /// An empty listing takes room too.
     fn entries(&self) -> usize {
-        self.folders.len() + self.objects.len()
+        1 + self.directories.len() + self.files.len() + self.objects.len()
     }
 }
 
@@ -49,45 +56,54 @@ struct Kept {
     listing: Arc<Listing>,
 }
 
+#[derive(Debug, Default)]
+struct All {
+    listings: HashMap<Of, Kept>,
+    entries: usize,
+}
+
 /// All cached listings.
 #[derive(Debug, Default)]
-pub(crate) struct Listings(Mutex<HashMap<Of, Kept>>);
+pub(crate) struct Listings(Mutex<All>);
 
 impl Listings {
-    fn kept(&self) -> std::sync::MutexGuard<'_, HashMap<Of, Kept>> {
+    fn kept(&self) -> std::sync::MutexGuard<'_, All> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A listing that is still fresh for a query whose hot rows start at this segment.
     pub(crate) fn fresh(&self, of: &Of, first_segment: Option<u64>, now: Instant) -> Option<Arc<Listing>> {
         let kept = self.kept();
-        let found = kept.get(of)?;
+        let found = kept.listings.get(of)?;
         let is_fresh = first_segment.is_some() && found.first_segment == first_segment;
         (is_fresh && now.duration_since(found.made) < FRESH_TIME).then(|| Arc::clone(&found.listing))
     }
 
-    /// The latest listing, however old.
-    pub(crate) fn last(&self, of: &Of) -> Option<Arc<Listing>> {
-        self.kept().get(of).map(|found| Arc::clone(&found.listing))
+    /// The latest listing, however old, unless it may have rows that are hot for this query.
+    pub(crate) fn last(&self, of: &Of, first_segment: Option<u64>) -> Option<Arc<Listing>> {
+        let kept = self.kept();
+        let found = kept.listings.get(of).filter(|found| found.first_segment <= first_segment)?;
+        Some(Arc::clone(&found.listing))
     }
 
     /// Caches a listing that was started at `made`, after the hot rows were taken.
     pub(crate) fn keep(&self, of: Of, made: Instant, first_segment: Option<u64>, listing: Listing) -> Arc<Listing> {
         let listing = Arc::new(listing);
         let mut kept = self.kept();
-        let entries: usize = kept.values().map(|kept| kept.listing.entries()).sum();
-        if entries + listing.entries() > ENTRIES_MAX {
-            kept.clear();
+        kept.entries -= kept.listings.remove(&of).map_or(0, |old| old.listing.entries());
+        if kept.entries + listing.entries() > ENTRIES_MAX {
+            *kept = All::default();
         }
         if listing.entries() <= ENTRIES_MAX {
-            kept.insert(of, Kept { made, first_segment, listing: Arc::clone(&listing) });
+            kept.entries += listing.entries();
+            kept.listings.insert(of, Kept { made, first_segment, listing: Arc::clone(&listing) });
         }
         listing
     }
 
     /// Clears the cache because a listed object no longer exists.
     pub(crate) fn clear(&self) {
-        self.kept().clear();
+        *self.kept() = All::default();
     }
 }
 
@@ -97,25 +113,28 @@ mod tests {
 
     #[test]
     fn a_listing_is_used_again_while_it_is_complete() {
-        let (listings, of, made) = (Listings::default(), Of::Folders(Path::from("messages")), Instant::now());
+        let (listings, of, made) = (Listings::default(), Of::Directories(Path::from("messages")), Instant::now());
         let kept = |first_segment, now| listings.fresh(&of, first_segment, now).is_some();
         listings.keep(of.clone(), made, Some(7), Listing::default());
         assert!(kept(Some(7), made));
         assert!(!kept(Some(8), made), "one more is stored");
         assert!(!kept(None, made), "nobody knows what is stored");
         assert!(!kept(Some(7), made + FRESH_TIME), "others may have stored something");
-        assert!(listings.last(&of).is_some());
+        assert!(listings.last(&of, Some(8)).is_some());
+        assert!(listings.last(&of, Some(6)).is_none(), "it may have rows that are hot again");
         listings.clear();
-        assert!(listings.last(&of).is_none());
+        assert!(listings.last(&of, Some(8)).is_none());
     }
 
     #[test]
     fn what_is_kept_is_bounded() {
         let listings = Listings::default();
-        let many = |n| Listing { folders: vec![Path::default(); n], objects: Vec::new() };
-        for (name, entries) in [("a", ENTRIES_MAX / 2), ("b", ENTRIES_MAX / 2), ("c", 1), ("d", ENTRIES_MAX + 1)] {
-            listings.keep(Of::Folders(Path::from(name)), Instant::now(), None, many(entries));
-            let kept: usize = listings.kept().values().map(|kept| kept.listing.entries()).sum();
+        let many = |n| Listing { directories: vec![Path::default(); n], ..Listing::default() };
+        for (name, entries) in
+            [("a", ENTRIES_MAX / 2 - 1), ("b", ENTRIES_MAX / 2 - 1), ("c", 1), ("d", ENTRIES_MAX + 1)]
+        {
+            listings.keep(Of::Directories(Path::from(name)), Instant::now(), None, many(entries));
+            let kept: usize = listings.kept().listings.values().map(|kept| kept.listing.entries()).sum();
             assert!(kept <= ENTRIES_MAX, "{name}: {kept}");
         }
     }

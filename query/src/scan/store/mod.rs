@@ -1,215 +1,178 @@
-//! One query's view of the store: read-only, with timeouts. Read failures are recorded so that the result can be marked
-//! as partial.
+//! Requests to the store: read-only, many at a time, with timeouts, and through the caches. Failures are recorded so
+//! that the result can be marked as partial.
+mod bounded;
+pub(crate) mod cache;
+mod gaps;
 pub(crate) mod listings;
 
-use async_trait::async_trait;
-use futures::stream::BoxStream;
-use futures::{StreamExt, TryStreamExt};
+pub(crate) use bounded::Bounded;
+pub(crate) use gaps::Gaps;
+
+use bytes::Bytes;
+use cache::{ENTRY_BYTES_MAX, RangeCache};
+use datafusion::execution::cache::cache_manager::FileMetadataCache;
+use futures::future::try_join_all;
+use gaps::Verb;
+use listings::Listings;
+use metlog_warehouse::Catalog;
 use object_store::path::Path;
-use object_store::{
-    CopyOptions, Error, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
-    PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
-};
+use object_store::{Error, GetOptions, ObjectMeta, ObjectStore, Result};
 use std::fmt;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
+
+/// Reads that one query has in flight.
+pub(crate) const REQUESTS_MAX: usize = 64;
 
 /// Timeout per MiB of an object, on top of the wait for its first byte.
 const WAIT_A_MIB: Duration = Duration::from_secs(1);
 
-/// Objects taken from a listing per step, if available.
-const OBJECTS_A_STEP: usize = 1_000;
+/// Ranges that are at most this far apart are fetched together: the bytes between them cost less than a request.
+const GAP_BYTES_MAX: u64 = 256 << 10;
 
-/// What a query could not see.
-#[derive(Debug, Clone)]
-pub(crate) struct Gaps {
-    /// True if gaps fail the query.
-    is_strict: bool,
-    state: Arc<Mutex<State>>,
+/// The store, and what an engine remembers of it from one query to the next.
+#[derive(Clone)]
+pub(crate) struct SharedStore {
+    inner: Arc<dyn ObjectStore>,
+    /// Where the tables are in it.
+    pub(crate) prefix: Path,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) listings: Arc<Listings>,
+    pub(crate) footers: Arc<FileMetadataCache>,
+    pub(crate) ranges: Option<Arc<dyn RangeCache>>,
+    /// True for a directory: the kernel caches its files, and a read costs no round trip.
+    is_local: bool,
 }
 
-#[derive(Debug, Default)]
-struct State {
-    /// The store's first error message.
-    failure: Option<String>,
-    /// What is missing from the result.
-    missing: Option<String>,
-    cannot_list: bool,
-    cannot_read: bool,
-    is_stale: bool,
-}
-
-/// A store operation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Verb {
-    List,
-    Read,
-}
-
-impl Gaps {
-    pub(crate) fn new(is_strict: bool) -> Gaps {
-        Gaps { is_strict, state: Arc::default() }
+impl SharedStore {
+    pub(crate) fn new(inner: Arc<dyn ObjectStore>, prefix: Path, footers: Arc<FileMetadataCache>) -> SharedStore {
+        let catalog = Arc::new(Catalog::new(prefix.clone(), None));
+        SharedStore { inner, prefix, catalog, listings: Arc::default(), footers, ranges: None, is_local: false }
     }
 
-    pub(crate) fn is_strict(&self) -> bool {
-        self.is_strict
+    /// Declares that the warehouse is this local directory.
+    pub(crate) fn set_directory(&mut self, directory: PathBuf) {
+        self.catalog = Arc::new(Catalog::new(self.prefix.clone(), Some(directory)));
+        (self.ranges, self.is_local) = (None, true);
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Forgets which objects exist, because one of them no longer does.
+    pub(crate) fn invalidate(&self) {
+        self.listings.clear();
+        self.catalog.invalidate();
     }
 
-    /// True once a read has failed.
-    pub(crate) fn cannot_read(&self) -> bool {
-        self.state().cannot_read
-    }
-
-    /// True if this operation is no longer attempted, because it has failed and a partial result is acceptable.
-    fn gives_up(&self, verb: Verb) -> bool {
-        let state = self.state();
-        let has_failed = if verb == Verb::List { state.cannot_list } else { state.cannot_read };
-        has_failed && !self.is_strict
-    }
-
-    /// True once a listed object has turned out to be missing.
-    pub(crate) fn is_stale(&self) -> bool {
-        self.state().is_stale
-    }
-
-    /// Records an omission; the first description wins.
-    pub(crate) fn leave_out(&self, what: &str) {
-        self.state().missing.get_or_insert_with(|| what.to_owned());
-    }
-
-    /// Why the result is partial; `None` if it is complete.
-    pub(crate) fn reason(&self) -> Option<String> {
-        let state = self.state();
-        let missing = state.missing.as_deref()?;
-        Some(format!("{missing}: {}", state.failure.as_deref().unwrap_or("the store failed")))
-    }
-
-    fn note(&self, verb: Verb, error: &Error) {
-        match error {
-            Error::NotFound { .. } | Error::NotModified { .. } | Error::Precondition { .. } => {
-                self.state().is_stale = true;
-            }
-            // A single line, since it goes into a header.
-            other => {
-                let text = other.to_string();
-                let line = text.lines().next().unwrap_or_default().chars().take(200).collect();
-                let mut state = self.state();
-                state.failure.get_or_insert(line);
-                match verb {
-                    Verb::List => state.cannot_list = true,
-                    Verb::Read => state.cannot_read = true,
-                }
-            }
-        }
+    /// The view of a new query, which waits for each request for at most `wait`.
+    pub(crate) fn for_query(&self, wait: Duration, gaps: Gaps) -> Arc<QueryStore> {
+        Arc::new(QueryStore { shared: self.clone(), wait, gaps, requests: Semaphore::new(REQUESTS_MAX) })
     }
 }
 
-/// A store wrapper that applies timeouts and records failures.
-#[derive(Debug)]
-pub(crate) struct Bounded {
-    pub(crate) inner: Arc<dyn ObjectStore>,
-    pub(crate) wait: Duration,
+/// One query's view of the store.
+pub(crate) struct QueryStore {
+    pub(crate) shared: SharedStore,
+    wait: Duration,
     pub(crate) gaps: Gaps,
+    requests: Semaphore,
 }
 
-impl fmt::Display for Bounded {
+impl fmt::Debug for QueryStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.inner)
+        write!(f, "{}", self.shared.inner)
     }
 }
 
-fn too_late(wait: Duration) -> Error {
-    Error::Generic { store: "store", source: format!("no response within {wait:?}").into() }
+fn failure(message: String) -> Error {
+    Error::Generic { store: "store", source: message.into() }
 }
 
-impl Bounded {
-    async fn bounded<T>(&self, verb: Verb, wait: Duration, request: impl Future<Output = Result<T>>) -> Result<T> {
-        if self.gaps.gives_up(verb) {
-            return Err(Error::Generic { store: "store", source: "an earlier request failed".into() });
-        }
-        let outcome = timeout(wait, request).await.unwrap_or_else(|_| Err(too_late(wait)));
-        outcome.inspect_err(|error| self.gaps.note(verb, error))
-    }
-}
-
-fn read_only() -> Error {
-    Error::NotSupported { source: "queries are read-only".into() }
-}
-
-#[async_trait]
-impl ObjectStore for Bounded {
-    async fn put_opts(&self, _: &Path, _: PutPayload, _: PutOptions) -> Result<PutResult> {
-        Err(read_only())
-    }
-
-    async fn put_multipart_opts(&self, _: &Path, _: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
-        Err(read_only())
-    }
-
-    async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        let found = self.bounded(Verb::Read, self.wait, self.inner.get_opts(location, options)).await?;
-        let payload = match found.payload {
-            GetResultPayload::Stream(chunks) => {
-                let (wait, gaps) = (self.wait, self.gaps.clone());
-                let chunks = futures::stream::unfold(Some(chunks), move |chunks| async move {
-                    let mut chunks = chunks?;
-                    match timeout(wait, chunks.next()).await {
-                        Ok(None) => None,
-                        Ok(Some(Ok(chunk))) => Some((Ok(chunk), Some(chunks))),
-                        Ok(Some(Err(error))) => Some((Err(error), None)),
-                        Err(_) => Some((Err(too_late(wait)), None)),
-                    }
-                });
-                let chunks = chunks.inspect_err(move |error| gaps.note(Verb::Read, error));
-                GetResultPayload::Stream(chunks.boxed())
-            }
-            file => file,
+impl QueryStore {
+    async fn bounded<T>(&self, verb: Verb, bytes: u64, request: impl Future<Output = Result<T>>) -> Result<T> {
+        let _permit = match verb {
+            Verb::Read => self.requests.acquire().await.ok(),
+            Verb::List => None,
         };
-        Ok(GetResult { payload, ..found })
-    }
-
-    async fn get_ranges(&self, location: &Path, ranges: &[Range<u64>]) -> Result<Vec<bytes::Bytes>> {
-        let bytes: u64 = ranges.iter().map(|range| range.end.saturating_sub(range.start)).sum();
+        if self.gaps.gives_up(verb) {
+            return Err(failure("an earlier request failed".into()));
+        }
         let wait = self.wait + WAIT_A_MIB * u32::try_from(bytes >> 20).unwrap_or(u32::MAX).min(600);
-        self.bounded(Verb::Read, wait, self.inner.get_ranges(location, ranges)).await
+        let too_late = |_| Err(failure(format!("no response within {wait:?}")));
+        let outcome = timeout(wait, request).await.unwrap_or_else(too_late);
+        self.gaps.note(verb, outcome.as_ref().err(), self.wait / 2);
+        outcome
     }
 
-    fn delete_stream(&self, _: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
-        futures::stream::once(async { Err(read_only()) }).boxed()
+    /// Ranges of an object, with few requests.
+    pub(crate) async fn read_ranges(&self, object: &ObjectMeta, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
+        if self.shared.is_local {
+            let bytes = ranges.iter().map(|range| range.end - range.start).sum();
+            return self.bounded(Verb::Read, bytes, self.shared.inner.get_ranges(&object.location, ranges)).await;
+        }
+        let spans = coalesce(ranges);
+        let fetched = try_join_all(spans.iter().map(|span| self.read(object, span.clone()))).await?;
+        let slice = |range: &Range<u64>| {
+            let at = spans.partition_point(|span| span.start <= range.start) - 1;
+            let offset = |position: u64| (position - spans[at].start) as usize;
+            fetched[at].slice(offset(range.start)..offset(range.end))
+        };
+        Ok(ranges.iter().map(slice).collect())
     }
 
-    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.inner.list(prefix)
+    /// One range of an object. A long one is fetched in parts, all at once.
+    pub(crate) async fn read(&self, object: &ObjectMeta, range: Range<u64>) -> Result<Bytes> {
+        let part = |start: u64| self.read_part(object, start..range.end.min(start + ENTRY_BYTES_MAX as u64));
+        let mut parts = try_join_all(range.clone().step_by(ENTRY_BYTES_MAX).map(part)).await?;
+        Ok(if parts.len() == 1 { parts.swap_remove(0) } else { parts.concat().into() })
     }
 
-    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        self.bounded(Verb::List, self.wait, self.inner.list_with_delimiter(prefix)).await
-    }
-
-    async fn copy_opts(&self, _: &Path, _: &Path, _: CopyOptions) -> Result<()> {
-        Err(read_only())
+    async fn read_part(&self, object: &ObjectMeta, range: Range<u64>) -> Result<Bytes> {
+        let cache = self.shared.ranges.as_ref().map(|cache| (cache, cache::key(object, &range)));
+        if let Some((cache, key)) = cache
+            && let Some(bytes) = cache.get(key).await
+        {
+            return Ok(bytes);
+        }
+        let length = range.end - range.start;
+        let request = async {
+            let options = GetOptions { range: Some(range.into()), ..GetOptions::default() };
+            let response = self.shared.inner.get_opts(&object.location, options).await?;
+            if response.meta.size != object.size {
+                let source = "it was replaced by one of another size".into();
+                return Err(Error::NotFound { path: object.location.to_string(), source });
+            }
+            Ok((is_same_version(&response.meta, object), response.bytes().await?))
+        };
+        let (is_listed_version, bytes) = self.bounded(Verb::Read, length, request).await?;
+        if bytes.len() as u64 != length {
+            return Err(failure(format!("{} ends after {} of {length} bytes", object.location, bytes.len())));
+        }
+        if let Some((cache, key)) = cache.filter(|_| is_listed_version) {
+            cache.put(key, bytes.clone()).await;
+        }
+        Ok(bytes)
     }
 }
 
-impl Bounded {
-    /// All objects under a folder. The timeout applies per step, since there may be many.
-    ///
-    /// # Errors
-    /// If the store fails or a step times out.
-    pub(crate) async fn list_all(&self, prefix: &Path) -> Result<Vec<ObjectMeta>> {
-        let mut steps = self.inner.list(Some(prefix)).ready_chunks(OBJECTS_A_STEP);
-        let mut objects = Vec::new();
-        while let Some(step) = self.bounded(Verb::List, self.wait, async { Ok(steps.next().await) }).await? {
-            for object in step {
-                objects.push(object.inspect_err(|error| self.gaps.note(Verb::List, error))?);
-            }
+/// False if the object was overwritten after it was listed. Azure quotes the tag in responses but not in listings.
+fn is_same_version(found: &ObjectMeta, listed: &ObjectMeta) -> bool {
+    let tags = found.e_tag.as_ref().zip(listed.e_tag.as_ref());
+    tags.is_none_or(|(found, listed)| found.trim_matches('"') == listed.trim_matches('"'))
+}
+
+/// The fewest sorted, disjoint ranges that hold these, without large gaps.
+fn coalesce(ranges: &[Range<u64>]) -> Vec<Range<u64>> {
+    let mut spans = ranges.to_vec();
+    spans.sort_unstable_by_key(|range| range.start);
+    spans.dedup_by(|next, span| {
+        let is_near = next.start <= span.end.saturating_add(GAP_BYTES_MAX);
+        if is_near {
+            span.end = span.end.max(next.end);
         }
-        Ok(objects)
-    }
+        is_near
+    });
+    spans
 }

@@ -3,8 +3,9 @@
 mod digest;
 mod rows;
 
+use crate::scan::objects::Object;
 use crate::scan::time_range::compares_with_constants;
-use crate::scan::warehouse::{Object, Warehouse};
+use crate::scan::warehouse::Warehouse;
 use arrow::array::AsArray;
 use arrow::datatypes::Int64Type;
 use datafusion::catalog::Session;
@@ -93,23 +94,19 @@ impl Warehouse {
     ///
     /// # Errors
     /// Store errors, if the query is strict.
-    pub(crate) async fn with_traces(
-        &self,
-        state: &dyn Session,
-        ids: &BTreeSet<String>,
-        first_segment: Option<u64>,
-    ) -> Result<Option<Vec<Object>>> {
+    pub(crate) async fn with_traces(&self, state: &dyn Session, ids: &BTreeSet<String>) -> Result<Option<Vec<Object>>> {
         let mut is_last_try = false;
         loop {
-            let listed = self.indexes(first_segment).await?;
+            let listed = self.indexes().await?;
             if listed.is_empty() {
                 return Ok(None);
             }
-            match self.look_up(state, listed, ids).await {
-                Ok(paths) => return self.existing(paths).await.map(Some),
+            let found = async { self.locate(self.look_up(state, listed, ids).await?).await };
+            match found.await {
+                Ok(objects) => return Ok(Some(objects)),
                 // Objects are deleted after being merged, so the next listing has their replacement.
                 Err(_) if !is_last_try => {
-                    self.forget_listings();
+                    self.forget_files(trace_index::FOLDER);
                     is_last_try = true;
                 }
                 Err(error) if self.gaps().is_strict() => return Err(error),
@@ -119,9 +116,9 @@ impl Warehouse {
     }
 
     /// The index objects to read.
-    async fn indexes(&self, first_segment: Option<u64>) -> Result<Vec<(IndexPath, ObjectMeta)>> {
-        let listing = self.listing_of(trace_index::FOLDER, first_segment).await?;
-        let parsed = listing.objects.iter().filter(|meta| meta.size > 0).filter_map(|meta| {
+    async fn indexes(&self) -> Result<Vec<(IndexPath, ObjectMeta)>> {
+        let files = self.files(&[trace_index::FOLDER.to_owned()]).await?;
+        let parsed = files.iter().filter_map(|meta| {
             let name = meta.location.filename()?;
             Some((IndexPath::parse(&format!("{}/{name}", trace_index::FOLDER))?, meta.clone()))
         });
@@ -144,23 +141,11 @@ impl Warehouse {
                 None => (Arc::clone(&ids), Some(digest)),
             };
             if !ids.is_empty() {
-                searches.push(spawned(search(path, self.open(state, meta)?, ids, digest)));
+                searches.push(spawned(search(path, self.open(meta).reader(), ids, digest)));
             }
         }
         let found = futures::stream::iter(searches).buffer_unordered(REQUESTS_AT_ONCE).try_concat().await?;
         Ok(found.into_iter().collect())
-    }
-
-    /// The objects that still exist; old ones may have been deleted.
-    async fn existing(&self, paths: BTreeSet<ObjectPath>) -> Result<Vec<Object>> {
-        let mut objects: Vec<Object> = futures::stream::iter(paths)
-            .map(|path| self.find(path))
-            .buffer_unordered(REQUESTS_AT_ONCE)
-            .try_filter_map(|found| async move { Ok(found) })
-            .try_collect()
-            .await?;
-        objects.sort_by(|a, b| a.path.cmp(&b.path));
-        Ok(objects)
     }
 }
 

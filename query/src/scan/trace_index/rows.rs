@@ -3,8 +3,9 @@
 //! A pushed-down `trace_id in (…)` copies and hashes the id of every row, and is planned again for each file. Here ids are
 //! views into their dictionary page, and their last digits rule out nearly all of them.
 use super::spawned;
+use crate::scan::objects::{Object, Reading};
 use crate::scan::pass_through::PassThrough;
-use crate::scan::warehouse::{Object, Reading, Warehouse};
+use crate::scan::warehouse::Warehouse;
 use arrow::array::{AsArray, BooleanArray};
 use arrow::datatypes::{DataType, Field, Fields, Schema};
 use datafusion::catalog::Session;
@@ -41,7 +42,7 @@ impl Warehouse {
     pub(crate) async fn scan_traces(
         &self,
         state: &dyn Session,
-        mut objects: Vec<Object>,
+        objects: Vec<Object>,
         ids: BTreeSet<String>,
         reading: Reading,
     ) -> Result<Arc<dyn ExecutionPlan>> {
@@ -49,22 +50,23 @@ impl Warehouse {
         ids.iter().for_each(|id| slots[slot(id)] = true);
         let ids = &Arc::new(Ids { all: ids, slots });
         let mut selections = Vec::new();
-        for object in &mut objects {
-            selections.push(async move { object.rows = self.rows_of(state, object, ids).await.ok() });
+        for object in &objects {
+            selections.push(async move { Some((object.path.clone(), self.rows_of(object, ids).await.ok()?)) });
         }
-        stream::iter(selections).buffer_unordered(OBJECTS_AT_ONCE).collect::<()>().await;
+        let selections: Vec<_> = stream::iter(selections).buffer_unordered(OBJECTS_AT_ONCE).collect().await;
+        let reading = Reading { rows: Arc::new(selections.into_iter().flatten().collect()), ..reading };
         // This node keeps the filter from being pushed into the scan.
         let scan = self.scan(state, Table::Spans, objects, reading)?;
         Ok(PassThrough::over("TraceRows", scan, Arc::new(|rows, _| rows)))
     }
 
-    async fn rows_of(&self, state: &dyn Session, object: &Object, ids: &Arc<Ids>) -> Result<ParquetAccessPlan> {
-        let footer = self.open(state, object.meta.clone())?.get_metadata(None).await?;
+    async fn rows_of(&self, object: &Object, ids: &Arc<Ids>) -> Result<ParquetAccessPlan> {
+        let object = self.open(object.meta.clone());
+        let footer = object.reader().get_metadata(None).await?;
         let footer = ArrowReaderMetadata::try_new(footer, ids_as_views())?;
         let mut groups = Vec::new();
         for group in 0..footer.metadata().num_row_groups() {
-            let file = self.open(state, object.meta.clone())?;
-            groups.push(spawned(in_group(file, footer.clone(), group, Arc::clone(ids))));
+            groups.push(spawned(in_group(object.reader(), footer.clone(), group, Arc::clone(ids))));
         }
         Ok(ParquetAccessPlan::new(stream::iter(groups).buffered(ROW_GROUPS_AT_ONCE).try_collect().await?))
     }

@@ -1,7 +1,10 @@
 //! What queries read from the store and the listener.
 mod aggregate_cache;
 mod map_values;
+mod merged;
+mod newest_first;
 mod plans;
+mod reading;
 mod requests;
 mod store_outage;
 mod trace_summaries;

@@ -40,9 +40,9 @@ async fn the_last_hour_costs_a_handful() {
             let n = if filter.contains("05:10") { 0 } else { 4 };
             check(ask(&engine, &sql).await, json!([{"n": n}]));
             let (listed, reads) = store.requests();
-            // Per object: two footer reads, then the columns, with filter columns read before the rest.
-            let of_each = if filter.contains("payload") { 4 } else { 3 };
-            assert!(listed.len() <= 4 && reads <= 4 * of_each, "{filter}: {listed:?}, {reads} reads");
+            let of_table = listed.iter().filter(|name| name.starts_with("messages")).count();
+            // The catalog is listed before and after the objects, and so are its markers of late objects before.
+            assert!(of_table <= 4 && listed.len() == of_table + 3 && reads == 4, "{filter}: {listed:?}, {reads} reads");
             counts.push((listed.len(), reads));
         }
         assert_eq!(counts[0], counts[1], "{filter}");
@@ -61,42 +61,51 @@ async fn only_the_hours_that_are_left_are_listed() {
         ("dt = '2026-03-03' and hour in (23)", &["messages/dt=2026-03-03/hour=23", UNPARTITIONED]),
         (
             "timestamp >= '2026-03-04T04:00:00Z'",
-            &["messages", "messages/dt=2026-03-04", "messages/dt=2026-03-04/hour=04", "messages/dt=2026-03-04/hour=05"],
+            &[
+                "messages",
+                "messages/dt=2026-03-04",
+                "messages/dt=2026-03-04/hour=04",
+                "messages/dt=2026-03-04/hour=05",
+                UNPARTITIONED,
+            ],
         ),
-        ("dt >= '2026-03-04'", &["messages", "messages/dt=2026-03-04"]),
-        ("dt < '2026-03-04'", &["messages", "messages/dt=2026-03-03"]),
+        ("dt >= '2026-03-04'", &["messages", "messages/dt=2026-03-04", UNPARTITIONED]),
+        ("dt < '2026-03-04'", &["messages", "messages/dt=2026-03-03", UNPARTITIONED]),
         ("dt = '2030-01-01' and hour = 3", &["messages/dt=2030-01-01/hour=03", UNPARTITIONED]),
-        ("timestamp < '2020-01-01T00:00:00Z'", &["messages"]),
+        ("timestamp < '2020-01-01T00:00:00Z'", &["messages", UNPARTITIONED]),
         ("timestamp < '2020-01-01T00:00:00Z' and timestamp > '2021-01-01T00:00:00Z'", &[]),
     ] {
         ask(&engine, &format!("select count(*) from messages where {filter}")).await.unwrap();
         let mut listed = store.requests().0;
+        listed.retain(|name| !name.starts_with("catalog/"));
         listed.sort();
         assert_eq!(listed, expected, "{filter}");
     }
 }
 
 /// Scenario: a query is repeated; then the listener stores another segment.
-/// Guarantees: the repeat lists nothing and reads no footers; the new object is then visible immediately.
+/// Guarantees: the repeat lists nothing; the new object is then visible immediately.
 #[tokio::test(start_paused = true)] // so that listings do not expire
-async fn listings_and_footers_are_used_again_while_they_are_complete() {
+async fn listings_are_used_again_while_they_are_complete() {
     let store = filled(8).await;
     let hot = FakeHot::new(2, Vec::new());
     let engine = store.engine(Config::default(), Some(hot.clone()));
     let sql = "select count(payload) as n from messages where timestamp >= '2026-03-04T05:00:00Z'";
     check(ask(&engine, sql).await, json!([{"n": 4}]));
-    let (listed, reads) = store.requests();
+    let listed = store.requests().0;
     check(ask(&engine, sql).await, json!([{"n": 4}]));
-    let (again, reads_again) = store.requests();
+    let again = store.requests().0;
     assert!(!listed.is_empty() && again.is_empty(), "{again:?}");
-    assert!(reads_again < reads, "footers are read again: {reads_again} of {reads}");
+    // With its footer cached, an object that cannot match is not fetched.
+    check(ask(&engine, &format!("{sql} and pid = 8")).await, json!([{"n": 0}]));
+    assert_eq!(store.requests().1, 0);
     put(&*store.inner, &key(Table::Messages, HOUR, "a", 2), &messages(HOUR, &["new"])).await;
     *hot.first_segment.lock().unwrap() = 3;
     check(ask(&engine, sql).await, json!([{"n": 5}]));
 }
 
 /// Scenario: an object in a cached listing is deleted.
-/// Guarantees: one query fails, and the next one sees the change.
+/// Guarantees: the query starts again and sees the change.
 #[tokio::test(start_paused = true)] // so that listings do not expire
 async fn a_listing_with_an_object_that_is_gone_is_forgotten() {
     let store = filled(8).await;
@@ -104,6 +113,5 @@ async fn a_listing_with_an_object_that_is_gone_is_forgotten() {
     let sql = "select count(payload) as n from messages";
     check(ask(&engine, sql).await, json!([{"n": 8}]));
     store.inner.delete(&Path::from(key(Table::Messages, HOUR, "a", 1))).await.unwrap();
-    assert_eq!(ask(&engine, sql).await.unwrap_err().kind, crate::ErrorKind::Storage);
     check(ask(&engine, sql).await, json!([{"n": 7}]));
 }

@@ -160,13 +160,16 @@ async fn metrics_and_senders_are_tables_too() {
 }
 
 #[tokio::test]
-async fn an_object_that_vanishes_is_an_error_that_says_so() {
+async fn an_object_that_vanishes_after_the_first_rows_is_an_error_that_says_so() {
     let store = Arc::new(InMemory::new());
-    let own = key(Table::Messages, HOUR, "a", 1);
-    put(&*store, &own, &messages(HOUR, &["x"])).await;
+    let keys: Vec<String> = (0..300).map(|segment| key(Table::Messages, HOUR, "a", segment)).collect();
+    for key in &keys {
+        put(&*store, key, &messages(HOUR, &["x"])).await;
+    }
     let engine = engine(&store, None);
-    let answer = engine.query("select payload from messages").await.unwrap();
-    store.delete(&Path::from(own)).await.unwrap();
+    let mut answer = engine.query("select payload from messages").await.unwrap();
+    answer.next().await.unwrap().unwrap();
+    store.delete(&Path::from(keys[299].as_str())).await.unwrap();
     let error = answer.collect().await.unwrap_err();
     assert_eq!(
         (error.kind, error.message.as_str()),

@@ -1,0 +1,264 @@
+//! `order by timestamp desc limit n` without reading, or even listing, the older hours.
+//!
+//! The sort's input is replaced by a node that runs the same sort over one [window](HourWindow) of stored hours after
+//! another, newest first and each about four times as long as the last. It stops once `n` rows are newer than all that
+//! is left. The windows cover all time, so where they are cut affects only the cost.
+use crate::scan::partition::{HourWindow, Hours, Pruning};
+use crate::scan::snapshot::Sources;
+use crate::scan::trace_index;
+use crate::scan::unpartitioned::file_schema;
+use arrow::array::{AsArray, RecordBatch};
+use arrow::datatypes::{SchemaRef, TimestampMicrosecondType};
+use async_trait::async_trait;
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::{Column, internal_datafusion_err};
+use datafusion::datasource::provider_as_source;
+use datafusion::error::Result;
+use datafusion::execution::session_state::SessionState;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::expr_rewriter::unnormalize_cols;
+use datafusion::logical_expr::{Expr, LogicalPlan, Sort, TableScan, TableType};
+use datafusion::physical_expr::{EquivalenceProperties, Partitioning, PhysicalExpr};
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions, execute_stream,
+};
+use futures::future::try_join_all;
+use futures::{TryStreamExt, stream};
+use metlog_schemas::table::Table;
+use metlog_schemas::time::Hour;
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// With a higher limit, sorting twice costs more than the hours that may be skipped.
+const LIMIT_MAX: usize = 100_000;
+
+/// The newest days, whose hours are listed so that the first windows are not empty.
+const DAYS_BY_HOUR: usize = 2;
+
+/// Rewrites the sorts of an optimised plan that want the newest rows of a table.
+///
+/// # Errors
+/// Only if DataFusion rejects a rebuilt node, which would be a defect.
+pub(crate) fn apply(plan: LogicalPlan, state: &SessionState, sources: &Arc<Sources>) -> Result<LogicalPlan> {
+    let rewritten = plan.transform_down(|node| {
+        let sort = match &node {
+            // EXPLAIN shows one plan, and a recursive query may call its own rows by the name of a table.
+            LogicalPlan::Explain(_) | LogicalPlan::Analyze(_) | LogicalPlan::RecursiveQuery(_) => {
+                return Ok(Transformed::new(node, false, TreeNodeRecursion::Jump));
+            }
+            LogicalPlan::Sort(sort) => sort,
+            _ => return Ok(Transformed::no(node)),
+        };
+        let Some(newest) = NewestRows::of(sort, state, sources) else { return Ok(Transformed::no(node)) };
+        let scan = TableScan {
+            table_name: newest.table.name().into(),
+            source: provider_as_source(Arc::new(newest)),
+            projection: None,
+            projected_schema: Arc::clone(sort.input.schema()),
+            filters: Vec::new(),
+            fetch: None,
+            statistics_requests: Default::default(),
+        };
+        let sort = Sort { input: Arc::new(LogicalPlan::TableScan(scan)), ..sort.clone() };
+        Ok(Transformed::new(LogicalPlan::Sort(sort), true, TreeNodeRecursion::Jump))
+    });
+    rewritten.map(|rewritten| rewritten.data)
+}
+
+/// The scan that a column comes from unchanged, with its name there, if every node in between treats each row by itself.
+fn origin<'p>(plan: &'p LogicalPlan, column: &Column) -> Option<(&'p TableScan, String)> {
+    let at = plan.schema().maybe_index_of_column(column)?;
+    let mut has_subquery = false;
+    let visit = |_: &LogicalPlan| {
+        has_subquery = true;
+        Ok(TreeNodeRecursion::Stop)
+    };
+    plan.apply_subqueries(visit).ok()?;
+    match plan {
+        _ if has_subquery => None,
+        LogicalPlan::TableScan(scan) => Some((scan, column.name.clone())),
+        LogicalPlan::Filter(filter) => origin(&filter.input, column),
+        LogicalPlan::SubqueryAlias(alias) => origin(&alias.input, &alias.input.schema().qualified_field(at).into()),
+        LogicalPlan::Projection(projection) => {
+            origin(&projection.input, projection.expr[at].clone().unalias().try_as_col()?)
+        }
+        _ => None,
+    }
+}
+
+/// Some rows of a sort's input, among them all that the sort keeps.
+#[derive(Debug, Clone)]
+struct NewestRows {
+    sort: Sort,
+    limit: usize,
+    table: Table,
+    filters: Vec<Expr>,
+    /// The place of the time among the sort's columns.
+    time: usize,
+    state: Arc<SessionState>,
+    sources: Arc<Sources>,
+}
+
+impl NewestRows {
+    fn of(sort: &Sort, state: &SessionState, sources: &Arc<Sources>) -> Option<NewestRows> {
+        let limit = sort.fetch.filter(|limit| *limit <= LIMIT_MAX)?;
+        let column = sort.expr.first().filter(|key| !key.asc)?.expr.try_as_col()?;
+        let (scan, name) = origin(&sort.input, column)?;
+        let table = Table::from_name(scan.table_name.table())?;
+        let filters = unnormalize_cols(scan.filters.iter().cloned());
+        // The trace index finds fewer objects than any window.
+        if name != table.definition().time || scan.fetch.is_some() || trace_index::wanted(&filters).is_some() {
+            return None;
+        }
+        let time = sort.input.schema().maybe_index_of_column(column)?;
+        let (state, sources) = (Arc::new(state.clone()), Arc::clone(sources));
+        Some(NewestRows { sort: sort.clone(), limit, table, filters, time, state, sources })
+    }
+
+    async fn windows(&self) -> Result<Vec<HourWindow>> {
+        let (_, warehouse) = self.sources.get().await?;
+        let pruning = Pruning::new(self.state.as_ref(), file_schema(self.table).table_schema(), &self.filters);
+        let mut periods = warehouse.days(self.table, &pruning).await?;
+        let newest = periods.split_off(periods.len().saturating_sub(DAYS_BY_HOUR));
+        periods
+            .extend(try_join_all(newest.iter().map(|day| warehouse.hours(self.table, *day, &pruning))).await?.concat());
+        Ok(windows(&periods))
+    }
+
+    async fn plan(&self, window: HourWindow) -> Result<Plan> {
+        let mut state = SessionState::clone(&self.state);
+        state.config_mut().set_extension(Arc::new(window));
+        state.query_planner().create_physical_plan(&LogicalPlan::Sort(self.sort.clone()), &state).await
+    }
+}
+
+/// Cuts all time into windows, newest first, that hold one, one, four, sixteen and so on of these hours.
+fn windows(oldest_first: &[Hours]) -> Vec<HourWindow> {
+    let (mut windows, mut before, mut hours, mut wanted) = (Vec::new(), None, 0, 1);
+    for period in oldest_first.iter().skip(1).rev() {
+        hours += period.iter().count();
+        if hours >= wanted {
+            windows.push(HourWindow { from: Some(period.first), before });
+            (before, hours, wanted) = (Some(period.first), 0, if windows.len() == 1 { 1 } else { 4 * wanted });
+        }
+    }
+    windows.push(HourWindow { from: None, before });
+    windows
+}
+
+#[async_trait]
+impl TableProvider for NewestRows {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(self.sort.input.schema().inner())
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Temporary
+    }
+
+    async fn scan(&self, _: &dyn Session, _: Option<&Vec<usize>>, _: &[Expr], _: Option<usize>) -> Result<Plan> {
+        let windows = self.windows().await?;
+        // Planned now, so that a mistake in the query or a failing store is known before the result starts.
+        let first = self.plan(windows[0]).await?;
+        let properties = Arc::new(PlanProperties::new(
+            EquivalenceProperties::new(first.schema()),
+            Partitioning::UnknownPartitioning(1),
+            EmissionType::Incremental,
+            Boundedness::Bounded,
+        ));
+        let plans = Arc::new(Mutex::new(vec![first]));
+        Ok(Arc::new(NewestFirstExec { rows: Arc::new(self.clone()), windows: windows.into(), plans, properties }))
+    }
+}
+
+/// Returns the newest rows of each window until there are enough.
+#[derive(Debug, Clone)]
+pub(crate) struct NewestFirstExec {
+    rows: Arc<NewestRows>,
+    windows: Arc<[HourWindow]>,
+    plans: Arc<Mutex<Vec<Plan>>>,
+    properties: Arc<PlanProperties>,
+}
+
+impl NewestFirstExec {
+    /// The plans of the windows that have been reached.
+    pub(crate) fn plans(&self) -> Vec<Plan> {
+        self.plans.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
+struct Progress {
+    node: NewestFirstExec,
+    context: Arc<TaskContext>,
+    window: usize,
+    rows: SendableRecordBatchStream,
+    /// Those of the rows returned so far. Hot rows come with the first window, but may be of any age.
+    times: Vec<i64>,
+}
+
+impl Progress {
+    async fn advance(mut self) -> Result<Option<(RecordBatch, Progress)>> {
+        loop {
+            if let Some(batch) = self.rows.try_next().await? {
+                let times = batch.column(self.node.rows.time).as_primitive_opt::<TimestampMicrosecondType>();
+                self.times.extend(times.ok_or_else(|| internal_datafusion_err!("unexpected time type"))?.values());
+                return Ok(Some((batch, self)));
+            }
+            let is_enough =
+                |from: Hour| self.times.iter().filter(|at| **at >= from.start()).count() >= self.node.rows.limit;
+            if self.node.windows[self.window].from.is_none_or(is_enough) {
+                return Ok(None);
+            }
+            self.window += 1;
+            let plan = self.node.rows.plan(self.node.windows[self.window]).await?;
+            self.node.plans.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::clone(&plan));
+            self.rows = execute_stream(plan, Arc::clone(&self.context))?;
+        }
+    }
+}
+
+impl DisplayAs for NewestFirstExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
+        write!(f, "{}: windows={}", self.name(), self.windows.len())
+    }
+}
+
+impl ExecutionPlan for NewestFirstExec {
+    fn name(&self) -> &str {
+        "NewestFirstExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        Vec::new()
+    }
+
+    fn replace_children(self: Arc<Self>, _: Vec<Plan>, _: ReplaceChildrenOptions) -> Result<Plan> {
+        Ok(self)
+    }
+
+    fn with_new_children(self: Arc<Self>, _: Vec<Plan>) -> Result<Plan> {
+        Ok(self)
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn execute(&self, _: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let rows = execute_stream(self.plans().swap_remove(0), Arc::clone(&context))?;
+        let progress = Progress { node: self.clone(), context, window: 0, rows, times: Vec::new() };
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream::try_unfold(progress, Progress::advance))))
+    }
+}

@@ -1,0 +1,233 @@
+//! The plan node that reads stored objects.
+//!
+//! DataFusion's own scan opens one file at a time in each partition, copies its list of files at every step of
+//! planning, and stops at the first file that fails. This one leaves filters, projections and decoding to DataFusion,
+//! and takes over the rest: which objects are open ([`stream`]), and how their bytes are fetched ([`reader`]).
+mod metrics;
+pub(crate) mod reader;
+mod stream;
+
+use crate::scan::map_values::Wanted;
+use crate::scan::store::QueryStore;
+use datafusion::common::config::{ConfigOptions, TableParquetOptions};
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::{Statistics, internal_datafusion_err};
+use datafusion::datasource::listing::PartitionedFile;
+use datafusion::datasource::physical_plan::parquet::ParquetAccessPlan;
+use datafusion::datasource::physical_plan::{FileGroup, FileScanConfig, FileScanConfigBuilder, ParquetSource};
+use datafusion::datasource::source::{DataSource, DataSourceExec, OpenArgs};
+use datafusion::datasource::table_schema::TableSchema;
+use datafusion::error::Result;
+use datafusion::execution::object_store::{ObjectStoreRegistry, ObjectStoreUrl};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::projection::ProjectionExprs;
+use datafusion::physical_expr::{EquivalenceProperties, Partitioning, PhysicalExpr};
+use datafusion::physical_plan::coop::cooperative;
+use datafusion::physical_plan::execution_plan::SchedulingType;
+use datafusion::physical_plan::filter_pushdown::FilterPushdownPropagation;
+use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
+use datafusion::physical_plan::{DisplayFormatType, ExecutionPlan};
+use metlog_schemas::object_path::ObjectPath;
+use metrics::ScanMetrics;
+use object_store::{ObjectMeta, ObjectStore};
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+use stream::{ObjectStream, Queue};
+use url::Url;
+
+/// The only URL that plans use; see [`OnlyStore`].
+const URL: &str = "metlog://warehouse";
+
+/// Objects that `explain verbose` names.
+const NAMED_MAX: usize = 1_000;
+
+/// A stored object, shared by the listing and the scans that have it.
+pub(crate) type Object = Arc<metlog_warehouse::Object>;
+
+/// An object's summary, if it has one, as an object with the same partition and name.
+pub(crate) fn summary_of(object: &Object, summary: Option<ObjectMeta>) -> Option<Object> {
+    Some(Arc::new(metlog_warehouse::Object { path: object.path.clone(), meta: summary?, summary: None }))
+}
+
+/// What to read from objects, and how.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Reading {
+    /// Column indices; `None` means all.
+    pub(crate) projection: Option<Vec<usize>>,
+    /// The number of rows after which the scan may stop.
+    pub(crate) limit: Option<usize>,
+    /// Reads filter columns first, then only the matching parts of the others. This costs an extra request per
+    /// condition and large object, but decodes only ten of 131,072 rows for a trace.
+    pub(crate) filters_first: bool,
+    /// True if few rows are wanted: see [`crate::scan::footers`].
+    pub(crate) is_selective: bool,
+    /// The map values that the filters require.
+    pub(crate) wanted: Option<Arc<Wanted>>,
+    /// The rows to read, for the objects of which not all are wanted.
+    pub(crate) rows: Arc<BTreeMap<ObjectPath, ParquetAccessPlan>>,
+    /// The time column, if the newest rows are wanted: they are read first, so that the others can be skipped.
+    pub(crate) newest_first_by: Option<&'static str>,
+}
+
+/// A scan of objects, in no particular order.
+#[derive(Debug, Clone)]
+pub(crate) struct ObjectScan {
+    /// Columns, filter and limit. It has no files.
+    config: FileScanConfig,
+    reading: Reading,
+    store: Arc<QueryStore>,
+    listed: Arc<[Object]>,
+    /// Those of `listed` that this scan reads.
+    share: Range<usize>,
+    partitions: usize,
+    metrics: Arc<ScanMetrics>,
+}
+
+impl ObjectScan {
+    /// The plan that reads these objects. Partition columns, if `schema` has them, come from their paths.
+    ///
+    /// # Errors
+    /// If the projection names a column that the schema lacks.
+    pub(crate) fn plan(
+        options: &ConfigOptions,
+        store: Arc<QueryStore>,
+        schema: TableSchema,
+        objects: Vec<Object>,
+        reading: Reading,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let mut global = options.execution.parquet.clone();
+        global.pushdown_filters = reading.filters_first;
+        let source = ParquetSource::new(schema)
+            .with_table_parquet_options(TableParquetOptions { global, ..TableParquetOptions::default() });
+        let config = FileScanConfigBuilder::new(ObjectStoreUrl::parse(URL)?, Arc::new(source))
+            .with_projection_indices(reading.projection.clone())?
+            .with_limit(reading.limit)
+            .build();
+        let partitions = stream::count_pieces(&objects).clamp(1, options.execution.target_partitions);
+        let (share, listed, metrics) = (0..objects.len(), objects.into(), Arc::default());
+        Ok(DataSourceExec::from_data_source(ObjectScan { config, reading, store, listed, share, partitions, metrics }))
+    }
+
+    /// The scan that a node of a plan is, if any.
+    pub(crate) fn of(plan: &Arc<dyn ExecutionPlan>) -> Option<&ObjectScan> {
+        plan.downcast_ref::<DataSourceExec>()?.data_source().downcast_ref()
+    }
+
+    /// Its columns, filter and limit.
+    pub(crate) fn config(&self) -> &FileScanConfig {
+        &self.config
+    }
+
+    /// Its objects, oldest hour first.
+    pub(crate) fn objects(&self) -> &[Object] {
+        &self.listed[self.share.clone()]
+    }
+
+    /// The same scan of some of its objects, in one partition.
+    pub(crate) fn of_objects(&self, objects: Range<usize>) -> Arc<dyn ExecutionPlan> {
+        let share = self.share.start + objects.start..self.share.start + objects.end;
+        DataSourceExec::from_data_source(ObjectScan { share, partitions: 1, metrics: Arc::default(), ..self.clone() })
+    }
+
+    /// The same scan with what DataFusion has made of its configuration.
+    fn with_config(&self, config: &Arc<dyn DataSource>) -> Result<Arc<dyn DataSource>> {
+        let config = config.downcast_ref::<FileScanConfig>().ok_or_else(|| internal_datafusion_err!("not a scan"))?;
+        Ok(Arc::new(ObjectScan { config: config.clone(), ..self.clone() }))
+    }
+}
+
+impl DataSource for ObjectScan {
+    fn open(&self, _: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        Err(internal_datafusion_err!("a scan of objects needs the queue that its partitions share"))
+    }
+
+    fn create_sibling_state(&self, _: &ConfigOptions) -> Option<Arc<dyn Any + Send + Sync>> {
+        Some(Arc::new(Queue::new(self)))
+    }
+
+    fn open_with_args(&self, args: OpenArgs) -> Result<SendableRecordBatchStream> {
+        let Some(queue) = args.sibling_state.and_then(|queue| queue.downcast::<Queue>().ok()) else {
+            return self.open(args.partition, args.context);
+        };
+        Ok(Box::pin(cooperative(ObjectStream::new(self.clone(), queue, &args.context)?)))
+    }
+
+    fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
+        let separator = if format == DisplayFormatType::TreeRender { "\n" } else { ", " };
+        write!(f, "objects={}{separator}", self.objects().len())?;
+        let named = self.objects().iter().take(NAMED_MAX);
+        let mut config = self.config.clone();
+        config.file_groups =
+            vec![FileGroup::new(named.map(|object| PartitionedFile::new_from_meta(object.meta.clone())).collect())];
+        DataSource::fmt_as(&config, format, f)
+    }
+
+    fn output_partitioning(&self) -> Partitioning {
+        Partitioning::UnknownPartitioning(self.partitions)
+    }
+
+    fn eq_properties(&self) -> EquivalenceProperties {
+        self.config.eq_properties()
+    }
+
+    fn scheduling_type(&self) -> SchedulingType {
+        SchedulingType::Cooperative
+    }
+
+    fn partition_statistics(&self, _: Option<usize>) -> Result<Arc<Statistics>> {
+        Ok(Arc::new(Statistics::new_unknown(self.config.projected_schema()?.as_ref())))
+    }
+
+    fn with_fetch(&self, limit: Option<usize>) -> Option<Arc<dyn DataSource>> {
+        self.with_config(&self.config.with_fetch(limit)?).ok()
+    }
+
+    fn fetch(&self) -> Option<usize> {
+        self.config.limit
+    }
+
+    fn metrics(&self) -> ExecutionPlanMetricsSet {
+        self.metrics.totals().into()
+    }
+
+    fn try_swapping_with_projection(&self, projection: &ProjectionExprs) -> Result<Option<Arc<dyn DataSource>>> {
+        self.config.try_swapping_with_projection(projection)?.map(|config| self.with_config(&config)).transpose()
+    }
+
+    fn try_pushdown_filters(
+        &self,
+        filters: Vec<Arc<dyn PhysicalExpr>>,
+        options: &ConfigOptions,
+    ) -> Result<FilterPushdownPropagation<Arc<dyn DataSource>>> {
+        let FilterPushdownPropagation { filters, updated_node } = self.config.try_pushdown_filters(filters, options)?;
+        let updated_node = updated_node.map(|config| self.with_config(&config)).transpose()?;
+        Ok(FilterPushdownPropagation { filters, updated_node })
+    }
+
+    fn apply_expressions(
+        &self,
+        visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        self.config.apply_expressions(visit)
+    }
+}
+
+/// The only store that DataFusion can reach: no other URL is available, not even for local files.
+#[derive(Debug)]
+pub(crate) struct OnlyStore(pub(crate) Arc<dyn ObjectStore>);
+
+impl ObjectStoreRegistry for OnlyStore {
+    fn register_store(&self, _url: &Url, store: Arc<dyn ObjectStore>) -> Option<Arc<dyn ObjectStore>> {
+        Some(store)
+    }
+
+    fn get_store(&self, url: &Url) -> Result<Arc<dyn ObjectStore>> {
+        match url.as_str().trim_end_matches('/') {
+            URL => Ok(Arc::clone(&self.0)),
+            other => datafusion::common::plan_err!("`{other}` cannot be read: only the warehouse can"),
+        }
+    }
+}

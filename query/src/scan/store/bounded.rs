@@ -1,0 +1,81 @@
+//! A query's store as an [`ObjectStore`], through which the catalog lists objects and reads manifests.
+use super::gaps::Verb;
+use super::{QueryStore, failure};
+use async_trait::async_trait;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use object_store::path::Path;
+use object_store::{
+    CopyOptions, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
+    PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+};
+use std::fmt;
+use std::sync::Arc;
+
+/// Objects taken from a listing per step, if available.
+const OBJECTS_A_STEP: usize = 1_000;
+
+/// A read-only store that applies the query's timeouts and records failures.
+#[derive(Debug)]
+pub(crate) struct Bounded(pub(crate) Arc<QueryStore>);
+
+impl fmt::Display for Bounded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.0, f)
+    }
+}
+
+fn read_only<T>() -> Result<T> {
+    Err(failure("queries are read-only".into()))
+}
+
+#[async_trait]
+impl ObjectStore for Bounded {
+    async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
+        let request = async {
+            let is_head = options.head;
+            let response = self.0.shared.inner.get_opts(location, options).await?;
+            if is_head {
+                return Ok(response);
+            }
+            // The body is read here, so that the timeout covers it.
+            let (meta, range, attributes) =
+                (response.meta.clone(), response.range.clone(), response.attributes.clone());
+            let payload = GetResultPayload::Stream(stream::iter([Ok(response.bytes().await?)]).boxed());
+            Ok(GetResult { payload, meta, range, attributes })
+        };
+        self.0.bounded(Verb::Read, 0, request).await
+    }
+
+    /// The timeout applies per step, since there may be many.
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        let steps = self.0.shared.inner.list(prefix).ready_chunks(OBJECTS_A_STEP);
+        let steps = stream::try_unfold((steps, Arc::clone(&self.0)), |(mut steps, store)| async move {
+            let step =
+                async { steps.next().await.map(|step| step.into_iter().collect::<Result<Vec<_>>>()).transpose() };
+            let step = store.bounded(Verb::List, 0, step).await?;
+            Result::<_>::Ok(step.map(|objects| (stream::iter(objects).map(Result::<_>::Ok), (steps, store))))
+        });
+        steps.try_flatten().boxed()
+    }
+
+    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
+        self.0.bounded(Verb::List, 0, self.0.shared.inner.list_with_delimiter(prefix)).await
+    }
+
+    async fn put_opts(&self, _: &Path, _: PutPayload, _: PutOptions) -> Result<PutResult> {
+        read_only()
+    }
+
+    async fn put_multipart_opts(&self, _: &Path, _: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
+        read_only()
+    }
+
+    fn delete_stream(&self, _: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
+        stream::iter([read_only()]).boxed()
+    }
+
+    async fn copy_opts(&self, _: &Path, _: &Path, _: CopyOptions) -> Result<()> {
+        read_only()
+    }
+}

@@ -1,0 +1,109 @@
+//! What one query could not read, and when it stops trying.
+use object_store::Error;
+use std::fmt::Display;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// What a query could not see.
+#[derive(Debug, Clone)]
+pub(crate) struct Gaps {
+    /// True if gaps fail the query.
+    is_strict: bool,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The store's first error message.
+    failure: Option<String>,
+    /// What is missing from the result.
+    missing: Option<String>,
+    cannot_list: bool,
+    cannot_read: bool,
+    /// The first failure since the store last answered.
+    failing_since: Option<Instant>,
+    has_skipped_objects: bool,
+}
+
+impl State {
+    fn fail(&mut self, error: &dyn Display) {
+        // A single line, since it goes into a header.
+        let line = || error.to_string().lines().next().unwrap_or_default().chars().take(200).collect();
+        self.failure.get_or_insert_with(line);
+    }
+}
+
+/// A store operation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verb {
+    List,
+    Read,
+}
+
+impl Gaps {
+    pub(crate) fn new(is_strict: bool) -> Gaps {
+        Gaps { is_strict, state: Arc::default() }
+    }
+
+    pub(crate) fn is_strict(&self) -> bool {
+        self.is_strict
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// True once a scan has gone on without some rows of an object.
+    pub(crate) fn has_skipped_objects(&self) -> bool {
+        self.state().has_skipped_objects
+    }
+
+    /// Records an omission; the first description wins.
+    pub(crate) fn leave_out(&self, what: &str) {
+        self.state().missing.get_or_insert_with(|| what.to_owned());
+    }
+
+    /// Records why something is missing; the first cause wins.
+    pub(crate) fn note_cause(&self, cause: &dyn Display) {
+        self.state().fail(cause);
+    }
+
+    /// Records that a scan goes on without an object.
+    pub(crate) fn skip_object(&self, cause: &dyn Display) {
+        self.leave_out("some stored rows could not be read");
+        self.note_cause(cause);
+        self.state().has_skipped_objects = true;
+    }
+
+    /// Why the result is partial; `None` if it is complete.
+    pub(crate) fn reason(&self) -> Option<String> {
+        let state = self.state();
+        let missing = state.missing.as_deref()?;
+        Some(format!("{missing}: {}", state.failure.as_deref().unwrap_or("the store failed")))
+    }
+
+    /// True if this operation is no longer attempted, because the store is down and a partial result is acceptable.
+    pub(super) fn gives_up(&self, verb: Verb) -> bool {
+        let state = self.state();
+        let has_failed = if verb == Verb::List { state.cannot_list } else { state.cannot_read };
+        has_failed && !self.is_strict
+    }
+
+    /// Records how a request ended. One object that fails says nothing about the others, so reads stop only once the
+    /// store has done nothing but fail for `patience`.
+    pub(super) fn note(&self, verb: Verb, error: Option<&Error>, patience: Duration) {
+        let mut state = self.state();
+        let error = match error {
+            None | Some(Error::NotFound { .. }) => return state.failing_since = None,
+            Some(error) => error,
+        };
+        state.fail(error);
+        state.cannot_list |= verb == Verb::List;
+        // An archived object is a 403 on S3 and a 409 on Azure. The store answered, however many there are.
+        if !matches!(error, Error::PermissionDenied { .. } | Error::AlreadyExists { .. }) {
+            let failing_for = state.failing_since.get_or_insert_with(Instant::now).elapsed();
+            state.cannot_read |= verb == Verb::Read && failing_for >= patience;
+        }
+    }
+}
