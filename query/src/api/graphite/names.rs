@@ -1,11 +1,12 @@
 //! An in-memory index of series and their Graphite names, so that a name search reads only hours not yet requested.
 //!
-//! It records the series in each hour. An hour is read once (name columns only), then again at intervals that grow with
-//! its age ([`is_fresh`]), since objects may arrive late. A name search covers [`FIND_HOURS`] hours unless it specifies
-//! a range; fetching points uses names from at most [`RENDER_HOURS_MAX`] hours.
+//! It records the series in each hour. An hour is read once (from its summary, once it is merged), then again at
+//! intervals that grow with its age ([`is_fresh`]), since objects may arrive late. A name search covers
+//! [`FIND_HOURS`] hours unless it specifies a range; fetching points uses names from at most [`RENDER_HOURS_MAX`] hours.
 use super::rows::{MetricSource, list_of, text_of};
 use super::tree::Tree;
 use crate::error::{Error, ErrorKind};
+use crate::scan::snapshot::SERIES;
 use arrow::array::AsArray;
 use arrow::datatypes::{Float64Type, TimestampMicrosecondType};
 use metlog_schemas::carbon::{self, Naming};
@@ -269,7 +270,7 @@ fn query(begin: i64, end: i64) -> String {
     let (first, last) = (Hour(begin).date(), Hour(end).date());
     format!(
         "select date_trunc('hour', timestamp) as h, name, kind, map_keys(tags) as k, map_values(tags) as v, hostname, \
-         map_keys(percentiles) as p, max(window_seconds) as seconds from metrics \
+         map_keys(percentiles) as p, max(window_seconds) as seconds from {SERIES} \
          where dt >= '{first}' and dt <= '{last}' and timestamp >= {} and timestamp < {} \
          group by 1, 2, 3, 4, 5, 6, 7 order by h",
         time(begin),

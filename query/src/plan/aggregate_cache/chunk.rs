@@ -14,6 +14,8 @@ const SCAN_OBJECTS_MIN: usize = 8;
 const CHUNKS_MAX: usize = 1_024;
 /// A chunk ends once it has this many compressed bytes.
 const CHUNK_BYTES_MAX: u64 = 64 << 20;
+/// A thread reads one chunk at a time, so smaller ones would leave few requests in flight.
+const CHUNK_BYTES_MIN: u64 = 2 << 20;
 /// Opening an object costs about as much as reading this many bytes.
 const OPEN_BYTES: u64 = 64 << 10;
 
@@ -34,7 +36,7 @@ pub(super) fn split(objects: &[Object], threads: usize) -> Option<Vec<Range<usiz
     let day = |object: &Object| object.path.partition.hour().map(Hour::days);
     let share = objects.iter().map(bytes).sum::<u64>() / (4 * threads as u64);
     // A power of two, so that it rarely changes as the scan grows.
-    let bytes_max = share.next_power_of_two().min(CHUNK_BYTES_MAX);
+    let bytes_max = share.next_power_of_two().clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
     let (mut chunks, mut chunk_bytes) = (Vec::<Range<usize>>::new(), 0);
     for (at, object) in objects.iter().enumerate() {
         match chunks.last_mut() {
