@@ -105,6 +105,10 @@ def test_rejected_documents_are_reported_until_they_are_recovered(binary, start_
     status, recover = ("status", "--server", f"127.0.0.1:{metlog.http}"), ("recover", "--config", metlog.config)
     store(metlog, "shop")
     metlog.stop()
+    metlog.start()
+    until("the documents are reported", lambda: any("set_aside" in text for text in metlog.health()["problems"]))
+    assert run(*status).returncode == 1
+    metlog.stop()
     refused = run(*recover)
     assert refused.returncode == 1
     assert "400 Bad Request" in refused.stdout
