@@ -4,7 +4,7 @@ use super::sinks::ParquetConfig;
 use super::{Context, values};
 use crate::arguments::AddressOptions;
 use metlog_listener::SERVERS;
-use metlog_listener::config::{At, Config, JournalConfig, Listen, Serve, TlsConfig, WindowConfig};
+use metlog_listener::config::{At, Config, JournalConfig, Listen, Options, Serve, TlsConfig, WindowConfig};
 use metlog_listener::privacy::{Action, Rule, Target};
 use metlog_schemas::budget::{Budget, Use};
 use metlog_schemas::format::statsd::GaugeDeltas;
@@ -30,7 +30,7 @@ pub fn read(
     data: PathBuf,
     parquet: &ParquetConfig,
     context: &Context,
-) -> Config {
+) -> (Config, Options) {
     let mut section = root.section("listener");
     let hostname = section.read("hostname", values::text).unwrap_or_else(|| context.hostname.clone());
     let name = section.read("name", listener_name).unwrap_or_else(|| fit(&hostname));
@@ -63,8 +63,9 @@ pub fn read(
     if config.sockets.is_empty() && config.http.is_empty() && config.servers.is_empty() {
         section.problem("metlog", "nothing to listen on: give metlog, statsd or statsd_tcp an address");
     }
+    let options = super::intake::read(&mut section);
     section.finish();
-    config
+    (config, options)
 }
 
 /// The certificate for the TCP addresses.

@@ -7,6 +7,7 @@ mod access;
 mod alert;
 mod document;
 mod expand;
+mod intake;
 mod kafka;
 mod limits;
 mod listener;
@@ -41,6 +42,8 @@ use std::path::{Path, PathBuf};
 pub struct Config {
     /// Intake, journal, aggregation, privacy.
     pub listener: metlog_listener::config::Config,
+    /// Who may send to the listener.
+    pub intake: metlog_listener::config::Options,
     /// Where batches go.
     pub sinks: SinksConfig,
     /// Queries.
@@ -157,7 +160,7 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     let mut sink = root.section("sink");
     let sinks = sinks::read(&mut sink, &data, context.environment.as_deref());
     sink.finish();
-    let listener = listener::read(document, &mut root, data, &sinks.parquet, context);
+    let (listener, intake) = listener::read(document, &mut root, data, &sinks.parquet, context);
     let query = query::read(&mut root, &context.addresses);
     let web = web::read(&mut root, &context.folder);
     let alert = alert::read(&mut root, &query.listen);
@@ -166,7 +169,7 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     let access = access::read(&mut root);
     access::check(document, &access, &query);
     root.finish();
-    Config { listener, sinks, query, access, web, alert, mesh }
+    Config { listener, intake, sinks, query, access, web, alert, mesh }
 }
 
 /// No two sockets may use the same port.

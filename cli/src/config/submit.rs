@@ -44,7 +44,7 @@ fn loggers(value: &DeValue<'_>) -> Result<Vec<LoggerPattern>, String> {
 }
 
 /// Origins as browsers write them: lower case, with no path or default port.
-fn origins(value: &DeValue<'_>) -> Result<Vec<String>, String> {
+pub fn origins(value: &DeValue<'_>) -> Result<Vec<String>, String> {
     let origins = values::texts(value)?;
     let is_written = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b".-:[]_".contains(&byte);
     let is_origin = |origin: &&String| {

@@ -49,7 +49,7 @@ fn serve_until_stopped(
     let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
     let server = runtime.block_on(server::bind(&config))?;
     let sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse))?;
-    let listener = Listener::start(config.listener.clone(), sinks, runtime.handle())
+    let listener = Listener::start_with(config.listener.clone(), config.intake.clone(), sinks, runtime.handle())
         .map_err(|error| not_started(&config, &error))?;
     runtime.block_on(async {
         let pool = has_sql.then(|| {
