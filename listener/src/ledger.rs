@@ -29,6 +29,14 @@ pub struct Totals {
     pub unknown_records: u64,
 }
 
+impl From<Counts> for Totals {
+    fn from(counts: Counts) -> Totals {
+        let mut totals = Totals::default();
+        totals.count(&counts);
+        totals
+    }
+}
+
 impl Totals {
     /// Counts rejected messages.
     pub fn reject(&mut self, reason: &'static str, count: u64) {
