@@ -7,6 +7,7 @@ use crate::ledger::{Receipts, Totals};
 use metlog_schemas::format::statsd::GaugeDeltas;
 use metlog_schemas::format::{Revision, Scratch};
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// The settings that determine how a segment is decoded. It is read back with the settings it was written with, even if
@@ -25,13 +26,6 @@ pub struct Context {
     /// How to interpret a signed gauge value; segments without this field date from when it was always a delta.
     #[serde(default, with = "gauge_deltas")]
     pub gauge_deltas: GaugeDeltas,
-    /// The rules that decide which input is accepted.
-    #[serde(default = "first_revision")]
-    pub revision: Revision,
-}
-
-fn first_revision() -> Revision {
-    Revision::First
 }
 
 /// Serialises [`GaugeDeltas`] by name; a name from a newer program reads as the oldest variant.
@@ -55,7 +49,6 @@ impl Context {
         let mut scratch = Scratch::default();
         scratch.options.json_tags.clone_from(&self.json_tags);
         scratch.options.gauge_deltas = self.gauge_deltas;
-        scratch.revision = self.revision;
         scratch
     }
 
@@ -68,7 +61,6 @@ impl Context {
             replay_window,
             json_tags: config.json_tags.clone(),
             gauge_deltas: config.gauge_deltas,
-            revision: Revision::default(),
         }
     }
 }
@@ -104,9 +96,24 @@ impl Begin {
         self.totals.facts.saturating_sub(self.open_values)
     }
 
-    /// The record's payload.
+    /// The record's payload, for a segment that is written by the current rules.
     pub fn encode(&self) -> Vec<u8> {
-        serde_json::to_vec(self).unwrap_or_default()
+        self.to_json(Revision::default()).to_string().into_bytes()
+    }
+
+    /// The record of a segment that is written by the rules of `revision`. That is stored with the context, but is not
+    /// a field of it: other programs build a [`Context`] from its fields.
+    pub(crate) fn to_json(&self, revision: Revision) -> Value {
+        let mut record = json!(self);
+        record["context"]["revision"] = json!(revision);
+        record
+    }
+
+    /// Like [`Begin::decode`], with the rules that the segment was written by.
+    pub(crate) fn decode_with_revision(payload: &[u8]) -> Option<(Begin, Revision)> {
+        let record: Value = serde_json::from_slice(payload).ok()?;
+        let revision = Option::<Revision>::deserialize(&record["context"]["revision"]).ok()?;
+        Some((Begin::decode(payload)?, revision.unwrap_or(Revision::First)))
     }
 
     /// Decodes the output of [`Begin::encode`]; `None` if the bytes are invalid.
@@ -123,11 +130,12 @@ mod tests {
     fn a_segment_keeps_the_meaning_that_it_was_written_with() {
         let old = r#"{"context":{"hostname":"h","windows":{"flush_interval":{"secs":10,"nanos":0},"percentiles":[90.0],
             "idle_after":{"secs":300,"nanos":0},"series_max":10,"tags_max":10},"replay_window":null}}"#;
-        let old = Begin::decode(old.as_bytes()).unwrap();
+        let (old, revision) = Begin::decode_with_revision(old.as_bytes()).unwrap();
         assert_eq!(old.context.gauge_deltas, GaugeDeltas::Etsy, "what 0.1 did");
-        assert_eq!(old.context.scratch().revision, Revision::First);
-        let new = Begin { context: Context { revision: Revision::Second, ..old.context.clone() }, ..old.clone() };
-        assert_eq!(Begin::decode(&new.encode()), Some(new));
+        assert_eq!(revision, Revision::First);
+        assert_eq!(Begin::decode_with_revision(&old.encode()), Some((old.clone(), Revision::Second)));
+        let rebuilt = old.to_json(Revision::First).to_string();
+        assert_eq!(Begin::decode_with_revision(rebuilt.as_bytes()), Some((old.clone(), Revision::First)));
         for (name, gauge_deltas) in GaugeDeltas::ALL {
             let begin = Begin { context: Context { gauge_deltas, ..old.context.clone() }, ..old.clone() };
             let encoded = String::from_utf8(begin.encode()).unwrap();

@@ -59,7 +59,11 @@ fn describe(at: usize, record: &Record<'_>) -> Value {
             let totals = v01::checkpoint(payload).map(|(begin, _)| begin.totals);
             with("checkpoint", "totals", json!(totals))
         }
-        code::BEGIN => with("begin", "begin", json!(Begin::decode(payload))),
+        code::BEGIN => with(
+            "begin",
+            "begin",
+            json!(Begin::decode_with_revision(payload).map(|(begin, revision)| begin.to_json(revision))),
+        ),
         code::TALLY => counts(v01::tally(payload)),
         code::COUNTS => counts(serde_json::from_slice(payload).ok()),
         code::WINDOW => with("window", "end", json!(payload.first_chunk().map(|end| i64::from_le_bytes(*end)))),

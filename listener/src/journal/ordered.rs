@@ -5,7 +5,7 @@ use crate::journal::begin::Context;
 use crate::journal::record::Record;
 use crate::senders::Senders;
 use metlog_schemas::format::statsd::Sample;
-use metlog_schemas::format::{self, Decoded, Entry, Grown, InOrder, Scratch, SeriesId, Total, Verdict};
+use metlog_schemas::format::{self, Decoded, Entry, Grown, InOrder, Revision, Scratch, SeriesId, Total, Verdict};
 use metlog_schemas::wire::v1::{Header, Heartbeat};
 
 /// See the module documentation.
@@ -17,6 +17,8 @@ pub struct Ordered {
     pub aggregator: Aggregator,
     /// The settings it was created with.
     pub context: Context,
+    /// The rules that decide which input is accepted.
+    pub revision: Revision,
     /// Set when replaying version 0.1 data: whatever that version accepted is accepted.
     pub is_v1: bool,
 }
@@ -32,7 +34,7 @@ impl InOrder for Ordered {
 
     #[inline(always)]
     fn add(&mut self, sample: &Sample<'_>) -> Result<(), &'static str> {
-        self.aggregator.add_in(self.context.revision, sample).map_err(|refused| refused.reason())
+        self.aggregator.add_in(self.revision, sample).map_err(|refused| refused.reason())
     }
 
     fn grown(&mut self, series: &[u8], total: Total, received_at: i64) -> Result<Grown, &'static str> {

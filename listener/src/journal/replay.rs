@@ -10,7 +10,7 @@ use crate::ledger::Totals;
 use crate::retries::Digest;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
-use metlog_schemas::format::{self, Decoded, Scratch};
+use metlog_schemas::format::{self, Decoded, Revision, Scratch};
 use metlog_schemas::table::{Table, TableMap, metrics_rows};
 use metlog_schemas::window::Window;
 use serde::{Deserialize, Serialize};
@@ -40,6 +40,8 @@ pub struct Sealed {
 pub struct Head {
     /// Its first record.
     pub begin: Begin,
+    /// The rules that the segment was written by.
+    pub revision: Revision,
     /// The state, if version 0.1 wrote it into that record.
     pub state: Option<Box<StateAt>>,
     /// When that was written, µs.
@@ -145,11 +147,13 @@ fn start<R: Read + Seek>(segment: R) -> io::Result<Option<(Head, Reader<R>)>> {
     let Some(mut reader) = Reader::new(segment)? else { return Ok(None) };
     let Some((_, Entry::Record(Record { code, payload, received_at }, _))) = reader.next()? else { return Ok(None) };
     let decoded = match code {
-        code::BEGIN => Begin::decode(payload).map(|begin| (begin, None)),
-        code::CHECKPOINT => v01::checkpoint(payload).map(|(begin, state)| (begin, Some(Box::new(state)))),
+        code::BEGIN => Begin::decode_with_revision(payload).map(|(begin, revision)| (begin, revision, None)),
+        code::CHECKPOINT => {
+            v01::checkpoint(payload).map(|(begin, state)| (begin, Revision::First, Some(Box::new(state))))
+        }
         _ => None,
     };
-    Ok(decoded.map(|(begin, state)| (Head { begin, state, begun_at: received_at }, reader)))
+    Ok(decoded.map(|(begin, revision, state)| (Head { begin, revision, state, begun_at: received_at }, reader)))
 }
 
 /// A segment's start state: from its first record, from its state file, or by replaying the previous segment. `None` if
@@ -258,7 +262,8 @@ pub fn replay(
     if framing.is_v1() {
         aggregator.without_bounds();
     }
-    let ordered = Ordered { senders: state.senders, aggregator, context, is_v1: framing.is_v1() };
+    let ordered =
+        Ordered { senders: state.senders, aggregator, context, revision: head.revision, is_v1: framing.is_v1() };
     let (corrupt, unknown) = (Vec::new(), Vec::new());
     let last_received_at = head.begun_at;
     let replayed =
@@ -289,7 +294,8 @@ struct Reading<'k> {
 
 impl<'k> Reading<'k> {
     fn new(replayed: Replayed, framing: Framing, keep: &'k mut dyn Collector) -> Reading<'k> {
-        let scratch = replayed.ordered.context.scratch();
+        let mut scratch = replayed.ordered.context.scratch();
+        scratch.revision = replayed.ordered.revision;
         Reading { replayed, framing, scratch, decoded: Decoded::default(), counted: Totals::default(), keep }
     }
 

@@ -8,7 +8,6 @@ use crate::aggregate;
 use crate::config::WindowConfig;
 use crate::ledger::{Receipts, Totals};
 use crate::senders;
-use metlog_schemas::format::Revision;
 use metlog_schemas::format::statsd::GaugeDeltas;
 use serde::Deserialize;
 use std::borrow::Cow;
@@ -94,14 +93,7 @@ pub fn checkpoint(payload: &[u8]) -> Option<(Begin, StateAt)> {
     let windows = WindowConfig { flush_interval, percentiles, idle_after, series_max, tags_max, memory_bytes: None };
     let aggregate: aggregate::State = old.aggregator.into();
     let begin = Begin {
-        context: Context {
-            hostname,
-            windows,
-            replay_window,
-            json_tags: Vec::new(),
-            gauge_deltas: GaugeDeltas::Etsy,
-            revision: Revision::First,
-        },
+        context: Context { hostname, windows, replay_window, json_tags: Vec::new(), gauge_deltas: GaugeDeltas::Etsy },
         by_start: old.by_start,
         totals: old.totals.into(),
         open_values: aggregate.open_values(),

@@ -23,6 +23,7 @@ use crate::journal::segment::{Bounded, Content, Segment, Segments};
 use crate::journal::state_file::{self, StateAt};
 use crate::journal::{self, Journal, Spare};
 use crate::ledger::{Receipts, Totals};
+use metlog_schemas::format::Revision;
 use std::collections::VecDeque;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
@@ -140,7 +141,17 @@ impl Last {
         let context = Context::new(config);
         let (aggregator, closer) =
             Aggregator::new(context.windows.clone(), context.hostname.clone(), state.aggregate, now);
-        Last { ordered: Ordered { senders: state.senders, aggregator, context, is_v1: false }, closer, totals }
+        Last {
+            ordered: Ordered {
+                senders: state.senders,
+                aggregator,
+                context,
+                revision: Revision::default(),
+                is_v1: false,
+            },
+            closer,
+            totals,
+        }
     }
 
     fn open_values(&self) -> u64 {
@@ -325,14 +336,16 @@ fn heal(
     };
     tracing::error!("the first record of {} cannot be read; it is set aside and rebuilt", path.display());
     damage::keep_region(config, number, &mut reader, first.clone(), 0)?;
-    let mut builder = journal::record::Builder::of(journal::record::code::BEGIN, &begin.encode());
+    let revision = before.map_or_else(Revision::default, |before| before.head.revision);
+    let payload = begin.to_json(revision).to_string();
+    let mut builder = journal::record::Builder::of(journal::record::code::BEGIN, payload.as_bytes());
     let state_bytes = state_file::write(&folder, number, &state)?;
     atomic_file::replace_with(path, |file| {
         file.write_all(&reader.framing().head())?;
         file.write_all(builder.finish(reader.framing(), begun_at))?;
         reader.read_range(first.end..u64::MAX, |piece| file.write_all(piece))
     })?;
-    let head = Head { begin, state: None, begun_at };
+    let head = Head { begin, revision, state: None, begun_at };
     let bytes = path.metadata()?.len() + state_bytes;
     Ok(Some(OnDisk { number, bytes, path: path.to_owned(), head, healed: true, has_state: true }))
 }
