@@ -112,6 +112,13 @@ impl Storage {
         i64::try_from(modified.duration_since(UNIX_EPOCH).ok()?.as_micros()).ok()
     }
 
+    /// The space left for a local warehouse.
+    pub(crate) fn free_bytes(&self) -> Option<u64> {
+        let disk = nix::sys::statvfs::statvfs(self.directory.as_deref()?).ok()?;
+        // Some network file systems report no sizes.
+        (disk.blocks() > 0).then(|| (disk.blocks_available() as u64).saturating_mul(disk.fragment_size() as u64))
+    }
+
     pub(crate) async fn get(&self, path: &Path) -> Result<Option<Bytes>> {
         optional(async { self.store.get(path).await?.bytes().await }.await)
     }

@@ -23,7 +23,7 @@ pub(crate) struct Manifest {
     /// From the file name; 0 if the day has no manifest.
     #[serde(skip)]
     pub(crate) version: u64,
-    /// Compactors leave the day alone until then, because rows are being erased. This only saves work.
+    /// Background passes leave the day alone until then, because rows are being erased. This only saves work.
     pub(crate) held_until: i64,
     /// What retention has deleted.
     pub(crate) expired: Expired,

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use metlog_schemas::table::Table;
 use parquet::arrow::arrow_reader::{ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
 use parquet::errors::ParquetError;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// Batches have about this many bytes before compression, within these bounds on rows.
 const BATCH_BYTES: u64 = 1 << 20;
@@ -17,7 +18,7 @@ const BATCH_ROWS: (u64, u64) = (16, 2 * 1024);
 /// An object with an unknown column is rejected: rewriting it would lose what a newer release stored.
 pub(super) fn decode(table: Table, object: Bytes) -> Result<(u64, impl Iterator<Item = Result<RecordBatch>>)> {
     let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
-    let builder = ParquetRecordBatchReaderBuilder::try_new_with_options(object, options)?;
+    let builder = without_panic(|| ParquetRecordBatchReaderBuilder::try_new_with_options(object, options))??;
     let schema = table.schema();
     if let Some(unknown) = builder.schema().fields().iter().find(|field| schema.index_of(field.name()).is_err()) {
         return Err(ParquetError::General(format!("it has the unknown column {}", unknown.name())).into());
@@ -26,8 +27,14 @@ pub(super) fn decode(table: Table, object: Bytes) -> Result<(u64, impl Iterator<
     let groups = builder.metadata().row_groups().iter();
     let row_bytes = groups.map(|group| group.total_byte_size() / group.num_rows().max(1)).max().unwrap_or_default();
     let batch_rows = (BATCH_BYTES / row_bytes.unsigned_abs().max(1)).clamp(BATCH_ROWS.0, BATCH_ROWS.1);
-    let reader = builder.with_batch_size(batch_rows as usize).build()?;
-    Ok((rows, reader.map(move |batch| conform(&batch?, &schema))))
+    let mut reader = without_panic(|| builder.with_batch_size(batch_rows as usize).build())??;
+    let next = move || without_panic(|| reader.next()).transpose().map(|batch| conform(&batch??, &schema));
+    Ok((rows, std::iter::from_fn(next)))
+}
+
+/// The decoder panics on some corrupt objects, and one such object must not stop all merging.
+fn without_panic<T>(decode: impl FnOnce() -> T) -> Result<T> {
+    catch_unwind(AssertUnwindSafe(decode)).map_err(|_| ParquetError::General("it is corrupt".to_owned()).into())
 }
 
 /// Fills the columns that older releases lack with null.

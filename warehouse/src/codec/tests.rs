@@ -103,3 +103,15 @@ fn erasing_keeps_the_other_rows_in_order() {
     let (rest, left) = Parquet::new(1).erase(&path, object(&messages(&rows)), &Logger("secret")).unwrap();
     assert_eq!((read(rest).columns(), left), (messages(&[rows[0], rows[2]]).columns(), 2));
 }
+
+#[test]
+fn corrupt_objects_give_errors_rather_than_panics() {
+    let intact = object(&messages(&[(1, "app", "a"), (2, "app", "b")]));
+    let corrupted = (0..intact.len().min(1_000)).map(|at| {
+        let mut bytes = intact.to_vec();
+        bytes[at] ^= 0x06;
+        Parquet::new(1).count(Table::Messages, bytes.into(), &Logger("app"))
+    });
+    let errors: Vec<Error> = corrupted.filter_map(Result::err).collect();
+    assert!(!errors.is_empty() && errors.iter().all(|error| matches!(error, Error::Parquet(_))), "{errors:?}");
+}

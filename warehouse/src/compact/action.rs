@@ -4,10 +4,10 @@ use super::{Compactor, Report, download};
 use crate::catalog::{HourState, Merged, State};
 use crate::codec::RowFilter;
 use crate::error::{Error, Result};
+use crate::layout;
 use crate::storage::Listed;
 use bytes::Bytes;
 use futures::StreamExt;
-use metlog_schemas::table::Table;
 use metlog_schemas::time::Hour;
 use metlog_schemas::trace_summary;
 use object_store::path::Path;
@@ -101,7 +101,7 @@ impl Compactor {
             let count = self.skip_unreadable(&meta, self.codec.count(path.table, bytes.clone(), filter), report)?;
             let Some(count) = count.filter(|count| *count > 0) else { continue };
             let (rest, rows_left) = self.codec.erase(path, bytes, filter)?;
-            if path.table == Table::Spans {
+            if layout::has_traces(path.table) {
                 self.storage.delete(vec![self.storage.path(&trace_summary::key(path))]).await?;
             }
             if rows_left == 0 && deletes_empty {

@@ -23,7 +23,7 @@ const ROUND_OBJECTS_MAX: usize = 50_000;
 /// A day is given up for this pass after this many conflicts, or this many actions on one hour.
 const CONFLICTS_MAX: usize = 8;
 const ACTIONS_MAX: usize = 12;
-/// How long other compactors keep away from a day in which rows are being erased, in µs.
+/// How long background passes keep away from a day in which rows are being erased, in µs.
 const HOLD_MICROS: i64 = 15 * 60 * SECOND;
 
 /// What a pass is to do with a table.
@@ -58,7 +58,7 @@ impl<'j> DayJob<'j> {
         markers: BTreeMap<Hour, Vec<Path>>,
         report: &'j mut Report,
     ) -> DayJob<'j> {
-        let (expired, ignores_hold) = (Expired::default(), task.erase.is_some() || task.mode == Mode::DryRun);
+        let (expired, ignores_hold) = (Expired::default(), task.mode != Mode::Background);
         DayJob { compactor, task, table, day, report, markers, expired, uncommitted: (0, 0), ignores_hold }
     }
 

@@ -62,6 +62,10 @@ impl DayJob<'_> {
             self.report.replaced += if self.is_replace_due(hour) { originals.len() as u64 } else { 0 };
             return Ok(false);
         }
+        if self.compactor.storage.free_bytes().is_some_and(|free| free < self.compactor.free_bytes_min) {
+            (state.pending_since, self.report.is_low_on_disk) = (pending_since, true);
+            return Ok(false);
+        }
         let inputs: Vec<Input<'_>> =
             copies.into_iter().map(Input::Copy).chain(originals.into_iter().map(Input::Original)).collect();
         let mut merger = self.compactor.codec.merger(self.table)?;

@@ -11,6 +11,7 @@ mod merge;
 mod report;
 mod settings;
 mod sweep;
+mod traces;
 mod visit;
 
 pub use report::{Progress, Report};
@@ -20,7 +21,7 @@ use crate::catalog::{self, Manifest, Versions};
 use crate::codec::{self, Codec, RowFilter};
 use crate::error::{Error, Result};
 use crate::layout::{self, Day};
-use crate::read::Catalog;
+use crate::read::{Catalog, TableView};
 use crate::storage::{CONCURRENT_REQUESTS, Storage};
 use bytes::Bytes;
 use day::{DayJob, Task};
@@ -43,6 +44,8 @@ use std::time::Duration;
 const STATUS_KEY: &str = "catalog/status.json";
 /// Bytes of objects that are downloaded ahead.
 const PREFETCH_BYTES: u64 = 32 << 20;
+/// Copies must not take the last of a disk, which the journal probably shares.
+const FREE_BYTES_MIN: u64 = 512 << 20;
 /// A table is given up for this pass after this many days failed because of the store.
 const STORE_ERRORS_MAX: usize = 3;
 
@@ -73,6 +76,8 @@ pub struct Compactor {
     /// The keys and sizes of objects that could not be decoded.
     unreadable: BTreeSet<(String, u64)>,
     lease: lease::Lease,
+    /// In a directory, nothing is merged while fewer bytes are free.
+    pub(crate) free_bytes_min: u64,
 }
 
 impl Compactor {
@@ -89,6 +94,7 @@ impl Compactor {
             last_segments: HashMap::new(),
             unreadable: BTreeSet::new(),
             lease: lease::Lease::default(),
+            free_bytes_min: FREE_BYTES_MIN,
         }
     }
 
@@ -155,7 +161,8 @@ impl Compactor {
             status.replaces = self.settings.replace_after.is_some();
             let describe =
                 |(table, day, error): &(Table, Day, Error)| format!("{} on {}: {error}", table.name(), day.date());
-            status.error = report.errors.first().map(describe);
+            let low_disk = report.is_low_on_disk.then(|| "the disk is nearly full, so nothing is merged".to_owned());
+            status.error = report.errors.first().map(describe).or(low_disk);
             status.swept_at = if sweeps { status.updated_at } else { status.swept_at };
             self.storage.put(STATUS_KEY, serde_json::to_vec(&status).unwrap_or_default().into()).await?;
             self.storage.remove_temporary_files(Duration::from_micros(garbage::GRACE_MICROS.unsigned_abs()));
@@ -169,10 +176,7 @@ impl Compactor {
     /// # Errors
     /// If the store or the filter fails.
     pub async fn count(&mut self, table: Table, filter: &dyn RowFilter) -> Result<Report> {
-        let catalog = Arc::new(Catalog::new(self.storage.prefix.clone(), self.storage.directory.clone()));
-        catalog.invalidate();
-        // As of a time when no seal is trusted.
-        let view = catalog.table(Arc::clone(&self.storage.store), table, None, i64::MAX).await?;
+        let view = self.verified_view(table).await?;
         let (days, mut report) = (view.days().await?, Report::default());
         let hours = days.iter().map(|day| day.hours().map(Partition::Hour).collect());
         for (days_done, partitions) in hours.chain([vec![Partition::Unknown]]).enumerate() {
@@ -193,9 +197,22 @@ impl Compactor {
         let mut report = Report::default();
         let task = Task { mode: Mode::Complete, cutoffs: Cutoffs::new(table, None, 0, 0), erase: Some(filter) };
         self.run_table(&task, table, &mut report).await?;
-        self.erase_unpartitioned(table, filter, false, &mut report).await?;
+        let unpartitioned = self.storage.list_objects(&layout::directory(table.name(), Partition::Unknown)).await?;
+        let metas = unpartitioned.iter().map(|object| object.meta.clone()).collect();
+        self.note_traces(table, Partition::Unknown, metas, filter, &mut report).await?;
+        self.rewrite(&unpartitioned, filter, false, &mut report).await?;
+        if layout::has_traces(table) && report.errors.is_empty() {
+            self.forget_traces(&mut report).await?;
+        }
         self.storage.remove_temporary_files(Duration::ZERO);
         Ok(report)
+    }
+
+    /// The table as a query would see it if no seal were trusted.
+    async fn verified_view(&self, table: Table) -> Result<TableView> {
+        let catalog = Arc::new(Catalog::new(self.storage.prefix.clone(), self.storage.directory.clone()));
+        catalog.invalidate();
+        catalog.table(Arc::clone(&self.storage.store), table, None, i64::MAX).await
     }
 
     fn now(&self) -> i64 {

@@ -21,6 +21,8 @@ pub struct Report {
     pub erased_rows: u64,
     /// The keys of objects that were skipped because they cannot be decoded.
     pub unreadable: BTreeSet<String>,
+    /// True if objects were left unmerged because the disk is nearly full.
+    pub is_low_on_disk: bool,
     /// The days that could not be finished.
     pub errors: Vec<(Table, Day, Error)>,
     /// The warehouse afterwards; empty for a dry run or an erasure.

@@ -1,7 +1,7 @@
 //! Expires what belongs to no hour: objects of the unknown partition, and entries of the trace index.
 use super::settings::Cutoffs;
 use super::{Compactor, Report};
-use crate::codec::{RowFilter, prune_index};
+use crate::codec::prune_index;
 use crate::error::{Error, Result};
 use crate::layout::{self, Day};
 use metlog_schemas::object_path::Partition;
@@ -16,30 +16,20 @@ impl Compactor {
         if cutoffs.is_empty() {
             return Ok(());
         }
-        self.erase_unpartitioned(table, cutoffs, true, report).await?;
+        let objects = self.storage.list_objects(&layout::directory(table.name(), Partition::Unknown)).await?;
+        if !objects.is_empty() && self.storage.days(table.name()).await?.is_empty() {
+            self.keep_columns(table).await?;
+        }
+        self.rewrite(&objects, cutoffs, true, report).await?;
         for meta in self.index_objects(table).await? {
             self.prune_index_object(&meta, report).await?;
         }
         Ok(())
     }
 
-    pub(super) async fn erase_unpartitioned(
-        &self,
-        table: Table,
-        filter: &dyn RowFilter,
-        deletes_empty: bool,
-        report: &mut Report,
-    ) -> Result<()> {
-        let objects = self.storage.list_objects(&layout::directory(table.name(), Partition::Unknown)).await?;
-        if deletes_empty && !objects.is_empty() && self.storage.days(table.name()).await?.is_empty() {
-            self.keep_columns(table).await?;
-        }
-        self.rewrite(&objects, filter, deletes_empty, report).await
-    }
-
     pub(super) async fn index_objects(&self, table: Table) -> Result<Vec<ObjectMeta>> {
         let mut objects =
-            if table == Table::Spans { self.storage.list(trace_index::FOLDER).await? } else { Vec::new() };
+            if layout::has_traces(table) { self.storage.list(trace_index::FOLDER).await? } else { Vec::new() };
         objects.retain(|meta| IndexPath::parse(self.storage.key(&meta.location)).is_some());
         Ok(objects)
     }
@@ -52,7 +42,7 @@ impl Compactor {
         let unknown = layout::directory(Table::Spans.name(), Partition::Unknown);
         let has_unknown = !self.storage.list(&unknown).await?.is_empty();
         let is_needed = |hour| if hour == UNKNOWN_HOUR { has_unknown } else { days.contains(&Hour(hour).into()) };
-        let pruned = prune_index(bytes, |_, _, hour| is_needed(hour));
+        let pruned = prune_index(bytes, |_, hour| is_needed(hour));
         match self.skip_unreadable(meta, pruned, report)?.flatten() {
             None => Ok(()),
             Some((_, 0)) => self.storage.delete(vec![meta.location.clone()]).await,

@@ -9,7 +9,6 @@ use crate::error::{Error, Result};
 use crate::layout::{self, Kind};
 use crate::read::Resolver;
 use crate::storage::Listed;
-use metlog_schemas::table::Table;
 use metlog_schemas::time::{HOUR, Hour};
 use metlog_schemas::trace_summary;
 use object_store::ObjectMeta;
@@ -43,7 +42,7 @@ impl DayJob<'_> {
             return Ok(listing);
         }
         // Summaries are written last, so one whose original is missing from the later listing is an orphan.
-        if self.table == Table::Spans {
+        if layout::has_traces(self.table) {
             listing.summaries = self.compactor.storage.list(&layout::directory(trace_summary::NAME, hour)).await?;
         }
         listing.objects = self.compactor.storage.list_objects(&layout::directory(self.table.name(), hour)).await?;
@@ -62,6 +61,10 @@ impl DayJob<'_> {
     pub(super) fn is_settled(&self, original: &Listed) -> bool {
         self.compactor.last_segments.get(&original.path.listener).is_some_and(|last| *last > original.path.segment)
             || original.meta.last_modified.timestamp_micros() + SETTLED_AFTER_MICROS <= self.compactor.now()
+    }
+
+    fn has_settled(&self, merged: &Merged, objects: &[Listed]) -> bool {
+        merged.inputs_in(objects).all(|input| self.is_settled(input))
     }
 
     pub(super) fn is_replace_due(&self, hour: Hour) -> bool {
@@ -90,12 +93,12 @@ impl DayJob<'_> {
         let (state, objects) = (manifest.hour_mut(hour), listing.objects);
         if self.is_replace_due(hour) {
             // Its settled inputs are merged again, so that the others do not hold them back.
-            state.merged.retain(|it| it.state != State::Copy || it.inputs_in(&objects).all(|it| self.is_settled(it)));
+            state.merged.retain(|it| it.state != State::Copy || self.has_settled(it, &objects));
         }
         if self.merge(state, hour, &objects, version + 1).await? {
             return Ok(Outcome::MoreToMerge);
         }
-        if self.start_replacing(state, hour) {
+        if self.start_replacing(state, hour, &objects) {
             return Ok(Outcome::Act(Action::Replace(objects)));
         }
         let covered = state.merged.iter().map(|it| (it.state == State::Copy).then_some(it.inputs.objects));
@@ -157,14 +160,18 @@ impl DayJob<'_> {
             Action::Expire(objects.clone())
         } else if let Some(filter) = self.task.erase.or(rules.map(|_| cutoffs as &dyn RowFilter)) {
             let resolver = Resolver { storage: &self.compactor.storage, table: self.table, hot: None };
-            let visible = resolver.resolve(manifest, hour, objects, |_| true)?.into_iter().map(|it| it.meta).collect();
-            let rows = self.compactor.count_rows(self.table, visible, filter, self.report).await?;
+            let visible: Vec<_> =
+                resolver.resolve(manifest, hour, objects, |_| true)?.into_iter().map(|it| it.meta).collect();
+            let rows = self.compactor.count_rows(self.table, visible.clone(), filter, self.report).await?;
             if rows == 0 {
                 let state = manifest.hour_mut(hour);
                 state.checked_rules = rules.or(state.checked_rules);
                 return Ok(None);
             }
             self.report.erased_rows += if is_dry { rows } else { 0 };
+            if self.task.erase.is_some() {
+                self.compactor.note_traces(self.table, hour.into(), visible, filter, self.report).await?;
+            }
             Action::Erase(objects.clone())
         } else {
             return Ok(None);
@@ -189,15 +196,21 @@ impl DayJob<'_> {
     }
 
     /// Marks the copies that are ready to replace their inputs. Once committed, this cannot be undone.
-    fn start_replacing(&mut self, state: &mut HourState, hour: Hour) -> bool {
+    fn start_replacing(&mut self, state: &mut HourState, hour: Hour, objects: &[Listed]) -> bool {
         // Queries that started before the copy existed are still reading its inputs.
         let wait = self.compactor.settings.replace_after.filter(|_| self.task.mode == Mode::Background);
         let created_before = self.compactor.now() - wait.map_or(0, micros).min(super::garbage::GRACE_MICROS);
         let is_due = self.is_replace_due(hour);
-        let is_ready =
-            |merged: &&mut Merged| is_due && merged.state == State::Copy && merged.created_at <= created_before;
         let mut has_started = false;
-        for merged in state.merged.iter_mut().filter(is_ready) {
+        for merged in &mut state.merged {
+            // The hour may have become due during this visit, so its copies can still have unsettled inputs.
+            if !is_due
+                || merged.state != State::Copy
+                || merged.created_at > created_before
+                || !self.has_settled(merged, objects)
+            {
+                continue;
+            }
             if self.task.mode == Mode::DryRun {
                 self.report.replaced += merged.inputs.objects;
             } else {

@@ -135,3 +135,27 @@ async fn erasing_spans_deletes_the_summaries_that_name_them() {
     assert_eq!(names, ["public"]);
     assert_eq!(warehouse.keys("merged").await, [""; 0]);
 }
+
+#[tokio::test]
+async fn erasure_drops_traces_without_remaining_spans_from_the_index_even_after_an_interruption() {
+    for warehouse in Warehouse::both() {
+        let rows = [(1, "secret"), (2, "secret"), (2, "public"), (3, "public")];
+        warehouse.store_rows(Table::Spans, spans(warehouse.hours_ago(3), &rows)).await;
+        warehouse.store_rows(Table::Spans, spans(warehouse.hours_ago(50), &[(4, "secret"), (5, "fails")])).await;
+        let mut compactor = warehouse.compactor(&Settings::default());
+        assert!(compactor.erase(Table::Spans, &FailsPartWay).await.is_err());
+        assert_eq!(warehouse.glob("spans", "name").await, ["fails", "public", "public", "secret"]);
+        compactor.erase(Table::Spans, &Logger("secret")).await.unwrap();
+        assert_eq!(warehouse.glob("trace_index", "trace_id").await, [2, 3, 5].map(|id| format!("{id:032x}")));
+        assert_eq!(warehouse.keys("catalog/erased-traces").await, [""; 0]);
+    }
+}
+
+struct FailsPartWay;
+
+impl RowFilter for FailsPartWay {
+    fn matches(&self, rows: &RecordBatch) -> Result<BooleanArray, ArrowError> {
+        let fails = Logger("fails").matches(rows)?.true_count() > 0;
+        if fails { Err(ArrowError::DivideByZero) } else { Logger("secret").matches(rows) }
+    }
+}
