@@ -26,6 +26,7 @@ pub mod trace;
 mod worker;
 
 pub use api::router;
+pub use engine::condition::Condition;
 pub use engine::result::ResultRows;
 pub use engine::{Config, Engine};
 pub use error::{Error, ErrorKind};

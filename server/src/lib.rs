@@ -14,6 +14,7 @@ mod routes;
 mod server;
 mod status;
 pub mod tail;
+mod warehouse;
 
 pub use hot::hot_rows;
 pub use live::live_state;

@@ -1,4 +1,4 @@
-//! The routes that monitoring systems poll: `/health` and Prometheus's `/metrics`.
+//! The routes that monitoring systems poll: `/health`, `/api/warehouse` and Prometheus's `/metrics`.
 use crate::error::reject_restricted;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
@@ -8,8 +8,10 @@ use axum::{Extension, Json, Router};
 use metlog_listener::Listener;
 use metlog_query::{Pool, Rights};
 use metlog_schemas::openapi::Description;
+use metlog_schemas::warehouse_status::WarehouseStatus;
 use serde_json::json;
 use std::sync::Arc;
+use tokio::sync::watch;
 
 /// The description of this file's routes.
 pub const OPENAPI: Description = Description::new(include_str!("monitoring.json"));
@@ -19,12 +21,17 @@ pub const OPENAPI: Description = Description::new(include_str!("monitoring.json"
 struct Monitored {
     listener: Option<Listener>,
     pool: Option<Arc<Pool>>,
+    warehouse: watch::Receiver<WarehouseStatus>,
 }
 
 /// The routes.
-pub fn routes(listener: Option<Listener>, pool: Option<Arc<Pool>>) -> Router {
-    let routes = [("/health", get(health)), ("/metrics", get(metrics))];
-    OPENAPI.register(Router::new(), Router::route, routes).with_state(Monitored { listener, pool })
+pub fn routes(
+    listener: Option<Listener>,
+    pool: Option<Arc<Pool>>,
+    warehouse: watch::Receiver<WarehouseStatus>,
+) -> Router {
+    let routes = [("/health", get(health)), ("/metrics", get(metrics)), ("/api/warehouse", get(warehouse_status))];
+    OPENAPI.register(Router::new(), Router::route, routes).with_state(Monitored { listener, pool, warehouse })
 }
 
 /// Anyone may check health; only users who may see everything get the details.
@@ -41,11 +48,16 @@ async fn health(rights: Option<Extension<Rights>>, State(monitored): State<Monit
     (status, Json(health)).into_response()
 }
 
-async fn metrics(rights: Rights, State(Monitored { listener, pool }): State<Monitored>) -> Response {
+async fn warehouse_status(permissions: Rights, State(monitored): State<Monitored>) -> Response {
+    reject_restricted(&permissions).unwrap_or_else(|| Json(monitored.warehouse.borrow().clone()).into_response())
+}
+
+async fn metrics(rights: Rights, State(Monitored { listener, pool, warehouse }): State<Monitored>) -> Response {
     if let Some(response) = reject_restricted(&rights) {
         return response;
     }
     let texts = [listener.map(|listener| listener.metrics_text()), pool.map(|pool| pool.metrics_text())];
-    let text: String = texts.into_iter().flatten().collect();
+    let warehouse = crate::warehouse::metrics_text(&warehouse.borrow(), chrono::Utc::now().timestamp_micros());
+    let text: String = texts.into_iter().flatten().chain([warehouse]).collect();
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
 }

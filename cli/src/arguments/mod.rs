@@ -4,9 +4,11 @@ mod severity;
 mod ship;
 #[cfg(test)]
 mod tests;
+mod warehouse;
 
 pub use deploy::{HealthOptions, ManOptions, NodeLabelOptions};
 pub use ship::{ReplayOptions, SendOptions, TemplateOptions};
+pub use warehouse::{CompactOptions, DeleteOptions, WarehouseOptions};
 
 use clap::builder::TypedValueParser;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
@@ -107,6 +109,12 @@ pub enum Command {
     /// if some of it is still set aside.
     #[command(after_help = "Example:\n  metlog recover --config metlog.toml")]
     Recover(ConfigOptions),
+    /// Merge the warehouse's small objects now, and apply the configured retention.
+    #[command(after_help = warehouse::COMPACT_HELP)]
+    Compact(CompactOptions),
+    /// Erase the stored rows that match a condition. Shows their number and asks first.
+    #[command(after_help = warehouse::DELETE_HELP)]
+    Delete(DeleteOptions),
     /// Print the statements that define the tables in another engine.
     #[command(
         after_help = "Examples:\n  metlog ddl --dialect duckdb --warehouse file:///var/lib/metlog/warehouse | duckdb\n  metlog ddl --dialect hive --config metlog.toml > metlog.hql"
@@ -123,6 +131,9 @@ pub enum Command {
     /// Run queries for the server that starts this.
     #[command(hide = true)]
     QueryWorker,
+    /// Merge for the server that starts this.
+    #[command(hide = true)]
+    CompactWorker,
     /// Print a shell completion script for commands and options.
     #[command(
         after_help = "Examples:\n  source <(metlog completions bash)\n  metlog completions zsh > ~/.zfunc/_metlog\n  metlog completions fish > ~/.config/fish/completions/metlog.fish"

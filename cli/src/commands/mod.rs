@@ -18,6 +18,7 @@ pub mod tail;
 pub mod token;
 pub mod top;
 pub mod up;
+pub mod warehouse;
 
 use crate::failure::Failure;
 use std::io::{Read, Write, stdin, stdout};

@@ -27,7 +27,7 @@ pub fn run(options: &ServeOptions) -> Result<(), Failure> {
         let pool = Pool::new(server::pool_config(&config), launch, None);
         let addresses = server.addresses();
         let mut signals = Signals::new().map_err(Failure::failed)?;
-        let _servers = server::serve(server, &config, None, Some(pool));
+        let _servers = server::serve(server, &config, None, Some(pool))?;
         let url = &config.sinks.parquet.url;
         let scheme = if config.access.tls.is_some() { "https" } else { "http" };
         let lines = addresses.iter().map(|address| {

@@ -4,6 +4,7 @@ use crate::arguments::StatusOptions;
 use crate::client::{ApiClient, runtime};
 use crate::failure::Failure;
 use crate::output::plural::grouped;
+use crate::output::warehouse::describe;
 use serde_json::{Value, json};
 use std::fmt::Write;
 
@@ -39,14 +40,21 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
         let ledger: Value = json(&server, "/api/ledger", false).await?;
         // An older server has no sample.
         let rejected: Value = json(&server, "/api/rejected", false).await.unwrap_or_default();
+        let warehouse: Value = json(&server, "/api/warehouse", false).await.unwrap_or_default();
         let wrong = wrong(&health, &ledger);
         let text = match options.json {
             true => {
                 let mut status = in_json(server.address(), &health, &ledger, wrong.as_deref());
                 status["rejected"] = rejected;
+                status["warehouse"] = warehouse;
                 format!("{status}\n")
             }
-            false => in_words(server.address(), &health, &ledger) + &sample(&rejected),
+            false => {
+                let warehouse = serde_json::from_value(warehouse).unwrap_or_default();
+                in_words(server.address(), &health, &ledger)
+                    + &sample(&rejected)
+                    + &describe(&warehouse, chrono::Utc::now().timestamp_micros())
+            }
         };
         print(&text)?;
         wrong.map_or(Ok(()), |wrong| Err(Failure::failed(wrong)))

@@ -19,6 +19,7 @@ mod submit;
 #[cfg(test)]
 mod tests;
 mod values;
+mod warehouse;
 mod web;
 
 pub use alert::AlertConfig;
@@ -28,6 +29,7 @@ pub use mesh::{Discovery, MeshConfig, with_environment};
 pub use metlog_server::access::AccessConfig;
 pub use query::{PORT_QUERY, QueryConfig};
 pub use sinks::{ParquetConfig, SinksConfig};
+pub use warehouse::{CompactorHost, WarehouseConfig};
 pub use web::WebConfig;
 
 use crate::arguments::AddressOptions;
@@ -46,6 +48,8 @@ pub struct Config {
     pub intake: metlog_listener::config::Options,
     /// Where batches go.
     pub sinks: SinksConfig,
+    /// Merging and retention.
+    pub warehouse: WarehouseConfig,
     /// Queries.
     pub query: QueryConfig,
     /// Who has access.
@@ -161,6 +165,7 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     let sinks = sinks::read(&mut sink, &data, context.environment.as_deref());
     sink.finish();
     let (listener, intake) = listener::read(document, &mut root, data, &sinks.parquet, context);
+    let warehouse = warehouse::read(&mut root, sinks.parquet.objects.compression_level);
     let query = query::read(&mut root, &context.addresses);
     let web = web::read(&mut root, &context.folder);
     let alert = alert::read(&mut root, &query.listen);
@@ -169,7 +174,7 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     let access = access::read(&mut root);
     access::check(document, &access, &query);
     root.finish();
-    Config { listener, intake, sinks, query, access, web, alert, mesh }
+    Config { listener, intake, sinks, warehouse, query, access, web, alert, mesh }
 }
 
 /// No two sockets may use the same port.

@@ -41,9 +41,14 @@ pub fn start(options: &LogOptions) -> Result<(), String> {
     started
 }
 
+/// True if stderr is JSON lines.
+pub fn is_json() -> bool {
+    IS_JSON.load(Ordering::Relaxed)
+}
+
 /// Prints an informational message for the user.
 pub fn say(text: &str) {
-    match IS_JSON.load(Ordering::Relaxed) {
+    match is_json() {
         true => tracing::info!(target: SAID, "{text}"),
         false => eprintln!("{}", escape_lines(text)),
     }
@@ -51,7 +56,7 @@ pub fn say(text: &str) {
 
 /// Prints a failure for the user.
 pub fn say_failure(text: &str) {
-    match IS_JSON.load(Ordering::Relaxed) {
+    match is_json() {
         true => tracing::error!(target: SAID, "{text}"),
         false => eprintln!("error: {}", escape_lines(text)),
     }

@@ -2,3 +2,4 @@
 pub mod logs;
 pub mod plural;
 pub mod terminal;
+pub mod warehouse;

@@ -1,5 +1,6 @@
 //! Sets up the process, and builds its components from the configuration.
 pub mod allocator;
+pub mod compactor;
 pub mod footprint;
 pub mod mesh;
 mod mesh_kafka;

@@ -1,6 +1,6 @@
 //! Builds the HTTP server, its query pool and its alerts from the configuration.
 use super::port_owner::{Protocol, not_bound};
-use crate::config::{AlertConfig, Config, QueryConfig};
+use crate::config::{AlertConfig, CompactorHost, Config, QueryConfig};
 use crate::failure::Failure;
 use metlog_listener::Listener;
 use metlog_query::{Pool, PoolConfig};
@@ -65,14 +65,25 @@ pub async fn bind(config: &Config) -> Result<Server, Failure> {
 }
 
 /// Serves the listener's state if there is one, and queries if there is a pool, until the result is dropped.
-pub fn serve(server: Server, config: &Config, listener: Option<&Listener>, pool: Option<Arc<Pool>>) -> JoinSet<()> {
+/// Also starts the compactor, if that is this server's job.
+///
+/// # Errors
+/// If the compactor cannot be started.
+pub fn serve(
+    server: Server,
+    config: &Config,
+    listener: Option<&Listener>,
+    pool: Option<Arc<Pool>>,
+) -> Result<JoinSet<()>, Failure> {
+    let host = if listener.is_some() { CompactorHost::Listener } else { CompactorHost::Serve };
+    let warehouse_status = super::compactor::start(config, host)?;
     // Only the receiving server evaluates alerts, so that nobody is notified twice.
     let alerts = listener.and(pool.clone()).and_then(|pool| start_alerts(config, pool));
     let live = listener.map(metlog_server::live_state);
     let site = Site::new(pool, live, config.web.reports.clone(), config.sinks.parquet.url.clone());
     let idle_after = config.listener.statsd_windows.idle_after;
     let graphite = metlog_query::graphite::Config { naming: config.sinks.naming.clone(), idle_after };
-    server.serve(listener, Site { alerts, ..site }, graphite)
+    Ok(server.serve(listener, Site { alerts, warehouse_status, ..site }, graphite))
 }
 
 /// Alerts from the owner's reports.

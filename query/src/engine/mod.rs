@@ -1,4 +1,5 @@
 //! The engine: what is set up once (functions, limits, the footer cache), and how one query runs.
+pub(crate) mod condition;
 pub(crate) mod result;
 
 use crate::error::{Error, is_missing_object};

@@ -58,7 +58,7 @@ fn serve_until_stopped(
         });
         let signals = Signals::new().map_err(Failure::failed)?;
         let (addresses, flight) = (server.addresses(), server.flight_addresses());
-        let _servers = server::serve(server, &config, Some(&listener), pool);
+        let _servers = server::serve(server, &config, Some(&listener), pool)?;
         let demo = if is_demo { Some(start_demo(&config, &listener)?) } else { None };
         let mesh = if config.mesh.is_there { Some(start_mesh(&config, &listener).await?) } else { None };
         // Stdout may be closed; that is no reason to exit.

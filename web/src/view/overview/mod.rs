@@ -7,6 +7,7 @@ mod ledger;
 mod places;
 mod rates;
 mod state;
+mod warehouse;
 
 use crate::cell::time;
 use crate::view::page::Page;
@@ -59,6 +60,9 @@ async fn show(request: RequestContext) -> Page {
         page.now(places::journal(&request, &status));
     }
     page.end();
+    if !request.rights.is_restricted() {
+        page.now(warehouse::card(&request.site.warehouse_status.borrow(), chrono::Utc::now().timestamp_micros()));
+    }
     if let Some(live) = &request.site.live {
         page.now(places::senders(&request, live.senders()));
     }

@@ -1,0 +1,67 @@
+//! The commands that change the warehouse, and what they share.
+pub mod compact;
+pub mod delete;
+pub mod worker;
+
+use crate::arguments::{AddressOptions, WarehouseOptions};
+use crate::config;
+use crate::failure::Failure;
+use crate::output::logs;
+use crate::output::plural::counted;
+use crate::startup::sinks;
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use metlog_schemas::error::with_causes;
+use metlog_warehouse::{Compactor, Progress, Report};
+use std::os::unix::fs::MetadataExt;
+use tokio::runtime::{Builder, Runtime};
+
+/// The compactor itself runs on the calling thread; the runtime's threads only serve its requests.
+fn runtime() -> Result<Runtime, Failure> {
+    Builder::new_multi_thread().worker_threads(1).max_blocking_threads(8).enable_all().build().map_err(Failure::failed)
+}
+
+/// A compactor for an existing warehouse, and the bar that shows its progress.
+fn open(options: &WarehouseOptions, writes: bool) -> Result<(Compactor, ProgressBar), Failure> {
+    let config =
+        config::load(options.config.config.as_deref(), options.config.data.as_deref(), &AddressOptions::default())?;
+    let url = options.warehouse.as_ref().unwrap_or(&config.sinks.parquet.url);
+    if let Some(directory) = reqwest::Url::parse(url).ok().and_then(|url| url.to_file_path().ok()) {
+        let failed = |why: &dyn std::fmt::Display| Failure::failed(format!("{}: {why}", directory.display()));
+        let owner = directory.metadata().map_err(|error| failed(&error))?.uid();
+        // Listeners could not write into the directories that root would create.
+        if writes && owner != 0 && std::fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0) {
+            return Err(failed(&format!(
+                "run this as the warehouse's owner, not as root: sudo -u '#{owner}' metlog …"
+            )));
+        }
+    }
+    let store = sinks::open_url(url, &config.sinks.parquet.options)?;
+    let style = ProgressStyle::with_template("{msg:10} {bar:40} {pos}/{len} days {elapsed}");
+    let bar = ProgressBar::new(0).with_style(style.map_err(Failure::failed)?).with_finish(ProgressFinish::AndClear);
+    let shown = bar.clone();
+    let show = move |Progress { table, days_done, days }| {
+        shown.set_message(table.name());
+        shown.set_length(days as u64);
+        shown.set_position(days_done as u64);
+    };
+    Ok((Compactor::new(store, config.warehouse.settings).with_progress(show), bar))
+}
+
+fn failed(error: metlog_warehouse::Error) -> Failure {
+    Failure::failed(with_causes(&error))
+}
+
+/// Fails if a pass left anything undone.
+fn check(report: &Report) -> Result<(), Failure> {
+    for (table, day, error) in &report.errors {
+        logs::say_failure(&format!("{} on {}: {}", table.name(), day.date(), with_causes(error)));
+    }
+    match (report.errors.len() as u64, report.unreadable.len() as u64) {
+        (0, 0) if report.is_low_on_disk => Err(Failure::failed("some objects were not merged")),
+        (0, 0) => Ok(()),
+        (0, objects) => Err(Failure::failed(format!("skipped {}; see above", counted(objects, "unreadable object")))),
+        (days, _) => {
+            Err(Failure::failed(format!("could not finish {}; run the same command again", counted(days, "day"))))
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Runs the compactor in a child process, and keeps the warehouse's status up to date.
+use super::sinks::open_warehouse;
+use crate::config::{CompactorHost, Config};
+use crate::failure::Failure;
+use metlog_schemas::warehouse_status::WarehouseStatus;
+use metlog_warehouse::Settings;
+use serde::{Deserialize, Serialize};
+use std::io::{self, BufRead, BufReader, Write};
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+
+/// The first pass waits at most this long, which leaves the start to the journal's recovery.
+const FIRST_PASS_AFTER: Duration = Duration::from_secs(20);
+
+/// What the child needs to know. It may contain secrets, so it is sent through a pipe.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Job {
+    pub url: String,
+    pub options: Vec<(String, String)>,
+    pub settings: Settings,
+    pub interval: Duration,
+    pub memory_bytes: u64,
+}
+
+/// Starts merging if that is the job of `host`, for as long as this process lives. Needs a runtime.
+///
+/// # Errors
+/// If the warehouse cannot be opened, or a thread cannot be started.
+pub fn start(config: &Config, host: CompactorHost) -> Result<watch::Receiver<WarehouseStatus>, Failure> {
+    let (parquet, warehouse) = (&config.sinks.parquet, &config.warehouse);
+    let (store, interval) = (open_warehouse(parquet)?, warehouse.interval);
+    let (passes, mut finished) = mpsc::channel(1);
+    if warehouse.compactor == Some(host) {
+        let job = Job {
+            url: parquet.url.clone(),
+            options: parquet.options.clone(),
+            settings: warehouse.settings.clone(),
+            interval,
+            memory_bytes: warehouse.memory_bytes,
+        };
+        let thread = std::thread::Builder::new().name("compactor".into());
+        thread.spawn(move || supervise(&job, &passes)).map_err(Failure::failed)?;
+    }
+    let (sender, receiver) = watch::channel(WarehouseStatus::default());
+    tokio::spawn(async move {
+        let (mut stored, mut own_error) = (WarehouseStatus::default(), None);
+        loop {
+            // Whichever process ran the last pass has left it in the warehouse.
+            if let Ok(Some(status)) = metlog_warehouse::status(&store).await {
+                stored = status;
+            }
+            let status = WarehouseStatus { error: own_error.clone().or(stored.error.clone()), ..stored.clone() };
+            let previous = sender.send_replace(status).error;
+            if let Some(error) = sender.borrow().error.as_ref().filter(|error| previous.as_ref() != Some(error)) {
+                tracing::warn!("compaction failed: {error}");
+            }
+            tokio::select! {
+                Some(error) = finished.recv() => own_error = error,
+                () = tokio::time::sleep(interval) => (),
+            }
+        }
+    });
+    Ok(receiver)
+}
+
+/// Restarts the child whenever it ends. Sends the error of each pass, if any.
+fn supervise(job: &Job, passes: &mpsc::Sender<Option<String>>) {
+    std::thread::sleep(job.interval.min(FIRST_PASS_AFTER));
+    loop {
+        let error = run_child(job, passes).unwrap_or_else(|error| format!("cannot run its process: {error}"));
+        if passes.blocking_send(Some(error)).is_err() {
+            return;
+        }
+        std::thread::sleep(job.interval);
+    }
+}
+
+/// Returns why the child ended.
+fn run_child(job: &Job, passes: &mpsc::Sender<Option<String>>) -> io::Result<String> {
+    // The running binary itself, even if the file at its path has since been replaced.
+    let mut child = Command::new("/proc/self/exe")
+        .arg0("metlog")
+        .args(["compact-worker", "--log-format", if crate::output::logs::is_json() { "json" } else { "text" }])
+        // Otherwise the allocator commits more up front than the memory limit allows.
+        .env("MIMALLOC_ARENA_EAGER_COMMIT", "0")
+        // Ctrl-C is for the server.
+        .process_group(0)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()?;
+    if let (Some(input), Some(output)) = (&mut child.stdin, child.stdout.take())
+        && writeln!(input, "{}", serde_json::to_string(job)?).is_ok()
+    {
+        for line in BufReader::new(output).lines().map_while(Result::ok) {
+            let _ = passes.blocking_send(serde_json::from_str(&line).unwrap_or_default());
+        }
+    }
+    Ok(format!("its process ended ({}); if it ran out of memory, raise `warehouse.memory`", child.wait()?))
+}

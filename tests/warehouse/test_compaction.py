@@ -1,0 +1,245 @@
+"""The real binary merges, replaces and erases, and is killed meanwhile, while metlog and another engine read."""
+
+import datetime
+import json
+import os
+import subprocess
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import duckdb
+import pyarrow
+import pyarrow.compute
+import pyarrow.fs
+import pyarrow.parquet
+import pytest
+import requests
+from metlog_process import all_stored, free_port, until
+
+HOURS, HOSTS, SEGMENTS = (3, 4, 30), 2, 20
+OBJECTS = len(HOURS) * HOSTS * SEGMENTS
+EXACT = (OBJECTS, OBJECTS * (OBJECTS - 1) // 2)
+TOTALS = "select count(*) as n, sum(pid) as pids from messages"
+CREDENTIALS = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test-secret"}
+
+
+def hours_ago(hours):
+    return datetime.datetime.now(datetime.UTC) - datetime.timedelta(hours=hours)
+
+
+def message(payload, age, **others):
+    return json.dumps({"type": "log", "payload": payload, "timestamp": hours_ago(age).isoformat(), **others})
+
+
+class Warehouse:
+    def __init__(self, binary, directory, files, root, store):
+        self.binary, self.directory, self.files, self.root, self.store = binary, directory, files, root, store
+        self.port = free_port()
+
+    def fill(self, template):
+        """Stores one row per object, each with a `pid` of its own."""
+        places = (
+            (age, host, segment) for age in reversed(HOURS) for host in range(HOSTS) for segment in range(SEGMENTS)
+        )
+        for pid, (age, host, segment) in enumerate(places):
+            at, rows = hours_ago(age), template
+            for name, value in {"timestamp": at, "pid": pid, "logger": f"app{pid % 4}"}.items():
+                field = rows.schema.field(name)
+                rows = rows.set_column(rows.schema.get_field_index(name), field, pyarrow.array([value], field.type))
+            directory = f"{self.root}/messages/{at:dt=%Y-%m-%d/hour=%H}"
+            if self.files.type_name == "local":
+                self.files.create_dir(directory)
+            name = f"web{host}-{(100 - age) * 100 + segment:012}.parquet"
+            pyarrow.parquet.write_table(rows, f"{directory}/{name}", filesystem=self.files)
+
+    def command(self, *arguments, settings=""):
+        config = self.directory / f"{arguments[0]}.toml"
+        query = f'[query]\nlisten = "127.0.0.1:{self.port}"\n'
+        config.write_text(f'data = "{self.directory}/data"\n{query}{self.store}[warehouse]\n{settings}')
+        return [self.binary, *arguments, "--config", config]
+
+    def run(self, *arguments, settings="", answer="", code=0):
+        done = subprocess.run(self.command(*arguments, settings=settings), input=answer, capture_output=True, text=True)
+        assert done.returncode == code, done.stderr
+        return done.stdout + done.stderr
+
+    def kill_when(self, has_happened, *arguments, settings=""):
+        """Returns false if the command finished first."""
+        with subprocess.Popen(self.command(*arguments, settings=settings), stdout=subprocess.DEVNULL) as process:
+            while process.poll() is None and not has_happened():
+                time.sleep(0.001)
+            process.kill()
+            assert process.wait() in (0, -9)
+            return process.returncode != 0
+
+    def keys(self, directory):
+        if self.files.type_name == "local":
+            walk = os.walk(f"{self.root}/{directory}")
+            return sorted(f"{parent}/{name}" for parent, _, names in walk for name in names)
+        found = self.files.get_file_info(pyarrow.fs.FileSelector(f"{self.root}/{directory}", True, True))
+        return sorted(info.path for info in found if info.is_file)
+
+    def has_guards(self):
+        return any("guard" in key for key in self.keys("messages"))
+
+    def metlog_totals(self):
+        """`None` for an error or a result that is marked partial."""
+        response = requests.post(f"http://127.0.0.1:{self.port}/api/sql", json={"query": TOTALS}, timeout=60)
+        return tuple(response.json()[0].values()) if response.ok and "metlog-partial" not in response.headers else None
+
+    def other_totals(self):
+        """DuckDB in a directory; pyarrow in a store, since DuckDB would download an extension. `None` for an error."""
+        try:
+            if self.files.type_name == "local":
+                source = f"read_parquet('{self.root}/messages/**/*.parquet')"
+                return duckdb.connect().sql(TOTALS.replace("messages", source)).fetchall()[0]
+            pids = pyarrow.parquet.read_table(self.keys("messages"), filesystem=self.files, columns=["pid"])["pid"]
+            return len(pids), pyarrow.compute.sum(pids).as_py()
+        except (duckdb.Error, pyarrow.ArrowInvalid, OSError):
+            return None
+
+
+def responds(url):
+    try:
+        return requests.get(url, timeout=5).status_code < 500
+    except requests.RequestException:
+        return False
+
+
+@pytest.fixture
+def seaweedfs(conda_program, tmp_path):
+    ports = {
+        f"{part}.port{kind}": free_port() for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")
+    }
+    command = [conda_program("seaweedfs", "weed"), "server", "-s3", "-ip=127.0.0.1", f"-dir={tmp_path}"]
+    command += ["-s3.port.iceberg=0", "-master.telemetry=false", "-master.volumeSizeLimitMB=16", "-volume.max=32"]
+    command += [f"-{part}.localSocket={tmp_path}/{part}.sock" for part in ("filer", "s3")]
+    command += [f"-{name}={port}" for name, port in ports.items()]
+    with (
+        open(tmp_path / "weed.log", "wb") as log,
+        subprocess.Popen(command, stdout=log, stderr=log, env=os.environ | CREDENTIALS, cwd=tmp_path) as server,
+    ):
+        try:
+            endpoint = f"http://127.0.0.1:{ports['s3.port']}"
+            until("SeaweedFS starts", lambda: responds(endpoint), 120)
+            yield endpoint
+        finally:
+            server.kill()
+
+
+@pytest.fixture(params=["directory", pytest.param("seaweedfs", marks=pytest.mark.full)])
+def warehouse(request, binary, start_metlog, tmp_path, monkeypatch):
+    """A warehouse with small objects, and `metlog serve` on it."""
+    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+    if request.param == "directory":
+        root = tmp_path / "warehouse"
+        place = pyarrow.fs.LocalFileSystem(), root, f'[sink.parquet]\nurl = "file://{root}"\n'
+    else:
+        endpoint, (key, secret) = request.getfixturevalue("seaweedfs"), CREDENTIALS.values()
+        files = pyarrow.fs.S3FileSystem(
+            access_key=key, secret_key=secret, region="local", endpoint_override=endpoint, allow_bucket_creation=True
+        )
+        files.create_dir("logs")
+        options = f'endpoint = "{endpoint}", region = "local", access_key_id = "{key}", secret_access_key = "{secret}"'
+        place = files, "logs/metlog", f'[sink.parquet]\nurl = "s3://logs/metlog"\noptions = {{ {options} }}\n'
+    writer = start_metlog(roll="100ms")
+    writer.send(writer.metlog, [message("template", 0)])
+    until("the message is stored", lambda: writer.ledger()["stored"] == 1)
+    writer.kill()
+    warehouse = Warehouse(binary, tmp_path, *place)
+    warehouse.fill(pyarrow.parquet.ParquetFile(next(writer.folder.glob("warehouse/messages/*/*/*.parquet"))).read())
+    with subprocess.Popen(warehouse.command("serve"), stdout=subprocess.DEVNULL) as server:
+        try:
+            until("serve starts", lambda: responds(f"http://127.0.0.1:{warehouse.port}/health"))
+            yield warehouse
+        finally:
+            server.kill()
+
+
+def test_readers_stay_exact_while_the_compactor_is_killed(warehouse):
+    results, is_over = set(), threading.Event()
+
+    def read(totals):
+        while not is_over.wait(0.05):
+            results.add(totals())
+
+    pool = ThreadPoolExecutor()
+    readers = [pool.submit(read, totals) for totals in (warehouse.metlog_totals, warehouse.other_totals)]
+    try:
+        assert f"would merge {OBJECTS} objects into 3 objects" in warehouse.run("compact", "--dry-run")
+        assert warehouse.keys("catalog") == []
+        warehouse.kill_when(lambda: warehouse.keys("merged"), "compact")
+        assert (warehouse.metlog_totals(), warehouse.other_totals()) == (EXACT, EXACT)
+        interrupted = 0
+        for fewer_than in range(OBJECTS, 0, -15):
+
+            def is_replacing(limit=fewer_than):
+                keys = warehouse.keys("messages")
+                return len(keys) < limit and any("guard" in key for key in keys)
+
+            warehouse.kill_when(is_replacing, "compact", settings='replace_after = "1h"')
+            assert until("a complete result", warehouse.metlog_totals) == EXACT
+            if warehouse.has_guards():
+                interrupted += 1
+                assert warehouse.other_totals() in (None, EXACT)
+        warehouse.run("compact", settings='replace_after = "1h"')
+    finally:
+        is_over.set()
+        for reader in readers:
+            reader.result()
+    assert interrupted > 0
+    assert results - {None} == {EXACT}
+    assert len(warehouse.keys("messages")) == len(HOURS) + HOSTS, "each listener's last segment stays"
+    assert (warehouse.metlog_totals(), warehouse.other_totals()) == (EXACT, EXACT)
+
+
+def test_delete_asks_and_resumes_after_a_kill(warehouse):
+    warehouse.run("compact", settings='replace_after = "20h"')
+    delete = ["delete", "--table", "messages", "--where"]
+    for condition in ["pid", "pid = 1 limit 1", "pid = 1 pid", "colour = 1", "random() < 0.5", "pid in (select 1)"]:
+        assert "--where: " in warehouse.run(*delete, condition, "--yes", code=2)
+    delete.append("logger = 'app1' and timestamp < now() and dt > '2000' and fields['absent'] is null")
+    assert f"found {OBJECTS // 4} matching rows" in warehouse.run(*delete, answer="n\n", code=1)
+    assert warehouse.metlog_totals() == EXACT
+    copies = warehouse.keys("merged")
+    warehouse.kill_when(lambda: warehouse.keys("merged") != copies, *delete, "--yes")
+    assert "Not erased:" in warehouse.run(*delete, answer="yes\n")
+    left = [pid for pid in range(OBJECTS) if pid % 4 != 1]
+    assert warehouse.metlog_totals() == warehouse.other_totals() == (len(left), sum(left))
+    assert warehouse.keys("merged") == []
+    assert "found 0 matching rows" in warehouse.run(*delete)
+
+
+def test_up_merges_and_expires_in_the_background(start_metlog, binary):
+    metlog = start_metlog(roll="100ms", extra='[warehouse]\ninterval = "500ms"\nretention = { messages = "10d" }\n')
+    for sent, (payload, age) in enumerate([("a", 5), ("b", 5), ("old", 300), ("late", 5)], 1):
+        metlog.send(metlog.metlog, [message(payload, age)])
+        until("the message arrives", lambda count=sent: metlog.ledger()["received"] == count)
+        all_stored(metlog)
+
+    def figures():
+        table = json.loads(metlog.get("/api/warehouse"))["tables"].get("messages", {})
+        return [table.get(name) for name in ("copied_originals", "merged_objects", "expired_objects")]
+
+    until("merging and expiry", lambda: figures() == [3, 1, 1])
+    assert metlog.sql("select payload from messages order by 1") == [{"payload": it} for it in ("a", "b", "late")]
+    assert b'metlog_warehouse_merged_objects{table="messages"} 1\n' in metlog.get("/metrics")
+    assert b'id="warehouse"' in metlog.get("/")
+    assert "merge lag" in subprocess.check_output([binary, "status", "--config", metlog.config], text=True)
+
+
+def test_traces_are_found_after_their_spans_are_replaced(start_metlog, binary):
+    port = free_port()
+    extra = '[warehouse]\ncompactor = "none"\nreplace_after = "1h"\n'
+    metlog = start_metlog(roll="100ms", listener=f'zipkin = "127.0.0.1:{port}"\n', extra=extra)
+    trace, start = "a" * 32, int(hours_ago(5).timestamp() * 1e6)
+    for number in range(1, 5):
+        span = {"traceId": trace, "id": f"{number:016x}", "name": "get", "timestamp": start, "duration": 1}
+        requests.post(f"http://127.0.0.1:{port}/api/v2/spans", json=[span], timeout=30).raise_for_status()
+        all_stored(metlog)
+    assert "replaced 3 originals" in subprocess.check_output([binary, "compact", "--config", metlog.config], text=True)
+    metlog.stop()
+    metlog.start()
+    assert metlog.one(f"select count(*) from spans where trace_id = '{trace}'") == 4
+    assert metlog.one("select sum(spans) from trace_summaries") == 4
