@@ -2,7 +2,8 @@
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use metlog_listener::{Listener, LiveEvent};
-use metlog_web::{Live, LiveRows, Rejected, Sender, Status};
+use metlog_schemas::status::SenderRow;
+use metlog_web::{Live, LiveRows, Rejected, Sender, Snapshot, Status};
 use std::sync::Arc;
 
 /// A listener's state and live rows, for the web UI.
@@ -14,8 +15,12 @@ struct LiveListener(Listener);
 
 impl Live for LiveListener {
     fn status(&self) -> Status {
+        self.snapshot().into()
+    }
+
+    fn snapshot(&self) -> Snapshot {
         let health = self.0.health();
-        Status {
+        Snapshot {
             ok: health.ok,
             problems: health.problems,
             ledger: self.0.ledger(),
@@ -28,6 +33,10 @@ impl Live for LiveListener {
     }
 
     fn senders(&self) -> Vec<Sender> {
+        self.sender_rows().into_iter().map(Into::into).collect()
+    }
+
+    fn sender_rows(&self) -> Vec<SenderRow> {
         self.0.senders()
     }
 

@@ -29,7 +29,8 @@ mod vendored;
 mod view;
 mod watch;
 
-pub use live::{Journal, Ledger, Live, LiveRows, Rejected, Sender, Sink, Status};
+pub use live::compat::{Journal, Ledger, Sender, Sink, Status};
+pub use live::{Live, LiveRows, Rejected, Snapshot};
 pub use query::{ResultSet, ViewError};
 pub use range::{Micros, Range, Zone};
 pub use request::{RequestContext, Session};

@@ -1,7 +1,6 @@
 //! The page over a fake listener: what everyone sees, what is hidden from users restricted to some loggers, and what an
 //! empty installation shows. Tests with SQL run in a browser; see `tests/page`.
-use crate::live::{Ledger, Live, LiveRows, Rejected, Sender, Sink, Status};
-use crate::{Site, router};
+use crate::{Ledger, Live, LiveRows, Rejected, Sender, Sink, Site, Status, router};
 use axum::Extension;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
@@ -20,8 +19,8 @@ impl Live for Fake {
 
     fn senders(&self) -> Vec<Sender> {
         let of = |logger: &str| Sender {
-            logger: logger.into(),
-            hostname: format!("host-of-{logger}").into(),
+            logger: logger.to_owned(),
+            hostname: format!("host-of-{logger}"),
             lost: 3,
             ..Sender::default()
         };
@@ -42,11 +41,10 @@ fn busy() -> Status {
         received: 1_234_567,
         stored: 1_234_000,
         held: 560,
-        rejected: 7,
-        rejected_by_reason: [("not_json".to_owned(), 7)].into(),
+        rejected: [("not_json".to_owned(), 7)].into(),
         ..Ledger::default()
     };
-    let sinks = vec![Sink { sink: "parquet".to_owned(), ..Sink::default() }];
+    let sinks = vec![Sink { name: "parquet".to_owned(), ..Sink::default() }];
     Status { ok: true, ledger, sinks, ..Status::default() }
 }
 

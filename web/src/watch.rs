@@ -1,7 +1,7 @@
 //! The last hour of listener state: when each problem began, and how the counts changed.
 //!
 //! It is kept only in this process, so a freshly started server has no history.
-use crate::live::{Live, Status};
+use crate::live::{Live, Snapshot, compat};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -55,7 +55,11 @@ impl Watch {
     }
 
     /// Records the state observed at a given time.
-    pub fn note(&self, status: &Status, now: i64) {
+    pub fn note(&self, status: &compat::Status, now: i64) {
+        self.record(&status.clone().into(), now);
+    }
+
+    pub(crate) fn record(&self, status: &Snapshot, now: i64) {
         let mut seen = self.lock();
         let keys: Vec<String> = status.problems.iter().map(|problem| key(problem)).collect();
         seen.problems.retain(|known, _| keys.contains(known));
@@ -107,7 +111,7 @@ async fn look_again_and_again(watch: Weak<Watch>, live: Weak<dyn Live>) {
         let (Some(watch), Some(live)) = (watch.upgrade(), live.upgrade()) else { return };
         // This blocks on pipeline locks, so keep it off the threads that serve connections.
         let looked =
-            tokio::task::spawn_blocking(move || watch.note(&live.status(), chrono::Utc::now().timestamp_micros()));
+            tokio::task::spawn_blocking(move || watch.record(&live.snapshot(), chrono::Utc::now().timestamp_micros()));
         if let Err(error) = looked.await {
             tracing::error!(%error, "cannot read the server's state");
         }
@@ -115,7 +119,7 @@ async fn look_again_and_again(watch: Weak<Watch>, live: Weak<dyn Live>) {
     }
 }
 
-fn sample(status: &Status, at: i64) -> Sample {
+fn sample(status: &Snapshot, at: i64) -> Sample {
     let ledger = &status.ledger;
     Sample {
         at,
@@ -134,22 +138,26 @@ fn key(problem: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::live::Ledger;
+    use metlog_schemas::status::Ledger;
 
-    fn status(received: u64, lost: u64, problems: &[&str]) -> Status {
+    fn status(received: u64, lost: u64, problems: &[&str]) -> Snapshot {
         let ledger = Ledger { received, lost, ..Ledger::default() };
-        Status { ledger, problems: problems.iter().map(|&problem| problem.to_owned()).collect(), ..Status::default() }
+        Snapshot {
+            ledger,
+            problems: problems.iter().map(|&problem| problem.to_owned()).collect(),
+            ..Snapshot::default()
+        }
     }
 
     #[test]
     fn a_problem_is_known_since_it_began() {
         let watch = Watch::default();
-        watch.note(&status(0, 0, &["graphite: refused, attempt 1"]), 1_000);
-        watch.note(&status(0, 0, &["graphite: refused, attempt 2", "another"]), 2_000);
+        watch.record(&status(0, 0, &["graphite: refused, attempt 1"]), 1_000);
+        watch.record(&status(0, 0, &["graphite: refused, attempt 2", "another"]), 2_000);
         assert_eq!(watch.since("graphite: refused, attempt 3"), Some(1_000));
         assert_eq!(watch.since("another"), Some(2_000));
-        watch.note(&status(0, 0, &[]), 3_000);
-        watch.note(&status(0, 0, &["another"]), 4_000);
+        watch.record(&status(0, 0, &[]), 3_000);
+        watch.record(&status(0, 0, &["another"]), 4_000);
         assert_eq!((watch.since("graphite: refused, attempt 3"), watch.since("another")), (None, Some(4_000)));
     }
 
@@ -157,7 +165,7 @@ mod tests {
     fn rates_are_differences_and_losses_are_dated() {
         let watch = Watch::default();
         for (at, received, lost) in [(0, 0, 5), (2_000_000, 100, 5), (3_000_000, 100, 7), (3_000_000, 100, 7)] {
-            watch.note(&status(received, lost, &[]), at);
+            watch.record(&status(received, lost, &[]), at);
         }
         assert_eq!(watch.rates(|sample| sample.received), [50.0, 0.0]);
         assert_eq!(watch.last_loss(), Some(3_000_000), "what was lost before the start is not dated");
@@ -166,7 +174,7 @@ mod tests {
     #[test]
     fn the_memory_is_bounded() {
         let watch = Watch::default();
-        (0..2 * SAMPLES_MAX as i64).for_each(|at| watch.note(&Status::default(), at));
+        (0..2 * SAMPLES_MAX as i64).for_each(|at| watch.record(&Snapshot::default(), at));
         assert_eq!((watch.samples().len(), watch.samples()[0].at), (SAMPLES_MAX, SAMPLES_MAX as i64));
     }
 }

@@ -1,9 +1,9 @@
 //! What an empty installation shows: commands that send data to this server's addresses.
-use crate::live::Status;
+use crate::live::Snapshot;
 use maud::{Markup, html};
 
 /// Getting-started commands.
-pub(super) fn commands(status: &Status) -> Markup {
+pub(super) fn commands(status: &Snapshot) -> Markup {
     let find = |name: &str| status.addresses.iter().find(|(bound, _)| bound == name).map(|(_, address)| address.as_str());
     let udp = |address: &str| address.rsplit_once(':').map(|(host, port)| format!("/dev/udp/{host}/{port}"));
     html! {

@@ -1,6 +1,6 @@
 //! The ledger as a flow: from what was created to what is stored, each loss where it happens and linked to its rows.
 use super::REJECTED;
-use crate::live::Status;
+use crate::live::Snapshot;
 use crate::number::counted;
 use crate::part::flow::{Loss, Stage, flow};
 use crate::request::RequestContext;
@@ -11,7 +11,7 @@ pub(super) const SENDERS_WITH_LOSSES: &str =
     "select hostname, logger, pid, datagrams, lost, dropped, late, duplicates, last_seen\nfrom senders\nwhere lost > 0 or dropped > 0\norder by lost + dropped desc";
 
 /// The flow.
-pub(super) fn card(request: &RequestContext, status: &Status) -> Markup {
+pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Markup {
     let ledger = &status.ledger;
     let senders = || request.link("/explore", &[("sql", SENDERS_WITH_LOSSES)]);
     let loss = |name, count, unit, meaning, link: String| Loss { name, count, unit, meaning, link, is_wait: false };

@@ -35,7 +35,7 @@ async fn show(request: RequestContext) -> Page {
     // Counts across all loggers are shown only to users who may see all loggers.
     let live = request.site.live.clone().filter(|_| !request.rights.is_restricted());
     if let Some(live) = &live {
-        let status = live.status();
+        let status = live.snapshot();
         page.now(state::banner(&request, &status));
         if let Some(alerts) = &request.site.alerts {
             page.now(super::alerts::active::card(&request, alerts));
@@ -55,7 +55,7 @@ async fn show(request: RequestContext) -> Page {
         rates::tables(&mut page, &request);
     }
     if let Some(live) = &live {
-        let status = live.status();
+        let status = live.snapshot();
         page.now(places::sinks(&status));
         page.now(places::journal(&request, &status));
     }
@@ -64,7 +64,7 @@ async fn show(request: RequestContext) -> Page {
         page.now(warehouse::card(&request.site.warehouse_status.borrow(), chrono::Utc::now().timestamp_micros()));
     }
     if let Some(live) = &request.site.live {
-        page.now(places::senders(&request, live.senders()));
+        page.now(places::senders(&request, live.sender_rows()));
     }
     page
 }
@@ -76,7 +76,7 @@ async fn rejected(request: RequestContext) -> Page {
         page.now(block::empty("Nothing to show here.", "Rejected input is only available on a server that receives messages, and requires access to all loggers."));
         return page;
     };
-    let reasons = live.status().ledger.rejected_by_reason;
+    let reasons = live.snapshot().ledger.rejected_by_reason;
     let sample = live.rejected();
     page.now(html! {
         p.note { "Invalid input is rejected and counted by reason. The most recent inputs are sampled here, up to 256 bytes each." }

@@ -1,6 +1,6 @@
 //! Sinks and their lag, journal usage, and senders, listing those with losses first.
 use crate::cell::time;
-use crate::live::{Sender, Status};
+use crate::live::Snapshot;
 use crate::number::{bytes, counted, grouped, short, span};
 use crate::part::bars::track;
 use crate::part::block;
@@ -8,6 +8,7 @@ use crate::part::spark::spark;
 use crate::text::visible;
 use crate::request::RequestContext;
 use maud::{Markup, html};
+use metlog_schemas::status::SenderRow;
 
 /// Maximum senders listed.
 const SENDERS_MAX: usize = 50;
@@ -16,7 +17,7 @@ const SENDERS_MAX: usize = 50;
 const LATE_SECONDS: f64 = 300.0;
 
 /// Sinks.
-pub(super) fn sinks(status: &Status) -> Markup {
+pub(super) fn sinks(status: &Snapshot) -> Markup {
     html! {
         section.card #sinks {
             div.card-head { h2 { "Sinks" } span.note { "where batches go" } }
@@ -43,7 +44,7 @@ pub(super) fn sinks(status: &Status) -> Markup {
 }
 
 /// The journal and the last hour's rate.
-pub(super) fn journal(request: &RequestContext, status: &Status) -> Markup {
+pub(super) fn journal(request: &RequestContext, status: &Snapshot) -> Markup {
     let journal = &status.journal;
     let share = if journal.budget_bytes > 0 { journal.bytes as f64 / journal.budget_bytes as f64 } else { 0.0 };
     let rates = request.site.watch.rates(|sample| sample.received);
@@ -63,7 +64,7 @@ pub(super) fn journal(request: &RequestContext, status: &Status) -> Markup {
 }
 
 /// Senders, losses first.
-pub(super) fn senders(request: &RequestContext, mut senders: Vec<Sender>) -> Markup {
+pub(super) fn senders(request: &RequestContext, mut senders: Vec<SenderRow>) -> Markup {
     senders.retain(|sender| request.rights.sees_logger(&sender.logger));
     senders.sort_by_key(|sender| std::cmp::Reverse((sender.lost + sender.dropped, sender.last_seen)));
     let total = senders.len();

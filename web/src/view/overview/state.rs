@@ -2,7 +2,7 @@
 use super::REJECTED;
 use crate::alert::{Alert, Phase, Seen};
 use crate::cell::time;
-use crate::live::Status;
+use crate::live::Snapshot;
 use crate::number::counted;
 use crate::text::visible;
 use crate::request::{RequestContext, segment};
@@ -60,7 +60,7 @@ fn firing(request: &RequestContext, rules: &[Seen], webhook_error: Option<&str>)
     wrong
 }
 
-fn judge(request: &RequestContext, status: &Status) -> (State, Vec<Wrong>) {
+fn judge(request: &RequestContext, status: &Snapshot) -> (State, Vec<Wrong>) {
     let watch = &request.site.watch;
     let mut wrong: Vec<Wrong> = status
         .problems
@@ -93,7 +93,7 @@ fn judge(request: &RequestContext, status: &Status) -> (State, Vec<Wrong>) {
 }
 
 /// The place on the page that has more about a problem.
-fn place_of(request: &RequestContext, status: &Status, problem: &str) -> (String, &'static str) {
+fn place_of(request: &RequestContext, status: &Snapshot, problem: &str) -> (String, &'static str) {
     let sink = status.sinks.iter().any(|sink| problem.starts_with(&format!("{}: ", sink.sink)));
     match problem {
         _ if sink => ("#sinks".to_owned(), "Sinks"),
@@ -104,7 +104,7 @@ fn place_of(request: &RequestContext, status: &Status, problem: &str) -> (String
 }
 
 /// The banner at the top.
-pub(super) fn banner(request: &RequestContext, status: &Status) -> Markup {
+pub(super) fn banner(request: &RequestContext, status: &Snapshot) -> Markup {
     let (state, wrong) = judge(request, status);
     let (class, word, sentence) = match state {
         State::Good => ("state good", "Good", "Every message is accounted for, and nothing was lost."),
@@ -134,22 +134,22 @@ pub(super) fn banner(request: &RequestContext, status: &Status) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::live::{Ledger, Sink};
+    use metlog_schemas::status::{Ledger, SinkRow};
     use crate::site::Site;
     use metlog_query::Rights;
 
-    fn judged(status: &Status) -> (State, Vec<Wrong>) {
+    fn judged(status: &Snapshot) -> (State, Vec<Wrong>) {
         let site = Site::new(None, None, None, String::new());
-        site.watch.note(status, 7);
+        site.watch.record(status, 7);
         judge(&RequestContext::new(site, Rights::everything(), "/", "", 0), status)
     }
 
     #[test]
     fn it_is_good_only_where_nothing_is_wrong_and_nothing_was_lost() {
-        let good = Status { ok: true, ..Status::default() };
+        let good = Snapshot { ok: true, ..Snapshot::default() };
         assert_eq!(judged(&good), (State::Good, Vec::new()));
         let rejected = Ledger { rejected: 3, rejected_by_reason: [("json".to_owned(), 3)].into(), ..Ledger::default() };
-        assert_eq!(judged(&Status { ledger: rejected, ..good.clone() }).0, State::Good, "bad input is no loss of ours");
+        assert_eq!(judged(&Snapshot { ledger: rejected, ..good.clone() }).0, State::Good, "bad input is no loss of ours");
         for ledger in [
             Ledger { lost: 1, ..Ledger::default() },
             Ledger { dropped: 1, ..Ledger::default() },
@@ -157,7 +157,7 @@ mod tests {
             Ledger { dropped_by_kernel: 1, ..Ledger::default() },
             Ledger { set_aside: 1, ..Ledger::default() },
         ] {
-            assert_eq!(judged(&Status { ledger: ledger.clone(), ..good.clone() }).0, State::Attention, "{ledger:?}");
+            assert_eq!(judged(&Snapshot { ledger: ledger.clone(), ..good.clone() }).0, State::Attention, "{ledger:?}");
         }
     }
 
@@ -183,11 +183,11 @@ mod tests {
 
     #[test]
     fn what_is_wrong_says_since_when_and_where_to_read() {
-        let sinks = vec![Sink { sink: "graphite".to_owned(), ..Sink::default() }];
+        let sinks = vec![SinkRow { sink: "graphite".to_owned(), ..SinkRow::default() }];
         let problems = vec!["graphite: connection refused".to_owned()];
-        let (state, wrong) = judged(&Status { ok: true, problems, sinks, ..Status::default() });
+        let (state, wrong) = judged(&Snapshot { ok: true, problems, sinks, ..Snapshot::default() });
         assert_eq!((state, wrong[0].since, wrong[0].read.0.as_str()), (State::Attention, Some(7), "#sinks"));
-        let (state, wrong) = judged(&Status { ok: false, problems: vec!["the journal is full".to_owned()], ..Status::default() });
+        let (state, wrong) = judged(&Snapshot { ok: false, problems: vec!["the journal is full".to_owned()], ..Snapshot::default() });
         assert_eq!((state, wrong[0].read.0.as_str()), (State::Losing, "#journal"));
     }
 }

@@ -1,21 +1,32 @@
 //! What the page shows about a running listener. The server implements [`Live`] for its listener; this crate does not
 //! depend on one.
+pub mod compat;
+
 use arrow::array::RecordBatch;
 use futures::stream::BoxStream;
+use metlog_schemas::status::{JournalRow, Ledger, SenderRow, SinkRow};
 use std::collections::BTreeMap;
-
-pub use metlog_schemas::status::{JournalRow as Journal, Ledger, SenderRow as Sender, SinkRow as Sink};
 
 /// A running listener, as the page sees it. Each call is short: a few ms at most.
 pub trait Live: Send + Sync {
     /// A snapshot of its state.
-    fn status(&self) -> Status;
+    fn status(&self) -> compat::Status;
     /// Each sender of numbered datagrams.
-    fn senders(&self) -> Vec<Sender>;
+    fn senders(&self) -> Vec<compat::Sender>;
     /// A bounded sample of rejected input, newest first.
     fn rejected(&self) -> Vec<Rejected>;
     /// Rows as they arrive, from now on.
     fn subscribe(&self) -> BoxStream<'static, LiveRows>;
+
+    /// [`Live::status`] in the listener's own types. The page reads this one.
+    fn snapshot(&self) -> Snapshot {
+        self.status().into()
+    }
+
+    /// [`Live::senders`] in the listener's own type. The page reads this one.
+    fn sender_rows(&self) -> Vec<SenderRow> {
+        self.senders().into_iter().map(Into::into).collect()
+    }
 }
 
 /// An item in the live stream.
@@ -29,7 +40,7 @@ pub enum LiveRows {
 
 /// The state of a listener at one moment.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Status {
+pub struct Snapshot {
     /// True while messages are being accepted.
     pub ok: bool,
     /// Descriptions of current problems.
@@ -37,9 +48,9 @@ pub struct Status {
     /// Where every message is.
     pub ledger: Ledger,
     /// Where batches go.
-    pub sinks: Vec<Sink>,
+    pub sinks: Vec<SinkRow>,
     /// Data in transit.
-    pub journal: Journal,
+    pub journal: JournalRow,
     /// The name of each socket and the address that it is bound to.
     pub addresses: Vec<(String, String)>,
     /// Datagrams dropped by the kernel since the start, by socket address.
