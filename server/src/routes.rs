@@ -10,11 +10,8 @@ use std::sync::Arc;
 
 /// All routes: the state's if there is a listener, and the queries' if the site has a pool.
 pub fn router(listener: Option<&Listener>, site: Site, graphite: graphite::Config) -> Router {
-    let mut api = openapi::routes().merge(monitoring::routes(
-        listener.cloned(),
-        site.pool.clone(),
-        site.warehouse_status.clone(),
-    ));
+    let mut api =
+        openapi::routes().merge(monitoring::routes(listener.cloned(), site.pool.clone(), site.watch.warehouse()));
     if let Some(listener) = listener {
         api = api.merge(status::routes(listener.clone(), site.alerts.clone())).merge(metlog_query::filter::router());
     }

@@ -3,10 +3,8 @@ use crate::alert::Alerts;
 use crate::live::Live;
 use crate::watch::Watch;
 use metlog_query::Pool;
-use metlog_schemas::warehouse_status::WarehouseStatus;
 use std::path::PathBuf;
 use std::sync::Arc;
-use tokio::sync::watch;
 
 /// The page's data sources. Clones share the same state.
 #[derive(Clone)]
@@ -23,8 +21,6 @@ pub struct Site {
     pub warehouse: String,
     /// Alerts, if this server evaluates any.
     pub alerts: Option<Arc<Alerts>>,
-    /// What the last pass of a compactor found.
-    pub warehouse_status: watch::Receiver<WarehouseStatus>,
 }
 
 impl Site {
@@ -36,15 +32,7 @@ impl Site {
         warehouse: String,
     ) -> Site {
         let watch = live.as_ref().map(Watch::start).unwrap_or_default();
-        Site {
-            pool,
-            live,
-            watch,
-            reports,
-            warehouse,
-            alerts: None,
-            warehouse_status: watch::channel(WarehouseStatus::default()).1,
-        }
+        Site { pool, live, watch, reports, warehouse, alerts: None }
     }
 }
 

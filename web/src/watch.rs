@@ -2,9 +2,11 @@
 //!
 //! It is kept only in this process, so a freshly started server has no history.
 use crate::live::{Live, Snapshot, compat};
+use metlog_schemas::warehouse_status::WarehouseStatus;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
+use tokio::sync::watch::{Receiver, channel};
 
 /// How often the state is sampled.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -44,6 +46,8 @@ struct Seen {
 #[derive(Debug, Default)]
 pub struct Watch {
     seen: Mutex<Seen>,
+    /// Kept here because other programs build a `Site` from its fields, so it cannot gain one.
+    warehouse: OnceLock<Receiver<WarehouseStatus>>,
 }
 
 impl Watch {
@@ -52,6 +56,16 @@ impl Watch {
         let watch = Arc::new(Watch::default());
         tokio::spawn(look_again_and_again(Arc::downgrade(&watch), Arc::downgrade(live)));
         watch
+    }
+
+    /// Sets the source of [`Watch::warehouse`]. Only the first call has an effect.
+    pub fn follow_warehouse(&self, status: Receiver<WarehouseStatus>) {
+        self.warehouse.get_or_init(|| status);
+    }
+
+    /// What the last pass of a compactor found; empty if no source is set.
+    pub fn warehouse(&self) -> Receiver<WarehouseStatus> {
+        self.warehouse.get().cloned().unwrap_or_else(|| channel(WarehouseStatus::default()).1)
     }
 
     /// Records the state observed at a given time.

@@ -83,7 +83,8 @@ pub fn serve(
     let site = Site::new(pool, live, config.web.reports.clone(), config.sinks.parquet.url.clone());
     let idle_after = config.listener.statsd_windows.idle_after;
     let graphite = metlog_query::graphite::Config { naming: config.sinks.naming.clone(), idle_after };
-    Ok(server.serve(listener, Site { alerts, warehouse_status, ..site }, graphite))
+    site.watch.follow_warehouse(warehouse_status);
+    Ok(server.serve(listener, Site { alerts, ..site }, graphite))
 }
 
 /// Alerts from the owner's reports.

@@ -61,7 +61,7 @@ async fn show(request: RequestContext) -> Page {
     }
     page.end();
     if !request.rights.is_restricted() {
-        page.now(warehouse::card(&request.site.warehouse_status.borrow(), chrono::Utc::now().timestamp_micros()));
+        page.now(warehouse::card(&request.site.watch.warehouse().borrow(), chrono::Utc::now().timestamp_micros()));
     }
     if let Some(live) = &request.site.live {
         page.now(places::senders(&request, live.sender_rows()));
