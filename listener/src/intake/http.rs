@@ -140,7 +140,7 @@ pub(super) fn answer(submitted: &Submitted) -> Response {
 /// # Errors
 /// A description, if it is not an array, an object or lines of objects.
 fn split(body: &[u8]) -> Result<Vec<Vec<u8>>, String> {
-    let text = body.trim_ascii();
+    let text = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii();
     match text.first() {
         None => Err("the body is empty".to_owned()),
         Some(b'{') => Ok(metlog_json::objects(text).map(<[u8]>::to_vec).collect()),
@@ -170,6 +170,7 @@ mod tests {
             Ok(vec![r#"{"type":"a"}"#.into(), "3".into(), r#"{"b":[1]}"#.into()])
         );
         assert_eq!(texts("[]"), Ok(vec![]));
+        assert_eq!(texts("\u{feff}[1]"), Ok(vec!["1".into()]));
         for bad in ["", " \n", "x", "[1", "\"text\""] {
             assert_eq!(texts(bad), Err(()), "{bad}");
         }
