@@ -291,6 +291,12 @@ impl Listener {
         self.inner.pipeline.active.with_ordered(|ordered| ordered.senders.clone()).rows()
     }
 
+    /// Syncs the journal, and returns the sequence numbers from `from` on that it holds of a sender's last 1,024; `None`
+    /// if the sync fails.
+    pub async fn synced_sequences(&self, sender: u64, from: u64) -> Option<Vec<u64>> {
+        self.inner.pipeline.synced_sequences(sender, from).await
+    }
+
     /// Rows of all tables that are not in the store. Blocks for a few ms at most.
     pub fn hot(&self) -> HotRows {
         self.inner.pipeline.hot()

@@ -158,6 +158,13 @@ impl Senders {
         self.senders.values().fold(self.forgotten_dropped, |sum, sender| sum.saturating_add(sender.dropped))
     }
 
+    /// The sequence numbers that were accepted from a sender, starting at `from`, as far as they are remembered.
+    pub(crate) fn accepted(&self, id: u64, from: u64) -> Vec<u64> {
+        let Some(sender) = self.senders.get(&id) else { return Vec::new() };
+        let remembered = from.max(sender.next.saturating_sub(SEEN))..sender.next;
+        remembered.filter(|number| sender.seen[(number % SEEN / 64) as usize] & (1 << (number % 64)) != 0).collect()
+    }
+
     /// Each sender, in order of its first datagram.
     pub fn rows(&self) -> Vec<SenderRow> {
         let mut rows: Vec<SenderRow> = self.senders.values().map(Sender::row).collect();

@@ -63,6 +63,8 @@ async fn alerts(State(alerts): State<Option<Arc<Alerts>>>, permissions: Permissi
 #[serde(deny_unknown_fields)]
 struct SendersQuery {
     sender: Option<String>,
+    /// Also lists that sender's sequence numbers from here on that are on disk.
+    synced_from: Option<u64>,
 }
 
 async fn senders(
@@ -76,10 +78,21 @@ async fn senders(
     };
     let mut senders = listener.senders();
     senders.retain(|row| permissions.sees_logger(&row.logger));
-    if let Some(sender) = query.sender {
-        senders.retain(|row| row.sender == sender);
+    if let Some(sender) = &query.sender {
+        senders.retain(|row| row.sender == *sender);
     }
-    Json(senders).into_response()
+    let Some(from) = query.synced_from else { return Json(senders).into_response() };
+    let Some(id) = query.sender.and_then(|sender| u64::from_str_radix(&sender, 16).ok()) else {
+        return bad_request("`synced_from` needs `sender`, a hexadecimal ID", json!({}));
+    };
+    let mut rows = json!(senders);
+    if let Some(row) = rows.get_mut(0) {
+        let Some(synced) = listener.synced_sequences(id, from).await else {
+            return error::response(StatusCode::SERVICE_UNAVAILABLE, "request", "the journal cannot be synced");
+        };
+        row["synced"] = synced.into();
+    }
+    Json(rows).into_response()
 }
 
 /// This listener's bound addresses, so that a sender knows whose counts it is comparing against.

@@ -26,6 +26,14 @@ impl Pipeline {
         HotRows { listener: self.config.name.as_str().into(), first_segment, batches, cold }
     }
 
+    /// A sender's accepted sequence numbers from `from` on, once they are on disk; `None` if the sync fails.
+    pub async fn synced_sequences(&self, sender: u64, from: u64) -> Option<Vec<u64>> {
+        let accepted = self.active.with_ordered(|ordered| ordered.senders.accepted(sender, from));
+        // A datagram is appended before it is accepted, so this position is beyond all of them.
+        let position = if accepted.is_empty() { 0 } else { self.writer.journal.lock().position() };
+        self.syncer.synced(position).wait().await.then_some(accepted)
+    }
+
     /// An exact snapshot of the ledger.
     pub fn ledger(&self) -> Ledger {
         let _gate = self.active.gate.exclusive();
