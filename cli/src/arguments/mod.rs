@@ -7,7 +7,7 @@ mod tests;
 mod warehouse;
 
 pub use deploy::{HealthOptions, ManOptions, NodeLabelOptions};
-pub use ship::{ReplayOptions, SendOptions, TemplateOptions};
+pub use ship::{ReplayOptions, SendOptions};
 pub use warehouse::{CompactOptions, DeleteOptions, WarehouseOptions};
 
 use clap::builder::TypedValueParser;

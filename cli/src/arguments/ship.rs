@@ -1,8 +1,9 @@
 //! The options of the commands that send: `send` and `replay`.
 use super::ServerOptions;
 use super::severity;
-use chrono::FixedOffset;
 use clap::Args;
+use metlog_logs::lines::Encoding;
+use metlog_logs::parse::Zone;
 use metlog_schemas::wire::Severity;
 use regex::Regex;
 use std::path::PathBuf;
@@ -21,6 +22,7 @@ pub const REPLAY_HELP: &str = "Examples:
   zcat old.log.gz | metlog replay -
   metlog replay --type access --line-regex '^(?<client>\\S+) \\S+ \\S+ \\[(?<time>[^]]+)\\] \"(?<payload>[^\"]*)\"' access.log
   metlog replay --line-regex '^(?<time>\\S+ \\S+) (?<severity>\\w+) (?<payload>.*)' --time-format '%Y-%m-%d %H:%M:%S,%3f' app.log
+  metlog replay --dry-run --line-regex '^(?<time>\\S+) (?<payload>.*)' app.log
   metlog replay --follow --state /var/lib/metlog/app.state /var/log/app.log
 
 Lines are kept unchanged; invalid UTF-8 becomes U+FFFD, which is counted. At the end, if the server on this host, or the one
@@ -84,6 +86,12 @@ pub struct ReplayOptions {
     pub logger: Option<String>,
     #[command(flatten)]
     pub template: TemplateOptions,
+    /// Encoding of files without a byte order mark: utf-8, latin-1, utf-16le or utf-16be.
+    #[arg(long, value_name = "NAME", default_value = "utf-8")]
+    pub encoding: Encoding,
+    /// Print the messages as lines of JSON instead of sending them; needs no server.
+    #[arg(long, conflicts_with_all = ["state", "follow"])]
+    pub dry_run: bool,
     /// Keep sending lines appended to the files, across rotations. Requires --state.
     #[arg(long, requires = "state")]
     pub follow: bool,
@@ -107,16 +115,11 @@ pub struct TemplateOptions {
     /// becomes the latest one that is not in the future.
     #[arg(long, value_name = "FORMAT", requires = "line_regex")]
     pub time_format: Option<String>,
-    /// Time zone for timestamps that have none: utc, or an offset such as +02:00.
-    #[arg(long, value_name = "ZONE", default_value = "utc", value_parser = zone)]
-    pub time_zone: Option<FixedOffset>,
+    /// Time zone for timestamps that have none: utc, an offset such as -05:00, or a name such as Europe/Berlin.
+    #[arg(long, value_name = "ZONE", default_value = "utc", allow_hyphen_values = true)]
+    pub time_zone: Zone,
 }
 
 fn regex(text: &str) -> Result<Regex, String> {
     Regex::new(text).map_err(|error| error.to_string())
-}
-
-fn zone(text: &str) -> Result<FixedOffset, String> {
-    let text = if text.eq_ignore_ascii_case("utc") { "+00:00" } else { text };
-    text.parse().map_err(|_| "expected utc, or an offset such as +02:00".to_owned())
 }

@@ -8,6 +8,7 @@ use crate::config::PORT_QUERY;
 use crate::failure::Failure;
 use crate::output::plural::{counted, verb};
 use metlog_schemas::wire::limits::PORT_METLOG;
+use reqwest::{Response, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -113,6 +114,27 @@ impl Arrival {
         Ok(rows.into_iter().find(|row| row.sender == sender).map(|named| named.row).unwrap_or_default())
     }
 
+    /// The sender's sequence numbers, starting at `from`, that are on the server's disk; `None` if the server is too old
+    /// to tell.
+    ///
+    /// # Errors
+    /// If the server does not respond.
+    pub fn synced(&self, sender: u64, from: u64) -> Result<Option<Vec<u64>>, Failure> {
+        #[derive(Deserialize)]
+        struct Synced {
+            synced: Option<Vec<u64>>,
+        }
+        let (sender, from) = (format!("{sender:016x}"), from.to_string());
+        let pairs = [("sender", sender.as_str()), ("synced_from", from.as_str())];
+        let response = self.runtime.block_on(self.server.get_with_timeout("/api/senders", &pairs))?;
+        // Older servers reject the parameter, or ignore it.
+        if response.status() == StatusCode::BAD_REQUEST {
+            return Ok(None);
+        }
+        let rows: Vec<Synced> = self.decode("/api/senders", response)?;
+        Ok(rows.into_iter().next().map_or(Some(Vec::new()), |row| row.synced))
+    }
+
     /// Waits until everything has arrived or nothing more comes, and describes the outcome.
     ///
     /// # Errors
@@ -139,8 +161,11 @@ impl Arrival {
     }
 
     fn get<T: DeserializeOwned>(&self, path: &str, pairs: &[(&str, &str)]) -> Result<T, Failure> {
+        self.decode(path, self.runtime.block_on(self.server.get_with_timeout(path, pairs))?)
+    }
+
+    fn decode<T: DeserializeOwned>(&self, path: &str, response: Response) -> Result<T, Failure> {
         self.runtime.block_on(async {
-            let response = self.server.get_with_timeout(path, pairs).await?;
             if !response.status().is_success() {
                 return Err(self.server.error(response).await);
             }

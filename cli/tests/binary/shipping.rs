@@ -124,7 +124,7 @@ fn lines_are_kept_as_they_are() {
         row("gz", "from gzip"),
         row("plain", ""),
         row("plain", "\ttab\t"),
-        row("plain", "end \r"),
+        row("plain", "end "),
         row("plain", "\u{fffd}bytes"),
         row("zst", "from zstd"),
     ];

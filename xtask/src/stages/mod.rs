@@ -106,7 +106,7 @@ pub const STAGES: &[Stage] = &[
     ci("openapi", First, &[Python("schemathesis")], openapi),
     ci("engines", First, &[Python("engines"), JAVA], |it| run(&mut it.script(Python("engines"), "tests/query/engines.py"))),
     ci("notebook", First, &[NOTEBOOK], |it| run(&mut it.script(NOTEBOOK, "tests/query/notebook.py"))),
-    ci("pytest", First, &[PYTEST, Node("otlp"), page::BROWSER, CHROMIUM], |it| pytest(it, "not full")),
+    ci("pytest", First, &[PYTEST, Node("otlp"), page::BROWSER, CHROMIUM, Tool::System("logrotate", "logrotate")], |it| pytest(it, "not full")),
     ci("statsd", First, &[GRAPHITE, Node("statsd")], statsd),
     ci("graphite", First, &[GRAPHITE], |it| run(&mut it.script(GRAPHITE, "tests/graphite/graphite_oracle.py"))),
 

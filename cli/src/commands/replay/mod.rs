@@ -1,17 +1,11 @@
 //! `metlog replay`: sends lines from files as messages at a given rate, with a progress bar and final counts.
 //!
-//! `source` opens and decompresses, `template` turns lines into messages, and `pack` builds numbered datagrams. `exact`
-//! sends them until the server has them, using `state` to keep positions and `follow` to find rotated files.
-mod exact;
+//! The crate `metlog-logs` reads and parses. Without `--state`, each line is sent once, here; with it, `follow` takes
+//! over and `deliver` sends until the server confirms.
+mod deliver;
 mod follow;
-mod metlog_line;
-mod outgoing;
-mod pack;
 mod rate_limit;
-mod source;
-mod state;
-mod template;
-mod timestamp;
+mod report;
 
 use super::print;
 use crate::arguments::ReplayOptions;
@@ -19,64 +13,123 @@ use crate::client::arrival::{Arrival, Before, Sent};
 use crate::client::transport::Transport;
 use crate::failure::Failure;
 use crate::output::logs;
-use crate::output::plural::{counted, verb};
+use crate::output::plural::counted;
+use chrono::{DateTime, SecondsFormat};
 use indicatif::{ProgressBar, ProgressStyle};
-use metlog_line::is_metlog_json;
-use metlog_schemas::wire::limits::{DATAGRAM_BYTES_MAX, NAME_BYTES_MAX};
+use metlog_logs::lines::{Line, Lines};
+use metlog_logs::pack::{Batch, Origin, Packer, Record};
+use metlog_logs::parse::{self, Parsed, Parser, Previous};
+use metlog_schemas::wire::limits::DATAGRAM_BYTES_MAX;
 use metlog_schemas::wire::v1::{SigningKey, secret};
-use outgoing::Counts;
-use pack::{Origin, Packed, Packer};
 use rate_limit::RateLimit;
-use source::{Line, Lines};
+use report::Totals;
+use serde_json::{Map, Value, json};
 use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{ErrorKind, Read, stdin};
-use std::path::Path;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
-use template::Template;
 
 /// Sends the lines of all files.
 ///
 /// # Errors
-/// If a file cannot be read, nothing is listening, a line was too large to send, or not everything arrived.
+/// If a file cannot be read, nothing is listening, a line was truncated, or not everything arrived.
 pub fn run(options: &ReplayOptions) -> Result<(), Failure> {
+    let origin = origin()?;
+    if options.dry_run {
+        return dry_run(options, &origin.hostname);
+    }
     let transport = Transport::open(&options.to)
         .map_err(|error| Failure::usage(format!("--to: cannot send to `{}`: {error}", options.to)))?;
-    let (arrival, origin) = (Arrival::of(&options.server, &options.to)?, origin()?);
-    let started = Instant::now();
-    let seconds = || started.elapsed().as_secs_f64();
+    let arrival = Arrival::of(&options.server, &options.to)?;
     if let Some(state) = &options.state {
         let Some(arrival) = arrival else {
             let hint = "no local server listens there, so --server ADDR is required";
             return Err(Failure::usage(format!("--state needs to verify delivery to {}: {hint}", options.to)));
         };
-        let address = arrival.address().to_owned();
-        let shipped = exact::run(options, state, transport, arrival, origin)?;
-        print(&format!("{}; {address} received everything\n", shipped.counts.summary(shipped.datagrams, seconds())))?;
-        return said(&shipped.counts);
+        return follow::run(options, state, transport, arrival, origin);
     }
     let before = arrival.as_ref().map(Arrival::begin).transpose()?;
-    let mut replay = Replay::new(options, transport, origin);
-    let bar = bar(options);
-    for file in &options.files {
-        replay.file(file, &bar)?;
-    }
+    let (packer, totals) = (Packer::new(&origin), Totals::default());
+    let mut replay = Replay { to: &options.to, transport, sender: origin.sender, packer, sequence: 0, totals };
+    let (mut parser, rate_limit, bar) = (parser(options), RateLimit::new(options.rate), bar(options));
+    let started = Instant::now();
+    read_files(options, &mut parser, &bar, |parser, parsed, line, may_block| {
+        replay.line(parser, parsed, line)?;
+        let wait = rate_limit.wait(replay.totals.messages, started.elapsed());
+        if wait.is_some() || may_block {
+            replay.flush()?;
+        }
+        wait.into_iter().for_each(std::thread::sleep);
+        Ok(())
+    })?;
     replay.end()?;
     bar.finish_and_clear();
-    print(&format!("{}\n", replay.counts.summary(replay.datagrams, seconds())))?;
-    said(&replay.counts).and(compare(arrival.as_ref(), before.as_ref(), &replay))
+    print(&format!("{}\n", report::summary(&replay.totals, &parser.counts, started.elapsed().as_secs_f64())))?;
+    report::finish(&parser.counts, 0).and(compare(arrival.as_ref(), before.as_ref(), &replay))
 }
 
-/// Reports lines that could not be sent unchanged.
-fn said(counts: &Counts) -> Result<(), Failure> {
-    counts.remarks().iter().for_each(|remark| logs::say(remark));
-    match counts.too_large {
-        0 => Ok(()),
-        count => {
-            let (lines, are, were) = (counted(count, "line"), verb(count, "is", "are"), verb(count, "was", "were"));
-            Err(Failure::failed(format!("{lines} {are} too large for a datagram and {were} not sent")))
+fn parser(options: &ReplayOptions) -> Parser {
+    Parser::new(parse::Options {
+        r#type: options.r#type.clone(),
+        pattern: options.template.line_regex.clone(),
+        time_format: options.template.time_format.clone(),
+        zone: options.template.time_zone,
+    })
+}
+
+/// Parses the files from their start. The last argument of `each` says that the next line may be long in coming.
+fn read_files(
+    options: &ReplayOptions,
+    parser: &mut Parser,
+    bar: &ProgressBar,
+    mut each: impl FnMut(&mut Parser, Parsed, &Line, bool) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    for file in &options.files {
+        let unreadable = |error: std::io::Error| Failure::failed(format!("{}: {error}", file.display()));
+        let (source, name): (Box<dyn Read + Send>, _) = match file.as_os_str() == "-" {
+            true => (Box::new(stdin()), "stdin".into()),
+            false => (
+                Box::new(File::open(file).map_err(unreadable)?),
+                file.file_name().unwrap_or_default().to_string_lossy(),
+            ),
+        };
+        let mut lines = Lines::open(bar.wrap_read(source), options.encoding).map_err(unreadable)?;
+        let (logger, mut previous) = (options.logger.as_deref().unwrap_or(&name), Previous::default());
+        while let Some(line) = lines.read(|_| ()).map_err(unreadable)? {
+            let parsed = parser.parse(&line, logger, &mut previous, now());
+            each(parser, parsed, &line, lines.is_drained())?;
         }
     }
+    Ok(())
+}
+
+/// Prints each message as a line of JSON.
+fn dry_run(options: &ReplayOptions, hostname: &str) -> Result<(), Failure> {
+    let mut parser = parser(options);
+    read_files(options, &mut parser, &ProgressBar::hidden(), |parser, parsed, line, _| match parsed {
+        Parsed::Text(record) | Parsed::Json(record) => {
+            parser.fit(record, line).iter().try_for_each(|record| print(&format!("{}\n", row(record, hostname))))
+        }
+        Parsed::Statistic => print(&format!("{}\n", line.text)),
+    })?;
+    report::finish(&parser.counts, 0)
+}
+
+fn row(record: &Record, hostname: &str) -> Value {
+    let time = DateTime::from_timestamp_micros(record.timestamp);
+    let (hostname, pid) = record.origin(hostname).unwrap_or((hostname, std::process::id().into()));
+    let fields: Map<_, _> = record.fields.iter().map(|(key, value)| (key.clone(), json!(value))).collect();
+    json!({
+        "timestamp": time.map(|time| time.to_rfc3339_opts(SecondsFormat::AutoSi, true)),
+        "type": record.r#type,
+        "logger": record.logger,
+        "severity": record.severity,
+        "hostname": hostname,
+        "pid": pid,
+        "tokens": record.tokens,
+        "payload": record.payload,
+        "fields": fields,
+    })
 }
 
 fn compare(arrival: Option<&Arrival>, before: Option<&Before>, replay: &Replay<'_>) -> Result<(), Failure> {
@@ -86,15 +139,15 @@ fn compare(arrival: Option<&Arrival>, before: Option<&Before>, replay: &Replay<'
     };
     let sent = Sent {
         sender: replay.sender,
-        datagrams: replay.packer.sequence(),
-        messages: replay.counts.messages(),
-        json: replay.counts.json,
+        datagrams: replay.sequence,
+        messages: replay.totals.messages,
+        json: replay.totals.unnumbered,
     };
     let compared = arrival.compare(before, &sent);
     if compared.is_err() && sent.datagrams > 0 {
         // The datagram with the final count may itself be missing; the server counts datagrams as lost only if it knows
         // about them.
-        let _ = replay.transport.send(&replay.packer.heartbeat(now()));
+        let _ = replay.transport.send(&replay.packer.heartbeat(replay.sequence, now()));
     }
     logs::say(&compared?);
     Ok(())
@@ -125,116 +178,67 @@ fn bar(options: &ReplayOptions) -> ProgressBar {
     }
 }
 
-/// The file's base name, truncated to the maximum length of a logger name.
-pub fn logger_of(file: &Path) -> String {
-    let name = file.file_name().map_or_else(String::new, |name| name.to_string_lossy().into_owned());
-    let name = if name == "-" { "stdin".to_owned() } else { name };
-    name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned()
-}
-
 /// µs since 1970 UTC.
-pub fn now() -> i64 {
+fn now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as i64)
 }
 
+/// Sends each line once.
 struct Replay<'o> {
-    options: &'o ReplayOptions,
+    to: &'o str,
     transport: Transport,
     sender: u64,
     packer: Packer,
-    template: Template,
-    rate_limit: RateLimit,
-    started: Instant,
-    counts: Counts,
-    /// Line count, since the packer needs to know where each line ends.
-    lines: u64,
-    datagrams: u64,
+    /// The number of the next datagram.
+    sequence: u64,
+    totals: Totals,
 }
 
-impl<'o> Replay<'o> {
-    fn new(options: &'o ReplayOptions, transport: Transport, origin: Origin) -> Replay<'o> {
-        Replay {
-            options,
-            transport,
-            sender: origin.sender,
-            packer: Packer::new(&origin, 0),
-            template: Template::new(&options.template, &options.r#type),
-            rate_limit: RateLimit::new(options.rate),
-            started: Instant::now(),
-            counts: Counts::default(),
-            lines: 0,
-            datagrams: 0,
-        }
-    }
-
-    fn file(&mut self, file: &Path, bar: &ProgressBar) -> Result<(), Failure> {
-        let name = file.display().to_string();
-        let unreadable = |error: std::io::Error| Failure::failed(format!("{name}: {error}"));
-        let source: Box<dyn Read> = match name.as_str() {
-            "-" => Box::new(stdin()),
-            _ => Box::new(File::open(file).map_err(unreadable)?),
+impl Replay<'_> {
+    fn line(&mut self, parser: &mut Parser, parsed: Parsed, line: &Line) -> Result<(), Failure> {
+        let text = line.text.trim_ascii_end();
+        let record = match parsed {
+            Parsed::Text(record) => record,
+            Parsed::Json(record) if text.len() > DATAGRAM_BYTES_MAX => record,
+            Parsed::Json(_) | Parsed::Statistic => {
+                self.totals.messages += 1;
+                self.totals.unnumbered += 1;
+                return self.send(text.as_bytes());
+            }
         };
-        let mut lines = Lines::new(bar.wrap_read(source)).map_err(unreadable)?;
-        let logger = self.options.logger.clone().unwrap_or_else(|| logger_of(file));
-        let mut line = Line::default();
-        loop {
-            line.clear();
-            lines.read(&mut line, |_| ()).map_err(unreadable)?;
-            if line.length == 0 {
-                return self.close();
-            }
-            self.line(&line, &logger)?;
-            let wait = self.rate_limit.wait(self.counts.messages(), self.started.elapsed());
-            // The next line may be a long time in coming.
-            if wait.is_some() || lines.is_drained() {
-                self.close()?;
-            }
-            wait.into_iter().for_each(std::thread::sleep);
-        }
-    }
-
-    fn line(&mut self, line: &Line, logger: &str) -> Result<(), Failure> {
-        let text = line.bytes.trim_ascii_end();
-        if !line.is_cut() && text.len() <= DATAGRAM_BYTES_MAX && is_metlog_json(text) {
-            self.counts.json += 1;
-            self.datagrams += 1;
-            return self.transport.send(text).map_err(|error| self.refused(&error));
-        }
-        let now = now();
-        let outgoing = self.template.message(&line.bytes, logger, now, &mut self.counts);
-        self.lines += 1;
-        let mut out = Vec::new();
-        if !self.packer.push(now, &outgoing, self.lines, &mut out) {
-            self.counts.too_large += 1;
-            self.packer.begin(self.lines);
-        }
-        self.leave(&out)
-    }
-
-    fn close(&mut self) -> Result<(), Failure> {
-        let mut out = Vec::new();
-        self.packer.close(&mut out);
-        self.leave(&out)
-    }
-
-    fn leave(&mut self, out: &[Packed]) -> Result<(), Failure> {
-        for packed in out {
-            self.datagrams += 1;
-            self.transport.send(&packed.bytes).map_err(|error| self.refused(&error))?;
+        for record in parser.fit(record, line) {
+            self.totals.messages += 1;
+            self.packer.push(record).map_or(Ok(()), |batch| self.send_batch(&batch))?;
         }
         Ok(())
     }
 
+    fn flush(&mut self) -> Result<(), Failure> {
+        self.packer.close().map_or(Ok(()), |batch| self.send_batch(&batch))
+    }
+
+    fn send_batch(&mut self, batch: &Batch) -> Result<(), Failure> {
+        let datagram = self.packer.encode(batch, self.sequence, now());
+        self.sequence += 1;
+        self.send(&datagram.ok_or_else(|| Failure::failed("a message is too large for a datagram"))?)
+    }
+
+    fn send(&mut self, datagram: &[u8]) -> Result<(), Failure> {
+        self.totals.datagrams += 1;
+        self.transport.send(datagram).map_err(|error| self.refused(&error))
+    }
+
     /// Announces the datagram count, then waits: a refusal of the last datagram arrives only after it is sent.
-    fn end(&self) -> Result<(), Failure> {
-        if self.packer.sequence() > 0 {
-            self.transport.send(&self.packer.heartbeat(now())).map_err(|error| self.refused(&error))?;
+    fn end(&mut self) -> Result<(), Failure> {
+        self.flush()?;
+        if self.sequence > 0 {
+            self.transport.send(&self.packer.heartbeat(self.sequence, now())).map_err(|error| self.refused(&error))?;
         }
         self.transport.settle().map_err(|error| self.refused(&error))
     }
 
     fn refused(&self, error: &std::io::Error) -> Failure {
-        let (to, messages) = (&self.options.to, counted(self.counts.messages(), "message"));
+        let (to, messages) = (self.to, counted(self.totals.messages, "message"));
         match error.kind() {
             ErrorKind::ConnectionRefused => {
                 Failure::failed(format!("nothing is listening on {to} (after {messages}): is `metlog up` running?"))
@@ -247,7 +251,7 @@ impl<'o> Replay<'o> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::arguments::{ServerOptions, TemplateOptions};
+    use crate::arguments::ServerOptions;
     use metlog_schemas::wire::v1::Datagram;
     use std::net::UdpSocket;
     use std::path::PathBuf;
@@ -293,7 +297,9 @@ mod tests {
             rate: 0,
             r#type: "line".into(),
             logger: None,
-            template: TemplateOptions::default(),
+            template: Default::default(),
+            encoding: Default::default(),
+            dry_run: false,
             follow: false,
             state: None,
             files,
@@ -313,7 +319,7 @@ mod tests {
         assert_eq!(sent.join().unwrap(), Ok(()));
         assert_eq!(received.json, [json]);
         let text = |payload: &str| ("line".to_owned(), "auth.log".to_owned(), payload.to_owned());
-        assert_eq!(received.texts, ["first \r", "", &long, "{\"level\":1}", "last without end"].map(text));
+        assert_eq!(received.texts, ["first ", "", &long, "{\"level\":1}", "last without end"].map(text));
         assert!(received.sequences.iter().copied().eq(0..received.sequences.len() as u64), "{:?}", received.sequences);
     }
 
@@ -330,15 +336,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_large_is_counted_and_told() {
+    fn line_too_large_for_a_datagram_is_sent_in_parts() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("huge");
         std::fs::write(&file, format!("{}\nsmall\n", "x".repeat(70_000))).unwrap();
         let (socket, to) = listener();
         let sent = std::thread::spawn(move || run(&options(&to, vec![file])));
-        assert_eq!(receive(&socket, 1).texts[0].2, "small");
-        let failure = sent.join().unwrap().unwrap_err();
-        assert_eq!(failure.parts(), (1, "1 line is too large for a datagram and was not sent"));
+        let texts = receive(&socket, 3).texts;
+        assert_eq!((texts[0].2.len() + texts[1].2.len(), texts[2].2.as_str()), (70_000, "small"));
+        assert_eq!(sent.join().unwrap(), Ok(()));
     }
 
     #[test]

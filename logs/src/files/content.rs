@@ -1,0 +1,188 @@
+//! Recognises a file by its content, and reads it from a position without mixing old and new content.
+use crate::lines::{Encoding, Line, Lines, Source, decompress, is_compressed};
+use serde::{Deserialize, Serialize};
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+
+/// The number of bytes that are compared at the start of a file, and before a position.
+const MARK_BYTES: usize = 1_024;
+
+/// A checksum of a few bytes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mark {
+    bytes: usize,
+    crc: u32,
+}
+
+impl Mark {
+    fn of(bytes: &[u8]) -> Mark {
+        Mark { bytes: bytes.len(), crc: crc32c::crc32c(bytes) }
+    }
+
+    fn starts(self, bytes: &[u8]) -> bool {
+        bytes.get(..self.bytes).is_some_and(|start| Mark::of(start) == self)
+    }
+}
+
+/// How far a file was read, with enough of its content to recognise it. Compressed files count decompressed bytes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Position {
+    pub offset: u64,
+    head: Mark,
+    /// The bytes before `offset`.
+    tail: Mark,
+    /// Recognises a copy that is shorter than `head`.
+    #[serde(default)]
+    first_line: Mark,
+}
+
+/// The start of a file, and the bytes before an offset.
+#[derive(Debug, Clone, Default)]
+pub struct Sample {
+    /// Less than was requested if the file is shorter.
+    pub offset: u64,
+    pub is_compressed: bool,
+    head: Vec<u8>,
+    tail: Vec<u8>,
+}
+
+impl Sample {
+    pub fn take(file: &Arc<File>, offset: u64) -> io::Result<Sample> {
+        seek(file, offset).map(|(sample, _)| sample)
+    }
+
+    pub fn position(&self) -> Position {
+        let head = &self.head[..(self.head.len() as u64).min(self.offset) as usize];
+        let first_line = head.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
+        let (head, tail, first_line) = (Mark::of(head), Mark::of(&self.tail), Mark::of(first_line));
+        Position { offset: self.offset, head, tail, first_line }
+    }
+
+    /// True if this is the file and place that the position describes.
+    pub fn matches(&self, position: &Position) -> bool {
+        let tail = &self.tail[self.tail.len().saturating_sub(position.tail.bytes)..];
+        self.offset == position.offset && position.head.starts(&self.head) && Mark::of(tail) == position.tail
+    }
+
+    /// True if the file begins like the one that the position describes.
+    pub fn starts_like(&self, position: &Position) -> bool {
+        let mark = if self.head.len() < position.head.bytes { position.first_line } else { position.head };
+        mark.bytes > 0 && mark.starts(&self.head)
+    }
+
+    fn advance(&mut self, bytes: &[u8]) {
+        if self.head.len() as u64 == self.offset {
+            self.head.extend(bytes.iter().take(MARK_BYTES - self.head.len()));
+        }
+        extend_tail(&mut self.tail, bytes);
+        self.offset += bytes.len() as u64;
+    }
+}
+
+/// Reads lines from a position.
+pub struct Reader {
+    lines: Lines,
+    /// Up to the end of the last line that was returned.
+    sample: Sample,
+}
+
+impl Reader {
+    /// Reads no further than the offset `end`. Fails with [`Changed`] if the file does not match the position.
+    pub fn open(file: &Arc<File>, position: &Position, end: u64, encoding: Encoding) -> io::Result<Reader> {
+        let (mut sample, source) = seek(file, position.offset)?;
+        if !sample.matches(position) {
+            return Err(io::Error::other(Changed));
+        }
+        let source = Box::new(source.take(end.saturating_sub(position.offset)));
+        let lines = Lines::new(source, encoding.detect(&sample.head));
+        // The rest of the head must come from the same read as the lines: the file may be truncated in between.
+        sample.head.truncate(position.offset.min(MARK_BYTES as u64) as usize);
+        Ok(Reader { lines, sample })
+    }
+
+    pub fn is_compressed(&self) -> bool {
+        self.sample.is_compressed
+    }
+
+    /// The next line, and the position after it.
+    pub fn read(&mut self) -> io::Result<Option<(Line, Position)>> {
+        loop {
+            let ended_line = matches!(self.sample.tail[..], [] | [.., b'\n'] | [.., b'\n', 0]);
+            match self.lines.read(|bytes| self.sample.advance(bytes))? {
+                // The terminator of a line that was taken before it had one.
+                Some(line) if line.text.is_empty() && !ended_line => (),
+                line => return Ok(line.map(|line| (line, self.sample.position()))),
+            }
+        }
+    }
+}
+
+/// The file no longer has the bytes that were read from it.
+#[derive(Debug, thiserror::Error)]
+#[error("the file changed while it was read")]
+pub struct Changed;
+
+/// A sample at an offset, and the content after it.
+fn seek(file: &Arc<File>, offset: u64) -> io::Result<(Sample, Source)> {
+    let head = read_at(file, 0, MARK_BYTES)?;
+    if !is_compressed(&head)? {
+        let offset = offset.min(file.metadata()?.len());
+        let length = offset.min(MARK_BYTES as u64);
+        let tail = read_at(file, offset - length, length as usize)?;
+        let source = Verified { file: file.clone(), offset, recent: tail.clone() };
+        return Ok((Sample { offset, is_compressed: false, head, tail }, Box::new(source)));
+    }
+    let mut source = decompress(&head, Box::new(Verified { file: file.clone(), offset: 0, recent: Vec::new() }))?;
+    let mut head = Vec::new();
+    source.by_ref().take(MARK_BYTES as u64).read_to_end(&mut head)?;
+    let mut source = io::Cursor::new(head.clone()).chain(source);
+    let (mut sample, mut buffer) = (Sample { is_compressed: true, ..Sample::default() }, vec![0; 64 << 10]);
+    while sample.offset < offset {
+        let wanted = (offset - sample.offset).min(buffer.len() as u64) as usize;
+        match source.read(&mut buffer[..wanted])? {
+            0 => break,
+            length => sample.advance(&buffer[..length]),
+        }
+    }
+    Ok((Sample { head, ..sample }, Box::new(source)))
+}
+
+/// Each read overlaps the previous one, to notice a truncation even if the file has grown again since.
+struct Verified {
+    file: Arc<File>,
+    offset: u64,
+    recent: Vec<u8>,
+}
+
+impl Read for Verified {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut bytes = vec![0; self.recent.len() + buffer.len()];
+        let length = self.file.read_at(&mut bytes, self.offset - self.recent.len() as u64)?;
+        let new = bytes[..length].strip_prefix(&self.recent[..]).ok_or_else(|| io::Error::other(Changed))?;
+        buffer[..new.len()].copy_from_slice(new);
+        extend_tail(&mut self.recent, new);
+        self.offset += new.len() as u64;
+        Ok(new.len())
+    }
+}
+
+/// Reads `length` bytes, or up to the end.
+fn read_at(file: &File, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+    let (mut bytes, mut filled) = (vec![0; length], 0);
+    while filled < length {
+        match file.read_at(&mut bytes[filled..], offset + filled as u64)? {
+            0 => break,
+            read => filled += read,
+        }
+    }
+    bytes.truncate(filled);
+    Ok(bytes)
+}
+
+/// Appends `bytes`, and keeps only as much of the end as a mark needs.
+fn extend_tail(tail: &mut Vec<u8>, bytes: &[u8]) {
+    tail.extend_from_slice(&bytes[bytes.len().saturating_sub(MARK_BYTES)..]);
+    tail.drain(..tail.len().saturating_sub(MARK_BYTES));
+}

@@ -1,0 +1,298 @@
+//! Matches the files on disk with the known entries: first by inode, then by content. The rest are new.
+//!
+//! An inode counts only if the content matches too, because files are truncated and inode numbers reused. Content alone
+//! counts only among a log's rotations, and only once the original is gone, because different logs can be identical.
+use super::content::{Position, Sample};
+use super::entry::{Entry, Role, Tracked};
+use super::listing::{Candidate, FileId, Log, Stamp, are_related, is_rotation};
+use std::collections::HashMap;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+/// Samples of compressed files, which are expensive to take.
+pub type Cache = HashMap<(FileId, Stamp, u64), Sample>;
+
+/// An entry's file, and its new position if that was sampled.
+type Match = (Candidate, Option<Sample>);
+
+/// The index of each log, by its name and by its target.
+pub struct Scope<'l>(HashMap<&'l Path, usize>);
+
+impl<'l> Scope<'l> {
+    pub fn new(logs: &'l [Log]) -> Scope<'l> {
+        let paths = logs.iter().enumerate().rev().flat_map(|(at, log)| log.paths().map(|path| (path.as_path(), at)));
+        Scope(paths.collect())
+    }
+
+    pub fn log_of(&self, entry: &Entry) -> Option<usize> {
+        entry.log.paths().into_iter().find_map(|path| self.0.get(path.as_path())).copied()
+    }
+}
+
+/// One scan's work.
+pub struct Identification<'s> {
+    logs: &'s [Log],
+    scope: Scope<'s>,
+    cache: &'s mut Cache,
+    tracked: Tracked,
+    /// The files that have no entry yet.
+    unclaimed: HashMap<(u64, u64), Candidate>,
+    notices: Vec<String>,
+}
+
+impl<'s> Identification<'s> {
+    /// Returns the updated entries and what the user should know; `None` if a log was truncated meanwhile.
+    pub fn run(
+        logs: &'s [Log],
+        candidates: &[Candidate],
+        mut tracked: Tracked,
+        cache: &'s mut Cache,
+    ) -> Option<(Tracked, Vec<String>)> {
+        tracked.files.iter_mut().for_each(|entry| entry.found = None);
+        // An entry that has read only a header would match the files of the others too.
+        tracked.files.sort_by_key(|entry| std::cmp::Reverse(entry.position.offset));
+        let unclaimed = candidates.iter().map(|candidate| (candidate.id.number(), candidate.clone())).collect();
+        let mut this = Identification { logs, scope: Scope::new(logs), cache, tracked, unclaimed, notices: Vec::new() };
+        this.for_unmatched(&[Role::Read, Role::Ignored], Self::match_inode);
+        // A copy takes over from its original once that is truncated, so originals choose first.
+        this.for_unmatched(&[Role::Read], Self::match_content);
+        this.for_unmatched(&[Role::Read], Self::match_shorter_copy);
+        this.for_unmatched(&[Role::Copy], Self::match_inode);
+        this.for_unmatched(&[Role::Ignored, Role::Copy], Self::match_content);
+        for candidate in this.oldest_first(|candidate| candidate.named.or(candidate.rotation_of).is_some()) {
+            this.add(candidate);
+        }
+        this.finish(candidates)
+    }
+
+    fn for_unmatched(&mut self, roles: &[Role], find: fn(&mut Self, &Entry) -> Option<Match>) {
+        for at in 0..self.tracked.files.len() {
+            let entry = &self.tracked.files[at];
+            if entry.found.is_some() || !roles.contains(&entry.role) {
+                continue;
+            }
+            let entry = entry.clone();
+            let Some((candidate, sample)) = find(self, &entry) else { continue };
+            self.unclaimed.remove(&candidate.id.number());
+            let entry = &mut self.tracked.files[at];
+            if !entry.id.is(candidate.id) {
+                entry.file = None;
+            }
+            if let Some(sample) = sample {
+                (entry.position, entry.is_compressed, entry.is_complete) =
+                    (sample.position(), sample.is_compressed, false);
+            }
+            entry.found = Some(candidate);
+        }
+    }
+
+    fn match_inode(&mut self, entry: &Entry) -> Option<Match> {
+        let candidate = self.unclaimed.get(&entry.id.number()).filter(|found| found.id.is(entry.id))?.clone();
+        if entry.stamp == candidate.stamp && (entry.is_compressed || entry.role != Role::Read) {
+            return Some((candidate, None));
+        }
+        // Without content or a creation time to compare, it may be any file that got the same inode number.
+        let is_certain = entry.position.offset > 0 || (entry.role == Role::Read && entry.id.created.is_some());
+        if !is_certain && (entry.role != Role::Read || candidate.named.or(candidate.rotation_of).is_none()) {
+            return None;
+        }
+        match self.sample(&candidate, entry.position.offset) {
+            Ok(sample) if !sample.matches(&entry.position) => None,
+            Ok(sample) if entry.role == Role::Read => Some((candidate, Some(sample))),
+            Ok(_) => {
+                let end = self.sample(&candidate, u64::MAX).ok();
+                Some((candidate, end))
+            }
+            // Reading it will report the error.
+            Err(_) => Some((candidate, None)),
+        }
+    }
+
+    fn match_content(&mut self, entry: &Entry) -> Option<Match> {
+        let mut candidates = self.oldest_first(|candidate| may_be_copy(entry, candidate));
+        // An earlier backup has less of the file than the copy that a rotation made.
+        candidates.sort_by_key(|candidate| {
+            let is_known = |entry: &Entry| entry.role == Role::Copy && entry.id.is(candidate.id);
+            (candidate.is_live(), self.tracked.files.iter().any(is_known))
+        });
+        candidates.into_iter().find_map(|candidate| {
+            // This is cheaper than to decompress the whole file.
+            let start = self.sample(&candidate, 0).ok()?;
+            if entry.position.offset == 0 {
+                let end = entry.file.as_ref().and_then(|_| self.sample(&candidate, u64::MAX).ok())?;
+                return (end.offset > 0 && holds(entry, &end.position())).then_some((candidate, Some(start)));
+            }
+            let offset = if entry.role == Role::Read { entry.position.offset } else { u64::MAX };
+            let sample = start.starts_like(&entry.position).then(|| self.sample(&candidate, offset).ok())??;
+            sample.matches(&entry.position).then_some((candidate, Some(sample)))
+        })
+    }
+
+    /// Lines can be written and read between the copy and the truncation. Then the copy has nothing new.
+    fn match_shorter_copy(&mut self, entry: &Entry) -> Option<Match> {
+        let is_truncated = |found: &Candidate| entry.is_current && found.id.is(entry.id);
+        self.unclaimed.get(&entry.id.number()).filter(|found| is_truncated(found))?;
+        let candidates = self.oldest_first(|candidate| !candidate.is_live() && may_be_copy(entry, candidate));
+        candidates.into_iter().find_map(|candidate| {
+            let end = self.sample(&candidate, entry.position.offset).ok()?;
+            (end.offset < entry.position.offset && end.starts_like(&entry.position)).then_some((candidate, Some(end)))
+        })
+    }
+
+    /// Adds an entry for a new file, unless it is too early to tell what it is.
+    fn add(&mut self, candidate: Candidate) {
+        let role = match candidate.rotation_of {
+            Some(log) => self.role_of_rotation(&candidate, log),
+            None => Some(Role::Read),
+        };
+        let (Some(role), Some(log)) = (role, candidate.named.or(candidate.rotation_of)) else { return };
+        let is_compressed = self.sample(&candidate, 0).is_ok_and(|start| start.is_compressed);
+        // Old archives may be huge, and rarely change again: their inode is enough.
+        let end = match role == Role::Read || (role == Role::Ignored && is_compressed) {
+            true => None,
+            false => self.sample(&candidate, u64::MAX).ok(),
+        };
+        let position = end.map(|end| end.position()).unwrap_or_default();
+        let (log, found) = (self.logs[log].clone(), Some(candidate));
+        self.tracked.files.push(Entry { log, role, position, is_compressed, found, ..Entry::default() });
+    }
+
+    fn role_of_rotation(&mut self, candidate: &Candidate, log: usize) -> Option<Role> {
+        let family = self.tracked.files.iter().filter(|entry| self.scope.log_of(entry) == Some(log));
+        let family: Vec<Entry> = family.filter(|entry| entry.role == Role::Read).cloned().collect();
+        let is_live = |entry: &Entry| entry.found.as_ref().is_some_and(|found| found.named == Some(log));
+        // It is being compressed: the original is still there.
+        let is_unfinished = candidate.uncompressed_path().is_some_and(|original| original.exists());
+        let is_named = candidate.named.is_some();
+        if !is_named && self.logs[log].paths().iter().all(|path| !self.tracked.logs.contains(*path)) {
+            // Version 1 of the state file knew only the file being read: later ones are still to be read.
+            let modified = |entry: &Entry| entry.found.as_ref().map_or(entry.stamp, |found| found.stamp).modified;
+            let precedes = |entry: &Entry| !is_live(entry) && modified(entry) <= candidate.stamp.modified;
+            if !family.iter().any(|entry| !entry.imported.is_empty() && precedes(entry)) {
+                return (!is_unfinished).then_some(Role::Ignored);
+            }
+        }
+        if candidate.stamp.size == 0 || is_unfinished {
+            return None;
+        }
+        let end = self.sample(candidate, u64::MAX);
+        if let Ok(end) = &end {
+            let is_original = |entry: &&Entry| {
+                (is_live(entry) || entry.found.is_none())
+                    && entry.found.as_ref().map_or(entry.id, |found| found.id).created <= candidate.id.created
+                    && holds(entry, &end.position())
+            };
+            if let Some(original) = family.iter().find(is_original) {
+                // Until the original has been read, it could be truncated unnoticed, leaving only this copy.
+                return (original.position.offset >= end.offset).then_some(Role::Copy);
+            }
+        }
+        // It may be what became of a file that was empty when last seen.
+        let has_lost_empty = family.iter().any(|entry| entry.found.is_none() && entry.position.offset == 0);
+        let unrotated = family.iter().find(|it| it.is_current && it.is_anchored && is_live(it) && !has_lost_empty);
+        match (end, unrotated) {
+            _ if is_named => Some(Role::Read),
+            (Err(error), _) if error.kind() == ErrorKind::Unsupported => {
+                self.notices.push(format!("{}: skipped: {error}", candidate.path.display()));
+                Some(Role::Ignored)
+            }
+            (Err(_), Some(_)) => None,
+            // If both start with the same header, the log may have been truncated after all.
+            (Ok(end), Some(live)) if !end.starts_like(&live.position) => Some(Role::Ignored),
+            _ => Some(Role::Read),
+        }
+    }
+
+    fn finish(mut self, candidates: &[Candidate]) -> Option<(Tracked, Vec<String>)> {
+        let mut exists = vec![false; self.logs.len()];
+        candidates.iter().filter_map(|candidate| candidate.named).for_each(|log| exists[log] = true);
+        for mut entry in std::mem::take(&mut self.tracked.files) {
+            if let Some(found) = entry.found.clone() {
+                let is_checked = entry.role == Role::Read && found.is_live() && !entry.is_compressed;
+                let sample = is_checked.then(|| self.sample(&found, entry.position.offset).ok()).flatten();
+                if sample.is_some_and(|sample| !sample.matches(&entry.position)) {
+                    return None;
+                }
+                self.update(&mut entry, &found);
+            } else if holds(&entry, &entry.position) && !candidates.iter().any(|found| found.id.is(entry.id)) {
+                let stamp = entry.file.as_ref().and_then(|file| file.metadata().ok()).map(|now| Stamp::of(&now));
+                set_stamp(&mut entry, stamp);
+                entry.is_current = false;
+            } else if self.scope.log_of(&entry).is_some_and(|log| exists[log]) {
+                // While the log is missing, its volume may just not be mounted; so this waits for a new file.
+                let was_live = entry.is_current && !self.logs.iter().any(|log| is_rotation(&log.name, &entry.log.name));
+                if entry.role == Role::Read && entry.position.offset > 0 && (was_live || entry.has_unread()) {
+                    self.notices.push(format!(
+                        "{}: the file was truncated or replaced, and no copy was found: any data after byte {} is lost",
+                        entry.log.name.display(),
+                        entry.position.offset
+                    ));
+                }
+                continue;
+            } else {
+                entry.file = None;
+            }
+            self.tracked.files.push(entry);
+        }
+        self.tracked.logs.extend(self.logs.iter().flat_map(Log::paths).cloned());
+        Some((self.tracked, self.notices))
+    }
+
+    fn update(&self, entry: &mut Entry, found: &Candidate) {
+        if let Some(log) = found.named {
+            if entry.role == Role::Ignored || (entry.role == Role::Copy && found.is_live()) {
+                let (log, is_compressed) = (self.logs[log].clone(), entry.is_compressed);
+                *entry = Entry { log, is_compressed, found: Some(found.clone()), ..Entry::default() };
+            } else if found.is_live() {
+                entry.log = self.logs[log].clone();
+            }
+        }
+        entry.id = found.id;
+        set_stamp(entry, Some(found.stamp));
+        // A file that this run does not name is still the current one of its log.
+        entry.is_current = match self.scope.log_of(entry) {
+            Some(log) => found.named == Some(log),
+            None => found.path == entry.log.target,
+        };
+        entry.is_anchored = entry.position.offset > 0;
+    }
+
+    /// Live files come first, then the others in the order in which they were written.
+    fn oldest_first(&self, filter: impl Fn(&Candidate) -> bool) -> Vec<Candidate> {
+        let mut candidates: Vec<Candidate> = self.unclaimed.values().filter(|it| filter(it)).cloned().collect();
+        candidates.sort_by_key(|it| (!it.is_live(), it.stamp.modified, it.id.created, it.path.clone()));
+        candidates
+    }
+
+    fn sample(&mut self, candidate: &Candidate, offset: u64) -> io::Result<Sample> {
+        let key = (candidate.id, candidate.stamp, offset);
+        if let Some(sample) = self.cache.get(&key) {
+            return Ok(sample.clone());
+        }
+        let sample = Sample::take(&candidate.open()?, offset)?;
+        if sample.is_compressed {
+            self.cache.insert(key, sample.clone());
+        }
+        Ok(sample)
+    }
+}
+
+fn set_stamp(entry: &mut Entry, stamp: Option<Stamp>) {
+    if let Some(stamp) = stamp.filter(|stamp| *stamp != entry.stamp) {
+        (entry.stamp, entry.active_at) = (stamp, None);
+    }
+}
+
+/// True if the candidate's name allows it to be the entry's file under a new inode.
+fn may_be_copy(entry: &Entry, candidate: &Candidate) -> bool {
+    let is_archive = candidate.rotation_of.is_some() || candidate.uncompressed_path().is_some();
+    let is_related =
+        |path: &Path| is_rotation(path, &candidate.path) || (is_archive && are_related(path, &candidate.path));
+    (entry.is_current && candidate.path == entry.log.target) || entry.log.paths().iter().any(|path| is_related(path))
+}
+
+/// True if the entry's file, open or found, has the content that the position describes.
+fn holds(entry: &Entry, position: &Position) -> bool {
+    let file = entry.file.clone().or_else(|| entry.found.as_ref()?.open().ok());
+    file.and_then(|file| Sample::take(&file, position.offset).ok()).is_some_and(|sample| sample.matches(position))
+}

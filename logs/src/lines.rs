@@ -1,0 +1,298 @@
+//! Turns a stream of bytes into lines of text: compression, encodings and line endings.
+use flate2::read::MultiGzDecoder;
+use std::io::{self, BufRead, BufReader, Cursor, ErrorKind, Read};
+use std::str::FromStr;
+
+/// Longer lines are truncated to this many bytes.
+pub const LINE_BYTES_MAX: usize = 2 << 20;
+
+const BUFFER_BYTES: usize = 64 << 10;
+/// The length of the longest signature.
+const SIGNATURE_BYTES: usize = 10;
+const GZIP: &[u8] = &[0x1f, 0x8b];
+const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
+/// Signatures of formats that would be garbage if read as text.
+const UNSUPPORTED: [(&[u8], &str); 7] = [
+    (b"\xfd7zXZ\0", "xz"),
+    (b"\x04\x22\x4d\x18", "lz4"),
+    (b"PK\x03\x04", "zip"),
+    (b"7z\xbc\xaf\x27\x1c", "7z"),
+    (b"\x1f\x9d", "compress (.Z)"),
+    (b"\xff\xfe\0\0", "UTF-32"),
+    (b"\0\0\xfe\xff", "UTF-32"),
+];
+/// Bytes 0x80 to 0x9f in Windows-1252, which is what files said to be Latin-1 usually are.
+const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
+
+pub(crate) type Source = Box<dyn Read + Send>;
+
+/// A character encoding.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Encoding {
+    /// UTF-8.
+    #[default]
+    Utf8,
+    /// ISO 8859-1, with the additions of Windows-1252.
+    Latin1,
+    /// UTF-16, little-endian.
+    Utf16Le,
+    /// UTF-16, big-endian.
+    Utf16Be,
+}
+
+/// The name is not that of an [`Encoding`].
+#[derive(Debug, thiserror::Error)]
+#[error("expected utf-8, latin-1, utf-16le or utf-16be")]
+pub struct UnknownEncoding;
+
+impl FromStr for Encoding {
+    type Err = UnknownEncoding;
+
+    fn from_str(name: &str) -> Result<Encoding, UnknownEncoding> {
+        match name.to_ascii_lowercase().replace(['-', '_'], "").as_str() {
+            "utf8" => Ok(Encoding::Utf8),
+            "latin1" | "iso88591" | "windows1252" | "cp1252" => Ok(Encoding::Latin1),
+            "utf16le" => Ok(Encoding::Utf16Le),
+            "utf16be" => Ok(Encoding::Utf16Be),
+            _ => Err(UnknownEncoding),
+        }
+    }
+}
+
+impl Encoding {
+    /// The encoding that the first bytes of a text reveal, or else `self`.
+    pub(crate) fn detect(self, start: &[u8]) -> Encoding {
+        match start {
+            [0xef, 0xbb, 0xbf, ..] => Encoding::Utf8,
+            [0xff, 0xfe, ..] | [1..=0x7f, 0, 1..=0x7f, 0, ..] => Encoding::Utf16Le,
+            [0xfe, 0xff, ..] | [0, 1..=0x7f, 0, 1..=0x7f, ..] => Encoding::Utf16Be,
+            _ => self,
+        }
+    }
+
+    /// The text, and whether anything in it was invalid.
+    fn decode(self, bytes: Vec<u8>) -> (String, bool) {
+        let unit = match self {
+            Encoding::Utf8 => {
+                return match String::from_utf8(bytes) {
+                    Ok(text) => (text, false),
+                    Err(error) => (String::from_utf8_lossy(error.as_bytes()).into_owned(), true),
+                };
+            }
+            Encoding::Latin1 => {
+                let special = |byte: u8| WINDOWS_1252.chars().nth(usize::from(byte.checked_sub(0x80)?));
+                return (bytes.into_iter().map(|byte| special(byte).unwrap_or(char::from(byte))).collect(), false);
+            }
+            Encoding::Utf16Le => u16::from_le_bytes,
+            Encoding::Utf16Be => u16::from_be_bytes,
+        };
+        let (pairs, odd) = bytes.as_chunks::<2>();
+        // Half a unit becomes a lone surrogate, and so U+FFFD.
+        let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).chain(odd.iter().map(|_| 0xd800)).collect();
+        String::from_utf16(&units).map_or_else(|_| (String::from_utf16_lossy(&units), true), |text| (text, false))
+    }
+}
+
+/// One line, without its terminator or a byte order mark.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Line {
+    /// Its text.
+    pub text: String,
+    /// False if the source ended in the middle of it.
+    pub is_terminated: bool,
+    /// It was longer than [`LINE_BYTES_MAX`].
+    pub is_truncated: bool,
+    /// Invalid bytes were replaced with U+FFFD.
+    pub is_lossy: bool,
+}
+
+/// The lines of one source.
+pub struct Lines {
+    reader: BufReader<Source>,
+    encoding: Encoding,
+}
+
+impl Lines {
+    /// Reads a source from its start. Its first bytes determine the compression, and may override the encoding.
+    ///
+    /// # Errors
+    /// If it cannot be read, or has a known format that is not supported ([`ErrorKind::Unsupported`]).
+    pub fn open(source: impl Read + Send + 'static, encoding: Encoding) -> io::Result<Lines> {
+        let (start, source) = peek(Box::new(source))?;
+        let (start, source) = match is_compressed(&start)? {
+            true => peek(decompress(&start, source)?)?,
+            false => (start, source),
+        };
+        Ok(Lines::new(source, encoding.detect(&start)))
+    }
+
+    /// Reads uncompressed text from the start of a line.
+    pub(crate) fn new(source: Source, encoding: Encoding) -> Lines {
+        Lines { reader: BufReader::with_capacity(BUFFER_BYTES, source), encoding }
+    }
+
+    /// True if the next read may block.
+    pub fn is_drained(&self) -> bool {
+        self.reader.buffer().is_empty()
+    }
+
+    /// The next line, or `None` at the end. All bytes that are consumed are passed to `consumed`.
+    ///
+    /// NULs in front of a line are skipped: they are the hole that a writer leaves when its file is truncated.
+    ///
+    /// # Errors
+    /// If the source cannot be read or decompressed.
+    pub fn read(&mut self, mut consumed: impl FnMut(&[u8])) -> io::Result<Option<Line>> {
+        let (mut line, mut bytes, mut half) = (Line::default(), Vec::new(), None);
+        while !line.is_terminated {
+            let available = match self.reader.fill_buf() {
+                Ok([]) => break,
+                Ok(available) => available,
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                Err(error) => return Err(error),
+            };
+            let (taken, is_terminated) = match self.encoding {
+                Encoding::Utf8 | Encoding::Latin1 => take_bytes(available, &mut bytes),
+                Encoding::Utf16Le => take_units(available, [b'\n', 0], &mut half, &mut bytes),
+                Encoding::Utf16Be => take_units(available, [0, b'\n'], &mut half, &mut bytes),
+            };
+            line.is_terminated = is_terminated;
+            line.is_truncated |= bytes.len() > LINE_BYTES_MAX;
+            bytes.truncate(LINE_BYTES_MAX);
+            consumed(&available[..taken]);
+            self.reader.consume(taken);
+        }
+        bytes.extend(half);
+        (line.text, line.is_lossy) = self.encoding.decode(bytes);
+        // Concatenated files have a byte order mark in the middle too.
+        if line.text.starts_with('\u{feff}') {
+            line.text.remove(0);
+        }
+        if line.text.ends_with('\r') {
+            line.text.pop();
+        }
+        Ok((line.is_terminated || !line.text.is_empty()).then_some(line))
+    }
+}
+
+/// Appends up to the next newline. Returns the number of bytes taken, and whether the line is complete.
+fn take_bytes(available: &[u8], line: &mut Vec<u8>) -> (usize, bool) {
+    let end = memchr::memchr(b'\n', available);
+    let text = &available[..end.unwrap_or(available.len())];
+    let hole = if line.is_empty() { text.iter().take_while(|byte| **byte == 0).count() } else { 0 };
+    line.extend_from_slice(&text[hole..]);
+    (text.len() + usize::from(end.is_some()), end.is_some())
+}
+
+/// Like [`take_bytes`], for UTF-16. `half` is the first byte of an incomplete unit.
+fn take_units(available: &[u8], newline: [u8; 2], half: &mut Option<u8>, line: &mut Vec<u8>) -> (usize, bool) {
+    for (at, byte) in available.iter().enumerate() {
+        match half.take().map(|first| [first, *byte]) {
+            None => *half = Some(*byte),
+            Some(unit) if unit == newline => return (at + 1, true),
+            Some([0, 0]) if line.is_empty() => (),
+            Some(unit) => line.extend(unit),
+        }
+    }
+    (available.len(), false)
+}
+
+/// The first bytes of a source, and the whole source. It does not wait for interactive input beyond the first line.
+fn peek(mut source: Source) -> io::Result<(Vec<u8>, Source)> {
+    let mut start = Vec::new();
+    while start.len() < SIGNATURE_BYTES && !start.contains(&b'\n') {
+        let mut bytes = [0; SIGNATURE_BYTES];
+        match source.read(&mut bytes) {
+            Ok(0) => break,
+            Ok(length) => start.extend_from_slice(&bytes[..length]),
+            Err(error) if error.kind() == ErrorKind::Interrupted => (),
+            Err(error) => return Err(error),
+        }
+    }
+    Ok((start.clone(), Box::new(Cursor::new(start).chain(source))))
+}
+
+/// Whether a file that starts with these bytes needs [`decompress`]; an error if its format is not supported.
+pub(crate) fn is_compressed(start: &[u8]) -> io::Result<bool> {
+    let is_bzip2 = start.starts_with(b"BZh") && matches!(start.get(4..10), Some(b"1AY&SY" | b"\x17rE8P\x90"));
+    let other = UNSUPPORTED.iter().find(|(signature, _)| start.starts_with(signature)).map(|(_, name)| *name);
+    match other.or(is_bzip2.then_some("bzip2")) {
+        Some(name) => Err(io::Error::new(
+            ErrorKind::Unsupported,
+            format!("{name} is not supported: convert the file to plain UTF-8, gzip or zstd"),
+        )),
+        None => Ok(start.starts_with(GZIP) || start.starts_with(ZSTD)),
+    }
+}
+
+/// Decompresses a source whose first bytes are `start`.
+pub(crate) fn decompress(start: &[u8], source: Source) -> io::Result<Source> {
+    Ok(match start.starts_with(GZIP) {
+        true => Box::new(MultiGzDecoder::new(source)),
+        false => Box::new(zstd::stream::read::Decoder::new(source)?),
+    })
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use std::io::Write;
+
+    pub fn gzip(bytes: &[u8]) -> Vec<u8> {
+        let mut writer = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        writer.write_all(bytes).unwrap();
+        writer.finish().unwrap()
+    }
+
+    fn read_all(bytes: &[u8], encoding: Encoding) -> io::Result<Vec<Line>> {
+        let mut lines = Lines::open(Cursor::new(bytes.to_vec()), encoding)?;
+        std::iter::from_fn(|| lines.read(|_| ()).transpose()).collect()
+    }
+
+    fn texts(bytes: &[u8], encoding: Encoding) -> Vec<String> {
+        read_all(bytes, encoding).unwrap().into_iter().map(|line| line.text).collect()
+    }
+
+    #[test]
+    fn variants_of_a_file_give_the_same_lines() {
+        // U+010A and U+0A05 contain the byte of a newline in UTF-16.
+        let clean = "one\n\n  two \nĊ ਅ 😀\nlast";
+        let expected: Vec<&str> = clean.split('\n').collect();
+        for text in [clean.to_owned(), format!("\u{feff}{clean}"), clean.replace('\n', "\r\n")] {
+            let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+            for bytes in [text.into_bytes(), little, big] {
+                let concatenated = [gzip(&bytes[..5]), gzip(&bytes[5..])].concat();
+                for bytes in [concatenated, zstd::stream::encode_all(&bytes[..], 1).unwrap(), bytes] {
+                    assert_eq!(texts(&bytes, Encoding::Utf8), expected, "{bytes:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn latin1_is_decoded_on_request_and_flagged_otherwise() {
+        assert_eq!(texts(b"caf\xe9 \x80\x9f\xa0\n", Encoding::Latin1), ["café €Ÿ\u{a0}"]);
+        let line = read_all(b"caf\xe9\n", Encoding::Utf8).unwrap().remove(0);
+        assert_eq!((line.text.as_str(), line.is_lossy), ("caf\u{fffd}", true));
+    }
+
+    #[test]
+    fn refuses_unsupported_formats_by_name() {
+        for (bytes, name) in [(&b"\xfd7zXZ\0\0\x04"[..], "xz"), (b"BZh91AY&SY\x01", "bzip2")] {
+            let error = read_all(bytes, Encoding::Utf8).unwrap_err().to_string();
+            assert!(error.starts_with(name), "{error}");
+        }
+        assert_eq!(texts(b"BZh is text\n", Encoding::Utf8), ["BZh is text"]);
+        let whole = gzip(&[b'x'; 1_000]);
+        assert!(read_all(&whole[..whole.len() - 9], Encoding::Utf8).is_err(), "an incomplete file is an error");
+    }
+
+    #[test]
+    fn skips_holes_and_bounds_long_lines() {
+        let bytes = [vec![0; 100_000], b"a\0b\n".to_vec(), vec![b'x'; LINE_BYTES_MAX + 1], b"\nc\n".to_vec()].concat();
+        let lines = read_all(&bytes, Encoding::Utf8).unwrap();
+        let found: Vec<_> = lines.iter().map(|line| (line.text.len(), line.is_truncated)).collect();
+        assert_eq!(found, [(3, false), (LINE_BYTES_MAX, true), (1, false)]);
+    }
+}

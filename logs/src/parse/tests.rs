@@ -1,0 +1,91 @@
+//! Tests the parser on realistic lines.
+use super::*;
+
+const NOW: i64 = 1_767_323_045_000_000;
+
+fn parse(pattern: Option<&str>, text: &str) -> (Vec<Record>, Counts) {
+    let pattern = pattern.map(|pattern| Regex::new(pattern).unwrap());
+    let mut parser = Parser::new(Options { r#type: "line".into(), pattern, ..Options::default() });
+    let (mut previous, mut records) = (Previous::default(), Vec::new());
+    for text in text.lines() {
+        let line = Line { text: text.to_owned(), ..Line::default() };
+        if let Parsed::Text(record) | Parsed::Json(record) = parser.parse(&line, "app", &mut previous, NOW) {
+            records.extend(parser.fit(record, &line));
+        }
+    }
+    (records, parser.counts)
+}
+
+#[test]
+fn groups_become_columns_and_fields() {
+    let pattern = r"^(?<time>\d{6} \d{6}) (?<pid>\d+) (?<severity>\w+) (?<logger>[^:]+): (?<payload>(?<verb>\w+).*?(?<block>blk_\S+)?)$";
+    let (records, _) = parse(Some(pattern), "081109 203615 148 WARN dfs.DataNode: lost a block");
+    let expected = Record {
+        timestamp: 1_226_262_975_000_000,
+        r#type: "line".into(),
+        logger: "dfs.DataNode".into(),
+        severity: 4,
+        pid: Some(148),
+        payload: "lost a block".into(),
+        fields: vec![("verb".into(), "lost".into())],
+        ..Record::default()
+    };
+    assert_eq!(records, [expected]);
+}
+
+#[test]
+fn keeps_and_counts_what_cannot_be_read() {
+    let (records, counts) = parse(Some(r"^(?<time>\S+) (?<severity>\S+) (?<type>\S+)"), "noon loud login\nshort");
+    assert_eq!(counts, Counts { texts: 2, without_time: 1, without_severity: 1, unmatched: 1, ..Counts::default() });
+    let found: Vec<_> = records.iter().map(|it| (it.timestamp, it.r#type.as_str(), it.payload.as_str())).collect();
+    assert_eq!(found, [(NOW, "login", "noon loud login"), (NOW, "line", "short")]);
+}
+
+#[test]
+fn reads_severities_of_common_loggers() {
+    let (records, counts) = parse(Some(r"\[(?<severity>.*)\]"), "[WARN ]\n[ info]\n[WRN]\n[FTL]\n[50]\n[20]\n[3]");
+    assert_eq!(records.iter().map(|record| record.severity).collect::<Vec<_>>(), [4, 6, 4, 2, 3, 7, 3]);
+    assert_eq!(counts.without_severity, 0);
+}
+
+#[test]
+fn stack_traces_inherit_time_and_severity() {
+    let text = "1741064767 ERROR failed\njava.io.IOException: closed\n\tat Cart.pay\n1741064768 ERROR again\nbanner";
+    let (records, _) = parse(Some(r"^(?<time>\d+) (?<severity>\w+)"), text);
+    let found: Vec<_> = records.iter().map(|it| (it.timestamp / 1_000_000 - 1_741_064_767, it.severity)).collect();
+    assert_eq!(found, [(0, 3), (0, 3), (0, 3), (1, 3), (1, 6)]);
+}
+
+#[test]
+fn json_that_a_listener_would_reject_is_kept_as_text() {
+    let long_name = format!(r#"{{"type":"{}","payload":"x"}}"#, "t".repeat(300));
+    for line in [
+        r#"{"type":"order","severity":"INFO","payload":"x"}"#,
+        r#"{"type":"order","timestamp":1741064767,"payload":"x"}"#,
+        r#"{"type":"counter","payload":"many","fields":{"name":"hits"}}"#,
+        &long_name,
+    ] {
+        let (records, counts) = parse(None, line);
+        assert_eq!((records[0].payload.as_str(), counts.invalid_json), (line, 1));
+    }
+    assert_eq!(parse(None, r#"{"type":"order","payload":{"id":1}}"#).0[0].payload, r#"{"id":1}"#);
+    let (records, counts) = parse(None, "{\"type\":\"es\\u0063aped\",\"payload\":\"p\"}\n{\"type\":\"x\",\"msg\":1}");
+    assert_eq!((records[0].r#type.as_str(), records[1].r#type.as_str()), ("escaped", "line"));
+    assert_eq!(counts, Counts { json: 1, texts: 1, ..Counts::default() });
+}
+
+#[test]
+fn long_lines_are_split_into_numbered_parts_that_fit() {
+    let origin = crate::pack::Origin { sender: 1, hostname: "h".repeat(NAME_BYTES_MAX), key: None };
+    let mut packer = crate::pack::Packer::new(&origin);
+    for (pattern, length) in [(None, 1 << 20), (Some("(?<all>.*)"), 70_000), (None, 66_000)] {
+        let line = "€".repeat(length / 3);
+        let (records, counts) = parse(pattern, &line);
+        assert_eq!((records.iter().map(|part| part.payload.as_str()).collect::<String>(), counts.split), (line, 1));
+        for (at, part) in records.iter().enumerate() {
+            assert_eq!(part.fields[0], records[0].fields[0]);
+            assert_eq!([&part.fields[1].1, &part.fields[2].1], [&(at + 1).to_string(), &records.len().to_string()]);
+            assert!(packer.encode(&vec![part.clone()], 0, NOW).is_some());
+        }
+    }
+}

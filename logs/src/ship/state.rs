@@ -1,0 +1,134 @@
+//! The state file: positions, and the window that was read but is not confirmed yet. It is replaced as a whole.
+use super::Window;
+use crate::files::{FileV1, Tracked};
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+use std::fs::{File, TryLockError};
+use std::io::{self, Error, ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+const VERSION: u32 = 2;
+
+#[derive(Serialize, Deserialize)]
+struct Stored<'s> {
+    version: u32,
+    /// In hex.
+    sender: String,
+    window: Cow<'s, Window>,
+    tracked: Cow<'s, Tracked>,
+}
+
+#[derive(Deserialize)]
+struct StoredV1 {
+    sender: String,
+    sequence: u64,
+    files: Vec<FileV1>,
+    sent: Vec<PartV1>,
+}
+
+/// An unconfirmed datagram of version 1: the lines of a file from its position, or the previous part, up to `end`.
+#[derive(Debug, Deserialize)]
+pub struct PartV1 {
+    pub file: usize,
+    pub end: u64,
+}
+
+/// What a state file holds.
+#[derive(Debug, Default)]
+pub struct State {
+    /// `None` if there is no file yet.
+    pub sender: Option<u64>,
+    pub window: Window,
+    pub tracked: Tracked,
+    /// Each with the path of its file.
+    pub parts_v1: Vec<(PartV1, PathBuf)>,
+}
+
+/// A state file owned exclusively by this process.
+#[derive(Debug)]
+pub struct StateFile {
+    path: PathBuf,
+    saved: Vec<u8>,
+    /// The lock is released when this process exits.
+    _lock: File,
+}
+
+impl StateFile {
+    /// The state file, its lock, and its replacement while that is being written.
+    pub fn paths(path: &Path) -> [PathBuf; 3] {
+        ["", ".lock", ".new"].map(|suffix| {
+            let mut path = path.as_os_str().to_owned();
+            path.push(suffix);
+            path.into()
+        })
+    }
+
+    /// Locks the file, and reads it if it exists.
+    pub fn open(path: &Path) -> io::Result<(StateFile, State)> {
+        let [path, lock, _] = StateFile::paths(path);
+        let lock = File::create(lock)?;
+        lock.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => Error::new(ErrorKind::WouldBlock, "in use by another process"),
+            TryLockError::Error(error) => error,
+        })?;
+        let (state, saved) = match std::fs::read(&path) {
+            Ok(bytes) => (decode(&bytes, &path)?, bytes),
+            Err(error) if error.kind() == ErrorKind::NotFound => Default::default(),
+            Err(error) => return Err(error),
+        };
+        Ok((StateFile { path, saved, _lock: lock }, state))
+    }
+
+    /// Replaces the file if its content has changed; it is on disk when this returns.
+    pub fn save(&mut self, sender: u64, window: &Window, tracked: &Tracked) -> io::Result<()> {
+        let (sender, window, tracked) = (format!("{sender:016x}"), Cow::Borrowed(window), Cow::Borrowed(tracked));
+        let bytes = serde_json::to_vec(&Stored { version: VERSION, sender, window, tracked })?;
+        if bytes == self.saved {
+            return Ok(());
+        }
+        let [.., new] = StateFile::paths(&self.path);
+        // It holds lines of logs that other users may not be allowed to read.
+        let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+        file.write_all(&bytes)?;
+        file.sync_data()?;
+        std::fs::rename(&new, &self.path)?;
+        let directory = self.path.parent().filter(|directory| !directory.as_os_str().is_empty());
+        File::open(directory.unwrap_or(Path::new(".")))?.sync_all()?;
+        self.saved = bytes;
+        Ok(())
+    }
+}
+
+fn decode(bytes: &[u8], path: &Path) -> io::Result<State> {
+    #[derive(Deserialize)]
+    struct Version {
+        version: u32,
+    }
+    let invalid = |message: String| Error::new(ErrorKind::InvalidData, message);
+    let sender_of = |hex: &str| match u64::from_str_radix(hex, 16) {
+        Ok(sender) => Ok(Some(sender)),
+        Err(_) => Err(invalid(format!("`{hex}` is not a valid sender ID"))),
+    };
+    match serde_json::from_slice::<Version>(bytes)?.version {
+        1 => {
+            let StoredV1 { sender, sequence, files, sent } = serde_json::from_slice(bytes)?;
+            let with_path = |part: PartV1| match files.get(part.file) {
+                Some(file) => Ok((part, file.path.clone())),
+                None => Err(invalid(format!("there is no file number {}", part.file))),
+            };
+            Ok(State {
+                sender: sender_of(&sender)?,
+                window: Window { sequence, ..Window::default() },
+                tracked: Tracked::import(&files, path)?,
+                parts_v1: sent.into_iter().map(with_path).collect::<io::Result<_>>()?,
+            })
+        }
+        VERSION => {
+            let Stored { sender, window, tracked, .. } = serde_json::from_slice(bytes)?;
+            let (window, tracked) = (window.into_owned(), tracked.into_owned());
+            Ok(State { sender: sender_of(&sender)?, window, tracked, parts_v1: Vec::new() })
+        }
+        version => Err(invalid(format!("unsupported version {version}, expected {VERSION}"))),
+    }
+}

@@ -1,0 +1,215 @@
+//! Tests shipping in particular situations, and has the harness that the model test shares.
+use super::*;
+use crate::lines::tests::gzip;
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::Write;
+use std::time::Duration;
+
+/// A directory of logs, a shipper that can be killed, and a server that accepts each sequence number once.
+pub struct Harness {
+    directory: tempfile::TempDir,
+    pub paths: Vec<PathBuf>,
+    pub follow: bool,
+    pub shipper: Option<Shipper>,
+    received: BTreeMap<u64, Batch>,
+    pub notices: Vec<String>,
+    now: Now,
+}
+
+impl Harness {
+    pub fn new(follow: bool) -> Harness {
+        let directory = tempfile::tempdir().unwrap();
+        let (paths, now) = (vec![directory.path().join("app.log")], Now { wall: 1, monotonic: Instant::now() });
+        Harness { directory, paths, follow, shipper: None, received: BTreeMap::new(), notices: Vec::new(), now }
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    pub fn append(&self, name: &str, bytes: impl AsRef<[u8]>) {
+        fs::File::options().append(true).create(true).open(self.path(name)).unwrap().write_all(bytes.as_ref()).unwrap();
+    }
+
+    pub fn rename(&self, from: &str, to: &str) {
+        fs::rename(self.path(from), self.path(to)).unwrap();
+    }
+
+    fn compress(&self, name: &str) {
+        self.append(&format!("{name}.gz"), gzip(&fs::read(self.path(name)).unwrap()));
+        fs::remove_file(self.path(name)).unwrap();
+    }
+
+    fn open(&self) -> Result<Shipper, Error> {
+        let files = files::Options { paths: self.paths.clone(), follow: self.follow, ..Default::default() };
+        let origin = Origin { sender: 7, hostname: "host".into(), key: None };
+        Shipper::open(&self.path("app.log.state"), files, Parser::new(Default::default()), None, origin)
+    }
+
+    /// Sends the next window, if there is one, and confirms it if all of it arrives.
+    pub fn step(&mut self, mut arrives: impl FnMut() -> bool) -> bool {
+        let mut shipper = self.shipper.take().unwrap_or_else(|| self.open().unwrap());
+        self.now.monotonic += Duration::from_millis(400);
+        let window = shipper.next_window(self.now).unwrap().cloned();
+        if let Some(window) = &window {
+            let numbered = || (window.sequence..).zip(&window.batches);
+            for (sequence, batch) in numbered().filter(|_| arrives()) {
+                self.received.entry(sequence).or_insert_with(|| batch.clone());
+            }
+            if numbered().all(|(sequence, _)| self.received.contains_key(&sequence)) && arrives() {
+                shipper.confirm();
+            }
+        }
+        self.notices.extend(shipper.follower.take_notices());
+        self.shipper = Some(shipper);
+        window.is_some()
+    }
+
+    /// Ships everything; unless it follows, the shipper then exits. Returns all lines so far.
+    pub fn ship(&mut self) -> Vec<String> {
+        while self.step(|| true) {}
+        if !self.follow {
+            self.shipper = None;
+        }
+        self.received.values().flatten().map(|record| record.payload.clone()).collect()
+    }
+}
+
+#[test]
+fn ships_only_rotations_made_after_the_first_run() {
+    let mut harness = Harness::new(false);
+    harness.append("app.log.1", "old\n");
+    harness.append("app.log", "1\n");
+    assert_eq!(harness.ship(), ["1"]);
+    harness.append("app-2.log", "another worker\n");
+    assert_eq!(harness.ship(), ["1"]);
+    harness.rename("app.log.1", "app.log.2");
+    harness.compress("app.log.2");
+    harness.append("app.log_ssl", "another log\n");
+    harness.append("app.log", "2\n");
+    harness.rename("app.log", "renamed-at-will");
+    harness.append("app.log", "3\n");
+    assert_eq!(harness.ship(), ["1", "2", "3"]);
+    harness.paths.extend(["app.log.2.gz", "app.log.state", "app.log.state.lock"].map(|name| harness.path(name)));
+    assert_eq!(harness.ship(), ["1", "2", "3", "old"], "an old rotation is shipped when it is named");
+}
+
+#[test]
+fn identical_files_are_different_logs() {
+    let mut harness = Harness::new(false);
+    harness.append("app.log", "ok\n");
+    harness.append("other.log", "ok\n");
+    assert_eq!(harness.ship().len(), 1);
+    harness.paths = vec![harness.path("other.log")];
+    assert_eq!(harness.ship().len(), 2);
+    harness.rename("other.log", "other.log.1");
+    harness.append("other.log", "ok\n");
+    assert_eq!(harness.ship().len(), 3);
+}
+
+#[test]
+fn follows_a_link_that_is_redirected() {
+    let mut harness = Harness::new(false);
+    for (target, line) in [("a", "1\n"), ("b", "3\n")] {
+        fs::create_dir(harness.path(target)).unwrap();
+        harness.append(&format!("{target}/0.log"), line);
+        std::os::unix::fs::symlink(format!("{target}/0.log"), harness.path("link")).unwrap();
+        harness.rename("link", "app.log");
+        harness.ship();
+        harness.append("a/0.log", "2\n");
+    }
+    assert_eq!(harness.ship(), ["1", "2", "3", "2"]);
+}
+
+#[test]
+fn reads_a_deleted_file_to_its_end_while_following() {
+    let mut harness = Harness::new(true);
+    harness.append("app.log", "1\nunfini");
+    assert_eq!(harness.ship(), ["1"]);
+    harness.append("app.log", "shed\nlast");
+    fs::remove_file(harness.path("app.log")).unwrap();
+    harness.append("app.log", "2\n");
+    let lines = (0..20).map(|_| harness.ship()).last().unwrap();
+    assert_eq!(lines, ["1", "unfinished", "2", "last"]);
+    assert!(harness.notices.is_empty(), "{:?}", harness.notices);
+}
+
+#[test]
+fn reports_lost_missing_and_unsupported_files() {
+    let mut harness = Harness::new(true);
+    harness.paths.extend(["gone/app.log", "*.txt", "packed"].map(|name| harness.path(name)));
+    harness.append("packed", b"\xfd7zXZ\0\0\x04");
+    harness.append("app.log", "first\n");
+    harness.ship();
+    fs::write(harness.path("app.log"), "second\n").unwrap();
+    assert_eq!(harness.ship(), ["first", "second"]);
+    assert!(harness.notices.concat().ends_with("any data after byte 6 is lost"), "{:?}", harness.notices);
+    let problems = format!("{:?}", harness.shipper.unwrap().follower.problems());
+    for expected in ["its directory does not exist", "*.txt: no such file; a pattern", "packed: xz is not supported"] {
+        assert!(problems.contains(expected), "{problems}");
+    }
+}
+
+#[test]
+fn truncation_in_the_middle_of_a_backlog_skips_nothing() {
+    let mut harness = Harness::new(true);
+    let lines: Vec<String> = (0..1_200).map(|n| format!("{n:0500}")).collect();
+    harness.append("app.log", lines[..600].join("\n") + "\n");
+    harness.step(|| true);
+    fs::copy(harness.path("app.log"), harness.path("app.log.1")).unwrap();
+    fs::write(harness.path("app.log"), lines[600..].join("\n") + "\n").unwrap();
+    assert!(harness.ship() == lines);
+}
+
+#[test]
+fn resumes_utf16_at_the_right_byte() {
+    let mut harness = Harness::new(true);
+    let bytes: Vec<u8> = "\u{feff}one\r\nĊ two\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for byte in bytes {
+        harness.append("app.log", [byte]);
+        harness.ship();
+        harness.shipper = None;
+    }
+    assert_eq!(harness.ship(), ["one", "Ċ two"]);
+}
+
+/// The release wrote the fixture: it had shipped 10 lines, and was killed with 90 more unconfirmed.
+#[test]
+fn resumes_from_a_state_file_of_version_1() {
+    let line = |n: u32| format!("line {n} of a log that a release shipped");
+    let text = |range: std::ops::Range<u32>| range.map(|n| line(n) + "\n").collect::<String>();
+    for is_rotated in [false, true] {
+        let mut harness = Harness::new(false);
+        let path = serde_json::to_string(&harness.path("app.log")).unwrap();
+        harness.append("app.log.state", include_str!("../../fixtures/state-v1.json").replace("\"app.log\"", &path));
+        harness.append("app.log.9", "older\n");
+        fs::File::open(harness.path("app.log.9")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        harness.append("app.log", text(0..110));
+        if is_rotated {
+            harness.rename("app.log", "app.log.2");
+            harness.compress("app.log.2");
+        }
+        harness.append(if is_rotated { "app.log.1" } else { "app.log" }, text(110..120));
+        harness.append("app.log", text(120..130));
+        // The server has the second datagram of the window, as the release packed it.
+        let record = |n| Record { payload: line(n), ..Record::default() };
+        harness.received.insert(2, (33..56).map(record).collect());
+        assert_eq!(harness.ship(), (10..130).map(line).collect::<Vec<_>>());
+        assert_eq!(harness.ship().len(), 120);
+        assert_eq!(harness.open().unwrap().origin.sender, 0x3172_5c99_539d_4a8f);
+    }
+}
+
+#[test]
+fn state_file_is_exclusive_and_never_overwritten_when_invalid() {
+    let harness = Harness::new(false);
+    let first = harness.open().unwrap();
+    assert!(harness.open().err().unwrap().to_string().ends_with("in use by another process"));
+    drop(first);
+    for text in ["", "{}", r#"{"version":3}"#] {
+        fs::write(harness.path("app.log.state"), text).unwrap();
+        assert!(harness.open().is_err(), "{text}");
+        assert_eq!(fs::read_to_string(harness.path("app.log.state")).unwrap(), text);
+    }
+}
