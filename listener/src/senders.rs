@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 pub use metlog_schemas::status::SenderRow;
 
-/// Sequence numbers remembered for each sender.
+/// Sequence numbers remembered for each sender. One that is first seen at a later number probably predates this listener,
+/// so its earlier numbers are not reported as lost.
 const SEEN: u64 = 1_024;
 pub(crate) const WORDS: usize = (SEEN / 64) as usize;
 /// A sender's maximum plausible datagrams per second, and burst size: a larger jump in sequence numbers is forged or

@@ -5,6 +5,8 @@
 //! named after its number. A listener merges [`MERGED_AT_ONCE`] objects of one level into a next-level object that
 //! covers the same segments, and only then deletes them. So there are few objects however many segments exist, and a
 //! trace can always be found. Readers that see both use [`current`].
+//!
+//! It is not a SQL table, because other engines would see rows twice during a merge.
 use crate::object_path::is_listener_name;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use std::sync::{Arc, LazyLock};

@@ -3,6 +3,8 @@
 //!
 //! All are served from one folder named after their combined hash, so modules can import each other by plain name and
 //! browsers can cache each file forever.
+//!
+//! There is no import map: it would be an inline script, which the content security policy forbids.
 use crate::site::Site;
 use axum::Router;
 use axum::extract::Path;

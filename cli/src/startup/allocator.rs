@@ -1,4 +1,7 @@
 //! The allocator, and when it returns free memory to the kernel.
+//!
+//! It is mimalloc, because glibc keeps returning the pages of large row buffers to the kernel and faulting them in
+//! again.
 use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t};
 use std::time::Duration;
 

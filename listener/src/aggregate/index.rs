@@ -3,6 +3,8 @@
 //! A series is **alive** in a window if it received a value within `idle_after` of the window's start. This depends
 //! only on the series' last window, so it is the same live and on replay, no matter when dead series are freed: a few
 //! at the end of each window (`sweep`), never all at once.
+//!
+//! Hashes are stored so that growing the table does not rehash every name while intake waits.
 use super::Refused;
 use super::census::{Census, Load};
 use hashbrown::{DefaultHashBuilder, HashTable};

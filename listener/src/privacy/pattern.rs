@@ -4,6 +4,8 @@
 //! rule out a key's prefixes and suffixes. Here a pattern applies to the whole string: `.` matches any character,
 //! anchors are removed, and every alternative is tried against the whole. Matching is case-sensitive unless the pattern
 //! starts with `(?i)`.
+//!
+//! A key matches by its full path, so that a rule never removes more than it names.
 use regex::{Regex, RegexBuilder};
 use regex_syntax::ParserBuilder;
 use regex_syntax::hir::{Capture, Hir, HirKind, Look};

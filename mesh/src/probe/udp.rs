@@ -1,6 +1,9 @@
 //! Trains over UDP: one set of sockets for all peers, each with a source port of its own.
 //!
 //! The kernel timestamps replies, so they can wait in their socket: a train polls for them instead of being woken by each.
+//!
+//! Segmentation offload is not used: a train would get one send timestamp, and virtual networks would forward or drop
+//! it as one packet.
 use super::outcome::ProbeResult;
 use super::packet::{self, Head, PacketKind};
 use super::socket::{Event, Stamped, wall_nanos};

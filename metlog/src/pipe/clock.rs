@@ -3,6 +3,8 @@
 //! If Linux uses the TSC as its clock source, times within [`REACH_NANOS`] of a system clock reading are extrapolated
 //! from it, so a clock step is noticed within 1 ms. The sender thread recalibrates on each round. Elsewhere every
 //! timestamp reads the system clock. Times may step back by a fraction of a µs between readings.
+//!
+//! Existing TSC crates calibrate only at start-up, and drift from a clock that is being adjusted.
 use crate::origin;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Instant;

@@ -2,6 +2,9 @@
 //!
 //! It is an aggregate, so that one query can cover many traces. It returns a list with one entry per span, which
 //! `unnest` turns into rows to join with `spans` on `trace_id` and `span_id`.
+//!
+//! It is an aggregate rather than a table function, so that it works on any rows and many traces, under the query's
+//! permissions and memory limit.
 use crate::trace::{Span, SpanId, Trace, critical_path, tree};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, Int64Array, ListArray, StringArray, StructArray};
 use arrow::buffer::OffsetBuffer;

@@ -3,6 +3,9 @@
 //! A value that is in a column is, byte for byte, in its dictionary page or in one of its plain pages. Searching those
 //! costs a small part of building the maps, needs nothing written beforehand, and has no false negatives. Anything that is
 //! not understood, be it a filter or an encoding, counts as a possible match.
+//!
+//! DataFusion uses neither statistics nor Bloom filters of nested columns, and a Bloom filter would cost a hash per
+//! attribute at intake.
 use crate::scan::footers;
 use arrow::datatypes::DataType;
 use bytes::Bytes;

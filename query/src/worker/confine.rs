@@ -1,4 +1,7 @@
 //! How a worker confines itself before doing anything: files, memory and OOM priority.
+//!
+//! Memory is limited by `RLIMIT_DATA`. `RLIMIT_AS` would also count what the allocator reserves and never touches, and
+//! a counting allocator would slow intake and miss stacks.
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::signal::Signal;

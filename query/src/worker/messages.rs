@@ -1,4 +1,6 @@
 //! Messages between server and worker. Both are the same program, so there is no versioning.
+//!
+//! The store's options hold secrets, so they travel over the channel and never on the command line.
 use super::StoreOptions;
 use crate::engine::Config;
 use crate::error::{Error, ErrorKind};

@@ -1,5 +1,8 @@
 //! The worker's view of the hot rows and the object cache: they stay in the server, and come over the channel as the
 //! plan reads them.
+//!
+//! Segments that are only in the journal arrive as bytes and are decoded here, so that decoding cannot bloat the
+//! server.
 use super::frame::{Frame, FrameKind};
 use super::messages::{BytesOf, RowsOf, Taken, from_ipc};
 use crate::scan::hot::{HotSnapshot, RowRange, Source, TableRows, missing};

@@ -83,8 +83,10 @@ pub(super) fn definition() -> Definition {
             )
             .or_null(),
             Column::new("sum_squares", Float64, number, "timer: sum of the squares of the samples. Otherwise null").or_null(),
+            // Stored, because deriving it from `sum_squares` loses precision for a large mean.
             Column::new("std", Float64, number, "timer: standard deviation of the samples. Otherwise null").or_null(),
             Column::new("median", Float64, number, "timer: exact median of the samples. Otherwise null").or_null(),
+            // A map, because percentiles are configurable while columns are a stable interface.
             Column::new(
                 "percentiles",
                 map_of(Float64),

@@ -1,4 +1,6 @@
 //! The `probes` table: individual mesh probes, both a sampled fraction and those that had a problem.
+//!
+//! It is a table of its own, because in `pings` these rows would be counted twice in sums.
 use super::pings::{Pairs, pair_columns, signed, times};
 use super::{Column, ColumnEncoding, Definition, RowBuilder, Table, TableRows, timestamp_type};
 use crate::wire::v1::Probe;

@@ -1,6 +1,9 @@
 //! Validating, comparing, copying and searching short strings, a word at a time and inlined.
 //!
 //! Names, keys and tokens have a few bytes each. For them, the call into `from_utf8` or libc costs more than the work.
+//!
+//! Comparing reads nothing from an empty slice: glibc's AVX-512 `memcmp` does a masked load from its dangling pointer,
+//! which is slow on some processors.
 use std::mem::MaybeUninit;
 use std::str::Utf8Error;
 

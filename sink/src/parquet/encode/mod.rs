@@ -1,7 +1,10 @@
 //! Column chunks of strings, lists of strings, maps and constant integers, encoded straight from unsorted batches.
 //!
 //! Most strings of a row equal those of the row before. The `parquet` crate would still copy, hash and look up each; here a
-//! repeated row costs one comparison. See `docs/decisions/0124-string-pages-are-encoded-here.md`.
+//! repeated row costs one comparison.
+//!
+//! Only version 1 pages with `PLAIN` and `RLE_DICTIONARY` are written, which every reader knows. The `parquet` crate
+//! writes page headers, Bloom filters, indexes, the footer and all other columns, so a new table needs no change here.
 mod chunk;
 mod dictionary;
 mod hybrid;
