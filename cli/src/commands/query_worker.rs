@@ -1,12 +1,18 @@
 //! `metlog query-worker`: the process that `metlog up` spawns to run queries. Hidden, since nothing else can use it:
 //! its standard input is the channel to the server.
+use crate::config::Config;
+use crate::failure::Failure;
+use crate::startup::server::pool_config;
 use crate::startup::sinks::open_url;
-use metlog_query::{Launch, Opened, run_worker};
+use metlog_query::{Hot, Launch, ObjectCache, Opened, Pool, StoreOptions, run_worker};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
+
+/// The object cache gets at most this fraction of `limits.memory`.
+const CACHE_FRACTION: u64 = 8;
 
 /// What a worker needs to open the warehouse's store. May contain secrets, and is sent over the channel.
 #[derive(Debug, Serialize, Deserialize)]
@@ -15,8 +21,35 @@ struct Store {
     options: Vec<(String, String)>,
 }
 
+/// The pool that runs this command. `directory` is the warehouse, if it is local.
+///
+/// # Errors
+/// If the disk cache cannot be created.
+pub fn pool(config: &Config, directory: Option<PathBuf>, hot: Option<Arc<dyn Hot>>) -> Result<Arc<Pool>, Failure> {
+    let mut options = StoreOptions::default();
+    match directory {
+        Some(directory) => options.directory = Some(directory),
+        None => options.cache = object_cache(config)?.map(Arc::new),
+    }
+    let launch = launch(&config.sinks.parquet.url, &config.sinks.parquet.options);
+    Ok(Pool::with_options(pool_config(config), launch, hot, options))
+}
+
+fn object_cache(config: &Config) -> Result<Option<ObjectCache>, Failure> {
+    let (budget, data) = (config.listener.budget.clone(), &config.listener.data);
+    let memory_bytes = config.query.object_cache_bytes.min(budget.bytes_max() / CACHE_FRACTION);
+    let cache = ObjectCache::in_memory(memory_bytes, budget);
+    if config.query.disk_cache_bytes == 0 {
+        return Ok((memory_bytes > 0).then_some(cache));
+    }
+    let cache = std::fs::create_dir_all(data).and_then(|()| cache.with_disk(data, config.query.disk_cache_bytes));
+    let failure =
+        |error| Failure::failed(format!("query.disk_cache: cannot create a file in {}: {error}", data.display()));
+    cache.map(Some).map_err(failure)
+}
+
 /// How the server starts this command.
-pub fn launch(url: &str, options: &[(String, String)]) -> Launch {
+fn launch(url: &str, options: &[(String, String)]) -> Launch {
     let store = Store { url: url.to_owned(), options: options.to_vec() };
     Launch {
         // The running binary itself, even if the file at its path has since been replaced.

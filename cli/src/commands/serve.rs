@@ -5,7 +5,6 @@ use crate::config::{self, ParquetConfig};
 use crate::failure::Failure;
 use crate::startup::signals::Signals;
 use crate::startup::{server, sinks};
-use metlog_query::Pool;
 use tokio::runtime::Runtime;
 
 /// Serves until it is stopped.
@@ -20,11 +19,10 @@ pub fn run(options: &ServeOptions) -> Result<(), Failure> {
     }
     let runtime = Runtime::new().map_err(Failure::failed)?;
     // Report a warehouse that cannot be opened before serving anything.
-    drop(sinks::open_warehouse(&config.sinks.parquet)?);
+    let directory = sinks::open_warehouse(&config.sinks.parquet)?.folder;
     runtime.block_on(async {
         let server = server::bind(&config).await?;
-        let launch = query_worker::launch(&config.sinks.parquet.url, &config.sinks.parquet.options);
-        let pool = Pool::new(server::pool_config(&config), launch, None);
+        let pool = query_worker::pool(&config, directory, None)?;
         let addresses = server.addresses();
         let mut signals = Signals::new().map_err(Failure::failed)?;
         let _servers = server::serve(server, &config, None, Some(pool))?;

@@ -29,6 +29,10 @@ pub struct QueryConfig {
     pub store_wait: Duration,
     /// Whether partial aggregates of stored objects are kept from one query to the next.
     pub cache: bool,
+    /// Bytes from a remote store that are kept in memory.
+    pub object_cache_bytes: u64,
+    /// Bytes from a remote store that are kept on disk.
+    pub disk_cache_bytes: u64,
 }
 
 fn some_addresses(value: &DeValue<'_>) -> Result<Vec<SocketAddr>, String> {
@@ -52,6 +56,8 @@ pub fn read(root: &mut Section<'_>, flags: &AddressOptions) -> QueryConfig {
         time_max: section.read("time_max", values::duration(time_bounds)).unwrap_or(Duration::from_secs(30)),
         store_wait: section.read("store_wait", values::duration(wait_bounds)).unwrap_or(Duration::from_secs(5)),
         cache: section.read("cache", values::boolean).unwrap_or(true),
+        object_cache_bytes: section.read("object_cache", values::size(0..=1024 * 1024 * MIB)).unwrap_or(64 * MIB),
+        disk_cache_bytes: section.read("disk_cache", values::size(0..=1024 * 1024 * MIB)).unwrap_or(0),
     };
     section.finish();
     config

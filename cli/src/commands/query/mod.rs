@@ -197,7 +197,9 @@ fn warehouse(url: &str, options: &QueryOptions) -> Result<Engine, Failure> {
     let scheme = |url: &str| url.split(':').next().map(str::to_owned);
     let meant = if scheme(url) == scheme(&parquet.url) { parquet.options } else { Vec::new() };
     let store = open_url(url, &meant)?;
-    Engine::new(engine_config(&config.query), store.objects, store.prefix, None).map_err(Failure::failed)
+    let engine =
+        Engine::new(engine_config(&config.query), store.objects, store.prefix, None).map_err(Failure::failed)?;
+    Ok(store.folder.into_iter().fold(engine, Engine::with_directory))
 }
 
 fn refused(error: &metlog_query::Error, place: TextOffset) -> Failure {

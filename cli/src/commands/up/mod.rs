@@ -15,7 +15,6 @@ use demo::{Demo, reachable};
 use metlog_listener::config::{At, Listen};
 use metlog_listener::ledger::Ledger;
 use metlog_listener::{Listener, StartError};
-use metlog_query::Pool;
 use metlog_schemas::error::with_causes;
 use metlog_schemas::format::Transport;
 use metlog_schemas::wire::limits::PORT_METLOG;
@@ -47,15 +46,14 @@ fn serve_until_stopped(
     let mut config = config::load(options.config.as_deref(), options.data.as_deref(), addresses)?;
     let runtime = Runtime::new().map_err(Failure::failed)?;
     let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
+    let directory = warehouse.folder.clone();
     let server = runtime.block_on(server::bind(&config))?;
     let sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse))?;
     let listener = Listener::start_with(config.listener.clone(), config.intake.clone(), sinks, runtime.handle())
         .map_err(|error| not_started(&config, &error))?;
     runtime.block_on(async {
-        let pool = has_sql.then(|| {
-            let launch = query_worker::launch(&config.sinks.parquet.url, &config.sinks.parquet.options);
-            Pool::new(server::pool_config(&config), launch, Some(metlog_server::hot_rows(&listener)))
-        });
+        let hot = metlog_server::hot_rows(&listener);
+        let pool = has_sql.then(|| query_worker::pool(&config, directory, Some(hot))).transpose()?;
         let signals = Signals::new().map_err(Failure::failed)?;
         let (addresses, flight) = (server.addresses(), server.flight_addresses());
         let _servers = server::serve(server, &config, Some(&listener), pool)?;
