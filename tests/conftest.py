@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 import pytest
-from metlog_process import Metlog, balanced
+from metlog_process import Metlog, all_stored, balanced
 
 
 def path_from(variable):
@@ -34,23 +34,26 @@ def conda_program():
 def start_metlog(binary, tmp_path_factory):
     """Starts `metlog up` on its own ports and in its own directory, with the options of `Metlog`.
 
-    An instance that still runs when the test ends must have a balanced ledger with nothing set aside: a ledger also
-    balances when good data is set aside. A test that expects some passes `sets_aside=True`.
+    An instance that still runs when the test ends must store everything that it accepted: a ledger also balances when
+    good data is set aside. A test that expects some passes `sets_aside=True`, and one that sets `roll` decides itself
+    when rows are stored.
     """
     started = []
 
     def start(*, sets_aside=False, **options):
         metlog = Metlog(binary, tmp_path_factory.mktemp("metlog"), **options)
-        started.append((metlog, sets_aside))
+        started.append((metlog, sets_aside, "roll" in options))
         return metlog
 
     yield start
     try:
-        for metlog, sets_aside in started:
+        for metlog, sets_aside, has_own_roll in started:
             if metlog.process.poll() is None:
                 ledger = metlog.ledger()
                 balanced(ledger)
                 assert sets_aside or ledger["set_aside"] == 0, metlog.log()
+                if not sets_aside and not has_own_roll:
+                    all_stored(metlog)
     finally:
-        for metlog, _ in started:
+        for metlog, *_ in started:
             metlog.kill()
