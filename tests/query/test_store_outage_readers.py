@@ -79,3 +79,5 @@ def test_readers_fail_or_mark_their_response(start_metlog, unavailable_store):
     ]:
         status, _, body = request(metlog.http, path)
         assert (status, "missing" in body) == (503, True), f"{path}: {body}"
+    # The store never returns, so the span stays in the journal.
+    metlog.kill()
