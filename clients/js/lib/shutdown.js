@@ -5,7 +5,9 @@ const SIGNALS = ['SIGTERM', 'SIGINT']
 /** Marks the listeners of every copy of this package, so that none waits for another to end the process. */
 const OURS = Symbol.for('metlog.listener')
 
-/** @type {Set<import('./pipe.js').Pipe>} */
+/** @typedef {InstanceType<typeof import('./pipe.js').Pipe>} Pipe */
+
+/** @type {Set<Pipe>} */
 const pipes = new Set()
 let hasExited = false
 let signalsInProgress = 0
@@ -30,11 +32,13 @@ function isEnding() {
 
 /**
  * Flushes a pipe at shutdown, until it is passed to `unwatch`.
- * @param {import('./pipe.js').Pipe} pipe
+ * @param {Pipe} pipe
  */
 function watch(pipe) {
   pipes.add(pipe)
-  if (handlesSignals || !pipe.settings.handleSignals || pipe.all().every((outlet) => outlet.destination.captured)) return
+  /** @type {{ destination: { captured?: unknown } }[]} */
+  const outlets = pipe.all()
+  if (handlesSignals || !pipe.settings.handleSignals || outlets.every((outlet) => outlet.destination.captured)) return
   // The listeners stay for good: removing one discards a signal that is waiting for the event loop.
   handlesSignals = true
   try {
@@ -44,7 +48,7 @@ function watch(pipe) {
   }
 }
 
-/** @param {import('./pipe.js').Pipe} pipe */
+/** @param {Pipe} pipe */
 function unwatch(pipe) {
   pipes.delete(pipe)
 }
