@@ -1,11 +1,11 @@
-//! The work on one day of a table, in rounds: read the manifest, visit hours, commit, then act.
+//! The work on one day of a table, in rounds: read the manifest, plan hours, commit, then act.
 //!
 //! A round's decisions rest on listings made after it read the manifest, and the commit fails if anyone else has
-//! committed since. An hour that was acted on is visited again, until nothing is left to do.
+//! committed since. An hour that was acted on is planned again, until nothing is left to do.
 use super::action::Action;
 use super::garbage::Collect;
+use super::plan::Outcome;
 use super::settings::Cutoffs;
-use super::visit::Outcome;
 use super::{Compactor, Mode, Report};
 use crate::catalog::{self, CLOSED_AFTER_MICROS, Expired, HourState, Manifest, State, TRUST_MICROS, Versions};
 use crate::codec::RowFilter;
@@ -74,7 +74,7 @@ impl<'j> DayJob<'j> {
         // The manifest of a day that is gone stays, so that its version numbers are never used twice.
         let is_gone = !exists && self.markers.is_empty() && self.day.hours().all(is_empty);
         let mut queue: BTreeSet<Hour> =
-            self.day.hours().filter(|hour| self.needs_visit(*hour, outline.hour(*hour))).collect();
+            self.day.hours().filter(|hour| self.needs_planning(*hour, outline.hour(*hour))).collect();
         if queue.is_empty() || (is_gone && self.task.erase.is_none()) {
             return if self.task.mode == Mode::DryRun {
                 Ok(())
@@ -106,7 +106,7 @@ impl<'j> DayJob<'j> {
         self.compactor.outlines.insert((self.table, self.day), manifest.outline());
     }
 
-    fn needs_visit(&self, hour: Hour, state: &HourState) -> bool {
+    fn needs_planning(&self, hour: Hour, state: &HourState) -> bool {
         let now = self.compactor.now();
         let has = |wanted: State| state.merged.iter().any(|merged| merged.state == wanted);
         let cutoffs = &self.task.cutoffs;
@@ -133,7 +133,7 @@ impl<'j> DayJob<'j> {
             return Ok(Vec::new());
         }
         self.uncommitted = (0, 0);
-        let (finished, actions) = self.visit_hours(&mut manifest, queue, started).await?;
+        let (finished, actions) = self.plan_hours(&mut manifest, queue, started).await?;
         if self.task.mode == Mode::DryRun {
             queue.retain(|hour| !finished.contains(hour));
             self.remember(&manifest);
@@ -168,8 +168,8 @@ impl<'j> DayJob<'j> {
         Ok(acted)
     }
 
-    /// Visits hours, newest first, until the round is long enough. Returns the finished ones, and what to do to others.
-    async fn visit_hours(
+    /// Plans hours, newest first, until the round is long enough. Returns the finished ones, and what to do to others.
+    async fn plan_hours(
         &mut self,
         manifest: &mut Manifest,
         queue: &BTreeSet<Hour>,
@@ -186,7 +186,7 @@ impl<'j> DayJob<'j> {
             let is_absent = existing.as_ref().is_some_and(|existing| !existing.contains(&hour));
             let listing =
                 self.list(hour, (is_absent && manifest.hour(hour).summary_bytes == 0).then_some(started)).await?;
-            match self.visit(manifest, hour, listing, &copies).await? {
+            match self.plan_hour(manifest, hour, listing, &copies).await? {
                 Outcome::Finished => finished.push(hour),
                 Outcome::MoreToMerge => (),
                 Outcome::Act(action) => {

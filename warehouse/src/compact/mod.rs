@@ -1,18 +1,18 @@
 //! The compactor: passes over the warehouse that merge, replace, expire and erase.
 //!
 //! Any number of compactors may run, and each may be killed or stalled at any step. A pass keeps no record of its own:
-//! it compares each hour's listing with its manifest (`visit`), commits what it has decided (`day`), and only then changes
+//! it compares each hour's listing with its manifest (`plan`), commits what it has decided (`day`), and only then changes
 //! the table (`action`). The next pass finds any unfinished work in the same way.
 mod action;
 mod day;
 mod garbage;
 mod lease;
 mod merge;
+mod plan;
 mod report;
 mod settings;
 mod sweep;
 mod traces;
-mod visit;
 
 pub use report::{Progress, Report};
 pub use settings::{Retention, Settings};
@@ -52,7 +52,7 @@ const STORE_ERRORS_MAX: usize = 3;
 /// How thorough a pass is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// Visits the hours that need it, and merges when enough has gathered.
+    /// Lists the hours that need it, and merges when enough has gathered.
     Background,
     /// Lists every hour, and merges whatever it can.
     Complete,

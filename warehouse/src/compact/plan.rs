@@ -73,7 +73,7 @@ impl DayJob<'_> {
     }
 
     /// Brings the hour's state in `manifest` up to date. `copies` are those that exist.
-    pub(super) async fn visit(
+    pub(super) async fn plan_hour(
         &mut self,
         manifest: &mut Manifest,
         hour: Hour,
@@ -203,7 +203,7 @@ impl DayJob<'_> {
         let is_due = self.is_replace_due(hour);
         let mut has_started = false;
         for merged in &mut state.merged {
-            // The hour may have become due during this visit, so its copies can still have unsettled inputs.
+            // The hour may have become due during this round, so its copies can still have unsettled inputs.
             if !is_due
                 || merged.state != State::Copy
                 || merged.created_at > created_before
