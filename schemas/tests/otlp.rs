@@ -1,14 +1,12 @@
 //! OTLP requests: accepted data round-trips from either encoding, and bad input is at worst refused and counted.
 #![allow(clippy::unwrap_used)]
-mod accept_all;
 mod any_trace;
 
-use accept_all::Anything;
 use any_trace::{flat, traces};
 use arrow::array::RecordBatch;
 use metlog_schemas::format::otlp::proto::{put_bytes, put_message};
 use metlog_schemas::format::otlp::{self, Signal, json};
-use metlog_schemas::format::{self, Decoded, Entry, Scratch};
+use metlog_schemas::format::{self, AcceptAll, Decoded, Entry, Scratch};
 use metlog_schemas::span::proto::{Resource, ResourceSpans, ScopeSpans, Span, TracesData};
 use metlog_schemas::span::read::Spans;
 use metlog_schemas::table::Table;
@@ -19,9 +17,9 @@ fn decode(signal: Signal, request: &[u8]) -> Decoded {
     let (mut scratch, mut out) = (Scratch::default(), Decoded::default());
     let at = Entry { index: 0, received_at: 7 };
     scratch.begin();
-    format::enter(signal.code(), request, at, &mut scratch, &mut Anything, &mut out);
+    format::enter(signal.code(), request, at, &mut scratch, &mut AcceptAll, &mut out);
     format::decode(signal.code(), request, at, &mut scratch, &mut out);
-    out.settle(&mut Anything, at);
+    out.settle(&mut AcceptAll, at);
     out
 }
 

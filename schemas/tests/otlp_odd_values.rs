@@ -1,10 +1,8 @@
 //! One odd value in a JSON request costs at most the items that it belongs to, and those are counted.
 #![allow(clippy::unwrap_used)]
-mod accept_all;
 
-use accept_all::Anything;
 use metlog_schemas::format::otlp::{Signal, json};
-use metlog_schemas::format::{self, Decoded, Entry, Redactor, Scratch, zipkin};
+use metlog_schemas::format::{self, AcceptAll, Decoded, Entry, Redactor, Scratch, zipkin};
 use metlog_schemas::wire::Message;
 
 const SIGNALS: [Signal; 3] = [Signal::Traces, Signal::Logs, Signal::Metrics];
@@ -26,7 +24,7 @@ impl Redactor for Permissive {
 fn outcome(code: u8, request: &[u8]) -> (u64, u64) {
     let decode = |request: &[u8]| {
         let (mut scratch, mut out, at) = (Scratch::default(), Decoded::default(), Entry { index: 0, received_at: 7 });
-        format::enter(code, request, at, &mut scratch, &mut Anything, &mut out);
+        format::enter(code, request, at, &mut scratch, &mut AcceptAll, &mut out);
         format::decode(code, request, at, &mut scratch, &mut out);
         assert_eq!(out.rows.len() as u64, out.counts.facts);
         (out.counts.facts, out.counts.received - out.counts.facts)

@@ -2,30 +2,13 @@
 #![no_main]
 use libfuzzer_sys::fuzz_target;
 use metlog_schemas::format::otlp::{self, Signal, json};
-use metlog_schemas::format::statsd::Sample;
-use metlog_schemas::format::{self, Decoded, Entry, InOrder, Scratch, Verdict};
-use metlog_schemas::wire::v1::{Header, Heartbeat};
-
-/// State that accepts everything.
-struct Anything;
-
-impl InOrder for Anything {
-    fn sender(&mut self, _: &Header<'_>, _: i64) -> Verdict {
-        Verdict::New
-    }
-    fn heartbeat(&mut self, _: &Header<'_>, _: &Heartbeat, _: i64) {}
-    fn add(&mut self, _: &Sample<'_>) -> Result<(), &'static str> {
-        Ok(())
-    }
-    fn packet(&mut self, _: u64) {}
-    fn bad_line(&mut self) {}
-}
+use metlog_schemas::format::{self, AcceptAll, Decoded, Entry, Scratch};
 
 fn check(signal: Signal, request: &[u8]) {
     let (mut scratch, mut out) = (Scratch::default(), Decoded::default());
     let at = Entry { index: 0, received_at: 7 };
     scratch.begin();
-    format::enter(signal.code(), request, at, &mut scratch, &mut Anything, &mut out);
+    format::enter(signal.code(), request, at, &mut scratch, &mut AcceptAll, &mut out);
     format::decode(signal.code(), request, at, &mut scratch, &mut out);
     let refused: u64 = out.counts.rejected.iter().map(|(_, count)| count).sum();
     assert_eq!(out.counts.received, out.counts.facts + refused);

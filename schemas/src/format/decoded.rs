@@ -121,6 +121,22 @@ pub trait InOrder {
     fn bad_line(&mut self);
 }
 
+/// State that accepts everything and remembers nothing, for decoding outside a journal.
+#[derive(Debug)]
+pub struct AcceptAll;
+
+impl InOrder for AcceptAll {
+    fn sender(&mut self, _: &Header<'_>, _: i64) -> Verdict {
+        Verdict::New
+    }
+    fn heartbeat(&mut self, _: &Header<'_>, _: &Heartbeat, _: i64) {}
+    fn add(&mut self, _: &Sample<'_>) -> Result<(), &'static str> {
+        Ok(())
+    }
+    fn packet(&mut self, _: u64) {}
+    fn bad_line(&mut self) {}
+}
+
 /// Counts in messages; each value counts as one.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Counts {
