@@ -7,6 +7,7 @@ use super::tls::{HTTP2_ALPN, Tls};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::connect_info::ConnectInfo;
+use axum::http::{Version, header};
 use futures::TryFutureExt;
 use http_body_util::BodyExt;
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
@@ -209,7 +210,10 @@ fn service(
     hyper::service::service_fn(move |mut request: hyper::Request<Incoming>| {
         request.extensions_mut().insert(ConnectInfo(peer.address));
         let busy = peer.busy();
-        let request = request.map(|body| Body::new(Timely { body, until: Box::pin(sleep(limits.body)) }));
+        let is_http1 = request.version() < Version::HTTP_2;
+        let is_sending = !request.headers().contains_key(header::EXPECT);
+        let until = Box::pin(sleep(limits.body));
+        let request = request.map(|body| Body::new(Timely { body: Some(body), until, is_http1, is_sending }));
         // The request is in progress until the body of its response is dropped.
         let hold = move |error: axum::Error| {
             let _busy = &busy;
@@ -296,8 +300,12 @@ where
 
 /// A request body with a deadline.
 struct Timely {
-    body: Incoming,
+    /// `None` once it has ended or failed.
+    body: Option<Incoming>,
     until: Pin<Box<Sleep>>,
+    is_http1: bool,
+    /// False while the client waits for `100 Continue`, which reading the body sends.
+    is_sending: bool,
 }
 
 impl HttpBody for Timely {
@@ -308,18 +316,42 @@ impl HttpBody for Timely {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<bytes::Bytes>, Self::Error>>> {
-        if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) {
-            return Poll::Ready(frame.map(|frame| frame.map_err(Into::into)));
+        self.is_sending = true;
+        let Some(body) = &mut self.body else { return Poll::Ready(None) };
+        let polled = match Pin::new(body).poll_frame(context) {
+            Poll::Ready(frame) => Poll::Ready(frame.map(|frame| frame.map_err(Into::into))),
+            Poll::Pending => {
+                self.until.as_mut().poll(context).map(|()| Some(Err("timed out reading the request body".into())))
+            }
+        };
+        if matches!(polled, Poll::Ready(None | Some(Err(_)))) {
+            self.body = None;
         }
-        self.until.as_mut().poll(context).map(|()| Some(Err("timed out reading the request body".into())))
+        polled
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.body.as_ref().is_none_or(Incoming::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+        self.body.as_ref().map_or_else(|| SizeHint::with_exact(0), Incoming::size_hint)
+    }
+}
+
+/// Discards the rest of a body that was answered early, until its deadline. Closing an HTTP/1 connection with unread
+/// data resets it, and a client that is still sending would see a broken pipe instead of the response.
+impl Drop for Timely {
+    fn drop(&mut self) {
+        if self.is_http1
+            && self.is_sending
+            && let Some(mut body) = self.body.take().filter(|body| !body.is_end_stream())
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            let discard = async move { while let Some(Ok(_)) = body.frame().await {} };
+            let deadline = self.until.deadline();
+            runtime.spawn(tokio::time::timeout_at(deadline, discard));
+        }
     }
 }
 

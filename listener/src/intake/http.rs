@@ -5,9 +5,10 @@
 use super::bagheera;
 use super::body::{self, Unread};
 use super::inflate::{Encoding, Refused, UNSUPPORTED, inflate};
+use super::split::{self, Unsplit};
 use super::submit::{Room, Submit, Submitted, Unavailable};
 use crate::config::submit::SubmitConfig;
-use crate::pipeline::Source;
+use crate::pipeline::{Source, Trust};
 use axum::Router;
 use axum::extract::connect_info::ConnectInfo;
 use axum::extract::{Request, State};
@@ -21,11 +22,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Maximum body size after decompression.
-pub const BODY_BYTES_MAX: usize = 1 << 20;
+const BODY_BYTES_MAX: usize = 20 << 20;
 /// Maximum messages per request.
-const ITEMS_MAX: usize = 20_000;
-/// Memory a body may use while being split, as a multiple of its size.
-const ROOM_FACTOR: usize = 4;
+const ITEMS_MAX: usize = 1_000_000;
+/// Copies of a body in memory: itself, its journal record and its rows.
+const COPIES: usize = 3;
+/// Memory per message beside its text: its place in the body, its source and its outcome.
+const ITEM_BYTES: usize = 80;
 /// Maximum number of rejections listed individually.
 const LISTED_MAX: usize = 100;
 
@@ -59,15 +62,16 @@ async fn messages(State((submit, config)): State<(Submit, Arc<SubmitConfig>)>, r
         return bagheera::refused(denied);
     }
     let source = peer_of(&request);
-    let (body, items, room) = match read_items(&submit, request).await {
-        Ok(read) => read,
-        Err(refused) => return refused,
+    let submitted = async {
+        let (body, room) = Body::read(&submit, request, BODY_BYTES_MAX).await?;
+        let journal = move |submit: &Submit, room: &mut Room| {
+            let text = body.into_text(room)?;
+            let items = split_within(&text, ITEMS_MAX, room)?;
+            Ok::<_, Failed>(submit.journal(metlog_json::RECORD_CODE, items.into_iter(), source, Trust::Signature)?)
+        };
+        submit.submit_with(room, journal).await
     };
-    drop(body);
-    match submit.submit(metlog_json::RECORD_CODE, items, source, room).await {
-        Ok(submitted) => answer(&submitted),
-        Err(unavailable) => retry_later(unavailable),
-    }
+    submitted.await.map_or_else(IntoResponse::into_response, |submitted| answer(&submitted))
 }
 
 /// The sender of a request.
@@ -75,37 +79,86 @@ pub(super) fn peer_of(request: &Request) -> Source {
     request.extensions().get::<ConnectInfo<SocketAddr>>().map(|ConnectInfo(address)| *address)
 }
 
-/// A request's body and messages, with their memory reservation.
-///
-/// # Errors
-/// The error response to send.
-pub(super) async fn read_items(submit: &Submit, request: Request) -> Result<(Vec<u8>, Vec<Vec<u8>>, Room), Response> {
-    let (head, body) = request.into_parts();
-    let Some(encoding) = Encoding::from_headers(&head.headers) else {
-        return Err(refusal(StatusCode::UNSUPPORTED_MEDIA_TYPE, UNSUPPORTED));
-    };
-    let read = body::read(submit, &head, body, BODY_BYTES_MAX).await;
-    let (body, mut room) = read.map_err(|unread| match unread {
-        Unread::TooLong => too_long(),
-        Unread::Unavailable(unavailable) => retry_later(unavailable),
-        Unread::Broken(why) => refusal(StatusCode::BAD_REQUEST, &why),
-    })?;
-    let body = inflate(encoding, body, BODY_BYTES_MAX, &mut room).map_err(|refused| match refused {
-        Refused::TooLong => too_long(),
-        Refused::Unavailable(unavailable) => retry_later(unavailable),
-        Refused::Invalid(why) => refusal(StatusCode::BAD_REQUEST, &format!("the body cannot be decompressed: {why}")),
-    })?;
-    room.reach(body.len() * ROOM_FACTOR).map_err(retry_later)?;
-    let items = split(&body).map_err(|why| refusal(StatusCode::BAD_REQUEST, &why))?;
-    if items.len() > ITEMS_MAX {
-        let most = format!("a request may contain at most {ITEMS_MAX} messages");
-        return Err(refusal(StatusCode::PAYLOAD_TOO_LARGE, &most));
-    }
-    Ok((body, items, room))
+/// Why no part of a request was accepted.
+#[derive(Debug)]
+pub(super) enum Failed {
+    /// It would fail again.
+    Permanent(StatusCode, String),
+    /// It can be retried.
+    Unavailable(Unavailable),
 }
 
-fn too_long() -> Response {
-    refusal(StatusCode::PAYLOAD_TOO_LARGE, &format!("the body exceeds {BODY_BYTES_MAX} bytes"))
+impl Failed {
+    fn too_long(bytes_max: usize) -> Failed {
+        Failed::Permanent(StatusCode::PAYLOAD_TOO_LARGE, format!("the body exceeds {bytes_max} bytes"))
+    }
+}
+
+impl From<Unavailable> for Failed {
+    fn from(unavailable: Unavailable) -> Failed {
+        Failed::Unavailable(unavailable)
+    }
+}
+
+impl From<Unsplit> for Failed {
+    fn from(unsplit: Unsplit) -> Failed {
+        let status = match unsplit {
+            Unsplit::TooMany(_) => StatusCode::PAYLOAD_TOO_LARGE,
+            _ => StatusCode::BAD_REQUEST,
+        };
+        Failed::Permanent(status, unsplit.to_string())
+    }
+}
+
+impl IntoResponse for Failed {
+    fn into_response(self) -> Response {
+        match self {
+            Failed::Permanent(status, message) => refusal(status, &message),
+            Failed::Unavailable(unavailable) => retry_later(unavailable),
+        }
+    }
+}
+
+/// A request's body, as it was sent.
+pub(super) struct Body {
+    bytes: Vec<u8>,
+    encoding: Encoding,
+    bytes_max: usize,
+}
+
+impl Body {
+    /// Reads a body that has at most `bytes_max`, both before and after decompression.
+    pub(super) async fn read(submit: &Submit, request: Request, bytes_max: usize) -> Result<(Body, Room), Failed> {
+        let (head, body) = request.into_parts();
+        let encoding = Encoding::from_headers(&head.headers)
+            .ok_or_else(|| Failed::Permanent(StatusCode::UNSUPPORTED_MEDIA_TYPE, UNSUPPORTED.to_owned()))?;
+        let (bytes, room) = body::read(submit, &head, body, bytes_max).await.map_err(|unread| match unread {
+            Unread::TooLong => Failed::too_long(bytes_max),
+            Unread::Unavailable(unavailable) => unavailable.into(),
+            Unread::Broken(why) => Failed::Permanent(StatusCode::BAD_REQUEST, why),
+        })?;
+        Ok((Body { bytes, encoding, bytes_max }, room))
+    }
+
+    /// Decompresses it, and reserves the memory to journal it.
+    pub(super) fn into_text(self, room: &mut Room) -> Result<Vec<u8>, Failed> {
+        let body = inflate(self.encoding, self.bytes, self.bytes_max, room).map_err(|refused| match refused {
+            Refused::TooLong => Failed::too_long(self.bytes_max),
+            Refused::Unavailable(unavailable) => unavailable.into(),
+            Refused::Invalid(why) => {
+                Failed::Permanent(StatusCode::BAD_REQUEST, format!("the body cannot be decompressed: {why}"))
+            }
+        })?;
+        room.reach(COPIES * body.len())?;
+        Ok(split::to_utf8(body))
+    }
+}
+
+/// Splits a body into messages, and reserves the memory to journal them.
+pub(super) fn split_within<'t>(text: &'t [u8], items_max: usize, room: &mut Room) -> Result<Vec<&'t [u8]>, Failed> {
+    let items = split::messages(text, items_max)?;
+    room.reach(COPIES * text.len() + ITEM_BYTES * items.len())?;
+    Ok(items)
 }
 
 /// Responds that nothing was accepted, and when to retry.
@@ -133,46 +186,4 @@ pub(super) fn answer(submitted: &Submitted) -> Response {
     let status = if *accepted == 0 && !rejected.is_empty() { StatusCode::BAD_REQUEST } else { StatusCode::OK };
     let body = json!({"accepted": accepted, "rejected": rejected.len(), "errors": listed});
     (status, axum::Json(body)).into_response()
-}
-
-/// Splits a body into messages.
-///
-/// # Errors
-/// A description, if it is not an array, an object or lines of objects.
-fn split(body: &[u8]) -> Result<Vec<Vec<u8>>, String> {
-    let text = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii();
-    match text.first() {
-        None => Err("the body is empty".to_owned()),
-        Some(b'{') => Ok(metlog_json::objects(text).map(<[u8]>::to_vec).collect()),
-        Some(b'[') => {
-            let items =
-                metlog_json::array_items(text).map_err(|why| format!("the body is not a valid JSON array: {why}"))?;
-            Ok(items.into_iter().map(<[u8]>::to_vec).collect())
-        }
-        Some(_) => Err("the body is not a JSON object, an array of objects or lines of objects".to_owned()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn bodies_of_each_form() {
-        let texts = |body: &str| {
-            let items = split(body.as_bytes()).map_err(|_| ())?;
-            Ok(items.into_iter().map(|item| String::from_utf8(item).unwrap()).collect::<Vec<_>>())
-        };
-        assert_eq!(texts(r#" {"type":"a"} "#), Ok(vec![r#"{"type":"a"}"#.into()]));
-        assert_eq!(texts("{\"type\":\"a\"}\n\n{\"b\":1}\n"), Ok(vec![r#"{"type":"a"}"#.into(), r#"{"b":1}"#.into()]));
-        assert_eq!(
-            texts(r#"[{"type":"a"}, 3, {"b":[1]}]"#),
-            Ok(vec![r#"{"type":"a"}"#.into(), "3".into(), r#"{"b":[1]}"#.into()])
-        );
-        assert_eq!(texts("[]"), Ok(vec![]));
-        assert_eq!(texts("\u{feff}[1]"), Ok(vec!["1".into()]));
-        for bad in ["", " \n", "x", "[1", "\"text\""] {
-            assert_eq!(texts(bad), Err(()), "{bad}");
-        }
-    }
 }

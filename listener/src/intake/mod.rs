@@ -17,6 +17,7 @@ mod receive;
 mod roster;
 pub mod sampling;
 pub mod server;
+mod split;
 mod stream;
 pub mod submit;
 pub mod tls;

@@ -17,8 +17,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Maximum total bytes of concurrent requests.
 const BYTES_MAX: usize = 64 << 20;
-/// Maximum item size: what a datagram can carry.
+/// The share of that which one request takes at most, so that it need not wait until no other is in flight.
+const ONE_REQUEST_BYTES_MAX: usize = BYTES_MAX / 4 * 3;
+/// Maximum item size in [`Submit::submit`]: what a datagram can carry.
 const ITEM_BYTES_MAX: usize = 65_536;
+/// The rejection reason for a longer one.
+pub(super) const TOO_LONG: &str = "message_too_long";
 /// Pipeline workers that serve requests in parallel.
 pub const WORKERS: usize = 2;
 /// Retry delay if there are too many concurrent requests.
@@ -33,6 +37,13 @@ pub struct Submitted {
     pub accepted: u64,
     /// Rejected items: 0-based index and reason.
     pub rejected: Vec<(usize, &'static str)>,
+}
+
+/// An outcome that may be reported once the journal is synced up to `position`.
+#[derive(Debug)]
+pub(super) struct Unsynced {
+    submitted: Submitted,
+    position: u64,
 }
 
 /// Why no part of a request was accepted. It can be retried.
@@ -69,12 +80,12 @@ impl Room {
     /// # Errors
     /// [`Unavailable::Busy`] if the remaining memory is in use.
     pub fn reach(&mut self, bytes: usize) -> Result<(), Unavailable> {
-        let more = bytes.min(BYTES_MAX).saturating_sub(self.permit.num_permits());
+        let more = bytes.min(ONE_REQUEST_BYTES_MAX).saturating_sub(self.permit.num_permits());
         if more > 0 {
             self.permit.merge(self.submit.permit(more)?);
-            if !self.reservation.grow(self.permit.num_permits() as u64) {
-                return Err(Unavailable::Busy(BUSY_WAIT));
-            }
+        }
+        if !self.reservation.grow(bytes as u64) {
+            return Err(Unavailable::Busy(BUSY_WAIT));
         }
         Ok(())
     }
@@ -131,8 +142,8 @@ impl Submit {
         let _ = self.reads.set(routes);
     }
 
-    /// Validates the items, journals the valid ones, and returns once they are on disk. Either all of those are
-    /// accepted or none. `code` is their journal record code; `room` is released once the outcome is known.
+    /// Journals the items, and returns once they are on disk. Either all valid ones are accepted or none.
+    /// `code` is their journal record code; `room` is released once the outcome is known.
     ///
     /// # Errors
     /// [`Unavailable`], in which case nothing from the request is counted.
@@ -168,16 +179,37 @@ impl Submit {
         room: Room,
         trust: Trust,
     ) -> Result<Submitted, Unavailable> {
+        let journal = move |this: &Submit, _: &mut Room| {
+            let is_too_long = |item: &Vec<u8>| item.len() > ITEM_BYTES_MAX;
+            let (too_long, fitting): (Vec<_>, Vec<_>) = (0..items.len()).partition(|at| is_too_long(&items[*at]));
+            let mut unsynced = this.journal(code, fitting.iter().map(|at| items[*at].as_slice()), source, trust)?;
+            let rejected = &mut unsynced.submitted.rejected;
+            rejected.iter_mut().for_each(|(at, _)| *at = fitting[*at]);
+            for at in too_long {
+                this.refuse(TOO_LONG, source, &items[at]);
+                rejected.push((at, TOO_LONG));
+            }
+            rejected.sort_unstable();
+            Ok(unsynced)
+        };
+        self.submit_with(room, journal).await
+    }
+
+    /// Runs `journal`, which ends with [`Submit::journal`], on a thread that may block, and returns once its items are
+    /// on disk.
+    pub(super) async fn submit_with<E: From<Unavailable> + Send + 'static>(
+        &self,
+        mut room: Room,
+        journal: impl FnOnce(&Submit, &mut Room) -> Result<Unsynced, E> + Send + 'static,
+    ) -> Result<Submitted, E> {
         let this = self.clone();
         // Keep the reservation while journaling, even if the client disconnects.
-        let journal = move || (this.journal(code, &items, source, trust), room);
-        let journaled = tokio::task::spawn_blocking(journal).await;
-        let (journaled, room) = journaled.map_err(|_| Unavailable::Stopping)?;
-        let (submitted, position) = journaled?;
+        let journaled = tokio::task::spawn_blocking(move || (journal(&this, &mut room), room)).await;
+        let (journaled, _room) = journaled.map_err(|_| Unavailable::Stopping)?;
+        let Unsynced { submitted, position } = journaled?;
         if !self.syncer.synced(position).wait().await {
-            return Err(FULL);
+            return Err(FULL.into());
         }
-        drop(room);
         Ok(submitted)
     }
 
@@ -227,7 +259,7 @@ impl Submit {
         };
         let journaled = tokio::task::spawn_blocking(journal).await;
         // Keep the reservation until then: shutdown waits for it.
-        let (Journaled { position, mut counts }, _room) = journaled.map_err(|_| Unavailable::Stopping)??;
+        let (Journaled { position, mut counts, .. }, _room) = journaled.map_err(|_| Unavailable::Stopping)??;
         if !self.syncer.synced(position).wait().await {
             return Err(FULL.into());
         }
@@ -281,36 +313,17 @@ impl Submit {
         self.first_worker + self.next_worker.fetch_add(1, Ordering::Relaxed) % WORKERS
     }
 
-    /// Journals the valid items; returns the outcome and the end position.
-    fn journal(
+    /// Journals items as one record, all or none. Decoding them into rows also finds those that are rejected.
+    pub(super) fn journal<'i>(
         &self,
         code: u8,
-        items: &[Vec<u8>],
+        items: impl ExactSizeIterator<Item = &'i [u8]>,
         source: Source,
         trust: Trust,
-    ) -> Result<(Submitted, u64), Unavailable> {
-        let mut rejected = Vec::new();
-        let mut good = Vec::with_capacity(items.len());
-        for (at, item) in items.iter().enumerate() {
-            let reason = if item.len() > ITEM_BYTES_MAX {
-                Some("message_too_long")
-            } else {
-                self.ingest.check(code, item, trust)
-            };
-            match reason {
-                Some(reason) => rejected.push((at, reason)),
-                None => good.push((item.as_slice(), source)),
-            }
-        }
-        let accepted = good.len() as u64;
-        let position = if good.is_empty() {
-            0
-        } else {
-            self.ingest.offer(self.worker(), code, good.into_iter(), trust).ok_or(FULL)?.position
-        };
-        for (at, reason) in &rejected {
-            self.ingest.reject(reason, 1, source, &items[*at]);
-        }
-        Ok((Submitted { accepted, rejected }, position))
+    ) -> Result<Unsynced, Unavailable> {
+        let count = items.len();
+        let journaled = self.ingest.offer_items(self.worker(), code, items.map(|item| (item, source)), trust);
+        let Journaled { position, rejected, .. } = journaled.ok_or(FULL)?;
+        Ok(Unsynced { submitted: Submitted { accepted: (count - rejected.len()) as u64, rejected }, position })
     }
 }

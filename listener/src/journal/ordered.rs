@@ -61,19 +61,42 @@ impl InOrder for Ordered {
 
 /// First phase for a datagram record, in journal order.
 pub fn enter(record: &Record<'_>, ordered: &mut Ordered, scratch: &mut Scratch, decoded: &mut Decoded) {
+    enter_observed(record, ordered, scratch, decoded, |_, _| ());
+}
+
+/// [`enter`], which shows `observe` each datagram's index and the output so far.
+pub(crate) fn enter_observed(
+    record: &Record<'_>,
+    ordered: &mut Ordered,
+    scratch: &mut Scratch,
+    decoded: &mut Decoded,
+    mut observe: impl FnMut(usize, &Decoded),
+) {
     scratch.begin();
     decoded.rows.begin_record();
     for (index, datagram) in record.datagrams().enumerate() {
         let at = Entry { index, received_at: record.received_at };
         format::enter(record.code, datagram, at, scratch, ordered, decoded);
+        observe(index, decoded);
     }
 }
 
 /// Second phase, in any order. Returns true if [`settle`] must follow.
 pub fn decode(record: &Record<'_>, scratch: &mut Scratch, decoded: &mut Decoded) -> bool {
+    decode_observed(record, scratch, decoded, |_, _| ())
+}
+
+/// [`decode`], which shows `observe` each datagram's index and the output so far.
+pub(crate) fn decode_observed(
+    record: &Record<'_>,
+    scratch: &mut Scratch,
+    decoded: &mut Decoded,
+    mut observe: impl FnMut(usize, &Decoded),
+) -> bool {
     for (index, datagram) in record.datagrams().enumerate() {
         let at = Entry { index, received_at: record.received_at };
         format::decode(record.code, datagram, at, scratch, decoded);
+        observe(index, decoded);
     }
     !decoded.samples.is_empty()
 }

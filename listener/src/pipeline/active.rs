@@ -1,5 +1,6 @@
 //! What is still changing in the active segment: the workers' rows, the senders and the open window, behind the gate.
 use super::background::Background;
+use super::items::Items;
 use super::lock::{Gate, Guard, Rank, Ranked};
 use super::outbox::Outbox;
 use super::rejects::Source;
@@ -32,6 +33,8 @@ pub(super) struct Slot {
     pub sources: Vec<Source>,
     /// Messages that must be journaled in a different format from the one they arrived in.
     pub moved: Vec<(u8, Vec<u8>)>,
+    /// Set while it takes a request whose sender is told about each item.
+    pub items: Option<Items>,
 }
 
 impl Slot {
@@ -42,6 +45,7 @@ impl Slot {
             scratch: context.scratch(),
             sources: Vec::new(),
             moved: Vec::new(),
+            items: None,
         }
     }
 
@@ -49,6 +53,13 @@ impl Slot {
     pub fn begin(&mut self, code: u8) {
         self.builder.begin(code);
         self.sources.clear();
+    }
+
+    /// Frees the memory of an unusually large record that is no longer needed.
+    pub fn shrink(&mut self) {
+        self.builder.shrink();
+        self.sources.clear();
+        self.sources.shrink_to(SLOT_ROWS_MAX);
     }
 
     /// Messages in the record.

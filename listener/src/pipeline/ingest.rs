@@ -2,6 +2,7 @@
 use super::active::{Active, Slot};
 use super::admission::{Admission, Admitted, Trust};
 use super::counters::Counters;
+use super::items::Items;
 use super::memory::Memory;
 use super::rejects::Source;
 use super::sync::Syncer;
@@ -12,7 +13,7 @@ use crate::journal::{Refused, ordered};
 use crate::ledger::Totals;
 use crate::retries::DUPLICATE;
 use metlog_schemas::budget::Budget;
-use metlog_schemas::format;
+use metlog_schemas::format::{self, Decoded};
 use std::sync::Arc;
 
 /// Once the journal uses more than one nth of its budget, input that would be rejected anyway is not journaled.
@@ -25,6 +26,8 @@ pub struct Journaled {
     pub position: u64,
     /// The counts of its contents.
     pub counts: Totals,
+    /// From [`Ingest::offer_items`] only: the index and reason of each rejected item.
+    pub rejected: Vec<(usize, &'static str)>,
 }
 
 /// What a batch's sender does if it is not acknowledged.
@@ -34,6 +37,8 @@ enum Retry {
     Never,
     /// It sends the batch again, so what the journal refuses is not counted.
     Unrecognised,
+    /// The same, and it is told which items were rejected.
+    Itemised,
     /// The same, and an identical batch can only be such a retry.
     Recognised {
         /// See [`Admission::hash_original`].
@@ -98,12 +103,15 @@ impl Ingest {
         self.ingest(worker, code, std::iter::once((request, source)), Trust::Signature, retry)
     }
 
-    /// Checks an item before journaling; returns the reason it would be rejected, or `None` if it is valid.
-    pub fn check(&self, code: u8, item: &[u8], trust: Trust) -> Option<&'static str> {
-        match self.admission.admit(code, item, trust, true) {
-            Admitted::Refused(reasons) => Some(reasons.first().map_or("empty", |(reason, _)| reason)),
-            Admitted::AsItIs | Admitted::Rewritten { .. } => None,
-        }
+    /// Like [`Ingest::offer`], and reports each item of which nothing was accepted.
+    pub fn offer_items<'d>(
+        &self,
+        worker: usize,
+        code: u8,
+        items: impl Iterator<Item = (&'d [u8], Source)>,
+        trust: Trust,
+    ) -> Option<Journaled> {
+        self.ingest(worker, code, items, trust, Retry::Itemised)
     }
 
     /// Counts input that is rejected before it becomes a datagram.
@@ -137,12 +145,14 @@ impl Ingest {
         let _gate = self.active.gate.shared();
         let mut slot = slot.lock();
         let mut refused = Totals::default();
+        slot.items = (retry == Retry::Itemised).then(Items::default);
         self.fill(&mut slot, code, datagrams, trust, &mut refused);
         if matches!(retry, Retry::Recognised { .. }) {
             slot.builder.mark_unique();
         }
         let position = self.append_all(&mut slot, retry, &mut refused);
-        slot.builder.shrink();
+        slot.shrink();
+        let rejected = slot.items.take().map(Items::rejected).unwrap_or_default();
         if position.is_none() && retry != Retry::Never {
             // What was rejected will be rejected again on retry; once is enough.
             return None;
@@ -151,7 +161,7 @@ impl Ingest {
         counts.count(&std::mem::take(&mut slot.decoded.counts));
         self.counters.add(&mut counts, &refused);
         self.active.cut_if_full(slot);
-        Some(Journaled { position: position?, counts })
+        Some(Journaled { position: position?, counts, rejected })
     }
 
     /// Adds admitted datagrams to the slot's record.
@@ -173,14 +183,19 @@ impl Ingest {
                     self.refuse(&rejected, source, datagram, refused);
                     match left {
                         Some(left) => slot.builder.datagram(&left),
-                        None => continue,
+                        None => {
+                            slot.items.iter_mut().for_each(Items::moved);
+                            continue;
+                        }
                     }
                 }
                 Admitted::Refused(rejected) => {
                     self.refuse(&rejected, source, datagram, refused);
+                    slot.items.iter_mut().for_each(|items| items.refused(&rejected));
                     continue;
                 }
             }
+            slot.items.iter_mut().for_each(Items::journaled);
             slot.sources.push(source);
         }
     }
@@ -208,6 +223,7 @@ impl Ingest {
             }
             let Some((code, message)) = moved.next() else { break };
             slot.begin(code);
+            slot.items.iter_mut().for_each(Items::end_record);
             // Spans that privacy rules have rewritten. Messages that came with them have no time to tell them apart.
             if matches!(retry, Retry::Recognised { .. }) && format::is_whole(code) {
                 slot.builder.mark_unique();
@@ -241,7 +257,7 @@ impl Ingest {
             self.refuse(&[(DUPLICATE, slot.messages())], slot.sources.first().copied().flatten(), b"", refused);
             return Some(position);
         }
-        let Slot { builder, decoded, scratch, sources, .. } = slot;
+        let Slot { builder, decoded, scratch, sources, items, .. } = slot;
         if let Err(error) = journal.append(builder, received_at) {
             drop(journal);
             self.writer.failure.began(format_args!("dropping messages: {error}"));
@@ -257,9 +273,10 @@ impl Ingest {
             ordered.senders.requests.insert(digest, original, received_at, position);
         }
         let facts_before = decoded.counts.facts;
-        ordered::enter(&record, &mut ordered, scratch, decoded);
+        let mut observe = |index, decoded: &Decoded| items.iter_mut().for_each(|items| items.observe(index, decoded));
+        ordered::enter_observed(&record, &mut ordered, scratch, decoded, &mut observe);
         drop(ordered);
-        if ordered::decode(&record, scratch, decoded) {
+        if ordered::decode_observed(&record, scratch, decoded, observe) {
             ordered::settle(&record, &mut self.active.ordered.lock(), decoded);
         }
         if let Some(digest) = digest.filter(|_| decoded.counts.facts == facts_before) {

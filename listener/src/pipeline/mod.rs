@@ -25,6 +25,7 @@ mod background;
 mod counters;
 mod failure;
 mod ingest;
+mod items;
 mod lock;
 mod memory;
 mod outbox;

@@ -1,6 +1,7 @@
 //! HTTP intake: validated item by item, acknowledged once on disk, and present exactly once after a kill.
 use super::damage::answered_over_kills;
 use super::*;
+use metlog_listener::privacy::{Action, Rule, Target};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -9,17 +10,19 @@ fn with_http(data: &Path) -> Config {
     Config { http: vec!["127.0.0.1:0".parse().unwrap()], ..config(data) }
 }
 
-/// Posts a body; returns the response's status, headers and JSON.
 fn post(to: &str, body: &str) -> (u16, String, Value) {
+    request(to, "/api/messages", "", body.as_bytes())
+}
+
+/// Sends a whole body before reading, as most clients do; returns the response's status, headers and JSON.
+fn request(to: &str, target: &str, headers: &str, body: &[u8]) -> (u16, String, Value) {
     let mut stream = TcpStream::connect(to).unwrap();
-    let head = format!(
-        "POST /api/messages HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
-        body.len()
-    );
-    // An oversized body is refused before it is fully read.
-    let _ = stream.write_all(&[head.as_bytes(), body.as_bytes()].concat());
+    let length = body.len();
+    let head =
+        format!("POST {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}Content-Length: {length}\r\n\r\n");
+    stream.write_all(&[head.as_bytes(), body].concat()).unwrap();
     let mut answer = String::new();
-    let _ = stream.read_to_string(&mut answer);
+    stream.read_to_string(&mut answer).unwrap();
     let (head, body) = answer.split_once("\r\n\r\n").unwrap();
     let status = head.split(' ').nth(1).unwrap().parse().unwrap();
     (status, head.to_lowercase(), serde_json::from_str(body).unwrap_or_default())
@@ -44,7 +47,7 @@ async fn items_are_judged_one_by_one() {
     for (body, expected) in [("", 400), ("[1", 400), ("text", 400), (r#"{"no":"type"}"#, 400)] {
         assert_eq!(post(&to, body).0, expected, "{body}");
     }
-    let (status, _, _) = post(&to, &format!("[{}]", " ".repeat(5 << 20)));
+    let (status, _, _) = post(&to, &format!("[{}]", " ".repeat(20 << 20)));
     assert_eq!(status, 413);
     let ledger = listener.ledger();
     assert!(ledger.is_balanced(), "{ledger:?}");
@@ -80,4 +83,75 @@ async fn what_was_answered_is_there_once() {
     let acknowledged = answered_over_kills(&store, with_http, "http", 4, 4, send).await;
     assert_eq!(acknowledged.len(), 400);
     assert_eq!(store.payloads(), acknowledged);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stores_a_body_of_20_mib_and_a_long_message_in_every_compression() {
+    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let listener = start(with_http(&folder.path().join("data")), &store);
+    let line = |bytes: usize| format!("{{\"type\":\"t\",\"payload\":\"{}\"}}\n", "x".repeat(bytes - 26));
+    let body = [line(4 << 20), line(8 << 10).repeat(2_048)].concat().into_bytes();
+    assert_eq!(body.len(), 20 << 20);
+    let zstd = zstd::encode_all(&body[..], 1).unwrap();
+    for (encoding, body) in [("gzip", super::otlp::gzip(&body)), ("zstd", zstd), ("identity", body)] {
+        let header = format!("Content-Encoding: {encoding}\r\n");
+        let (status, _, response) = request(&address(&listener, "http"), "/api/messages", &header, &body);
+        assert_eq!((status, &response["accepted"]), (200, &json!(2_049)), "{encoding}: {response}");
+    }
+    assert_eq!(stop(&listener).await, 0);
+    let lengths: Vec<usize> = store.payloads().iter().map(|payload| payload.len() + 26).collect();
+    assert_eq!(lengths, [vec![8 << 10; 3 * 2_048], vec![4 << 20; 3]].concat());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn early_responses_reach_a_client_that_is_still_sending() {
+    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let listener = start(with_http(&folder.path().join("data")), &store);
+    let (to, body) = (address(&listener, "http"), vec![b' '; 40 << 20]);
+    for (target, header, expected) in
+        [("/api/messages", "", 413), ("/api/messages", "Content-Encoding: br\r\n", 415), ("/other", "", 404)]
+    {
+        let (status, _, response) = request(&to, target, header, &body);
+        assert_eq!(status, expected);
+        assert!(response["error"]["message"].is_string(), "{response}");
+    }
+    // Without a length, the limit is found while reading. A client that waits for permission need send nothing.
+    let chunked = [&b"Transfer-Encoding: chunked\r\n\r\n2800000\r\n"[..], &body, b"\r\n0\r\n\r\n"].concat();
+    for rest in [&chunked[..], b"Expect: 100-continue\r\nContent-Length: 30000000\r\n\r\n"] {
+        let mut stream = TcpStream::connect(&to).unwrap();
+        stream.write_all(&[b"POST /api/messages HTTP/1.1\r\nHost: x\r\n", rest].concat()).unwrap();
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).unwrap();
+        assert_eq!(&status, b"HTTP/1.1 413");
+    }
+    assert_eq!(listener.ledger().received, 0);
+    stop(&listener).await;
+}
+
+/// Privacy rules reject items before the journal, and the decoder after it.
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_the_index_of_every_rejected_item() {
+    let drop_secrets =
+        Rule { r#type: Some("secret".into()), logger: None, target: Target::Message, action: Action::Drop };
+    for privacy in [vec![], vec![drop_secrets]] {
+        let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+        let kinds = [
+            (r#"{"type":"secret"}"#, (!privacy.is_empty()).then_some("privacy")),
+            (r#"{"type":"t"}"#, None),
+            ("{}", Some("json_no_type")),
+            (r#"{"type":"counter","payload":"1","fields":{"name":"n"}}"#, None),
+            (r#"{"type":"counter","payload":"1"}"#, Some("json_no_name")),
+        ];
+        let listener = start(Config { privacy, ..with_http(&folder.path().join("data")) }, &store);
+        let items = kinds.repeat(20);
+        let body: Vec<&str> = items.iter().map(|(item, _)| *item).collect();
+        let error =
+            |(index, (_, reason)): (usize, &(&str, Option<&str>))| Some(json!({"index": index, "reason": (*reason)?}));
+        let errors: Vec<Value> = items.iter().enumerate().filter_map(error).collect();
+        let (accepted, rejected) = (items.len() - errors.len(), errors.len());
+        let (_, _, response) = post(&address(&listener, "http"), &body.join("\n"));
+        assert_eq!(response, json!({"accepted": accepted, "rejected": rejected, "errors": errors}));
+        assert_eq!(stop(&listener).await, 0);
+        assert_eq!((listener.ledger().stored, listener.ledger().rejected), (accepted as u64, rejected as u64));
+    }
 }

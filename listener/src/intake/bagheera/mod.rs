@@ -6,8 +6,8 @@
 mod repeats;
 
 use super::cors::{self, PREFLIGHT_SECONDS};
-use super::http::{peer_of, read_items, refusal, retry_later};
-use super::submit::{Submit, Submitted, Unavailable};
+use super::http::{Body, Failed, peer_of, refusal, retry_later, split_within};
+use super::submit::{Room, Submit, Submitted, Unavailable};
 use crate::config::submit::{Denied, SubmitConfig};
 use axum::Router;
 use axum::extract::{Request, State};
@@ -21,6 +21,10 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+/// Maximum body size after decompression.
+const BODY_BYTES_MAX: usize = 1 << 20;
+/// Maximum messages per request.
+const ITEMS_MAX: usize = 20_000;
 /// Maximum length of the logger name in the URL, in bytes.
 const LOGGER_BYTES_MAX: usize = 255;
 /// Maximum id length, in bytes.
@@ -95,7 +99,7 @@ impl Intake {
         let source = peer_of(&request);
         let (body, items, room) = match read_items(&self.submit, request).await {
             Ok(read) => read,
-            Err(refused) => return refused,
+            Err(failed) => return failed.into_response(),
         };
         if items.is_empty() {
             return refusal(StatusCode::BAD_REQUEST, "the body has no messages");
@@ -128,6 +132,14 @@ impl Intake {
             Ok(Submitted { rejected, .. }) => created(&id.unwrap_or_else(new_id), &rejected),
         }
     }
+}
+
+/// A request's body and a copy of each message, with their memory reservation.
+async fn read_items(submit: &Submit, request: Request) -> Result<(Vec<u8>, Vec<Vec<u8>>, Room), Failed> {
+    let (body, mut room) = Body::read(submit, request, BODY_BYTES_MAX).await?;
+    let text = body.into_text(&mut room)?;
+    let items = split_within(&text, ITEMS_MAX, &mut room)?.into_iter().map(<[u8]>::to_vec).collect();
+    Ok((text, items, room))
 }
 
 /// 201 with the id. Rejections are reported in headers, since the body is the id.

@@ -169,6 +169,14 @@ pub fn objects(datagram: &[u8]) -> impl Iterator<Item = &[u8]> {
 /// # Errors
 /// A description, if it is not an array.
 pub fn array_items(array: &[u8]) -> Result<Vec<&[u8]>, String> {
+    first_array_items(array, usize::MAX)
+}
+
+/// Like [`array_items`], but stops reading after `count` items.
+///
+/// # Errors
+/// A description, if it is not an array up to there.
+pub fn first_array_items(array: &[u8], count: usize) -> Result<Vec<&[u8]>, String> {
     let whole = replace_surrogates(array);
     let mut jiter = Jiter::new(whole.as_deref().unwrap_or(array)).with_allow_inf_nan();
     let mut items = Vec::new();
@@ -177,6 +185,9 @@ pub fn array_items(array: &[u8]) -> Result<Vec<&[u8]>, String> {
         let start = jiter.current_index();
         jiter.known_skip(peek).map_err(|error| error.description(&jiter))?;
         items.push(&array[start..jiter.current_index()]);
+        if items.len() >= count {
+            return Ok(items);
+        }
         next = jiter.array_step().map_err(|error| error.description(&jiter))?;
     }
     jiter.finish().map_err(|error| error.description(&jiter))?;
