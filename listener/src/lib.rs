@@ -188,7 +188,7 @@ impl Listener {
         let tls = PortTls::load(config.tls.as_ref()).map_err(StartError::Tls)?;
         let folder_lock = recovery::lock(&config.data).map_err(data)?;
         let mut left_out = Vec::new();
-        let sources = intake::bind_all(&config, &options.unix, &mut left_out).map_err(StartError::Bind)?;
+        let sources = intake::bind_all(&config, &options, &mut left_out).map_err(StartError::Bind)?;
         let http = bind_http(&config).map_err(StartError::Bind)?;
         let servers = intake::server::bind_all(&config, &mut left_out).map_err(StartError::Bind)?;
         left_out.iter().for_each(|warning| tracing::warn!("{warning}"));

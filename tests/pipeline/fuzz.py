@@ -56,6 +56,8 @@ def seeds(binary):
     for target, pattern in [("statsd", "statsd.*"), ("metlog_json", "metlog_json.*"), ("oslo_metrics", "oslo_metrics.*")]:
         for file in (SCHEMAS / "examples").glob(pattern):
             seed(target, file.read_bytes())
+    for message in (b"<34>Oct 26 02:14:15.5 host su[1]: text", b'<165>1 2003-10-11T22:14:15Z host app 1 ID [id a="\\]"] text'):
+        seed("syslog", b"%d %s%s\n%s\0" % (len(message), message, message, message))
     for file in (SCHEMAS / "examples").glob("wire.*.hex"):
         seed("wire", bytes.fromhex(file.read_text()))
     with tracing(binary, roll="1h") as metlog:

@@ -1,7 +1,8 @@
-//! The keys of `[listener]` that say who may send: web origins, and the permissions of Unix sockets.
+//! The keys of `[listener]` about senders: web origins, the permissions of Unix sockets, and the zone of syslog.
 use super::document::Section;
 use super::{submit, values};
 use metlog_listener::config::{Options, UnixPermissions};
+use metlog_schemas::format::Arrival;
 use toml::de::DeValue;
 
 /// Reads them from that section.
@@ -10,7 +11,23 @@ pub fn read(listener: &mut Section<'_>) -> Options {
     options.cors_origins = listener.read("cors_origins", submit::origins).unwrap_or_default();
     options.unix =
         UnixPermissions { mode: listener.read("unix_mode", mode), group: listener.read("unix_group", values::text) };
+    options.syslog_time_zone = Some(listener.read("syslog_time_zone", zone).unwrap_or_else(host_zone));
     options
+}
+
+fn zone(value: &DeValue<'_>) -> Result<String, String> {
+    match values::text(value)? {
+        zone if zone.eq_ignore_ascii_case("utc") => Ok("UTC".to_owned()),
+        zone if Arrival::is_zone(&zone) => Ok(zone),
+        _ => Err("must be UTC, an offset such as \"+02:00\", or a name such as \"Europe/Berlin\"".to_owned()),
+    }
+}
+
+/// The zone that programs on this host write their times in; its current offset if it has no name.
+fn host_zone() -> String {
+    let name = std::env::var("TZ").ok().or_else(|| iana_time_zone::get_timezone().ok());
+    let name = name.map(|name| name.trim_start_matches(':').to_owned()).filter(|name| Arrival::is_zone(name));
+    name.unwrap_or_else(|| chrono::Local::now().format("%:z").to_string())
 }
 
 /// A string, since TOML would read 660 as a decimal number.
@@ -32,6 +49,15 @@ mod tests {
             let problems = problems(&format!("[listener]\nunix_mode = {wrong}\n"));
             assert!(problems.contains("octal permissions"), "{wrong}: {problems}");
         }
+    }
+
+    #[test]
+    fn syslog_time_zone_is_an_offset_or_a_name() {
+        for (written, zone) in [("utc", "UTC"), ("-05:00", "-05:00"), ("Europe/Berlin", "Europe/Berlin")] {
+            let options = config(&format!("[listener]\nsyslog_time_zone = \"{written}\"\n")).intake;
+            assert_eq!(options.syslog_time_zone.as_deref(), Some(zone));
+        }
+        assert!(problems("[listener]\nsyslog_time_zone = \"Berlin\"\n").contains("a name such as"));
     }
 
     #[test]

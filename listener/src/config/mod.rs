@@ -91,6 +91,8 @@ pub struct Options {
     pub cors_origins: Vec<String>,
     /// Who may send to the Unix sockets.
     pub unix: UnixPermissions,
+    /// The zone of syslog times that name none, such as `Europe/Berlin` or `+02:00`. The default is UTC.
+    pub syslog_time_zone: Option<String>,
 }
 
 /// The permissions of Unix socket files. Sending needs write permission.

@@ -1,6 +1,7 @@
 //! Intake: fire-and-forget sockets, each with its own thread, feeding straight into the pipeline.
 //!
 //! The format registry decides which sockets exist; the configuration decides where they listen.
+mod arrivals;
 mod backlog;
 pub mod bagheera;
 mod bind;
@@ -26,11 +27,12 @@ mod uploads;
 
 pub use receive::SocketState;
 
-use crate::config::{At, Config, Listen, UnixPermissions};
+use crate::config::{At, Config, Listen, Options};
 use crate::pipeline::Ingest;
+use arrivals::Arrivals;
 use backlog::Backlog;
 use bind::Bound;
-use metlog_schemas::format::{Socket, Transport};
+use metlog_schemas::format::{self, Socket, Transport};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::thread::JoinHandle;
@@ -44,6 +46,8 @@ pub struct Source {
     /// Where it is bound, as text.
     pub address: String,
     kind: SourceKind,
+    /// Set if its format needs them.
+    arrivals: Option<Arrivals>,
 }
 
 #[derive(Debug)]
@@ -57,14 +61,14 @@ enum SourceKind {
 ///
 /// # Errors
 /// The first bind failure, with its address.
-pub fn bind_all(config: &Config, unix: &UnixPermissions, left_out: &mut Vec<String>) -> std::io::Result<Vec<Source>> {
+pub fn bind_all(config: &Config, options: &Options, left_out: &mut Vec<String>) -> std::io::Result<Vec<Source>> {
     let (mut sources, mut backlog) = (Vec::new(), Backlog::default());
     let (yielding, firm): (Vec<_>, Vec<_>) = config.sockets.iter().partition(|listen| listen.is_default);
     for listen in firm {
-        bind_one(listen, config, unix, &mut backlog, &mut sources)?;
+        bind_one(listen, config, options, &mut backlog, &mut sources)?;
     }
     for listen in yielding {
-        match bind_one(listen, config, unix, &mut backlog, &mut sources) {
+        match bind_one(listen, config, options, &mut backlog, &mut sources) {
             Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => {
                 let At::Addresses(addresses) = &listen.at else { return Err(error) };
                 left_out.extend(addresses.iter().map(|address| server::in_use(listen.socket.key, *address)));
@@ -78,27 +82,29 @@ pub fn bind_all(config: &Config, unix: &UnixPermissions, left_out: &mut Vec<Stri
 fn bind_one(
     listen: &Listen,
     config: &Config,
-    unix: &UnixPermissions,
+    options: &Options,
     backlog: &mut Backlog,
     sources: &mut Vec<Source>,
 ) -> std::io::Result<()> {
-    let socket = listen.socket;
+    let (socket, unix) = (listen.socket, &options.unix);
+    let zone = options.syslog_time_zone.as_deref().unwrap_or("UTC");
+    let arrivals = format::needs_arrival(socket.code).then(|| Arrivals::new(zone, &config.hostname));
+    let mut add = |address, kind| sources.push(Source { socket, address, kind, arrivals: arrivals.clone() });
     match (&listen.at, socket.transport) {
         (At::Path(path), Transport::UnixLines) => {
             let (listener, address) = (bind::unix_stream(path, unix)?, format!("unix:{}", path.display()));
-            sources.push(Source { socket, address, kind: SourceKind::Lines(listener) });
+            add(address, SourceKind::Lines(listener));
         }
         (At::Path(path), _) => {
             backlog.ensure();
             let bound = bind::unix(path, unix, config.receive_buffer)?;
-            sources.push(Source { socket, address: bound.address.clone(), kind: SourceKind::Datagrams(bound) });
+            add(bound.address.clone(), SourceKind::Datagrams(bound));
         }
         (At::Addresses(addresses), Transport::TcpLines) => {
             for address in addresses {
                 let listener = bind::tcp(*address)?;
                 let bound = listener.local_addr().ok().and_then(|bound| bound.as_socket()).unwrap_or(*address);
-                let bound = bound.to_string();
-                sources.push(Source { socket, address: bound, kind: SourceKind::Lines(listener) });
+                add(bound.to_string(), SourceKind::Lines(listener));
             }
         }
         (At::Addresses(addresses), _) => {
@@ -108,7 +114,7 @@ fn bind_one(
                     let bound = bind::udp(address, config.workers > 1, config.receive_buffer)?;
                     // Where the port was 0, the other workers share the one that the kernel chose.
                     address = bound.address.parse().unwrap_or(address);
-                    sources.push(Source { socket, address: bound.address.clone(), kind: SourceKind::Datagrams(bound) });
+                    add(bound.address.clone(), SourceKind::Datagrams(bound));
                 }
             }
         }
@@ -140,17 +146,19 @@ impl Source {
         end: Arc<AtomicBool>,
         tls: &PortTls,
     ) -> std::io::Result<JoinHandle<()>> {
-        let Source { socket, address, kind } = self;
+        let Source { socket, address, kind, arrivals } = self;
         let thread = std::thread::Builder::new().name(format!("{}-{worker}", socket.name));
         match (kind, state) {
             (SourceKind::Datagrams(bound), Some(state)) => {
-                thread.spawn(move || receive::receive(&ingest, worker, socket.code, &bound, &state, &end))
+                thread.spawn(move || receive::receive(&ingest, worker, socket.code, &bound, &state, &end, arrivals))
             }
             (SourceKind::Datagrams(_), None) => Err(std::io::ErrorKind::InvalidInput.into()),
             (SourceKind::Lines(listener), _) => {
                 let tls = tls.of(socket.key).filter(|_| socket.transport == Transport::TcpLines);
                 thread.spawn(move || {
-                    if let Err(error) = stream::accept(&ingest, worker, &socket, &listener, &end, tls.as_ref()) {
+                    if let Err(error) =
+                        stream::accept(&ingest, worker, &socket, &listener, &end, tls.as_ref(), arrivals)
+                    {
                         tracing::error!("{} on {address}: {error}", socket.name);
                     }
                 })

@@ -1,4 +1,5 @@
 //! Receiving: batches of datagrams from one socket, each batch straight into the pipeline.
+use super::arrivals::Arrivals;
 use super::bind::{self, Bound};
 use crate::pipeline::{Ingest, Source};
 use metlog_schemas::format;
@@ -52,7 +53,15 @@ struct Part {
 }
 
 /// Receives until asked to stop.
-pub fn receive(ingest: &Ingest, worker: usize, code: u8, bound: &Bound, state: &SocketState, end: &Arc<AtomicBool>) {
+pub fn receive(
+    ingest: &Ingest,
+    worker: usize,
+    code: u8,
+    bound: &Bound,
+    state: &SocketState,
+    end: &Arc<AtomicBool>,
+    mut arrivals: Option<Arrivals>,
+) {
     crate::scheduling::Urgency::Urgent.apply();
     let mut memory = vec![0u8; BATCH * STRIDE_BYTES];
     let mut parts = Vec::with_capacity(BATCH);
@@ -96,7 +105,15 @@ pub fn receive(ingest: &Ingest, worker: usize, code: u8, bound: &Bound, state: &
         }
         parts.retain(|part| !part.is_cut);
         for record in records(&parts) {
-            ingest.take(worker, code, record.iter().flat_map(datagrams));
+            let datagrams = record.iter().flat_map(datagrams);
+            let Some(arrivals) = &mut arrivals else {
+                ingest.take(worker, code, datagrams);
+                continue;
+            };
+            let now = crate::clock::wall();
+            arrivals.clear();
+            datagrams.for_each(|(message, source)| arrivals.push(message, source, now));
+            ingest.take(worker, code, arrivals.datagrams());
         }
         if parts.len() < BATCH_AT_REST && bound.is_patient && !ends {
             std::thread::sleep(PAUSE);

@@ -1,17 +1,21 @@
-//! Lines over TCP and Unix stream sockets, for senders that cannot afford loss: if the journal is full, we stop reading
-//! and they wait.
+//! Lines and syslog messages over TCP and Unix stream sockets, for senders that cannot afford loss: if the journal is
+//! full, we stop reading and they wait.
+use super::arrivals::Arrivals;
 use super::connections::{Limits, TurnedAway};
+use super::submit::TOO_LONG;
 use super::tls::Tls;
 use crate::pipeline::{Ingest, Source, Trust};
 use metlog_schemas::budget::Use;
 use metlog_schemas::format;
+use metlog_schemas::format::syslog::{Frame, Framer};
 use socket2::Socket;
 use std::io::{self, Read};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// A connection that sends nothing for this long is closed; sooner if there are many.
+/// A connection that sends nothing for this long is closed; sooner if there are many. Syslog senders are
+/// often quiet and some never reconnect, so theirs are closed only if there are many.
 const IDLE: Duration = Duration::from_secs(600);
 const IDLE_WHEN_MANY: Duration = Duration::from_secs(30);
 /// A line longer than this is refused and ends its connection.
@@ -23,6 +27,8 @@ const BUFFER_BYTES_MIN: usize = 4 * 1024;
 const STACK_BYTES: usize = 1 << 20;
 /// Memory per connection: its buffer and the used part of its stack.
 const CONNECTION_BYTES: u64 = 2 * LINE_BYTES_MAX as u64 + (64 << 10);
+/// Syslog messages are journaled in batches of about this size, which take more memory per connection.
+const BATCH_BYTES: usize = 64 * 1024;
 /// Connections outside the budget, so that a flood on the HTTP ports, which share it, does not lock senders out.
 const GUARANTEED: usize = 64;
 const READ_TIMEOUT: Duration = Duration::from_millis(100);
@@ -38,7 +44,9 @@ pub fn accept(
     listener: &Socket,
     end: &Arc<AtomicBool>,
     tls: Option<&Tls>,
+    arrivals: Option<Arrivals>,
 ) -> io::Result<()> {
+    let connection_bytes = CONNECTION_BYTES + if arrivals.is_some() { 2 * BATCH_BYTES as u64 } else { 0 };
     let (code, name) = (socket.code, socket.name);
     listener.set_nonblocking(true)?;
     let open = Arc::new(AtomicUsize::new(0));
@@ -46,7 +54,7 @@ pub fn accept(
     while !end.load(Ordering::Relaxed) {
         match listener.accept() {
             Ok((stream, peer)) if open.load(Ordering::Relaxed) < most => {
-                let bytes = if open.load(Ordering::Relaxed) < GUARANTEED { 0 } else { CONNECTION_BYTES };
+                let bytes = if open.load(Ordering::Relaxed) < GUARANTEED { 0 } else { connection_bytes };
                 let Some(room) = ingest.budget().reserve(Use::Intake, bytes) else {
                     turned_away.note(name, peer.as_socket());
                     continue;
@@ -54,12 +62,13 @@ pub fn accept(
                 let (ingest, end, open) = (ingest.clone(), end.clone(), open.clone());
                 open.fetch_add(1, Ordering::Relaxed);
                 let (counted, peer, tls) = (open.clone(), peer.as_socket(), tls.cloned());
+                let frames = arrivals.clone().map(|arrivals| (Framer::default(), arrivals));
                 let thread = std::thread::Builder::new().name(name.into()).stack_size(STACK_BYTES);
                 let spawned = thread.spawn(move || {
                     let many = || open.load(Ordering::Relaxed) > most / 2;
                     let _room = room;
                     let intake = Lines { ingest: &ingest, worker, code, source: peer, end: &end };
-                    if let Err(error) = intake.serve(stream, tls.as_ref(), many) {
+                    if let Err(error) = intake.serve(stream, tls.as_ref(), frames, many) {
                         tracing::debug!("{name} from {peer:?}: {error}");
                     }
                     open.fetch_sub(1, Ordering::Relaxed);
@@ -78,6 +87,9 @@ pub fn accept(
     Ok(())
 }
 
+/// The state of a connection that is split into single messages, not at the last newline.
+type Frames = (Framer, Arrivals);
+
 /// One connection.
 struct Lines<'p> {
     ingest: &'p Ingest,
@@ -89,14 +101,21 @@ struct Lines<'p> {
 
 impl Lines<'_> {
     /// Reads a connection until it ends, over TLS if configured.
-    fn serve(&self, stream: Socket, tls: Option<&Tls>, many: impl Fn() -> bool) -> io::Result<()> {
+    fn serve(
+        &self,
+        stream: Socket,
+        tls: Option<&Tls>,
+        frames: Option<Frames>,
+        many: impl Fn() -> bool,
+    ) -> io::Result<()> {
         stream.set_nonblocking(false)?;
         stream.set_read_timeout(Some(READ_TIMEOUT))?;
+        stream.set_keepalive(true)?;
         // The handshake writes to a peer that might not read.
         stream.set_write_timeout(Some(WRITE_TIMEOUT))?;
         match tls {
-            Some(tls) => self.read(tls.blocking(stream)?, many),
-            None => self.read(stream, many),
+            Some(tls) => self.read(tls.blocking(stream)?, frames, many),
+            None => self.read(stream, frames, many),
         }
     }
 
@@ -105,7 +124,7 @@ impl Lines<'_> {
     /// journal does not accept are retried before anything more is read.
     ///
     /// `many`: whether there are so many connections that idle ones should make way.
-    fn read(&self, mut stream: impl Read, many: impl Fn() -> bool) -> io::Result<()> {
+    fn read(&self, mut stream: impl Read, mut frames: Option<Frames>, many: impl Fn() -> bool) -> io::Result<()> {
         let mut buffer = vec![0; BUFFER_BYTES_MIN];
         let mut held = 0;
         let mut give_up_at = None;
@@ -118,8 +137,8 @@ impl Lines<'_> {
             }
             match stream.read(&mut buffer[held..]) {
                 Ok(0) => {
-                    self.take(&buffer[..held]);
-                    return Ok(());
+                    let whole = self.take_whole(&buffer[..held], frames.as_mut(), true);
+                    return self.refuse(&buffer[whole..held], "line_cut_off");
                 }
                 Ok(bytes) => {
                     held += bytes;
@@ -128,7 +147,7 @@ impl Lines<'_> {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
                     let idle = last_read.elapsed();
-                    if ends || idle >= IDLE || (idle >= IDLE_WHEN_MANY && many()) {
+                    if ends || (idle >= IDLE && frames.is_none()) || (idle >= IDLE_WHEN_MANY && many()) {
                         return self.refuse(&buffer[..held], "line_cut_off");
                     }
                     continue;
@@ -138,8 +157,7 @@ impl Lines<'_> {
                     return Err(error);
                 }
             }
-            let whole = buffer[..held].iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
-            self.take(&buffer[..whole]);
+            let whole = self.take_whole(&buffer[..held], frames.as_mut(), false);
             buffer.copy_within(whole..held, 0);
             let was_full = held == buffer.len();
             held -= whole;
@@ -147,7 +165,8 @@ impl Lines<'_> {
             if was_full && buffer.len() < 2 * LINE_BYTES_MAX {
                 buffer.resize(2 * buffer.len(), 0);
             }
-            if held > LINE_BYTES_MAX {
+            // A framer skips what is too long.
+            if held > LINE_BYTES_MAX && frames.is_none() {
                 return self.refuse(&buffer[..held], "line_too_long");
             }
             if late {
@@ -165,15 +184,39 @@ impl Lines<'_> {
         Err(io::Error::new(io::ErrorKind::InvalidData, reason))
     }
 
-    /// Retries lines until they are accepted; at shutdown they are either accepted or dropped, and counted.
-    fn take(&self, lines: &[u8]) {
-        if lines.is_empty() {
-            return;
+    /// Takes the complete lines or messages; returns their length. `is_end`: the sender has closed the connection.
+    fn take_whole(&self, bytes: &[u8], frames: Option<&mut Frames>, is_end: bool) -> usize {
+        let Some((framer, batch)) = frames else {
+            let whole = if is_end { bytes.len() } else { memchr::memrchr(b'\n', bytes).map_or(0, |at| at + 1) };
+            if whole > 0 {
+                self.take(std::iter::once((&bytes[..whole], self.source)));
+            }
+            return whole;
+        };
+        let (mut rest, now) = (bytes, crate::clock::wall());
+        loop {
+            batch.clear();
+            while batch.memory_bytes() < BATCH_BYTES
+                && let Some(frame) = framer.next(&mut rest, is_end)
+            {
+                match frame {
+                    Frame::Message(message) => batch.push(message, self.source, now),
+                    Frame::TooLong(start) => self.ingest.reject(TOO_LONG, 1, self.source, start),
+                    Frame::Skipped => (),
+                }
+            }
+            if batch.memory_bytes() == 0 {
+                return bytes.len() - rest.len();
+            }
+            self.take(batch.datagrams());
         }
-        let lines = || std::iter::once((lines, self.source));
-        while self.ingest.offer(self.worker, self.code, lines(), Trust::Signature).is_none() {
+    }
+
+    /// Retries datagrams until they are accepted; at shutdown they are either accepted or dropped, and counted.
+    fn take<'d>(&self, datagrams: impl Iterator<Item = (&'d [u8], Source)> + Clone) {
+        while self.ingest.offer(self.worker, self.code, datagrams.clone(), Trust::Signature).is_none() {
             if self.end.load(Ordering::Relaxed) {
-                self.ingest.take(self.worker, self.code, lines());
+                self.ingest.take(self.worker, self.code, datagrams);
                 return;
             }
             std::thread::sleep(READ_TIMEOUT);

@@ -15,6 +15,7 @@ mod registry;
 mod retries;
 mod set_aside;
 mod submit;
+mod syslog;
 mod tls;
 mod upgrade;
 
@@ -208,7 +209,7 @@ fn every_metric_is_told(listener: &Listener) {
     let sockets = listener
         .addresses()
         .into_iter()
-        .filter(|(name, _)| !["statsd_tcp", "statsd_unix_stream"].contains(&name.as_str()))
+        .filter(|(name, _)| !["statsd_tcp", "statsd_unix_stream", "syslog_tcp"].contains(&name.as_str()))
         .count();
     assert!(granted.len() == sockets && granted.iter().all(|bytes| *bytes > 0), "{granted:?} of {sockets}");
 }

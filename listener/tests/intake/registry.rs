@@ -73,6 +73,11 @@ fn examples(name: &str) -> Vec<Vec<u8>> {
             .map(|kind| metric(&Value::Null, kind, (0, 1), json!({"asInt": 1, "count": 1})))
             .into(),
         "oslo_metrics" => oslo.lines().map(Vec::from).collect(),
+        "syslog" => {
+            let mut datagram = Vec::new();
+            format::Arrival { time: now(), zone: "UTC", host: "h" }.write(b"<13>text", &mut datagram);
+            vec![datagram]
+        }
         "toy" => vec![b"a=1".into()],
         _ => panic!("the format `{name}` needs an example here"),
     }

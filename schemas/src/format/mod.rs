@@ -3,12 +3,14 @@
 //! A journal record's code determines which formats its datagrams may have; the first of these to recognise a datagram
 //! decodes it. Bytes in, rows out: pure, except for state that depends on journal order, which is behind [`InOrder`].
 //! Nothing outside this folder matches on formats.
+mod arrival;
 mod decoded;
 mod describe;
 pub mod otlp;
 pub mod thrift;
 
 pub use crate::privacy::{DROPPED, Redacted, Redactor, UNREADABLE};
+pub use arrival::Arrival;
 pub use decoded::{
     AcceptAll, Buckets, Counts, Decoded, Entry, Grown, InOrder, OwnedSample, REJECT_BYTES_MAX, REJECTS_MAX, Reject,
     SeriesId, Total, Verdict,
@@ -65,6 +67,9 @@ pub trait Format {
     /// True if a datagram is a whole request of any length, with its structure already validated; false if it is a
     /// socket datagram.
     const IS_WHOLE: bool = false;
+    /// True if intake must put an [`Arrival`] in front of each message. Its streams are then split into single
+    /// messages as in RFC 6587, by [`syslog::Framer`].
+    const NEEDS_ARRIVAL: bool = false;
     /// The sockets it arrives on. If formats share a code, only one lists them.
     const SOCKETS: &'static [Socket];
 
@@ -142,6 +147,14 @@ macro_rules! formats {
         pub fn is_whole(code: u8) -> bool {
             $($(#[$attribute])* if code == $module::$format::CODE {
                 return $module::$format::IS_WHOLE;
+            })*
+            false
+        }
+
+        /// See [`Format::NEEDS_ARRIVAL`].
+        pub fn needs_arrival(code: u8) -> bool {
+            $($(#[$attribute])* if code == $module::$format::CODE {
+                return $module::$format::NEEDS_ARRIVAL;
             })*
             false
         }
@@ -239,6 +252,7 @@ formats! {
     otlp_logs: OtlpLogs,
     otlp_metrics: OtlpMetrics,
     oslo_metrics: OsloMetrics,
+    syslog: Syslog,
     #[cfg(feature = "toy")] toy: ToyLines,
 }
 

@@ -86,10 +86,13 @@ fn codes_are_those_on_disk_and_each_has_one_name() {
             "statsd",
             "jaeger_compact",
             "jaeger_binary",
+            "syslog",
             "metlog_unix",
             "statsd_unix",
             "oslo_metrics_unix",
+            "syslog_unix",
             "statsd_tcp",
+            "syslog_tcp",
             "statsd_unix_stream"
         ]
     );

@@ -38,7 +38,7 @@ mod reading;
 mod redact;
 mod statistic;
 mod surrogates;
-mod timestamp;
+pub(super) mod timestamp;
 
 pub(super) use format::CODE;
 pub(super) use surrogates::replace_surrogates;

@@ -7,7 +7,7 @@ const MINUTE: i64 = 60 * SECOND;
 /// `2012-07-18T21:13:25`, then up to nine fractional digits (truncated to µs), then optionally `Z` or an offset
 /// `+hh:mm`. Also accepts a space for `T`, lower-case `t` and `z`, and `+hhmm` for `+hh:mm`. No offset means UTC.
 /// Second 60 is the first second of the next minute.
-pub(super) fn parse(text: &[u8]) -> Result<i64, Refusal> {
+pub(in crate::format) fn parse(text: &[u8]) -> Result<i64, Refusal> {
     let timestamp = moment(text).ok_or(Refusal::BadTimestamp)?;
     match timestamp {
         TIMESTAMP_MIN..TIMESTAMP_END => Ok(timestamp),
@@ -51,7 +51,7 @@ fn days_in(year: i64, month: i64) -> i64 {
 }
 
 /// The fraction in µs, and the remaining input.
-fn fraction(text: &[u8]) -> Option<(i64, &[u8])> {
+pub(in crate::format) fn fraction(text: &[u8]) -> Option<(i64, &[u8])> {
     let [b'.', digits @ ..] = text else {
         return Some((0, text));
     };

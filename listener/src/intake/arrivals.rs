@@ -1,0 +1,69 @@
+//! Puts the time, zone and sender in front of each message, for formats that need them in the journal.
+use crate::pipeline::Source;
+use metlog_schemas::format::Arrival;
+use std::net::IpAddr;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// A batch of messages, each after its [`Arrival`].
+#[derive(Debug, Clone)]
+pub struct Arrivals {
+    zone: Arc<str>,
+    /// Stands for senders on this host.
+    hostname: Arc<str>,
+    /// The last other sender, and its address as text.
+    peer: Option<(IpAddr, String)>,
+    bytes: Vec<u8>,
+    datagrams: Vec<(Range<usize>, Source)>,
+}
+
+impl Arrivals {
+    pub fn new(zone: &str, hostname: &str) -> Arrivals {
+        Arrivals { zone: zone.into(), hostname: hostname.into(), peer: None, bytes: Vec::new(), datagrams: Vec::new() }
+    }
+
+    /// Adds a message that arrived at `time`, in µs since 1970 UTC.
+    pub fn push(&mut self, message: &[u8], source: Source, time: i64) {
+        let host = match source.map(|source| source.ip().to_canonical()).filter(|ip| !ip.is_loopback()) {
+            None => &*self.hostname,
+            Some(ip) => {
+                self.peer.take_if(|(last, _)| *last != ip);
+                &self.peer.get_or_insert_with(|| (ip, ip.to_string())).1
+            }
+        };
+        let start = self.bytes.len();
+        Arrival { time, zone: &self.zone, host }.write(message, &mut self.bytes);
+        self.datagrams.push((start..self.bytes.len(), source));
+    }
+
+    /// The memory that the batch takes.
+    pub fn memory_bytes(&self) -> usize {
+        self.bytes.len() + size_of_val(self.datagrams.as_slice())
+    }
+
+    pub fn datagrams(&self) -> impl Iterator<Item = (&[u8], Source)> + Clone {
+        self.datagrams.iter().map(|(range, source)| (&self.bytes[range.clone()], *source))
+    }
+
+    pub fn clear(&mut self) {
+        self.bytes.clear();
+        self.datagrams.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metlog_schemas::format::{describe, syslog};
+
+    #[test]
+    fn a_message_without_a_host_gets_its_senders() {
+        let mut arrivals = Arrivals::new("UTC", "here");
+        for source in ["192.0.2.1:1", "192.0.2.1:2", "[::ffff:192.0.2.2]:1", "[2001:db8::1]:1", "127.0.0.1:1", "unix"] {
+            arrivals.push(b"<13>text", source.parse().ok(), 0);
+        }
+        let host = |(datagram, _)| describe(syslog::CODE, datagram).unwrap()[0]["hostname"].clone();
+        let hosts: Vec<_> = arrivals.datagrams().map(host).collect();
+        assert_eq!(hosts, ["192.0.2.1", "192.0.2.1", "192.0.2.2", "2001:db8::1", "here", "here"]);
+    }
+}

@@ -1,0 +1,84 @@
+//! Syslog on its three sockets: rows, replay, privacy rules and the ledger.
+use super::privacy::objects;
+use super::*;
+use metlog_listener::config::Options;
+use metlog_listener::privacy::{Action, Rule, Target};
+use regex::Regex;
+use serde_json::{Value, json};
+use std::io::Write;
+use std::net::TcpStream;
+use std::os::unix::net::UnixDatagram;
+
+fn start_in_zone(config: Config, zone: &str, store: &Store) -> Listener {
+    let mut options = Options::default();
+    options.syslog_time_zone = Some(zone.to_owned());
+    Listener::start_with(config, options, vec![Box::new(store.clone())], &tokio::runtime::Handle::current()).unwrap()
+}
+
+fn rows(store: &Store) -> Vec<Value> {
+    let mut rows: Vec<Value> = store.messages().iter().flat_map(objects).collect();
+    rows.sort_by_key(|row| row["payload"].to_string());
+    rows
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replay_with_another_zone_and_host_name_gives_the_same_rows() {
+    let folder = tempfile::tempdir().unwrap();
+    let (store, data, copy) = (Store::default(), folder.path().join("data"), folder.path().join("copy"));
+    store.down.store(true, Ordering::Relaxed);
+    let listener = start_in_zone(config(&data), "Asia/Tokyo", &store);
+    send(&address(&listener, "syslog"), ["<11>Mar  4 14:06:07 web app[7]: a", "b", ""]);
+    UnixDatagram::unbound().unwrap().send_to(b"<30>Mar  4 14:06:07 cron: c", data.with_extension("syslog")).unwrap();
+    let too_long = format!("<13>{}\n", "x".repeat(200_000));
+    let stream = ["7 <13>d\nd", &too_long, "<13>e\n", "99 <13>cut"].concat();
+    TcpStream::connect(address(&listener, "syslog_tcp")).unwrap().write_all(stream.as_bytes()).unwrap();
+    until("all are received", || listener.ledger().received == 8).await;
+    super::damage::killed(&data, &copy);
+    store.down.store(false, Ordering::Relaxed);
+    assert_eq!(stop(&listener).await, 0);
+    let reasons: Vec<_> = listener.ledger().rejected_by_reason.into_keys().collect();
+    assert_eq!(reasons, ["empty", "line_cut_off", "message_too_long"]);
+    assert_eq!(store.payloads(), ["a", "b", "c", "d\nd", "e"]);
+    let live = rows(&store);
+    assert!(live[0]["timestamp"].as_str().unwrap().ends_with("-03-04T05:06:07Z"), "{}", live[0]);
+    let columns = |row: &Value| json!([row["hostname"], row["logger"], row["pid"], row["severity"], row["fields"]]);
+    assert_eq!(columns(&live[0]), json!(["web", "app", 7, 3, {"facility": "user"}]));
+    assert_eq!(columns(&live[2]), json!(["host", "cron", 0, 6, {"facility": "daemon"}]));
+
+    let replayed = Store::default();
+    stop(&start_in_zone(Config { hostname: "other".into(), ..config(&copy) }, "-05:00", &replayed)).await;
+    assert_eq!(rows(&replayed), live);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn privacy_rules_keep_secrets_out_of_the_journal() {
+    let folder = tempfile::tempdir().unwrap();
+    let (store, data) = (Store::default(), folder.path().join("data"));
+    store.down.store(true, Ordering::Relaxed);
+    let rule =
+        |logger: Option<&str>, target, action| Rule { r#type: None, logger: logger.map(Into::into), target, action };
+    let privacy = vec![
+        rule(Some("sudo"), Target::Message, Action::Drop),
+        rule(None, Target::Fields(Regex::new(r"user@1\.email").unwrap()), Action::Drop),
+        rule(None, Target::Payload(Regex::new("secret-[0-9]").unwrap()), Action::Mask("***".into())),
+    ];
+    let listener = start(Config { privacy, ..config(&data) }, &store);
+    let messages = [
+        r#"<14>1 2025-03-04T05:06:07Z web app - - [user@1 email="secret-a" id="5"] a secret-1"#,
+        "<14>sudo: secret-b",
+        "not syslog: secret-2",
+    ];
+    send(&address(&listener, "syslog"), messages);
+    TcpStream::connect(address(&listener, "syslog_tcp")).unwrap().write_all(messages.join("\n").as_bytes()).unwrap();
+    until("all are received", || listener.ledger().received == 6).await;
+    let journal: Vec<u8> = segments(&data).iter().flat_map(|segment| std::fs::read(segment).unwrap()).collect();
+    let journal = String::from_utf8_lossy(&journal);
+    assert!(journal.contains("a ***") && !journal.contains("secret"));
+    store.down.store(false, Ordering::Relaxed);
+    assert_eq!(stop(&listener).await, 0);
+    assert_eq!(listener.ledger().rejected_by_reason["privacy"], 2);
+    assert_eq!(store.payloads(), ["a ***", "a ***", "not syslog: ***", "not syslog: ***"]);
+    let row = &rows(&store)[0];
+    assert_eq!(row["fields"], json!({"facility": "user", "user@1.id": "5"}));
+    assert_eq!(row["timestamp"], "2025-03-04T05:06:07Z");
+}

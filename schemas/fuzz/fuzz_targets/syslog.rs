@@ -1,0 +1,30 @@
+//! Arbitrary bytes as a syslog datagram and as a stream: each message is one row unless it is empty, and framing always
+//! advances and holds back no more than one message.
+#![no_main]
+use libfuzzer_sys::fuzz_target;
+use metlog_schemas::format::syslog::{self, Frame, Framer, MESSAGE_BYTES_MAX};
+use metlog_schemas::format::{self, Arrival, Decoded, Entry, Scratch};
+
+fn check(message: &[u8], out: &mut Decoded) {
+    let mut datagram = Vec::new();
+    Arrival { time: 1_761_440_400_000_000, zone: "Europe/Berlin", host: "peer" }.write(message, &mut datagram);
+    let (at, rows) = (Entry { index: 0, received_at: 7 }, out.rows.len());
+    format::decode(syslog::CODE, &datagram, at, &mut Scratch::default(), out);
+    assert_eq!(out.rows.len() - rows, usize::from(message.iter().any(|byte| !b"\r\n\0".contains(byte))));
+}
+
+fuzz_target!(|bytes: &[u8]| {
+    let mut out = Decoded::default();
+    check(bytes, &mut out);
+    let (mut framer, mut rest) = (Framer::default(), bytes);
+    let mut left = rest.len();
+    while let Some(frame) = framer.next(&mut rest, false) {
+        assert!(rest.len() < std::mem::replace(&mut left, rest.len()));
+        if let Frame::Message(message) = frame {
+            check(message, &mut out);
+        }
+    }
+    assert!(rest.len() < MESSAGE_BYTES_MAX + 16);
+    out.rows.batches().expect("rows make batches");
+    let _ = format::describe(syslog::CODE, bytes);
+});

@@ -1,0 +1,72 @@
+//! The structured data of RFC 5424: `[id name="value" …][id …]`.
+
+/// The longest ID or name. The RFC allows 32 bytes, which senders exceed. An ID is repeated in each of its keys.
+const NAME_BYTES_MAX: usize = 128;
+
+/// Splits text into its structured data and what follows. Invalid data is part of what follows.
+pub(super) fn split(text: &str) -> (&str, &str) {
+    let mut rest = text;
+    while let Some(after) = element(rest, |_, _, _| ()) {
+        rest = after;
+    }
+    let data = &text[..text.len() - rest.len()];
+    match rest.strip_prefix(' ') {
+        Some(rest) if !data.is_empty() => (data, rest),
+        _ => (data, rest),
+    }
+}
+
+/// Passes on each parameter as `id.name` and its value; an element without any as `id`.
+pub(super) fn fields(mut data: &str, mut field: impl FnMut(&str, &str)) {
+    let mut key = String::new();
+    let mut parameter = |id: &str, name: &str, value: &str| {
+        key.clear();
+        key.extend([id, if name.is_empty() { "" } else { "." }, name]);
+        if value.contains('\\') { field(&key, &unescaped(value)) } else { field(&key, value) }
+    };
+    while let Some(rest) = element(data, &mut parameter) {
+        data = rest;
+    }
+}
+
+/// Reads one element, and returns what follows it.
+fn element(text: &str, mut parameter: impl FnMut(&str, &str, &str)) -> Option<&str> {
+    let (id, mut rest) = name(text.strip_prefix('[')?)?;
+    if rest.starts_with(']') {
+        parameter(id, "", "");
+    }
+    while let Some(next) = rest.strip_prefix(' ') {
+        let (name, next) = name(next)?;
+        let (value, next) = value(next.strip_prefix("=\"")?)?;
+        parameter(id, name, value);
+        rest = next;
+    }
+    rest.strip_prefix(']')
+}
+
+fn name(text: &str) -> Option<(&str, &str)> {
+    let length = text.bytes().take_while(|byte| byte.is_ascii_graphic() && !b"=]\"".contains(byte)).count();
+    (1..=NAME_BYTES_MAX).contains(&length).then(|| text.split_at(length))
+}
+
+/// The text before the closing quote, and after it.
+fn value(text: &str) -> Option<(&str, &str)> {
+    let mut at = 0;
+    loop {
+        at += memchr::memchr2(b'"', b'\\', text.as_bytes().get(at..)?)?;
+        if text.as_bytes()[at] == b'"' {
+            return Some((&text[..at], &text[at + 1..]));
+        }
+        at += 2;
+    }
+}
+
+/// A backslash escapes `"`, `\` and `]`, and is itself before anything else.
+fn unescaped(value: &str) -> String {
+    let mut characters = value.chars().peekable();
+    let next = || match characters.next()? {
+        '\\' => characters.next_if(|next| matches!(next, '"' | '\\' | ']')).or(Some('\\')),
+        other => Some(other),
+    };
+    std::iter::from_fn(next).collect()
+}

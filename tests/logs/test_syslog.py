@@ -1,0 +1,108 @@
+"""Syslog from real senders: util-linux's logger, Python's SysLogHandler and rsyslog."""
+
+import logging
+import logging.handlers
+import os
+import socket
+import subprocess
+
+import pytest
+from metlog_process import free_port, until
+from rsyslog import rsyslog
+
+# Far from UTC, so that a time read in the wrong zone shows.
+ZONE = {"TZ": "Asia/Kathmandu"}
+COLUMNS = "hostname, logger, pid, severity, payload, fields"
+LAG = "abs(to_unixtime(received_at) - to_unixtime(timestamp))"
+
+
+@pytest.fixture
+def start(start_metlog, tmp_path_factory):
+    def start(more=""):
+        udp, tcp, unix = free_port(socket.SOCK_DGRAM), free_port(), tmp_path_factory.mktemp("unix") / "s"
+        keys = f'syslog = "127.0.0.1:{udp}"\nsyslog_tcp = "127.0.0.1:{tcp}"\nsyslog_unix = "{unix}"\n'
+        metlog = start_metlog(listener=f'{keys}hostname = "here"\n{more}', environment=ZONE)
+        return metlog, udp, tcp, str(unix)
+
+    return start
+
+
+def rows(metlog, count):
+    until(f"{count} messages are received", lambda: metlog.ledger()["received"] == count)
+    return metlog.sql(f"select {COLUMNS}, {LAG} as lag from messages order by payload")
+
+
+def test_logger_in_both_protocols_on_every_transport(start):
+    metlog, udp, tcp, unix = start()
+    over_tcp = ["--server", "127.0.0.1", "--tcp", "--port", str(tcp)]
+    ways = {
+        "udp": ["--server", "127.0.0.1", "--udp", "--port", str(udp)],
+        "lines": over_tcp,
+        "counted": [*over_tcp, "--octet-count"],
+        "unix": ["--socket", unix],
+    }
+    data = ["--msgid", "ID7", "--sd-id", "order@1", "--sd-param", r'note="a \"b\" \]"']
+    protocols = {"3164": ["--rfc3164"], "5424": ["--rfc5424=notq", *data]}
+    commands = {f"{way} {name} é": ways[way] + protocols[name] for way in ways for name in protocols}
+    commands["local é"] = ways["unix"]
+    for text, options in commands.items():
+        command = ["logger", *options, "--priority", "local3.warning", "--tag", "shop", "--id=42", text]
+        subprocess.run(command, check=True, env=os.environ | ZONE)
+
+    found = rows(metlog, len(commands))
+    assert [row["payload"] for row in found] == sorted(commands)
+    for row in found:
+        structured = {"msgid": "ID7", "order@1.note": 'a "b" ]'} if "5424" in row["payload"] else {}
+        assert row["fields"] == {"facility": "local3", **structured}
+        assert (row["logger"], row["pid"], row["severity"]) == ("shop", 42, 4)
+        host = "here" if row["payload"] == "local é" else socket.gethostname().split(".")[0]
+        assert row["hostname"].split(".")[0] == host
+        assert row["lag"] < 600, row
+
+
+def test_python_handler_on_every_transport(start):
+    metlog, udp, tcp, unix = start()
+    text = 'failed\nTraceback (most recent call last):\n  File "<stdin>"'
+    addresses = [(("127.0.0.1", udp), socket.SOCK_DGRAM), (("127.0.0.1", tcp), socket.SOCK_STREAM), (unix, None)]
+    for address, kind in addresses:
+        handler = logging.handlers.SysLogHandler(address, "daemon", kind)
+        for handler.ident in ("", "shop[7]: "):
+            handler.emit(logging.makeLogRecord({"msg": text, "levelname": "ERROR"}))
+        handler.close()
+
+    common = {"hostname": "here", "severity": 3, "payload": text, "fields": {"facility": "daemon"}}
+    expected = [{**common, "logger": logger, "pid": pid} for logger, pid in [("", 0)] * 3 + [("shop", 7)] * 3]
+    found = sorted(rows(metlog, 6), key=lambda row: row["pid"])
+    assert [{key: row[key] for key in COLUMNS.split(", ")} for row in found] == expected
+
+
+@pytest.mark.parametrize("is_tls", [False, True])
+def test_rsyslog_forwards_in_each_template_and_framing(start, tmp_path, is_tls):
+    certificate, key, tls, settings, driver = tmp_path / "certificate.pem", tmp_path / "key.pem", "", "", ""
+    if is_tls:
+        request = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=metlog"]
+        subprocess.run([*request, "-keyout", key, "-out", certificate], check=True, capture_output=True)
+        tls = f'tls = {{ certificate = "{certificate}", key = "{key}" }}\n'
+        settings = f'defaultNetstreamDriverCAFile="{certificate}"'
+        driver = 'StreamDriver="gtls" StreamDriverMode="1" StreamDriverAuthMode="x509/certvalid"'
+    metlog, udp, tcp, _ = start(tls)
+    framings = ("traditional", "octet-counted")
+    ways = [f'protocol="tcp" port="{tcp}" TCP_Framing="{framing}" {driver}' for framing in framings]
+    ways.append(f'protocol="udp" port="{udp}"')
+    templates = ["RSYSLOG_TraditionalForwardFormat", "RSYSLOG_ForwardFormat", "RSYSLOG_SyslogProtocol23Format"]
+    actions = [f'action(type="omfwd" target="127.0.0.1" {way} template="{name}")' for way in ways for name in templates]
+
+    port, texts = free_port(), [f"message {n:02}" for n in range(20)]
+    with rsyslog(tmp_path, port, "\n".join(actions), settings):
+        # Its time is in the listener's zone, which the traditional template leaves out.
+        options = ["--server", "127.0.0.1", "--tcp", "--port", str(port), "--rfc5424=notq", "--priority", "mail.err"]
+        command = ["logger", *options, "--tag", "postfix/smtpd", "--id=9"]
+        subprocess.run(command, input="\n".join(texts), text=True, check=True, env=os.environ | ZONE)
+        found = rows(metlog, len(actions) * len(texts))
+
+    assert [row["payload"] for row in found] == sorted(texts * len(actions))
+    columns = {
+        (row["hostname"], row["logger"], row["pid"], row["severity"], row["fields"]["facility"]) for row in found
+    }
+    assert columns == {(socket.gethostname(), "postfix/smtpd", 9, 3, "mail")}
+    assert max(row["lag"] for row in found) < 600
