@@ -91,6 +91,9 @@ fn parquet(mut section: Section<'_>, data: &Path, environment: Option<&[(String,
     let mut objects = parquet::Config::default();
     let level = section.read("compression_level", values::integer(1..=22));
     objects.compression_level = level.map_or(objects.compression_level, |level| level as i32);
+    if section.read("compression", values::choice(&[("zstd", false), ("snappy", true)])) == Some(true) {
+        objects.compression_level = parquet::Config::SNAPPY;
+    }
     let url = section.read("url", store_url).unwrap_or_else(|| file_url(&data.join("warehouse")));
     let option = |key: &str, text: &str| {
         check_option(&url, key).map_err(|error| {

@@ -1,15 +1,34 @@
 //! The configuration of the Parquet sink.
+use parquet::basic::{Compression, ZstdLevel};
+use parquet::errors::ParquetError;
 use std::time::Duration;
 
 /// How objects are written. Where they go is a [`crate::store::Store`].
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// zstd level, 1 to 22. Level 1 compresses text to within a few percent of level 3, at about twice the speed.
+    /// zstd level, 1 to 22, or [`Config::SNAPPY`]. Level 1 compresses text to within a few percent of level 3, at about
+    /// twice the speed.
     pub compression_level: i32,
     /// Rows per row group, the unit that a reader skips or reads.
     pub row_group_rows: usize,
     /// Timeout for storing one object; exceeding it is a retryable error.
     pub put_timeout: Duration,
+}
+
+impl Config {
+    /// The `compression_level` that selects Snappy, for engines that cannot read zstd.
+    pub const SNAPPY: i32 = i32::MIN;
+
+    /// The codec of objects.
+    ///
+    /// # Errors
+    /// If zstd does not support the compression level.
+    pub fn compression(&self) -> Result<Compression, ParquetError> {
+        match self.compression_level {
+            Config::SNAPPY => Ok(Compression::SNAPPY),
+            level => ZstdLevel::try_new(level).map(Compression::ZSTD),
+        }
+    }
 }
 
 impl Default for Config {

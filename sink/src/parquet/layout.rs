@@ -4,7 +4,7 @@ use super::order::ORDER;
 use metlog_schemas::object_path::Partition;
 use metlog_schemas::table::{ColumnEncoding, Definition};
 use parquet::arrow::ArrowSchemaConverter;
-use parquet::basic::{Compression, Encoding, ZstdLevel};
+use parquet::basic::Encoding;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::SortingColumn;
 use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPropertiesBuilder};
@@ -45,7 +45,7 @@ pub fn properties(
     let leaves = ArrowSchemaConverter::new().convert(definition.schema())?;
     let sorted_by = order(definition, partition).iter().map(|name| sorting_column(&leaves, name));
     let mut builder = WriterProperties::builder()
-        .set_compression(Compression::ZSTD(ZstdLevel::try_new(config.compression_level)?))
+        .set_compression(config.compression()?)
         .set_max_row_group_row_count(Some(config.row_group_rows))
         .set_sorting_columns(Some(sorted_by.collect::<Result<_, _>>()?))
         .set_statistics_truncate_length(Some(BOUND_BYTES_MAX))

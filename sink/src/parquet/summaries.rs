@@ -11,7 +11,7 @@ use metlog_schemas::object_path::ObjectPath;
 use metlog_schemas::table::Table;
 use metlog_schemas::trace_summary::{key, schema, summarize};
 use parquet::arrow::ArrowWriter;
-use parquet::basic::{Compression, Encoding, ZstdLevel};
+use parquet::basic::Encoding;
 use parquet::errors::ParquetError;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use std::collections::HashSet;
@@ -58,7 +58,7 @@ fn span_count(summaries: &RecordBatch) -> usize {
 /// If zstd does not support the compression level.
 pub fn properties(config: &Config) -> Result<WriterProperties, ParquetError> {
     let mut builder = WriterProperties::builder()
-        .set_compression(Compression::ZSTD(ZstdLevel::try_new(config.compression_level)?))
+        .set_compression(config.compression()?)
         .set_max_row_group_row_count(Some(config.row_group_rows))
         .set_statistics_enabled(EnabledStatistics::None)
         .set_column_dictionary_enabled("trace_id".into(), false)

@@ -19,7 +19,7 @@ use metlog_schemas::trace_index::{FOLDER, IndexPath, UNKNOWN_HOUR, current, sche
 use object_store::{ObjectStore, ObjectStoreExt};
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_reader::{ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder};
-use parquet::basic::{Compression, Encoding, ZstdLevel};
+use parquet::basic::Encoding;
 use parquet::errors::ParquetError;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
@@ -115,7 +115,7 @@ fn writer(level: u32, config: &Config) -> Result<ArrowWriter<Vec<u8>>, ParquetEr
     let page_rows = YOUNG_PAGE_ROWS.get(level as usize).copied().unwrap_or(PAGE_ROWS);
     let id = ColumnPath::from(TRACE_ID);
     let properties = WriterProperties::builder()
-        .set_compression(Compression::ZSTD(ZstdLevel::try_new(config.compression_level)?))
+        .set_compression(config.compression()?)
         .set_max_row_group_row_count(Some(config.row_group_rows))
         .set_data_page_row_count_limit(page_rows)
         .set_write_batch_size(page_rows)

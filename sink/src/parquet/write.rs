@@ -1,5 +1,5 @@
 //! Writes one object: the rows of several batches in a given order, a row group and a column at a time.
-use super::encode::{self, Leaf};
+use super::encode::{self, Compressor, Leaf};
 use super::order::Run;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::compute::interleave;
@@ -8,11 +8,9 @@ use arrow::error::ArrowError;
 use bytes::Bytes;
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::{ArrowColumnWriter, compute_leaves};
-use parquet::basic::Compression;
 use parquet::errors::ParquetError;
 use parquet::file::properties::WriterProperties;
 use parquet::schema::types::{ColumnDescPtr, SchemaDescriptor};
-use zstd::bulk::Compressor;
 
 /// How many out-of-order rows are gathered at a time.
 const GATHERED_ROWS: usize = 4 * 1024;
@@ -22,17 +20,14 @@ const SLICED_ROWS: usize = 256;
 /// A Parquet file with the rows of `runs`.
 ///
 /// # Errors
-/// If `layout` does not use zstd, or Parquet refuses a column. Both would be bugs.
+/// If `layout` uses neither zstd nor Snappy, or Parquet refuses a column. Both would be bugs.
 pub fn object(
     schema: &SchemaRef,
     batches: &[RecordBatch],
     runs: &[Run],
     layout: WriterProperties,
 ) -> Result<Bytes, ParquetError> {
-    let Compression::ZSTD(level) = layout.compression(&"".into()) else {
-        return Err(ParquetError::General("objects must be compressed with zstd".to_owned()));
-    };
-    let mut compressor = Compressor::new(level.compression_level())?;
+    let mut compressor = Compressor::new(layout.compression(&"".into()))?;
     let (mut file, factory) =
         ArrowWriter::try_new(Vec::new(), schema.clone(), Some(layout))?.into_serialized_writer()?;
     let (layout, parquet_schema) = (file.properties().clone(), file.schema_descr().clone());

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// A compactor's configuration. By default it only adds copies.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Settings {
-    /// The zstd level of the objects that it writes.
+    /// For the objects that it writes, as in the Parquet sink's configuration.
     pub compression_level: i32,
     /// How long after the end of an hour merged objects replace its originals.
     pub replace_after: Option<Duration>,

@@ -1,4 +1,5 @@
 //! Compresses the pages of a column chunk, and describes them to the `parquet` crate, which writes headers, indexes and footer.
+use super::compressor::Compressor;
 use super::hybrid::{Lengths, write_indices};
 use bytes::Bytes;
 use parquet::basic::{Compression, Encoding, PageType, Type};
@@ -12,7 +13,6 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::statistics::{Statistics, ValueStatistics};
 use parquet::file::writer::{SerializedPageWriter, TrackedWrite};
 use parquet::schema::types::ColumnDescPtr;
-use zstd::bulk::Compressor;
 
 /// Enough for a page header without statistics.
 const PAGE_HEADER_BYTES: usize = 32;
@@ -44,7 +44,7 @@ impl DataPage {
 pub struct Chunk<'a, 'c> {
     column: ColumnDescPtr,
     compression: Compression,
-    compressor: &'c mut Compressor<'static>,
+    compressor: &'c mut Compressor,
     /// Each with its number of rows.
     pages: Vec<(CompressedPage, usize)>,
     /// The least and greatest string of each page, if the column has statistics.
@@ -59,7 +59,7 @@ impl<'a, 'c> Chunk<'a, 'c> {
     pub fn new(
         column: &ColumnDescPtr,
         properties: &WriterProperties,
-        compressor: &'c mut Compressor<'static>,
+        compressor: &'c mut Compressor,
     ) -> Result<Self, ParquetError> {
         let bloom_filter = match properties.bloom_filter_properties(column.path()) {
             Some(bloom) => Some((Sbbf::new_with_ndv_fpp(bloom.ndv(), bloom.fpp())?, bloom.fpp())),
@@ -127,9 +127,7 @@ impl<'a, 'c> Chunk<'a, 'c> {
     }
 
     fn compress(&mut self, bytes: &[u8]) -> Result<Bytes, ParquetError> {
-        self.compressed.clear();
-        self.compressed.reserve(zstd::zstd_safe::compress_bound(bytes.len()));
-        self.compressor.compress_to_buffer(bytes, &mut self.compressed)?;
+        self.compressor.compress(bytes, &mut self.compressed)?;
         Ok(Bytes::copy_from_slice(&self.compressed))
     }
 

@@ -6,12 +6,14 @@
 //! Only version 1 pages with `PLAIN` and `RLE_DICTIONARY` are written, which every reader knows. The `parquet` crate
 //! writes page headers, Bloom filters, indexes, the footer and all other columns, so a new table needs no change here.
 mod chunk;
+mod compressor;
 mod dictionary;
 mod hybrid;
 mod leaf;
 #[cfg(test)]
 mod tests;
 
+pub use compressor::Compressor;
 pub use leaf::Leaf;
 
 use super::order::Run;
@@ -24,7 +26,6 @@ use parquet::column::writer::ColumnCloseResult;
 use parquet::errors::ParquetError;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnDescPtr;
-use zstd::bulk::Compressor;
 
 /// Rows that are located before any of them is read, so that their cache misses overlap.
 const LOCATED_ROWS: usize = 64;
@@ -45,13 +46,13 @@ pub fn is_supported(column: &ColumnDescPtr, batches: &[Leaf<'_>], properties: &W
 /// Encodes the rows of `runs`, which index `batches`. Returns the pages and their metadata.
 ///
 /// # Errors
-/// If zstd or Parquet refuses a page, which would be a bug.
+/// If the codec or Parquet refuses a page, which would be a bug.
 pub fn strings(
     column: &ColumnDescPtr,
     batches: &[Leaf<'_>],
     runs: &[Run],
     properties: &WriterProperties,
-    compressor: &mut Compressor<'static>,
+    compressor: &mut Compressor,
 ) -> Result<(Bytes, ColumnCloseResult), ParquetError> {
     let mut encoder = Encoder {
         chunk: Chunk::new(column, properties, compressor)?,
@@ -80,7 +81,7 @@ pub fn constant(
     value: &[u8],
     rows: usize,
     properties: &WriterProperties,
-    compressor: &mut Compressor<'static>,
+    compressor: &mut Compressor,
 ) -> Result<(Bytes, ColumnCloseResult), ParquetError> {
     let mut chunk = Chunk::new(column, properties, compressor)?;
     chunk.observe(value);

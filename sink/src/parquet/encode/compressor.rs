@@ -1,0 +1,37 @@
+//! Compresses pages, with one context for a whole object.
+use parquet::basic::Compression;
+use parquet::errors::ParquetError;
+
+pub enum Compressor {
+    Zstd(zstd::bulk::Compressor<'static>),
+    Snappy(Box<snap::raw::Encoder>),
+}
+
+impl Compressor {
+    /// # Errors
+    /// For a codec that objects do not use.
+    pub fn new(compression: Compression) -> Result<Compressor, ParquetError> {
+        match compression {
+            Compression::ZSTD(level) => Ok(Compressor::Zstd(zstd::bulk::Compressor::new(level.compression_level())?)),
+            Compression::SNAPPY => Ok(Compressor::Snappy(Box::new(snap::raw::Encoder::new()))),
+            other => Err(ParquetError::General(format!("objects cannot be compressed with {other}"))),
+        }
+    }
+
+    /// Replaces the content of `compressed`.
+    pub fn compress(&mut self, bytes: &[u8], compressed: &mut Vec<u8>) -> Result<(), ParquetError> {
+        compressed.clear();
+        match self {
+            Compressor::Zstd(zstd) => {
+                compressed.reserve(zstd::zstd_safe::compress_bound(bytes.len()));
+                zstd.compress_to_buffer(bytes, compressed)?;
+            }
+            Compressor::Snappy(snappy) => {
+                compressed.resize(snap::raw::max_compress_len(bytes.len()), 0);
+                let length = snappy.compress(bytes, compressed)?;
+                compressed.truncate(length);
+            }
+        }
+        Ok(())
+    }
+}
