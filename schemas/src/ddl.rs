@@ -2,6 +2,12 @@
 //!
 //! Generated from [`Table::schema`] and [`PARTITION_COLUMNS`], so they match the files. They never modify a file:
 //! tables are external, and existing definitions are left alone, except for views.
+mod engine;
+mod iceberg;
+
+pub use engine::{Dialect, Engine};
+pub use iceberg::{ICEBERG_CURRENT_METADATA, ICEBERG_DIRECTORY, IcebergError};
+
 use crate::object_path::UNKNOWN_PARTITION;
 use crate::sql;
 use crate::table::{PARTITION_COLUMNS, Table};
@@ -29,85 +35,42 @@ impl std::fmt::Display for UnknownType {
 
 impl std::error::Error for UnknownType {}
 
-/// A query engine.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Dialect {
-    /// Hive before version 4, and anything else that uses its Parquet SerDe. The SerDe reads our timestamps only as
-    /// numbers, so views convert them.
-    Hive,
-    /// Hive 4 and later.
-    Hive4,
-    /// Spark SQL with its own Parquet reader.
-    Spark,
-    /// DuckDB.
-    Duckdb,
-    /// DataFusion, as in `datafusion-cli`.
-    Datafusion,
-}
-
-impl Dialect {
-    /// All dialects.
-    pub const ALL: [Dialect; 5] = [Dialect::Hive, Dialect::Hive4, Dialect::Spark, Dialect::Duckdb, Dialect::Datafusion];
-
-    /// Its name on the command line.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Dialect::Hive => "hive",
-            Dialect::Hive4 => "hive4",
-            Dialect::Spark => "spark",
-            Dialect::Duckdb => "duckdb",
-            Dialect::Datafusion => "datafusion",
+impl Engine {
+    /// The statements, with comments on how to run them. `warehouse_url` is the tables' parent folder, as configured
+    /// for the Parquet sink; no value can escape its quotes.
+    ///
+    /// # Errors
+    /// [`UnknownType`] if the engine cannot express a column; nothing is guessed.
+    pub fn statements(self, warehouse_url: &str) -> Result<String, UnknownType> {
+        let mut sql = self.comment().to_owned();
+        for table in Table::ALL {
+            sql.push('\n');
+            sql.push_str(&self.table_statements(warehouse_url, table.name(), &table.schema())?);
         }
+        Ok(sql)
     }
 
-    /// Looks up a dialect by name.
-    pub fn from_name(name: &str) -> Option<Dialect> {
-        Dialect::ALL.into_iter().find(|dialect| dialect.name() == name)
-    }
-
-    /// Instructions and notes on running the statements. No semicolons: some tools split statements at every one.
-    const fn comment(self) -> &'static str {
+    fn table_statements(self, warehouse_url: &str, table: &str, schema: &Schema) -> Result<String, UnknownType> {
+        let folder = format!("{}/{table}", warehouse_url.trim_end_matches('/'));
+        let names = Names { engine: self, table, schema };
         match self {
-            Dialect::Hive => {
-                "-- Hive before version 4: `hive -f FILE`, or `beeline -f FILE`.\n\
-                 -- The tables *_raw hold times as microseconds since 1970 UTC, the views turn them into \
-                 timestamps,\n\
-                 -- except inside lists, maps and structs.\n\
-                 -- Run MSCK REPAIR TABLE again whenever there are new hours.\n"
-            }
-            Dialect::Hive4 => {
-                "-- Hive 4: `beeline -f FILE`.\n\
-                 -- Run MSCK REPAIR TABLE again whenever there are new hours.\n"
-            }
-            Dialect::Spark => {
-                "-- Spark: `spark-sql -f FILE`. Times are shown in spark.sql.session.timeZone.\n\
-                 -- Run ALTER TABLE ... RECOVER PARTITIONS again whenever there are new hours.\n"
-            }
-            Dialect::Duckdb => {
-                "-- DuckDB: `duckdb FILE.db < THIS`, or `.read THIS`. New hours are picked up automatically.\n\
-                 -- Each table needs at least one object: the first stored batch creates them. An s3:// URL needs \
-                 the httpfs extension.\n"
-            }
-            Dialect::Datafusion => {
-                "-- DataFusion: `datafusion-cli -f THIS`. New hours are picked up automatically.\n\
-                 -- Each table needs at least one object: the first stored batch creates them.\n"
-            }
+            Engine::Hive => names.hive_raw(&folder),
+            Engine::Hive4 => names.hive_table(table, &folder),
+            Engine::Spark => names.spark(&folder),
+            Engine::Trino => names.trino(&folder),
+            Engine::Athena => names.athena(&folder),
+            Engine::Duckdb => names.duckdb(&folder),
+            Engine::Datafusion => names.datafusion(&folder),
         }
     }
 }
 
-/// The statements, with comments on how to run them. `warehouse_url` is the tables' parent folder, as configured for
-/// the Parquet sink; no value can escape its quotes.
+/// [`Engine::statements`] for a dialect.
 ///
 /// # Errors
-/// [`UnknownType`] if the dialect cannot express a column; nothing is guessed.
+/// Same as [`Engine::statements`].
 pub fn statements(dialect: Dialect, warehouse_url: &str) -> Result<String, UnknownType> {
-    let mut sql = dialect.comment().to_owned();
-    for table in Table::ALL {
-        sql.push('\n');
-        sql.push_str(&table_statements(dialect, warehouse_url, table.name(), &table.schema())?);
-    }
-    Ok(sql)
+    dialect.engine().statements(warehouse_url)
 }
 
 /// The statements for one table, given its name (also its folder name) and columns.
@@ -120,34 +83,58 @@ pub fn table_statements(
     table: &str,
     schema: &Schema,
 ) -> Result<String, UnknownType> {
-    let folder = format!("{}/{table}", warehouse_url.trim_end_matches('/'));
-    let names = Names { dialect, table, schema };
-    match dialect {
-        Dialect::Hive => names.hive_raw(&folder),
-        Dialect::Hive4 => names.hive_table(table, &folder),
-        Dialect::Spark => names.spark(&folder),
-        Dialect::Duckdb => names.duckdb(&folder),
-        Dialect::Datafusion => names.datafusion(&folder),
-    }
+    dialect.engine().table_statements(warehouse_url, table, schema)
 }
 
 /// Names the columns and types of a table.
 #[derive(Clone, Copy)]
 struct Names<'a> {
-    dialect: Dialect,
+    engine: Engine,
     table: &'a str,
     schema: &'a Schema,
 }
 
 impl Names<'_> {
-    fn hive_table(self, name: &str, folder: &str) -> Result<String, UnknownType> {
+    /// Hive's `CREATE TABLE`, up to its location.
+    fn external_table(self, name: &str) -> Result<String, UnknownType> {
         let partitions = self.partitions()?.map(|(name, r#type)| format!("`{name}` {type}")).join(", ");
         Ok(format!(
-            "{}CREATE EXTERNAL TABLE IF NOT EXISTS `{name}` (\n{}\n)\nPARTITIONED BY ({partitions})\n\
-             STORED AS PARQUET\nLOCATION {};\nMSCK REPAIR TABLE `{name}`;\n",
-            azure_note(folder),
+            "CREATE EXTERNAL TABLE IF NOT EXISTS `{name}` (\n{}\n)\nPARTITIONED BY ({partitions})\nSTORED AS PARQUET",
             self.columns()?,
-            hadoop_location(folder),
+        ))
+    }
+
+    fn hive_table(self, name: &str, folder: &str) -> Result<String, UnknownType> {
+        let (note, table, location) = (azure_note(folder), self.external_table(name)?, hadoop_location(folder));
+        Ok(format!("{note}{table}\nLOCATION {location};\nMSCK REPAIR TABLE `{name}`;\n"))
+    }
+
+    /// Partition projection computes the directories, so there are no partitions to add.
+    fn athena(self, folder: &str) -> Result<String, UnknownType> {
+        Ok(format!(
+            "{}\nLOCATION {}\nTBLPROPERTIES (\n  'projection.enabled' = 'true',\n  \
+             'projection.dt.type' = 'date',\n  'projection.dt.format' = 'yyyy-MM-dd',\n  \
+             'projection.dt.range' = '2020-01-01,NOW+1DAYS',\n  'projection.hour.type' = 'integer',\n  \
+             'projection.hour.range' = '0,23',\n  'projection.hour.digits' = '2'\n);\n",
+            self.external_table(self.table)?,
+            hive_string(&format!("{}/", decoded(folder).replacen("s3a://", "s3://", 1))),
+        ))
+    }
+
+    fn trino(self, folder: &str) -> Result<String, UnknownType> {
+        let name = self.table;
+        let own = self.schema.fields().iter().map(|field| Ok((field.name().as_str(), self.named(field)?)));
+        let mut columns = own.collect::<Result<Vec<_>, _>>()?;
+        columns.extend(self.partitions()?);
+        let columns: Vec<_> = columns.iter().map(|(name, r#type)| format!("  \"{name}\" {type}")).collect();
+        Ok(format!(
+            "{}CREATE TABLE IF NOT EXISTS \"{name}\" (\n{}\n)\n\
+             WITH (format = 'PARQUET', partitioned_by = ARRAY[{}], external_location = {});\n\
+             CALL system.sync_partition_metadata(CURRENT_SCHEMA, '{name}', 'FULL');\n",
+            azure_note(folder),
+            columns.join(",\n"),
+            PARTITION_COLUMNS.map(|(name, _)| sql::string(name)).join(", "),
+            sql::string(&decoded(folder)),
         ))
     }
 
@@ -225,7 +212,7 @@ impl Names<'_> {
 
     fn named(self, field: &Field) -> Result<String, UnknownType> {
         let path = format!("{}.{}", self.table, field.name());
-        type_name(self.dialect, field.data_type(), &path)
+        type_name(self.engine, field.data_type(), &path)
     }
 
     /// Checks that every type has a name, for statements that do not spell types out.
@@ -236,17 +223,17 @@ impl Names<'_> {
     fn partitions(self) -> Result<[(&'static str, String); PARTITION_COLUMNS.len()], UnknownType> {
         let mut named = PARTITION_COLUMNS.map(|(name, _)| (name, String::new()));
         for ((name, text), (_, r#type)) in named.iter_mut().zip(&PARTITION_COLUMNS) {
-            *text = type_name(self.dialect, r#type, name)?;
+            *text = type_name(self.engine, r#type, name)?;
         }
         Ok(named)
     }
 }
 
 /// A type's name in a dialect; `path` identifies the column in errors.
-fn type_name(dialect: Dialect, r#type: &DataType, path: &str) -> Result<String, UnknownType> {
-    let unknown = || UnknownType { column: path.to_owned(), r#type: r#type.to_string(), dialect: dialect.name() };
-    let inner = |field: &Field| type_name(dialect, field.data_type(), &format!("{path}.{}", field.name()));
-    let is_standard = matches!(dialect, Dialect::Duckdb | Dialect::Datafusion);
+fn type_name(engine: Engine, r#type: &DataType, path: &str) -> Result<String, UnknownType> {
+    let unknown = || UnknownType { column: path.to_owned(), r#type: r#type.to_string(), dialect: engine.name() };
+    let inner = |field: &Field| type_name(engine, field.data_type(), &format!("{path}.{}", field.name()));
+    let is_standard = matches!(engine, Engine::Trino | Engine::Duckdb | Engine::Datafusion);
     let either = |hive: &str, standard: &str| Ok(if is_standard { standard } else { hive }.to_owned());
     match r#type {
         DataType::Boolean => either("BOOLEAN", "BOOLEAN"),
@@ -254,13 +241,20 @@ fn type_name(dialect: Dialect, r#type: &DataType, path: &str) -> Result<String, 
         DataType::Int64 => either("BIGINT", "BIGINT"),
         DataType::Float64 => either("DOUBLE", "DOUBLE"),
         DataType::Utf8 => either("STRING", "VARCHAR"),
-        DataType::Binary => either("BINARY", if dialect == Dialect::Duckdb { "BLOB" } else { "BYTEA" }),
+        DataType::Binary => match engine {
+            Engine::Trino => Ok("VARBINARY".to_owned()),
+            Engine::Duckdb => Ok("BLOB".to_owned()),
+            _ => either("BINARY", "BYTEA"),
+        },
         DataType::Date32 => either("DATE", "DATE"),
-        DataType::Timestamp(TimeUnit::Microsecond, Some(_)) => match dialect {
+        DataType::Timestamp(TimeUnit::Microsecond, Some(_)) => match engine {
             // Its reader sees our timestamps only as numbers.
-            Dialect::Hive => Ok("BIGINT".to_owned()),
+            Engine::Hive => Ok("BIGINT".to_owned()),
+            // Its Hive connector cannot create columns with a time zone.
+            Engine::Trino => Ok("TIMESTAMP(6)".to_owned()),
             _ => either("TIMESTAMP", "TIMESTAMP WITH TIME ZONE"),
         },
+        DataType::List(item) if engine == Engine::Trino => Ok(format!("ARRAY({})", inner(item)?)),
         DataType::List(item) if is_standard => Ok(format!("{}[]", inner(item)?)),
         DataType::List(item) => Ok(format!("ARRAY<{}>", inner(item)?)),
         DataType::Map(entries, _) => {
@@ -278,7 +272,11 @@ fn type_name(dialect: Dialect, r#type: &DataType, path: &str) -> Result<String, 
                 })
             };
             let parts = parts.iter().map(part).collect::<Result<Vec<_>, UnknownType>>()?.join(", ");
-            Ok(if is_standard { format!("STRUCT({parts})") } else { format!("STRUCT<{parts}>") })
+            Ok(match engine {
+                Engine::Trino => format!("ROW({parts})"),
+                _ if is_standard => format!("STRUCT({parts})"),
+                _ => format!("STRUCT<{parts}>"),
+            })
         }
         _ => Err(unknown()),
     }
@@ -301,16 +299,24 @@ fn azure_note(folder: &str) -> &'static str {
     }
 }
 
-/// A location as a Hive or Spark literal. Hadoop expects no percent-encoding, and `s3a` for S3. Hive interprets
-/// variables (and, in its old shell, statement terminators) even inside quotes, so these are escaped.
-fn hadoop_location(folder: &str) -> String {
-    let location = decoded(folder);
-    let location = match location.strip_prefix("s3://") {
+/// Hadoop expects no percent-encoding, and `s3a` for S3.
+fn hadoop_url(folder: &str) -> String {
+    let url = decoded(folder);
+    match url.strip_prefix("s3://") {
         Some(rest) => format!("s3a://{rest}"),
-        None => location,
-    };
+        None => url,
+    }
+}
+
+/// A location as a Hive or Spark literal.
+fn hadoop_location(folder: &str) -> String {
+    hive_string(&hadoop_url(folder))
+}
+
+/// Hive interprets variables (and, in its old shell, statement terminators) even inside quotes, so these are escaped.
+fn hive_string(text: &str) -> String {
     let mut literal = String::from("'");
-    for c in location.chars() {
+    for c in text.chars() {
         match c {
             '\'' | '\\' | ';' | '$' | '"' | '`' => {
                 let _ = write!(literal, "\\u{:04x}", u32::from(c));

@@ -13,7 +13,7 @@ pub use warehouse::{CompactOptions, DeleteOptions, WarehouseOptions};
 use clap::builder::TypedValueParser;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use metlog_query::format::Format;
-use metlog_schemas::ddl::Dialect;
+use metlog_schemas::ddl::Engine;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -117,7 +117,7 @@ pub enum Command {
     Delete(DeleteOptions),
     /// Print the statements that define the tables in another engine.
     #[command(
-        after_help = "Examples:\n  metlog ddl --dialect duckdb --warehouse file:///var/lib/metlog/warehouse | duckdb\n  metlog ddl --dialect hive --config metlog.toml > metlog.hql"
+        after_help = "Examples:\n  metlog ddl --dialect duckdb --warehouse file:///var/lib/metlog/warehouse | duckdb\n  metlog ddl --dialect hive --config metlog.toml > metlog.hql\n  metlog ddl --dialect trino --iceberg --warehouse s3://logs/metlog"
     )]
     Ddl(DdlOptions),
     /// Hash a password read from the terminal or stdin, and print its configuration line.
@@ -380,9 +380,12 @@ pub struct DecodeOptions {
 /// `metlog ddl`.
 #[derive(Debug, Args)]
 pub struct DdlOptions {
-    /// hive (before version 4), hive4, spark, duckdb or datafusion.
+    /// hive (before version 4), hive4, spark, trino, athena, duckdb or datafusion.
     #[arg(long, value_parser = dialect)]
-    pub dialect: Dialect,
+    pub dialect: Engine,
+    /// Declare the Iceberg export, which has merged objects and needs no repair of partitions.
+    #[arg(long)]
+    pub iceberg: bool,
     /// Location of the tables; defaults to the configured warehouse.
     #[arg(long, value_name = "URL", value_parser = warehouse)]
     pub warehouse: Option<String>,
@@ -400,9 +403,9 @@ fn warehouse(text: &str) -> Result<String, String> {
     reqwest::Url::from_file_path(folder).map(String::from).map_err(|()| "expected a folder or a URL".to_owned())
 }
 
-fn dialect(name: &str) -> Result<Dialect, String> {
-    let names: Vec<&str> = Dialect::ALL.into_iter().map(Dialect::name).collect();
-    Dialect::from_name(name).ok_or_else(|| format!("expected one of {}", names.join(", ")))
+fn dialect(name: &str) -> Result<Engine, String> {
+    let names: Vec<&str> = Engine::ALL.iter().map(|engine| engine.name()).collect();
+    Engine::from_name(name).ok_or_else(|| format!("expected one of {}", names.join(", ")))
 }
 
 /// `metlog token`.

@@ -3,16 +3,18 @@ use super::print;
 use crate::arguments::DdlOptions;
 use crate::config;
 use crate::failure::Failure;
-use metlog_schemas::ddl::statements;
 
 /// Prints the statements; changes nothing.
 ///
 /// # Errors
-/// If the configuration is invalid.
+/// If the configuration is invalid, or the engine cannot declare the tables.
 pub fn run(options: &DdlOptions) -> Result<(), Failure> {
     let warehouse = match &options.warehouse {
         Some(url) => url.clone(),
         None => config::look_into(options.config.as_deref())?.sinks.parquet.url,
     };
-    print(&statements(options.dialect, &warehouse).map_err(Failure::failed)?)
+    print(&match options.iceberg {
+        true => options.dialect.iceberg_statements(&warehouse).map_err(Failure::failed)?,
+        false => options.dialect.statements(&warehouse).map_err(Failure::failed)?,
+    })
 }

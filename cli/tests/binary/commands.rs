@@ -35,7 +35,7 @@ fn the_documented_configuration_is_fine() {
 
 #[test]
 fn ddl_knows_every_dialect_and_puts_the_warehouse_in() {
-    for dialect in ["hive", "hive4", "spark", "duckdb", "datafusion"] {
+    for dialect in ["hive", "hive4", "spark", "trino", "athena", "duckdb", "datafusion"] {
         let sql = stdout_of(&["ddl", "--dialect", dialect, "--warehouse", "file:///some/where"]);
         assert!(sql.contains("/some/where/messages") && sql.contains("/some/where/metrics"), "{dialect}: {sql}");
     }

@@ -14,8 +14,8 @@ fn names_go_there_and_back() {
 
 #[test]
 fn every_column_is_named_in_every_dialect() {
-    for dialect in Dialect::ALL {
-        let sql = statements(dialect, "file:///warehouse/").unwrap();
+    for dialect in Engine::ALL {
+        let sql = dialect.statements("file:///warehouse/").unwrap();
         for table in Table::ALL {
             let part = sql.split("\n\n").find(|part| part.contains(&format!("/warehouse/{}", table.name()))).unwrap();
             let schema = table.schema();
@@ -52,7 +52,7 @@ fn nested_types_keep_their_shape_and_names() {
             "STRUCT(\"at\" TIMESTAMP WITH TIME ZONE, \"notes\" VARCHAR[], \"sizes\" MAP(VARCHAR, VARCHAR))[]",
         ),
     ] {
-        assert_eq!(type_name(dialect, &nested(), "c").as_deref(), Ok(expected), "{dialect:?}");
+        assert_eq!(type_name(dialect.engine(), &nested(), "c").as_deref(), Ok(expected), "{dialect:?}");
     }
 }
 
@@ -62,7 +62,7 @@ fn a_type_without_a_name_is_an_error_that_says_where() {
         let item = Field::new("element", DataType::Struct(vec![Field::new("id", r#type.clone(), false)].into()), true);
         let list = DataType::List(Arc::new(item));
         for dialect in Dialect::ALL {
-            let error = type_name(dialect, &list, "t.c").unwrap_err();
+            let error = type_name(dialect.engine(), &list, "t.c").unwrap_err();
             assert_eq!((error.column.as_str(), &error.r#type), ("t.c.element.id", &r#type.to_string()));
         }
     }
@@ -119,4 +119,26 @@ fn a_local_path_is_one_for_duckdb() {
     assert!(sql.contains("read_parquet('/a b/[[]c][*]/messages/*/*/*.parquet',"), "{sql}");
     assert!(statements(Dialect::Spark, "file:///a%20b").unwrap().contains("LOCATION 'file:///a b/messages';"));
     assert_eq!(decoded("%ff%zz%4"), "%ff%zz%4");
+}
+
+#[test]
+fn athena_projects_partitions_with_two_digit_hours() {
+    let sql = Engine::Athena.statements("s3a://b/it's").unwrap();
+    assert!(sql.contains("LOCATION 's3://b/it\\u0027s/messages/'\nTBLPROPERTIES (\n  'projection.enabled' = 'true',"));
+    assert!(sql.contains("'projection.hour.digits' = '2'") && sql.contains("untested") && !sql.contains("MSCK"));
+}
+
+#[test]
+fn trino_and_iceberg_statements_quote_or_reject_any_url() {
+    let url = "s3://b/x'%3b%20--";
+    assert!(Engine::Trino.statements(url).unwrap().contains("external_location = 's3://b/x''; --/messages')"));
+    for (engine, literal) in [
+        (Engine::Trino, "'s3://b/x''; --/iceberg/spans'"),
+        (Engine::Duckdb, "'s3://b/x''; --/iceberg/spans'"),
+        (Engine::Hive4, "'s3a://b/x\\u0027\\u003b --/iceberg/spans'"),
+    ] {
+        assert!(engine.iceberg_statements(url).unwrap().contains(literal), "{engine:?}");
+    }
+    assert_eq!(Engine::Spark.iceberg_statements("s3://b/%60"), Err(IcebergError::Unquotable('`')));
+    assert_eq!(Engine::Athena.iceberg_statements(url), Err(IcebergError::Unsupported(Engine::Athena)));
 }

@@ -1,0 +1,135 @@
+//! The engines that statements can be generated for, and how to run the statements in each.
+
+/// A query engine. Unlike [`Dialect`], this list can grow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Engine {
+    /// See [`Dialect::Hive`].
+    Hive,
+    /// Hive 4 and later.
+    Hive4,
+    /// Spark SQL with its own Parquet reader.
+    Spark,
+    /// Trino.
+    Trino,
+    /// Amazon Athena.
+    Athena,
+    /// DuckDB.
+    Duckdb,
+    /// DataFusion, as in `datafusion-cli`.
+    Datafusion,
+}
+
+impl Engine {
+    /// All engines.
+    pub const ALL: &[Engine] = &[
+        Engine::Hive,
+        Engine::Hive4,
+        Engine::Spark,
+        Engine::Trino,
+        Engine::Athena,
+        Engine::Duckdb,
+        Engine::Datafusion,
+    ];
+
+    /// Its name on the command line.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Engine::Hive => "hive",
+            Engine::Hive4 => "hive4",
+            Engine::Spark => "spark",
+            Engine::Trino => "trino",
+            Engine::Athena => "athena",
+            Engine::Duckdb => "duckdb",
+            Engine::Datafusion => "datafusion",
+        }
+    }
+
+    /// Looks up an engine by name.
+    pub fn from_name(name: &str) -> Option<Engine> {
+        Engine::ALL.iter().copied().find(|engine| engine.name() == name)
+    }
+
+    /// Instructions and notes on running the statements. No semicolons: some tools split statements at every one.
+    pub(super) const fn comment(self) -> &'static str {
+        match self {
+            Engine::Hive => {
+                "-- Hive before version 4: `hive -f FILE`, or `beeline -f FILE`.\n\
+                 -- Hive 2 cannot read zstd, and Hive 3 needs a native library for it: set \
+                 sink.parquet.compression to snappy.\n\
+                 -- The tables *_raw hold times as microseconds since 1970 UTC, the views turn them into \
+                 timestamps,\n\
+                 -- except inside lists, maps and structs.\n\
+                 -- Run MSCK REPAIR TABLE again whenever there are new hours.\n"
+            }
+            Engine::Hive4 => {
+                "-- Hive 4: `beeline -f FILE`.\n\
+                 -- Run MSCK REPAIR TABLE again whenever there are new hours.\n"
+            }
+            Engine::Spark => {
+                "-- Spark: `spark-sql -f FILE`. Times are shown in spark.sql.session.timeZone.\n\
+                 -- Run ALTER TABLE ... RECOVER PARTITIONS again whenever there are new hours.\n"
+            }
+            Engine::Trino => {
+                "-- Trino: `trino --catalog CATALOG --schema SCHEMA -f FILE`.\n\
+                 -- The catalog needs connector.name=hive and hive.timestamp-precision=MICROSECONDS. Times are UTC.\n\
+                 -- Call sync_partition_metadata again whenever there are new hours.\n"
+            }
+            Engine::Athena => {
+                "-- Amazon Athena, for a warehouse on S3: run one statement at a time. These statements are untested.\n\
+                 -- New hours are picked up automatically. Filter on dt, or Athena lists every hour of its range.\n\
+                 -- Rows outside projection.dt.range, and those of the unknown partition, are not read.\n"
+            }
+            Engine::Duckdb => {
+                "-- DuckDB: `duckdb FILE.db < THIS`, or `.read THIS`. New hours are picked up automatically.\n\
+                 -- Each table needs at least one object: the first stored batch creates them. An s3:// URL needs \
+                 the httpfs extension.\n"
+            }
+            Engine::Datafusion => {
+                "-- DataFusion: `datafusion-cli -f THIS`. New hours are picked up automatically.\n\
+                 -- Each table needs at least one object: the first stored batch creates them.\n"
+            }
+        }
+    }
+}
+
+/// The engines that [`super::statements`] accepts; [`Engine`] has more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Dialect {
+    /// Hive before version 4, and anything else that uses its Parquet SerDe. The SerDe reads our timestamps only as
+    /// numbers, so views convert them.
+    Hive,
+    /// Hive 4 and later.
+    Hive4,
+    /// Spark SQL with its own Parquet reader.
+    Spark,
+    /// DuckDB.
+    Duckdb,
+    /// DataFusion, as in `datafusion-cli`.
+    Datafusion,
+}
+
+impl Dialect {
+    /// All dialects.
+    pub const ALL: [Dialect; 5] = [Dialect::Hive, Dialect::Hive4, Dialect::Spark, Dialect::Duckdb, Dialect::Datafusion];
+
+    /// Its name on the command line.
+    pub const fn name(self) -> &'static str {
+        self.engine().name()
+    }
+
+    /// Looks up a dialect by name.
+    pub fn from_name(name: &str) -> Option<Dialect> {
+        Dialect::ALL.into_iter().find(|dialect| dialect.name() == name)
+    }
+
+    pub(super) const fn engine(self) -> Engine {
+        match self {
+            Dialect::Hive => Engine::Hive,
+            Dialect::Hive4 => Engine::Hive4,
+            Dialect::Spark => Engine::Spark,
+            Dialect::Duckdb => Engine::Duckdb,
+            Dialect::Datafusion => Engine::Datafusion,
+        }
+    }
+}
