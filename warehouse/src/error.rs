@@ -22,6 +22,9 @@ pub enum Error {
     /// The predicate of an erasure failed.
     #[error("the condition cannot be evaluated: {0}")]
     Predicate(arrow::error::ArrowError),
+    /// The Iceberg export of a table is out of date.
+    #[error("cannot update the Iceberg export: {0}")]
+    Export(Box<Error>),
     /// Another process changed the same day.
     #[error("another process keeps changing the same day of the warehouse; try again")]
     Conflict,

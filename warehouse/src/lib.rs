@@ -7,6 +7,7 @@ mod catalog;
 mod codec;
 mod compact;
 mod error;
+mod iceberg;
 mod layout;
 mod read;
 #[cfg(test)]

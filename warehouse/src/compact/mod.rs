@@ -5,6 +5,7 @@
 //! the table (`action`). The next pass finds any unfinished work in the same way.
 mod action;
 mod day;
+mod export;
 mod garbage;
 mod lease;
 mod merge;
@@ -25,6 +26,7 @@ use crate::read::{Catalog, TableView};
 use crate::storage::{CONCURRENT_REQUESTS, Storage};
 use bytes::Bytes;
 use day::{DayJob, Task};
+use export::Refresh;
 use futures::{Stream, StreamExt};
 use metlog_schemas::object_path::{ObjectPath, Partition};
 use metlog_schemas::table::Table;
@@ -76,6 +78,8 @@ pub struct Compactor {
     /// The keys and sizes of objects that could not be decoded.
     unreadable: BTreeSet<(String, u64)>,
     lease: lease::Lease,
+    /// The warehouse's URL, if tables are exported.
+    export_url: Option<String>,
     /// In a directory, nothing is merged while fewer bytes are free.
     pub(crate) free_bytes_min: u64,
 }
@@ -94,6 +98,7 @@ impl Compactor {
             last_segments: HashMap::new(),
             unreadable: BTreeSet::new(),
             lease: lease::Lease::default(),
+            export_url: None,
             free_bytes_min: FREE_BYTES_MIN,
         }
     }
@@ -136,7 +141,8 @@ impl Compactor {
         let (mut report, mut status) = (Report::default(), read_status(&self.storage).await?.unwrap_or_default());
         let sweeps = mode != Mode::Background || self.now() >= status.swept_at + catalog::TRUST_MICROS / 2;
         for table in tables {
-            self.run_table(&Task { mode, cutoffs: self.cutoffs(*table, 0), erase: None }, *table, &mut report).await?;
+            let task = Task { mode, cutoffs: self.cutoffs(*table, 0), erase: None };
+            self.run_and_export(&task, *table, &mut report).await?;
         }
         status.tables = self.measure(tables).await?;
         let floor = self.size_cutoff(&status);
@@ -146,7 +152,8 @@ impl Compactor {
                 let task =
                     Task { mode: if mode == Mode::DryRun { mode } else { Mode::Background }, cutoffs, erase: None };
                 let mut capped = Report::default();
-                self.run_table(&task, *table, if mode == Mode::DryRun { &mut capped } else { &mut report }).await?;
+                self.run_and_export(&task, *table, if mode == Mode::DryRun { &mut capped } else { &mut report })
+                    .await?;
                 report.expired = report.expired.max(capped.expired);
             }
             if sweeps && mode != Mode::DryRun {
@@ -204,6 +211,7 @@ impl Compactor {
         if layout::has_traces(table) && report.errors.is_empty() {
             self.forget_traces(&mut report).await?;
         }
+        self.export(table, &task.cutoffs, Refresh::All, &mut report).await;
         self.storage.remove_temporary_files(Duration::ZERO);
         Ok(report)
     }

@@ -1,4 +1,5 @@
 //! Expires what belongs to no hour: objects of the unknown partition, and entries of the trace index.
+use super::export::Refresh;
 use super::settings::Cutoffs;
 use super::{Compactor, Report};
 use crate::codec::prune_index;
@@ -12,7 +13,7 @@ use object_store::ObjectMeta;
 use std::collections::BTreeSet;
 
 impl Compactor {
-    pub(super) async fn sweep(&self, table: Table, cutoffs: &Cutoffs, report: &mut Report) -> Result<()> {
+    pub(super) async fn sweep(&mut self, table: Table, cutoffs: &Cutoffs, report: &mut Report) -> Result<()> {
         if cutoffs.is_empty() {
             return Ok(());
         }
@@ -21,6 +22,9 @@ impl Compactor {
             self.keep_columns(table).await?;
         }
         self.rewrite(&objects, cutoffs, true, report).await?;
+        if !objects.is_empty() {
+            self.export(table, cutoffs, Refresh::Changed, report).await;
+        }
         for meta in self.index_objects(table).await? {
             self.prune_index_object(&meta, report).await?;
         }

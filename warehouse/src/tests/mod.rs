@@ -1,4 +1,5 @@
 //! Tests with the real sink and real Parquet, in a directory and in a store, and their helpers.
+mod export;
 mod merging;
 mod removal;
 

@@ -28,7 +28,8 @@ pub fn run() -> Result<(), Failure> {
         let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
         std::process::exit(0);
     });
-    let (runtime, mut compactor) = (runtime()?, Compactor::new(open_url(&job.url, &job.options)?, job.settings));
+    let runtime = runtime()?;
+    let mut compactor = Compactor::new(open_url(&job.url, &job.options)?, job.settings).with_export(&job.url);
     loop {
         let started = Instant::now();
         let error = runtime.block_on(compactor.run_in_turn(job.interval)).err().map(|error| with_causes(&error));
