@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from metlog_process import Metlog, all_stored, balanced
+from s3_server import run_seaweedfs
 
 
 def path_from(variable):
@@ -25,9 +26,22 @@ def node_modules():
 
 
 @pytest.fixture(scope="session")
+def jars():
+    """Returns the directory of the jars that `environments/java/NAME/pom.xml` lists."""
+    return lambda name: path_from("METLOG_CACHE") / "java" / name
+
+
+@pytest.fixture(scope="session")
 def conda_program():
     """Returns the path of a program that the stage installed from conda-forge."""
     return lambda package, program: path_from("METLOG_CACHE") / "conda" / package / "bin" / program
+
+
+@pytest.fixture
+def seaweedfs(conda_program, tmp_path):
+    """The endpoint of an S3 server."""
+    with run_seaweedfs(conda_program("seaweedfs", "weed"), tmp_path) as endpoint:
+        yield endpoint
 
 
 @pytest.fixture

@@ -16,12 +16,12 @@ import pyarrow.parquet
 import pytest
 import requests
 from metlog_process import all_stored, free_port, until
+from s3_server import create_bucket, responds
 
 HOURS, HOSTS, SEGMENTS = (3, 4, 30), 2, 20
 OBJECTS = len(HOURS) * HOSTS * SEGMENTS
 EXACT = (OBJECTS, OBJECTS * (OBJECTS - 1) // 2)
 TOTALS = "select count(*) as n, sum(pid) as pids from messages"
-CREDENTIALS = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test-secret"}
 
 
 def hours_ago(hours):
@@ -100,34 +100,6 @@ class Warehouse:
             return None
 
 
-def responds(url):
-    try:
-        return requests.get(url, timeout=5).status_code < 500
-    except requests.RequestException:
-        return False
-
-
-@pytest.fixture
-def seaweedfs(conda_program, tmp_path):
-    ports = {
-        f"{part}.port{kind}": free_port() for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")
-    }
-    command = [conda_program("seaweedfs", "weed"), "server", "-s3", "-ip=127.0.0.1", f"-dir={tmp_path}"]
-    command += ["-s3.port.iceberg=0", "-master.telemetry=false", "-master.volumeSizeLimitMB=16", "-volume.max=32"]
-    command += [f"-{part}.localSocket={tmp_path}/{part}.sock" for part in ("filer", "s3")]
-    command += [f"-{name}={port}" for name, port in ports.items()]
-    with (
-        open(tmp_path / "weed.log", "wb") as log,
-        subprocess.Popen(command, stdout=log, stderr=log, env=os.environ | CREDENTIALS, cwd=tmp_path) as server,
-    ):
-        try:
-            endpoint = f"http://127.0.0.1:{ports['s3.port']}"
-            until("SeaweedFS starts", lambda: responds(endpoint), 120)
-            yield endpoint
-        finally:
-            server.kill()
-
-
 @pytest.fixture(params=["directory", pytest.param("seaweedfs", marks=pytest.mark.full)])
 def warehouse(request, binary, start_metlog, tmp_path, monkeypatch):
     """A warehouse with small objects, and `metlog serve` on it."""
@@ -136,13 +108,8 @@ def warehouse(request, binary, start_metlog, tmp_path, monkeypatch):
         root = tmp_path / "warehouse"
         place = pyarrow.fs.LocalFileSystem(), root, f'[sink.parquet]\nurl = "file://{root}"\n'
     else:
-        endpoint, (key, secret) = request.getfixturevalue("seaweedfs"), CREDENTIALS.values()
-        files = pyarrow.fs.S3FileSystem(
-            access_key=key, secret_key=secret, region="local", endpoint_override=endpoint, allow_bucket_creation=True
-        )
-        files.create_dir("logs")
-        options = f'endpoint = "{endpoint}", region = "local", access_key_id = "{key}", secret_access_key = "{secret}"'
-        place = files, "logs/metlog", f'[sink.parquet]\nurl = "s3://logs/metlog"\noptions = {{ {options} }}\n'
+        files, options = create_bucket(request.getfixturevalue("seaweedfs"), "logs")
+        place = files, "logs/metlog", f'[sink.parquet]\nurl = "s3://logs/metlog"\n{options}'
     writer = start_metlog(roll="100ms")
     writer.send(writer.metlog, [message("template", 0)])
     until("the message is stored", lambda: writer.ledger()["stored"] == 1)

@@ -2,6 +2,7 @@
 mod attack;
 mod clients;
 pub mod deploy;
+mod engines;
 mod fuzz;
 mod kafka;
 mod lint;
@@ -105,6 +106,7 @@ pub const STAGES: &[Stage] = &[
     ci("flight", First, &[NOTEBOOK, Jars("jdbc")], flight),
     ci("openapi", First, &[Python("schemathesis")], openapi),
     ci("engines", First, &[Python("engines"), JAVA], |it| run(&mut it.script(Python("engines"), "tests/query/engines.py"))),
+    ci("iceberg", First, engines::ICEBERG_NEEDS, engines::iceberg),
     ci("notebook", First, &[NOTEBOOK], |it| run(&mut it.script(NOTEBOOK, "tests/query/notebook.py"))),
     ci("pytest", First, &[PYTEST, Node("otlp"), page::BROWSER, CHROMIUM, Tool::System("logrotate", "logrotate")], |it| pytest(it, "not full")),
     ci("statsd", First, &[GRAPHITE, Node("statsd")], statsd),
@@ -119,6 +121,9 @@ pub const STAGES: &[Stage] = &[
     ci("mesh", Second, &[mesh::PYTHON, JAVA, ZOOKEEPER], mesh::test),
 
     full("pytest-full", Alone, &[PYTEST, SEAWEEDFS], |it| pytest(it, "full")),
+    full("hive", Alone, engines::HIVE_NEEDS, engines::hive),
+    full("trino", Alone, engines::TRINO_NEEDS, engines::trino),
+    full("spark", Alone, engines::SPARK_NEEDS, engines::spark),
     full("attacks", Alone, &[NOTEBOOK], attack::test),
     full("directions", Alone, &[Root, PYTHON, IP, NFTABLES], |it| run(&mut it.script(PYTHON, "tests/mesh/mesh_directions.py"))),
     full("fabric", Alone, &[Root, mesh::PYTHON, IP, NFTABLES], |it| run(it.script(mesh::PYTHON, mesh::FABRIC).arg("--short"))),
@@ -159,8 +164,13 @@ fn statsd(context: &Context) -> Outcome {
 
 /// The system tests named `test_*.py` that match a marker expression.
 fn pytest(context: &Context, markers: &str) -> Outcome {
-    let mut pytest = PYTEST.command("pytest");
-    pytest.args(["-q", "-c", "tests/pytest.ini", "-m", markers]).args(&context.arguments.names);
-    pytest.args(context.arguments.names.is_empty().then_some("tests"));
-    run(pytest.env("METLOG_BINARY", &context.binary).env("METLOG_CACHE", cache()))
+    let mut pytest = pytest_command(context, PYTEST);
+    pytest.args(["-m", markers]).args(&context.arguments.names);
+    run(pytest.args(context.arguments.names.is_empty().then_some("tests")))
+}
+
+fn pytest_command(context: &Context, python: Tool) -> Command {
+    let mut pytest = python.command("pytest");
+    pytest.args(["-q", "-c", "tests/pytest.ini"]).env("METLOG_BINARY", &context.binary).env("METLOG_CACHE", cache());
+    pytest
 }

@@ -1,0 +1,81 @@
+"""PyIceberg and DuckDB read the Iceberg export."""
+
+import importlib.resources
+
+import duckdb
+import pyarrow
+import pytest
+from pyiceberg.table import StaticTable
+from sample_warehouse import RECENT_DAY, TABLES, UNKNOWN
+
+
+def load(warehouse, table):
+    return StaticTable.from_metadata(f"{warehouse.url}/iceberg/{table}")
+
+
+def as_set(rows):
+    return sorted(map(repr, rows.to_pylist()))
+
+
+def connect(warehouse):
+    connection = duckdb.connect(config={"autoinstall_known_extensions": False})
+    for name in ("avro", "iceberg"):
+        directory = importlib.resources.files(f"duckdb_extension_{name}") / f"extensions/v{duckdb.__version__}"
+        connection.load_extension(str(directory / f"{name}.duckdb_extension"))
+    for statement in warehouse.statements("duckdb", "--iceberg"):
+        connection.execute(statement)
+
+    def execute(sql):
+        rows = connection.execute(sql.replace("`", '"')).to_arrow_table()
+        return [tuple(row.values()) for row in rows.to_pylist()]
+
+    return execute
+
+
+def test_pyiceberg_reads_every_value_from_merged_objects(exported):
+    for table in TABLES:
+        expected = exported.originals(table)
+        rows = load(exported, table).scan().to_arrow().drop_columns(["dt", "hour"])
+        assert rows.schema.names == expected.schema.names
+        assert as_set(rows.cast(pyarrow.schema(it.with_nullable(True) for it in expected.schema))) == as_set(expected)
+    messages = load(exported, "messages")
+    for condition in (
+        f"dt = '{RECENT_DAY}' and hour = 3",
+        f"timestamp >= '{RECENT_DAY}T03:00:00+00:00' and timestamp < '{RECENT_DAY}T04:00:00+00:00'",
+    ):
+        (task,) = messages.scan(condition).plan_files()
+        assert f"/merged/messages/dt={RECENT_DAY}/hour=03/" in task.file.file_path and task.file.record_count == 150
+    unknown = messages.scan("dt is null and hour is null").to_arrow()
+    assert unknown.num_rows == exported.originals("messages", UNKNOWN).num_rows > 0
+
+
+def test_pyiceberg_follows_snapshots(exported):
+    def execute(sql):
+        messages = load(exported, "messages")
+        if "count(*)" in sql:
+            return [(messages.scan().count(),)]
+        column = "env_version" if "env_version" in sql else "payload"
+        values = messages.scan(selected_fields=(column,)).to_arrow()[column].to_pylist()
+        return [(values.count("1"),)] if column == "env_version" else [(value,) for value in values]
+
+    exported.check_added_column(execute)
+    exported.check_snapshots(execute)
+
+
+def test_duckdb_reads_all_tables_and_follows_snapshots(exported):
+    execute = connect(exported)
+    exported.check_tables(execute, first_index=1)
+    exported.check_snapshots(execute)
+
+
+def test_duckdb_sees_an_added_column(exported):
+    exported.check_added_column(lambda sql: connect(exported)(sql))
+
+
+def test_damaged_object_fails_queries_instead_of_vanishing(warehouse):
+    (warehouse.root / "messages" / UNKNOWN / "bad-000000000001.parquet").write_text("not Parquet")
+    warehouse.run("compact")
+    with pytest.raises(duckdb.Error, match="bad-0"):
+        connect(warehouse)("select count(payload) from messages")
+    with pytest.raises(pyarrow.ArrowInvalid):
+        load(warehouse, "messages").scan().to_arrow()

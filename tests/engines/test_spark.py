@@ -1,0 +1,106 @@
+"""Spark reads the Iceberg export, merges sketches with `clients/java`, and runs the example on executors and S3."""
+
+import datetime
+import json
+import os
+import re
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+import pyarrow.fs
+import pyspark
+import pytest
+from s3_server import CREDENTIALS, create_bucket
+from sample_warehouse import OLD_DAY, REPOSITORY, SKETCH_JAR, TODAY
+
+END = TODAY + datetime.timedelta(2)
+SMALL = {"spark.ui.enabled": "false", "spark.sql.shuffle.partitions": "2", "spark.log.level": "ERROR"}
+
+
+def test_reads_the_export_and_merges_sketches(exported, jars, monkeypatch):
+    monkeypatch.chdir(exported.directory)
+    settings = {
+        "spark.driver.extraClassPath": f"{next(jars('spark').glob('iceberg-*'))}:{SKETCH_JAR}",
+        "spark.sql.session.timeZone": "UTC",
+    }
+    builder = pyspark.sql.SparkSession.builder.master("local[1]").enableHiveSupport().config(map=SMALL | settings)
+    with builder.getOrCreate() as spark:
+
+        def execute(sql):
+            return spark.sql(sql).collect()
+
+        for statement in exported.statements("spark", "--iceberg"):
+            execute(statement)
+        exported.check_tables(execute, first_index=0)
+        exported.check_sketches(execute)
+        # Spark answers this from the bounds in the manifests.
+        extremes = "select min(timestamp) as first, max(timestamp) as last from messages"
+        assert list(execute(extremes)[0]) == [parse_time(it) for it in exported.query(extremes)[0]]
+        exported.check_added_column(execute)
+        exported.check_snapshots(execute)
+
+
+def parse_time(text):
+    return datetime.datetime.fromisoformat(text).replace(tzinfo=None)
+
+
+def built_in_report(warehouse, name, **given):
+    report = tomllib.loads((REPOSITORY / f"web/reports/{name}.toml").read_text())
+    values = {it["name"]: f"'{it['default']}'" for it in report["parameters"]} | given
+    values |= {"from": f"timestamp '{OLD_DAY}'", "to": f"timestamp '{END}'"}
+    return warehouse.query(re.sub(r":(\w+)", lambda match: values[match[1]], report["sql"]))
+
+
+def test_example_on_several_executors_and_s3_equals_the_built_in_reports(warehouse, jars, seaweedfs):
+    expected = {
+        "unique-users": built_in_report(warehouse, "unique-users"),
+        "request-time": built_in_report(warehouse, "request-time", name="'request'", step="interval '1 hour'"),
+    }
+    assert len(expected["unique-users"]) == 2 and sum(row[-1] for row in expected["request-time"]) == 80
+    files, warehouse.store_options = create_bucket(seaweedfs, "logs")
+    pyarrow.fs.copy_files(str(warehouse.root), "logs/metlog", destination_filesystem=files)
+    warehouse.url = "s3://logs/metlog"
+    warehouse.run("compact")
+
+    events = warehouse.directory / "events"
+    events.mkdir()
+    class_path = f"{jars('spark')}/*:{SKETCH_JAR}"
+    settings = SMALL | {
+        "spark.driver.extraClassPath": class_path,
+        "spark.executor.extraClassPath": class_path,
+        "spark.executor.memory": "512m",
+        "spark.hadoop.fs.s3.impl": "org.apache.hadoop.fs.s3a.S3AFileSystem",
+        "spark.hadoop.fs.s3a.endpoint": seaweedfs,
+        "spark.hadoop.fs.s3a.endpoint.region": "local",
+        "spark.hadoop.fs.s3a.path.style.access": "true",
+        "spark.hadoop.fs.s3a.aws.credentials.provider": "org.apache.hadoop.fs.s3a.SimpleAWSCredentialsProvider",
+        "spark.hadoop.fs.s3a.access.key": CREDENTIALS["AWS_ACCESS_KEY_ID"],
+        "spark.hadoop.fs.s3a.secret.key": CREDENTIALS["AWS_SECRET_ACCESS_KEY"],
+        # Wait for both executors, and give each some of these few rows.
+        "spark.cores.max": "2",
+        "spark.scheduler.minRegisteredResourcesRatio": "1",
+        "spark.scheduler.maxRegisteredResourcesWaitingTime": "600s",
+        "spark.sql.adaptive.enabled": "false",
+        "spark.eventLog.enabled": "true",
+        "spark.eventLog.dir": events,
+        "spark.eventLog.compress": "false",
+        "spark.eventLog.rolling.enabled": "false",
+    }
+    home = Path(pyspark.__file__).parent
+    command = [home / "bin/spark-submit", "--master", "local-cluster[2,1,512]"]
+    command += [f"--conf={key}={value}" for key, value in settings.items()]
+    command += [REPOSITORY / "docs/examples/spark_reports.py", "s3a://logs/metlog", str(OLD_DAY), str(END)]
+    variables = {"SPARK_HOME": str(home), "PYSPARK_PYTHON": sys.executable, "SPARK_SCALA_VERSION": "2.13"}
+    done = subprocess.run(
+        [*command, "--timer", "request"], env=os.environ | variables, cwd=events.parent, capture_output=True, text=True
+    )
+    assert done.returncode == 0, done.stdout + done.stderr[-5000:]
+
+    for name, rows in json.loads(done.stdout).items():
+        found = {parse_time(time): numbers for time, *numbers in map(dict.values, rows)}
+        assert found == {parse_time(time): pytest.approx(numbers, rel=1e-12) for time, *numbers in expected.pop(name)}
+    assert not expected
+    logged = map(json.loads, next(events.glob("app-*")).read_text().splitlines())
+    assert len({it["Task Info"]["Executor ID"] for it in logged if it["Event"] == "SparkListenerTaskEnd"}) == 2

@@ -1,0 +1,87 @@
+"""Trino reads the tables and their Iceberg export with the statements of `metlog ddl`."""
+
+import os
+import re
+import subprocess
+
+import pytest
+import trino
+from metlog_process import free_port, until
+
+
+def write_properties(path, *lines):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text("\n".join(lines))
+
+
+@pytest.fixture(scope="module")
+def port(conda_program, tmp_path_factory):
+    directory, port, java = tmp_path_factory.mktemp("trino"), free_port(), conda_program("trino", "java")
+    home = java.parents[1] / "opt/trino-server"
+    (directory / "plugin").mkdir()
+    catalogs = {
+        "hive": "hive.timestamp-precision=MICROSECONDS",
+        "iceberg": "iceberg.register-table-procedure.enabled=true\niceberg.catalog.type=TESTING_FILE_METASTORE",
+    }
+    for name, settings in catalogs.items():
+        (directory / "plugin" / name).symlink_to(home / "plugin" / name)
+        metastore = ["hive.metastore=file"] if name == "hive" else []
+        metastore.append(f"hive.metastore.catalog.dir=file://{directory}/{name}")
+        write_properties(directory / f"etc/catalog/{name}.properties", f"connector.name={name}", settings, *metastore)
+    write_properties(
+        directory / "etc/config.properties",
+        "node.environment=test",
+        "node.bind-ip=127.0.0.1",
+        "node.internal-address=127.0.0.1",
+        f"http-server.http.port={port}",
+        f"discovery.uri=http://127.0.0.1:{port}",
+        "web-ui.enabled=false",
+    )
+    command = [java, "-Xmx1g", "-Djdk.attach.allowAttachSelf=true", "-Dconfig=etc/config.properties"]
+    command += ["-cp", f"{home}/lib/*", "io.trino.server.TrinoServer"]
+    log = directory / "trino.log"
+    with open(log, "wb") as output, subprocess.Popen(command, cwd=directory, stdout=output, stderr=output) as server:
+        try:
+            until("Trino starts", lambda: server.poll() is not None or "SERVER STARTED" in log.read_text(), 600)
+            assert server.poll() is None, log.read_text()[-3000:]
+            yield port
+        finally:
+            server.kill()
+
+
+def declare(port, catalog, statements):
+    """Runs the statements in a new schema, and returns a function that runs queries there."""
+    schema = f"s{os.urandom(4).hex()}"
+    cursor = trino.dbapi.connect(
+        "127.0.0.1", port, user="test", catalog=catalog, schema=schema, timezone="UTC"
+    ).cursor()
+
+    def execute(sql):
+        # In Trino, a subscript fails on a missing key.
+        sql = re.sub(r"([\w.\[\]]+)\[('\w+')\]", r"element_at(\1, \2)", sql.replace("`", '"'))
+        return cursor.execute(sql).fetchall()
+
+    for statement in [f"CREATE SCHEMA {schema}", *statements]:
+        cursor.execute(statement).fetchall()
+    return execute
+
+
+def test_reads_all_tables_and_new_hours(port, warehouse):
+    execute = declare(port, "hive", warehouse.statements("trino"))
+    warehouse.check_tables(execute, first_index=1)
+    warehouse.store_new_day()
+    execute("CALL system.sync_partition_metadata(CURRENT_SCHEMA, 'messages', 'FULL')")
+    assert execute("select count(payload) from messages") == [[622]]
+
+
+def test_follows_the_export_without_registering_again(port, exported):
+    execute = declare(port, "iceberg", exported.statements("trino", "--iceberg"))
+    exported.check_tables(execute, first_index=1)
+    exported.check_added_column(execute)
+    exported.check_snapshots(execute)
+
+
+def test_dropping_an_exported_table_keeps_the_objects(port, exported):
+    objects = sorted(exported.root.glob("**/*.parquet"))
+    declare(port, "iceberg", exported.statements("trino", "--iceberg"))("DROP TABLE messages")
+    assert sorted(exported.root.glob("**/*.parquet")) == objects

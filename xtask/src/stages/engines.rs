@@ -1,0 +1,38 @@
+//! The stages in which other engines read the warehouse. Each runs one file of `tests/engines`.
+use super::{Context, SEAWEEDFS, pytest_command};
+use crate::Outcome;
+use crate::command::run;
+use crate::tools::Tool::{self, Conda, Jars, Python};
+use std::process::Command;
+
+const ICEBERG: Tool = Python("iceberg");
+const DISTRIBUTED: Tool = Python("distributed");
+
+pub const ICEBERG_NEEDS: &[Tool] = &[ICEBERG];
+pub const HIVE_NEEDS: &[Tool] = &[DISTRIBUTED, Jars("hive")];
+pub const TRINO_NEEDS: &[Tool] = &[DISTRIBUTED, Conda("trino", &["trino-server=434"])];
+pub const SPARK_NEEDS: &[Tool] = &[DISTRIBUTED, Jars("spark"), SEAWEEDFS];
+
+pub fn iceberg(context: &Context) -> Outcome {
+    test(context, ICEBERG, "iceberg")
+}
+
+pub fn hive(context: &Context) -> Outcome {
+    build_java_library().and_then(|()| test(context, DISTRIBUTED, "hive"))
+}
+
+pub fn trino(context: &Context) -> Outcome {
+    test(context, DISTRIBUTED, "trino")
+}
+
+pub fn spark(context: &Context) -> Outcome {
+    build_java_library().and_then(|()| test(context, DISTRIBUTED, "spark"))
+}
+
+fn build_java_library() -> Outcome {
+    run(Command::new("mvn").args(["-q", "-B", "-f", "clients/java/pom.xml", "package"]))
+}
+
+fn test(context: &Context, python: Tool, name: &str) -> Outcome {
+    run(pytest_command(context, python).arg(format!("tests/engines/test_{name}.py")))
+}
