@@ -57,8 +57,8 @@ def declare(port, catalog, statements):
     ).cursor()
 
     def execute(sql):
-        # In Trino, a subscript fails on a missing key.
-        sql = re.sub(r"([\w.\[\]]+)\[('\w+')\]", r"element_at(\1, \2)", sql.replace("`", '"'))
+        # In Trino, a subscript fails on a missing key or element.
+        sql = re.sub(r"\w+\[\S+", r"try(\g<0>)", sql.replace("`", '"'))
         return cursor.execute(sql).fetchall()
 
     for statement in [f"CREATE SCHEMA {schema}", *statements]:

@@ -66,7 +66,7 @@ class SampleWarehouse:
         self.url, self.store_options = f"file://{self.root}", ""
         strays = [
             json.dumps(
-                {"payload": f"s{n}", "type": "stray", "timestamp": f"1999-01-{1 + n % 28:02}T{n % 24:02}:30:00Z"}
+                {"payload": f"s{n}", "type": "stray", "timestamp": f"1999-01-{1 + n // 24:02}T{n % 24:02}:30:00Z"}
             )
             for n in range(200)
         ]
