@@ -155,7 +155,7 @@ const QUERY_HELP: &str = "Examples:
 Tables: messages, metrics, spans, trace_summaries, pings, probes, senders.";
 
 const TAIL_HELP: &str = "The filter language is the same here, in the page and in the API:
-  type=login          equal; also logger, hostname, payload, env_version, token, fields.<key>
+  type=login          equal; also logger, hostname, payload, env_version, token, pattern, fields.<key>
   logger!=web         not equal; also true if the value is missing
   payload~time.?out   matches a regular expression; !~ does not match
   severity<=warning   numbers: severity (also by name), pid, fields.<key>; also < > >=

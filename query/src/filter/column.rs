@@ -3,6 +3,9 @@ use crate::error::nearest;
 use arrow::datatypes::{DataType, Field};
 use metlog_schemas::table::Table;
 
+/// Not a stored column: the pattern of a message's payload.
+pub(super) const PATTERN: &str = "pattern";
+
 /// Where a value is found in a row.
 #[derive(Debug, Clone)]
 pub(super) struct Column {
@@ -60,6 +63,9 @@ impl ColumnType {
 
 /// Finds a column by name; a list also by its singular. A map is returned without a key.
 pub(super) fn find(table: Table, name: &str) -> Option<Column> {
+    if name == PATTERN {
+        return find(table, "payload").map(|payload| Column { name: PATTERN.to_owned(), ..payload });
+    }
     let schema = table.schema();
     let plural = format!("{name}s");
     let field = schema.field_with_name(name).ok().or_else(|| {
@@ -84,7 +90,8 @@ pub(super) fn names(table: Table) -> Vec<String> {
         ColumnType::List => Some(field.name().strip_suffix('s').unwrap_or(field.name()).to_owned()),
         _ => Some(field.name().clone()),
     };
-    schema.fields().iter().filter_map(|field| name(field)).collect()
+    let pattern = find(table, PATTERN).map(|column| column.name);
+    schema.fields().iter().filter_map(|field| name(field)).chain(pattern).collect()
 }
 
 /// The column that was probably meant by a name; a map without its key.

@@ -1,6 +1,7 @@
 //! Evaluates filters in memory, using the same Arrow comparisons as SQL.
-use super::column::{Column, ColumnType};
+use super::column::{Column, ColumnType, PATTERN};
 use super::expression::{Expression, Literal, Order, Test};
+use crate::pattern::patterns;
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, Datum, Float64Array, Int64Array, RecordBatch, Scalar, StringArray,
     TimestampMicrosecondArray,
@@ -32,14 +33,16 @@ pub(super) fn select(expression: &Expression, batch: &RecordBatch) -> Result<Boo
 }
 
 fn passes(column: &Column, test: &Test, batch: &RecordBatch) -> Result<BooleanArray, ArrowError> {
+    let name = if column.name == PATTERN { "payload" } else { &column.name };
     let array = batch
-        .column_by_name(&column.name)
-        .ok_or_else(|| ArrowError::SchemaError(format!("these rows have no column `{}`", column.name)))?;
+        .column_by_name(name)
+        .ok_or_else(|| ArrowError::SchemaError(format!("these rows have no column `{name}`")))?;
     if column.kind == ColumnType::List {
         return any(column, test, array);
     }
     let values = match &column.key {
         Some(key) => of_key(column, array, key)?,
+        None if column.name == PATTERN => Arc::new(patterns(texts(column, array)?)),
         None => Arc::clone(array),
     };
     match test {

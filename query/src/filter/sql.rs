@@ -3,7 +3,7 @@
 //! In SQL, a comparison with a missing value is neither true nor false, and the same goes for its negation. Here it is
 //! false, and its negation true. So negations are pushed down to the terms, where `is null` is added if a value may be
 //! missing.
-use super::column::{Column, ColumnType};
+use super::column::{Column, ColumnType, PATTERN};
 use super::expression::{Expression, Literal, Test};
 use metlog_schemas::sql;
 use metlog_schemas::time::rfc3339;
@@ -80,6 +80,7 @@ fn negated(column: &Column, test: &Test) -> String {
 fn value(column: &Column) -> String {
     match &column.key {
         Some(key) => format!("{}[{}]", column.name, sql::string(key)),
+        None if column.name == PATTERN => "log_pattern(payload)".to_owned(),
         None => column.name.clone(),
     }
 }

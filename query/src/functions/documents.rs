@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// Name, syntax, and what it returns.
-const OWN: [(&str, &str, &str); 22] = [
+const OWN: [(&str, &str, &str); 23] = [
     ("arg_max", "arg_max(x, y)", "The x of the row with the largest y."),
     ("arg_min", "arg_min(x, y)", "The x of the row with the smallest y."),
     ("array_regexp_like", "array_regexp_like(list, pattern)", "True if the pattern matches any string in the list."),
@@ -24,6 +24,7 @@ const OWN: [(&str, &str, &str); 22] = [
     ("json_get_str", "json_get_str(json, key, …)", "The string at the path."),
     ("json_length", "json_length(json, key, …)", "The number of items in an array, or of keys in an object."),
     ("json_object_keys", "json_object_keys(json, key, …)", "The keys of an object."),
+    ("log_pattern", "log_pattern(text)", "The text with its numbers, IDs and addresses replaced by <*>."),
     (
         "regexp_extract",
         "regexp_extract(text, pattern[, group])",

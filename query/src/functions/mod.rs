@@ -11,6 +11,7 @@ mod growth;
 mod json;
 pub(crate) mod listed;
 pub(crate) mod of_others;
+mod pattern;
 mod regex;
 mod regex_list;
 mod sketch;
@@ -30,6 +31,7 @@ fn own_scalar() -> Vec<Arc<ScalarUDF>> {
     let extract = growth::guarded(Arc::new(regex::extract()), Growth::Text);
     let others = [
         extract,
+        Arc::new(pattern::function()),
         Arc::new(regex_list::like()),
         Arc::new(sketch::quantile()),
         Arc::new(time::bucket()),

@@ -1,0 +1,204 @@
+//! Turns a log message into its pattern, by masking the parts that vary between messages of the same statement.
+//!
+//! A pattern depends on its message alone, unlike the templates that Drain learns from a stream. It is therefore the same in
+//! every time range, on every server and for every reader, and it can be used in a filter.
+use arrow::array::{Array, StringArray, StringBuilder};
+
+/// Stands for one or more variable parts.
+const MASK: &str = "<*>";
+/// A longer pattern keeps this many bytes of its start and of its end, where some stack traces name the error.
+const END_BYTES: usize = 250;
+/// Variable parts with only these between them are one: lists, times, `host:port`.
+const SEPARATORS: &[u8] = b" ,:;|/.+-";
+
+/// The pattern of each text.
+pub(crate) fn patterns(texts: &StringArray) -> StringArray {
+    let mut patterns = StringBuilder::with_capacity(texts.len(), 0);
+    let (mut previous, mut pattern) = (None, String::new());
+    for text in texts {
+        // A failure often repeats the same message.
+        if let Some(new) = text.filter(|_| text != previous) {
+            write_pattern(new, &mut pattern);
+        }
+        previous = text;
+        patterns.append_option(text.map(|_| &pattern));
+    }
+    patterns.finish()
+}
+
+/// Replaces the contents of `pattern` with the pattern of `text`.
+fn write_pattern(text: &str, pattern: &mut String) {
+    pattern.clear();
+    let text = text.trim_ascii();
+    let bytes = text.as_bytes();
+    // Text up to `copied` is in the pattern. `previous` is the last word, whether or not it was masked.
+    let (mut at, mut copied, mut previous) = (0, 0, 0..0);
+    while at < bytes.len() {
+        if !starts_word(&bytes[at..]) {
+            // A closing tag is not a path.
+            at += if bytes[at..].starts_with(b"</") { 2 } else { 1 };
+            continue;
+        }
+        let (length, has_variable_shape) = scan(&bytes[at..]);
+        let (word, rest) = bytes[at..].split_at(length);
+        let follows_mask =
+            copied > 0 && previous.end <= copied && bytes[copied..at].iter().all(|b| SEPARATORS.contains(b));
+        let is_variable = has_variable_shape
+            || (follows_mask && is_unit(word))
+            || is_in_date(word, rest)
+            || is_named_value(&bytes[previous.clone()], &bytes[previous.end..at], rest);
+        previous = at..at + length;
+        if is_variable {
+            if !follows_mask {
+                copy(&text[copied..at], pattern);
+                pattern.push_str(MASK);
+            }
+            copied = previous.end + remark(rest);
+        }
+        at = previous.end.max(copied);
+    }
+    copy(&text[copied..], pattern);
+    if pattern.len() > 2 * END_BYTES {
+        let middle = pattern.floor_char_boundary(END_BYTES)..pattern.ceil_char_boundary(pattern.len() - END_BYTES);
+        pattern.replace_range(middle, "…");
+    }
+}
+
+/// Appends text with each run of white space as one space: programs pad their columns, and a filter is a single line.
+fn copy(text: &str, pattern: &mut String) {
+    let bytes = text.as_bytes();
+    let mut start = 0;
+    for (at, byte) in bytes.iter().enumerate() {
+        let is_followed = || bytes.get(at + 1).is_some_and(u8::is_ascii_whitespace);
+        if byte.is_ascii_whitespace() && (*byte != b' ' || is_followed()) {
+            pattern.push_str(&text[start..at]);
+            pattern.push_str(if is_followed() { "" } else { " " });
+            start = at + 1;
+        }
+    }
+    pattern.push_str(&text[start..]);
+}
+
+/// The length of an optional restatement after a variable part, as in `2048 bytes (2 KB)` or `10.0.0.1 (a.example.com)`.
+fn remark(rest: &[u8]) -> usize {
+    let Some(inside) = rest.strip_prefix(b" (") else { return 0 };
+    let (length, is_variable) = if starts_word(inside) { scan(inside) } else { (0, true) };
+    let after = &inside[length..];
+    let unit = after.iter().take(8).position(|byte| *byte == b')');
+    let unit = unit.filter(|end| is_variable && (*end == 0 || is_unit(after[..*end].trim_ascii_start())));
+    unit.map_or(0, |end| " (".len() + length + end + 1)
+}
+
+/// Other scripts are copied as they are, since some have no spaces between a number and the words around it.
+fn is_letter_or_digit(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || byte == b'_'
+}
+
+fn starts_word(bytes: &[u8]) -> bool {
+    match bytes {
+        [b'-' | b'+', next, ..] => next.is_ascii_digit(),
+        [b'/', next, ..] => is_letter_or_digit(*next) || *next == b'.',
+        [b':', b':', next, ..] => next.is_ascii_digit(),
+        [first, ..] => is_letter_or_digit(*first),
+        [] => false,
+    }
+}
+
+/// The length of the word that `bytes` start with, and whether it looks like a number, an ID or an address.
+fn scan(bytes: &[u8]) -> (usize, bool) {
+    let letters = bytes.iter().take_while(|byte| byte.is_ascii_alphabetic()).count();
+    let (mut length, mut has_digit, mut slashes, mut has_at, mut has_dot) = (letters.max(1), false, 0, false, false);
+    for (at, &byte) in bytes.iter().enumerate().skip(letters) {
+        match byte {
+            b'a'..=b'z' | b'A'..=b'Z' | b'_' => length = at + 1,
+            b'0'..=b'9' => (length, has_digit) = (at + 1, true),
+            b'/' | b'\\' => slashes += 1,
+            b'@' => has_at = true,
+            b'.' => has_dot = true,
+            b'-' | b'+' | b'%' | b'~' | b'$' => (),
+            b':' if at < 2 && bytes[0] == b':' => (),
+            _ => break,
+        }
+        // Keeps the scan linear in a long run of punctuation.
+        if at > length + 2 {
+            break;
+        }
+    }
+    let (word, rest) = bytes.split_at(length);
+    if bytes[0] == b'/' || rest.starts_with(b"://") || rest.starts_with(b":\\") {
+        let ends_address = |byte: &u8| byte.is_ascii_whitespace() || b"\"'<>()[]{},;".contains(byte);
+        let more = &rest[..rest.iter().position(ends_address).unwrap_or(rest.len())];
+        // The punctuation of the sentence is not part of the address.
+        return (length + more.iter().rposition(|byte| !b".:".contains(byte)).map_or(0, |last| last + 1), true);
+    }
+    if let Some(length) = rest.starts_with(b":").then(|| hexadecimal_address(bytes)).flatten() {
+        return (length, true);
+    }
+    let is_variable = match has_digit {
+        true => !word.ends_with(b"Exception") && !word.ends_with(b"Error"),
+        false => {
+            slashes > 1
+                || (has_at && word.contains(&b'@'))
+                || (has_dot && is_host(word, rest))
+                || (length >= 6 && word.iter().all(u8::is_ascii_hexdigit))
+        }
+    };
+    (length, is_variable)
+}
+
+/// The length of the IPv6 or MAC address that `bytes` start with. Some of its groups may have no digit.
+fn hexadecimal_address(bytes: &[u8]) -> Option<usize> {
+    const BYTES_MAX: usize = 48;
+    let run = bytes.iter().take(BYTES_MAX).take_while(|byte| byte.is_ascii_hexdigit() || **byte == b':').count();
+    let length = bytes[..run].iter().rposition(u8::is_ascii_hexdigit)? + 1;
+    let colons = bytes[..length].iter().filter(|byte| **byte == b':').count();
+    (colons >= 2 && !bytes.get(length).is_some_and(|next| is_letter_or_digit(*next))).then_some(length)
+}
+
+/// Dotted names of classes and settings are not host names, so a port or the last label decides.
+fn is_host(word: &[u8], rest: &[u8]) -> bool {
+    let has_port = matches!(rest, [b':', b'0'..=b'9', ..]) && !word.iter().any(u8::is_ascii_uppercase);
+    let mut labels = word.rsplit(|byte| *byte == b'.');
+    let last = labels.next().unwrap_or_default();
+    let is_country = last.len() == 2 && last.iter().all(u8::is_ascii_lowercase) && labels.count() >= 2;
+    has_port
+        || is_country
+        || matches!(last, b"com" | b"net" | b"org" | b"edu" | b"gov" | b"io" | b"dev" | b"local" | b"internal" | b"svc")
+}
+
+/// Units that programs choose by the size of the number before them.
+fn is_unit(word: &[u8]) -> bool {
+    matches!(
+        word,
+        b"B" | b"bytes" | b"kB" | [b'K' | b'M' | b'G' | b'T', b'B'] | [b'K' | b'M' | b'G' | b'T', b'i', b'B']
+    ) || matches!(word, b"ns" | b"us" | b"ms" | b"s" | b"sec" | b"min")
+}
+
+/// True for the name of a weekday or month in `Fri, 17 Jun 2005` or `Fri Jun 17`.
+fn is_in_date(word: &[u8], rest: &[u8]) -> bool {
+    let is_name =
+        |word: &[u8]| b"MonTueWedThuFriSatSunJanFebMarAprMayJunJulAugSepOctNovDec".chunks(3).any(|name| name == word);
+    if !matches!(word, [b'A'..=b'Z', _, _]) || !is_name(word) {
+        return false;
+    }
+    let next = rest.strip_prefix(b",").unwrap_or(rest).trim_ascii_start();
+    next.first().is_some_and(u8::is_ascii_digit) || next.get(..3).is_some_and(is_name)
+}
+
+/// True for a name or ID that looks like any word, and is known by what surrounds it.
+fn is_named_value(before: &[u8], between: &[u8], rest: &[u8]) -> bool {
+    const KEYS: [&str; 10] =
+        ["id", "user", "username", "login", "account", "host", "hostname", "session", "token", "key"];
+    match between {
+        // `for user ann` and `for ann from 10.0.0.1`, but not `user not found`.
+        b" " if before == b"user" || before == b"for" => match rest {
+            [] | [b' ', b'[' | b'(', ..] | [b' ', b'b', b'y', b' ', ..] => before == b"user",
+            _ => rest.strip_prefix(b" from ").and_then(<[u8]>::first).is_some_and(u8::is_ascii_digit),
+        },
+        // `user=ann` and `"session_id": "xyz"`.
+        b"=" | b"=\"" | b"='" | b"\":\"" | b"\": \"" | b"': '" => {
+            KEYS.iter().any(|key| before[before.len().saturating_sub(key.len())..].eq_ignore_ascii_case(key.as_bytes()))
+        }
+        _ => false,
+    }
+}
