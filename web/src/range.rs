@@ -89,6 +89,14 @@ impl Range {
         LENGTHS.into_iter().find(|length| *length >= least).unwrap_or(31_536_000)
     }
 
+    /// The starts of the buckets that overlap the range, as SQL's `time_bucket` counts them: from a Monday.
+    pub(crate) fn bucket_starts(&self, seconds: i64) -> Vec<Micros> {
+        const FIRST_MONDAY: Micros = 4 * 86_400 * SECOND;
+        let length = seconds * SECOND;
+        let first = self.start - (self.start - FIRST_MONDAY).rem_euclid(length);
+        (0..).map(|at| first + at * length).take_while(|start| *start < self.end).collect()
+    }
+
     /// The SQL condition on a table column. It also filters partitions, to avoid listing the others.
     pub fn condition(&self, column: &str) -> String {
         format!("{column} >= {} and {column} < {}", timestamp(self.start), timestamp(self.end))

@@ -160,6 +160,10 @@ const ZIPKIN: &[Line] = &[
 pub const VIEWS: &[Line] = &[
     ("GET /", Rows, "/"),
     ("GET /overview/rejected", NotTheirs, "/overview/rejected"),
+    ("GET /overview", Rows, "/overview"),
+    ("GET /services", Rows, "/services"),
+    ("GET /services", NotTheirs, "/services?service=browserid&user=who"),
+    ("GET /messages/patterns", Rows, "/messages/patterns"),
     ("GET /reports", Nothing, "/reports"),
     ("GET /messages", Rows, "/messages"),
     ("GET /messages", NotTheirs, "/messages?filter=logger%3Dbrowserid"),

@@ -28,7 +28,7 @@ export default async function login(browser, server) {
     // Another tab ends the session; what is open leads to the login by itself, and back.
     const live = await browser.open("/live", { base });
     await live.locator(".connection.on").waitFor();
-    const overview = await browser.open("/", { base });
+    const overview = await browser.open("/overview", { base });
     await page.locator(".user button").click();
     await page.waitForURL(/\/login/);
     check((await browser.context.cookies(base)).length === 0, "the cookie is gone");

@@ -5,6 +5,8 @@ pub mod block;
 pub mod chart;
 pub mod flow;
 pub mod heat;
+pub(crate) mod measure;
+pub(crate) mod patterns;
 pub mod pivot;
 pub(crate) mod search;
 pub mod spark;

@@ -116,13 +116,14 @@ fn visible_lines(text: &str) -> Markup {
 }
 
 fn help() -> Markup {
-    const TERMS: [(&str, &str); 8] = [
+    const TERMS: [(&str, &str); 9] = [
         ("refused", "the payload contains it; quote text with spaces: \"not found\""),
         ("type=login", "equal; also logger, hostname, pid, env_version, token, fields.<key>"),
         ("logger!=web", "not equal, or missing"),
         ("payload~time.?out", "matches a regular expression; !~ does not"),
         ("severity<=warning", "numbers, and severities by name: 0 is the most severe; also < > >="),
         ("fields.ms>500", "field values compared as numbers"),
+        ("pattern=\"took <*>\"", "the payload, with numbers, IDs and addresses masked"),
         ("token=login logger=web", "both must match, the same as and"),
         ("not (type=page or token=health)", "not, or, and parentheses"),
     ];

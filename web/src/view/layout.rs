@@ -39,7 +39,8 @@ pub(crate) fn open(request: &RequestContext, title: &str) -> Markup {
             a.brand href=(request.link("/", &[])) { (mark()) "metlog" }
             nav aria-label="Views" {
                 @for view in &view::ALL {
-                    a href=(request.link(view.path, &[])) aria-current=[is_here(&request.path, view.path).then_some("page")] { (view.title) }
+                    @let path = if view.path == "/" && view::services::home(request).is_some() { view::overview::PATH } else { view.path };
+                    a href=(request.link(path, &[])) aria-current=[is_here(&request.path, path).then_some("page")] { (view.title) }
                 }
             }
             (picker(request))

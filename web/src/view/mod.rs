@@ -28,6 +28,7 @@ macro_rules! views {
 // `/metrics` is reserved for Prometheus, so no view uses it.
 views! {
     overview "Overview" "/"
+    services "Services" "/services"
     reports "Reports" "/reports"
     alerts "Alerts" "/alerts"
     messages "Messages" "/messages"

@@ -18,7 +18,7 @@ fn order(phase: Phase) -> u8 {
     }
 }
 
-pub(super) fn badge(phase: Phase) -> Markup {
+pub(crate) fn badge(phase: Phase) -> Markup {
     match phase {
         Phase::Firing => html! { span.badge.bad { "firing" } },
         Phase::Pending => html! { span.badge.warn { "pending" } },
@@ -26,11 +26,11 @@ pub(super) fn badge(phase: Phase) -> Markup {
     }
 }
 
-pub(super) fn labels(labels: &BTreeMap<String, String>) -> Markup {
+pub(crate) fn labels(labels: &BTreeMap<String, String>) -> Markup {
     html! { @for (name, value) in labels { code { (visible(name)) "=" (visible(value)) } " " } }
 }
 
-pub(super) fn report_link(request: &RequestContext, rule: &str) -> String {
+pub(crate) fn report_link(request: &RequestContext, rule: &str) -> String {
     request.link(&format!("/reports/{}", segment(rule)), &[])
 }
 

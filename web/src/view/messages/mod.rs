@@ -1,10 +1,11 @@
 //! Messages: search, a drag-to-select histogram, fields with their most frequent values, and rows with their context.
 //!
-//! `histogram`, `fields` and `rows` are parts with their own queries, `row` is one message with its neighbours, and
-//! `message` is the message type they share.
+//! `histogram`, `fields`, and `rows` or `patterns` are parts with their own queries, `row` is one message with its
+//! neighbours, and `message` is the message type they share.
 mod fields;
 mod histogram;
 mod message;
+mod patterns;
 mod row;
 mod rows;
 
@@ -16,23 +17,32 @@ use axum::routing::get;
 use crate::part::search::Search;
 
 const PATH: &str = "/messages";
+const PATTERNS: &str = "/messages/patterns";
 const ROW: &str = "/messages/row";
 
 pub(crate) fn routes() -> Router<Site> {
-    Router::new().route(PATH, get(show)).route(ROW, get(row::show)).route("/messages/row/fields", get(row::alone))
+    Router::new()
+        .route(PATH, get(show))
+        .route(PATTERNS, get(show))
+        .route(ROW, get(row::show))
+        .route("/messages/row/fields", get(row::alone))
 }
 
 async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Messages");
     page.script("messages.js");
-    let search = Search::of(&request, PATH);
+    let is_grouped = request.path == PATTERNS;
+    let search = Search::of(&request, if is_grouped { PATTERNS } else { PATH });
     page.now(search.form(&request));
     if search.error.is_some() {
         return page;
     }
     // In send order: the rows do not wait for the histogram, which the style sheet puts above them.
     page.begin("messages");
-    rows::part(&mut page, &request, &search);
+    match is_grouped {
+        true => patterns::part(&mut page, &request, &search),
+        false => rows::part(&mut page, &request, &search),
+    }
     histogram::part(&mut page, &request, &search);
     fields::part(&mut page, &request, &search);
     page.end();

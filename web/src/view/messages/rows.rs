@@ -44,7 +44,7 @@ pub(super) fn toggled(request: &RequestContext, column: &str) -> String {
 
 pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
     let (asking, searching) = (request.clone(), search.clone());
-    page.card("Rows", choice(request), async move { rows(&asking, &searching).await });
+    page.card("Rows", html! { (choice(request)) (super::patterns::switch(request)) }, async move { rows(&asking, &searching).await });
 }
 
 fn choice(request: &RequestContext) -> Markup {

@@ -19,6 +19,9 @@ use axum::Router;
 use axum::routing::get;
 use maud::html;
 
+/// Its path for users who land on their service instead.
+pub(super) const PATH: &str = "/overview";
+
 /// The path of the rejected input sample.
 const REJECTED: &str = "/overview/rejected";
 
@@ -26,7 +29,14 @@ const REJECTED: &str = "/overview/rejected";
 const REFRESH_SECONDS: u32 = 5;
 
 pub(crate) fn routes() -> Router<Site> {
-    Router::new().route("/", get(show)).route(REJECTED, get(rejected))
+    Router::new().route("/", get(home)).route(PATH, get(show)).route(REJECTED, get(rejected))
+}
+
+async fn home(request: RequestContext) -> Page {
+    match super::services::home_page(&request) {
+        Some(page) => page,
+        None => show(request).await,
+    }
 }
 
 async fn show(request: RequestContext) -> Page {

@@ -42,7 +42,7 @@ pub(crate) fn routes() -> Router<Site> {
 }
 
 /// The traces that the visitor sees.
-fn traces(request: &RequestContext) -> Result<Traces, ViewError> {
+pub(super) fn traces(request: &RequestContext) -> Result<Traces, ViewError> {
     let pool = request.site.pool.clone();
     let pool = pool.ok_or_else(|| ViewError::new("SQL is not available: this server was started with `metlog listen`"))?;
     let traces = Traces::complete(Arc::new(pool), request.rights.clone());

@@ -1,0 +1,115 @@
+//! A number that links to its rows, and is compared with the period before the time range.
+use crate::number::{grouped, iso, rounded};
+use crate::range::Range;
+use crate::request::RequestContext;
+use maud::{Markup, html};
+
+/// A value for the time range, and one for the period before it.
+pub(crate) type Periods<T> = [T; 2];
+
+/// The time range, and the period of the same length that ends where it starts.
+pub(crate) fn periods(range: &Range) -> Periods<Range> {
+    let start = (range.start - (range.end - range.start)).max(range.start.min(0));
+    [pinned(range.start, range.end), pinned(start, range.start)]
+}
+
+/// A range that does not move with the clock.
+pub(crate) fn pinned(start: i64, end: i64) -> Range {
+    Range { from: iso(start), to: iso(end), start, end }
+}
+
+/// The URL of a view over a range.
+pub(crate) fn link(request: &RequestContext, range: &Range, path: &str, more: &[(&str, &str)]) -> String {
+    request.link(path, &[more, &[("from", &range.from), ("to", &range.to)]].concat())
+}
+
+/// A query over each range, with the range's position as the first column. `select` is given the condition on time.
+///
+/// One aggregate with a flag for the period would be shorter. But that flag changes with the clock, so neither cached
+/// aggregates nor rollups could serve it.
+pub(crate) fn over(ranges: &[Range], select: impl Fn(&str) -> String) -> String {
+    let each = ranges.iter().enumerate();
+    let each =
+        each.map(|(at, range)| format!("select {at} as period, * from ({})", select(&range.condition("timestamp"))));
+    each.collect::<Vec<_>>().join(" union all ")
+}
+
+/// What a number measures.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unit {
+    Count,
+    PerSecond,
+    Milliseconds,
+    Percent,
+}
+
+impl Unit {
+    fn format(self, value: f64) -> String {
+        match self {
+            Unit::Count if value >= 100.0 => grouped(value.round() as u64),
+            Unit::Count => rounded(value),
+            Unit::PerSecond => format!("{} /s", rounded(value)),
+            Unit::Milliseconds => format!("{} ms", rounded(value)),
+            Unit::Percent => format!("{} %", rounded(value)),
+        }
+    }
+}
+
+/// A number in both periods; `None` where it is unknown.
+#[derive(Debug, Clone)]
+pub(crate) struct Measure {
+    pub(crate) unit: Unit,
+    pub(crate) values: Periods<Option<f64>>,
+    /// Where the rows behind each value are.
+    pub(crate) links: Periods<String>,
+}
+
+impl Measure {
+    /// A table cell: the value, and its change.
+    pub(crate) fn cell(&self) -> Markup {
+        let previous = self.values[1].map(|value| format!("Previous period: {}", self.unit.format(value)));
+        html! { td.n { (self.value(0)) " " span.change title=[previous] { (self.change().unwrap_or_default()) } } }
+    }
+
+    /// A tile: the value, its change and the previous value, and where they come from.
+    pub(crate) fn tile(&self, title: &str, source: Markup) -> Markup {
+        html! {
+            div.measure {
+                span.note { (title) }
+                strong { (self.value(0)) }
+                span.note.previous {
+                    @if let Some(change) = self.change() { b { (change) } ", " }
+                    @if self.values[1].is_some() { "was " (self.value(1)) } @else { "no earlier data" }
+                }
+                span.note { (source) }
+            }
+        }
+    }
+
+    fn value(&self, period: usize) -> Markup {
+        match self.values[period] {
+            Some(value) => html! { a href=(self.links[period]) { (self.unit.format(value)) } },
+            None => html! { span.null { "–" } },
+        }
+    }
+
+    fn change(&self) -> Option<String> {
+        let [current, previous] = [self.values[0]?, self.values[1]?];
+        // A percentage of a percentage would be misread.
+        let (change, unit) = match self.unit {
+            Unit::Percent => (current - previous, "pp"),
+            _ if current == previous => (0.0, "%"),
+            _ if previous == 0.0 => return Some("new".to_owned()),
+            _ => (100.0 * (current - previous) / previous.abs(), "%"),
+        };
+        let change = (change * 100.0).round() / 100.0;
+        let sign = if change > 0.0 {
+            "+"
+        } else if change < 0.0 {
+            "−"
+        } else {
+            "±"
+        };
+        Some(format!("{sign}{} {unit}", rounded(change.abs())))
+    }
+}

@@ -1,0 +1,31 @@
+//! The messages of a search grouped by pattern, and the switch between that and their rows.
+use super::{PATH, PATTERNS};
+use crate::part::search::Search;
+use crate::part::{block, patterns};
+use crate::request::RequestContext;
+use crate::view::page::Page;
+use maud::{Markup, html};
+
+/// Maximum patterns listed.
+const PATTERNS_MAX: usize = 100;
+
+pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
+    let beside = html! {
+        span.note { "Numbers, IDs and addresses are masked. Changes are from the previous period." }
+        (switch(request))
+    };
+    let (request, filter) = (request.clone(), search.filter.clone());
+    page.card("Patterns", beside, async move {
+        let table = patterns::table(&request, &filter, PATTERNS_MAX).await?;
+        Ok(table.unwrap_or_else(|| block::empty("No messages match.", "Change the filter, or choose a longer range.")))
+    });
+}
+
+pub(super) fn switch(request: &RequestContext) -> Markup {
+    let kept = ["filter", "by", "columns"].map(|name| (name, request.get(name).unwrap_or_default()));
+    html! {
+        span.switch { @for (path, title) in [(PATH, "rows"), (PATTERNS, "patterns")] {
+            a href=(request.link(path, &kept)) aria-current=[(request.path == path).then_some("true")] { (title) }
+        } }
+    }
+}

@@ -1,0 +1,108 @@
+//! Which rows belong to a service, as SQL and as links to the views that show them.
+//!
+//! A service has what a reader restricted to its name sees: the messages of that logger, the spans of that service, and the
+//! series whose name starts with it or whose `logger` or `service` tag names it.
+use crate::part::measure::{self, Periods};
+use crate::query::ViewError;
+use crate::range::Range;
+use crate::request::RequestContext;
+use crate::text::visible;
+use maud::{Markup, html};
+use metlog_query::filter::{Filter, term};
+use metlog_schemas::sql::string;
+use metlog_schemas::table::Table;
+
+/// The filter for messages that are errors.
+pub(super) const ERRORS: &str = "severity<=error";
+/// The filter for spans that are requests: those that a service served, or that begin a trace with its own work.
+pub(super) const REQUESTS: &str = "(kind=server or kind=consumer or (parent_span_id=\"\" and kind!=client and kind!=producer))";
+
+/// Parses a filter that a link also carries, so that a number and its rows cannot differ.
+pub(super) fn filter(table: Table, text: &str) -> Result<Filter, ViewError> {
+    Filter::parse(table, text).map_err(|error| ViewError::new(format!("invalid name: {error}")))
+}
+
+/// True if a series of this name belongs to the service whatever its tags.
+pub(super) fn is_under(name: &str, service: &str) -> bool {
+    name.strip_prefix(service).is_some_and(|rest| !service.is_empty() && (rest.is_empty() || rest.starts_with('.')))
+}
+
+/// A service, as one request sees it.
+#[derive(Clone)]
+pub(super) struct Service {
+    pub(super) request: RequestContext,
+    pub(super) name: String,
+    pub(super) periods: Periods<Range>,
+}
+
+impl Service {
+    pub(super) fn new(request: &RequestContext, name: &str) -> Service {
+        Service { request: request.clone(), name: name.to_owned(), periods: measure::periods(&request.range) }
+    }
+
+    /// Its name, as a link to its page.
+    pub(super) fn link(&self) -> Markup {
+        match self.name.as_str() {
+            "" => html! { span.null { "(no name)" } },
+            name => html! { a href=(self.request.link(super::PATH, &[("service", name)])) { (visible(name)) } },
+        }
+    }
+
+    /// The filter for its messages that match `more`.
+    pub(super) fn messages(&self, more: &str) -> String {
+        format!("{} {more}", term("logger", "=", &self.name)).trim_end().to_owned()
+    }
+
+    /// The filter for its spans that match `more`.
+    pub(super) fn spans(&self, more: &str) -> String {
+        format!("{} {more}", term("service", "=", &self.name)).trim_end().to_owned()
+    }
+
+    /// The SQL condition for its series of one kind.
+    pub(super) fn series(&self, kind: &str) -> String {
+        // A range, unlike `like`, needs no escaping. `/` follows `.`.
+        let [name, first, end] = ["", ".", "/"].map(|suffix| string(&format!("{}{suffix}", self.name)));
+        format!("kind = '{kind}' and (name = {name} or (name >= {first} and name < {end}) or {})", self.tagged())
+    }
+
+    /// The SQL condition for its series of one kind and name.
+    pub(super) fn metric(&self, kind: &str, name: &str) -> String {
+        let named = format!("kind = '{kind}' and name = {}", string(name));
+        if is_under(name, &self.name) { named } else { format!("{named} and ({})", self.tagged()) }
+    }
+
+    fn tagged(&self) -> String {
+        format!("tags['logger'] = {0} or tags['service'] = {0}", string(&self.name))
+    }
+
+    /// A view's URL for each period.
+    pub(super) fn links(&self, path: &str, more: &[(&str, &str)]) -> Periods<String> {
+        self.periods.each_ref().map(|range| measure::link(&self.request, range, path, more))
+    }
+
+    pub(super) fn message_links(&self, more: &str) -> Periods<String> {
+        self.links("/messages", &[("filter", &self.messages(more))])
+    }
+
+    pub(super) fn span_links(&self, more: &str, sort: &str) -> Periods<String> {
+        self.links("/traces", &[("filter", &self.spans(more)), ("results", "spans"), ("sort", sort)])
+    }
+
+    pub(super) fn metric_links(&self, kind: &str, name: &str) -> Periods<String> {
+        let more = if kind == "timer" { ", samples, sketch_quantile(sketch, 0.95) as p95, max" } else { "" };
+        let sql = format!(
+            "select timestamp, hostname, tags, count{more}\nfrom metrics\n\
+             where timestamp >= :from and timestamp < :to and {}\norder by timestamp desc",
+            self.metric(kind, name)
+        );
+        self.links("/explore", &[("sql", &sql)])
+    }
+
+    /// The URL of Metrics with all its series, and the chart of one name unless that is empty.
+    pub(super) fn chart_link(&self, name: &str) -> String {
+        let escaped = self.name.chars().flat_map(|c| r"\.+*?()|[]{}^$".contains(c).then_some('\\').into_iter().chain([c]));
+        let named = term("name", "~", &format!(r"^{}(\.|$)", escaped.collect::<String>()));
+        let [logger, service] = ["tags.logger", "tags.service"].map(|tag| term(tag, "=", &self.name));
+        self.request.link("/series", &[("find", &format!("{named} or {logger} or {service}")), ("name", name)])
+    }
+}

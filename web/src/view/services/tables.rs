@@ -1,0 +1,104 @@
+//! A service's operations, counters and timers: a row for each name.
+use super::one::Data;
+use super::service::Service;
+use super::totals::{Groups, Rows, Totals};
+use crate::number::grouped;
+use crate::part::block;
+use crate::part::measure::{Measure, Periods, Unit};
+use crate::query::ViewError;
+use crate::text::visible;
+use maud::{Markup, html};
+use metlog_query::filter::term;
+
+/// Maximum operations listed.
+const OPERATIONS_MAX: usize = 10;
+/// Maximum counters or timers listed.
+const METRICS_MAX: usize = 50;
+
+/// The slowest operations by their spans; without spans, the slowest timers.
+pub(super) async fn operations(data: Data) -> Result<Markup, ViewError> {
+    let service = &data.service;
+    if !data.has_spans().await? {
+        let row = |name: &str, totals| html! { (metric(service, name)) (durations(totals, &service.metric_links("timer", name))) };
+        let table = table(&data.timers.get().await?, "timer", &["median", "p95"], &[], |of| of.p95, OPERATIONS_MAX, row);
+        return Ok(table.unwrap_or_else(|| block::empty("No spans or timers in this time range.", "")));
+    }
+    let row = |name: &str, totals: Periods<Totals>| {
+        let named = term("name", "=", name);
+        let failed = service.span_links(&format!("{named} status=error"), "");
+        html! {
+            th scope="row" { (visible(name)) }
+            (count(totals, service.span_links(&named, "")))
+            (Measure { unit: Unit::Percent, values: totals.map(Totals::error_percent), links: failed }.cell())
+            (durations(totals, &service.span_links(&named, "longest")))
+        }
+    };
+    let operations = data.operations.get().await?;
+    let is_scaled = operations.by_name().values().any(|[totals, _]| totals.count != totals.stored);
+    Ok(html! {
+        (table(&operations, "operation", &["calls", "failed", "median", "p95"], &[], |of| of.p95, OPERATIONS_MAX, row).unwrap_or_default())
+        @if is_scaled { p.note { "Calls are estimates, scaled by sampling probability. Durations are those of the stored spans." } }
+    })
+}
+
+pub(super) async fn counters(service: Service) -> Result<Markup, ViewError> {
+    let counters = Rows::Counters(service.series("counter")).totals(&service.request, &service.periods, "name").await?;
+    let row = |name: &str, totals| html! { (metric(&service, name)) (count(totals, service.metric_links("counter", name))) };
+    let table = table(&counters, "counter", &["total"], &[], |of| Some(of.count), METRICS_MAX, row);
+    Ok(table.unwrap_or_else(|| no_metrics(&service, "No counters in this time range.")))
+}
+
+pub(super) async fn timers(data: Data) -> Result<Markup, ViewError> {
+    let (service, chosen) = (&data.service, data.requests().await?.and_then(|requests| requests.timer));
+    let row = |name: &str, totals| {
+        let links = service.metric_links("timer", name);
+        html! {
+            (metric(service, name)) (count(totals, links.clone())) (durations(totals, &links))
+            td.t { @if chosen.as_deref() == Some(name) { span.badge.good { "in use" } } @else {
+                a href=(service.request.here_with(&[("timer", name)])) title="Take request rate and time from this timer" { "use" }
+            } }
+        }
+    };
+    let timers = data.timers.get().await?;
+    let table = table(&timers, "timer", &["count", "median", "p95"], &["for requests"], |of| Some(of.count), METRICS_MAX, row);
+    Ok(table.unwrap_or_else(|| no_metrics(service, "No timers in this time range.")))
+}
+
+fn no_metrics(service: &Service, what: &str) -> Markup {
+    let name = crate::text::visible_plain(&service.name);
+    block::empty(what, &format!("A metric belongs here if its name starts with “{name}.” or it has the tag service:{name}."))
+}
+
+/// The `limit` names with the highest `rank` in the time range; `None` if there are none.
+fn table(
+    groups: &Groups,
+    subject: &str,
+    numbers: &[&str],
+    last: &[&str],
+    rank: fn(Totals) -> Option<f64>,
+    limit: usize,
+    row: impl Fn(&str, Periods<Totals>) -> Markup,
+) -> Option<Markup> {
+    let mut names = Vec::from_iter(groups.by_name());
+    let rank = |totals: &Periods<Totals>| rank(totals[0]).unwrap_or(f64::NEG_INFINITY);
+    names.sort_by(|(_, one), (_, two)| rank(two).total_cmp(&rank(one)));
+    let rows = html! { @for (name, totals) in names.iter().take(limit) { tr { (row(name, *totals)) } } };
+    (!names.is_empty()).then(|| html! {
+        (super::table(&format!("By {subject}: {}", numbers.join(", ")), &[subject], numbers, last, rows))
+        @if names.len() > limit { p.note { "The top " (limit) " of " (grouped(names.len() as u64)) "." } }
+    })
+}
+
+fn metric(service: &Service, name: &str) -> Markup {
+    html! { th scope="row" { a href=(service.chart_link(name)) { (visible(name)) } } }
+}
+
+fn count(totals: Periods<Totals>, links: Periods<String>) -> Markup {
+    Measure { unit: Unit::Count, values: totals.map(|totals| Some(totals.count)), links }.cell()
+}
+
+fn durations(totals: Periods<Totals>, links: &Periods<String>) -> Markup {
+    html! { @for values in [totals.map(|totals| totals.p50), totals.map(|totals| totals.p95)] {
+        (Measure { unit: Unit::Milliseconds, values, links: links.clone() }.cell())
+    } }
+}
