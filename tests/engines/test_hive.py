@@ -57,7 +57,12 @@ def warehouse(binary, hive, tmp_path_factory):
 
 
 def test_reads_all_tables(hive, warehouse):
-    warehouse.check_tables(hive, first_index=0)
+    def execute(sql):
+        # The vectorized reader fails on objects that lack a map column.
+        hive(f"set hive.vectorized.execution.enabled={'percentiles' not in sql}".lower())
+        return hive(sql)
+
+    warehouse.check_tables(execute, first_index=0, unknown_dt="__HIVE_DEFAULT_PARTITION__")
 
 
 def test_percentiles_equal_those_of_metlog(hive, warehouse):

@@ -24,6 +24,8 @@ def test_reads_the_export_and_merges_sketches(exported, jars, monkeypatch):
     settings = {
         "spark.driver.extraClassPath": f"{next(jars('spark').glob('iceberg-*'))}:{SKETCH_JAR}",
         "spark.sql.session.timeZone": "UTC",
+        # Otherwise a subscript fails on an empty list.
+        "spark.sql.ansi.enabled": "false",
     }
     builder = pyspark.sql.SparkSession.builder.master("local[1]").enableHiveSupport().config(map=SMALL | settings)
     with builder.getOrCreate() as spark:
@@ -46,7 +48,7 @@ def parse_time(text):
     return datetime.datetime.fromisoformat(text).replace(tzinfo=None)
 
 
-def built_in_report(warehouse, name, **given):
+def built_in_report(warehouse, name, /, **given):
     report = tomllib.loads((REPOSITORY / f"web/reports/{name}.toml").read_text())
     values = {it["name"]: f"'{it['default']}'" for it in report["parameters"]} | given
     values |= {"from": f"timestamp '{OLD_DAY}'", "to": f"timestamp '{END}'"}

@@ -132,7 +132,7 @@ class SampleWarehouse:
         lines = self.run("ddl", "--dialect", dialect, *options).splitlines()
         return "\n".join(line for line in lines if not line.startswith("--")).strip().rstrip(";").split(";\n")
 
-    def check_tables(self, execute, first_index):
+    def check_tables(self, execute, first_index, unknown_dt=None):
         """`execute` returns the rows of a query in the other engine."""
         scalars = ", ".join(f"({sql}) as q{n}" for n, sql in enumerate(QUERIES))
         (expected,) = self.query(re.sub(r"\]\.(\w+)", r"]['\1']", f"select {scalars}".format(1)))
@@ -142,8 +142,8 @@ class SampleWarehouse:
         for table, count in zip(TABLES, expected, strict=False):
             rows = execute(f"select * from {table}")
             assert (len(rows), len(rows[0])) == (count, self.originals(table).num_columns + 2)
-        unknown = execute("select count(*) from messages where dt is null and `hour` is null")
-        assert int(unknown[0][0]) == self.originals("messages", UNKNOWN).num_rows > 0
+        unknown = [dt for dt, _ in execute("select dt, payload from messages where `hour` is null")]
+        assert unknown and unknown == [unknown_dt] * self.originals("messages", UNKNOWN).num_rows
 
     def check_snapshots(self, execute):
         """Changes the warehouse in every way. The engine must follow without being told."""
