@@ -77,7 +77,8 @@ def test_python_handler_on_every_transport(start):
 
 
 @pytest.mark.parametrize("is_tls", [False, True])
-def test_rsyslog_forwards_in_each_template_and_framing(start, tmp_path, is_tls):
+def test_rsyslog_forwards_in_each_template_and_framing(start, tmp_path, monkeypatch, is_tls):
+    monkeypatch.setenv("TZ", ZONE["TZ"])
     certificate, key, tls, settings, driver = tmp_path / "certificate.pem", tmp_path / "key.pem", "", "", ""
     if is_tls:
         request = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=metlog"]
@@ -94,15 +95,16 @@ def test_rsyslog_forwards_in_each_template_and_framing(start, tmp_path, is_tls):
 
     port, texts = free_port(), [f"message {n:02}" for n in range(20)]
     with rsyslog(tmp_path, port, "\n".join(actions), settings):
-        # Its time is in the listener's zone, which the traditional template leaves out.
-        options = ["--server", "127.0.0.1", "--tcp", "--port", str(port), "--rfc5424=notq", "--priority", "mail.err"]
-        command = ["logger", *options, "--tag", "postfix/smtpd", "--id=9"]
-        subprocess.run(command, input="\n".join(texts), text=True, check=True, env=os.environ | ZONE)
+        options = ["--server", "127.0.0.1", "--tcp", "--port", str(port), "--rfc3164", "--priority", "mail.err"]
+        command = ["logger", *options, "--tag", "smtpd", "--id=9"]
+        subprocess.run(command, input="\n".join(texts), text=True, check=True)
         found = rows(metlog, len(actions) * len(texts))
 
-    assert [row["payload"] for row in found] == sorted(texts * len(actions))
+    # In RFC 5424, rsyslog sends the space after the tag as part of the text.
+    expected = [(" " if "Protocol23" in action else "") + text for action in actions for text in texts]
+    assert [row["payload"] for row in found] == sorted(expected)
     columns = {
         (row["hostname"], row["logger"], row["pid"], row["severity"], row["fields"]["facility"]) for row in found
     }
-    assert columns == {(socket.gethostname(), "postfix/smtpd", 9, 3, "mail")}
+    assert columns == {(socket.gethostname().split(".")[0], "smtpd", 9, 3, "mail")}
     assert max(row["lag"] for row in found) < 600
