@@ -7,10 +7,11 @@ use crate::tools::{self, PYTHON, Tool};
 use crate::workspace::{cargo, release_binary};
 
 /// Name, environment, script, and what precedes the binary among its arguments. Any other name is a shape of the flood.
-const SCRIPTS: [(&str, Tool, &str, &[&str]); 4] = [
+const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("reports", NOTEBOOK, "benches/query/bench_reports.py", &[]),
     ("fresh", PYTHON, "benches/pipeline/bench_fresh.py", &[]),
     ("traces", NOTEBOOK, "benches/query/bench_traces.py", &["--binary"]),
+    ("syslog", PYTHON, "benches/pipeline/bench_syslog.py", &[]),
     ("lookup", NOTEBOOK, "benches/query/bench_lookup.py", &["--binary"]),
 ];
 

@@ -81,6 +81,9 @@ pub fn script(python: Tool, file: &str) -> Command {
 pub const GRAPHITE: Tool = Python("graphite");
 pub const NOTEBOOK: Tool = Python("notebook");
 const PYTEST: Tool = Python("pytest");
+const LOGGER: Tool = Tool::System("logger", "bsdutils");
+const RSYSLOG: Tool = Tool::System("/usr/sbin/rsyslogd", "rsyslog");
+const RSYSLOG_TLS: Tool = Tool::System("/usr/share/doc/rsyslog-gnutls", "rsyslog-gnutls");
 const SEAWEEDFS: Tool = Conda("seaweedfs", &["seaweedfs=4.18"]);
 
 const fn ci(name: &'static str, lane: Lane, needs: &'static [Tool], run: fn(&Context) -> Outcome) -> Stage {
@@ -108,7 +111,7 @@ pub const STAGES: &[Stage] = &[
     ci("engines", First, &[Python("engines"), JAVA], |it| run(&mut it.script(Python("engines"), "tests/query/engines.py"))),
     ci("iceberg", First, engines::ICEBERG_NEEDS, engines::iceberg),
     ci("notebook", First, &[NOTEBOOK], |it| run(&mut it.script(NOTEBOOK, "tests/query/notebook.py"))),
-    ci("pytest", First, &[PYTEST, Node("otlp"), page::BROWSER, CHROMIUM, Tool::System("logrotate", "logrotate")], |it| pytest(it, "not full")),
+    ci("pytest", First, &[PYTEST, Node("otlp"), page::BROWSER, CHROMIUM, Tool::System("logrotate", "logrotate"), LOGGER, RSYSLOG, RSYSLOG_TLS], |it| pytest(it, "not full")),
     ci("statsd", First, &[GRAPHITE, Node("statsd")], statsd),
     ci("graphite", First, &[GRAPHITE], |it| run(&mut it.script(GRAPHITE, "tests/graphite/graphite_oracle.py"))),
 
