@@ -3,7 +3,7 @@ use super::budget::Budget;
 use super::events;
 use super::fetch::{Points, Span, fetch};
 use super::functions::{self, Args, Context, Read, RequestState, Spec, Value};
-use super::names::{Names, RENDER_HOURS_MAX};
+use super::names::{FIND_HOURS, Names, RENDER_HOURS_MAX};
 use super::rows::MetricSource;
 use super::series::Series;
 use super::tags::Tagged;
@@ -22,8 +22,8 @@ const READS_MAX: usize = 64;
 /// Maximum nesting of calls, including those of targets that functions build.
 const DEPTH_MAX: usize = 64;
 
-/// A fetch: its time range, the length that determines its step, and its expression.
-type Key = (i64, i64, i64, String);
+/// A fetch: its time range, the length that determines its step, whether it keeps empty series, and its expression.
+type Key = (i64, i64, i64, bool, String);
 
 #[derive(Default)]
 struct State {
@@ -106,8 +106,10 @@ impl<'r> Evaluator<'r> {
         if paths.is_empty() {
             return Ok(());
         }
-        let first = (context.from - self.idle_after).max(context.until - RENDER_HOURS_MAX * 3_600);
-        let tree = self.names.tree(self.rows, first, context.until, context.now).await?;
+        let remembered = if context.keeps_empty { self.idle_after.max(FIND_HOURS * 3_600) } else { self.idle_after };
+        let first = (context.from - remembered).max(context.until - RENDER_HOURS_MAX * 3_600);
+        let last = if context.keeps_empty { context.now.min(context.until + remembered) } else { context.until };
+        let tree = self.names.tree(self.rows, first, last, context.now).await?;
         let mut found: Vec<(String, Vec<Leaf>)> = Vec::new();
         for path in paths {
             let leaves: Vec<Leaf> = if path.starts_with("seriesByTag(") {
@@ -132,7 +134,11 @@ impl<'r> Evaluator<'r> {
             idle_after: self.idle_after,
             step_range: context.step_range,
         };
-        let points = fetch(self.rows, &leaves, span, self.names.naming().names_hosts()).await?;
+        let mut points = fetch(self.rows, &leaves, span, self.names.naming().names_hosts()).await?;
+        if context.keeps_empty {
+            leaves.retain(|leaf| !points.contains_key(&leaf.path));
+            points.extend(leaves.iter().filter_map(|leaf| Some((leaf.path.clone(), span.nulls(leaf)?))));
+        }
         let mut state = self.state();
         for (path, leaves) in found {
             let series = leaves.iter().filter_map(|leaf| Some(series(&path, leaf, points.get(&leaf.path)?)));
@@ -190,7 +196,14 @@ impl<'r> Evaluator<'r> {
         if scope.depth >= DEPTH_MAX {
             return Err(Error::new(ErrorKind::Limit, format!("calls are nested more than {DEPTH_MAX} deep")));
         }
-        let (mark, scope) = (self.state().budget.mark(), Scope { depth: scope.depth + 1, ..scope });
+        let keeps_empty = scope.context.keeps_empty || call.pairs_by_position();
+        let context = &Context { keeps_empty, ..scope.context.clone() };
+        let (mark, scope) = (self.state().budget.mark(), Scope { context, depth: scope.depth + 1, ..scope });
+        if call.pairs_by_position() {
+            let mut paths = Vec::new();
+            call.arguments.iter().for_each(|argument| target::paths(argument, scope.templates, &mut paths));
+            self.prefetch(context, paths).await?;
+        }
         let (mut by_place, mut by_name) = (Vec::new(), Vec::new());
         for argument in &call.arguments {
             by_place.push(self.evaluate(scope, argument).await?);
@@ -282,7 +295,7 @@ impl<'r> Evaluator<'r> {
 
 fn key(context: &Context, path: String) -> Key {
     // A range that determines its own step is the same fetch, whether or not that is spelled out.
-    (context.from, context.until, context.step_range.unwrap_or(context.until - context.from), path)
+    (context.from, context.until, context.step_range.unwrap_or(context.until - context.from), context.keeps_empty, path)
 }
 
 /// Parses a target, and checks that its functions exist before anything is read.

@@ -59,6 +59,13 @@ impl Span {
         self.coarse_step().filter(|coarse| *coarse > own).map_or(own, |coarse| (coarse + own - 1) / own * own)
     }
 
+    /// The points of a leaf without values.
+    pub fn nulls(&self, leaf: &Leaf) -> Option<Points> {
+        let step = self.step(leaf);
+        let (first, end) = self.bounds(step)?;
+        Some((first, step, vec![None; ((end - first) / step).max(0) as usize]))
+    }
+
     /// The first point's time and the exclusive end, as in whisper. `None` if the whole range is in the future.
     pub fn bounds(&self, step: i64) -> Option<(i64, i64)> {
         if self.from > self.now {
@@ -264,8 +271,7 @@ impl Plan {
     }
 
     fn points(&self, leaf: &Leaf, gathered: &Gathered) -> Option<Points> {
-        let step = self.span.step(leaf);
-        let (first, end) = self.span.bounds(step)?;
+        let (first, step, mut values) = self.span.nulls(leaf)?;
         let places: Vec<usize> = columns_of(&leaf.wanted)
             .iter()
             .filter_map(|column| self.columns.iter().position(|other| other == column))
@@ -295,7 +301,6 @@ impl Plan {
             )
         };
         let seen: Vec<(i64, Option<f64>)> = slots.iter().map(|(at, rows)| (*at, value(rows))).collect();
-        let mut values = vec![None; ((end - first) / step).max(0) as usize];
         self.fill_idle(leaf, &seen, step, first, &mut values);
         for (at, value) in &seen {
             put(&mut values, *at, first, step, *value);

@@ -67,6 +67,7 @@ impl Asked {
             zone,
             x_files_factor: factor,
             step_range: None,
+            keeps_empty: false,
         };
         let targets = parameters.all("target");
         if targets.len() > TARGETS_MAX {

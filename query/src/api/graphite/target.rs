@@ -40,6 +40,13 @@ pub struct Call {
     pub raw: String,
 }
 
+impl Call {
+    /// True if an omitted series would shift the others into the wrong pairs.
+    pub fn pairs_by_position(&self) -> bool {
+        self.function.ends_with("SeriesLists")
+    }
+}
+
 /// Why a target cannot be parsed, and at which byte.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mistake {
@@ -74,6 +81,8 @@ pub fn paths(expression: &Expression, templates: &[(String, String)], found: &mu
     match expression {
         Expression::Path(path) => found.push(replaced(path, templates)),
         Expression::Call(call) if call.function == "seriesByTag" => found.push(call.raw.clone()),
+        // Its arguments are fetched by themselves, with their empty series.
+        Expression::Call(call) if call.pairs_by_position() => (),
         Expression::Call(call) => {
             let named = call.named.iter().map(|(_, argument)| argument);
             call.arguments.iter().chain(named).for_each(|argument| paths(argument, templates, found));

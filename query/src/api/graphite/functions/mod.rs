@@ -41,6 +41,8 @@ pub struct Context {
     pub x_files_factor: f64,
     /// The length of the range that determines the step, if it is not this one.
     pub step_range: Option<i64>,
+    /// Known series without values in the range are kept, as nulls, so that the others keep their positions.
+    pub keeps_empty: bool,
 }
 
 impl Context {

@@ -123,3 +123,25 @@ async fn walks_randomly_in_steps_of_at_most_a_half() {
         steps.iter().all(|step| step.abs() <= 0.5) && steps.iter().any(|s| *s < 0.0) && steps.iter().any(|s| *s > 0.0)
     );
 }
+
+#[tokio::test]
+async fn keeps_the_position_of_a_series_without_values_in_the_range() {
+    let gauges = |values: &[(&str, f64)]| {
+        values.iter().map(|(name, value)| metric(name, &[], MetricData::Gauge { value: *value })).collect()
+    };
+    let windows = [
+        window(HOUR - 2 * 86_400, "a", gauges(&[("used.x", 1.0), ("total.z", 1.0)])),
+        window(HOUR + 10, "a", gauges(&[("used.y", 6.0), ("used.z", 8.0), ("total.x", 2.0), ("total.y", 3.0)])),
+    ];
+    let fixture = Fixture::new(&windows, Naming::default(), 0);
+    for (target, expected) in [
+        ("divideSeriesLists(@used.*,@total.*)", [None, Some(2.0), None]),
+        ("divideSeriesLists(scale(@used.*,2),@total.*)", [None, Some(4.0), None]),
+        ("sumSeriesLists(@used.*,@total.*)", [Some(2.0), Some(9.0), Some(8.0)]),
+    ] {
+        let found = render(&fixture, target, 10).await.unwrap();
+        let found: Vec<_> = found.as_array().unwrap().iter().map(|series| values(series)[0]).collect();
+        assert_eq!(found, expected, "{target}");
+    }
+    assert_eq!(render(&fixture, "@used.*", 10).await.unwrap().as_array().unwrap().len(), 2);
+}
