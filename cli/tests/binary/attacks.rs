@@ -1,6 +1,6 @@
 //! Queries designed to stop, bloat or blind the server: intake continues, memory stays low, and the next query
 //! succeeds.
-use crate::running::{Running, until};
+use crate::running::{PATIENCE, Running, until};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -107,7 +107,10 @@ fn readers_that_do_not_read_cost_little() {
             stream
         })
         .collect();
-    std::thread::sleep(Duration::from_secs(5));
+    for stream in &unread {
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        assert_eq!(stream.peek(&mut [0]).unwrap(), 1, "each response has begun");
+    }
     is_alive_and_small(&metlog, &mut 0, "unread answers");
     drop(unread);
     is_alive_and_small(&metlog, &mut 1, "unread answers, gone");

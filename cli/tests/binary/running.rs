@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// Anything that takes this long has failed.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Nothing listens here. A port that was bound and released could be taken again, or live on in a forked child.
 pub const NOBODY: &str = "127.0.0.1:1";

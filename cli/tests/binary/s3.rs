@@ -5,7 +5,6 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 use tempfile::TempDir;
 
 /// A server with one bucket, `bucket`.
@@ -135,23 +134,19 @@ fn the_last_hour_costs_a_handful_of_requests() {
                 std::fs::hard_link(&stored, object).unwrap();
             }
         }
-        // Wait for any earlier listing to expire.
-        std::thread::sleep(Duration::from_secs(6));
-        server.reads();
-        let started = std::time::Instant::now();
-        assert_eq!(metlog.ask(last_hour), serde_json::json!([{"n": 1}]));
-        let first = server.reads();
-        assert_eq!(metlog.ask(last_hour), serde_json::json!([{"n": 1}]));
-        let again = server.reads();
-        // On a slow machine the cached listings expire between the two queries, or their worker is replaced.
-        let is_cached = started.elapsed() < Duration::from_secs(5)
-            && metlog.get("/metrics").1.contains("metlog_query_workers_started_total 1\n");
-        let most = if is_cached { 2 } else { *counts.first().unwrap_or(&first.len()) };
-        assert!(
-            first.len() <= 8 && again.len() <= most,
-            "{objects}: {first:#?} {again:#?} {}",
-            metlog.get("/metrics").1
-        );
+        let requests_of_query = || {
+            server.reads();
+            assert_eq!(metlog.ask(last_hour), serde_json::json!([{"n": 1}]));
+            let requests = server.reads();
+            assert!(requests.len() <= 8, "{objects}: {requests:#?}");
+            requests
+        };
+        let mut first = Vec::new();
+        until("any earlier listing has expired", || {
+            first = requests_of_query();
+            first.iter().any(|request| request.contains("list-type"))
+        });
+        until("a repeated query finds the listings in its cache", || requests_of_query().len() <= 2);
         counts.push(first.len());
     }
     assert!(counts[1] <= counts[0], "{counts:?}");
@@ -173,14 +168,18 @@ fn away() -> String {
 fn what_is_only_in_the_journal_is_seen() {
     let mut metlog = Running::up(&format!("memory = \"1MiB\"\n---\n{}", away()));
     let payload = "x".repeat(4_000);
+    let segments = || {
+        let metrics = metlog.get("/metrics").1;
+        metrics.lines().find_map(|line| line.strip_prefix("metlog_journal_segments ")?.parse::<u64>().ok()).unwrap()
+    };
     for round in 1..=4 {
+        let before = segments();
         for n in 0..250 {
             metlog.send("metlog", &format!("{{\"type\":\"t\",\"payload\":\"{round} {n} {payload}\"}}"));
         }
         metlog.send("statsd", "hits:1|c");
         until("a round is received", || metlog.ledger()["received"] == round * 251);
-        // Longer than a segment stays open.
-        std::thread::sleep(Duration::from_millis(700));
+        until("a segment is sealed", || segments() > before);
     }
     let counts = "select (select count(*) from messages) as m, (select count(distinct payload) from messages) as d, \
                   (select cast(sum(count) as bigint) from metrics where name = 'hits') as h";

@@ -262,7 +262,6 @@ fn a_log_is_followed_through_every_rotation() {
     // Copied and truncated.
     std::fs::copy(&file, folder.join("app.log.2")).unwrap();
     File::create(&file).unwrap();
-    std::thread::sleep(Duration::from_millis(500));
     grow(30);
     until("the truncated one too", || metlog.ask(COUNTS) == json!([{"n": 183, "d": 183}]));
     // While the shipper is down: grown, renamed, compressed, and grown twice more.

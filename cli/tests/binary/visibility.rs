@@ -60,24 +60,14 @@ fn every_message_is_seen_once_at_every_moment() {
     assert_eq!(counted.trim(), format!("n,d\n{all},{all}"));
 }
 
-/// Time from sending a message to the start of the first query that shows it; the query's own duration is excluded.
-fn time_to_sight(metlog: &Running, payload: &str) -> Duration {
-    let find = format!("select count(*) as n from messages where payload = '{payload}'");
-    let sent = Instant::now();
-    metlog.send("metlog", &format!("{{\"type\":\"fresh\",\"payload\":\"{payload}\"}}"));
-    let mut asked = sent;
-    until("it is seen", || {
-        asked = Instant::now();
-        metlog.ask(&find) == json!([{"n": 1}])
-    });
-    asked - sent
-}
-
-/// Takes the best of several attempts, since the machine may be busy; if visibility depended on a flush or seal, no
-/// attempt would be this fast.
+/// No query waits for a flush or a seal. `cargo xtask bench fresh` measures how soon that is.
 #[test]
-fn a_message_is_seen_within_100_ms() {
+fn the_first_query_after_a_message_is_received_sees_it() {
     let metlog = Running::up("roll_after = \"1h\"\n");
-    let best = (0..20).map(|n| time_to_sight(&metlog, &format!("try {n}"))).min().unwrap();
-    assert!(best < Duration::from_millis(100), "{best:?}");
+    for n in 1..=20 {
+        metlog.send("metlog", &format!("{{\"type\":\"fresh\",\"payload\":\"{n}\"}}"));
+        until("it is received", || metlog.ledger()["received"] == n);
+        assert_eq!(metlog.ask(COUNTS), json!([{"n": n, "d": n}]));
+    }
+    assert_eq!(metlog.ledger()["stored"], 0);
 }

@@ -292,8 +292,8 @@ async fn a_stream_waits_while_the_budget_is_used_up() {
         let lines = "a.name.that.is.rather.long.and.fills.the.journal:1|c\n".repeat(1_000);
         (0..40).for_each(|_| stream.write_all(lines.as_bytes()).unwrap());
     });
-    until("some of it is received", || listener.ledger().received > 3_000).await;
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    // Streams are not read once less than 256 KiB of the budget is left.
+    until("the journal is full", || listener.journal().bytes > 600_000 - 256 * 1024).await;
     let full = listener.ledger();
     assert!(full.is_balanced() && full.dropped == 0 && full.received < 40_000, "{full:?}");
     store.down.store(false, Ordering::Relaxed);
