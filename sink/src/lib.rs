@@ -104,7 +104,8 @@ pub enum Role {
     Store,
     /// Whole segments.
     Copy,
-    /// Windows as they close, without messages; several batches may have the same segment.
+    /// Windows as they close, without messages; several batches may have the same segment. A segment's last batch has
+    /// its statsd values with their own timestamp, as rows.
     Windows,
 }
 

@@ -50,3 +50,25 @@ def test_serves_a_timestamped_counter_at_its_own_time(start_metlog):
         "stats.counters.late.count": [(then, 6)],
         "stats.counters.late.rate": [(then, 6)],
     }
+
+
+def test_sends_timestamped_values_to_carbon_at_their_own_time(start_metlog):
+    carbon = Carbon()
+    metlog = start_metlog(carbon=carbon)
+    then = int(time.time()) - 120
+    lines = [f"late:6|c|T{then}", f"late:2|c|@0.5|T{then}", f"late:1|c|T{then - 60}", f"late:-5|g|#a:b|T{then}"]
+    metlog.send(metlog.statsd, ["\n".join(lines)])
+
+    def points():
+        return {(path, int(at)): value for (path, at), value in carbon.last().items() if ".late" in path}
+
+    until("carbon has every point", lambda: len(points()) == 5)
+    all_stored(metlog)
+    carbon.close()
+    assert points() == {
+        ("stats.counters.late.count", then): 10,
+        ("stats.counters.late.rate", then): 10,
+        ("stats.counters.late.count", then - 60): 1,
+        ("stats.counters.late.rate", then - 60): 1,
+        ("stats.gauges.late;a=b", then): -5,
+    }

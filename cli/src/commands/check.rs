@@ -34,7 +34,7 @@ pub fn run(options: &CheckOptions) -> Result<(), Failure> {
 /// Tries each sink.
 fn online(config: &Config) -> Result<(), Failure> {
     let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
-    let mut sinks = sinks::open(&config.sinks, warehouse)?;
+    let mut sinks = sinks::open(config, warehouse)?;
     let tried = runtime()?.block_on(probe_all(&mut sinks));
     let mut broken = Vec::new();
     for (name, result) in &tried {

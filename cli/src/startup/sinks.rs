@@ -1,5 +1,5 @@
 //! Builds the concrete sinks from the configuration: the only place that names them.
-use crate::config::{Config, ParquetConfig, SinksConfig, variables};
+use crate::config::{Config, ParquetConfig, variables};
 use crate::failure::Failure;
 use metlog_listener::{StartError, last_segment, lock_data};
 use metlog_sink::Sink;
@@ -48,21 +48,22 @@ pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<V
     let last_segment = last_segment(&listener.data).map_err(unusable)?;
     let owner = Owner::settle(&listener.name, &listener.data, last_segment, &warehouse).await.map_err(unusable)?;
     listener.name = owner.name().to_owned();
-    with_others(Parquet::new(config.sinks.parquet.objects.clone(), warehouse).owned_by(owner), &config.sinks)
+    with_others(Parquet::new(config.sinks.parquet.objects.clone(), warehouse).owned_by(owner), config)
 }
 
 /// All configured sinks, only to be checked.
 ///
 /// # Errors
 /// If a sink refuses its configuration.
-pub fn open(config: &SinksConfig, warehouse: Store) -> Result<Vec<Box<dyn Sink>>, Failure> {
-    with_others(Parquet::new(config.parquet.objects.clone(), warehouse), config)
+pub fn open(config: &Config, warehouse: Store) -> Result<Vec<Box<dyn Sink>>, Failure> {
+    with_others(Parquet::new(config.sinks.parquet.objects.clone(), warehouse), config)
 }
 
-fn with_others(store: Parquet, config: &SinksConfig) -> Result<Vec<Box<dyn Sink>>, Failure> {
+fn with_others(store: Parquet, config: &Config) -> Result<Vec<Box<dyn Sink>>, Failure> {
+    let (flush_interval, config) = (config.listener.statsd_windows.flush_interval, &config.sinks);
     let mut sinks: Vec<Box<dyn Sink>> = vec![Box::new(store)];
     if let Some(graphite) = &config.graphite {
-        sinks.push(Box::new(Graphite::new(graphite.clone())));
+        sinks.push(Box::new(Graphite::new(graphite.clone()).with_flush_interval(flush_interval)));
     }
     if let Some(http) = &config.http {
         let refused = |error| Failure::usage(format!("sink.http: {error}"));

@@ -5,7 +5,7 @@ mod probe;
 use crate::journal::set_aside::Note;
 use crate::pipeline::{ClosedWindows, Outbox};
 use metlog_schemas::budget::Use;
-use metlog_schemas::table::TableMap;
+use metlog_schemas::table::{Table, TableMap};
 use metlog_sink::{Batch, Next, Receipt, Role, Sink, SinkError};
 use probe::Probe;
 use std::collections::BTreeMap;
@@ -112,14 +112,15 @@ async fn windows(
     let (name, mut from) = (sink.name(), *cursor);
     // The cursor is returned even on error: it says which segment cannot be read.
     let (next, from) = blocking(outbox, move |outbox| Ok((outbox.next_windows(name, &mut from), from))).await?;
-    let ClosedWindows { segment, windows, last } = match next {
+    let ClosedWindows { segment, windows, metrics, last } = match next {
         Ok(Some(next)) => next,
         Ok(None) => return Ok(false),
         Err(error) => return pass_over(outbox, name, from.0, error).await,
     };
-    if !windows.is_empty() {
+    if !windows.is_empty() || !metrics.is_empty() {
         let listener = outbox.config().name.as_str().into();
-        let batch = Batch { listener, segment, rows: TableMap::default(), windows };
+        let mut batch = Batch { listener, segment, rows: TableMap::default(), windows };
+        batch.rows[Table::Metrics] = metrics;
         if let Err(error) = write(sink, &batch, states).await {
             tracing::error!("{name} permanently refused metric windows: {error}");
         }

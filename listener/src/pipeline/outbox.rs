@@ -8,6 +8,9 @@ use crate::journal::receipts::write_receipts;
 use crate::journal::replay::{self, Collected, Sealed};
 use crate::journal::segment::{Content, Segments};
 use crate::ledger::Receipts;
+use arrow::array::RecordBatch;
+use metlog_schemas::format::statsd::timestamped;
+use metlog_schemas::table::Table;
 use metlog_schemas::window::Window;
 use metlog_sink::Batch;
 use std::io;
@@ -21,6 +24,8 @@ pub struct ClosedWindows {
     pub segment: u64,
     /// The windows it has not received.
     pub windows: Vec<Arc<Window>>,
+    /// With the last windows, the segment's statsd values that have their own timestamp, as rows of `metrics`.
+    pub metrics: Vec<RecordBatch>,
     /// The segment is sealed, and these are its last.
     pub last: bool,
 }
@@ -95,13 +100,16 @@ impl Outbox {
         if cursor.0 != number {
             *cursor = (number, 0);
         }
-        let windows = match windows {
-            Some(windows) => windows,
-            None => self.batch(number, false)?.windows,
+        let (windows, metrics) = match windows {
+            Some(windows) if !is_whole => (windows, Vec::new()),
+            _ => {
+                let Collected { rows, windows } = self.content_of(number, false)?;
+                (windows, rows[Table::Metrics].iter().filter(|_| is_whole).filter_map(timestamped::rows).collect())
+            }
         };
         let fresh = windows.get(cursor.1..).unwrap_or_default().to_vec();
         cursor.1 = windows.len();
-        let closed = ClosedWindows { segment: number, windows: fresh, last: is_whole };
+        let closed = ClosedWindows { segment: number, windows: fresh, metrics, last: is_whole };
         Ok((!closed.windows.is_empty() || closed.last).then_some(closed))
     }
 

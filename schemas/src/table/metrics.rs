@@ -70,8 +70,8 @@ pub(super) fn definition() -> Definition {
                 "samples",
                 Int64,
                 number,
-                "timer: number of samples as received, not scaled, so that `sum / samples` is their mean. Otherwise null, \
-                 and in rows stored by 0.1",
+                "timer: number of samples as received, not scaled, so that `sum / samples` is their mean. 1 for a statsd \
+                 value with a timestamp. Otherwise null, and in rows stored by 0.1",
             )
             .or_null(),
             Column::new(

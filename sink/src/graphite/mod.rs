@@ -1,4 +1,5 @@
-//! The Graphite sink: sends windows to carbon as points, using the plaintext or pickle protocol. It ignores messages.
+//! The Graphite sink: sends windows, and statsd values that have their own timestamp, to carbon as points, using the
+//! plaintext or pickle protocol. It ignores messages.
 //!
 //! `Ok` means that every point was passed to the kernel on a connection that carbon had not closed. Carbon
 //! acknowledges nothing, so the lines written in the last minute are kept and written again if that connection
@@ -18,9 +19,12 @@ use crate::{Batch, Receipt, Role, Sink, SinkError};
 use bytes::Bytes;
 use connect::Connection;
 use futures::future::BoxFuture;
+use metlog_schemas::format::statsd::timestamped;
+use metlog_schemas::table::Table;
+use metlog_schemas::time::SECOND;
 use metlog_schemas::window::Window;
-use points::{Flush, pickles, plaintext, points};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use points::{Flush, Point, pickles, plaintext, points, timestamped_points};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// See the module.
 #[derive(Debug)]
@@ -28,21 +32,33 @@ pub struct Graphite {
     config: Config,
     connection: Connection,
     last: Flush,
+    flush_interval: Duration,
 }
 
 impl Graphite {
     /// Connects on the first write.
     pub fn new(config: Config) -> Graphite {
-        Graphite { connection: Connection::new(&config), config, last: Flush::default() }
+        let flush_interval = Duration::from_secs(10);
+        Graphite { connection: Connection::new(&config), config, last: Flush::default(), flush_interval }
+    }
+
+    /// Sets the interval that a count with its own timestamp covers, for its rate. The default is ten seconds.
+    #[must_use]
+    pub fn with_flush_interval(self, flush_interval: Duration) -> Graphite {
+        Graphite { flush_interval, ..self }
     }
 
     fn bytes_of(&mut self, window: &Window) -> Bytes {
         let started = Instant::now();
         let points = points(window, &self.last, &self.config);
         self.last.calculation_ms = whole_ms(started);
+        self.encode(&points)
+    }
+
+    fn encode(&self, points: &[Point]) -> Bytes {
         match self.config.protocol {
-            Protocol::Plaintext => plaintext(&points).into(),
-            Protocol::Pickle => pickles(&points).into(),
+            Protocol::Plaintext => plaintext(points).into(),
+            Protocol::Pickle => pickles(points).into(),
         }
     }
 
@@ -57,7 +73,13 @@ impl Graphite {
             }
             self.last = Flush { write_ms: whole_ms(started), bytes: length, ended_at: seconds_now(), ..self.last };
         }
-        Ok(Receipt { written: batch.value_count(), set_aside: 0 })
+        let values: Vec<_> = batch.rows[Table::Metrics].iter().filter_map(timestamped::values).flatten().collect();
+        let written = batch.value_count() + values.len() as u64;
+        if !values.is_empty() {
+            let interval = (self.flush_interval.as_micros() as i64).max(SECOND);
+            self.connection.write(self.encode(&timestamped_points(values, interval, &self.config))).await?;
+        }
+        Ok(Receipt { written, set_aside: 0 })
     }
 }
 

@@ -5,9 +5,11 @@
 //! clock-aligned windows do not have.
 use super::config::Config;
 use metlog_schemas::carbon::{self, Naming, Number, TIMERS, number, percentile_names};
+use metlog_schemas::format::statsd::timestamped::Timestamped;
 use metlog_schemas::statsd::MetricKind;
 use metlog_schemas::time::SECOND;
 use metlog_schemas::window::{Metric, MetricData, Percentile, Timer, Window};
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
 /// One value at one time.
@@ -38,7 +40,7 @@ pub struct Flush {
 
 /// All points of a window, stamped with its end in whole seconds. For sub-second windows, Graphite keeps the last.
 pub fn points(window: &Window, last: &Flush, config: &Config) -> Vec<Point> {
-    let mut points = Points::new(window, config);
+    let mut points = Points::new(&window.hostname, window.end, window.length, config);
     points.counter("statsd.bad_lines_seen", "", window.bad_lines as f64);
     points.counter("statsd.packets_received", "", window.packets as f64);
     points.counter("statsd.metrics_received", "", window.lines as f64);
@@ -60,6 +62,25 @@ pub fn points(window: &Window, last: &Flush, config: &Config) -> Vec<Point> {
     points.made
 }
 
+/// The points of values that have their own timestamp. Carbon keeps one point for each interval (µs), so the counts of
+/// an interval are added up, and its latest gauge wins.
+pub fn timestamped_points(mut values: Vec<Timestamped>, interval: i64, config: &Config) -> Vec<Point> {
+    values.sort_by_key(|value| value.time);
+    let mut merged: BTreeMap<(i64, String), Point> = BTreeMap::new();
+    for Timestamped { time, hostname, metric } in values {
+        let mut points = Points::new(&hostname, time, interval, config);
+        points.metric(&metric);
+        for mut point in points.made {
+            let key = (time.div_euclid(interval), point.path.clone());
+            if let (MetricData::Counter { .. }, Some(earlier)) = (&metric.data, merged.get(&key)) {
+                point.value += earlier.value;
+            }
+            merged.insert(key, point);
+        }
+    }
+    merged.into_values().collect()
+}
+
 struct Points {
     made: Vec<Point>,
     naming: Naming,
@@ -69,11 +90,11 @@ struct Points {
 }
 
 impl Points {
-    fn new(window: &Window, config: &Config) -> Points {
+    fn new(hostname: &str, time: i64, length: i64, config: &Config) -> Points {
         let naming = Naming { prefix: config.prefix.clone(), legacy_namespace: config.legacy_namespace };
-        let prefix = naming.prefix_of(&window.hostname);
-        let seconds = window.length as f64 / SECOND as f64;
-        Points { made: Vec::new(), naming, prefix, at: window.end.div_euclid(SECOND), seconds }
+        let prefix = naming.prefix_of(hostname);
+        let seconds = length as f64 / SECOND as f64;
+        Points { made: Vec::new(), naming, prefix, at: time.div_euclid(SECOND), seconds }
     }
 
     fn add(&mut self, namespace: &str, name: &str, suffix: &str, tags: &str, value: f64) {

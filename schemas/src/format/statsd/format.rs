@@ -144,6 +144,7 @@ impl<S: InOrder> Taken<'_, S> {
         let hostname = self.state.check_series(&name, &tags)?;
         let kind = sample.kind.name();
         let mut row = Row { time, start: time, name: &name, kind, hostname, tags: &tags, ..Row::default() };
+        row.samples = Some(1);
         match sample.kind {
             MetricKind::Gauge => row.value = Some(number),
             _ => (row.count, row.sum) = (Some(number / sample.rate), Some(number / sample.rate)),

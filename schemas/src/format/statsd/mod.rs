@@ -34,6 +34,7 @@ mod line;
 mod number;
 mod redact;
 mod series;
+pub mod timestamped;
 
 pub use crate::window::MetricKind;
 pub use annotation::{Annotation, Check, Event};
