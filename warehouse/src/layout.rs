@@ -50,14 +50,44 @@ impl From<Hour> for Day {
     }
 }
 
-/// The directories that are partitioned like a table: its own, and that of its summaries.
-pub(crate) fn roots(table: Table) -> impl Iterator<Item = &'static str> {
-    [table.name()].into_iter().chain(summary_root(table))
+/// A kind of *side object*: derived from one merged object and deleted with it. Queries only get faster by them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Side {
+    /// The trace summaries of spans, or the series of metrics.
+    Summary,
 }
 
-fn summary_root(table: Table) -> Option<&'static str> {
-    let has_series = table.definition().owner == Some(Owner::Series);
-    has_traces(table).then_some(trace_summary::NAME).or(has_series.then_some("metric_series"))
+impl Side {
+    const ALL: [Side; 1] = [Side::Summary];
+
+    /// The kinds that a table's merged objects have.
+    pub(crate) fn of(table: Table) -> impl Iterator<Item = Side> {
+        Side::ALL.into_iter().filter(move |side| side.root(table).is_some())
+    }
+
+    /// Its name in manifests.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Side::Summary => "summary",
+        }
+    }
+
+    /// Its directory in [`COPIES`], if the table has this kind.
+    fn root(self, table: Table) -> Option<&'static str> {
+        let has_series = table.definition().owner == Some(Owner::Series);
+        match self {
+            Side::Summary => has_traces(table).then_some(trace_summary::NAME).or(has_series.then_some("metric_series")),
+        }
+    }
+
+    pub(crate) fn key(self, table: Table, hour: Hour, id: MergedId) -> String {
+        id.copy_key(table, hour).replacen(table.name(), self.root(table).unwrap_or_default(), 1)
+    }
+}
+
+/// The directories that are partitioned like a table: its own, and those of its side objects.
+pub(crate) fn roots(table: Table) -> impl Iterator<Item = &'static str> {
+    [table.name()].into_iter().chain(Side::ALL.into_iter().filter_map(move |side| side.root(table)))
 }
 
 /// True for the table that the trace index and trace summaries are derived from.
@@ -75,7 +105,8 @@ pub(crate) fn directory(root: &str, partition: impl Into<Partition>) -> String {
     format!("{root}/{}", partition.into().folder())
 }
 
-/// Identifies a merged object. It contains the only manifest version that may introduce the object: once that version
+/// Identifies a merged object, or side objects that were added to one later.
+/// It contains the only manifest version that may introduce the object: once that version
 /// exists without it, the object can be deleted, however long its writer has been stalled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct MergedId(u64);
@@ -98,17 +129,13 @@ impl MergedId {
         format!("{COPIES}/{}", self.path(table, hour).key())
     }
 
-    pub(crate) fn summary_key(self, table: Table, hour: Hour) -> String {
-        self.copy_key(table, hour).replacen(table.name(), summary_root(table).unwrap_or_default(), 1)
-    }
-
     pub(crate) fn guard_keys(self, table: Table, hour: Hour) -> [String; 2] {
         GUARDS.map(|name| ObjectPath { listener: name.to_owned(), ..self.path(table, hour) }.key())
     }
 
-    /// Parses the file name of a merged object or of its summary.
+    /// Parses the file name of a merged object or of a side object.
     pub(crate) fn parse(name: &str) -> Option<MergedId> {
-        name.strip_prefix(MERGED)?.strip_prefix('-')?.strip_suffix(".parquet")?.parse().ok().map(MergedId)
+        name.strip_prefix(MERGED)?.strip_prefix('-')?.split_once('.')?.0.parse().ok().map(MergedId)
     }
 }
 

@@ -19,5 +19,5 @@ mod tests;
 pub use codec::RowFilter;
 pub use compact::{Compactor, Mode, Progress, Report, Retention, Settings, status};
 pub use error::{Error, Result};
-pub use layout::Day;
+pub use layout::{Day, Side};
 pub use read::{Catalog, Hot, Object, TableView};

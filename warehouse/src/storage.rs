@@ -73,7 +73,7 @@ impl Storage {
         Ok(objects)
     }
 
-    /// A day's copies and their summaries.
+    /// A day's copies and side objects.
     pub(crate) async fn list_copies(&self, table: Table, day: Day) -> Result<BTreeSet<Path>> {
         let mut paths = BTreeSet::new();
         for root in layout::roots(table) {
@@ -235,7 +235,7 @@ impl Storage {
 }
 
 /// Some stores quote ETags in headers but not in listings.
-fn unquoted(meta: &ObjectMeta) -> Option<&str> {
+pub(crate) fn unquoted(meta: &ObjectMeta) -> Option<&str> {
     meta.e_tag.as_deref().map(|tag| tag.trim_matches('"'))
 }
 

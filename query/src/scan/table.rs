@@ -21,6 +21,7 @@ use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::union::UnionExec;
 use metlog_schemas::object_path::ObjectPath;
 use metlog_schemas::table::Table;
+use metlog_warehouse::Side;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
@@ -124,7 +125,7 @@ impl TableProvider for FactTable {
         if self.takes_summaries {
             within = within
                 .into_iter()
-                .map(|object| summary_of(&object, object.summary.clone()).unwrap_or(object))
+                .map(|object| summary_of(&object, object.side(Side::Summary).cloned()).unwrap_or(object))
                 .collect();
         }
         if !others.is_empty() {

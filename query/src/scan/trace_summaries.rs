@@ -28,6 +28,7 @@ use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use metlog_schemas::table::Table;
 use metlog_schemas::trace_summary::{self, NAME, SPAN_COLUMNS};
+use metlog_warehouse::Side;
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
@@ -106,7 +107,7 @@ impl Warehouse {
         let mut checks = Vec::new();
         for object in objects {
             let summary = match object.is_merged() {
-                true => object.summary.clone(),
+                true => object.side(Side::Summary).cloned(),
                 false => listed.remove(&self.path(&trace_summary::key(&object.path))),
             };
             let summary = summary_of(&object, summary);

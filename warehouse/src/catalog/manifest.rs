@@ -1,11 +1,13 @@
 //! A manifest: what is merged in one day of one table, and what each hour held when it was last listed.
 use super::cover::{Cover, Fingerprint};
-use crate::layout::{self, Kind, MergedId};
-use crate::storage::{Listed, Storage};
+use crate::layout::{self, Kind, MergedId, Side};
+use crate::storage::{Listed, Storage, unquoted};
 use metlog_schemas::table::Table;
 use metlog_schemas::time::{HOUR, Hour, SECOND};
 use metlog_sink::parquet::late::LATE_AFTER_MICROS;
+use object_store::ObjectMeta;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The format that this release reads and writes.
 pub(crate) const FORMAT: u32 = 1;
@@ -41,6 +43,16 @@ impl Manifest {
 
     pub(crate) fn merged(&self) -> impl Iterator<Item = &Merged> {
         self.hours.iter().flat_map(|hour| &hour.merged)
+    }
+
+    /// Brings what an earlier release stored into today's form.
+    pub(super) fn upgraded(mut self) -> Manifest {
+        for merged in self.hours.iter_mut().flat_map(|hour| &mut hour.merged) {
+            if let Some(size) = merged.summary_size.take() {
+                merged.sides.insert(Side::Summary.name().to_owned(), StoredSide { id: merged.id, size, source: None });
+            }
+        }
+        self
     }
 
     /// The same without its covers, which are nearly all of its size.
@@ -116,13 +128,44 @@ pub(crate) struct Merged {
     pub(crate) state: State,
     pub(crate) created_at: i64,
     pub(crate) size: u64,
-    /// The size of its trace summaries, if they are stored.
+    /// By [`Side::name`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) sides: BTreeMap<String, StoredSide>,
+    /// Only in manifests from before `sides`.
+    #[serde(default, skip_serializing)]
     pub(crate) summary_size: Option<u64>,
     pub(crate) inputs: Fingerprint,
     pub(crate) cover: Cover,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(crate) struct StoredSide {
+    pub(crate) id: MergedId,
+    /// 0 if there was nothing worth storing.
+    pub(crate) size: u64,
+    /// The version of the replacement that it was built from, which an erasure may have been about to overwrite.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) source: Option<u32>,
+}
+
+impl StoredSide {
+    pub(crate) fn version_of(replacement: &ObjectMeta) -> u32 {
+        let tag = unquoted(replacement).map_or_else(|| replacement.last_modified.to_rfc3339(), str::to_owned);
+        crc32c::crc32c(format!("{} {tag}", replacement.size).as_bytes())
+    }
+
+    /// False if it was built from another version of this object.
+    pub(crate) fn describes(&self, object: &ObjectMeta) -> bool {
+        self.source.is_none_or(|source| source == StoredSide::version_of(object))
+    }
+}
+
 impl Merged {
+    /// Its side objects that are stored.
+    pub(crate) fn stored_sides(&self, table: Table) -> impl Iterator<Item = (Side, &StoredSide)> {
+        Side::of(table).filter_map(|side| Some((side, self.sides.get(side.name()).filter(|it| it.size > 0)?)))
+    }
+
     pub(crate) fn inputs_in<'l>(&self, listing: &'l [Listed]) -> impl Iterator<Item = &'l Listed> {
         listing.iter().filter(|object| self.cover.contains(&object.path))
     }

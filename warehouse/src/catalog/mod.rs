@@ -5,7 +5,7 @@ mod cover;
 mod manifest;
 
 pub(crate) use manifest::{
-    CLOSED_AFTER_MICROS, Expired, HourState, Manifest, Merged, State, TRUST_MICROS, fingerprint,
+    CLOSED_AFTER_MICROS, Expired, HourState, Manifest, Merged, State, StoredSide, TRUST_MICROS, fingerprint,
 };
 
 use crate::error::{Error, Result};
@@ -69,7 +69,7 @@ pub(crate) async fn load(storage: &Storage, listed: Option<(u64, &ObjectMeta)>) 
     let invalid = |reason: String| Error::Manifest { key: storage.key(&meta.location).to_owned(), reason };
     let manifest: Manifest = serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
     match manifest.format {
-        manifest::FORMAT => Ok(Manifest { version, ..manifest }),
+        manifest::FORMAT => Ok(Manifest { version, ..manifest.upgraded() }),
         other => Err(invalid(format!("it has format {other}; upgrade metlog"))),
     }
 }

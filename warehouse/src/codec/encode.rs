@@ -1,21 +1,20 @@
 //! The layout of merged and rewritten objects: the sink's encodings, with an order and row groups that need few requests.
 use super::Output;
-use super::series::SeriesSummary;
+use super::side::Sides;
 use super::sort::Order;
 use crate::error::Result;
-use crate::layout::{self, Kind};
+use crate::layout::{self, Kind, Side};
 use arrow::array::RecordBatch;
 use metlog_schemas::object_path::{ObjectPath, Partition};
 use metlog_schemas::table::{Owner, Table};
 use metlog_schemas::time::Hour;
-use metlog_schemas::trace_summary;
-use metlog_sink::parquet::{Config, object_properties, summary_properties};
+use metlog_sink::parquet::{Config, object_properties};
 use parquet::arrow::ArrowWriter;
 use parquet::errors::ParquetError;
 use parquet::file::properties::WriterPropertiesBuilder;
 
 /// A row group ends at this many encoded bytes; one that is sorted in memory, at this many decoded bytes.
-const GROUP_BYTES_MAX: usize = 32 << 20;
+pub(super) const GROUP_BYTES_MAX: usize = 32 << 20;
 const GROUP_ROWS_MAX: usize = 512 * 1024;
 /// Objects that are sorted by a key have about this many row groups, so that a query for one key reads a fixed share of
 /// the object, and the footer stays small.
@@ -40,20 +39,36 @@ pub(super) fn merged_order(table: Table) -> &'static [&'static str] {
 pub(super) struct Encoder {
     writer: ArrowWriter<Vec<u8>>,
     spans: Option<SpanGroups>,
-    series: Option<SeriesSummary>,
+    sides: Sides,
 }
 
-/// Collects spans into row groups, to sort and summarise each.
+/// Collects spans into row groups, to sort each.
 struct SpanGroups {
     order: Order,
     batches: Vec<RecordBatch>,
     rows: usize,
     bytes: usize,
-    summaries: ArrowWriter<Vec<u8>>,
 }
 
-fn config(compression_level: i32) -> Config {
+pub(super) fn config(compression_level: i32) -> Config {
     Config { compression_level, ..Config::default() }
+}
+
+/// The properties of a merged object with about this many rows.
+pub(super) fn merged_properties(table: Table, rows: u64, compression_level: i32) -> Result<WriterPropertiesBuilder> {
+    let properties = object_properties(table.definition(), Hour(0).into(), &config(compression_level))?.into_builder();
+    let order = merged_order(table);
+    if layout::has_traces(table) {
+        return Ok(properties);
+    }
+    if order == [table.definition().time] {
+        return Ok(properties.set_max_row_group_row_count(Some(GROUP_ROWS_MAX)));
+    }
+    let group_rows = (rows as usize).div_ceil(KEYED_GROUPS).clamp(KEYED_GROUP_ROWS_MIN, GROUP_ROWS_MAX);
+    let properties = properties
+        .set_max_row_group_row_count(Some(group_rows))
+        .set_data_page_row_count_limit(group_rows / KEYED_GROUP_PAGES);
+    Ok(if order == table.definition().order { properties } else { properties.set_sorting_columns(None) })
 }
 
 impl Encoder {
@@ -62,7 +77,7 @@ impl Encoder {
         Ok(Encoder {
             writer: ArrowWriter::try_new(Vec::new(), table.schema(), Some(properties))?,
             spans: None,
-            series: None,
+            sides: Sides::default(),
         })
     }
 
@@ -74,47 +89,30 @@ impl Encoder {
         )
     }
 
-    /// Writes about this many rows, in [`merged_order`].
-    pub(super) fn merged(table: Table, rows: u64, compression_level: i32) -> Result<Encoder> {
-        let config = config(compression_level);
-        let properties = object_properties(table.definition(), Hour(0).into(), &config)?.into_builder();
-        let order = merged_order(table);
-        if layout::has_traces(table) {
-            let schema = trace_summary::schema().clone();
-            let summaries = ArrowWriter::try_new(Vec::new(), schema, Some(summary_properties(&config)?))?;
-            let order = Order::new(table, table.definition().order)?;
-            let spans = SpanGroups { order, batches: Vec::new(), rows: 0, bytes: 0, summaries };
-            return Ok(Encoder { spans: Some(spans), ..Encoder::new(table, properties)? });
-        }
-        if order == [table.definition().time] {
-            return Encoder::new(table, properties.set_max_row_group_row_count(Some(GROUP_ROWS_MAX)));
-        }
-        let group_rows = (rows as usize).div_ceil(KEYED_GROUPS).clamp(KEYED_GROUP_ROWS_MIN, GROUP_ROWS_MAX);
-        let properties = properties
-            .set_max_row_group_row_count(Some(group_rows))
-            .set_data_page_row_count_limit(group_rows / KEYED_GROUP_PAGES);
-        let is_table_order = order == table.definition().order;
-        let properties = if is_table_order { properties } else { properties.set_sorting_columns(None) };
-        let has_series = table.definition().owner == Some(Owner::Series);
-        let series = has_series.then(|| SeriesSummary::new(table.schema(), properties.clone().build())).transpose()?;
-        Ok(Encoder { series, ..Encoder::new(table, properties)? })
+    /// Writes about this many rows, in [`merged_order`], and these side objects.
+    pub(super) fn merged(table: Table, rows: u64, sides: &[Side], compression_level: i32) -> Result<Encoder> {
+        let properties = merged_properties(table, rows, compression_level)?;
+        let sides = Sides::new(table, sides, &properties.clone().build(), compression_level)?;
+        let order = layout::has_traces(table).then(|| Order::new(table, table.definition().order)).transpose()?;
+        let spans = order.map(|order| SpanGroups { order, batches: Vec::new(), rows: 0, bytes: 0 });
+        Ok(Encoder { spans, sides, ..Encoder::new(table, properties)? })
     }
 
     /// Writes some of the rows of an existing object, in their order there.
     pub(super) fn rewriting(path: &ObjectPath, rows: u64, compression_level: i32) -> Result<Encoder> {
         match Kind::from(path) {
             Kind::Original => Encoder::original(path.table, path.partition, compression_level),
-            _ => Encoder::merged(path.table, rows, compression_level),
+            _ => Encoder::merged(path.table, rows, &[], compression_level),
         }
     }
 
     pub(super) fn write(&mut self, batch: RecordBatch) -> Result<()> {
-        if let Some(series) = &mut self.series {
-            series.add(&batch)?;
-        }
-        let Some(spans) = &mut self.spans else { return Ok(self.writer.write(&batch)?) };
+        let Some(spans) = &mut self.spans else {
+            self.sides.add(&batch)?;
+            return Ok(self.writer.write(&batch)?);
+        };
         if spans.bytes >= GROUP_BYTES_MAX || spans.rows + batch.num_rows() > Config::default().row_group_rows {
-            spans.flush(&mut self.writer)?;
+            spans.flush(&mut self.writer, &mut self.sides)?;
         }
         spans.rows += batch.num_rows();
         spans.bytes += batch.get_array_memory_size();
@@ -124,28 +122,26 @@ impl Encoder {
 
     /// Finishes the object, and checks that it has this many rows.
     pub(super) fn finish(mut self, rows: u64) -> Result<Output> {
-        let mut summary = self.series.map(SeriesSummary::finish).transpose()?;
         if let Some(mut spans) = self.spans {
-            spans.flush(&mut self.writer)?;
-            summary = Some(spans.summaries.into_inner()?.into());
+            spans.flush(&mut self.writer, &mut self.sides)?;
         }
         let written = self.writer.finish()?.file_metadata().num_rows().unsigned_abs();
         if written != rows {
             return Err(ParquetError::General(format!("{written} of {rows} rows were written")).into());
         }
-        Ok(Output { object: std::mem::take(self.writer.inner_mut()).into(), summary })
+        Ok(Output { object: std::mem::take(self.writer.inner_mut()).into(), sides: self.sides.finish()? })
     }
 }
 
 impl SpanGroups {
-    fn flush(&mut self, writer: &mut ArrowWriter<Vec<u8>>) -> Result<()> {
+    fn flush(&mut self, writer: &mut ArrowWriter<Vec<u8>>, sides: &mut Sides) -> Result<()> {
         (self.rows, self.bytes) = (0, 0);
-        for (_, rows) in trace_summary::summarize(&self.batches)? {
-            self.summaries.write(&rows)?;
-        }
         for block in self.order.sort(std::mem::take(&mut self.batches))? {
-            writer.write(&block?)?;
+            let block = block?;
+            sides.add(&block)?;
+            writer.write(&block)?;
         }
+        sides.end_group()?;
         Ok(writer.flush()?)
     }
 }

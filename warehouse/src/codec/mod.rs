@@ -3,6 +3,7 @@ mod decode;
 mod encode;
 mod index;
 mod series;
+mod side;
 mod sort;
 #[cfg(test)]
 mod tests;
@@ -10,6 +11,7 @@ mod tests;
 pub(crate) use index::prune_index;
 
 use crate::error::{Error, Result};
+use crate::layout::Side;
 use arrow::array::{BooleanArray, RecordBatch};
 use arrow::compute::filter_record_batch;
 use arrow::error::ArrowError;
@@ -19,6 +21,7 @@ use encode::Encoder;
 use metlog_schemas::object_path::{ObjectPath, Partition};
 use metlog_schemas::table::Table;
 use parquet::errors::ParquetError;
+use side::Sides;
 use sort::Sorter;
 
 /// Selects rows to erase.
@@ -37,6 +40,8 @@ pub(crate) trait Codec {
     fn count(&self, table: Table, object: Bytes, filter: &dyn RowFilter) -> Result<u64>;
     /// An object without its matching rows, and the number of rows left.
     fn erase(&self, path: &ObjectPath, object: Bytes, filter: &dyn RowFilter) -> Result<(Bytes, u64)>;
+    /// These side objects of a merged object.
+    fn sides(&self, table: Table, object: Bytes, sides: &[Side]) -> Result<Vec<(Side, Bytes)>>;
     /// An object without rows.
     fn empty(&self, table: Table) -> Result<Bytes>;
 }
@@ -54,8 +59,7 @@ pub(crate) trait Merger {
 #[derive(Debug)]
 pub(crate) struct Output {
     pub(crate) object: Bytes,
-    /// The trace summaries of spans, or the series of metrics.
-    pub(crate) summary: Option<Bytes>,
+    pub(crate) sides: Vec<(Side, Bytes)>,
 }
 
 /// The real format.
@@ -98,6 +102,14 @@ impl Codec for Parquet {
         Ok((encoder.finish(left)?.object, left))
     }
 
+    fn sides(&self, table: Table, object: Bytes, sides: &[Side]) -> Result<Vec<(Side, Bytes)>> {
+        let (rows, mut batches) = decode(table, object)?;
+        let properties = encode::merged_properties(table, rows, self.compression_level)?.build();
+        let mut writers = Sides::new(table, sides, &properties, self.compression_level)?;
+        batches.try_for_each(|batch| writers.add(&batch?))?;
+        writers.finish()
+    }
+
     fn empty(&self, table: Table) -> Result<Bytes> {
         Ok(Encoder::original(table, Partition::Unknown, self.compression_level)?.finish(0)?.object)
     }
@@ -138,7 +150,8 @@ impl Merger for ParquetMerger {
     }
 
     fn finish(self: Box<Self>) -> Result<Output> {
-        let mut encoder = Encoder::merged(self.table, self.rows, self.codec.compression_level)?;
+        let sides: Vec<Side> = Side::of(self.table).collect();
+        let mut encoder = Encoder::merged(self.table, self.rows, &sides, self.codec.compression_level)?;
         self.sorter.finish(|batch| encoder.write(batch))?;
         encoder.finish(self.rows)
     }

@@ -2,6 +2,7 @@
 //!
 //! A row is kept if its series has not occurred with these percentiles, or only with shorter windows. Graphite's names
 //! need nothing else, and real rows keep the table's columns and permissions.
+use super::side::SideWriter;
 use crate::error::Result;
 use arrow::array::{AsArray, BooleanArray, MapArray, RecordBatch, StringArray};
 use arrow::compute::filter_record_batch;
@@ -39,11 +40,6 @@ impl SeriesSummary {
     pub(super) fn new(schema: SchemaRef, properties: WriterProperties) -> Result<SeriesSummary> {
         let writer = ArrowWriter::try_new(Vec::new(), schema, Some(properties))?;
         Ok(SeriesSummary { writer, longest: HashMap::new(), remembered_bytes: 0 })
-    }
-
-    pub(super) fn add(&mut self, rows: &RecordBatch) -> Result<()> {
-        let is_new = self.new_rows(rows).ok_or_else(|| ArrowError::SchemaError("these rows are not metrics".into()))?;
-        Ok(self.writer.write(&filter_record_batch(rows, &is_new)?)?)
     }
 
     fn new_rows(&mut self, rows: &RecordBatch) -> Option<BooleanArray> {
@@ -85,8 +81,15 @@ impl SeriesSummary {
         self.longest.insert(key.to_vec(), seconds);
         true
     }
+}
 
-    pub(super) fn finish(self) -> Result<Bytes> {
+impl SideWriter for SeriesSummary {
+    fn add(&mut self, rows: &RecordBatch) -> Result<()> {
+        let is_new = self.new_rows(rows).ok_or_else(|| ArrowError::SchemaError("these rows are not metrics".into()))?;
+        Ok(self.writer.write(&filter_record_batch(rows, &is_new)?)?)
+    }
+
+    fn finish(self: Box<Self>) -> Result<Bytes> {
         Ok(self.writer.into_inner()?.into())
     }
 }

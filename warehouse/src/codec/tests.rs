@@ -71,7 +71,7 @@ fn merged_spans_are_sorted_like_originals_and_summarised() {
     let inputs = [spans(0, &[(1, "b"), (2, "a")]), spans(0, &[(1, "a"), (1, "c")])];
     let output = merge(Table::Spans, 1 << 20, &inputs);
     assert_eq!(strings(&read(output.object), "name"), ["a", "a", "b", "c"]);
-    assert_eq!(read(output.summary.unwrap())["spans"].as_primitive::<Int64Type>().values()[..], [3, 1]);
+    assert_eq!(read(output.sides[0].1.clone())["spans"].as_primitive::<Int64Type>().values()[..], [3, 1]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Deletes the copies that no manifest needs, and old manifests.
+//! Deletes the copies and side objects that no manifest needs, and old manifests.
 use super::day::DayJob;
 use crate::catalog::{self, State, Versions};
 use crate::error::Result;
@@ -44,8 +44,8 @@ impl DayJob<'_> {
                     if merged.state != State::Replaced {
                         garbage.remove(&storage.path(&merged.id.copy_key(self.table, hour)));
                     }
-                    if merged.summary_size.is_some() {
-                        garbage.remove(&storage.path(&merged.id.summary_key(self.table, hour)));
+                    for (side, stored) in merged.stored_sides(self.table) {
+                        garbage.remove(&storage.path(&side.key(self.table, hour, stored.id)));
                     }
                 }
             }

@@ -62,7 +62,7 @@ impl DayJob<'_> {
             self.report.replaced += if self.is_replace_due(hour) { originals.len() as u64 } else { 0 };
             return Ok(false);
         }
-        if self.compactor.storage.free_bytes().is_some_and(|free| free < self.compactor.free_bytes_min) {
+        if self.is_low_on_disk() {
             (state.pending_since, self.report.is_low_on_disk) = (pending_since, true);
             return Ok(false);
         }
@@ -83,6 +83,10 @@ impl DayJob<'_> {
         state.merged.push(merged);
         state.pending_since = has_more.then(|| pending_since.unwrap_or(now));
         Ok(has_more)
+    }
+
+    pub(super) fn is_low_on_disk(&self) -> bool {
+        self.compactor.storage.free_bytes().is_some_and(|free| free < self.compactor.free_bytes_min)
     }
 
     /// The originals that can be merged.
@@ -147,19 +151,18 @@ impl DayJob<'_> {
             }
         }
         let (output, id) = (merger.finish()?, MergedId::new(version, self.compactor.random.random()));
-        let merged = Merged {
+        let mut merged = Merged {
             id,
             state: State::Copy,
             created_at: self.compactor.now(),
             size: output.object.len() as u64,
-            summary_size: output.summary.as_ref().map(|summary| summary.len() as u64),
+            sides: Default::default(),
+            summary_size: None,
             inputs: catalog::fingerprint(originals.iter().copied()),
             cover: originals.iter().map(|original| &original.path).collect(),
         };
         self.compactor.storage.put(&id.copy_key(self.table, hour), output.object).await?;
-        if let Some(summary) = output.summary {
-            self.compactor.storage.put(&id.summary_key(self.table, hour), summary).await?;
-        }
+        self.store_sides(&mut merged, hour, id, output.sides, None).await?;
         Ok(merged)
     }
 }

@@ -12,6 +12,7 @@ mod merge;
 mod plan;
 mod report;
 mod settings;
+mod sides;
 mod sweep;
 mod traces;
 
@@ -194,7 +195,7 @@ impl Compactor {
         Ok(report)
     }
 
-    /// Removes the matching rows from all stored objects of a table, and deletes the copies and summaries that held
+    /// Removes the matching rows from all stored objects of a table, and deletes the copies and side objects that held
     /// them. It is complete if the report has neither errors nor unreadable objects; otherwise, run it again.
     ///
     /// # Errors

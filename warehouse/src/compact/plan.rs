@@ -28,7 +28,7 @@ pub(super) struct Listing {
 
 pub(super) enum Outcome {
     Finished,
-    /// One merged object could not take all inputs.
+    /// One merged object could not take all inputs, or others may lack side objects.
     MoreToMerge,
     /// To be done after the commit.
     Act(Action),
@@ -95,7 +95,9 @@ impl DayJob<'_> {
             // Its settled inputs are merged again, so that the others do not hold them back.
             state.merged.retain(|it| it.state != State::Copy || self.has_settled(it, &objects));
         }
-        if self.merge(state, hour, &objects, version + 1).await? {
+        if self.merge(state, hour, &objects, version + 1).await?
+            || self.add_sides(state, hour, &objects, version + 1).await?
+        {
             return Ok(Outcome::MoreToMerge);
         }
         if self.start_replacing(state, hour, &objects) {
@@ -122,7 +124,7 @@ impl DayJob<'_> {
         let exists = |key: String| copies.contains(&self.compactor.storage.path(&key));
         let objects = &listing.objects;
         state.merged.retain_mut(|merged| {
-            merged.summary_size = merged.summary_size.filter(|_| exists(merged.id.summary_key(self.table, hour)));
+            self.drop_lost_sides(merged, hour, objects, copies);
             let (has_copy, has_replacement) =
                 (exists(merged.id.copy_key(self.table, hour)), merged.replacement_in(objects).is_some());
             if merged.state == State::Replacing && has_replacement && merged.inputs_in(objects).next().is_none() {
@@ -178,7 +180,7 @@ impl DayJob<'_> {
         };
         let state = manifest.hour_mut(hour);
         state.merged.retain(|merged| merged.state != State::Copy);
-        state.merged.iter_mut().for_each(|merged| merged.summary_size = None);
+        state.merged.iter_mut().for_each(|merged| merged.sides.clear());
         Ok(Some(action))
     }
 

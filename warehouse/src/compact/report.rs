@@ -59,6 +59,6 @@ pub(super) fn add_day(status: &mut TableStatus, day: Day, manifest: &Manifest) {
 /// What deleting an hour would free.
 pub(super) fn stored_bytes(state: &HourState) -> u64 {
     let copies = state.merged.iter().filter(|merged| merged.state != State::Replaced).map(|merged| merged.size);
-    let summaries = state.merged.iter().filter_map(|merged| merged.summary_size);
-    state.listed.bytes + state.summary_bytes + copies.chain(summaries).sum::<u64>()
+    let sides = state.merged.iter().flat_map(|merged| merged.sides.values()).map(|side| side.size);
+    state.listed.bytes + state.summary_bytes + copies.chain(sides).sum::<u64>()
 }

@@ -94,7 +94,7 @@ impl Catalog {
         let (mut objects, mut missing) = (Vec::new(), BTreeMap::<Hour, Vec<ObjectPath>>::new());
         for (meta, path) in heads {
             match (meta.filter(|meta| meta.size > 0), path.partition) {
-                (Some(meta), _) => objects.push(Object { path, meta, summary: None }),
+                (Some(meta), _) => objects.push(Object { path, meta, sides: Vec::new() }),
                 (None, Partition::Hour(hour)) => missing.entry(hour).or_default().push(path),
                 (None, Partition::Unknown) => (),
             }
@@ -113,7 +113,7 @@ impl Catalog {
                 let mut object = resolver.copy(hour, merged);
                 if merged.state == State::Replaced {
                     let Some(meta) = storage.head(&object.path.key()).await? else { continue };
-                    object.meta = meta;
+                    object = resolver.stored_at(hour, merged, meta);
                 }
                 objects.retain(|it| it.path.partition != hour.into() || !merged.cover.contains(&it.path));
                 objects.push(object);
@@ -241,7 +241,7 @@ impl TableView {
                 objects.extend(resolver.resolve(&manifest, *hour, &listing[start..end], |it| is_usable(*hour, it))?);
             }
             for object in &mut objects {
-                object.summary = object.summary.take().filter(exists);
+                object.sides.retain(|(_, meta)| exists(meta));
             }
             Ok(objects)
         };

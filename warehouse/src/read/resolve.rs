@@ -1,7 +1,7 @@
 //! The rule that gives each row of an hour exactly once: from its manifest, its listing and the hot rows to objects.
 use crate::catalog::{Manifest, Merged, State};
 use crate::error::{Error, Result};
-use crate::layout::Kind;
+use crate::layout::{Kind, Side};
 use crate::storage::{Listed, Storage};
 use chrono::DateTime;
 use metlog_schemas::object_path::ObjectPath;
@@ -25,11 +25,16 @@ pub struct Object {
     pub path: ObjectPath,
     /// Where it is stored, and its size.
     pub meta: ObjectMeta,
-    /// The stored trace summaries of a merged object.
-    pub summary: Option<ObjectMeta>,
+    /// The side objects of a merged object.
+    pub sides: Vec<(Side, ObjectMeta)>,
 }
 
 impl Object {
+    /// Its side object of this kind, if it has one.
+    pub fn side(&self, kind: Side) -> Option<&ObjectMeta> {
+        self.sides.iter().find(|(side, _)| *side == kind).map(|(_, meta)| meta)
+    }
+
     /// True if it holds the rows of several originals.
     pub fn is_merged(&self) -> bool {
         Kind::from(&self.path) != Kind::Original
@@ -38,7 +43,7 @@ impl Object {
 
 impl From<&Listed> for Object {
     fn from(listed: &Listed) -> Object {
-        Object { path: listed.path.clone(), meta: listed.meta.clone(), summary: None }
+        Object { path: listed.path.clone(), meta: listed.meta.clone(), sides: Vec::new() }
     }
 }
 
@@ -61,18 +66,19 @@ impl Resolver<'_> {
 
     /// The copy of a merged object.
     pub(crate) fn copy(&self, hour: Hour, merged: &Merged) -> Object {
-        let meta = |key: String, size| ObjectMeta {
-            location: self.storage.path(&key),
-            last_modified: DateTime::from_timestamp_micros(merged.created_at).unwrap_or_default(),
-            size,
-            e_tag: None,
-            version: None,
-        };
-        Object {
-            path: merged.id.path(self.table, hour),
-            meta: meta(merged.id.copy_key(self.table, hour), merged.size),
-            summary: merged.summary_size.map(|size| meta(merged.id.summary_key(self.table, hour), size)),
-        }
+        self.stored_at(hour, merged, self.meta(merged, &merged.id.copy_key(self.table, hour), merged.size))
+    }
+
+    /// A merged object, given its copy or its replacement.
+    pub(crate) fn stored_at(&self, hour: Hour, merged: &Merged, meta: ObjectMeta) -> Object {
+        let sides = merged.stored_sides(self.table).filter(|(_, stored)| stored.describes(&meta));
+        let sides = sides.map(|(side, it)| (side, self.meta(merged, &side.key(self.table, hour, it.id), it.size)));
+        Object { path: merged.id.path(self.table, hour), sides: sides.collect(), meta }
+    }
+
+    fn meta(&self, merged: &Merged, key: &str, size: u64) -> ObjectMeta {
+        let last_modified = DateTime::from_timestamp_micros(merged.created_at).unwrap_or_default();
+        ObjectMeta { location: self.storage.path(key), last_modified, size, e_tag: None, version: None }
     }
 
     /// The objects to read for an hour. The hour's epoch must not have changed between reading `manifest` and the end of
@@ -92,7 +98,7 @@ impl Resolver<'_> {
                 }
                 State::Copy | State::Replacing => self.copy(hour, merged),
                 State::Replaced => match merged.replacement_in(listing) {
-                    Some(listed) => Object { meta: listed.meta.clone(), ..self.copy(hour, merged) },
+                    Some(listed) => self.stored_at(hour, merged, listed.meta.clone()),
                     None => continue,
                 },
             };

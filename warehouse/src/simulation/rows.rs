@@ -2,6 +2,7 @@
 use super::Bug;
 use crate::codec::{Codec, Merger, Output, RowFilter};
 use crate::error::Result;
+use crate::layout::Side;
 use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, StringArray, TimestampMicrosecondArray};
 use arrow::error::ArrowError;
 use bytes::Bytes;
@@ -82,6 +83,11 @@ impl Codec for Tiny {
         Ok((encode(&rest), rest.len() as u64))
     }
 
+    /// A side object repeats the rows, so that one which outlives them is found.
+    fn sides(&self, _: Table, object: Bytes, sides: &[Side]) -> Result<Vec<(Side, Bytes)>> {
+        Ok(sides.iter().map(|side| (*side, object.clone())).collect())
+    }
+
     fn empty(&self, _: Table) -> Result<Bytes> {
         Ok(encode(&[]))
     }
@@ -103,6 +109,7 @@ impl Merger for (Tiny, Vec<Row>) {
 
     fn finish(self: Box<Self>) -> Result<Output> {
         let skipped = usize::from(self.0.bug == Some(Bug::MergeDropsRow)).min(self.1.len());
-        Ok(Output { object: encode(&self.1[skipped..]), summary: None })
+        let object = encode(&self.1[skipped..]);
+        Ok(Output { sides: Side::of(Table::Messages).map(|side| (side, object.clone())).collect(), object })
     }
 }

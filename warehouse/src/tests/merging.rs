@@ -222,7 +222,7 @@ async fn replaced_spans_are_located_with_their_summary() {
         let [merged, last] = &objects[..] else { panic!("{objects:?}") };
         assert_eq!(strings(&warehouse.get(&merged.meta.location).await, "name"), ["a", "b"]);
         assert_eq!(strings(&warehouse.get(&last.meta.location).await, "name"), ["c"]);
-        assert_eq!(warehouse.get(&merged.summary.as_ref().unwrap().location).await.num_rows(), 1);
+        assert_eq!(warehouse.get(&merged.side(crate::Side::Summary).unwrap().location).await.num_rows(), 1);
     }
 }
 

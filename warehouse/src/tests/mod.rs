@@ -2,6 +2,7 @@
 mod export;
 mod merging;
 mod removal;
+mod sides;
 
 use crate::{Catalog, Compactor, Mode, Object, Report, RowFilter, Settings};
 use arrow::array::{AsArray, BooleanArray, RecordBatch, RecordBatchReader};

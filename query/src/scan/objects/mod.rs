@@ -49,7 +49,7 @@ pub(crate) type Object = Arc<metlog_warehouse::Object>;
 
 /// An object's summary, if it has one, as an object with the same partition and name.
 pub(crate) fn summary_of(object: &Object, summary: Option<ObjectMeta>) -> Option<Object> {
-    Some(Arc::new(metlog_warehouse::Object { path: object.path.clone(), meta: summary?, summary: None }))
+    Some(Arc::new(metlog_warehouse::Object { path: object.path.clone(), meta: summary?, sides: Vec::new() }))
 }
 
 /// What to read from objects, and how.

@@ -1,0 +1,98 @@
+//! Builds side objects from the rows of a merged object.
+use super::encode::{GROUP_BYTES_MAX, config};
+use super::series::SeriesSummary;
+use crate::error::Result;
+use crate::layout::{self, Side};
+use arrow::array::RecordBatch;
+use bytes::Bytes;
+use metlog_schemas::table::Table;
+use metlog_schemas::trace_summary;
+use metlog_sink::parquet::summary_properties;
+use parquet::arrow::ArrowWriter;
+use parquet::file::properties::WriterProperties;
+
+/// Builds one side object.
+pub(crate) trait SideWriter {
+    /// Takes the next rows, in their order in the merged object.
+    fn add(&mut self, rows: &RecordBatch) -> Result<()>;
+
+    /// Called where rows that belong together end, if that is known.
+    fn end_group(&mut self) -> Result<()> {
+        Ok(())
+    }
+
+    /// No bytes if there is nothing worth storing.
+    fn finish(self: Box<Self>) -> Result<Bytes>;
+}
+
+/// The writers of some of an object's side objects.
+#[derive(Default)]
+pub(super) struct Sides(Vec<(Side, Box<dyn SideWriter>)>);
+
+impl Sides {
+    /// `properties` are those of the merged object.
+    pub(super) fn new(
+        table: Table,
+        sides: &[Side],
+        properties: &WriterProperties,
+        compression_level: i32,
+    ) -> Result<Sides> {
+        let writer = |side: Side| -> Result<Box<dyn SideWriter>> {
+            Ok(match side {
+                Side::Summary if layout::has_traces(table) => Box::new(TraceSummaries::new(compression_level)?),
+                Side::Summary => Box::new(SeriesSummary::new(table.schema(), properties.clone())?),
+            })
+        };
+        sides.iter().map(|side| Ok((*side, writer(*side)?))).collect::<Result<_>>().map(Sides)
+    }
+
+    pub(super) fn add(&mut self, rows: &RecordBatch) -> Result<()> {
+        self.0.iter_mut().try_for_each(|(_, writer)| writer.add(rows))
+    }
+
+    pub(super) fn end_group(&mut self) -> Result<()> {
+        self.0.iter_mut().try_for_each(|(_, writer)| writer.end_group())
+    }
+
+    pub(super) fn finish(self) -> Result<Vec<(Side, Bytes)>> {
+        self.0.into_iter().map(|(side, writer)| Ok((side, writer.finish()?))).collect()
+    }
+}
+
+struct TraceSummaries {
+    writer: ArrowWriter<Vec<u8>>,
+    spans: Vec<RecordBatch>,
+    bytes: usize,
+}
+
+impl TraceSummaries {
+    fn new(compression_level: i32) -> Result<TraceSummaries> {
+        let properties = summary_properties(&config(compression_level))?;
+        let writer = ArrowWriter::try_new(Vec::new(), trace_summary::schema().clone(), Some(properties))?;
+        Ok(TraceSummaries { writer, spans: Vec::new(), bytes: 0 })
+    }
+}
+
+impl SideWriter for TraceSummaries {
+    fn add(&mut self, rows: &RecordBatch) -> Result<()> {
+        if self.bytes >= 2 * GROUP_BYTES_MAX {
+            self.end_group()?;
+        }
+        self.bytes += rows.get_array_memory_size();
+        self.spans.push(rows.clone());
+        Ok(())
+    }
+
+    fn end_group(&mut self) -> Result<()> {
+        self.bytes = 0;
+        for (_, rows) in trace_summary::summarize(&std::mem::take(&mut self.spans))? {
+            self.writer.write(&rows)?;
+        }
+        Ok(())
+    }
+
+    fn finish(mut self: Box<Self>) -> Result<Bytes> {
+        self.end_group()?;
+        Ok(self.writer.into_inner()?.into())
+    }
+}

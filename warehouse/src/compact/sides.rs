@@ -1,0 +1,92 @@
+//! Stores the side objects of merged objects, and builds those that an earlier release, an erasure or a loss left missing.
+use super::day::DayJob;
+use super::{Mode, download};
+use crate::catalog::{HourState, Merged, State, StoredSide};
+use crate::error::{Error, Result};
+use crate::layout::{MergedId, Side};
+use crate::read::Resolver;
+use crate::storage::Listed;
+use bytes::Bytes;
+use futures::StreamExt;
+use metlog_schemas::time::Hour;
+use object_store::path::Path;
+use rand::RngExt;
+use std::collections::BTreeSet;
+
+impl DayJob<'_> {
+    pub(super) async fn store_sides(
+        &self,
+        merged: &mut Merged,
+        hour: Hour,
+        id: MergedId,
+        sides: Vec<(Side, Bytes)>,
+        source: Option<u32>,
+    ) -> Result<()> {
+        for (side, bytes) in sides {
+            merged.sides.insert(side.name().to_owned(), StoredSide { id, size: bytes.len() as u64, source });
+            if !bytes.is_empty() {
+                self.compactor.storage.put(&side.key(self.table, hour, id), bytes).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Forgets the side objects that are not among `existing`, or whose object has been rewritten.
+    pub(super) fn drop_lost_sides(
+        &self,
+        merged: &mut Merged,
+        hour: Hour,
+        listing: &[Listed],
+        existing: &BTreeSet<Path>,
+    ) {
+        let replacement = merged.replacement_in(listing);
+        merged.sides.retain(|name, stored| {
+            let path = |side: Side| self.compactor.storage.path(&side.key(self.table, hour, stored.id));
+            let exists = Side::of(self.table).any(|side| side.name() == name && existing.contains(&path(side)));
+            (exists || stored.size == 0) && replacement.is_none_or(|listed| stored.describes(&listed.meta))
+        });
+    }
+
+    /// Builds the missing side objects of at most one merged object, for the manifest `version`. Returns true if it did.
+    pub(super) async fn add_sides(
+        &mut self,
+        state: &mut HourState,
+        hour: Hour,
+        listing: &[Listed],
+        version: u64,
+    ) -> Result<bool> {
+        let storage = self.compactor.storage.clone();
+        for merged in &mut state.merged {
+            let missing: Vec<Side> = Side::of(self.table).filter(|it| !merged.sides.contains_key(it.name())).collect();
+            if missing.is_empty()
+                || self.task.mode == Mode::DryRun
+                || self.task.erase.is_some()
+                || self.is_low_on_disk()
+            {
+                continue;
+            }
+            let (meta, source) = match (merged.state, merged.replacement_in(listing)) {
+                (State::Copy, _) => {
+                    (Resolver { storage: &storage, table: self.table, hot: None }.copy(hour, merged).meta, None)
+                }
+                (State::Replaced, Some(listed)) => (listed.meta.clone(), Some(StoredSide::version_of(&listed.meta))),
+                _ => continue,
+            };
+            let version_key = (storage.key(&meta.location).to_owned(), meta.size);
+            if self.compactor.unreadable.contains(&version_key) {
+                continue;
+            }
+            let (meta, bytes) =
+                std::pin::pin!(download(&storage, vec![meta])).next().await.unwrap_or(Err(Error::Conflict))?;
+            let built = self.compactor.codec.sides(self.table, bytes, &missing);
+            let Some(sides) = self.compactor.skip_unreadable(&meta, built, self.report)? else {
+                self.compactor.unreadable.insert(version_key);
+                continue;
+            };
+            let id = MergedId::new(version, self.compactor.random.random());
+            self.store_sides(merged, hour, id, sides, source).await?;
+            return Ok(true);
+        }
+        Ok(false)
+    }
+}
