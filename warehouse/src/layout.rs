@@ -2,6 +2,7 @@
 //!
 //! Merged objects and guards have paths that [`ObjectPath::parse`] accepts, so that older releases read the former and
 //! fail on the latter, instead of silently missing rows.
+use crate::rollup::Resolution;
 use metlog_schemas::object_path::{ObjectPath, Partition};
 use metlog_schemas::table::{Owner, Table};
 use metlog_schemas::time::Hour;
@@ -55,10 +56,12 @@ impl From<Hour> for Day {
 pub enum Side {
     /// The trace summaries of spans, or the series of metrics.
     Summary,
+    /// Metrics, combined by series and interval.
+    Rollup(Resolution),
 }
 
 impl Side {
-    const ALL: [Side; 1] = [Side::Summary];
+    const ALL: [Side; 3] = [Side::Summary, Side::Rollup(Resolution::Minute), Side::Rollup(Resolution::Hour)];
 
     /// The kinds that a table's merged objects have.
     pub(crate) fn of(table: Table) -> impl Iterator<Item = Side> {
@@ -69,6 +72,8 @@ impl Side {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Side::Summary => "summary",
+            Side::Rollup(Resolution::Minute) => "metric_minutes",
+            Side::Rollup(Resolution::Hour) => "metric_hours",
         }
     }
 
@@ -77,6 +82,7 @@ impl Side {
         let has_series = table.definition().owner == Some(Owner::Series);
         match self {
             Side::Summary => has_traces(table).then_some(trace_summary::NAME).or(has_series.then_some("metric_series")),
+            Side::Rollup(_) => has_series.then_some(self.name()),
         }
     }
 

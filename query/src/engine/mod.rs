@@ -9,7 +9,7 @@ use crate::permissions::Permissions;
 use crate::plan::aggregate_cache::{self, AggregateCache};
 use crate::plan::explain;
 use crate::plan::failed_cast::RowSearch;
-use crate::plan::{newest_first, prepare, single_stage, window_memory};
+use crate::plan::{newest_first, prepare, rollups, single_stage, window_memory};
 use crate::scan::hot::{Hot, LocalSource, Source};
 use crate::scan::objects::OnlyStore;
 use crate::scan::snapshot::{CATALOG, SCHEMA, Snapshot, Sources};
@@ -184,15 +184,16 @@ impl Run {
     async fn start(&self) -> Result<(SendableRecordBatchStream, Arc<dyn ExecutionPlan>), Error> {
         let Run { engine, sql, permissions, gaps, pool, until } = self;
         let mut state = SessionState::clone(&engine.state);
-        let sources =
-            Sources::new(engine.store.for_query(engine.config.store_wait, gaps.clone()), engine.source.clone());
+        let store = engine.store.for_query(engine.config.store_wait, engine.config.memory_bytes, gaps.clone());
+        let sources = Sources::new(store, engine.source.clone());
         state.register_catalog_list(Snapshot::catalogs(&sources, permissions)?);
         // Files and their statistics cover other users' rows too.
         state.config_mut().options_mut().explain.logical_plan_only = permissions.is_restricted();
         state.mark_start_execution();
         let logical = prepare::plan(&state, sql).await?;
         explain::check(&logical, permissions)?;
-        let optimized = newest_first::apply(state.optimize(&logical)?, &state, &sources)?;
+        let optimized = rollups::apply(state.optimize(&logical)?, &state, &sources, permissions)?;
+        let optimized = newest_first::apply(optimized, &state, &sources)?;
         let plan = state.query_planner().create_physical_plan(&optimized, &state).await?;
         let plan = single_stage::large_aggregates(window_memory::count_windows(plan)?)?;
         let plan = aggregate_cache::apply(plan, &engine.aggregates, gaps, state.config().target_partitions())?;
@@ -215,7 +216,7 @@ impl Run {
             run.engine.store.invalidate();
             restarts = restarts.checked_sub(1).ok_or(error)?;
             drop(rows);
-            (rows, _) = run.start().await.map_err(|error| DataFusionError::External(Box::new(error)))?;
+            (rows, _) = run.start().await?;
         }
     }
 }

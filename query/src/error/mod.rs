@@ -111,9 +111,15 @@ impl From<HotError> for DataFusionError {
     }
 }
 
+impl From<Error> for DataFusionError {
+    fn from(error: Error) -> DataFusionError {
+        DataFusionError::External(Box::new(error))
+    }
+}
+
 impl From<DataFusionError> for Error {
     fn from(error: DataFusionError) -> Error {
-        if let DataFusionError::External(inner) = &error
+        if let DataFusionError::External(inner) = root_of(&error)
             && let Some(error) = inner.downcast_ref::<Error>()
         {
             return error.clone();

@@ -7,6 +7,7 @@ pub(crate) mod failed_cast;
 pub(crate) mod hints;
 pub(crate) mod newest_first;
 pub(crate) mod prepare;
+pub(crate) mod rollups;
 pub(crate) mod single_stage;
 pub(crate) mod statistics;
 pub(crate) mod window_memory;

@@ -6,6 +6,7 @@ pub(crate) mod objects;
 pub(crate) mod partition;
 pub(crate) mod pass_through;
 pub(crate) mod restricted;
+pub(crate) mod rollups;
 pub(crate) mod snapshot;
 pub(crate) mod store;
 pub(crate) mod table;

@@ -118,6 +118,7 @@ impl Warehouse {
     /// Finds the objects of these partitions. A day whose manifest cannot be read costs only its own rows.
     async fn resolve_or_skip(&self, table: Table, partitions: &[Partition]) -> Result<()> {
         let Err(error) = self.resolve(table, partitions).await else { return Ok(()) };
+        self.store.check_listed()?;
         if self.gaps().is_strict() {
             return Err(store_error(error).into());
         }
@@ -182,6 +183,7 @@ impl Warehouse {
             Of::Files(path) => store.list(Some(path)).try_collect().await.map(|files| listing.files = files),
             Of::Partition(..) => return datafusion::common::internal_err!("partitions are listed by the catalog"),
         };
+        self.store.check_listed()?;
         match listed {
             Ok(()) => Ok(self.keep(of, made, listing)),
             Err(error) if self.gaps().is_strict() => Err(error.into()),

@@ -2,6 +2,7 @@
 mod decode;
 mod encode;
 mod index;
+mod rollup;
 mod series;
 mod side;
 mod sort;

@@ -1,5 +1,6 @@
 //! Builds side objects from the rows of a merged object.
 use super::encode::{GROUP_BYTES_MAX, config};
+use super::rollup::RollupWriter;
 use super::series::SeriesSummary;
 use crate::error::Result;
 use crate::layout::{self, Side};
@@ -41,6 +42,7 @@ impl Sides {
             Ok(match side {
                 Side::Summary if layout::has_traces(table) => Box::new(TraceSummaries::new(compression_level)?),
                 Side::Summary => Box::new(SeriesSummary::new(table.schema(), properties.clone())?),
+                Side::Rollup(resolution) => Box::new(RollupWriter::new(resolution, properties.clone())?),
             })
         };
         sides.iter().map(|side| Ok((*side, writer(*side)?))).collect::<Result<_>>().map(Sides)

@@ -11,6 +11,7 @@ use object_store::{
 };
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// Objects taken from a listing per step, if available.
 const OBJECTS_A_STEP: usize = 1_000;
@@ -54,6 +55,8 @@ impl ObjectStore for Bounded {
             let step =
                 async { steps.next().await.map(|step| step.into_iter().collect::<Result<Vec<_>>>()).transpose() };
             let step = store.bounded(Verb::List, 0, step).await?;
+            store.listed.fetch_add(step.as_ref().map_or(0, Vec::len), Ordering::Relaxed);
+            store.check_listed().map_err(|error| failure(error.message))?;
             Result::<_>::Ok(step.map(|objects| (stream::iter(objects).map(Result::<_>::Ok), (steps, store))))
         });
         steps.try_flatten().boxed()

@@ -8,6 +8,7 @@ pub(crate) mod listings;
 pub(crate) use bounded::Bounded;
 pub(crate) use gaps::Gaps;
 
+use crate::error::ErrorKind;
 use bytes::Bytes;
 use cache::{ENTRY_BYTES_MAX, RangeCache};
 use datafusion::execution::cache::cache_manager::FileMetadataCache;
@@ -21,6 +22,7 @@ use std::fmt;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -33,6 +35,9 @@ const WAIT_A_MIB: Duration = Duration::from_secs(1);
 
 /// Ranges that are at most this far apart are fetched together: the bytes between them cost less than a request.
 const GAP_BYTES_MAX: u64 = 256 << 10;
+
+/// The memory that a query needs for each object that it lists, roughly.
+const LISTED_OBJECT_BYTES: usize = 512;
 
 /// The store, and what an engine remembers of it from one query to the next.
 #[derive(Clone)]
@@ -66,9 +71,11 @@ impl SharedStore {
         self.catalog.invalidate();
     }
 
-    /// The view of a new query, which waits for each request for at most `wait`.
-    pub(crate) fn for_query(&self, wait: Duration, gaps: Gaps) -> Arc<QueryStore> {
-        Arc::new(QueryStore { shared: self.clone(), wait, gaps, requests: Semaphore::new(REQUESTS_MAX) })
+    /// The view of a new query, which waits for each request for at most `wait`, and whose listings take at most
+    /// `memory_bytes`.
+    pub(crate) fn for_query(&self, wait: Duration, memory_bytes: usize, gaps: Gaps) -> Arc<QueryStore> {
+        let (requests, listed_max) = (Semaphore::new(REQUESTS_MAX), memory_bytes / LISTED_OBJECT_BYTES);
+        Arc::new(QueryStore { shared: self.clone(), wait, gaps, requests, listed: AtomicUsize::new(0), listed_max })
     }
 }
 
@@ -78,6 +85,9 @@ pub(crate) struct QueryStore {
     wait: Duration,
     pub(crate) gaps: Gaps,
     requests: Semaphore,
+    /// Objects listed so far.
+    listed: AtomicUsize,
+    listed_max: usize,
 }
 
 impl fmt::Debug for QueryStore {
@@ -91,6 +101,18 @@ fn failure(message: String) -> Error {
 }
 
 impl QueryStore {
+    /// Fails once the query has listed more objects than its memory allows; its listings have then been cut off.
+    pub(crate) fn check_listed(&self) -> Result<(), crate::error::Error> {
+        if self.listed.load(Ordering::Relaxed) <= self.listed_max {
+            return Ok(());
+        }
+        let message = format!(
+            "the query covers more than {} unmerged objects: run `metlog compact`, or filter on `timestamp`",
+            self.listed_max
+        );
+        Err(crate::error::Error::new(ErrorKind::Limit, message))
+    }
+
     async fn bounded<T>(&self, verb: Verb, bytes: u64, request: impl Future<Output = Result<T>>) -> Result<T> {
         let _permit = match verb {
             Verb::Read => self.requests.acquire().await.ok(),

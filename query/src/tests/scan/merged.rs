@@ -16,12 +16,12 @@ use std::time::Duration;
 
 const COUNT: &str = "select count(payload) as n from messages";
 
-fn warehouse(store: &FakeStore) -> Store {
+pub(super) fn warehouse(store: &FakeStore) -> Store {
     Store { objects: store.inner.clone(), prefix: Path::default(), folder: None }
 }
 
 /// Stores a segment as a listener does, with its trace index, summaries and markers.
-async fn store_segment(store: &FakeStore, listener: &str, segment: u64, tables: Vec<(Table, RecordBatch)>) {
+pub(super) async fn store_segment(store: &FakeStore, listener: &str, segment: u64, tables: Vec<(Table, RecordBatch)>) {
     let mut rows = TableMap::default();
     tables.into_iter().for_each(|(table, batch)| rows[table] = vec![batch]);
     let batch = Batch { listener: listener.into(), segment, rows, windows: Vec::new() };
@@ -34,7 +34,7 @@ async fn store_message(store: &FakeStore, listener: &str, segment: u64, hour: Ho
 }
 
 /// Runs a pass as if it were this many days from now.
-async fn compact(store: &FakeStore, days: i64, replace_after: Option<Duration>) {
+pub(super) async fn compact(store: &FakeStore, days: i64, replace_after: Option<Duration>) {
     let now = move || chrono::Utc::now().timestamp_micros().max(Hour(HOUR.0 + 100).start()) + days * 24 * HOUR_MICROS;
     let mut compactor =
         Compactor::new(warehouse(store), Settings { replace_after, ..Settings::default() }).with_clock(now);
@@ -42,7 +42,7 @@ async fn compact(store: &FakeStore, days: i64, replace_after: Option<Duration>) 
     assert!(report.errors.is_empty(), "{report:?}");
 }
 
-async fn keys(store: &FakeStore, directory: &str) -> Vec<String> {
+pub(super) async fn keys(store: &FakeStore, directory: &str) -> Vec<String> {
     store.inner.list(Some(&directory.into())).map_ok(|meta| meta.location.to_string()).try_collect().await.unwrap()
 }
 
@@ -109,6 +109,40 @@ async fn requests_for_merged_hours_do_not_grow_with_the_originals() {
         requests.push(listed);
     }
     assert_eq!(requests[0], requests[1]);
+}
+
+#[tokio::test]
+async fn requests_for_a_fixed_range_do_not_grow_with_the_days_before_it() {
+    let mut requests = Vec::new();
+    for days in [2, 20] {
+        let store = filled(1).await;
+        for (day, segment) in (2..=days).flat_map(|day| [(day, 1), (day, 2)]) {
+            store_message(&store, &format!("old{day}"), segment, Hour(HOUR.0 - 24 * day)).await;
+        }
+        compact(&store, 0, None).await;
+        let counts = [
+            (format!("{COUNT} where timestamp >= '2026-03-03T06:00:00Z'"), json!([{"n": 20}])),
+            ("select payload from messages order by timestamp desc limit 1".into(), json!([{"payload": "x"}])),
+        ];
+        for (sql, expected) in counts {
+            check(ask(&store.engine(Config::default(), None), &sql).await, expected);
+        }
+        let (listed, reads) = store.requests();
+        requests.push((listed.len(), reads));
+    }
+    assert_eq!(requests[0], requests[1]);
+}
+
+#[tokio::test]
+async fn rejects_a_query_whose_objects_exceed_its_memory_until_they_are_merged() {
+    let store = filled(10).await;
+    let engine = store.engine(Config { memory_bytes: 64 << 10, ..Config::default() }, None);
+    for error in [ask(&engine, COUNT).await.unwrap_err(), lenient(&engine, COUNT).await.unwrap_err()] {
+        assert_eq!(error.kind, crate::ErrorKind::Limit);
+        assert!(error.message.contains("more than 128 unmerged objects: run `metlog compact`"), "{error}");
+    }
+    compact(&store, 0, None).await;
+    check(ask(&engine, COUNT).await, json!([{"n": 200}]));
 }
 
 #[tokio::test]

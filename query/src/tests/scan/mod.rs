@@ -6,6 +6,7 @@ mod newest_first;
 mod plans;
 mod reading;
 mod requests;
+mod rollups;
 mod store_outage;
 mod trace_summaries;
 mod traces;

@@ -1,0 +1,113 @@
+//! Writes a rollup in bounded memory, from rows that are sorted by name and time.
+mod group;
+#[cfg(test)]
+mod tests;
+
+use super::side::SideWriter;
+use crate::error::Result;
+use crate::rollup::{Resolution, schema};
+use arrow::array::RecordBatch;
+use arrow::error::ArrowError;
+use bytes::Bytes;
+use group::{Columns, Group, RollupRows};
+use parquet::arrow::ArrowWriter;
+use parquet::file::properties::WriterProperties;
+use std::collections::BTreeMap;
+
+/// Beyond this, an interval's groups are written early, which only gives their series further rows.
+const GROUPS_BYTES_MAX: usize = 32 << 20;
+const BATCH_ROWS: usize = 2 * 1024;
+/// A rollup is worth storing if it has at most this fraction of the rows.
+const ROWS_FRACTION: usize = 2;
+/// Beyond this size, it is given up, because it must fit in memory beside its object.
+const ROLLUP_BYTES_MAX: usize = 32 << 20;
+
+pub(super) struct RollupWriter {
+    resolution: Resolution,
+    /// `None` once the rollup is given up. Queries then read the rows themselves.
+    writer: Option<ArrowWriter<Vec<u8>>>,
+    rows_read: usize,
+    rows_written: usize,
+    /// The name and interval of `groups`.
+    name: String,
+    interval: (i64, bool),
+    groups: BTreeMap<Vec<u8>, Group>,
+    groups_bytes: usize,
+    batch: RollupRows,
+}
+
+impl RollupWriter {
+    pub(super) fn new(resolution: Resolution, properties: WriterProperties) -> Result<RollupWriter> {
+        Ok(RollupWriter {
+            resolution,
+            writer: Some(ArrowWriter::try_new(Vec::new(), schema(), Some(properties))?),
+            rows_read: 0,
+            rows_written: 0,
+            name: String::new(),
+            interval: (0, false),
+            groups: BTreeMap::new(),
+            groups_bytes: 0,
+            batch: RollupRows::new(),
+        })
+    }
+
+    fn flush_groups(&mut self) -> Result<()> {
+        (self.rows_written, self.groups_bytes) = (self.rows_written + self.groups.len(), 0);
+        while let Some((key, group)) = self.groups.pop_first() {
+            self.batch.push(&self.name, &key, group)?;
+            if self.batch.len() == BATCH_ROWS {
+                self.flush_batch()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn flush_batch(&mut self) -> Result<()> {
+        let batch = self.batch.finish()?;
+        self.writer.as_mut().map(|writer| writer.write(&batch)).transpose()?;
+        self.writer.take_if(|writer| writer.bytes_written() + writer.in_progress_size() > ROLLUP_BYTES_MAX);
+        Ok(())
+    }
+}
+
+impl SideWriter for RollupWriter {
+    fn add(&mut self, rows: &RecordBatch) -> Result<()> {
+        let columns = Columns::of(rows).ok_or_else(|| ArrowError::SchemaError("these rows are not metrics".into()))?;
+        let (step, is_hourly, mut key) = (self.resolution.micros(), self.resolution == Resolution::Hour, Vec::new());
+        self.rows_read += rows.num_rows();
+        for row in 0..rows.num_rows() {
+            if self.writer.is_none() {
+                break;
+            }
+            let (name, time) = (columns.names.value(row), columns.times.value(row));
+            let interval = (time.div_euclid(step), is_hourly && time % step == 0);
+            if interval != self.interval || name != self.name || self.groups_bytes > GROUPS_BYTES_MAX {
+                self.flush_groups()?;
+                name.clone_into(&mut self.name);
+                self.interval = interval;
+            }
+            columns.write_key(row, &mut key);
+            let group = match self.groups.get_mut(&key) {
+                Some(group) => group,
+                None => {
+                    self.groups_bytes += key.len() + size_of::<Group>();
+                    self.groups.entry(key.clone()).or_default()
+                }
+            };
+            let before = group.heap_bytes();
+            group.add(&columns, row);
+            if is_hourly && group.add_sketch(&columns, row).is_none() {
+                self.writer = None;
+            }
+            self.groups_bytes += group.heap_bytes().saturating_sub(before);
+        }
+        Ok(())
+    }
+
+    fn finish(mut self: Box<Self>) -> Result<Bytes> {
+        self.flush_groups()?;
+        self.flush_batch()?;
+        let writer = self.writer.filter(|_| self.rows_written * ROWS_FRACTION <= self.rows_read);
+        Ok(writer.map(ArrowWriter::into_inner).transpose()?.unwrap_or_default().into())
+    }
+}
