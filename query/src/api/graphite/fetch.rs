@@ -119,6 +119,10 @@ fn coarse(column: &str) -> String {
     }
 }
 
+fn gcd(a: i64, b: i64) -> i64 {
+    if b == 0 { a } else { gcd(b, a % b) }
+}
+
 /// Rows of a series.
 #[derive(Debug, Default)]
 struct Gathered {
@@ -161,6 +165,8 @@ struct Plan {
     columns: Vec<String>,
     names: BTreeSet<String>,
     span: Span,
+    /// For a long range, the seconds that the query combines rows over. It divides every series' step.
+    bin: Option<i64>,
     /// The time range of relevant rows, in seconds: exclusive start, inclusive end.
     times: (i64, i64),
 }
@@ -184,7 +190,8 @@ impl Plan {
         columns.sort_unstable();
         columns.dedup();
         let names = leaves.iter().map(|leaf| leaf.series.name.clone()).collect();
-        Ok(Some(Plan { columns, names, span, times: (first - 1 - span.idle_after, end) }))
+        let bin = span.coarse_step().and(bounds.iter().map(|(_, step)| *step).reduce(gcd));
+        Ok(Some(Plan { columns, names, span, bin, times: (first - 1 - span.idle_after, end) }))
     }
 
     fn sql(&self) -> String {
@@ -212,7 +219,7 @@ impl Plan {
         };
         // Names appear once per series, not once per point.
         let lists = list(&|nth, _| format!(", array_agg(c{nth}) as c{nth}"));
-        let inner = match self.span.coarse_step() {
+        let inner = match self.bin {
             None => format!(
                 "select timestamp as t, window_seconds, name, kind, map_keys(tags) as k, map_values(tags) as v, hostname{} \
                  from metrics where {conditions}",

@@ -12,6 +12,7 @@ use arrow::datatypes::{Float64Type, TimestampMicrosecondType};
 use metlog_schemas::carbon::{self, Naming};
 use metlog_schemas::statsd::MetricKind;
 use metlog_schemas::time::{HOUR, Hour, SECOND};
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -21,8 +22,10 @@ pub const FIND_HOURS: i64 = 7 * 24;
 pub const RENDER_HOURS_MAX: i64 = 31 * 24;
 /// Maximum series in the index.
 pub const SERIES_MAX: usize = 1_000_000;
-/// Hours that one query reads.
-const HOURS_AT_ONCE: i64 = 24;
+/// Hours that one query reads while the number of series is unknown: the default range, and the partial hours around it.
+const HOURS_AT_FIRST: i64 = 26;
+/// Later queries read as many hours as should give this many rows.
+const ROWS_AT_ONCE: i64 = 100_000;
 /// Maximum number of readers with different permissions whose names are kept separately.
 const READERS_MAX: usize = 16;
 
@@ -41,7 +44,7 @@ pub struct Identity {
     pub prefix: String,
     /// The names of its percentiles.
     pub percentiles: Vec<String>,
-    /// Length of its last window, in seconds.
+    /// Length of the longest window of its latest hour, in seconds.
     pub seconds: f64,
 }
 
@@ -71,7 +74,8 @@ pub fn kind_of(word: &str) -> Option<MetricKind> {
 #[derive(Debug, Default)]
 struct Known {
     series: Vec<Arc<Identity>>,
-    places: HashMap<String, u32>,
+    /// By key, a series' place in `series`, and the latest hour in which it was found.
+    places: HashMap<String, (u32, i64)>,
     hours: BTreeMap<i64, Read>,
     /// Changes whenever anything here does.
     version: u64,
@@ -128,14 +132,16 @@ impl Names {
     pub async fn tree(&self, rows: &dyn MetricSource, from: i64, until: i64, now: i64) -> Result<Arc<Tree>, Error> {
         let (first, last) = (from.div_euclid(3_600), until.min(now + 3_600).div_euclid(3_600));
         let first = first.min(last);
-        if !self.missing(rows.reader(), first, last, now).is_empty() {
+        if self.missing(rows.reader(), first, last, now, 1).is_some() {
             let turn = self.turn(rows.reader());
             let _turn = turn.lock().await;
             // The missing hours may have been read in the meantime.
-            for (begin, end) in self.missing(rows.reader(), first, last, now) {
-                let sql = query(begin, end);
-                let found = rows.rows(sql).await?.complete()?;
+            let (mut newest, mut hours) = (last, HOURS_AT_FIRST);
+            while let Some((begin, end)) = self.missing(rows.reader(), first, newest, now, hours) {
+                let found = rows.rows(query(begin, end)).await?.complete()?;
                 self.keep(rows.reader(), begin, end, &found, now)?;
+                newest = begin - 1;
+                hours = rows_per_hour(&found).map_or(hours, |rows| (ROWS_AT_ONCE / rows).clamp(1, FIND_HOURS));
             }
         }
         let mut known = self.known();
@@ -161,20 +167,15 @@ impl Names {
         Arc::clone(turns.entry(reader.to_owned()).or_default())
     }
 
-    /// The inclusive ranges of hours that must be read.
-    fn missing(&self, reader: &str, first: i64, last: i64, now: i64) -> Vec<(i64, i64)> {
+    /// The newest inclusive range of hours that must be read, up to this length.
+    fn missing(&self, reader: &str, first: i64, last: i64, now: i64, length: i64) -> Option<(i64, i64)> {
         let known = self.known();
         let hours = known.get(reader).map(|known| &known.hours);
         let is_known =
             |hour: i64| hours.and_then(|hours| hours.get(&hour)).is_some_and(|read| is_fresh(hour, read.at, now));
-        let mut ranges: Vec<(i64, i64)> = Vec::new();
-        for hour in (first..=last).filter(|hour| !is_known(*hour)) {
-            match ranges.last_mut() {
-                Some((begin, end)) if *end + 1 == hour && hour - *begin < HOURS_AT_ONCE => *end = hour,
-                _ => ranges.push((hour, hour)),
-            }
-        }
-        ranges
+        let end = (first..=last).rev().find(|hour| !is_known(*hour))?;
+        let begin = (first.max(end + 1 - length)..=end).rev().take_while(|hour| !is_known(*hour)).last()?;
+        Some((begin, end))
     }
 
     fn keep(
@@ -226,7 +227,8 @@ impl Names {
             let tags = || tag_names.iter().map(String::as_str).zip(tag_values.iter().map(String::as_str));
             let host = if self.naming.names_hosts() { host.value(row) } else { "" };
             let key = key_of(name.value(row), kind.name(), host, tags());
-            let place = *known.places.entry(key.clone()).or_insert_with(|| {
+            let hour = hour.value(row).div_euclid(HOUR);
+            let (place, latest) = known.places.entry(key.clone()).or_insert_with(|| {
                 known.version += 1;
                 known.series.push(Arc::new(Identity {
                     name: name.value(row).to_owned(),
@@ -237,24 +239,39 @@ impl Names {
                     percentiles: Vec::new(),
                     seconds: 0.0,
                 }));
-                (known.series.len() - 1) as u32
+                ((known.series.len() - 1) as u32, hour)
             });
-            let identity = known.series.get_mut(place as usize)?;
+            let identity = known.series.get_mut(*place as usize)?;
+            // Hours are read in any order.
+            let seconds = match hour.cmp(latest) {
+                Ordering::Less => identity.seconds,
+                Ordering::Equal => identity.seconds.max(seconds.value(row)),
+                Ordering::Greater => seconds.value(row),
+            };
+            *latest = hour.max(*latest);
             let percentiles = parts.texts(row);
-            if identity.seconds != seconds.value(row) || percentiles.iter().any(|p| !identity.percentiles.contains(p)) {
+            if identity.seconds != seconds || percentiles.iter().any(|p| !identity.percentiles.contains(p)) {
                 known.version += 1;
                 let identity = Arc::make_mut(identity);
-                identity.seconds = seconds.value(row);
+                identity.seconds = seconds;
                 identity.percentiles.extend(percentiles);
                 identity.percentiles.sort_unstable();
                 identity.percentiles.dedup();
             }
-            if let Some(series) = hours.get_mut(&hour.value(row).div_euclid(HOUR)) {
-                series.insert(place);
+            if let Some(series) = hours.get_mut(&hour) {
+                series.insert(*place);
             }
         }
         Some(())
     }
+}
+
+/// The most rows that any hour has in the result of a [`query`]; `None` if it is empty.
+fn rows_per_hour(found: &[arrow::array::RecordBatch]) -> Option<i64> {
+    let mut rows: HashMap<i64, i64> = HashMap::new();
+    let columns = found.iter().filter_map(|it| it.column_by_name("h")?.as_primitive_opt::<TimestampMicrosecondType>());
+    columns.flat_map(|hours| hours.values()).for_each(|hour| *rows.entry(*hour).or_default() += 1);
+    rows.into_values().max()
 }
 
 /// Sorted as in Graphite: by the whole string.
@@ -264,7 +281,7 @@ fn sorted_tags<'t>(tags: impl Iterator<Item = (&'t str, &'t str)>) -> String {
     each.concat()
 }
 
-/// The query for the series in an inclusive range of hours, ordered by hour.
+/// The query for the series in an inclusive range of hours.
 fn query(begin: i64, end: i64) -> String {
     let time = |hour: i64| format!("to_timestamp_micros({})", hour * 3_600 * SECOND);
     let (first, last) = (Hour(begin).date(), Hour(end).date());
@@ -272,7 +289,7 @@ fn query(begin: i64, end: i64) -> String {
         "select date_trunc('hour', timestamp) as h, name, kind, map_keys(tags) as k, map_values(tags) as v, hostname, \
          map_keys(percentiles) as p, max(window_seconds) as seconds from {SERIES} \
          where dt >= '{first}' and dt <= '{last}' and timestamp >= {} and timestamp < {} \
-         group by 1, 2, 3, 4, 5, 6, 7 order by h",
+         group by 1, 2, 3, 4, 5, 6, 7",
         time(begin),
         time(end + 1)
     )

@@ -1,5 +1,5 @@
 //! The source of rows: SQL, run with the user's permissions.
-use crate::error::Error;
+use crate::error::{Error, too_late};
 use crate::output::MaybePartial;
 use crate::permissions::Permissions;
 use crate::worker::{Pool, Query};
@@ -8,6 +8,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 pub use metlog_schemas::sql::string as quoted;
 use std::sync::Arc;
+use tokio::time::{Instant, timeout_at};
 
 /// Runs SQL for one reader.
 pub trait MetricSource: Send + Sync {
@@ -17,24 +18,31 @@ pub trait MetricSource: Send + Sync {
     fn reader(&self) -> &str;
 }
 
-/// Rows from a pool.
+/// Rows from a pool, for one request.
 pub struct OfPool {
     pool: Arc<Pool>,
     permissions: Permissions,
     reader: String,
+    /// A request runs many queries, which share the time of one.
+    deadline: Instant,
 }
 
 impl OfPool {
     /// The rows that a user may see. Metric visibility depends only on the loggers.
     pub fn new(pool: Arc<Pool>, permissions: Permissions) -> OfPool {
-        OfPool { pool, reader: format!("{:?}", permissions.loggers()), permissions }
+        let deadline = Instant::now() + pool.config.query.time_max;
+        OfPool { pool, reader: format!("{:?}", permissions.loggers()), permissions, deadline }
     }
 }
 
 impl MetricSource for OfPool {
     fn rows(&self, sql: String) -> BoxFuture<'_, Result<MaybePartial<Vec<RecordBatch>>, Error>> {
         let query = Query::batches(sql, &self.permissions);
-        async move { Ok(self.pool.query(query).await?.map(|rows, _| rows.batches)) }.boxed()
+        async move {
+            let result = timeout_at(self.deadline, self.pool.query(query)).await;
+            Ok(result.map_err(|_| too_late(self.pool.config.query.time_max))??.map(|rows, _| rows.batches))
+        }
+        .boxed()
     }
 
     fn reader(&self) -> &str {
@@ -66,5 +74,27 @@ impl Texts {
         let values = self.0.value(row);
         let texts = values.as_string_opt::<i32>().map(|texts| texts.iter().flatten().map(str::to_owned).collect());
         texts.unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ErrorKind, Launch, PoolConfig};
+    use metlog_schemas::budget::{Budget, Use};
+    use std::time::Duration;
+
+    #[tokio::test(start_paused = true)]
+    async fn queries_of_one_request_share_its_time_limit() {
+        let (arguments, environment, store) = Default::default();
+        // No query can start while another holds all the memory.
+        let config = PoolConfig { budget: Budget::new(1 << 30), ..PoolConfig::default() };
+        let _other = config.budget.charge(Use::Queries, config.budget.bytes_max());
+        let pool = Pool::new(config, Launch { program: "/".into(), arguments, environment, store }, None);
+        let (started, time_max) = (Instant::now(), pool.config.query.time_max);
+        let rows = OfPool::new(pool, Permissions::everything());
+        tokio::time::advance(time_max - Duration::from_secs(1)).await;
+        assert_eq!(rows.rows("select 1".into()).await.err().map(|error| error.kind), Some(ErrorKind::Timeout));
+        assert_eq!(started.elapsed(), time_max);
     }
 }

@@ -1,6 +1,12 @@
 //! Compares a series' points with what carbon was sent.
 use super::*;
+use futures::StreamExt;
 use metlog_schemas::window::{Percentile, Timer};
+use metlog_sink::parquet::Parquet;
+use metlog_sink::store::Store;
+use metlog_sink::{Batch, Sink};
+use metlog_warehouse::{Compactor, Mode};
+use object_store::ObjectStoreExt;
 
 /// 2026-03-04T05:00:00Z.
 const HOUR: i64 = 1_772_600_400;
@@ -193,11 +199,11 @@ async fn names_are_read_once() {
     let queries = || fixture.queries.load(Ordering::Relaxed);
     let (first, second) = futures::join!(tree(HOUR + 60), tree(HOUR + 60));
     assert_eq!((first.unwrap().series().count(), second.unwrap().series().count()), (1, 1));
-    assert_eq!(queries(), 3, "a day at a time, and once for both");
+    assert_eq!(queries(), 2, "the last day, then the rest, and once for both");
     tree(HOUR + 65).await.unwrap();
-    assert_eq!(queries(), 3);
+    assert_eq!(queries(), 2);
     tree(HOUR + 71).await.unwrap();
-    assert_eq!(queries(), 4, "the last hours");
+    assert_eq!(queries(), 3, "the last hours");
 }
 
 /// Guarantees: over a long range points are further apart, and each covers all its windows: counts are summed, bounds
@@ -239,6 +245,64 @@ async fn a_long_time_has_coarser_points() {
         for (point, expected) in points.iter().zip(expected) {
             assert!((point[0].as_f64().unwrap() - expected).abs() < 1e-9, "{target}: {points:?}");
         }
+    }
+}
+
+#[tokio::test]
+async fn long_range_keeps_each_window_in_its_point_when_the_step_is_not_whole_minutes() {
+    let row = |nth: i64| {
+        let window = window(HOUR + 90 * nth, "h", vec![metric("c", &[], counter(nth as f64))]);
+        Window { length: 90_000_000, ..window }
+    };
+    let fixture = Fixture::new(&[1, 2, 3, 4].map(row), Naming::default(), 0);
+    let found = values(&fixture, "stats.counters.c.count", HOUR - 3 * 86_400, HOUR + 360).await;
+    assert_eq!(found.as_array().unwrap().last_chunk(), Some(&[1.0, 2.0, 3.0, 4.0].map(Value::from)));
+}
+
+#[tokio::test]
+async fn long_ranges_come_from_rollups_with_the_same_points() {
+    let row = |nth: i64| {
+        let (number, samples) = ((nth * 7 % 11) as f64, nth as u64 % 3 + 1);
+        let MetricData::Timer(Some(timer)) = timer(samples, number * 6.0, 4_000.0) else { unreachable!() };
+        let sketch = sketches_ddsketch::DDSketch::new(sketches_ddsketch::Config::defaults()).to_java_bytes();
+        let timer = MetricData::Timer(Some(Box::new(Timer { sketch, ..*timer })));
+        let gauge = MetricData::Gauge { value: number };
+        let rows = vec![metric("c", &[], counter(number)), metric("g", &[], gauge), metric("t", &[], timer)];
+        window(HOUR + nth / 2 * 10, ["a", "b"][nth as usize % 2], rows)
+    };
+    let windows: Vec<Window> = (0..36).map(row).collect();
+    let store = Store { objects: Arc::new(InMemory::new()), prefix: Path::default(), folder: None };
+    for (segment, windows) in (0..).zip(windows.chunks(18)) {
+        let mut rows = TableMap::default();
+        rows[Table::Metrics] = vec![metrics_rows(windows).unwrap()];
+        let batch = Batch { listener: "a".into(), segment, rows, windows: Vec::new() };
+        Parquet::new(Default::default(), store.clone()).write(&batch).await.unwrap();
+    }
+    Compactor::new(store.clone(), Default::default()).run(Mode::Complete).await.unwrap();
+    let copy = store.objects.list(Some(&"merged/metrics".into())).next().await.unwrap().unwrap();
+    store.objects.put(&copy.location, vec![0; copy.size as usize].into()).await.unwrap();
+    let hot = Fixture::new(&windows, Naming::default(), 0);
+    let engine = Engine::new(Config::default(), store.objects, Path::default(), None).unwrap();
+    let merged = Fixture { engine, ..Fixture::new(&[], Naming::default(), 0) };
+    let targets = ["stats.counters.c.rate", "stats.gauges.g", "stats.timers.t.{upper,std,mean_90,upper_90}"];
+    for days in [3, 101] {
+        let (from, until) = ((HOUR - days * 86_400).to_string(), (HOUR + 3_600).to_string());
+        let request = [("from", &*from), ("until", &until), ("format", "json"), ("noNullPoints", "1")];
+        let request: Vec<_> = targets.iter().map(|it| ("target", *it)).chain(request).collect();
+        let expected = hot.render(&request, HOUR + 3_600).await.unwrap();
+        assert_eq!(expected.as_array().unwrap().len(), 6);
+        assert_eq!(merged.render(&request, HOUR + 3_600).await, Ok(expected));
+    }
+}
+
+#[tokio::test]
+async fn step_is_that_of_the_latest_hour_whatever_was_read_last() {
+    let row = |end, length| Window { length, ..window(end, "h", vec![metric("c", &[], counter(1.0))]) };
+    let windows = [row(HOUR - 40 * 3_600, 60_000_000), row(HOUR + 20, 10_000_000)];
+    let fixture = Fixture::new(&windows, Naming::default(), 0);
+    for from in [HOUR, HOUR - 50 * 3_600, HOUR] {
+        let tree = fixture.names.tree(&fixture, from, HOUR + 60, HOUR + 60).await.unwrap();
+        assert_eq!(tree.series().map(|series| series.step()).collect::<Vec<_>>(), [10]);
     }
 }
 
