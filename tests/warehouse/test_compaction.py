@@ -210,3 +210,26 @@ def test_traces_are_found_after_their_spans_are_replaced(start_metlog, binary):
     metlog.start()
     assert metlog.one(f"select count(*) from spans where trace_id = '{trace}'") == 4
     assert metlog.one("select sum(spans) from trace_summaries") == 4
+
+
+def test_up_merges_around_an_object_that_exhausts_the_compactor(start_metlog):
+    metlog = start_metlog(roll="100ms", extra='[warehouse]\ninterval = "200ms"\n')
+    metlog.send(metlog.metlog, [message("template", 0)])
+    until("the message is stored", lambda: metlog.ledger()["stored"] == 1)
+    metlog.stop()
+    root = metlog.folder / "warehouse"
+    template = pyarrow.parquet.ParquetFile(next(root.glob("messages/*/*/*.parquet"))).read()
+    Warehouse(metlog.binary, metlog.folder, pyarrow.fs.LocalFileSystem(), root, "").fill(template)
+    # A few kilobytes when stored, and a gigabyte when decoded.
+    payloads = pyarrow.DictionaryArray.from_arrays([0] * 4_096, ["x" * (256 << 10)])
+    rows = template.take([0] * 4_096)
+    rows = rows.set_column(rows.schema.get_field_index("payload"), "payload", payloads)
+    victim = max(root.glob("messages/*/*/web0-*.parquet"))
+    pyarrow.parquet.write_table(rows, victim, compression="zstd", store_schema=False)
+    metlog.start()
+
+    def copied():
+        return json.loads(metlog.get("/api/warehouse"))["tables"].get("messages", {}).get("copied_originals")
+
+    until("all other objects are merged", lambda: copied() == OBJECTS - 1, 120)
+    assert f"{victim.name}: merging it needs more than `warehouse.memory`" in (metlog.folder / "metlog.log").read_text()

@@ -10,6 +10,7 @@ mod error;
 mod iceberg;
 mod layout;
 mod read;
+pub mod rollup;
 #[cfg(test)]
 mod simulation;
 mod storage;
@@ -17,7 +18,7 @@ mod storage;
 mod tests;
 
 pub use codec::RowFilter;
-pub use compact::{Compactor, Mode, Progress, Report, Retention, Settings, status};
+pub use compact::{Compactor, Mode, Progress, Report, Retention, Settings, Step, status};
 pub use error::{Error, Result};
 pub use layout::{Day, Side};
 pub use read::{Catalog, Hot, Object, TableView};

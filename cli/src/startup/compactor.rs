@@ -3,7 +3,7 @@ use super::sinks::open_warehouse;
 use crate::config::{CompactorHost, Config};
 use crate::failure::Failure;
 use metlog_schemas::warehouse_status::WarehouseStatus;
-use metlog_warehouse::Settings;
+use metlog_warehouse::{Settings, Step};
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
@@ -14,6 +14,9 @@ use tokio::sync::{mpsc, watch};
 /// The first pass waits at most this long, which leaves the start to the journal's recovery.
 const FIRST_PASS_AFTER: Duration = Duration::from_secs(20);
 
+/// How many of the latest crashes are remembered.
+const CRASHES_MAX: usize = 256;
+
 /// What the child needs to know. It may contain secrets, so it is sent through a pipe.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Job {
@@ -22,6 +25,17 @@ pub struct Job {
     pub settings: Settings,
     pub interval: Duration,
     pub memory_bytes: u64,
+    /// What earlier children were working on when they died.
+    pub crashes: Vec<Step>,
+}
+
+/// A line of the child's output.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Event {
+    /// What it works on next, if anything.
+    Step(Option<Step>),
+    /// A pass has ended, with this error.
+    Pass(Option<String>),
 }
 
 /// Starts merging if that is the job of `host`, for as long as this process lives. Needs a runtime.
@@ -39,9 +53,10 @@ pub fn start(config: &Config, host: CompactorHost) -> Result<watch::Receiver<War
             settings: warehouse.settings.clone(),
             interval,
             memory_bytes: warehouse.memory_bytes,
+            crashes: Vec::new(),
         };
         let thread = std::thread::Builder::new().name("compactor".into());
-        thread.spawn(move || supervise(&job, &passes)).map_err(Failure::failed)?;
+        thread.spawn(move || supervise(job, &passes)).map_err(Failure::failed)?;
     }
     let (sender, receiver) = watch::channel(WarehouseStatus::default());
     tokio::spawn(async move {
@@ -66,10 +81,10 @@ pub fn start(config: &Config, host: CompactorHost) -> Result<watch::Receiver<War
 }
 
 /// Restarts the child whenever it ends. Sends the error of each pass, if any.
-fn supervise(job: &Job, passes: &mpsc::Sender<Option<String>>) {
+fn supervise(mut job: Job, passes: &mpsc::Sender<Option<String>>) {
     std::thread::sleep(job.interval.min(FIRST_PASS_AFTER));
     loop {
-        let error = run_child(job, passes).unwrap_or_else(|error| format!("cannot run its process: {error}"));
+        let error = run_child(&mut job, passes).unwrap_or_else(|error| format!("cannot run its process: {error}"));
         if passes.blocking_send(Some(error)).is_err() {
             return;
         }
@@ -77,8 +92,8 @@ fn supervise(job: &Job, passes: &mpsc::Sender<Option<String>>) {
     }
 }
 
-/// Returns why the child ended.
-fn run_child(job: &Job, passes: &mpsc::Sender<Option<String>>) -> io::Result<String> {
+/// Returns why the child ended, and notes in `job` where.
+fn run_child(job: &mut Job, passes: &mpsc::Sender<Option<String>>) -> io::Result<String> {
     // The running binary itself, even if the file at its path has since been replaced.
     let mut child = Command::new("/proc/self/exe")
         .arg0("metlog")
@@ -90,12 +105,21 @@ fn run_child(job: &Job, passes: &mpsc::Sender<Option<String>>) -> io::Result<Str
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()?;
+    let mut last_step = None;
     if let (Some(input), Some(output)) = (&mut child.stdin, child.stdout.take())
         && writeln!(input, "{}", serde_json::to_string(job)?).is_ok()
     {
         for line in BufReader::new(output).lines().map_while(Result::ok) {
-            let _ = passes.blocking_send(serde_json::from_str(&line).unwrap_or_default());
+            match serde_json::from_str(&line) {
+                Ok(Event::Step(step)) => last_step = step,
+                Ok(Event::Pass(error)) => drop(passes.blocking_send(error)),
+                // Its last line may be cut off.
+                Err(_) => (),
+            }
         }
     }
-    Ok(format!("its process ended ({}); if it ran out of memory, raise `warehouse.memory`", child.wait()?))
+    let place = last_step.as_ref().map(|step| format!(" at {step}")).unwrap_or_default();
+    job.crashes.extend(last_step);
+    job.crashes.drain(..job.crashes.len().saturating_sub(CRASHES_MAX));
+    Ok(format!("its process ended{place} ({}); if it ran out of memory, raise `warehouse.memory`", child.wait()?))
 }

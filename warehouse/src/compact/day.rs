@@ -3,6 +3,7 @@
 //! A round's decisions rest on listings made after it read the manifest, and the commit fails if anyone else has
 //! committed since. An hour that was acted on is planned again, until nothing is left to do.
 use super::action::Action;
+use super::crashes::Step;
 use super::garbage::Collect;
 use super::plan::Outcome;
 use super::settings::Cutoffs;
@@ -84,7 +85,9 @@ impl<'j> DayJob<'j> {
         }
         let (mut conflicts, mut actions) = (0, BTreeMap::<Hour, usize>::new());
         while !queue.is_empty() {
-            match self.round(&mut queue).await {
+            let outcome = self.round(&mut queue).await;
+            (self.compactor.crashes.on_step)(None);
+            match outcome {
                 Ok(acted) => acted.into_iter().for_each(|hour| *actions.entry(hour).or_default() += 1),
                 Err(Error::Conflict) => conflicts += 1,
                 Err(error) => return Err(error),
@@ -112,6 +115,9 @@ impl<'j> DayJob<'j> {
         let cutoffs = &self.task.cutoffs;
         let is_expiring =
             cutoffs.expires_all(hour) || cutoffs.rules(hour).is_some_and(|it| state.checked_rules != Some(it));
+        if !self.compactor.crashes.allows(self.table, hour, cutoffs.expires_all(hour)) {
+            return false;
+        }
         self.task.mode != Mode::Background
             || self.markers.contains_key(&hour)
             || state.pending_since.is_some()
@@ -162,6 +168,7 @@ impl<'j> DayJob<'j> {
         queue.retain(|hour| !finished.contains(hour));
         let mut acted = Vec::new();
         for (hour, action) in actions {
+            (self.compactor.crashes.on_step)(Some(Step::new(self.table, hour)));
             self.act(hour, action, manifest.hour(hour)).await?;
             acted.push(hour);
         }
@@ -183,6 +190,7 @@ impl<'j> DayJob<'j> {
         for hour in queue.iter().copied().rev() {
             let now = self.compactor.now();
             self.compactor.lease.renew(&storage, now).await?;
+            (self.compactor.crashes.on_step)(Some(Step::new(self.table, hour)));
             let is_absent = existing.as_ref().is_some_and(|existing| !existing.contains(&hour));
             let listing =
                 self.list(hour, (is_absent && manifest.hour(hour).summary_bytes == 0).then_some(started)).await?;

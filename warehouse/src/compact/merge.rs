@@ -2,6 +2,7 @@
 //!
 //! While an hour is open, only originals are merged. Afterwards small copies join in, but only if that at least doubles
 //! them, so a row is normally written three times: by its listener, while the hour is open, and after it.
+use super::crashes::Step;
 use super::day::DayJob;
 use super::{Mode, download};
 use crate::catalog::{self, HourState, Merged, State};
@@ -43,8 +44,9 @@ impl DayJob<'_> {
         let originals = self.pending(state, hour, listing);
         let (now, is_eager) = (self.compactor.now(), self.task.mode != Mode::Background);
         let is_over = is_eager || now >= layout::end(hour) + LATE_AFTER_MICROS;
+        let joins_copies = is_over && self.compactor.crashes.piece_bytes(self.table, hour).is_none();
         let copies =
-            if is_over { small_copies(state, originals.iter().map(|it| it.meta.size).sum()) } else { Vec::new() };
+            if joins_copies { small_copies(state, originals.iter().map(|it| it.meta.size).sum()) } else { Vec::new() };
         // A single original is copied only to complete an hour that has copies, which can then be sealed.
         let has_copies = state.merged.iter().any(|merged| merged.state == State::Copy);
         if originals.len() + copies.len() < 2 && (originals.is_empty() || !has_copies) {
@@ -117,13 +119,20 @@ impl DayJob<'_> {
         };
         let metas: Vec<ObjectMeta> = inputs.iter().map(meta).collect();
         let (mut added, mut downloads) = (Vec::new(), std::pin::pin!(download(&storage, metas)));
+        let (mut input_bytes, piece_bytes) = (0, self.compactor.crashes.piece_bytes(self.table, hour));
         for input in inputs {
+            let is_full = merger.is_full() || piece_bytes.is_some_and(|bytes| input_bytes >= bytes);
             // At least two, so that every merge reduces the number of objects.
-            if merger.is_spoiled() || (added.len() >= 2 && merger.is_full()) {
+            if merger.is_spoiled() || (added.len() >= 2 && is_full) {
                 return Ok((added, true));
             }
             let (meta, bytes) = downloads.next().await.unwrap_or(Err(Error::Conflict))?;
-            match (self.compactor.skip_unreadable(&meta, merger.add(bytes), self.report)?, input) {
+            input_bytes += meta.size;
+            let step = |input| Some(Step::new(self.table, hour).merging(input, input_bytes));
+            (self.compactor.crashes.on_step)(step(Some((storage.key(&meta.location).to_owned(), meta.size))));
+            let outcome = merger.add(bytes);
+            (self.compactor.crashes.on_step)(step(None));
+            match (self.compactor.skip_unreadable(&meta, outcome, self.report)?, input) {
                 (Some(()), _) => added.push(*input),
                 (None, Input::Original(original)) => {
                     self.compactor.unreadable.insert((original.path.key(), meta.size));

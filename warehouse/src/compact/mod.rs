@@ -4,6 +4,7 @@
 //! it compares each hour's listing with its manifest (`plan`), commits what it has decided (`day`), and only then changes
 //! the table (`action`). The next pass finds any unfinished work in the same way.
 mod action;
+mod crashes;
 mod day;
 mod export;
 mod garbage;
@@ -16,6 +17,7 @@ mod sides;
 mod sweep;
 mod traces;
 
+pub use crashes::Step;
 pub use report::{Progress, Report};
 pub use settings::{Retention, Settings};
 
@@ -76,6 +78,7 @@ pub struct Compactor {
     outlines: BTreeMap<(Table, Day), Manifest>,
     /// Each listener's highest segment seen so far.
     last_segments: HashMap<String, u64>,
+    crashes: crashes::Crashes,
     /// The keys and sizes of objects that could not be decoded.
     unreadable: BTreeSet<(String, u64)>,
     lease: lease::Lease,
@@ -97,6 +100,7 @@ impl Compactor {
             on_progress: Box::new(drop),
             outlines: BTreeMap::new(),
             last_segments: HashMap::new(),
+            crashes: crashes::Crashes::none(),
             unreadable: BTreeSet::new(),
             lease: lease::Lease::default(),
             export_url: None,
@@ -124,7 +128,9 @@ impl Compactor {
         if !self.lease.acquire(&self.storage, interval, (self.clock)()).await? {
             return Ok(None);
         }
-        self.run(Mode::Background).await.map(Some)
+        let mut report = self.run(Mode::Background).await?;
+        self.retry_crashed_hours(&mut report).await;
+        Ok(Some(report))
     }
 
     /// Runs one pass over all tables.

@@ -1,6 +1,8 @@
 //! Tests with the real sink and real Parquet, in a directory and in a store, and their helpers.
+mod crashes;
 mod export;
 mod merging;
+mod older_releases;
 mod removal;
 mod sides;
 

@@ -1,9 +1,9 @@
 //! `metlog compact-worker`: the process in which a server merges. It reads its [`Job`] from standard input, reports
-//! each pass on standard output, and ends when its input does.
+//! each step and pass on standard output, and ends when its input does.
 use super::runtime;
 use crate::commands::print;
 use crate::failure::Failure;
-use crate::startup::compactor::Job;
+use crate::startup::compactor::{Event, Job};
 use crate::startup::sinks::open_url;
 use metlog_schemas::error::with_causes;
 use metlog_warehouse::Compactor;
@@ -29,13 +29,19 @@ pub fn run() -> Result<(), Failure> {
         std::process::exit(0);
     });
     let runtime = runtime()?;
-    let mut compactor = Compactor::new(open_url(&job.url, &job.options)?, job.settings).with_export(&job.url);
+    let compactor = Compactor::new(open_url(&job.url, &job.options)?, job.settings).with_export(&job.url);
+    // If the server is gone, the end of the pass notices.
+    let mut compactor = compactor.supervised(&job.crashes, |step| drop(send(&Event::Step(step))));
     loop {
         let started = Instant::now();
         let error = runtime.block_on(compactor.run_in_turn(job.interval)).err().map(|error| with_causes(&error));
-        print(&format!("{}\n", serde_json::Value::from(error)))?;
+        send(&Event::Pass(error))?;
         std::thread::sleep(job.interval.saturating_sub(started.elapsed()));
     }
+}
+
+fn send(event: &Event) -> Result<(), Failure> {
+    print(&(serde_json::to_string(event).map_err(Failure::failed)? + "\n"))
 }
 
 /// Lets intake have the CPU first. Threads that start later inherit this. Returns the new niceness.

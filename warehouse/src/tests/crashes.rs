@@ -1,0 +1,66 @@
+//! An hour that crashes the compactor stops neither other hours nor itself.
+use super::*;
+use crate::Step;
+use futures::FutureExt;
+use rand::distr::{Alphanumeric, SampleString};
+use std::cell::RefCell;
+use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Restarts a compactor that dies at some steps, as the server does, up to this many times. Returns its crashes.
+async fn supervise(warehouse: &Warehouse, starts: usize, dies_at: fn(&serde_json::Value) -> bool) -> usize {
+    let crashes = Rc::new(RefCell::new(Vec::new()));
+    for _ in 0..starts {
+        warehouse.ahead.set(warehouse.ahead.get() + 10 * SECOND);
+        let (earlier, later): (Vec<Step>, _) = (crashes.borrow().clone(), Rc::clone(&crashes));
+        let mut compactor = warehouse.compactor(&Settings::default()).supervised(&earlier, move |step| {
+            if let Some(step) = step.filter(|step| dies_at(&serde_json::to_value(step).unwrap())) {
+                later.borrow_mut().push(step);
+                resume_unwind(Box::new(()));
+            }
+        });
+        if let Ok(report) = AssertUnwindSafe(compactor.run_in_turn(Duration::from_secs(1))).catch_unwind().await {
+            assert!(report.unwrap().unwrap().errors.is_empty());
+            break;
+        }
+    }
+    crashes.borrow().len()
+}
+
+async fn merged(warehouse: &Warehouse) -> Vec<bool> {
+    warehouse.objects(Table::Messages).await.iter().map(Object::is_merged).collect()
+}
+
+#[tokio::test]
+async fn object_that_crashes_the_compactor_twice_is_skipped() {
+    let warehouse = Warehouse::remote();
+    warehouse.store(3, "app", &["a", "b", "c"]).await;
+    let is_second = |step: &serde_json::Value| step["input"][0].as_str().is_some_and(|key| key.ends_with("2.parquet"));
+    assert_eq!(supervise(&warehouse, 9, is_second).await, 2);
+    assert_eq!(merged(&warehouse).await, [true, false]);
+    assert_eq!(warehouse.payloads().await, ["a", "b", "c"]);
+}
+
+#[tokio::test]
+async fn hour_that_is_too_large_is_merged_in_pieces() {
+    let warehouse = Warehouse::remote();
+    // About 300 kB each.
+    let payload = Alphanumeric.sample_string(&mut rand::rng(), 400_000);
+    warehouse.store(3, "app", &[payload.as_str(); 8]).await;
+    assert_eq!(supervise(&warehouse, 9, |step| step["input_bytes"].as_u64() > Some(1_900_000)).await, 1);
+    assert_eq!(merged(&warehouse).await, [true, true]);
+    assert_eq!(warehouse.payloads().await.len(), 8);
+}
+
+#[tokio::test]
+async fn hour_that_always_crashes_the_compactor_does_not_hold_up_older_ones() {
+    let warehouse = Warehouse::remote();
+    warehouse.store(3, "app", &["a", "b"]).await;
+    warehouse.store(50, "app", &["c", "d"]).await;
+    warehouse.store(4, "app", &["e", "f"]).await;
+    let is_first = |step: &serde_json::Value| step["input"][0].as_str().is_some_and(|key| key.ends_with("1.parquet"));
+    assert_eq!(supervise(&warehouse, 2, is_first).await, 2);
+    assert_eq!(merged(&warehouse).await, [true, true, false, false]);
+    assert_eq!(crate::status(&warehouse.store).await.unwrap().unwrap().tables["messages"].merged_objects, 2);
+}
