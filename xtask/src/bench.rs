@@ -8,6 +8,7 @@ use crate::workspace::{cargo, release_binary};
 
 /// Name, environment, script, and what precedes the binary among its arguments. Any other name is a shape of the flood.
 const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
+    ("aged", NOTEBOOK, "benches/warehouse/bench_aged.py", &["--binary"]),
     ("reports", NOTEBOOK, "benches/query/bench_reports.py", &[]),
     ("fresh", PYTHON, "benches/pipeline/bench_fresh.py", &[]),
     ("traces", NOTEBOOK, "benches/query/bench_traces.py", &["--binary"]),

@@ -40,6 +40,7 @@ cargo xtask page [--binary FILE] [--shots FOLDER] [VIEW…]
 cargo xtask attack [--binary FILE] [NAME…]   attacks on a running metlog: all, or those named
 cargo xtask bench [--binary FILE] [--against FILE] [--turns N] [SHAPE…]
                                              the whole process under load, beside another binary in turns
+cargo xtask bench [--binary FILE] aged       queries and merging on a week of five hosts, also on a slow store, beside DuckDB
 cargo xtask bench [--binary FILE] reports    the shipped reports over 10 million messages, beside DuckDB
 cargo xtask bench [--binary FILE] fresh      how long after a send SQL sees the message, beside 100,000 messages a second
 cargo xtask bench [--binary FILE] stalls     delays of intake at 300,000 messages a second with 100,000 series
