@@ -109,7 +109,7 @@ impl<'r> Evaluator<'r> {
         let remembered = if context.keeps_empty { self.idle_after.max(FIND_HOURS * 3_600) } else { self.idle_after };
         let first = (context.from - remembered).max(context.until - RENDER_HOURS_MAX * 3_600);
         let last = if context.keeps_empty { context.now.min(context.until + remembered) } else { context.until };
-        let tree = self.names.tree(self.rows, first, last, context.now).await?;
+        let tree = self.names.tree_for(&paths, self.rows, first, last, context.now).await?;
         let mut found: Vec<(String, Vec<Leaf>)> = Vec::new();
         for path in paths {
             let leaves: Vec<Leaf> = if path.starts_with("seriesByTag(") {

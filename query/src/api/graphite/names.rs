@@ -159,6 +159,31 @@ impl Names {
         }
     }
 
+    /// As much of [`Names::tree`] as these paths need. Older hours add nothing to a path without wildcards that names a
+    /// series of the range's last hour, so they are not read for it.
+    ///
+    /// # Errors
+    /// Same as [`Names::tree`].
+    pub async fn tree_for(
+        &self,
+        paths: &[String],
+        rows: &dyn MetricSource,
+        from: i64,
+        until: i64,
+        now: i64,
+    ) -> Result<Arc<Tree>, Error> {
+        let recent = until.min(now) - 3_600;
+        let older = self.missing(rows.reader(), from.div_euclid(3_600), recent.div_euclid(3_600) - 1, now, 1);
+        if older.is_some() && !paths.iter().any(|path| path.contains(['*', '?', '[', '{', '('])) {
+            let tree = self.tree(rows, recent, until, now).await?;
+            let is_series = |path: &String| tree.find(path, 2).is_ok_and(|it| it.iter().any(|it| it.leaf.is_some()));
+            if paths.iter().all(is_series) {
+                return Ok(tree);
+            }
+        }
+        self.tree(rows, from, until, now).await
+    }
+
     fn turn(&self, reader: &str) -> Arc<tokio::sync::Mutex<()>> {
         let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
         if turns.len() >= READERS_MAX && !turns.contains_key(reader) {

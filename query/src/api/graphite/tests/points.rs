@@ -296,6 +296,19 @@ async fn long_ranges_come_from_rollups_with_the_same_points() {
 }
 
 #[tokio::test]
+async fn older_names_are_read_only_if_a_path_needs_them() {
+    let row = |end, name| window(end, "h", vec![metric(name, &[], counter(1.0))]);
+    let windows = [row(HOUR - 20 * 3_600, "old"), row(HOUR - 20 * 3_600, "new"), row(HOUR, "new")];
+    for (name, series, queries) in [("new", 1, 2), ("old", 1, 3), ("*", 2, 2)] {
+        let (fixture, target) = (Fixture::new(&windows, Naming::default(), 0), format!("stats.counters.{name}.count"));
+        let request = [("target", target.as_str()), ("format", "json"), ("noNullPoints", "1")];
+        let found = fixture.render(&request, HOUR + 60).await.unwrap();
+        assert_eq!(found[0]["datapoints"][0], serde_json::json!([1.0, HOUR - 20 * 3_600]), "{name}");
+        assert_eq!((found.as_array().unwrap().len(), fixture.queries.load(Ordering::Relaxed)), (series, queries));
+    }
+}
+
+#[tokio::test]
 async fn step_is_that_of_the_latest_hour_whatever_was_read_last() {
     let row = |end, length| Window { length, ..window(end, "h", vec![metric("c", &[], counter(1.0))]) };
     let windows = [row(HOUR - 40 * 3_600, 60_000_000), row(HOUR + 20, 10_000_000)];
