@@ -21,7 +21,7 @@ SAMPLE_MESSAGES, SAMPLE_WINDOWS = 60_000, 12
 # The sample has this many times the series, so that its CPU time is that of the rows rather than of an idle listener.
 SAMPLE_FACTOR = 20
 # Stored uncompressed, and overwritten with names of the same length.
-HOST = "host-####"
+HOST = "host_####"
 
 
 @dataclass
@@ -86,7 +86,7 @@ def store(root: Path, table: str, minute: int, rows: pyarrow.Table, hosts: int, 
     buffer = pyarrow.BufferOutputStream()
     pyarrow.parquet.write_table(rows, buffer, compression=codecs, store_schema=False)
     content = buffer.getvalue().to_pybytes()
-    for name in (f"host-{number:04}" for number in range(hosts)):
+    for name in (f"host_{number:04}" for number in range(hosts)):
         (directory / f"{name}-{minute:012}.parquet").write_bytes(content.replace(HOST.encode(), name.encode()))
 
 
