@@ -136,12 +136,12 @@ impl Encoder {
 impl SpanGroups {
     fn flush(&mut self, writer: &mut ArrowWriter<Vec<u8>>, sides: &mut Sides) -> Result<()> {
         (self.rows, self.bytes) = (0, 0);
+        sides.add_unsorted(&self.batches)?;
         for block in self.order.sort(std::mem::take(&mut self.batches))? {
             let block = block?;
-            sides.add(&block)?;
+            sides.add_sorted(&block)?;
             writer.write(&block)?;
         }
-        sides.end_group()?;
         Ok(writer.flush()?)
     }
 }

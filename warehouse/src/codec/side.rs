@@ -14,7 +14,7 @@ use parquet::file::properties::WriterProperties;
 
 /// Builds one side object.
 pub(crate) trait SideWriter {
-    /// Takes the next rows, in their order in the merged object.
+    /// Takes the next rows, in their order in the merged object; but see [`Sides::add_unsorted`].
     fn add(&mut self, rows: &RecordBatch) -> Result<()>;
 
     /// Called where rows that belong together end, if that is known.
@@ -52,8 +52,18 @@ impl Sides {
         self.0.iter_mut().try_for_each(|(_, writer)| writer.add(rows))
     }
 
-    pub(super) fn end_group(&mut self) -> Result<()> {
-        self.0.iter_mut().try_for_each(|(_, writer)| writer.end_group())
+    /// Takes a row group of spans before it is sorted: summaries list traces by time.
+    pub(super) fn add_unsorted(&mut self, group: &[RecordBatch]) -> Result<()> {
+        for (_, writer) in self.0.iter_mut().filter(|(side, _)| *side == Side::Summary) {
+            group.iter().try_for_each(|rows| writer.add(rows))?;
+            writer.end_group()?;
+        }
+        Ok(())
+    }
+
+    /// Takes the same rows afterwards.
+    pub(super) fn add_sorted(&mut self, rows: &RecordBatch) -> Result<()> {
+        self.0.iter_mut().filter(|(side, _)| *side != Side::Summary).try_for_each(|(_, writer)| writer.add(rows))
     }
 
     pub(super) fn finish(self) -> Result<Vec<(Side, Bytes)>> {
