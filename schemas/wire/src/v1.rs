@@ -312,7 +312,18 @@ fn take(length: usize, input: &[u8]) -> IResult<&[u8], &[u8]> {
 #[inline(always)]
 fn frame(input: &[u8]) -> IResult<&[u8], &[u8]> {
     let (input, length) = take(2, input)?;
-    take(u16::from_le_bytes([length[0], length[1]]).into(), input)
+    match u16::from_le_bytes([length[0], length[1]]) {
+        0 => Ok(long_frame(input).unwrap_or((input, &[]))),
+        length => take(length.into(), input),
+    }
+}
+
+/// After a length of 0 comes a `u32` length that no `u16` can hold; otherwise the frame is empty.
+#[cold]
+fn long_frame(input: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, input) = input.split_first_chunk()?;
+    let (body, rest) = input.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+    (body.len() > usize::from(u16::MAX)).then_some((rest, body))
 }
 
 #[inline(always)]

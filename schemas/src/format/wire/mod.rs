@@ -76,7 +76,7 @@ impl Format for Wire {
             Ok(decoded) if decoded.heartbeat.is_some() => {
                 Redacted { datagram: Some(datagram.to_vec()), ..Redacted::default() }
             }
-            Ok(datagram) => redact::redact(&datagram, rules),
+            Ok(decoded) => redact::redact(&decoded, datagram.len(), rules),
             Err(refusal) => Redacted::refused(refusal.reason()),
         }
     }

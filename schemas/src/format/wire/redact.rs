@@ -4,14 +4,14 @@ use super::span::Rewritten;
 use crate::span::redact::SpanRules;
 use crate::wire::v1::{Datagram, Draft, Encoder, Frame, Header};
 
-/// Rewritten datagrams may be larger than what a socket carries.
-const REWRITTEN_BYTES_MAX: usize = 4 << 20;
+/// How much a datagram may grow by being rewritten: it need not fit a socket any more.
+const GROWTH_BYTES_MAX: usize = 4 << 20;
 
 /// Rewritten with the same sender and sequence; the signature has been checked and is left out.
-pub(super) fn redact(datagram: &Datagram<'_>, rules: &dyn Redactor) -> Redacted {
+pub(super) fn redact(datagram: &Datagram<'_>, bytes: usize, rules: &dyn Redactor) -> Redacted {
     let Header { sender, sequence, opened_at, dropped, pid, hostname, logger, key_id: _ } = datagram.header;
     let mut redacted = Redacted::default();
-    let mut encoder = Encoder::new(REWRITTEN_BYTES_MAX, sender, pid, hostname, logger, None);
+    let mut encoder = Encoder::new(bytes + GROWTH_BYTES_MAX, sender, pid, hostname, logger, None);
     for frame in datagram.frames() {
         let mut message = match frame {
             Ok(Frame::Message(message)) => message.to_message(),

@@ -227,9 +227,18 @@ impl Encoder {
             room.text(value)?;
         }
         let written = size - room.left.len();
-        let length = u16::try_from(written - 2).ok()?;
+        let Ok(length) = u16::try_from(written - 2) else { return self.lengthen(start + 2, written - 2) };
         *self.bytes.get_mut(start..)?.first_chunk_mut()? = length.to_le_bytes();
         Some(start + written)
+    }
+
+    /// Puts a `u32` length in front of a long message, whose `u16` length stays 0. Returns its new end.
+    #[cold]
+    fn lengthen(&mut self, start: usize, length: usize) -> Option<usize> {
+        let frame = self.bytes.get_mut(..self.capacity)?.get_mut(start..start + 4 + length)?;
+        frame.copy_within(..length, 4);
+        *frame.first_chunk_mut()? = u32::try_from(length).ok()?.to_le_bytes();
+        Some(start + 4 + length)
     }
 
     /// Fills in the values known only at send time, signs, and returns the bytes to send. The messages remain until
