@@ -10,11 +10,13 @@ mod clock;
 pub mod config;
 mod delivery;
 mod dry_run;
+mod files;
 mod intake;
 pub mod journal;
 pub mod ledger;
 mod live;
 mod pipeline;
+mod positions;
 pub mod privacy;
 mod recovery;
 mod retries;
@@ -39,6 +41,7 @@ pub mod sampling {
 }
 
 pub use config::submit::{LoggerPattern, SubmitConfig, SubmitToken};
+pub use files::FilesStatus;
 pub use intake::connections::{Limits, raise_descriptor_limit, serve, serve_grpc};
 pub use intake::openapi::OPENAPI;
 pub use intake::server::{SERVERS, Server};
@@ -132,6 +135,7 @@ struct Inner {
     pipeline: Arc<Pipeline>,
     sockets: Vec<Arc<SocketState>>,
     sinks: SinkStates,
+    files: Arc<Mutex<FilesStatus>>,
     damage: Damage,
     end_intake: Arc<AtomicBool>,
     submit: Submit,
@@ -194,9 +198,9 @@ impl Listener {
         left_out.iter().for_each(|warning| tracing::warn!("{warning}"));
         let (found, damage) = recovery::open(&config, &names, store, clock::wall()).map_err(data)?;
         let clock = Arc::new(SystemClock::default());
-        let workers = sources.len() + intake::submit::WORKERS;
+        let worker_of_files = sources.len() + intake::submit::WORKERS;
         let first_of_requests = sources.len();
-        let pipeline = Arc::new(Pipeline::new(config, workers, found, clock));
+        let pipeline = Arc::new(Pipeline::new(config, worker_of_files + 1, found, clock));
         let states = SinkStates::default();
         let end_intake = Arc::new(AtomicBool::new(false));
         let origins = options.cors_origins.into();
@@ -207,6 +211,7 @@ impl Listener {
             sockets: Vec::new(),
             addresses: sources.iter().map(|source| (source.socket.key.to_owned(), source.address.clone())).collect(),
             sinks: states.clone(),
+            files: Arc::default(),
             damage,
             end_intake,
             submit,
@@ -219,7 +224,7 @@ impl Listener {
             pipeline: pipeline.clone(),
         };
         let started = inner.start_clock().and_then(|()| inner.start_intake(sources, &tls));
-        if let Err(error) = started {
+        if let Err(error) = started.and_then(|()| inner.start_files(options.files, worker_of_files)) {
             inner.end_intake.store(true, Ordering::Relaxed);
             inner.end_clock.store(true, Ordering::Relaxed);
             return Err(StartError::Thread(error));
@@ -406,6 +411,14 @@ impl Inner {
             !end.load(Ordering::Relaxed) && lock(threads).iter().any(JoinHandle::is_finished)
         };
         lost(&self.end_intake, &self.intake) || lost(&self.end_clock, &self.clock)
+    }
+
+    fn start_files(&self, inputs: Vec<metlog_logs::files::Input>, worker: usize) -> std::io::Result<()> {
+        if !inputs.is_empty() {
+            let (pipeline, end) = (self.pipeline.clone(), self.end_intake.clone());
+            lock(&self.intake).push(files::Files::start(inputs, pipeline, worker, end, self.files.clone())?);
+        }
+        Ok(())
     }
 
     fn start_intake(&mut self, sources: Vec<intake::Source>, tls: &PortTls) -> std::io::Result<()> {

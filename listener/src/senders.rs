@@ -62,6 +62,9 @@ pub struct Senders {
     /// Their recent requests, which also have their own section.
     #[serde(skip)]
     pub(crate) requests: crate::retries::RecentRequests,
+    /// And so have the positions in log files.
+    #[serde(skip)]
+    pub(crate) positions: crate::positions::Positions,
 }
 
 impl Senders {

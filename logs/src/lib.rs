@@ -1,9 +1,13 @@
-//! Reads log files: [`lines`] decodes them, [`parse`] makes messages of the lines, and [`files`] keeps track of files
-//! through rotations. [`ship`] joins these into numbered batches, which [`pack`] encodes as datagrams.
+//! Reads log files: [`lines`] decodes them, and [`parse`] joins the lines and makes a [`record`] of each message.
+//! [`stream`] does that for one source from its start, and [`files`] for files that grow and are rotated. [`ship`]
+//! collects records into numbered batches, which [`pack`] encodes as datagrams and, if they are long, [`fragment`]s.
 //!
-//! Nothing here uses the network or an async runtime, and the caller supplies the time.
+//! Nothing here uses the network or an async runtime, and the caller supplies the time of messages.
 pub mod files;
+pub mod fragment;
 pub mod lines;
 pub mod pack;
 pub mod parse;
+pub mod record;
 pub mod ship;
+pub mod stream;

@@ -70,18 +70,18 @@ impl Encoding {
         }
     }
 
-    /// The text, and whether anything in it was invalid.
-    fn decode(self, bytes: Vec<u8>) -> (String, bool) {
+    /// The text, and [`Line::invalid`].
+    pub(crate) fn decode(self, bytes: Vec<u8>) -> (String, Option<Vec<u8>>) {
         let unit = match self {
             Encoding::Utf8 => {
                 return match String::from_utf8(bytes) {
-                    Ok(text) => (text, false),
-                    Err(error) => (String::from_utf8_lossy(error.as_bytes()).into_owned(), true),
+                    Ok(text) => (text, None),
+                    Err(error) => (String::from_utf8_lossy(error.as_bytes()).into_owned(), Some(error.into_bytes())),
                 };
             }
             Encoding::Latin1 => {
                 let special = |byte: u8| WINDOWS_1252.chars().nth(usize::from(byte.checked_sub(0x80)?));
-                return (bytes.into_iter().map(|byte| special(byte).unwrap_or(char::from(byte))).collect(), false);
+                return (bytes.into_iter().map(|byte| special(byte).unwrap_or(char::from(byte))).collect(), None);
             }
             Encoding::Utf16Le => u16::from_le_bytes,
             Encoding::Utf16Be => u16::from_be_bytes,
@@ -89,7 +89,8 @@ impl Encoding {
         let (pairs, odd) = bytes.as_chunks::<2>();
         // Half a unit becomes a lone surrogate, and so U+FFFD.
         let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).chain(odd.iter().map(|_| 0xd800)).collect();
-        String::from_utf16(&units).map_or_else(|_| (String::from_utf16_lossy(&units), true), |text| (text, false))
+        let lossy = |_| (String::from_utf16_lossy(&units), Some(Vec::new()));
+        String::from_utf16(&units).map_or_else(lossy, |text| (text, None))
     }
 }
 
@@ -102,8 +103,9 @@ pub struct Line {
     pub is_terminated: bool,
     /// It was longer than [`LINE_BYTES_MAX`].
     pub is_truncated: bool,
-    /// Invalid bytes were replaced with U+FFFD.
-    pub is_lossy: bool,
+    /// Set if invalid bytes were replaced with U+FFFD. For UTF-8 it holds the line's bytes, which may be a part of a
+    /// longer line that is valid.
+    pub invalid: Option<Vec<u8>>,
 }
 
 /// The lines of one source.
@@ -163,7 +165,7 @@ impl Lines {
             self.reader.consume(taken);
         }
         bytes.extend(half);
-        (line.text, line.is_lossy) = self.encoding.decode(bytes);
+        (line.text, line.invalid) = self.encoding.decode(bytes);
         // Concatenated files have a byte order mark in the middle too.
         if line.text.starts_with('\u{feff}') {
             line.text.remove(0);
@@ -274,7 +276,7 @@ pub(crate) mod tests {
     fn latin1_is_decoded_on_request_and_flagged_otherwise() {
         assert_eq!(texts(b"caf\xe9 \x80\x9f\xa0\n", Encoding::Latin1), ["café €Ÿ\u{a0}"]);
         let line = read_all(b"caf\xe9\n", Encoding::Utf8).unwrap().remove(0);
-        assert_eq!((line.text.as_str(), line.is_lossy), ("caf\u{fffd}", true));
+        assert_eq!((line.text.as_str(), line.invalid.is_some()), ("caf\u{fffd}", true));
     }
 
     #[test]

@@ -1,83 +1,63 @@
-//! Groups messages into batches that each fit a datagram, and encodes them.
+//! Encodes records as datagrams: in numbered batches for a socket, or in bulk for a listener's own journal.
+use crate::fragment;
+use crate::record::{RECORD_BYTES_MAX, Record};
 use metlog_schemas::wire::Severity;
 use metlog_schemas::wire::limits::{DATAGRAM_BYTES_DEFAULT, DATAGRAM_BYTES_MAX, MAC_BYTES, NAME_BYTES_MAX};
 use metlog_schemas::wire::v1::{Draft, Encoder, SigningKey};
-use serde::{Deserialize, Serialize};
 
 /// A datagram's preamble and header, without the text of its names.
 const HEADER_BYTES: usize = 46;
-/// The most that the messages of one datagram may take, whatever the host name and key.
-pub(crate) const RECORD_BYTES_MAX: usize = DATAGRAM_BYTES_MAX - HEADER_BYTES - 2 * NAME_BYTES_MAX - MAC_BYTES;
-
-/// A message to send.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Record {
-    /// µs since 1970 UTC.
-    pub timestamp: i64,
-    /// Its type.
-    pub r#type: String,
-    /// Its logger.
-    pub logger: String,
-    /// 0 to 7.
-    pub severity: u8,
-    /// `None` for the sender's own.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub hostname: Option<String>,
-    /// `None` for the sender's own, or for 0 if there is a host name.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub pid: Option<i64>,
-    /// `None` for that of the wire format.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub env_version: Option<String>,
-    /// Its tokens.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub tokens: Vec<String>,
-    /// Its text.
-    pub payload: String,
-    /// Its fields.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub fields: Vec<(String, String)>,
-}
-
-impl Record {
-    /// The host name and pid, unless both are the sender's.
-    pub fn origin<'r>(&'r self, own_hostname: &'r str) -> Option<(&'r str, i64)> {
-        (self.hostname.is_some() || self.pid.is_some())
-            .then(|| (self.hostname.as_deref().unwrap_or(own_hostname), self.pid.unwrap_or(0)))
-    }
-
-    /// An upper bound of its size on the wire, whenever it is sent.
-    pub(crate) fn bytes(&self, own_hostname_bytes: usize) -> usize {
-        let text = |text: &String| text.len() + if text.len() < 128 { 1 } else { 3 };
-        let origin = self.origin("").map_or(0, |_| 11 + self.hostname.as_ref().map_or(own_hostname_bytes, String::len));
-        let texts =
-            [&self.r#type, &self.logger, &self.payload].into_iter().chain(&self.env_version).chain(&self.tokens);
-        let fields = self.fields.iter().map(|(key, value)| text(key) + text(value));
-        // The length, flags, timestamp and two counts.
-        18 + origin + texts.map(text).chain(fields).sum::<usize>()
-    }
-}
+/// The most that a datagram takes beyond its messages, whatever the host name and key.
+const OVERHEAD_BYTES_MAX: usize = HEADER_BYTES + 2 * NAME_BYTES_MAX + MAC_BYTES;
+/// Messages of this size in all fit a socket's datagram.
+pub(crate) const BATCH_BYTES_MAX: usize = DATAGRAM_BYTES_MAX - OVERHEAD_BYTES_MAX;
+/// The size of a datagram that goes straight into a journal.
+const BULK_BYTES: usize = 256 << 10;
+/// A fragmented datagram's time is a multiple of this many µs, so that attempts to send it have the same fragments.
+const FRAGMENTED_MICROSECONDS: i64 = 10_000_000;
 
 /// The messages of one datagram.
 pub type Batch = Vec<Record>;
 
 /// The sender details in every datagram header.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Origin {
     /// The sender's identity.
     pub sender: u64,
     /// This host.
     pub hostname: String,
+    /// The sending process.
+    pub pid: u32,
     /// The signing key, if any.
     pub key: Option<SigningKey>,
+}
+
+impl Origin {
+    /// An encoder with room for messages of this size in all.
+    fn encoder(&self, bytes: usize) -> Encoder {
+        Encoder::new(bytes + OVERHEAD_BYTES_MAX, self.sender, self.pid, &self.hostname, "", self.key.clone())
+    }
+
+    /// False if the record does not fit.
+    fn put(&self, encoder: &mut Encoder, record: &Record, now: i64) -> bool {
+        let draft = Draft {
+            timestamp: record.timestamp,
+            severity: Severity::new(record.severity).unwrap_or_default(),
+            r#type: &record.r#type,
+            logger: Some(&record.logger),
+            origin: record.origin(&self.hostname),
+            env_version: record.env_version.as_deref(),
+            payload: &record.payload,
+        };
+        encoder.push(now, &draft, record.tokens.iter().map(String::as_str), record.fields.iter()).is_ok()
+    }
 }
 
 /// Assembles batches, and encodes them as datagrams.
 #[derive(Debug)]
 pub struct Packer {
     encoder: Encoder,
-    hostname: String,
+    origin: Origin,
     /// What the messages may take in a datagram of the usual size.
     room: usize,
     open: Batch,
@@ -87,21 +67,20 @@ pub struct Packer {
 impl Packer {
     /// A packer without messages.
     pub fn new(origin: &Origin) -> Packer {
-        let Origin { sender, hostname, key } = origin.clone();
+        let Origin { hostname, key, .. } = origin;
         let header = HEADER_BYTES + hostname.len() + key.as_ref().map_or(0, |key| key.id.len() + MAC_BYTES);
-        let encoder = Encoder::new(DATAGRAM_BYTES_MAX, sender, std::process::id(), &hostname, "", key);
         Packer {
-            encoder,
-            hostname,
+            encoder: origin.encoder(BATCH_BYTES_MAX),
+            origin: origin.clone(),
             room: DATAGRAM_BYTES_DEFAULT.saturating_sub(header),
             open: Vec::new(),
             open_bytes: 0,
         }
     }
 
-    /// Adds a record from [`Parser::fit`](crate::parse::Parser::fit). Returns the batch before it, if that is full.
+    /// Adds a record. Returns the batch before it, if that is full.
     pub fn push(&mut self, record: Record) -> Option<Batch> {
-        let bytes = record.bytes(self.hostname.len());
+        let bytes = record.bytes(self.origin.hostname.len());
         let full = if self.open_bytes + bytes > self.room { self.close() } else { None };
         self.open.push(record);
         self.open_bytes += bytes;
@@ -114,27 +93,77 @@ impl Packer {
         Some(std::mem::take(&mut self.open)).filter(|batch| !batch.is_empty())
     }
 
-    /// Encodes and signs a batch; `None` if it does not fit, which means that no packer made it.
-    pub fn encode(&mut self, batch: &Batch, sequence: u64, now: i64) -> Option<Vec<u8>> {
+    /// Encodes and signs a batch, as one datagram or else as its fragments. `None` means that no packer made it.
+    pub fn encode(&mut self, batch: &Batch, sequence: u64, now: i64) -> Option<Vec<Vec<u8>>> {
         self.encoder.clear();
-        for record in batch {
-            let draft = Draft {
-                timestamp: record.timestamp,
-                severity: Severity::new(record.severity)?,
-                r#type: &record.r#type,
-                logger: Some(&record.logger),
-                origin: record.origin(&self.hostname),
-                env_version: record.env_version.as_deref(),
-                payload: &record.payload,
-            };
-            let fields = record.fields.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-            self.encoder.push(now, &draft, record.tokens.iter().map(String::as_str), fields).ok()?;
+        if batch.iter().all(|record| self.origin.put(&mut self.encoder, record, now)) {
+            return Some(vec![self.encoder.finish(sequence, 0).to_vec()]);
         }
-        Some(self.encoder.finish(sequence, 0).to_vec())
+        let bytes: usize = batch.iter().map(|record| record.bytes(NAME_BYTES_MAX)).sum();
+        let (mut long, now) = (self.origin.encoder(bytes.min(RECORD_BYTES_MAX)), now - now % FRAGMENTED_MICROSECONDS);
+        let fits = batch.iter().all(|record| self.origin.put(&mut long, record, now));
+        fits.then(|| fragment::split(long.finish(sequence, 0), self.origin.sender))
     }
 
     /// Tells the server the next sequence number; otherwise the loss of the last datagrams would go unnoticed.
     pub fn heartbeat(&self, next: u64, now: i64) -> Vec<u8> {
         self.encoder.heartbeat(now, next, 0)
+    }
+}
+
+/// Collects records in datagrams that need no socket, and so have neither a size limit nor a sequence number.
+#[derive(Debug)]
+pub struct Bulk {
+    encoder: Encoder,
+    origin: Origin,
+    datagrams: Vec<Vec<u8>>,
+    bytes: usize,
+}
+
+impl Bulk {
+    /// For messages of this host.
+    pub fn new(hostname: &str) -> Bulk {
+        let origin = Origin { hostname: hostname.to_owned(), ..Origin::default() };
+        Bulk { encoder: origin.encoder(BULK_BYTES), origin, datagrams: Vec::new(), bytes: 0 }
+    }
+
+    /// Adds a record from a parser.
+    pub fn push(&mut self, record: &Record) {
+        let bytes = record.bytes(self.origin.hostname.len());
+        self.bytes += bytes;
+        if !self.origin.put(&mut self.encoder, record, record.timestamp) {
+            self.close(bytes);
+            let fits = self.origin.put(&mut self.encoder, record, record.timestamp);
+            debug_assert!(fits, "a parser shortens names, and there is room for the rest");
+        }
+    }
+
+    /// Adds a datagram of another format.
+    pub fn push_datagram(&mut self, datagram: &[u8]) {
+        self.bytes += datagram.len();
+        self.datagrams.push(datagram.to_vec());
+    }
+
+    /// About the size of what was added.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Takes all that was added.
+    pub fn take(&mut self) -> Vec<Vec<u8>> {
+        self.close(0);
+        self.bytes = 0;
+        std::mem::take(&mut self.datagrams)
+    }
+
+    /// Starts a datagram with room for at least `bytes`.
+    fn close(&mut self, bytes: usize) {
+        if !self.encoder.is_empty() {
+            self.datagrams.push(self.encoder.finish(0, 0).to_vec());
+        }
+        match bytes.max(BULK_BYTES) {
+            bytes if bytes + OVERHEAD_BYTES_MAX == self.encoder.buffer_bytes() => self.encoder.clear(),
+            bytes => self.encoder = self.origin.encoder(bytes),
+        }
     }
 }

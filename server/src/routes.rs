@@ -26,6 +26,6 @@ async fn not_found() -> Response {
     error::response(
         StatusCode::NOT_FOUND,
         "request",
-        "no such path; available: /api (the OpenAPI description), /api/sql, /api/ledger, /api/senders, /api/rejected, /api/addresses, /api/sinks, /api/tail, /api/filter, /api/alerts, /api/traces, /api/services, /api/dependencies, /api/v3, /metrics, /health, and Graphite's /render, /metrics/find, /tags, /functions",
+        "no such path; available: /api (the OpenAPI description), /api/sql, /api/ledger, /api/senders, /api/rejected, /api/addresses, /api/sinks, /api/files, /api/tail, /api/filter, /api/alerts, /api/traces, /api/services, /api/dependencies, /api/v3, /metrics, /health, and Graphite's /render, /metrics/find, /tags, /functions",
     )
 }

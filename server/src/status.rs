@@ -26,6 +26,7 @@ pub fn routes(listener: Listener, rules: Option<Arc<Alerts>>) -> Router {
         ("/api/rejected", get(rejected)),
         ("/api/addresses", get(addresses)),
         ("/api/sinks", get(sinks)),
+        ("/api/files", get(files)),
         ("/api/alerts", get(alerts).with_state(rules)),
         ("/api/tail", get(tail)),
     ];
@@ -100,6 +101,11 @@ async fn addresses(_: Permissions, State(listener): State<Listener>) -> Response
     let bound = listener.addresses().into_iter();
     let bound: Vec<_> = bound.map(|(name, address)| json!({"name": name, "address": address})).collect();
     Json(bound).into_response()
+}
+
+/// The log files that are followed, each with its lag.
+async fn files(permissions: Permissions, State(listener): State<Listener>) -> Response {
+    reject_restricted(&permissions).unwrap_or_else(|| Json(listener.files()).into_response())
 }
 
 /// The progress of each sink and of the journal.

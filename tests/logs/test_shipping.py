@@ -112,20 +112,15 @@ def test_long_lines_and_invalid_json_are_stored(start_metlog, tmp_path):
     long, invalid = os.urandom(1 << 19).hex(), '{"type":"order","severity":"INFO","payload":{"id":1}}'
     log.write_text(f"{long}\n{invalid}\n")
     assert "1 line is not valid Metlog JSON" in run(replay(metlog, log)).stderr
-    joined = metlog.one(
-        "select string_agg(payload, '' order by cast(fields['part'] as int)) as line"
-        " from messages where fields['line_id'] is not null group by fields['line_id']"
-    )
-    assert joined == long
-    assert invalid in payloads(metlog)
+    assert payloads(metlog) == sorted([long, invalid])
 
 
 def test_follow_reports_problems_while_running(start_metlog, tmp_path):
     metlog, log = start_metlog(), tmp_path / "app.log"
-    log.write_text("never " + "x" * 70_000 + "\n")
+    log.write_text("never " + "x" * (2 << 20) + "\n")
     paths = [log, tmp_path / "missing" / "app.log", tmp_path / "*.txt"]
     with following(metlog, "--line-regex", r"^(?<time>\S+) (?<payload>.*)", *paths) as stderr:
-        for text in ("directory does not exist", "*.txt: no such file", "invalid time", "sent in parts"):
+        for text in ("directory does not exist", "*.txt: no such file", "invalid time", "longer than 2 MiB"):
             until(text, lambda text=text: text in stderr())
 
 

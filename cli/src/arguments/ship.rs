@@ -1,9 +1,9 @@
 //! The options of the commands that send: `send` and `replay`.
 use super::ServerOptions;
 use super::severity;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use metlog_logs::lines::Encoding;
-use metlog_logs::parse::Zone;
+use metlog_logs::parse::{Format, Multiline, Zone};
 use metlog_schemas::wire::Severity;
 use regex::Regex;
 use std::path::PathBuf;
@@ -17,6 +17,7 @@ the server (on this host, or given by --server or --config) if it is reachable."
 
 pub const REPLAY_HELP: &str = "Examples:
   metlog replay metrics_hdfs.log
+  metlog replay --format auto '/var/log/app/*.log'
   metlog replay --type sshd --logger web1 --rate 1000 auth.log
   metlog replay old.log.gz older.log.zst          (recognised by their first bytes)
   zcat old.log.gz | metlog replay -
@@ -98,14 +99,25 @@ pub struct ReplayOptions {
     /// Keep positions in this file, and re-send what the server has not received.
     #[arg(long, value_name = "FILE")]
     pub state: Option<PathBuf>,
-    /// Files to send; `-` is stdin. Files compressed with gzip or zstd are supported.
+    /// Files, or quoted patterns such as '*.log'; `-` is stdin. Files compressed with gzip or zstd are supported.
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
 }
 
 /// How the parts of a plain line are extracted.
 #[derive(Debug, Clone, Default, Args)]
+#[command(group = ArgGroup::new("parsing").args(["format", "line_regex"]).multiple(true))]
 pub struct TemplateOptions {
+    /// What the lines are: auto, lines, json, logfmt, docker, cri, syslog or combined [default: lines].
+    #[arg(long, value_name = "NAME")]
+    pub format: Option<Format>,
+    /// Whether stack traces and indented lines are joined with their message: auto or off [default: auto, but off for
+    /// the format `lines`].
+    #[arg(long, value_name = "MODE")]
+    pub multiline: Option<Multiline>,
+    /// A message starts at each line that matches; any other line is joined with the one before.
+    #[arg(long, value_name = "REGEX", value_parser = regex, conflicts_with = "multiline")]
+    pub multiline_start: Option<Regex>,
     /// Regular expression with named groups: `time`, `severity`, `type`, `logger`, `hostname`, `pid` and `payload` set
     /// those message columns; any other group becomes a field. Without `payload` the payload is the whole line. A line
     /// that does not match is sent whole, and counted.
@@ -113,7 +125,7 @@ pub struct TemplateOptions {
     pub line_regex: Option<Regex>,
     /// strftime format of `time`, such as `%d/%b/%Y:%H:%M:%S %z`; without it the usual formats are tried. A missing year
     /// becomes the latest one that is not in the future.
-    #[arg(long, value_name = "FORMAT", requires = "line_regex")]
+    #[arg(long, value_name = "FORMAT", requires = "parsing")]
     pub time_format: Option<String>,
     /// Time zone for timestamps that have none: utc, an offset such as -05:00, or a name such as Europe/Berlin.
     #[arg(long, value_name = "ZONE", default_value = "utc", allow_hyphen_values = true)]

@@ -41,10 +41,12 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
         // An older server has no sample.
         let rejected: Value = json(&server, "/api/rejected", false).await.unwrap_or_default();
         let warehouse: Value = json(&server, "/api/warehouse", false).await.unwrap_or_default();
+        let files: Value = json(&server, "/api/files", false).await.unwrap_or_default();
         let wrong = wrong(&health, &ledger);
         let text = match options.json {
             true => {
                 let mut status = in_json(server.address(), &health, &ledger, wrong.as_deref());
+                status["files"] = files;
                 status["rejected"] = rejected;
                 status["warehouse"] = warehouse;
                 format!("{status}\n")
@@ -53,6 +55,7 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
                 let warehouse = serde_json::from_value(warehouse).unwrap_or_default();
                 in_words(server.address(), &health, &ledger)
                     + &sample(&rejected)
+                    + &crate::output::files::describe(serde_json::from_value(files).unwrap_or_default())
                     + &describe(&warehouse, chrono::Utc::now().timestamp_micros())
             }
         };

@@ -60,7 +60,7 @@ pub fn read(
         statsd_windows,
         privacy: privacy(root),
     };
-    if config.sockets.is_empty() && config.http.is_empty() && config.servers.is_empty() {
+    if config.sockets.is_empty() && config.http.is_empty() && config.servers.is_empty() && !section.has("files") {
         section.problem("metlog", "nothing to listen on: give metlog, statsd or statsd_tcp an address");
     }
     let options = super::intake::read(&mut section);

@@ -7,6 +7,7 @@ mod access;
 mod alert;
 mod document;
 mod expand;
+mod files;
 mod intake;
 mod kafka;
 mod limits;

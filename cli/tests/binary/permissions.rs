@@ -62,6 +62,7 @@ const OWN: &[Line] = &[
     ("GET /api/rejected", Refused, "/api/rejected"),
     ("GET /api/addresses", Nothing, "/api/addresses"),
     ("GET /api/sinks", Refused, "/api/sinks"),
+    ("GET /api/files", Refused, "/api/files"),
     ("GET /api/warehouse", Refused, "/api/warehouse"),
     ("GET /api/alerts", Refused, "/api/alerts"),
     // It never ends; see `tail_shows_the_rows_of_ones_loggers`.

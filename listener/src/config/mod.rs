@@ -83,9 +83,11 @@ impl Config {
 }
 
 /// Settings that a listener can do without: see [`Listener::start_with`](crate::Listener::start_with).
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Options {
+    /// The log files to follow.
+    pub files: Vec<metlog_logs::files::Input>,
     /// Origins of web pages that may send to the OTLP and Zipkin addresses, such as `https://www.example.org`; `*` for
     /// any.
     pub cors_origins: Vec<String>,

@@ -61,7 +61,7 @@ impl Default for Limits {
     }
 }
 
-fn descriptor_limit() -> usize {
+pub(crate) fn descriptor_limit() -> usize {
     getrlimit(Resource::RLIMIT_NOFILE).map_or(1_024, |(soft, _)| usize::try_from(soft).unwrap_or(usize::MAX))
 }
 

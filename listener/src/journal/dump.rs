@@ -3,6 +3,7 @@ use crate::journal::begin::Begin;
 use crate::journal::record::{Framing, Read, Record, code, read};
 use crate::journal::v01;
 use crate::ledger::Totals;
+use crate::positions::Positions;
 use metlog_schemas::format;
 use serde_json::{Value, json};
 use std::io;
@@ -54,6 +55,11 @@ fn describe(at: usize, record: &Record<'_>) -> Value {
     let with =
         |kind: &str, key: &str, value: Value| json!({"at": at, "kind": kind, "received_at": received_at, key: value});
     let counts = |totals: Option<Totals>| json!({"at": at, "kind": "tally", "received_at": received_at, "datagrams": [], "totals": totals});
+    if let Some((positions, messages)) = record.split_files() {
+        let mut value = describe(at, &messages);
+        (value["kind"], value["positions"]) = (json!("files"), json!(Positions::decode(positions)));
+        return value;
+    }
     match code {
         code::CHECKPOINT => {
             let totals = v01::checkpoint(payload).map(|(begin, _)| begin.totals);

@@ -74,6 +74,10 @@ pub(crate) fn enter_observed(
 ) {
     scratch.begin();
     decoded.rows.begin_record();
+    // Their messages have no sender, and nothing else that depends on the order.
+    if let Some((positions, _)) = record.split_files() {
+        return ordered.senders.positions.apply(positions);
+    }
     for (index, datagram) in record.datagrams().enumerate() {
         let at = Entry { index, received_at: record.received_at };
         format::enter(record.code, datagram, at, scratch, ordered, decoded);
@@ -93,6 +97,7 @@ pub(crate) fn decode_observed(
     decoded: &mut Decoded,
     mut observe: impl FnMut(usize, &Decoded),
 ) -> bool {
+    let record = record.split_files().map_or(*record, |(_, messages)| messages);
     for (index, datagram) in record.datagrams().enumerate() {
         let at = Entry { index, received_at: record.received_at };
         format::decode(record.code, datagram, at, scratch, decoded);

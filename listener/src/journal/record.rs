@@ -9,6 +9,7 @@
 //! are never mistaken for a record, even if the enclosing record is torn.
 
 use crate::retries::Digest;
+use metlog_schemas::metlog_json;
 
 /// What a record holds.
 pub mod code {
@@ -22,6 +23,8 @@ pub mod code {
     pub const COUNTS: u8 = 6;
     /// A window began.
     pub const WINDOW: u8 = 7;
+    /// Datagrams made from log files. The first holds the positions in the files after the others.
+    pub const FILES: u8 = 8;
 }
 
 /// First bytes of a version 0.1 segment file, which has no salt.
@@ -148,6 +151,13 @@ impl<'a> Record<'a> {
             rest = after;
             Some(datagram)
         })
+    }
+
+    /// For [`code::FILES`], the positions, and the other datagrams as a record of their format.
+    pub(crate) fn split_files(&self) -> Option<(&'a [u8], Record<'a>)> {
+        let positions = self.datagrams().next().filter(|_| self.code == code::FILES)?;
+        let payload = &self.payload[4 + positions.len()..];
+        Some((positions, Record { code: metlog_json::RECORD_CODE, payload, ..*self }))
     }
 }
 

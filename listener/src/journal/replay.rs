@@ -310,7 +310,7 @@ impl<'k> Reading<'k> {
                 let Some(serial) = rest.first_chunk() else { return Ok(()) };
                 return self.window_began(i64::from_le_bytes(*end), u64::from_le_bytes(*serial));
             }
-            code if format::name(code).is_none() => {
+            code if code != code::FILES && format::name(code).is_none() => {
                 self.replayed.unknown.push(place);
                 return Ok(());
             }

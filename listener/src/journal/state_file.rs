@@ -1,11 +1,12 @@
 //! A segment's start state, in a file next to it: series, the open window, senders, their totals and their
-//! recent requests.
+//! recent requests, and the positions in log files.
 //!
 //! `METLOGS1`, then sections: `name length u8, name, version u32, length u64, crc32c u32`, all little-endian, followed
 //! by that many bytes. A reader skips unknown sections, and reads only known versions of those it needs. The file is
 //! written in the background after its segment has started, and is replaced as a whole.
 use crate::aggregate::State;
 use crate::aggregate::cumulative::Totals;
+use crate::positions::Positions;
 use crate::senders::Senders;
 use serde::de::DeserializeOwned;
 use std::fs;
@@ -17,6 +18,7 @@ const AGGREGATE: (&str, u32) = ("aggregate", 1);
 const SENDERS: (&str, u32) = ("senders", 1);
 const TOTALS: (&str, u32) = ("totals", 1);
 const REQUESTS: (&str, u32) = ("requests", 1);
+const POSITIONS: (&str, u32) = ("positions", 1);
 
 /// All state that depends on journal order.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -56,6 +58,9 @@ pub fn encode(state: &StateAt) -> io::Result<Vec<u8>> {
     if !state.senders.requests.is_empty() {
         section(&mut bytes, REQUESTS, &postcard::to_allocvec(&state.senders.requests).map_err(io::Error::other)?);
     }
+    if !state.senders.positions.is_empty() {
+        section(&mut bytes, POSITIONS, &postcard::to_allocvec(&state.senders.positions).map_err(io::Error::other)?);
+    }
     Ok(bytes)
 }
 
@@ -68,7 +73,7 @@ pub fn read(folder: &Path, segment: u64) -> Option<StateAt> {
 pub fn decode(bytes: &[u8]) -> Option<StateAt> {
     let mut rest = bytes.strip_prefix(&MAGIC)?;
     let (mut aggregate, mut senders, mut totals) = (None, None::<Senders>, Some(Totals::default()));
-    let mut requests = None;
+    let (mut requests, mut positions) = (None, Some(Positions::default()));
     while !rest.is_empty() {
         let Section { name, version, content, rest: after } = next(rest)?;
         match (name, version) {
@@ -76,13 +81,14 @@ pub fn decode(bytes: &[u8]) -> Option<StateAt> {
             (name, version) if (name, version) == (SENDERS.0.as_bytes(), SENDERS.1) => senders = read_as(content),
             (name, version) if (name, version) == (TOTALS.0.as_bytes(), TOTALS.1) => totals = read_as(content),
             (name, version) if (name, version) == (REQUESTS.0.as_bytes(), REQUESTS.1) => requests = read_as(content),
+            (name, version) if (name, version) == (POSITIONS.0.as_bytes(), POSITIONS.1) => positions = read_as(content),
             _ => (),
         }
         rest = after;
     }
     Some(StateAt {
         aggregate: aggregate?,
-        senders: Senders { totals: totals?, requests: requests.unwrap_or_default(), ..senders? },
+        senders: Senders { totals: totals?, requests: requests.unwrap_or_default(), positions: positions?, ..senders? },
     })
 }
 

@@ -174,8 +174,8 @@ impl Background {
         match self.files.pop() {
             None => return Ok(false),
             Some(File::State(segment, state)) => {
-                // After a power cut, the state must not remember a request whose record was lost.
-                if !state.senders.requests.is_empty() {
+                // After a power cut, the state must not remember a request or a position whose record was lost.
+                if !state.senders.requests.is_empty() || !state.senders.positions.is_empty() {
                     self.syncer.sync();
                 }
                 match reserve.with(|| state_file::write(folder, segment, &state)) {

@@ -12,12 +12,16 @@ use crate::journal::record::{Builder, code};
 use crate::journal::{Refused, ordered};
 use crate::ledger::Totals;
 use crate::retries::DUPLICATE;
+use metlog_logs::fragment::{Fragment, Reassembly};
 use metlog_schemas::budget::Budget;
 use metlog_schemas::format::{self, Decoded};
-use std::sync::Arc;
+use metlog_schemas::metlog_json::RECORD_CODE as METLOG;
+use std::sync::{Arc, Mutex};
 
 /// Once the journal uses more than one nth of its budget, input that would be rejected anyway is not journaled.
 const TIGHT_FROM_NTH: u64 = 2;
+/// Log files leave one nth of the journal's budget to senders that cannot wait.
+const FILES_LEAVE_NTH: u64 = 4;
 
 /// A batch that was journaled, or rejected for its content, and counted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,6 +59,8 @@ pub struct Ingest {
     counters: Arc<Counters>,
     memory: Arc<Memory>,
     syncer: Arc<Syncer>,
+    /// No other lock is taken while this one is held.
+    fragments: Mutex<Reassembly>,
 }
 
 impl Ingest {
@@ -65,7 +71,8 @@ impl Ingest {
         memory: Arc<Memory>,
         syncer: Arc<Syncer>,
     ) -> Ingest {
-        Ingest { admission: Admission::new(config), writer: active.writer.clone(), active, counters, memory, syncer }
+        let (admission, writer) = (Admission::new(config), active.writer.clone());
+        Ingest { admission, writer, active, counters, memory, syncer, fragments: Mutex::default() }
     }
 
     /// The memory budget, for what intake holds before it gets here.
@@ -112,6 +119,24 @@ impl Ingest {
         trust: Trust,
     ) -> Option<Journaled> {
         self.ingest(worker, code, items, trust, Retry::Itemised)
+    }
+
+    /// True if log files may add this many bytes to the journal.
+    pub fn has_room_for_files(&self, bytes: usize) -> bool {
+        let (total, budget) = (self.writer.total_bytes(), self.writer.budget_bytes());
+        total <= budget - budget / FILES_LEAVE_NTH && total + bytes as u64 <= budget
+    }
+
+    /// Like [`Ingest::offer`], for messages of log files and the positions after them, which become one record.
+    pub fn offer_files(&self, worker: usize, positions: &[u8], datagrams: &[Vec<u8>]) -> bool {
+        let all = std::iter::once(positions).chain(datagrams.iter().map(Vec::as_slice));
+        self.has_room_for_files(all.clone().map(<[u8]>::len).sum())
+            && self.offer(worker, code::FILES, all.map(|datagram| (datagram, None)), Trust::Authorised).is_some()
+    }
+
+    /// Forgets fragments whose datagram was never completed.
+    pub(super) fn expire_fragments(&self) {
+        crate::lock(&self.fragments).expire(self.active.clock.now().steady);
     }
 
     /// Counts input that is rejected before it becomes a datagram.
@@ -169,13 +194,26 @@ impl Ingest {
         &self,
         slot: &mut Slot,
         code: u8,
-        datagrams: impl Iterator<Item = (&'d [u8], Source)>,
+        mut datagrams: impl Iterator<Item = (&'d [u8], Source)>,
         trust: Trust,
         refused: &mut Totals,
     ) {
         slot.begin(code);
+        let code = if code == code::FILES {
+            datagrams.next().into_iter().for_each(|(positions, _)| slot.builder.datagram(positions));
+            METLOG
+        } else {
+            code
+        };
         let is_tight = self.writer.uses_more_than(TIGHT_FROM_NTH);
-        for (datagram, source) in datagrams {
+        for (mut datagram, source) in datagrams {
+            let whole;
+            if let Some(fragment) = Fragment::decode(datagram).filter(|_| code == METLOG && slot.items.is_none()) {
+                let now = self.active.clock.now().steady;
+                let Some(complete) = crate::lock(&self.fragments).add(fragment, now) else { continue };
+                whole = complete;
+                datagram = &whole;
+            }
             match self.admission.admit(code, datagram, trust, is_tight) {
                 Admitted::AsItIs => slot.builder.datagram(datagram),
                 Admitted::Rewritten { datagram: left, moved, rejected } => {

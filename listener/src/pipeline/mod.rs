@@ -94,6 +94,7 @@ impl Pipeline {
         self.sealer.seal_if_due();
         self.active.feed_subscribers();
         self.ingest.journal_counts();
+        self.ingest.expire_fragments();
         if self.writer.failure.is() && !self.writer.is_full() {
             self.ingest.probe();
         }

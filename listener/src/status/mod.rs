@@ -30,6 +30,11 @@ impl Listener {
         rows
     }
 
+    /// The log files that it follows.
+    pub fn files(&self) -> crate::FilesStatus {
+        lock(&self.inner.files).clone()
+    }
+
     /// The journal.
     pub fn journal(&self) -> JournalRow {
         let pipeline = &self.inner.pipeline;

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 mod compression;
 mod damage;
+mod files;
 mod formats;
 mod http;
 mod memory;

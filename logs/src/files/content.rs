@@ -54,10 +54,18 @@ impl Sample {
     }
 
     pub fn position(&self) -> Position {
-        let head = &self.head[..(self.head.len() as u64).min(self.offset) as usize];
+        self.position_after(Position::default())
+    }
+
+    /// Like [`Sample::position`], but reuses what is the same as at an `earlier` position in this file.
+    fn position_after(&self, earlier: Position) -> Position {
+        let (offset, tail) = (self.offset, Mark::of(&self.tail));
+        if earlier.head.bytes == MARK_BYTES {
+            return Position { offset, tail, ..earlier };
+        }
+        let head = &self.head[..(self.head.len() as u64).min(offset) as usize];
         let first_line = head.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
-        let (head, tail, first_line) = (Mark::of(head), Mark::of(&self.tail), Mark::of(first_line));
-        Position { offset: self.offset, head, tail, first_line }
+        Position { offset, head: Mark::of(head), tail, first_line: Mark::of(first_line) }
     }
 
     /// True if this is the file and place that the position describes.
@@ -86,6 +94,8 @@ pub struct Reader {
     lines: Lines,
     /// Up to the end of the last line that was returned.
     sample: Sample,
+    /// After that line.
+    pub position: Position,
 }
 
 impl Reader {
@@ -99,21 +109,25 @@ impl Reader {
         let lines = Lines::new(source, encoding.detect(&sample.head));
         // The rest of the head must come from the same read as the lines: the file may be truncated in between.
         sample.head.truncate(position.offset.min(MARK_BYTES as u64) as usize);
-        Ok(Reader { lines, sample })
+        Ok(Reader { lines, sample, position: *position })
     }
 
     pub fn is_compressed(&self) -> bool {
         self.sample.is_compressed
     }
 
-    /// The next line, and the position after it.
-    pub fn read(&mut self) -> io::Result<Option<(Line, Position)>> {
+    /// The next line. An unterminated one counts only if `takes_unterminated`; `None` ends the reading.
+    pub fn read(&mut self, takes_unterminated: bool) -> io::Result<Option<Line>> {
         loop {
             let ended_line = matches!(self.sample.tail[..], [] | [.., b'\n'] | [.., b'\n', 0]);
             match self.lines.read(|bytes| self.sample.advance(bytes))? {
                 // The terminator of a line that was taken before it had one.
                 Some(line) if line.text.is_empty() && !ended_line => (),
-                line => return Ok(line.map(|line| (line, self.sample.position()))),
+                Some(line) if line.is_terminated || takes_unterminated => {
+                    self.position = self.sample.position_after(self.position);
+                    return Ok(Some(line));
+                }
+                _ => return Ok(None),
             }
         }
     }

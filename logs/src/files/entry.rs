@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The known logs and files: all that must be stored to resume after the last line read.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Tracked {
-    /// Logs that have been scanned. Rotations that exist before a log's first scan are not read.
+    /// Logs and patterns that have been scanned. Rotations that exist before a log's first scan are not read.
     pub(super) logs: BTreeSet<PathBuf>,
     pub(super) files: Vec<Entry>,
 }
@@ -60,9 +60,48 @@ pub(super) struct Entry {
     /// Its indexes in a state file of version 1.
     #[serde(skip)]
     pub imported: Vec<usize>,
+    /// Its key in a journal; 0 until it has one.
+    #[serde(skip)]
+    pub serial: u64,
+    /// The stamp with which its content was last checked, if any later write must change that.
+    #[serde(skip)]
+    pub verified: Option<Stamp>,
+    /// The index of its input, if it is being read.
+    #[serde(skip)]
+    pub input: Option<usize>,
+    /// It is among the files that may stay open.
+    #[serde(skip)]
+    pub stays_open: bool,
+    /// A size that it had a while ago: a record that ends there has had time to be continued.
+    #[serde(skip)]
+    pub settled: u64,
+    /// The size that becomes `settled` next, and when it was seen.
+    #[serde(skip)]
+    pub settling: Option<(u64, Instant)>,
+    /// Since when a pattern's file has been gone.
+    #[serde(skip)]
+    pub missing_since: Option<Instant>,
 }
 
 impl Entry {
+    pub fn path(&self) -> &Path {
+        self.found.as_ref().map_or(&self.log.name, |found| &found.path)
+    }
+
+    pub fn is_missing(&self) -> bool {
+        self.found.is_none() && self.file.is_none()
+    }
+
+    /// Advances `settled` to a size that it had at least `quiet` ago.
+    pub fn settle(&mut self, now: Instant, quiet: Duration) {
+        if let Some((size, _)) = self.settling.take_if(|(_, at)| now.duration_since(*at) >= quiet) {
+            self.settled = size;
+        }
+        if self.settled != self.stamp.size {
+            self.settling.get_or_insert((self.stamp.size, now));
+        }
+    }
+
     pub fn has_unread(&self) -> bool {
         if self.is_compressed { !self.is_complete } else { self.stamp.size > self.position.offset }
     }

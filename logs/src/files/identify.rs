@@ -4,10 +4,11 @@
 //! counts only among a log's rotations, and only once the original is gone, because different logs can be identical.
 use super::content::{Position, Sample};
 use super::entry::{Entry, Role, Tracked};
-use super::listing::{Candidate, FileId, Log, Stamp, are_related, is_rotation};
-use std::collections::HashMap;
+use super::listing::{Candidate, FileId, Log, Stamp, are_related, originals};
+use std::collections::{HashMap, HashSet};
+use std::ffi::OsStr;
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Samples of compressed files, which are expensive to take.
 pub type Cache = HashMap<(FileId, Stamp, u64), Sample>;
@@ -16,27 +17,43 @@ pub type Cache = HashMap<(FileId, Stamp, u64), Sample>;
 type Match = (Candidate, Option<Sample>);
 
 /// The index of each log, by its name and by its target.
-pub struct Scope<'l>(HashMap<&'l Path, usize>);
+pub struct Scope<'l>(HashMap<&'l OsStr, usize>);
 
 impl<'l> Scope<'l> {
     pub fn new(logs: &'l [Log]) -> Scope<'l> {
-        let paths = logs.iter().enumerate().rev().flat_map(|(at, log)| log.paths().map(|path| (path.as_path(), at)));
+        let paths = logs.iter().enumerate().rev().flat_map(|(at, log)| log.paths().map(|path| (path.as_os_str(), at)));
         Scope(paths.collect())
     }
 
     pub fn log_of(&self, entry: &Entry) -> Option<usize> {
-        entry.log.paths().into_iter().find_map(|path| self.0.get(path.as_path())).copied()
+        entry.log.paths().into_iter().find_map(|path| self.log_at(path))
+    }
+
+    fn log_at(&self, path: &Path) -> Option<usize> {
+        self.0.get(path.as_os_str()).copied()
     }
 }
 
 /// One scan's work.
 pub struct Identification<'s> {
     logs: &'s [Log],
+    /// For each log, whether it has been scanned before. If not, its rotations are not read.
+    is_known: &'s [bool],
     scope: Scope<'s>,
     cache: &'s mut Cache,
     tracked: Tracked,
     /// The files that have no entry yet.
     unclaimed: HashMap<(u64, u64), Candidate>,
+    /// Of those that are left after matching inodes: the files at a path, and its rotations.
+    by_path: HashMap<PathBuf, Vec<(u64, u64)>>,
+    /// Likewise, all rotations and compressed files.
+    archives: Vec<(u64, u64)>,
+    /// The files that were copies at the last scan.
+    copies: HashSet<(u64, u64)>,
+    /// For each log, its entries that are read.
+    families: Vec<Vec<usize>>,
+    /// The logs for which a new rotation was compared with the live file.
+    compared: HashSet<usize>,
     notices: Vec<String>,
 }
 
@@ -44,6 +61,7 @@ impl<'s> Identification<'s> {
     /// Returns the updated entries and what the user should know; `None` if a log was truncated meanwhile.
     pub fn run(
         logs: &'s [Log],
+        is_known: &'s [bool],
         candidates: &[Candidate],
         mut tracked: Tracked,
         cache: &'s mut Cache,
@@ -52,17 +70,66 @@ impl<'s> Identification<'s> {
         // An entry that has read only a header would match the files of the others too.
         tracked.files.sort_by_key(|entry| std::cmp::Reverse(entry.position.offset));
         let unclaimed = candidates.iter().map(|candidate| (candidate.id.number(), candidate.clone())).collect();
-        let mut this = Identification { logs, scope: Scope::new(logs), cache, tracked, unclaimed, notices: Vec::new() };
+        let copies = tracked.files.iter().filter(|it| it.role == Role::Copy).map(|it| it.id.number()).collect();
+        let mut this = Identification {
+            logs,
+            is_known,
+            scope: Scope::new(logs),
+            cache,
+            tracked,
+            unclaimed,
+            by_path: HashMap::new(),
+            archives: Vec::new(),
+            copies,
+            families: vec![Vec::new(); logs.len()],
+            compared: HashSet::new(),
+            notices: Vec::new(),
+        };
         this.for_unmatched(&[Role::Read, Role::Ignored], Self::match_inode);
+        this.index_unclaimed();
         // A copy takes over from its original once that is truncated, so originals choose first.
         this.for_unmatched(&[Role::Read], Self::match_content);
         this.for_unmatched(&[Role::Read], Self::match_shorter_copy);
         this.for_unmatched(&[Role::Copy], Self::match_inode);
         this.for_unmatched(&[Role::Ignored, Role::Copy], Self::match_content);
-        for candidate in this.oldest_first(|candidate| candidate.named.or(candidate.rotation_of).is_some()) {
+        (0..this.tracked.files.len()).for_each(|at| this.join_family(at));
+        let new = this.unclaimed.values().filter(|candidate| candidate.named.or(candidate.rotation_of).is_some());
+        for candidate in oldest_first(new) {
             this.add(candidate);
         }
         this.finish(candidates)
+    }
+
+    /// With thousands of files rotated at once, no entry can be compared with all of them.
+    fn index_unclaimed(&mut self) {
+        for (number, candidate) in &self.unclaimed {
+            for path in originals(&candidate.path).into_iter().chain([candidate.path.clone()]) {
+                self.by_path.entry(path).or_default().push(*number);
+            }
+            if candidate.rotation_of.is_some() || candidate.uncompressed_path().is_some() {
+                self.archives.push(*number);
+            }
+        }
+    }
+
+    fn join_family(&mut self, at: usize) {
+        let entry = &self.tracked.files[at];
+        if let Some(log) = self.scope.log_of(entry).filter(|_| entry.role == Role::Read) {
+            self.families[log].push(at);
+        }
+    }
+
+    /// The unclaimed files whose names allow them to be the entry's file under a new inode.
+    fn possible_copies(&self, entry: &Entry) -> Vec<Candidate> {
+        let paths = entry.log.paths();
+        let own = paths.iter().filter_map(|path| self.by_path.get(*path)).flatten();
+        let own = own.filter_map(|number| self.unclaimed.get(number)).filter(|candidate| {
+            !paths.contains(&&candidate.path) || (entry.is_current && candidate.path == entry.log.target)
+        });
+        // A rotation that was named as a log has other numbers by now.
+        let is_rotation = paths.iter().any(|path| !originals(path).is_empty());
+        let others = self.archives.iter().filter(|_| is_rotation).filter_map(|number| self.unclaimed.get(number));
+        oldest_first(own.chain(others.filter(|other| paths.iter().any(|path| are_related(path, &other.path)))))
     }
 
     fn for_unmatched(&mut self, roles: &[Role], find: fn(&mut Self, &Entry) -> Option<Match>) {
@@ -79,6 +146,7 @@ impl<'s> Identification<'s> {
                 entry.file = None;
             }
             if let Some(sample) = sample {
+                entry.verified = candidate.is_settled.then_some(candidate.stamp);
                 (entry.position, entry.is_compressed, entry.is_complete) =
                     (sample.position(), sample.is_compressed, false);
             }
@@ -88,7 +156,8 @@ impl<'s> Identification<'s> {
 
     fn match_inode(&mut self, entry: &Entry) -> Option<Match> {
         let candidate = self.unclaimed.get(&entry.id.number()).filter(|found| found.id.is(entry.id))?.clone();
-        if entry.stamp == candidate.stamp && (entry.is_compressed || entry.role != Role::Read) {
+        let is_verified = entry.verified == Some(candidate.stamp);
+        if entry.stamp == candidate.stamp && (is_verified || entry.is_compressed || entry.role != Role::Read) {
             return Some((candidate, None));
         }
         // Without content or a creation time to compare, it may be any file that got the same inode number.
@@ -109,12 +178,9 @@ impl<'s> Identification<'s> {
     }
 
     fn match_content(&mut self, entry: &Entry) -> Option<Match> {
-        let mut candidates = self.oldest_first(|candidate| may_be_copy(entry, candidate));
+        let mut candidates = self.possible_copies(entry);
         // An earlier backup has less of the file than the copy that a rotation made.
-        candidates.sort_by_key(|candidate| {
-            let is_known = |entry: &Entry| entry.role == Role::Copy && entry.id.is(candidate.id);
-            (candidate.is_live(), self.tracked.files.iter().any(is_known))
-        });
+        candidates.sort_by_key(|candidate| (candidate.is_live(), self.copies.contains(&candidate.id.number())));
         candidates.into_iter().find_map(|candidate| {
             // This is cheaper than to decompress the whole file.
             let start = self.sample(&candidate, 0).ok()?;
@@ -132,8 +198,7 @@ impl<'s> Identification<'s> {
     fn match_shorter_copy(&mut self, entry: &Entry) -> Option<Match> {
         let is_truncated = |found: &Candidate| entry.is_current && found.id.is(entry.id);
         self.unclaimed.get(&entry.id.number()).filter(|found| is_truncated(found))?;
-        let candidates = self.oldest_first(|candidate| !candidate.is_live() && may_be_copy(entry, candidate));
-        candidates.into_iter().find_map(|candidate| {
+        self.possible_copies(entry).into_iter().filter(|candidate| !candidate.is_live()).find_map(|candidate| {
             let end = self.sample(&candidate, entry.position.offset).ok()?;
             (end.offset < entry.position.offset && end.starts_like(&entry.position)).then_some((candidate, Some(end)))
         })
@@ -155,16 +220,17 @@ impl<'s> Identification<'s> {
         let position = end.map(|end| end.position()).unwrap_or_default();
         let (log, found) = (self.logs[log].clone(), Some(candidate));
         self.tracked.files.push(Entry { log, role, position, is_compressed, found, ..Entry::default() });
+        self.join_family(self.tracked.files.len() - 1);
     }
 
     fn role_of_rotation(&mut self, candidate: &Candidate, log: usize) -> Option<Role> {
-        let family = self.tracked.files.iter().filter(|entry| self.scope.log_of(entry) == Some(log));
-        let family: Vec<Entry> = family.filter(|entry| entry.role == Role::Read).cloned().collect();
+        let family: Vec<Entry> = self.families[log].iter().map(|at| self.tracked.files[*at].clone()).collect();
+        self.compared.insert(log);
         let is_live = |entry: &Entry| entry.found.as_ref().is_some_and(|found| found.named == Some(log));
         // It is being compressed: the original is still there.
         let is_unfinished = candidate.uncompressed_path().is_some_and(|original| original.exists());
         let is_named = candidate.named.is_some();
-        if !is_named && self.logs[log].paths().iter().all(|path| !self.tracked.logs.contains(*path)) {
+        if !is_named && !self.is_known[log] {
             // Version 1 of the state file knew only the file being read: later ones are still to be read.
             let modified = |entry: &Entry| entry.found.as_ref().map_or(entry.stamp, |found| found.stamp).modified;
             let precedes = |entry: &Entry| !is_live(entry) && modified(entry) <= candidate.stamp.modified;
@@ -206,21 +272,25 @@ impl<'s> Identification<'s> {
     fn finish(mut self, candidates: &[Candidate]) -> Option<(Tracked, Vec<String>)> {
         let mut exists = vec![false; self.logs.len()];
         candidates.iter().filter_map(|candidate| candidate.named).for_each(|log| exists[log] = true);
+        let listed: HashSet<_> = candidates.iter().map(|candidate| candidate.id.number()).collect();
         for mut entry in std::mem::take(&mut self.tracked.files) {
             if let Some(found) = entry.found.clone() {
-                let is_checked = entry.role == Role::Read && found.is_live() && !entry.is_compressed;
+                let is_compared = found.named.is_some_and(|log| self.compared.contains(&log));
+                let is_checked = (is_compared || entry.verified != Some(found.stamp))
+                    && (entry.role == Role::Read && found.is_live() && !entry.is_compressed);
                 let sample = is_checked.then(|| self.sample(&found, entry.position.offset).ok()).flatten();
                 if sample.is_some_and(|sample| !sample.matches(&entry.position)) {
                     return None;
                 }
                 self.update(&mut entry, &found);
-            } else if holds(&entry, &entry.position) && !candidates.iter().any(|found| found.id.is(entry.id)) {
+            } else if holds(&entry, &entry.position) && !listed.contains(&entry.id.number()) {
                 let stamp = entry.file.as_ref().and_then(|file| file.metadata().ok()).map(|now| Stamp::of(&now));
                 set_stamp(&mut entry, stamp);
                 entry.is_current = false;
             } else if self.scope.log_of(&entry).is_some_and(|log| exists[log]) {
                 // While the log is missing, its volume may just not be mounted; so this waits for a new file.
-                let was_live = entry.is_current && !self.logs.iter().any(|log| is_rotation(&log.name, &entry.log.name));
+                let is_rotation = originals(&entry.log.name).iter().any(|path| self.scope.log_at(path).is_some());
+                let was_live = entry.is_current && !is_rotation;
                 if entry.role == Role::Read && entry.position.offset > 0 && (was_live || entry.has_unread()) {
                     self.notices.push(format!(
                         "{}: the file was truncated or replaced, and no copy was found: any data after byte {} is lost",
@@ -234,7 +304,6 @@ impl<'s> Identification<'s> {
             }
             self.tracked.files.push(entry);
         }
-        self.tracked.logs.extend(self.logs.iter().flat_map(Log::paths).cloned());
         Some((self.tracked, self.notices))
     }
 
@@ -257,13 +326,6 @@ impl<'s> Identification<'s> {
         entry.is_anchored = entry.position.offset > 0;
     }
 
-    /// Live files come first, then the others in the order in which they were written.
-    fn oldest_first(&self, filter: impl Fn(&Candidate) -> bool) -> Vec<Candidate> {
-        let mut candidates: Vec<Candidate> = self.unclaimed.values().filter(|it| filter(it)).cloned().collect();
-        candidates.sort_by_key(|it| (!it.is_live(), it.stamp.modified, it.id.created, it.path.clone()));
-        candidates
-    }
-
     fn sample(&mut self, candidate: &Candidate, offset: u64) -> io::Result<Sample> {
         let key = (candidate.id, candidate.stamp, offset);
         if let Some(sample) = self.cache.get(&key) {
@@ -283,12 +345,12 @@ fn set_stamp(entry: &mut Entry, stamp: Option<Stamp>) {
     }
 }
 
-/// True if the candidate's name allows it to be the entry's file under a new inode.
-fn may_be_copy(entry: &Entry, candidate: &Candidate) -> bool {
-    let is_archive = candidate.rotation_of.is_some() || candidate.uncompressed_path().is_some();
-    let is_related =
-        |path: &Path| is_rotation(path, &candidate.path) || (is_archive && are_related(path, &candidate.path));
-    (entry.is_current && candidate.path == entry.log.target) || entry.log.paths().iter().any(|path| is_related(path))
+/// Live files come first, then the others in the order in which they were written.
+fn oldest_first<'c>(candidates: impl Iterator<Item = &'c Candidate>) -> Vec<Candidate> {
+    let mut candidates: Vec<&Candidate> = candidates.collect();
+    candidates.sort_by_key(|it| (!it.is_live(), it.stamp.modified, it.id.created, &it.path));
+    candidates.dedup_by_key(|it| it.id);
+    candidates.into_iter().cloned().collect()
 }
 
 /// True if the entry's file, open or found, has the content that the position describes.

@@ -1,20 +1,21 @@
 //! Lists the files that may hold lines of the named logs. Names only nominate files; `identify` decides what they are.
 use super::content::Changed;
 use serde::{Deserialize, Serialize};
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, HashSet};
-use std::ffi::OsString;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::ffi::{OsStr, OsString};
 use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirEntryExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 const COMPRESSED: [&str; 7] = ["gz", "zst", "zstd", "xz", "bz2", "lz4", "zip"];
 /// As many symbolic links as Linux follows.
 const LINKS_MAX: usize = 40;
+/// File times are coarse: only after this long is a write certain to change them.
+const STAMP_GRANULARITY: Duration = Duration::from_secs(2);
 
 /// A log's path, independent of how it was spelled.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -26,24 +27,36 @@ pub struct Log {
 }
 
 impl Log {
-    /// Works for files that do not exist, too: there may be none in the middle of a rotation.
     pub fn resolve(path: &Path) -> Log {
-        let resolve_directory = |path: &Path| {
-            let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-            let directory = path.parent().and_then(|directory| directory.canonicalize().ok());
-            directory.zip(path.file_name()).map_or_else(|| path.clone(), |(directory, name)| directory.join(name))
-        };
-        let name = resolve_directory(path);
-        let mut target = name.clone();
-        for _ in 0..LINKS_MAX {
-            let Ok(link) = target.read_link() else { break };
-            target = resolve_directory(&directory_of(&target).join(link));
-        }
-        Log { name, target }
+        Resolver::default().resolve(path)
     }
 
     pub fn paths(&self) -> [&PathBuf; 2] {
         [&self.name, &self.target]
+    }
+}
+
+/// Resolves paths, and each of their directories only once.
+#[derive(Debug, Default)]
+pub struct Resolver(HashMap<OsString, Option<PathBuf>>);
+
+impl Resolver {
+    /// Works for files that do not exist, too: there may be none in the middle of a rotation.
+    pub fn resolve(&mut self, path: &Path) -> Log {
+        let name = self.resolve_directory(path);
+        let mut target = name.clone();
+        for _ in 0..LINKS_MAX {
+            let Ok(link) = target.read_link() else { break };
+            target = self.resolve_directory(&directory_of(&target).join(link));
+        }
+        Log { name, target }
+    }
+
+    fn resolve_directory(&mut self, path: &Path) -> PathBuf {
+        let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        let directory = directory_of(&path);
+        let resolved = self.0.entry(directory.into()).or_insert_with(|| directory.canonicalize().ok());
+        resolved.as_ref().zip(path.file_name()).map_or_else(|| path.clone(), |(directory, name)| directory.join(name))
     }
 }
 
@@ -91,6 +104,8 @@ pub struct Candidate {
     pub path: PathBuf,
     pub id: FileId,
     pub stamp: Stamp,
+    /// The next write will change the stamp.
+    pub is_settled: bool,
     /// The index of the log whose path leads to it.
     pub named: Option<usize>,
     /// The index of another log of which, by its name, it is a rotation.
@@ -125,41 +140,39 @@ pub fn list(
     inodes: &HashSet<u64>,
     excluded: &[PathBuf],
 ) -> io::Result<Vec<Candidate>> {
-    let mut directories = BTreeMap::new();
     let of_logs = logs.iter().flat_map(Log::paths).map(|path| directory_of(path));
-    for directory in of_logs.chain(more_directories.iter().copied()) {
-        if let Entry::Vacant(vacant) = directories.entry(directory) {
-            vacant.insert(read_directory(directory)?);
-        }
-    }
-    let mut found = Found { files: BTreeMap::new(), excluded };
+    let mut directories: Vec<&OsStr> = of_logs.chain(more_directories.iter().copied()).map(Path::as_os_str).collect();
+    directories.sort_unstable();
+    directories.dedup();
+    let (mut found, mut targets) = (Found { files: BTreeMap::new(), excluded }, HashSet::new());
+    let mut indexes = HashMap::new();
     for (index, log) in logs.iter().enumerate() {
         if let Some(candidate) = found.add(&log.target) {
             candidate.named.get_or_insert(index);
         }
-    }
-    // `app.log.1.gz` belongs to `app.log`, even if `app.log.1` is named too.
-    let mut shortest_first: Vec<_> = logs.iter().enumerate().collect();
-    shortest_first.sort_by_key(|(_, log)| log.name.as_os_str().len());
-    for (index, log) in shortest_first {
+        targets.insert(log.target.as_os_str());
         for path in log.paths() {
-            let (directory, stem) = (directory_of(path), path.file_stem().unwrap_or_default());
-            let names = directories.get(directory).into_iter().flat_map(|names| names.range(stem.to_owned()..));
-            for (name, _) in names.take_while(|(name, _)| name.as_bytes().starts_with(stem.as_bytes())) {
-                let sibling = directory.join(name);
-                if is_rotation(path, &sibling)
-                    && let Some(candidate) = found.add(&sibling)
-                    && candidate.named != Some(index)
-                {
-                    candidate.rotation_of.get_or_insert(index);
-                }
+            indexes.entry(path.as_os_str()).or_insert(index);
+        }
+    }
+    let mut renamed = Vec::new();
+    for directory in directories.into_iter().map(Path::new) {
+        for (name, inode) in read_directory(directory)? {
+            let path = directory.join(name);
+            // `app.log.1.gz` belongs to `app.log`, even if `app.log.1` is named too.
+            let log = originals(&path).iter().find_map(|original| indexes.get(original.as_os_str()).copied());
+            if let Some(log) = log
+                && let Some(candidate) = found.add(&path)
+                && candidate.named != Some(log)
+            {
+                candidate.rotation_of.get_or_insert(log);
+            } else if inodes.contains(&inode) && !targets.contains(path.as_os_str()) {
+                renamed.push(path);
             }
         }
     }
-    for (directory, names) in &directories {
-        for (name, _) in names.iter().filter(|(_, inode)| inodes.contains(inode)) {
-            found.add(&directory.join(name));
-        }
+    for path in renamed {
+        found.add(&path);
     }
     Ok(found.files.into_values().collect())
 }
@@ -171,10 +184,12 @@ struct Found<'e> {
 
 impl Found<'_> {
     fn add(&mut self, path: &Path) -> Option<&mut Candidate> {
-        let is_excluded = self.excluded.iter().any(|excluded| excluded == path);
+        let is_excluded = self.excluded.iter().any(|excluded| excluded.as_os_str() == path);
         let metadata = path.metadata().ok().filter(|metadata| metadata.is_file() && !is_excluded)?;
         let (id, stamp) = (FileId::of(&metadata), Stamp::of(&metadata));
-        let new = || Candidate { path: path.to_owned(), id, stamp, named: None, rotation_of: None };
+        let age = metadata.modified().ok().and_then(|modified| modified.elapsed().ok());
+        let is_settled = age.is_some_and(|age| age > STAMP_GRANULARITY);
+        let new = || Candidate { path: path.to_owned(), id, stamp, is_settled, named: None, rotation_of: None };
         Some(self.files.entry(id.number()).or_insert_with(new))
     }
 }
@@ -200,20 +215,24 @@ fn uncompressed_name(path: &Path) -> Vec<u8> {
     uncompressed(path).as_deref().unwrap_or(path).file_name().unwrap_or_default().as_bytes().to_vec()
 }
 
-/// True if `other` is the log's name with a number or date after it or before its extension, perhaps compressed.
-pub fn is_rotation(log: &Path, other: &Path) -> bool {
-    let (name, stem) = (log.file_name().unwrap_or_default().as_bytes(), log.file_stem().unwrap_or_default().as_bytes());
+/// The logs of which a file may be a rotation, shortest first: its name is theirs with a number or date after it or
+/// before its extension, perhaps compressed.
+pub fn originals(path: &Path) -> Vec<PathBuf> {
     let is_suffix = |suffix: &[u8]| match suffix {
         [b'.' | b'-' | b'_', rest @ ..] if rest.first().is_some_and(u8::is_ascii_digit) => {
             rest.iter().all(|byte| byte.is_ascii_digit() || b".-_:+TZ".contains(byte))
         }
         _ => suffix == b".old",
     };
-    let plain = uncompressed_name(other);
-    let infix = plain.strip_prefix(stem).and_then(|rest| rest.strip_suffix(&name[stem.len()..]));
-    log.parent() == other.parent()
-        && log != other
-        && (plain == name || plain.strip_prefix(name).is_some_and(is_suffix) || infix.is_some_and(is_suffix))
+    let (plain, mut names) = (uncompressed_name(path), Vec::new());
+    let (stem, extension) = plain.split_at(plain.iter().rposition(|byte| *byte == b'.').unwrap_or(0));
+    for at in (1..plain.len()).filter(|at| matches!(plain[*at], b'.' | b'-' | b'_')) {
+        names.extend(is_suffix(&plain[at..]).then(|| plain[..at].to_vec()));
+        names.extend(stem.get(at..).is_some_and(is_suffix).then(|| [&stem[..at], extension].concat()));
+    }
+    names.extend(uncompressed(path).map(|_| plain.clone()));
+    names.sort_by_key(Vec::len);
+    names.iter().map(|name| path.with_file_name(OsStr::from_bytes(name))).collect()
 }
 
 /// True if two names in one directory differ only in their numbers and compression.
@@ -229,7 +248,7 @@ mod tests {
 
     #[test]
     fn tells_rotations_from_other_files() {
-        let check = |log: &str, other: &str| is_rotation(Path::new(log), Path::new(other));
+        let check = |log: &str, other: &str| originals(Path::new(other)).contains(&log.into());
         let rotations =
             "app.log.1 app.log.2.gz app.log-20250304 app-2025-03-04T05-06-07.000.log.gz app.1.log app.log.gz";
         for name in rotations.split(' ') {

@@ -1,73 +1,103 @@
-//! Follows log files through rotations, and yields each line once.
+//! Follows log files through rotations, and yields each message once.
 //!
-//! A scan lists the files that may belong to the logs (`listing`) and matches them with what is known (`identify`).
-//! Then the files with unread lines are read in turn. It makes no difference whether the process restarted in between.
+//! A scan expands the patterns (`inputs`), lists the files that may belong to the logs (`listing`) and matches them with
+//! what is known (`identify`). Then the files with unread lines are read in turn. It makes no difference whether the
+//! process restarted in between: a position never passes a line whose message has not been yielded.
+mod changes;
 mod content;
 mod entry;
 mod identify;
+mod inputs;
 mod listing;
+#[cfg(test)]
+mod tests;
 
+pub use changes::{Change, Changes};
 pub(crate) use entry::FileV1;
 pub use entry::Tracked;
+pub use inputs::{Input, Pattern, PatternError, expand};
 
-use crate::lines::{Encoding, Line};
-use crate::parse::Previous;
-use content::{Changed, Reader};
+use crate::parse::{Joiner, Parsed, Parser};
+use content::{Changed, Position, Reader};
 use entry::{Entry, Role};
 use identify::{Cache, Identification, Scope};
+use inputs::Watched;
 use listing::{Candidate, Log, directory_of};
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet, VecDeque};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// An unterminated last line of a rotated file is taken once the file has not grown for this long.
-const ROTATED_QUIET: Duration = Duration::from_secs(1);
+/// A record is complete once nothing has continued it for this long, and so is the last line of a rotated file.
+const QUIET: Duration = Duration::from_secs(1);
 /// A rotated file stays open for this long after its last write.
 const KEEP_OPEN: Duration = Duration::from_secs(5);
+/// The position in a pattern's file is forgotten this long after the file is gone. Its volume may be remounted.
+const FORGET_AFTER: Duration = Duration::from_secs(3_600);
+/// How much of a live file is read before the others get their turn.
+const TURN_BYTES: u64 = 32 << 20;
 /// How often a scan starts over because files were renamed or truncated during it.
-const SCAN_ATTEMPTS: usize = 100;
+const SCAN_ATTEMPTS: usize = 10;
+/// The least and the most time between scans.
+const REST_MIN: Duration = Duration::from_millis(200);
+const REST_MAX: Duration = Duration::from_secs(5);
+/// Within these bounds, scanning takes one part in this many of the time.
+const REST_FACTOR: u32 = 10;
 
 /// What to read, and how.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
     /// The logs.
-    pub paths: Vec<PathBuf>,
-    /// Files that are never read, even if they are named.
+    pub inputs: Vec<Input>,
+    /// Files and directories that are never read, even if they are named.
     pub excluded: Vec<PathBuf>,
     /// More lines are expected, so an unterminated last line is not taken yet.
     pub follow: bool,
-    /// For files that do not reveal their own.
-    pub encoding: Encoding,
+    /// How many files stay open between scans, so that they can be read to their end if they are deleted.
+    pub open_max: usize,
 }
 
-/// A line, and where it is from.
-#[derive(Debug)]
-pub struct FileLine<'f> {
-    /// The line.
-    pub line: Line,
-    /// The log that it belongs to, even if it was read from a rotation.
-    pub log: &'f Path,
-    /// For the parser; stored with the file's position.
-    pub previous: &'f mut Previous,
+/// How far behind the reading of a file is.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Lag {
+    /// Where the file is, or was last seen.
+    pub path: String,
+    /// Its size at the last scan.
+    pub bytes: u64,
+    /// How much of that is unread. All of a compressed file counts until it has been read to its end.
+    pub lag_bytes: u64,
 }
 
 /// A file being read.
 struct Reading {
     entry: usize,
+    input: usize,
     reader: Reader,
-    takes_unterminated: bool,
+    joiner: Joiner<Position>,
+    /// No more lines are expected after those that it has now.
+    is_final: bool,
+    /// The offset at which its turn ends.
+    turn_end: u64,
 }
 
-/// Reads the lines of a set of logs.
+/// Reads the messages of a set of logs.
 pub struct Follower {
     options: Options,
+    /// One for each input.
+    parsers: Vec<Parser>,
+    watched: Watched,
     tracked: Tracked,
+    /// The entries that were read since [`Changes::take`]; `None` if a scan may have changed any of them.
+    touched: Option<BTreeSet<usize>>,
     cache: Cache,
-    /// The entries still to be read before the next scan, and whether an unterminated line is taken from them.
+    /// The entries still to be read before the next scan, each with [`Reading::is_final`].
     queue: VecDeque<(usize, bool)>,
     reading: Option<Reading>,
-    is_disturbed: bool,
+    has_more: bool,
+    scan_time: Duration,
     notices: Vec<String>,
     problems: BTreeSet<String>,
 }
@@ -76,22 +106,30 @@ impl Follower {
     /// Resumes from `tracked`. Nothing is read before the first [`Follower::scan`].
     pub fn new(mut options: Options, tracked: Tracked) -> Follower {
         options.excluded = options.excluded.iter().map(|path| Log::resolve(path).target).collect();
-        options.paths.retain(|path| !options.excluded.contains(&Log::resolve(path).target));
         Follower {
+            parsers: options.inputs.iter().map(|input| Parser::new(input.parse.clone())).collect(),
             options,
+            watched: Watched::default(),
             tracked,
+            touched: None,
             cache: Cache::new(),
             queue: VecDeque::new(),
             reading: None,
-            is_disturbed: false,
+            has_more: false,
+            scan_time: Duration::ZERO,
             notices: Vec::new(),
             problems: BTreeSet::new(),
         }
     }
 
-    /// The positions after the last line returned.
+    /// The positions after the messages that were yielded.
     pub fn tracked(&self) -> &Tracked {
         &self.tracked
+    }
+
+    /// Each input's parser, which has its counts.
+    pub fn parsers(&self) -> &[Parser] {
+        &self.parsers
     }
 
     /// Takes the events that the user should know about, such as lost files.
@@ -104,167 +142,221 @@ impl Follower {
         &self.problems
     }
 
-    /// True if a file was rotated after the last scan, so that another is needed to read the rest.
-    pub fn is_disturbed(&self) -> bool {
-        self.is_disturbed
+    /// Each file that is being read.
+    pub fn lags(&self) -> Vec<Lag> {
+        let lag = |entry: &Entry| {
+            let (bytes, read) = (entry.stamp.size, if entry.is_compressed { 0 } else { entry.position.offset });
+            let lag_bytes = if entry.has_unread() { bytes - read } else { 0 };
+            Lag { path: entry.path().to_string_lossy().into_owned(), bytes, lag_bytes }
+        };
+        self.tracked.files.iter().filter(|entry| entry.input.is_some()).map(lag).collect()
     }
 
-    /// Looks for new lines, which [`Follower::next_line`] then returns.
+    /// True if another scan is needed to read the rest: a file was rotated after the last one, or its turn ended.
+    pub fn has_more(&self) -> bool {
+        self.has_more
+    }
+
+    /// How long to wait for new lines before the next scan.
+    pub fn rest(&self) -> Duration {
+        (self.scan_time * REST_FACTOR).clamp(REST_MIN, REST_MAX)
+    }
+
+    /// Looks for new lines, which [`Follower::step`] then reads.
     ///
     /// # Errors
     /// If a directory cannot be read.
     pub fn scan(&mut self, now: Instant) -> io::Result<()> {
-        (self.reading, self.is_disturbed) = (None, false);
+        (self.reading, self.has_more, self.touched) = (None, true, None);
         self.queue.clear();
-        self.problems.clear();
         for _ in 0..SCAN_ATTEMPTS {
-            let logs: Vec<Log> = self.options.paths.iter().map(|path| Log::resolve(path)).collect();
-            let before = self.list(&logs)?;
-            let identified = Identification::run(&logs, &before, self.tracked.clone(), &mut self.cache);
-            let after = self.list(&logs)?;
-            let is_stable = before.iter().map(|it| (&it.path, it.id)).eq(after.iter().map(|it| (&it.path, it.id)));
+            let (started, Options { inputs, excluded, .. }) = (Instant::now(), &self.options);
+            self.problems.clear();
+            self.watched = Watched::find(inputs, excluded, &self.tracked.files, &self.watched, &mut self.problems);
+            let (before, is_known) = (self.list()?, self.known_logs());
+            let logs = &self.watched.logs;
+            let identified = Identification::run(logs, &is_known, &before, self.tracked.clone(), &mut self.cache);
+            let after = self.list()?;
+            let is_same = |(a, b): (&Candidate, &Candidate)| a.id == b.id && a.path.as_os_str() == b.path;
+            let is_stable = before.len() == after.len() && before.iter().zip(&after).all(is_same);
             if let Some((tracked, notices)) = identified.filter(|_| is_stable) {
-                self.tracked = tracked;
+                (self.tracked, self.has_more) = (tracked, false);
                 self.notices.extend(notices);
                 let present: HashSet<_> = after.iter().map(|it| (it.id, it.stamp)).collect();
                 self.cache.retain(|(id, stamp, _), _| present.contains(&(*id, *stamp)));
-                self.problems.extend(self.options.paths.iter().filter_map(|path| problem_of(path)));
-                self.enqueue(&logs, now);
-                return Ok(());
+                self.remember_and_forget(now);
+                self.enqueue(now);
+                self.scan_time = started.elapsed();
+                break;
             }
         }
-        self.is_disturbed = true;
         Ok(())
     }
 
-    fn list(&self, logs: &[Log]) -> io::Result<Vec<Candidate>> {
-        let scope = Scope::new(logs);
+    fn list(&self) -> io::Result<Vec<Candidate>> {
+        let scope = Scope::new(&self.watched.logs);
         // A link may have led to another directory before.
         let ours = self.tracked.files.iter().filter(|entry| scope.log_of(entry).is_some());
         let directories: Vec<&Path> = ours.map(|entry| directory_of(&entry.log.target)).collect();
         let inodes = self.tracked.files.iter().map(|entry| entry.id.inode).collect();
-        listing::list(logs, &directories, &inodes, &self.options.excluded)
+        listing::list(&self.watched.logs, &directories, &inodes, &self.options.excluded)
     }
 
-    fn enqueue(&mut self, logs: &[Log], now: Instant) {
-        let (scope, mut queue) = (Scope::new(logs), Vec::new());
+    /// For each log, whether it or its pattern has been scanned before.
+    fn known_logs(&self) -> Vec<bool> {
+        let entries = self.tracked.files.iter().filter(|entry| entry.imported.is_empty());
+        let known = entries.flat_map(|entry| entry.log.paths()).chain(&self.tracked.logs);
+        let known: HashSet<_> = known.map(|path| path.as_os_str()).collect();
+        let all = self.watched.logs.iter().zip(&self.watched.reasons);
+        all.map(|(log, reason)| log.paths().into_iter().chain(&reason.pattern).any(|it| known.contains(it.as_os_str())))
+            .collect()
+    }
+
+    /// Notes what has been scanned, and drops the entries of patterns' files that are gone for good.
+    fn remember_and_forget(&mut self, now: Instant) {
+        let Watched { logs, reasons, patterns, .. } = &self.watched;
+        let named = logs.iter().zip(reasons).filter(|(_, reason)| reason.pattern.is_none());
+        let paths = named.flat_map(|(log, _)| log.paths()).chain(patterns.iter().map(|(_, pattern)| pattern));
+        self.tracked.logs.extend(paths.cloned());
+        self.tracked.files.retain_mut(|entry| {
+            if !entry.is_missing() || self.watched.reason_of(&entry.log).is_none_or(|it| it.pattern.is_none()) {
+                entry.missing_since = None;
+                return true;
+            }
+            if entry.missing_since.is_none() && entry.role == Role::Read && entry.has_unread() {
+                let (path, offset) = (entry.log.name.display(), entry.position.offset);
+                self.notices.push(format!("{path}: the file is gone: the data after byte {offset} was not read"));
+            }
+            now.duration_since(*entry.missing_since.get_or_insert(now)) < FORGET_AFTER
+        });
+    }
+
+    fn enqueue(&mut self, now: Instant) {
+        let (scope, mut queue, mut openable) = (Scope::new(&self.watched.logs), Vec::new(), Vec::new());
         for (at, entry) in self.tracked.files.iter_mut().enumerate() {
             let log = scope.log_of(entry).or(entry.found.as_ref().and_then(|found| found.named.or(found.rotation_of)));
-            if log.is_none() || entry.role != Role::Read || (entry.found.is_none() && entry.file.is_none()) {
+            let log = log.filter(|_| entry.role == Role::Read && !entry.is_missing());
+            (entry.input, entry.stays_open) = (log.map(|log| self.watched.reasons[log].input), false);
+            if log.is_none() {
                 continue;
             }
             let active_at = entry.active_at.filter(|_| !entry.is_current).unwrap_or(now);
             entry.active_at = Some(active_at);
+            entry.settle(now, QUIET);
             let idle = now.duration_since(active_at);
-            if self.options.follow && entry.is_current && !entry.is_compressed && entry.file.is_none() {
-                entry.file = entry.found.as_ref().and_then(|found| found.open().ok());
+            if self.options.follow && !entry.is_compressed && (entry.has_unread() || idle < KEEP_OPEN) {
+                openable.push((entry.found.is_some(), Reverse(entry.stamp.modified), at));
             }
-            if entry.failed == Some(entry.stamp) {
-                continue;
-            }
-            if entry.has_unread() {
-                let takes_unterminated = !self.options.follow || idle >= ROTATED_QUIET;
-                queue.push((log, entry.is_current, entry.stamp.modified, at, takes_unterminated));
-            } else if idle >= KEEP_OPEN {
-                entry.file = None;
+            if entry.has_unread() && entry.failed != Some(entry.stamp) {
+                let is_final = !self.options.follow || idle >= QUIET;
+                queue.push((log, entry.is_current, entry.stamp.modified, at, is_final));
             }
         }
+        // Deleted files cannot be opened again. Of the others, those written last are the likeliest to grow.
+        openable.sort_unstable();
+        openable.iter().take(self.options.open_max).for_each(|(.., at)| self.tracked.files[*at].stays_open = true);
+        self.tracked.files.iter_mut().filter(|entry| !entry.stays_open).for_each(|entry| entry.file = None);
+        for entry in self.tracked.files.iter_mut().filter(|it| it.stays_open && it.is_current && it.file.is_none()) {
+            entry.file = entry.found.as_ref().and_then(|found| found.open().ok());
+        }
         queue.sort_unstable();
-        self.queue = queue.into_iter().map(|(.., at, takes_unterminated)| (at, takes_unterminated)).collect();
+        self.queue = queue.into_iter().map(|(.., at, is_final)| (at, is_final)).collect();
     }
 
-    /// The next line; `None` once everything that the last scan found has been read.
-    pub fn next_line(&mut self) -> Option<FileLine<'_>> {
-        let (at, line) = loop {
-            if self.reading.is_none() {
-                let (at, takes_unterminated) = self.queue.pop_front()?;
-                self.open(at, u64::MAX, takes_unterminated);
-            }
-            if let Some(found) = self.read() {
-                break found;
-            }
-        };
-        let entry = &mut self.tracked.files[at];
-        Some(FileLine { line, log: &entry.log.name, previous: &mut entry.previous })
+    /// Reads a line, and passes on the messages that are complete then. False once everything that the last scan found
+    /// has been read. `now` is in µs since 1970 UTC.
+    pub fn step(&mut self, now: i64, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
+        if self.reading.is_none() {
+            let Some((at, is_final)) = self.queue.pop_front() else { return false };
+            self.open(at, u64::MAX, is_final);
+        }
+        self.read(now, each);
+        true
     }
 
     /// Passes on the lines up to `end` of a file of a version 1 state. Returns false if its log is not among the paths.
-    pub(crate) fn read_imported(&mut self, index: usize, end: u64, mut each: impl FnMut(FileLine<'_>)) -> bool {
+    pub(crate) fn read_imported(&mut self, index: usize, end: u64, now: i64, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
         let Some(at) = self.tracked.files.iter().position(|entry| entry.imported.contains(&index)) else { return true };
         if self.tracked.files[at].active_at.is_none() {
             return false;
         }
         self.open(at, end, true);
-        while let Some((at, line)) = self.read() {
-            let entry = &mut self.tracked.files[at];
-            each(FileLine { line, log: &entry.log.name, previous: &mut entry.previous });
+        while self.reading.is_some() {
+            self.read(now, each);
         }
         self.tracked.files[at].is_complete = false;
         true
     }
 
-    fn open(&mut self, at: usize, end: u64, takes_unterminated: bool) {
+    fn open(&mut self, at: usize, end: u64, is_final: bool) {
         let entry = &mut self.tracked.files[at];
-        let file = match (&entry.file, &entry.found) {
-            (Some(file), _) => Ok(file.clone()),
-            (None, Some(found)) => found.open(),
-            (None, None) => return,
+        let (file, input) = match (&entry.file, &entry.found, entry.input) {
+            (Some(file), _, Some(input)) => (Ok(file.clone()), input),
+            (None, Some(found), Some(input)) => (found.open(), input),
+            _ => return,
         };
         let opened = file.and_then(|file| {
-            let reader = Reader::open(&file, &entry.position, end, self.options.encoding)?;
+            let reader = Reader::open(&file, &entry.position, end, self.options.inputs[input].encoding)?;
             entry.is_compressed = reader.is_compressed();
-            entry.file = (self.options.follow && !entry.is_compressed).then_some(file);
+            entry.file = (entry.stays_open && !entry.is_compressed).then_some(file);
             Ok(reader)
         });
+        let is_final = is_final || entry.is_compressed;
+        // Other files are finite, and a compressed one would have to be decompressed again for each turn.
+        let takes_turns = self.options.follow && entry.is_current && !entry.is_compressed;
+        let turn_end = if takes_turns { entry.position.offset + TURN_BYTES } else { u64::MAX };
         match opened {
-            Ok(reader) => self.reading = Some(Reading { entry: at, reader, takes_unterminated }),
+            Ok(reader) => {
+                let joiner = Joiner::new(&entry.log.name);
+                self.reading = Some(Reading { entry: at, input, reader, joiner, is_final, turn_end });
+            }
             Err(error) => self.fail(at, &error),
         }
     }
 
-    /// The next line of the open file, which is closed if there is none.
-    fn read(&mut self) -> Option<(usize, Line)> {
-        let reading = self.reading.as_mut()?;
-        let (at, entry) = (reading.entry, &mut self.tracked.files[reading.entry]);
-        // A file that grows quickly must not keep the others waiting.
-        let is_due = entry.is_compressed || entry.position.offset < entry.stamp.size;
-        match if is_due { reading.reader.read() } else { Ok(None) } {
-            Ok(Some((line, position))) if line.is_terminated || reading.takes_unterminated || entry.is_compressed => {
-                entry.position = position;
-                return Some((at, line));
+    /// Reads a line of the open file, which is closed if there is none.
+    fn read(&mut self, now: i64, each: &mut dyn FnMut(Parsed<'_>)) {
+        let Some(Reading { entry: at, input, reader, joiner, is_final, turn_end }) = &mut self.reading else { return };
+        let (at, start) = (*at, reader.position);
+        let entry = &mut self.tracked.files[at];
+        let mut output = self.parsers[*input].output(&mut entry.previous, now, each);
+        // What was written after the scan waits for the next one, so that a file cannot keep the others waiting.
+        let is_due = entry.is_compressed || start.offset < entry.stamp.size;
+        let has_line = match if is_due { reader.read(*is_final) } else { Ok(None) } {
+            Ok(Some(line)) => {
+                joiner.push(line, start, reader.position.offset, &mut output);
+                Ok(true)
             }
-            Ok(_) => entry.is_complete = entry.is_compressed,
-            Err(error) => self.fail(at, &error),
+            Ok(None) => {
+                joiner.flush((!*is_final).then_some(entry.settled), &mut output);
+                entry.is_complete = entry.is_compressed;
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        };
+        entry.position = joiner.held_from().unwrap_or(reader.position);
+        let is_turn_over = entry.position.offset >= *turn_end;
+        self.has_more |= is_turn_over;
+        if is_turn_over || !matches!(has_line, Ok(true)) {
+            self.reading = None;
         }
-        self.reading = None;
-        None
+        if let Some(touched) = &mut self.touched {
+            touched.insert(at);
+        }
+        if let Err(error) = has_line {
+            self.fail(at, &error);
+        }
     }
 
     fn fail(&mut self, at: usize, error: &io::Error) {
+        let entry: &mut Entry = &mut self.tracked.files[at];
+        entry.verified = None;
         if error.get_ref().is_some_and(|inner| inner.is::<Changed>()) {
-            self.is_disturbed = true;
+            self.has_more = true;
             return;
         }
-        let entry: &mut Entry = &mut self.tracked.files[at];
         let is_permanent = self.options.follow && entry.is_compressed && error.raw_os_error().is_none();
         entry.failed = is_permanent.then_some(entry.stamp);
-        let path = entry.found.as_ref().map_or(&entry.log.name, |found| &found.path);
-        self.problems.insert(format!("{}: {error}", path.display()));
+        self.problems.insert(format!("{}: {error}", entry.path().display()));
     }
-}
-
-/// Why a path does not lead to a file.
-fn problem_of(path: &Path) -> Option<String> {
-    let reason = match path.metadata() {
-        Ok(metadata) if metadata.is_file() => return None,
-        Ok(metadata) if metadata.is_dir() => "it is a directory".to_owned(),
-        Ok(_) => "it is not a regular file".to_owned(),
-        Err(error) if error.kind() != ErrorKind::NotFound => error.to_string(),
-        Err(_) if path.to_string_lossy().contains(['*', '?', '[']) => {
-            "no such file; a pattern must be expanded by the shell, and match at least one file".to_owned()
-        }
-        Err(_) if !directory_of(&Log::resolve(path).name).exists() => "its directory does not exist".to_owned(),
-        Err(error) => error.to_string(),
-    };
-    Some(format!("{}: {reason}", path.display()))
 }

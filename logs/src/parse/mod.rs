@@ -1,66 +1,41 @@
-//! Makes messages of lines: Metlog JSON keeps its meaning, and other text goes through an optional pattern.
+//! Makes messages of lines. A [`Joiner`] decides which lines belong together, and a [`Parser`] reads the first of them:
+//! as Metlog JSON, by a pattern, or in one of the [`Format`]s. No line is rejected: what cannot be read is counted.
+mod columns;
+mod combined;
+mod container;
+mod counts;
+#[cfg(test)]
+mod format_tests;
+mod join;
+mod json;
+mod logfmt;
+mod metlog;
+mod options;
+mod plain;
 mod severity;
 #[cfg(test)]
 mod tests;
 mod time;
+mod trace;
 
+pub use counts::{Counts, Remark, Throttle};
+pub(crate) use join::Joiner;
+pub use options::{Format, Multiline, Options, UnknownFormat, UnknownMultiline};
 pub use time::{UnknownZone, Zone};
 
-use crate::lines::Line;
-use crate::pack::{RECORD_BYTES_MAX, Record};
-use metlog_schemas::metlog_json::{Decoder, statistic};
-use metlog_schemas::rows::MessageRows;
+use crate::record::{Fields, RECORD_BYTES_MAX, Record};
+use container::Envelope;
+use metlog::Kind;
+use metlog_schemas::format::syslog;
 use metlog_schemas::wire::Severity;
-use metlog_schemas::wire::limits::{DATAGRAM_BYTES_MAX, NAME_BYTES_MAX};
-use metlog_schemas::wire::message::ENV_VERSION_WIRE;
-use regex::{Captures, Regex};
-use serde::de::IgnoredAny;
+use metlog_schemas::wire::limits::NAME_BYTES_MAX;
+use regex::Regex;
 use serde::{Deserialize, Serialize};
-use std::hash::{BuildHasher, RandomState};
+use std::path::Path;
 use time::TimeReader;
 
-/// The payload of each part of a line that is too long for one datagram.
-const PART_BYTES: usize = 48 << 10;
-/// Room for the fields that number the parts.
-const PART_FIELDS_BYTES: usize = 128;
-
-/// How lines of text are interpreted.
-#[derive(Debug, Clone, Default)]
-pub struct Options {
-    /// The type of messages that name none.
-    pub r#type: String,
-    /// Its named groups become columns and fields.
-    pub pattern: Option<Regex>,
-    /// The strftime format of the group `time`; `None` tries the usual formats.
-    pub time_format: Option<String>,
-    /// For timestamps without a zone.
-    pub zone: Zone,
-}
-
-/// What became of the lines.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counts {
-    /// Metlog JSON, including counters and timers.
-    pub json: u64,
-    /// Lines of text.
-    pub texts: u64,
-    /// Lines that look like Metlog JSON but are invalid, and were kept as text.
-    pub invalid_json: u64,
-    /// Lines with bytes that are invalid in their encoding.
-    pub lossy: u64,
-    /// Lines with a carriage return inside.
-    pub carriage_returns: u64,
-    /// Lines that the pattern does not match.
-    pub unmatched: u64,
-    /// Lines whose time cannot be read.
-    pub without_time: u64,
-    /// Lines with an unknown severity.
-    pub without_severity: u64,
-    /// Lines that became several messages.
-    pub split: u64,
-    /// Lines whose end was cut off.
-    pub truncated: u64,
-}
+/// How many of the first lines are examined for [`Parser::suggestion`].
+const EXAMINED_LINES: u64 = 10;
 
 /// What a line inherits from those before it in its file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,184 +43,342 @@ pub struct Previous {
     timestamp: Option<i64>,
     severity: Option<u8>,
     in_stack_trace: bool,
+    /// For each stream, where the last record that was passed on ends.
+    #[serde(default)]
+    passed: [u64; 2],
 }
 
-/// The meaning of a line.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Parsed {
-    /// Text.
-    Text(Record),
-    /// A message in Metlog JSON.
-    Json(Record),
+/// The meaning of a line, or of several.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Parsed<'p> {
+    /// A message.
+    Text(&'p Record),
+    /// A message in Metlog JSON, and that text.
+    Json(&'p Record, &'p str),
     /// A counter or timer in Metlog JSON, which a listener accepts only as it is.
-    Statistic,
+    Statistic(&'p str),
+}
+
+/// Where the records of a [`Joiner`] go.
+pub(crate) struct Output<'o> {
+    parser: &'o mut Parser,
+    previous: &'o mut Previous,
+    now: i64,
+    each: &'o mut dyn FnMut(Parsed<'_>),
+}
+
+/// What a log's path says about its lines.
+#[derive(Debug)]
+struct Source {
+    name: String,
+    /// Those of a container in Kubernetes.
+    fields: Fields,
+}
+
+impl Source {
+    fn of(path: &Path) -> Source {
+        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        Source { name, fields: container::kubernetes_fields(path) }
+    }
+}
+
+/// Lines that belong together.
+#[derive(Debug)]
+struct Text {
+    lines: String,
+    envelope: Option<Envelope>,
+    is_truncated: bool,
+    is_lossy: bool,
+}
+
+impl Text {
+    /// Enough of the first line to tell what kind of line it is.
+    fn head(&self) -> &str {
+        let head = &self.lines[..self.lines.floor_char_boundary(NAME_BYTES_MAX)];
+        head.split_once('\n').map_or(head, |(first, _)| first)
+    }
+}
+
+/// The time and severity that a line states.
+type Stated = (Option<i64>, Option<u8>);
+
+/// The circumstances of a line.
+#[derive(Clone, Copy)]
+struct Context {
+    now: i64,
+    /// The time of the line before.
+    before: Option<i64>,
+    is_in_container: bool,
+    /// Nothing has named the logger better than the line itself can.
+    takes_logger: bool,
 }
 
 /// Turns lines into messages.
 #[derive(Debug)]
 pub struct Parser {
+    format: Format,
+    multiline: Multiline,
     r#type: String,
+    logger: Option<String>,
     pattern: Option<Regex>,
     times: TimeReader,
-    json: Decoder,
+    metlog: metlog::Reader,
+    record: Record,
+    scratch: String,
     /// Totals so far.
     pub counts: Counts,
+    /// The format that the first lines seem to have, if they were taken as mere text.
+    pub suggestion: Option<Format>,
 }
 
 impl Parser {
     /// A parser that has counted nothing yet.
     pub fn new(options: Options) -> Parser {
-        let times = TimeReader::new(options.time_format.as_deref(), options.zone);
-        let (r#type, pattern) = (short(&options.r#type), options.pattern);
-        Parser { r#type, pattern, times, json: Decoder::default(), counts: Counts::default() }
+        let Options { format, multiline, r#type, logger, pattern, time_format, zone } = options;
+        Parser {
+            format,
+            multiline: multiline.unwrap_or(if format == Format::Lines { Multiline::Off } else { Multiline::Auto }),
+            r#type,
+            logger,
+            pattern,
+            times: TimeReader::new(time_format.as_deref(), zone),
+            metlog: metlog::Reader::new(),
+            record: Record::default(),
+            scratch: String::new(),
+            counts: Counts::default(),
+            suggestion: None,
+        }
     }
 
-    /// Interprets a line. No line is rejected: what cannot be read is counted. `now` is in µs since 1970 UTC.
-    pub fn parse(&mut self, line: &Line, logger: &str, previous: &mut Previous, now: i64) -> Parsed {
-        let text = line.text.as_str();
-        self.counts.lossy += u64::from(line.is_lossy);
-        self.counts.truncated += u64::from(line.is_truncated);
-        self.counts.carriage_returns += u64::from(text.contains('\r'));
-        if is_metlog_json(text) {
-            if let Some(parsed) = self.metlog_json(text.trim_ascii_end(), now) {
-                self.counts.json += 1;
-                return parsed;
+    pub(crate) fn output<'o>(
+        &'o mut self,
+        previous: &'o mut Previous,
+        now: i64,
+        each: &'o mut dyn FnMut(Parsed<'_>),
+    ) -> Output<'o> {
+        Output { parser: self, previous, now, each }
+    }
+
+    fn parse<'p>(&'p mut self, text: &'p Text, source: &Source, previous: &mut Previous, now: i64) -> Parsed<'p> {
+        self.counts.lossy += u64::from(text.is_lossy);
+        self.counts.truncated += u64::from(text.is_truncated);
+        self.counts.carriage_returns += u64::from(memchr::memchr(b'\r', text.lines.as_bytes()).is_some());
+        let (trimmed, envelope) = (text.lines.trim_ascii_end(), text.envelope.as_ref());
+        let written_at = envelope.map_or(now, |envelope| envelope.time);
+        let kind = self.metlog.read(trimmed, self.format != Format::Lines, written_at, &mut self.record);
+        match kind {
+            Some(Kind::Message | Kind::Statistic) => self.counts.json += 1,
+            Some(Kind::Invalid) | None => {
+                self.counts.invalid_json += u64::from(kind.is_some());
+                self.counts.texts += 1;
+                self.read(text, source, previous, written_at);
             }
-            self.counts.invalid_json += 1;
         }
-        self.counts.texts += 1;
-        let mut record = Record {
-            timestamp: now,
-            r#type: self.r#type.clone(),
-            logger: short(logger),
-            severity: Severity::default().number(),
-            payload: text.to_owned(),
-            ..Record::default()
+        let record = &mut self.record;
+        if kind == Some(Kind::Statistic) {
+            return Parsed::Statistic(trimmed);
+        }
+        if record.bytes(NAME_BYTES_MAX) > RECORD_BYTES_MAX - (64 << 10) {
+            // The line has all that its fields have.
+            record.fields.clear();
+            record.tokens.clear();
+            record.payload.clone_from(&text.lines);
+        }
+        if let Some(envelope) = envelope {
+            record.fields.push("stream", container::STREAMS[envelope.stream]);
+            envelope.attributes.iter().for_each(|(key, value)| record.fields.push(key, value));
+        }
+        if self.format != Format::Lines {
+            source.fields.iter().for_each(|(key, value)| record.fields.push(key, value));
+        }
+        match kind {
+            Some(Kind::Message) if envelope.is_none() => Parsed::Json(record, trimmed),
+            _ => Parsed::Text(record),
+        }
+    }
+
+    /// Fills the record from text that is not Metlog JSON.
+    fn read(&mut self, text: &Text, source: &Source, previous: &mut Previous, now: i64) {
+        let is_in_container = text.envelope.is_some();
+        let container = source.fields.get("container").filter(|_| self.format != Format::Lines);
+        let takes_logger = self.logger.is_none() && container.is_none();
+        let context = Context { now, before: previous.timestamp, is_in_container, takes_logger };
+        let is_verbatim = self.format == Format::Lines && self.pattern.is_none();
+        if is_verbatim && self.counts.texts <= EXAMINED_LINES && self.suggestion.is_none() {
+            self.suggestion = self.suggest(&text.lines, context);
+        }
+        let record = &mut self.record;
+        short(&self.r#type).clone_into(&mut record.r#type);
+        short(self.logger.as_deref().or(container).unwrap_or(&source.name)).clone_into(&mut record.logger);
+        (record.hostname, record.pid, record.env_version) = (None, None, None);
+        record.tokens.clear();
+        let format = if is_in_container { Format::Auto } else { self.format };
+        let stated =
+            self.read_pattern(&text.lines, context).or_else(|| Some(self.read_as(format, &text.lines, context)?.1));
+        let (time, severity) = stated.unwrap_or_else(|| self.read_plain(text, previous, context));
+        if stated.is_some() {
+            *previous = Previous { timestamp: time, severity, in_stack_trace: false, ..*previous };
+        }
+        self.record.timestamp = time.unwrap_or(now);
+        self.record.severity = severity.unwrap_or(Severity::default().number());
+    }
+
+    fn suggest(&mut self, line: &str, context: Context) -> Option<Format> {
+        let mut copy = crate::lines::Line { text: line.to_owned(), ..Default::default() };
+        if container::unwrap(&mut copy, Format::Auto, &mut self.scratch, &mut self.record.fields).is_some() {
+            return Some(if line.starts_with('{') { Format::Docker } else { Format::Cri });
+        }
+        let counts = self.counts;
+        let found = self.read_as(Format::Auto, line, context);
+        self.counts = counts;
+        found.map(|(format, _)| format)
+    }
+
+    fn read_pattern(&mut self, lines: &str, context: Context) -> Option<Stated> {
+        let (pattern, (first, rest)) = (self.pattern.as_ref()?, split_first(lines));
+        // A pattern may be written for the first line, or for all of them.
+        let whole = || pattern.captures(lines).filter(|all| all.get(0).is_some_and(|all| all.end() == lines.len()));
+        let whole = (!rest.is_empty()).then(whole).flatten();
+        let (groups, line, rest) = match whole {
+            Some(groups) => (groups, lines, ""),
+            None => (pattern.captures(first)?, first, rest),
         };
-        let Some(pattern) = &self.pattern else { return Parsed::Text(record) };
-        match pattern.captures(text) {
-            Some(groups) => *previous = fill(&mut record, pattern, &groups, &self.times, *previous, &mut self.counts),
-            None => {
-                self.counts.unmatched += 1;
-                previous.in_stack_trace |= starts_stack_trace(text);
-                record.timestamp = previous.timestamp.unwrap_or(now);
-                record.severity = previous.severity.filter(|_| previous.in_stack_trace).unwrap_or(record.severity);
+        let (record, (mut time, mut severity)) = (&mut self.record, (None, None));
+        record.fields.clear();
+        groups.name("payload").map_or(line, |found| found.as_str()).clone_into(&mut record.payload);
+        record.payload.push_str(rest);
+        for name in pattern.capture_names().flatten() {
+            let Some(value) = groups.name(name).map(|found| found.as_str()) else { continue };
+            match name {
+                "payload" => (),
+                "time" => {
+                    time = self.times.read(value, context.now, context.before);
+                    self.counts.without_time += u64::from(time.is_none());
+                }
+                "severity" => {
+                    severity = severity::read(value).map(Severity::number);
+                    self.counts.without_severity += u64::from(severity.is_none());
+                }
+                "type" => short(value).clone_into(&mut record.r#type),
+                "logger" => short(value).clone_into(&mut record.logger),
+                "hostname" => record.hostname = Some(short(value).to_owned()).filter(|name| !name.is_empty()),
+                "pid" => record.pid = value.trim().parse().ok(),
+                field => record.fields.push(field, value),
             }
         }
-        Parsed::Text(record)
+        Some((time, severity))
     }
 
-    /// Splits the record of a line into parts, if it is too large for a datagram.
-    pub fn fit(&mut self, mut record: Record, line: &Line) -> Vec<Record> {
-        if record.bytes(NAME_BYTES_MAX) <= RECORD_BYTES_MAX {
-            return vec![record];
+    /// Reads lines in a format that `format` allows, and says which it was.
+    fn read_as(&mut self, format: Format, lines: &str, context: Context) -> Option<(Format, Stated)> {
+        let Parser { record, scratch, times, counts, .. } = self;
+        let read_time = |text: &str| times.read(text, context.now, context.before);
+        let (first, rest) = split_first(lines);
+        // An object may span the lines, or be the first of them.
+        let mut as_json = |text: &str| json::flatten(text, scratch, &mut record.fields);
+        if format.allows(Format::Json)
+            && lines.trim_ascii_start().starts_with('{')
+            && let Some(rest) = as_json(lines).map(|()| "").or_else(|| as_json(first).map(|()| rest))
+        {
+            let found = columns::extract(record, context.takes_logger, read_time, counts);
+            match found.has_message {
+                true => record.payload.push_str(rest),
+                false => lines.clone_into(&mut record.payload),
+            }
+            return Some((Format::Json, (found.time, found.severity)));
         }
-        self.counts.split += 1;
-        let mut payload = std::mem::take(&mut record.payload);
-        if record.bytes(NAME_BYTES_MAX) + PART_BYTES + PART_FIELDS_BYTES > RECORD_BYTES_MAX {
-            // Fields cannot be split, but the line has them all.
-            (record.fields, record.tokens, payload) = (Vec::new(), Vec::new(), line.text.clone());
-        }
-        let (mut rest, mut pieces) = (payload.as_str(), Vec::new());
-        while !rest.is_empty() {
-            let (piece, after) = rest.split_at(rest.floor_char_boundary(PART_BYTES));
-            pieces.push(piece);
-            rest = after;
-        }
-        let id = format!("{:016x}", RandomState::new().hash_one(record.timestamp));
-        let part = |(at, piece): (usize, &&str)| {
-            let mut part = Record { payload: (*piece).to_owned(), ..record.clone() };
-            let fields = [("line_id", id.clone()), ("part", (at + 1).to_string()), ("parts", pieces.len().to_string())];
-            part.fields.extend(fields.map(|(key, value)| (key.to_owned(), value)));
-            part
+        record.fields.clear();
+        let found = if format.allows(Format::Combined)
+            && let Some(time) = combined::read(first, scratch, record)
+        {
+            let time = read_time(time);
+            counts.without_time += u64::from(time.is_none());
+            (Format::Combined, (time, None))
+        } else if format.allows(Format::Syslog)
+            && let Some(stated) = read_syslog(first, format == Format::Syslog, context, times.zone(), record)
+        {
+            (Format::Syslog, stated)
+        } else {
+            record.fields.clear();
+            format.allows(Format::Logfmt).then_some(())?;
+            logfmt::read(first, format == Format::Logfmt, scratch, &mut record.fields)?;
+            (format == Format::Logfmt || columns::has_any(&record.fields)).then_some(())?;
+            // The line is no payload, not even without a message: privacy rules for fields would not cover it.
+            record.payload.clear();
+            let found = columns::extract(record, context.takes_logger, read_time, counts);
+            (Format::Logfmt, (found.time, found.severity))
         };
-        pieces.iter().enumerate().map(part).collect()
+        record.payload.push_str(rest);
+        Some(found)
     }
 
-    /// `None` if a listener would reject it.
-    fn metlog_json(&mut self, text: &str, now: i64) -> Option<Parsed> {
-        let mut rows = MessageRows::default();
-        let row = self.json.decode(text.as_bytes(), &mut rows).ok()?;
-        if let Some(statistic) = statistic(&row) {
-            return (statistic.is_ok() && text.len() <= DATAGRAM_BYTES_MAX).then_some(Parsed::Statistic);
+    /// Keeps the lines whole. They state a time and severity at their start, or inherit them.
+    fn read_plain(&mut self, text: &Text, previous: &mut Previous, context: Context) -> Stated {
+        self.record.fields.clear();
+        self.record.payload.clone_from(&text.lines);
+        let (head, has_pattern) = (text.head(), self.pattern.is_some());
+        self.counts.unmatched += u64::from(has_pattern);
+        if self.format == Format::Lines && !has_pattern {
+            return (None, None);
         }
-        let message = row.to_message(now);
-        let names = [&message.r#type, &message.logger, &message.hostname, &message.env_version];
-        if names.iter().any(|name| name.len() > NAME_BYTES_MAX) {
-            return None;
+        let (time, severity) = if self.format == Format::Lines { (None, None) } else { plain::head(head) };
+        let is_message = time.is_some() || severity.is_some();
+        previous.in_stack_trace = !is_message && (previous.in_stack_trace || trace::is_part(head));
+        let is_expected = context.is_in_container || matches!(self.format, Format::Auto | Format::Lines);
+        self.counts.unparsed += u64::from(!is_expected && !previous.in_stack_trace && !head.is_empty());
+        // A runtime's time is better than one that may lack its zone.
+        let time =
+            time.filter(|_| !context.is_in_container).map(|time| self.times.read(time, context.now, context.before));
+        self.counts.without_time += u64::from(time == Some(None));
+        if is_message {
+            (previous.timestamp, previous.severity) = (time.flatten(), severity.map(Severity::number));
+        } else if self.format != Format::Lines && trace::crash(head).is_some() {
+            previous.severity = Some(previous.severity.unwrap_or(u8::MAX).min(Severity::ERROR.number()));
+        } else if !has_pattern && !previous.in_stack_trace {
+            // In a log without times, the time of some earlier line is of no use.
+            previous.severity = None;
+            return (previous.timestamp.filter(|_| head.is_empty() && !context.is_in_container), None);
         }
-        Some(Parsed::Json(Record {
-            timestamp: message.timestamp,
-            r#type: message.r#type,
-            logger: message.logger,
-            severity: message.severity.number(),
-            hostname: Some(message.hostname),
-            pid: Some(message.pid),
-            env_version: Some(message.env_version).filter(|version| version != ENV_VERSION_WIRE),
-            tokens: message.tokens,
-            payload: message.payload,
-            fields: message.fields,
-        }))
+        let stated = (previous.timestamp.filter(|_| !context.is_in_container), previous.severity);
+        let stated = (stated.0, stated.1.filter(|_| is_message || previous.in_stack_trace));
+        // Where lines are joined, the stack trace has ended with this record.
+        previous.in_stack_trace &= matches!(self.multiline, Multiline::Off);
+        stated
     }
 }
 
-/// Copies the groups into the record, whose timestamp is the current time. Returns what later lines inherit.
-fn fill(
-    record: &mut Record,
-    pattern: &Regex,
-    groups: &Captures<'_>,
-    times: &TimeReader,
-    previous: Previous,
-    counts: &mut Counts,
-) -> Previous {
-    let mut next = Previous::default();
-    for name in pattern.capture_names().flatten() {
-        let Some(value) = groups.name(name).map(|found| found.as_str()) else { continue };
-        match name {
-            "payload" => record.payload = value.to_owned(),
-            "time" => {
-                next.timestamp = times.read(value, record.timestamp, previous.timestamp);
-                counts.without_time += u64::from(next.timestamp.is_none());
-            }
-            "severity" => {
-                next.severity = severity::read(value).map(Severity::number);
-                counts.without_severity += u64::from(next.severity.is_none());
-            }
-            "type" => record.r#type = short(value),
-            "logger" => record.logger = short(value),
-            "hostname" => record.hostname = Some(short(value)).filter(|name| !name.is_empty()),
-            "pid" => record.pid = value.trim().parse().ok(),
-            field => record.fields.push((field.to_owned(), value.to_owned())),
-        }
+/// Without `is_certain`, only a line that can hardly be anything else is taken.
+fn read_syslog(line: &str, is_certain: bool, context: Context, zone: Zone, record: &mut Record) -> Option<Stated> {
+    let found = syslog::parse(line);
+    let has_tag = || {
+        let tag = line.strip_suffix(found.text).is_some_and(|header| header.trim_ascii_end().ends_with(':'));
+        let is_name =
+            |name: &str| name.starts_with(|c: char| c.is_ascii_alphanumeric()) && severity::read(name).is_none();
+        tag && is_name(found.hostname) && severity::read(found.application).is_none() && !context.is_in_container
+    };
+    if !found.has_header() || !(is_certain || found.priority.is_some() || has_tag()) {
+        return None;
     }
-    record.timestamp = next.timestamp.unwrap_or(record.timestamp);
-    record.severity = next.severity.unwrap_or(record.severity);
-    next
+    found.text.clone_into(&mut record.payload);
+    if !found.application.is_empty() {
+        short(found.application).clone_into(&mut record.logger);
+    }
+    record.hostname = Some(short(found.hostname).to_owned()).filter(|name| !name.is_empty());
+    record.pid = found.pid();
+    found.fields(|key, value| record.fields.push(key, value));
+    let time = found.time.and_then(|time| match zone {
+        Zone::Fixed(zone) => time.resolve(&zone, context.now),
+        Zone::Named(zone) => time.resolve(&zone, context.now),
+    });
+    Some((time.and_then(time::storable), found.severity().map(Severity::number)))
 }
 
-/// True for an indented line, and for the first line of a Java, Python, Go or Rust stack trace.
-fn starts_stack_trace(text: &str) -> bool {
-    let starts = [" ", "\t", "Traceback ", "Caused by:", "panic: ", "goroutine ", "thread '", "stack backtrace:"];
-    let first_word = text.split([':', ' ']).next().unwrap_or_default();
-    starts.iter().any(|start| text.starts_with(start))
-        || ["Exception", "Error", "Throwable"].iter().any(|end| first_word.ends_with(end))
-}
-
-/// True for a JSON object with a string `type` and one of `payload`, `fields` and `env_version`.
-fn is_metlog_json(text: &str) -> bool {
-    #[derive(Deserialize)]
-    struct Envelope {
-        #[serde(rename = "type")]
-        _type: String,
-        payload: Option<IgnoredAny>,
-        fields: Option<IgnoredAny>,
-        env_version: Option<IgnoredAny>,
-    }
-    text.starts_with('{')
-        && serde_json::from_str::<Envelope>(text).is_ok_and(|it| it.payload.or(it.fields).or(it.env_version).is_some())
+/// The first line, and the others with the line break before them.
+fn split_first(lines: &str) -> (&str, &str) {
+    lines.split_at(memchr::memchr(b'\n', lines.as_bytes()).unwrap_or(lines.len()))
 }
 
 /// Truncates to the maximum length of a name on the wire.
-fn short(text: &str) -> String {
-    text[..text.floor_char_boundary(NAME_BYTES_MAX)].to_owned()
+fn short(text: &str) -> &str {
+    &text[..text.floor_char_boundary(NAME_BYTES_MAX)]
 }

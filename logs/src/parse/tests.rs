@@ -1,18 +1,25 @@
 //! Tests the parser on realistic lines.
 use super::*;
+use crate::lines::{Encoding, LINE_BYTES_MAX};
+use crate::stream::Stream;
 
-const NOW: i64 = 1_767_323_045_000_000;
+pub const NOW: i64 = 1_767_323_045_000_000;
+
+pub fn read(options: Options, path: &str, bytes: impl Into<Vec<u8>>) -> (Vec<Record>, Parser) {
+    let (mut parser, mut records) = (Parser::new(Options { r#type: "line".into(), ..options }), Vec::new());
+    let mut stream = Stream::open(std::io::Cursor::new(bytes.into()), Path::new(path), Encoding::Utf8).unwrap();
+    let mut each = |parsed: Parsed<'_>| {
+        if let Parsed::Text(record) | Parsed::Json(record, _) = parsed {
+            records.push(record.clone());
+        }
+    };
+    while stream.step(&mut parser, NOW, &mut each).unwrap() {}
+    (records, parser)
+}
 
 fn parse(pattern: Option<&str>, text: &str) -> (Vec<Record>, Counts) {
     let pattern = pattern.map(|pattern| Regex::new(pattern).unwrap());
-    let mut parser = Parser::new(Options { r#type: "line".into(), pattern, ..Options::default() });
-    let (mut previous, mut records) = (Previous::default(), Vec::new());
-    for text in text.lines() {
-        let line = Line { text: text.to_owned(), ..Line::default() };
-        if let Parsed::Text(record) | Parsed::Json(record) = parser.parse(&line, "app", &mut previous, NOW) {
-            records.extend(parser.fit(record, &line));
-        }
-    }
+    let (records, parser) = read(Options { pattern, ..Options::default() }, "app", text);
     (records, parser.counts)
 }
 
@@ -27,7 +34,7 @@ fn groups_become_columns_and_fields() {
         severity: 4,
         pid: Some(148),
         payload: "lost a block".into(),
-        fields: vec![("verb".into(), "lost".into())],
+        fields: vec![("verb".into(), "lost".into())].into(),
         ..Record::default()
     };
     assert_eq!(records, [expected]);
@@ -75,17 +82,26 @@ fn json_that_a_listener_would_reject_is_kept_as_text() {
 }
 
 #[test]
-fn long_lines_are_split_into_numbered_parts_that_fit() {
-    let origin = crate::pack::Origin { sender: 1, hostname: "h".repeat(NAME_BYTES_MAX), key: None };
-    let mut packer = crate::pack::Packer::new(&origin);
-    for (pattern, length) in [(None, 1 << 20), (Some("(?<all>.*)"), 70_000), (None, 66_000)] {
-        let line = "€".repeat(length / 3);
+fn long_lines_stay_whole_even_if_groups_repeat_them() {
+    let mut packer = crate::pack::Packer::new(&crate::pack::Origin::default());
+    let line = "€".repeat(LINE_BYTES_MAX / 3);
+    for pattern in [None, Some("(?<a>(?<b>(?<c>(?<d>.*))))")] {
         let (records, counts) = parse(pattern, &line);
-        assert_eq!((records.iter().map(|part| part.payload.as_str()).collect::<String>(), counts.split), (line, 1));
-        for (at, part) in records.iter().enumerate() {
-            assert_eq!(part.fields[0], records[0].fields[0]);
-            assert_eq!([&part.fields[1].1, &part.fields[2].1], [&(at + 1).to_string(), &records.len().to_string()]);
-            assert!(packer.encode(&vec![part.clone()], 0, NOW).is_some());
-        }
+        assert!(records.len() == 1 && records[0].payload == line && counts.truncated == 0);
+        assert_eq!(packer.encode(&records, 0, NOW).unwrap().len(), 43);
+    }
+}
+
+#[test]
+fn suggests_a_format_without_applying_it() {
+    for (line, expected) in [
+        (r#"{"level":"error","msg":"x"}"#, Some(Format::Json)),
+        ("2025-03-04T05:06:07Z stdout F x", Some(Format::Cri)),
+        ("level=error msg=x", Some(Format::Logfmt)),
+        ("a=b is mere text", None),
+    ] {
+        let (records, parser) = read(Options::default(), "app", line);
+        let verbatim = (records[0].payload.as_str(), records[0].severity, records[0].fields.len());
+        assert_eq!((parser.suggestion, verbatim), (expected, (line, 6, 0)));
     }
 }

@@ -5,7 +5,7 @@ use chrono_tz::Tz;
 use std::str::FromStr;
 
 /// Formats tried if none is given. Each may be followed by a zone.
-const USUAL: [&str; 12] = [
+const USUAL: [&str; 13] = [
     "%Y-%m-%dT%H:%M:%S%.f",
     "%Y-%m-%d %H:%M:%S%.f",
     "%Y-%m-%dt%H:%M:%S%.f",
@@ -23,6 +23,8 @@ const USUAL: [&str; 12] = [
     "%d.%m.%Y %H:%M:%S%.f",
     // Tomcat.
     "%d-%b-%Y %H:%M:%S%.f",
+    // Kubernetes.
+    "%m%d %H:%M:%S%.f",
 ];
 
 /// Abbreviations with one common meaning, by hours east of UTC. Others, such as CST and IST, need a named zone.
@@ -105,9 +107,15 @@ impl TimeReader {
     /// missing year, and the `previous` line's time decides in the hour that repeats when clocks are set back.
     pub fn read(&self, text: &str, now: i64, previous: Option<i64>) -> Option<i64> {
         let text = text.trim();
-        let epoch = if self.is_usual { since_1970(text) } else { None };
+        let rfc_3339 = || DateTime::parse_from_rfc3339(text).ok().map(|time| time.timestamp_micros());
+        // These two are the most common, and much quicker to read than a format.
+        let common = if self.is_usual { since_1970(text).or_else(rfc_3339) } else { None };
         let others = self.formats.iter().filter_map(|format| self.with(format, text, now, previous));
-        epoch.into_iter().chain(others).find(|time| (0..=LATEST).contains(time))
+        common.into_iter().chain(others).find_map(storable)
+    }
+
+    pub fn zone(&self) -> Zone {
+        self.zone
     }
 
     fn with(&self, format: &[Item<'static>], text: &str, now: i64, previous: Option<i64>) -> Option<i64> {
@@ -158,6 +166,11 @@ impl TimeReader {
         };
         in_zone(local, zone, previous)
     }
+}
+
+/// `None` for a time that a listener would reject.
+pub(super) fn storable(time: i64) -> Option<i64> {
+    (0..=LATEST).contains(&time).then_some(time)
 }
 
 /// Returns the fields of a timestamp, its zone, and the text after it. Fractions and zones are read here: chrono takes
@@ -228,7 +241,8 @@ fn since_1970(text: &str) -> Option<i64> {
         18 | 19 => whole.len() - 3,
         _ => return None,
     };
-    format!("{whole}{fraction:0<6}").get(..microsecond_digits)?.parse().ok()
+    let digits = whole.bytes().chain(fraction.bytes()).chain(std::iter::repeat(b'0')).take(microsecond_digits);
+    Some(digits.fold(0, |number, digit| number * 10 + i64::from(digit - b'0')))
 }
 
 #[cfg(test)]

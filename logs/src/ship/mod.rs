@@ -8,9 +8,10 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-use crate::files::{self, FileLine, Follower};
-use crate::pack::{Batch, Origin, Packer, RECORD_BYTES_MAX, Record};
-use crate::parse::{Parsed, Parser};
+use crate::files::{self, Follower};
+use crate::pack::{BATCH_BYTES_MAX, Batch, Origin, Packer};
+use crate::parse::Parsed;
+use crate::record::Record;
 use metlog_schemas::wire::limits::NAME_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 use state::{PartV1, StateFile};
@@ -18,9 +19,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-/// A window is closed at this many datagrams. Even with the parts of a long last line, it stays far below the 1,024
-/// sequence numbers that a listener remembers.
+/// A window is closed at this many datagrams, far below the 1,024 sequence numbers that a listener remembers …
 const WINDOW_DATAGRAMS: usize = 64;
+/// … or at this many bytes, which only long lines reach.
+const WINDOW_BYTES: usize = 1 << 20;
 
 /// Why shipping cannot go on.
 #[derive(Debug, thiserror::Error)]
@@ -68,11 +70,8 @@ pub struct Now {
 pub struct Shipper {
     /// The source of the lines.
     pub follower: Follower,
-    /// It has the counts of the lines.
-    pub parser: Parser,
     /// With the sender ID from the state file.
     pub origin: Origin,
-    logger: Option<String>,
     packer: Packer,
     path: PathBuf,
     file: StateFile,
@@ -81,23 +80,17 @@ pub struct Shipper {
 }
 
 impl Shipper {
-    /// Locks and reads the state file. Without a `logger`, lines get the file name of their log.
+    /// Locks and reads the state file.
     ///
     /// # Errors
     /// If the state file is in use, unreadable, or from a newer version.
-    pub fn open(
-        path: &Path,
-        mut files: files::Options,
-        parser: Parser,
-        logger: Option<String>,
-        mut origin: Origin,
-    ) -> Result<Shipper, Error> {
+    pub fn open(path: &Path, mut files: files::Options, mut origin: Origin) -> Result<Shipper, Error> {
         let (file, state) = StateFile::open(path).map_err(|error| Error::State { path: path.to_owned(), error })?;
         origin.sender = state.sender.unwrap_or(origin.sender);
         files.excluded.extend(StateFile::paths(path));
         let (follower, packer) = (Follower::new(files, state.tracked), Packer::new(&origin));
         let (path, window, parts_v1) = (path.to_owned(), Window { is_resumed: true, ..state.window }, state.parts_v1);
-        Ok(Shipper { follower, parser, origin, logger, packer, path, file, window, parts_v1 })
+        Ok(Shipper { follower, origin, packer, path, file, window, parts_v1 })
     }
 
     /// The window to deliver, which stays the same until [`Shipper::confirm`]; `None` if there are no new lines.
@@ -115,7 +108,7 @@ impl Shipper {
         while self.window.batches.is_empty() {
             self.follower.scan(now.monotonic).map_err(Error::Scan)?;
             self.gather(now.wall);
-            if !self.follower.is_disturbed() {
+            if !self.follower.has_more() {
                 break;
             }
         }
@@ -135,11 +128,18 @@ impl Shipper {
     }
 
     fn gather(&mut self, now: i64) {
-        let window = &mut self.window;
-        while window.batches.len() + window.unnumbered.len() < WINDOW_DATAGRAMS {
-            let Some(line) = self.follower.next_line() else { break };
-            let records = records(&mut self.parser, self.logger.as_deref(), line, now, &mut window.unnumbered);
-            window.batches.extend(records.into_iter().filter_map(|record| self.packer.push(record)));
+        let (window, mut bytes) = (&mut self.window, 0);
+        // Lines without a time of their own keep their order.
+        for now in now.. {
+            let has_more = self.follower.step(now, &mut |parsed| {
+                let Some(record) = record(parsed, &mut window.unnumbered) else { return };
+                bytes += record.bytes(0);
+                window.batches.extend(self.packer.push(record));
+            });
+            if !has_more || bytes >= WINDOW_BYTES || window.batches.len() + window.unnumbered.len() >= WINDOW_DATAGRAMS
+            {
+                break;
+            }
         }
         window.batches.extend(self.packer.close());
         // An empty datagram at least shows that the server is there to receive the others.
@@ -154,15 +154,15 @@ impl Shipper {
         let (window, mut never_sent) = (&mut self.window, Vec::new());
         for (part, path) in std::mem::take(&mut self.parts_v1) {
             let (mut batch, mut bytes) = (Batch::new(), 0);
-            let is_named = self.follower.read_imported(part.file, part.end, |line| {
-                let records = records(&mut self.parser, self.logger.as_deref(), line, now.wall, &mut window.unnumbered);
-                let more: usize = records.iter().map(|record| record.bytes(NAME_BYTES_MAX)).sum();
+            let is_named = self.follower.read_imported(part.file, part.end, now.wall, &mut |parsed| {
+                let Some(record) = record(parsed, &mut window.unnumbered) else { return };
+                let more = record.bytes(NAME_BYTES_MAX);
                 // Version 1 skipped what was too large for a datagram.
-                if bytes + more > RECORD_BYTES_MAX {
-                    never_sent.extend(records.into_iter().map(|record| vec![record]));
+                if bytes + more > BATCH_BYTES_MAX {
+                    never_sent.push(vec![record]);
                 } else {
                     bytes += more;
-                    batch.extend(records);
+                    batch.push(record);
                 }
             });
             if !is_named {
@@ -175,20 +175,13 @@ impl Shipper {
     }
 }
 
-/// The records of a line; a counter or timer goes to `unnumbered` instead.
-fn records(
-    parser: &mut Parser,
-    logger: Option<&str>,
-    FileLine { line, log, previous }: FileLine<'_>,
-    now: i64,
-    unnumbered: &mut Vec<String>,
-) -> Vec<Record> {
-    let name = log.file_name().unwrap_or_default().to_string_lossy();
-    match parser.parse(&line, logger.unwrap_or(&name), previous, now) {
-        Parsed::Text(record) | Parsed::Json(record) => parser.fit(record, &line),
-        Parsed::Statistic => {
-            unnumbered.push(line.text.trim_ascii_end().to_owned());
-            Vec::new()
+/// A counter or timer goes to `unnumbered` instead.
+fn record(parsed: Parsed<'_>, unnumbered: &mut Vec<String>) -> Option<Record> {
+    match parsed {
+        Parsed::Text(record) | Parsed::Json(record, _) => Some(record.clone()),
+        Parsed::Statistic(text) => {
+            unnumbered.push(text.to_owned());
+            None
         }
     }
 }

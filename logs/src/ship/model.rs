@@ -2,13 +2,14 @@
 //! order. In the end the server must have each line exactly once.
 use super::tests::Harness;
 use crate::lines::tests::gzip;
+use crate::parse::Format;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::fs::{self, File};
 use std::io::Write;
 use std::time::{Duration, UNIX_EPOCH};
 
-const SEEDS: u64 = 40;
+const SEEDS: u64 = 60;
 const STEPS: usize = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -45,6 +46,7 @@ impl Model {
         let mut random = StdRng::seed_from_u64(seed);
         let style = [Numbered, NumberedInside, Dated, CopyTruncate, CopyTruncateWithHole][seed as usize % 5];
         let (mut harness, has_header) = (Harness::new(random.random()), random.random());
+        harness.format = if seed.is_multiple_of(3) { Format::Auto } else { Format::Lines };
         let writer = File::create(harness.path("app.log")).unwrap();
         fs::create_dir(harness.path("links")).unwrap();
         std::os::unix::fs::symlink("../app.log", harness.path("links/web.log")).unwrap();
@@ -78,7 +80,8 @@ impl Model {
 
     fn new_line(&mut self) -> String {
         let padding = "x".repeat([0, 20, 700][self.random.random_range(0..3)]);
-        self.written.push(format!("line {} {padding}", self.written.len()));
+        let frames = if self.harness.format == Format::Auto { self.random.random_range(0..3) } else { 0 };
+        self.written.push(format!("line {} {padding}{}", self.written.len(), "\n\tat Cart.pay".repeat(frames)));
         format!("{}\n", self.written[self.written.len() - 1])
     }
 
@@ -101,10 +104,12 @@ impl Model {
         }
     }
 
-    /// Kills the shipper. The next one gets another spelling of the path, or what a shell makes of a pattern.
+    /// Kills the shipper. The next one gets another spelling of the path, a pattern, or what a shell makes of one.
     fn restart(&mut self) {
         self.harness.shipper = None;
-        let names = match self.random.random_range(0..4) {
+        let names = match self.random.random_range(0..6) {
+            4 => vec!["app*"],
+            5 => vec!["ap?.log"],
             0 => vec!["app.log"],
             1 => vec!["links/../app.log", "app.log"],
             2 => vec!["links/web.log"],

@@ -1,6 +1,7 @@
 //! Tests shipping in particular situations, and has the harness that the model test shares.
 use super::*;
 use crate::lines::tests::gzip;
+use crate::parse::{self, Format};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
@@ -11,6 +12,7 @@ pub struct Harness {
     directory: tempfile::TempDir,
     pub paths: Vec<PathBuf>,
     pub follow: bool,
+    pub format: Format,
     pub shipper: Option<Shipper>,
     received: BTreeMap<u64, Batch>,
     pub notices: Vec<String>,
@@ -21,7 +23,8 @@ impl Harness {
     pub fn new(follow: bool) -> Harness {
         let directory = tempfile::tempdir().unwrap();
         let (paths, now) = (vec![directory.path().join("app.log")], Now { wall: 1, monotonic: Instant::now() });
-        Harness { directory, paths, follow, shipper: None, received: BTreeMap::new(), notices: Vec::new(), now }
+        let (format, received, notices) = Default::default();
+        Harness { directory, paths, follow, format, shipper: None, received, notices, now }
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -42,9 +45,10 @@ impl Harness {
     }
 
     fn open(&self) -> Result<Shipper, Error> {
-        let files = files::Options { paths: self.paths.clone(), follow: self.follow, ..Default::default() };
-        let origin = Origin { sender: 7, hostname: "host".into(), key: None };
-        Shipper::open(&self.path("app.log.state"), files, Parser::new(Default::default()), None, origin)
+        let parse = parse::Options { format: self.format, ..Default::default() };
+        let inputs = vec![files::Input { paths: self.paths.clone(), parse, ..Default::default() }];
+        let files = files::Options { inputs, follow: self.follow, open_max: 100, ..Default::default() };
+        Shipper::open(&self.path("app.log.state"), files, Origin { sender: 7, ..Origin::default() })
     }
 
     /// Sends the next window, if there is one, and confirms it if all of it arrives.
@@ -68,7 +72,10 @@ impl Harness {
 
     /// Ships everything; unless it follows, the shipper then exits. Returns all lines so far.
     pub fn ship(&mut self) -> Vec<String> {
-        while self.step(|| true) {}
+        // A record that may be continued waits for a second.
+        for _ in 0..if self.format == Format::Lines { 1 } else { 8 } {
+            while self.step(|| true) {}
+        }
         if !self.follow {
             self.shipper = None;
         }
@@ -146,7 +153,7 @@ fn reports_lost_missing_and_unsupported_files() {
     assert_eq!(harness.ship(), ["first", "second"]);
     assert!(harness.notices.concat().ends_with("any data after byte 6 is lost"), "{:?}", harness.notices);
     let problems = format!("{:?}", harness.shipper.unwrap().follower.problems());
-    for expected in ["its directory does not exist", "*.txt: no such file; a pattern", "packed: xz is not supported"] {
+    for expected in ["its directory does not exist", "*.txt: no such file matches", "packed: xz is not supported"] {
         assert!(problems.contains(expected), "{problems}");
     }
 }

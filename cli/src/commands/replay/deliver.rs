@@ -1,7 +1,7 @@
 //! Sends a window of datagrams until the server confirms that each sequence number is in its journal, on disk.
 //!
 //! Older servers only count the distinct and duplicate datagrams of a sender; see [`Delivery::deliver_by_counts`].
-use super::now;
+use super::{now, paced};
 use crate::arguments::ReplayOptions;
 use crate::client::arrival::{Arrival, Row};
 use crate::client::transport::Transport;
@@ -36,12 +36,14 @@ pub struct Delivery<'o> {
     arrival: Arrival,
     sender: u64,
     packer: Packer,
+    /// How many batches were sent, including repeats.
+    attempts: usize,
 }
 
 impl<'o> Delivery<'o> {
     /// Datagrams go through `transport`, and `arrival` confirms them.
     pub fn new(options: &'o ReplayOptions, transport: Transport, arrival: Arrival, origin: &Origin) -> Delivery<'o> {
-        Delivery { options, transport, arrival, sender: origin.sender, packer: Packer::new(origin) }
+        Delivery { options, transport, arrival, sender: origin.sender, packer: Packer::new(origin), attempts: 0 }
     }
 
     /// Returns once the server has the whole window.
@@ -116,12 +118,16 @@ impl<'o> Delivery<'o> {
     fn send_round(&mut self, window: &Window, batches: &[usize], round: usize) -> Result<Vec<usize>, Failure> {
         let (mut sent, mut bytes) = (Vec::new(), 0);
         for &at in batches.iter().cycle().skip(round * TURN % batches.len()).take(batches.len()) {
-            let datagram = self.packer.encode(&window.batches[at], window.sequence + at as u64, now());
-            let datagram =
-                datagram.ok_or_else(|| Failure::failed("--state: it holds a message that cannot be sent"))?;
-            self.send(&datagram);
+            let datagrams = self.packer.encode(&window.batches[at], window.sequence + at as u64, now());
+            let datagrams =
+                datagrams.ok_or_else(|| Failure::failed("--state: it holds a message that cannot be sent"))?;
+            // The server keeps the fragments that arrive, so each attempt only has to fill the gaps.
+            self.attempts += 1;
+            for datagram in paced(&datagrams, self.attempts * TURN) {
+                self.send(datagram);
+                bytes += datagram.len();
+            }
             sent.push(at);
-            bytes += datagram.len();
             if bytes >= ROUND_BYTES {
                 break;
             }

@@ -2,7 +2,7 @@
 use super::deliver::Delivery;
 use super::rate_limit::RateLimit;
 use super::report::{self, Totals};
-use super::{now, parser};
+use super::{now, parse_options};
 use crate::arguments::ReplayOptions;
 use crate::client::arrival::Arrival;
 use crate::client::transport::Transport;
@@ -11,15 +11,14 @@ use crate::failure::Failure;
 use crate::output::logs;
 use metlog_logs::files;
 use metlog_logs::pack::Origin;
+use metlog_logs::parse::{Remark, Throttle};
 use metlog_logs::ship::{Error, Now, Shipper};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-/// How often idle files are polled.
-const POLL: Duration = Duration::from_millis(200);
-/// A growing count is reported at most this often.
-const REPORT_EVERY: Duration = Duration::from_secs(60);
+/// Files that stay open may use this fraction of the descriptors.
+const DESCRIPTOR_FRACTION: usize = 2;
 
 /// Ships the files.
 ///
@@ -37,8 +36,10 @@ pub fn run(
         return Err(Failure::usage("--state works only with files, not with stdin"));
     }
     let (paths, follow, encoding) = (options.files.clone(), options.follow, options.encoding);
-    let files = files::Options { paths, excluded: Vec::new(), follow, encoding };
-    let mut shipper = Shipper::open(state, files, parser(options), options.logger.clone(), origin).map_err(failure)?;
+    let inputs = vec![files::Input { paths, exclude: Vec::new(), encoding, parse: parse_options(options) }];
+    let open_max = metlog_listener::raise_descriptor_limit() / DESCRIPTOR_FRACTION;
+    let files = files::Options { inputs, excluded: Vec::new(), follow, open_max };
+    let mut shipper = Shipper::open(state, files, origin).map_err(failure)?;
     let address = arrival.address().to_owned();
     let mut delivery = Delivery::new(options, transport, arrival, &shipper.origin);
     let (started, rate_limit) = (Instant::now(), RateLimit::new(options.rate));
@@ -55,16 +56,20 @@ pub fn run(
         }
         shipper.follower.take_notices().iter().for_each(|notice| logs::say(notice));
         if follow {
-            reporter.report(shipper.follower.problems(), report::remarks(&shipper.parser.counts, totals.unnumbered));
+            let parser = &shipper.follower.parsers()[0];
+            let problems = shipper.follower.problems().iter().cloned().chain(report::hint(options, parser)).collect();
+            reporter.report(problems, report::remarks(&parser.counts, totals.unnumbered));
         } else if is_idle {
             break;
         }
-        let wait = if is_idle { Some(POLL) } else { rate_limit.wait(totals.messages, started.elapsed()) };
+        let wait =
+            if is_idle { Some(shipper.follower.rest()) } else { rate_limit.wait(totals.messages, started.elapsed()) };
         wait.into_iter().for_each(std::thread::sleep);
     }
-    let summary = report::summary(&totals, &shipper.parser.counts, started.elapsed().as_secs_f64());
+    let parser = &shipper.follower.parsers()[0];
+    let summary = report::summary(&totals, &parser.counts, started.elapsed().as_secs_f64());
     print(&format!("{summary}; {address} received everything\n"))?;
-    let finished = report::finish(&shipper.parser.counts, totals.unnumbered);
+    let finished = report::finish(options, parser, totals.unnumbered);
     match Vec::from_iter(shipper.follower.problems().iter().map(String::as_str)).as_slice() {
         [] => finished,
         problems => Err(Failure::failed(problems.join("; "))),
@@ -83,21 +88,15 @@ fn failure(error: Error) -> Failure {
 #[derive(Default)]
 struct Reporter {
     problems: BTreeSet<String>,
-    /// Each kind of remark, as it was last printed, and when.
-    remarks: HashMap<String, (String, Instant)>,
+    throttle: Throttle,
 }
 
 impl Reporter {
-    fn report(&mut self, problems: &BTreeSet<String>, remarks: Vec<String>) {
+    fn report(&mut self, problems: BTreeSet<String>, remarks: Vec<Remark>) {
         problems.difference(&self.problems).for_each(|problem| logs::say(problem));
-        self.problems.clone_from(problems);
-        for remark in remarks {
-            // What follows the count, the noun and the verb.
-            let kind = remark.splitn(4, ' ').last().unwrap_or_default().to_owned();
-            if self.remarks.get(&kind).is_none_or(|(last, at)| *last != remark && at.elapsed() >= REPORT_EVERY) {
-                logs::say(&remark);
-                self.remarks.insert(kind, (remark, Instant::now()));
-            }
+        self.problems = problems;
+        for remark in remarks.iter().filter(|remark| self.throttle.admits(remark, Instant::now())) {
+            logs::say(&remark.to_string());
         }
     }
 }

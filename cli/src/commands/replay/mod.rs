@@ -16,9 +16,12 @@ use crate::output::logs;
 use crate::output::plural::counted;
 use chrono::{DateTime, SecondsFormat};
 use indicatif::{ProgressBar, ProgressStyle};
-use metlog_logs::lines::{Line, Lines};
-use metlog_logs::pack::{Batch, Origin, Packer, Record};
-use metlog_logs::parse::{self, Parsed, Parser, Previous};
+use metlog_logs::files::expand;
+use metlog_logs::pack::{Batch, Origin, Packer};
+use metlog_logs::parse::{self, Multiline, Parsed, Parser};
+use metlog_logs::record::Record;
+use metlog_logs::stream::Stream;
+use metlog_schemas::rows::MessageRows;
 use metlog_schemas::wire::limits::DATAGRAM_BYTES_MAX;
 use metlog_schemas::wire::v1::{SigningKey, secret};
 use rate_limit::RateLimit;
@@ -27,7 +30,11 @@ use serde_json::{Map, Value, json};
 use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{ErrorKind, Read, stdin};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+/// The pause after each fragment of a long message: together they would overflow a small receive buffer.
+const FRAGMENT_PAUSE: Duration = Duration::from_millis(1);
 
 /// Sends the lines of all files.
 ///
@@ -51,10 +58,12 @@ pub fn run(options: &ReplayOptions) -> Result<(), Failure> {
     let before = arrival.as_ref().map(Arrival::begin).transpose()?;
     let (packer, totals) = (Packer::new(&origin), Totals::default());
     let mut replay = Replay { to: &options.to, transport, sender: origin.sender, packer, sequence: 0, totals };
-    let (mut parser, rate_limit, bar) = (parser(options), RateLimit::new(options.rate), bar(options));
-    let started = Instant::now();
-    read_files(options, &mut parser, &bar, |parser, parsed, line, may_block| {
-        replay.line(parser, parsed, line)?;
+    let (mut parser, rate_limit) = (Parser::new(parse_options(options)), RateLimit::new(options.rate));
+    let (files, started) = (files(options)?, Instant::now());
+    let bar = bar(&files);
+    read_files(options, &files, &mut parser, &bar, |parsed| {
+        let may_block = parsed.is_none();
+        parsed.map_or(Ok(()), |parsed| replay.message(parsed))?;
         let wait = rate_limit.wait(replay.totals.messages, started.elapsed());
         if wait.is_some() || may_block {
             replay.flush()?;
@@ -65,39 +74,57 @@ pub fn run(options: &ReplayOptions) -> Result<(), Failure> {
     replay.end()?;
     bar.finish_and_clear();
     print(&format!("{}\n", report::summary(&replay.totals, &parser.counts, started.elapsed().as_secs_f64())))?;
-    report::finish(&parser.counts, 0).and(compare(arrival.as_ref(), before.as_ref(), &replay))
+    report::finish(options, &parser, 0).and(compare(arrival.as_ref(), before.as_ref(), &replay))
 }
 
-fn parser(options: &ReplayOptions) -> Parser {
-    Parser::new(parse::Options {
+fn parse_options(options: &ReplayOptions) -> parse::Options {
+    let template = options.template.clone();
+    parse::Options {
+        format: template.format.unwrap_or_default(),
+        multiline: template.multiline_start.map(Multiline::Start).or(template.multiline),
         r#type: options.r#type.clone(),
-        pattern: options.template.line_regex.clone(),
-        time_format: options.template.time_format.clone(),
-        zone: options.template.time_zone,
-    })
+        logger: options.logger.clone(),
+        pattern: template.line_regex,
+        time_format: template.time_format,
+        zone: template.time_zone,
+    }
 }
 
-/// Parses the files from their start. The last argument of `each` says that the next line may be long in coming.
+/// The files, with patterns expanded.
+fn files(options: &ReplayOptions) -> Result<Vec<PathBuf>, Failure> {
+    let all: Result<Vec<_>, _> = options.files.iter().map(|path| expand(path)).collect();
+    Ok(all.map_err(Failure::failed)?.concat())
+}
+
+/// Parses the files from their start. `each` gets `None` when the next message may be long in coming.
 fn read_files(
     options: &ReplayOptions,
+    files: &[PathBuf],
     parser: &mut Parser,
     bar: &ProgressBar,
-    mut each: impl FnMut(&mut Parser, Parsed, &Line, bool) -> Result<(), Failure>,
+    mut each: impl FnMut(Option<Parsed<'_>>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    for file in &options.files {
+    for file in files {
         let unreadable = |error: std::io::Error| Failure::failed(format!("{}: {error}", file.display()));
-        let (source, name): (Box<dyn Read + Send>, _) = match file.as_os_str() == "-" {
-            true => (Box::new(stdin()), "stdin".into()),
-            false => (
-                Box::new(File::open(file).map_err(unreadable)?),
-                file.file_name().unwrap_or_default().to_string_lossy(),
-            ),
+        let (source, path): (Box<dyn Read + Send>, _) = match file.as_os_str() == "-" {
+            true => (Box::new(stdin()), Path::new("stdin")),
+            false => (Box::new(File::open(file).map_err(unreadable)?), file.as_path()),
         };
-        let mut lines = Lines::open(bar.wrap_read(source), options.encoding).map_err(unreadable)?;
-        let (logger, mut previous) = (options.logger.as_deref().unwrap_or(&name), Previous::default());
-        while let Some(line) = lines.read(|_| ()).map_err(unreadable)? {
-            let parsed = parser.parse(&line, logger, &mut previous, now());
-            each(parser, parsed, &line, lines.is_drained())?;
+        let mut stream = Stream::open(bar.wrap_read(source), path, options.encoding).map_err(unreadable)?;
+        loop {
+            let mut result = Ok(());
+            let has_more = stream.step(parser, now(), &mut |parsed| {
+                if result.is_ok() {
+                    result = each(Some(parsed));
+                }
+            });
+            result?;
+            if stream.is_drained() {
+                each(None)?;
+            }
+            if !has_more.map_err(unreadable)? {
+                break;
+            }
         }
     }
     Ok(())
@@ -105,20 +132,23 @@ fn read_files(
 
 /// Prints each message as a line of JSON.
 fn dry_run(options: &ReplayOptions, hostname: &str) -> Result<(), Failure> {
-    let mut parser = parser(options);
-    read_files(options, &mut parser, &ProgressBar::hidden(), |parser, parsed, line, _| match parsed {
-        Parsed::Text(record) | Parsed::Json(record) => {
-            parser.fit(record, line).iter().try_for_each(|record| print(&format!("{}\n", row(record, hostname))))
-        }
-        Parsed::Statistic => print(&format!("{}\n", line.text)),
+    let mut parser = Parser::new(parse_options(options));
+    read_files(options, &files(options)?, &mut parser, &ProgressBar::hidden(), |parsed| match parsed {
+        Some(Parsed::Text(record) | Parsed::Json(record, _)) => print(&format!("{}\n", row(record, hostname))),
+        Some(Parsed::Statistic(text)) => print(&format!("{text}\n")),
+        None => Ok(()),
     })?;
-    report::finish(&parser.counts, 0)
+    report::finish(options, &parser, 0)
 }
 
 fn row(record: &Record, hostname: &str) -> Value {
     let time = DateTime::from_timestamp_micros(record.timestamp);
     let (hostname, pid) = record.origin(hostname).unwrap_or((hostname, std::process::id().into()));
-    let fields: Map<_, _> = record.fields.iter().map(|(key, value)| (key.clone(), json!(value))).collect();
+    // The table renames a repeated key.
+    let mut rows = MessageRows::default();
+    let mut stored = rows.begin();
+    record.fields.iter().for_each(|(key, value)| stored.field(key, value));
+    let fields: Map<_, _> = stored.to_message(0).fields.into_iter().map(|(key, value)| (key, json!(value))).collect();
     json!({
         "timestamp": time.map(|time| time.to_rfc3339_opts(SecondsFormat::AutoSi, true)),
         "type": record.r#type,
@@ -165,11 +195,12 @@ fn origin() -> Result<Origin, Failure> {
         _ => return Err(Failure::usage("METLOG_KEY_ID and METLOG_KEY must be set together")),
     };
     let hostname = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok()).unwrap_or_default();
-    Ok(Origin { sender: RandomState::new().hash_one(std::process::id()), hostname, key })
+    let pid = std::process::id();
+    Ok(Origin { sender: RandomState::new().hash_one(pid), hostname, pid, key })
 }
 
-fn bar(options: &ReplayOptions) -> ProgressBar {
-    let sizes: Option<u64> = options.files.iter().map(|file| Some(std::fs::metadata(file).ok()?.len())).sum();
+fn bar(files: &[PathBuf]) -> ProgressBar {
+    let sizes: Option<u64> = files.iter().map(|file| Some(std::fs::metadata(file).ok()?.len())).sum();
     let style = "{bar:40} {percent}% {bytes}/{total_bytes} {bytes_per_sec} eta {eta}";
     let style = ProgressStyle::with_template(style).unwrap_or_else(|_| ProgressStyle::default_bar());
     match sizes {
@@ -181,6 +212,16 @@ fn bar(options: &ReplayOptions) -> ProgressBar {
 /// µs since 1970 UTC.
 fn now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as i64)
+}
+
+/// The datagrams of one batch, starting at `first`, with a pause between them if they are fragments.
+fn paced(datagrams: &[Vec<u8>], first: usize) -> impl Iterator<Item = &Vec<u8>> {
+    let all = datagrams.iter().cycle().skip(first % datagrams.len()).take(datagrams.len());
+    all.inspect(|_| {
+        if datagrams.len() > 1 {
+            std::thread::sleep(FRAGMENT_PAUSE);
+        }
+    })
 }
 
 /// Sends each line once.
@@ -195,22 +236,17 @@ struct Replay<'o> {
 }
 
 impl Replay<'_> {
-    fn line(&mut self, parser: &mut Parser, parsed: Parsed, line: &Line) -> Result<(), Failure> {
-        let text = line.text.trim_ascii_end();
+    fn message(&mut self, parsed: Parsed<'_>) -> Result<(), Failure> {
+        self.totals.messages += 1;
         let record = match parsed {
             Parsed::Text(record) => record,
-            Parsed::Json(record) if text.len() > DATAGRAM_BYTES_MAX => record,
-            Parsed::Json(_) | Parsed::Statistic => {
-                self.totals.messages += 1;
+            Parsed::Json(record, text) if text.len() > DATAGRAM_BYTES_MAX => record,
+            Parsed::Json(_, text) | Parsed::Statistic(text) => {
                 self.totals.unnumbered += 1;
                 return self.send(text.as_bytes());
             }
         };
-        for record in parser.fit(record, line) {
-            self.totals.messages += 1;
-            self.packer.push(record).map_or(Ok(()), |batch| self.send_batch(&batch))?;
-        }
-        Ok(())
+        self.packer.push(record.clone()).map_or(Ok(()), |batch| self.send_batch(&batch))
     }
 
     fn flush(&mut self) -> Result<(), Failure> {
@@ -218,9 +254,10 @@ impl Replay<'_> {
     }
 
     fn send_batch(&mut self, batch: &Batch) -> Result<(), Failure> {
-        let datagram = self.packer.encode(batch, self.sequence, now());
+        let datagrams = self.packer.encode(batch, self.sequence, now());
+        let datagrams = datagrams.ok_or_else(|| Failure::failed("a message is too large to be sent"))?;
         self.sequence += 1;
-        self.send(&datagram.ok_or_else(|| Failure::failed("a message is too large for a datagram"))?)
+        paced(&datagrams, 0).try_for_each(|datagram| self.send(datagram))
     }
 
     fn send(&mut self, datagram: &[u8]) -> Result<(), Failure> {
@@ -252,10 +289,9 @@ impl Replay<'_> {
 mod tests {
     use super::*;
     use crate::arguments::ServerOptions;
+    use metlog_logs::fragment::{Fragment, Reassembly};
     use metlog_schemas::wire::v1::Datagram;
     use std::net::UdpSocket;
-    use std::path::PathBuf;
-    use std::time::Duration;
 
     struct Received {
         json: Vec<String>,
@@ -272,10 +308,12 @@ mod tests {
 
     fn receive(socket: &UdpSocket, messages: usize) -> Received {
         let mut received = Received { json: Vec::new(), texts: Vec::new(), sequences: Vec::new() };
-        let mut bytes = vec![0; DATAGRAM_BYTES_MAX];
+        let (mut bytes, mut fragments) = (vec![0; DATAGRAM_BYTES_MAX], Reassembly::default());
         while received.json.len() + received.texts.len() < messages {
             let length = socket.recv(&mut bytes).unwrap();
-            match Datagram::decode(&bytes[..length]) {
+            let whole = Fragment::decode(&bytes[..length]).map(|fragment| fragments.add(fragment, 0));
+            let Some(whole) = whole.unwrap_or_else(|| Some(bytes[..length].to_vec())) else { continue };
+            match Datagram::decode(&whole) {
                 Ok(datagram) => {
                     received.sequences.push(datagram.header.sequence);
                     let texts = datagram.messages().map(|message| {
@@ -336,14 +374,14 @@ mod tests {
     }
 
     #[test]
-    fn line_too_large_for_a_datagram_is_sent_in_parts() {
+    fn line_too_large_for_a_datagram_arrives_whole() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("huge");
         std::fs::write(&file, format!("{}\nsmall\n", "x".repeat(70_000))).unwrap();
         let (socket, to) = listener();
         let sent = std::thread::spawn(move || run(&options(&to, vec![file])));
-        let texts = receive(&socket, 3).texts;
-        assert_eq!((texts[0].2.len() + texts[1].2.len(), texts[2].2.as_str()), (70_000, "small"));
+        let texts = receive(&socket, 2).texts;
+        assert_eq!((texts[0].2.len(), texts[1].2.as_str()), (70_000, "small"));
         assert_eq!(sent.join().unwrap(), Ok(()));
     }
 

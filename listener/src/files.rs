@@ -1,0 +1,174 @@
+//! Log files as an input: one thread follows them straight into the journal.
+//!
+//! Each record holds messages together with the positions after them, so that a kill loses and repeats nothing. Files
+//! can wait: they are not read while the journal is short of room.
+use crate::pipeline::Pipeline;
+use crate::positions::Positions;
+use crate::{clock, intake, lock};
+use metlog_logs::files::{Changes, Follower, Input, Lag, Options};
+use metlog_logs::pack::Bulk;
+use metlog_logs::parse::{Parsed, Remark, Throttle};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+/// A record is closed at this size, or at this fraction of the journal's budget.
+const RECORD_BYTES: usize = 512 << 10;
+const RECORD_FRACTION: u64 = 16;
+/// Files that stay open may use this fraction of the descriptors.
+const DESCRIPTOR_FRACTION: usize = 4;
+/// How often a waiting thread checks whether it can go on, or should stop.
+const POLL: Duration = Duration::from_millis(50);
+/// How often the status is updated during a backlog.
+const PUBLISH_EVERY: Duration = Duration::from_secs(1);
+/// How many notices of lost or skipped files the status keeps.
+const NOTICES_MAX: usize = 100;
+
+/// The state of `[[listener.files]]`: what users see at `/api/files`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct FilesStatus {
+    /// Each file, with what of it is not in the journal yet.
+    pub files: Vec<Lag>,
+    /// Reading waits for room in the journal.
+    pub is_waiting: bool,
+    /// What cannot be read now, and what was lost or not understood since the start.
+    pub problems: Vec<String>,
+}
+
+/// Follows the files.
+pub struct Files {
+    pipeline: Arc<Pipeline>,
+    worker: usize,
+    end: Arc<AtomicBool>,
+    status: Arc<Mutex<FilesStatus>>,
+    follower: Follower,
+    changes: Changes,
+    bulk: Bulk,
+    /// For each input, its name in messages, and what was logged about its lines.
+    inputs: Vec<(String, Throttle)>,
+    logged: BTreeSet<String>,
+    notices: VecDeque<String>,
+}
+
+impl Files {
+    /// Starts the thread, from the positions in the journal. It runs until `end` is set.
+    pub fn start(
+        inputs: Vec<Input>,
+        pipeline: Arc<Pipeline>,
+        worker: usize,
+        end: Arc<AtomicBool>,
+        status: Arc<Mutex<FilesStatus>>,
+    ) -> std::io::Result<JoinHandle<()>> {
+        let positions = pipeline.active.with_ordered(|ordered| ordered.senders.positions.clone());
+        let (changes, tracked, unreadable) = Changes::restore(positions.iter());
+        if unreadable > 0 {
+            tracing::error!(
+                "listener.files: {unreadable} positions cannot be read: their files start from the beginning"
+            );
+        }
+        let name = |input: &Input| Vec::from_iter(input.paths.iter().map(|path| path.to_string_lossy())).join(", ");
+        let names = inputs.iter().map(|input| (name(input), Throttle::default())).collect();
+        // A pattern that matched the journal would feed it with itself.
+        let excluded = ["journal", "set_aside", "warehouse"].map(|name| pipeline.config.data.join(name)).to_vec();
+        let open_max = intake::connections::descriptor_limit() / DESCRIPTOR_FRACTION;
+        let follower = Follower::new(Options { inputs, excluded, follow: true, open_max }, tracked);
+        let (bulk, (logged, notices)) = (Bulk::new(&pipeline.config.hostname), Default::default());
+        let mut files =
+            Files { pipeline, worker, end, status, follower, changes, bulk, inputs: names, logged, notices };
+        std::thread::Builder::new().name("log files".into()).spawn(move || files.run())
+    }
+
+    fn run(&mut self) {
+        while !self.has_ended() {
+            // Scans go on while the journal is full, so that deleted files stay open and the lag is current.
+            let failure = self.follower.scan(Instant::now()).err();
+            self.notices.extend(failure.iter().map(ToString::to_string).filter(|it| !self.logged.contains(it)));
+            let is_done = self.read();
+            self.publish(!is_done);
+            let has_more = is_done && failure.is_none() && self.follower.has_more();
+            let until = Instant::now() + if has_more { Duration::ZERO } else { self.follower.rest() };
+            while Instant::now() < until && !self.has_ended() {
+                std::thread::sleep(POLL);
+            }
+        }
+    }
+
+    fn has_ended(&self) -> bool {
+        self.end.load(Ordering::Relaxed)
+    }
+
+    /// Journals what the last scan found; false if some of it has to wait.
+    fn read(&mut self) -> bool {
+        let bytes_max = RECORD_BYTES.min((self.pipeline.writer.budget_bytes() / RECORD_FRACTION) as usize).max(1);
+        let (mut published_at, mut has_more) = (Instant::now(), true);
+        while has_more {
+            if self.has_ended() || !self.pipeline.ingest.has_room_for_files(0) {
+                return false;
+            }
+            // Lines without a time of their own keep their order.
+            let mut now = clock::wall();
+            while has_more && self.bulk.bytes() < bytes_max {
+                has_more = self.follower.step(now, &mut |parsed| match parsed {
+                    Parsed::Text(record) | Parsed::Json(record, _) => self.bulk.push(record),
+                    Parsed::Statistic(text) => self.bulk.push_datagram(text.as_bytes()),
+                });
+                now += 1;
+            }
+            if !self.journal() {
+                return false;
+            }
+            if published_at.elapsed() >= PUBLISH_EVERY {
+                self.publish(false);
+                published_at = Instant::now();
+            }
+        }
+        true
+    }
+
+    /// Journals the messages that were read, and the positions; false if the listener stops first.
+    fn journal(&mut self) -> bool {
+        let (datagrams, changes) = (self.bulk.take(), self.changes.take(&mut self.follower));
+        if datagrams.is_empty() && changes.is_empty() {
+            return true;
+        }
+        let positions = Positions::encode(&changes);
+        while !self.pipeline.ingest.offer_files(self.worker, &positions, &datagrams) {
+            if self.has_ended() {
+                return false;
+            }
+            lock(&self.status).is_waiting = true;
+            std::thread::sleep(POLL);
+        }
+        true
+    }
+
+    /// Updates the status, and logs what is new in it.
+    fn publish(&mut self, is_waiting: bool) {
+        self.notices.extend(self.follower.take_notices());
+        let problems: BTreeSet<String> = self.follower.problems().iter().chain(&self.notices).cloned().collect();
+        problems.difference(&self.logged).for_each(|problem| tracing::warn!("listener.files: {problem}"));
+        self.notices.drain(..self.notices.len().saturating_sub(NOTICES_MAX));
+        self.logged = problems.clone();
+        let mut problems = Vec::from_iter(problems);
+        for (parser, (name, throttle)) in self.follower.parsers().iter().zip(&mut self.inputs) {
+            for remark in parser.counts.remarks() {
+                let problem = format!("{name}: {}", with_keys(&remark));
+                if throttle.admits(&remark, Instant::now()) {
+                    tracing::warn!("listener.files: {problem}");
+                }
+                problems.push(problem);
+            }
+        }
+        *lock(&self.status) = FilesStatus { files: self.follower.lags(), is_waiting, problems };
+    }
+}
+
+/// Names the keys of the configuration instead of the options of `metlog replay`.
+fn with_keys(remark: &Remark) -> String {
+    remark.to_string().replace("--line-regex", "line_regex").replace("--", "")
+}

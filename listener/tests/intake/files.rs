@@ -1,0 +1,101 @@
+//! Log files go straight into the journal, once, and long messages arrive whole.
+use super::damage::killed;
+use super::*;
+use metlog_listener::config::Options;
+use metlog_listener::privacy::{Action, Rule, Target};
+use metlog_logs::files::Input;
+use metlog_logs::pack::{Origin, Packer};
+use metlog_logs::parse::{self, Format};
+use metlog_logs::record::Record;
+use std::io::Write;
+
+fn follow(config: Config, log: &Path, store: &Store) -> Listener {
+    let (mut options, parse) = (Options::default(), parse::Options { format: Format::Auto, ..Default::default() });
+    options.files = vec![Input { paths: vec![log.with_file_name("*.log")], parse, ..Input::default() }];
+    Listener::start_with(config, options, vec![Box::new(store.clone())], &tokio::runtime::Handle::current()).unwrap()
+}
+
+/// Appends a line of JSON for each message.
+fn append(log: &Path, messages: &[String]) {
+    let lines = String::from_iter(messages.iter().map(|message| format!("{{\"msg\":\"{message}\"}}\n")));
+    std::fs::File::options().append(true).create(true).open(log).unwrap().write_all(lines.as_bytes()).unwrap();
+}
+
+fn masking(data: &Path, key: &SigningKey) -> Config {
+    let (target, action) = (Target::Payload(regex::Regex::new("secret").unwrap()), Action::Mask("*".into()));
+    Config {
+        privacy: vec![Rule { r#type: None, logger: None, target, action }],
+        keys: vec![key.clone()],
+        ..config(data)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn positions_survive_a_kill_and_the_removal_of_their_segment() {
+    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let [data, copy, log] = ["data", "copy", "app.log"].map(|name| folder.path().join(name));
+    let messages = Vec::from_iter((10..40).map(|n| n.to_string()));
+    let mut unsealed = config(&data);
+    unsealed.journal.roll_after = Duration::from_secs(3_600);
+    append(&log, &messages[..10]);
+    let listener = follow(unsealed, &log, &Store::default());
+    until("the first lines are journaled", || listener.ledger().received == 10).await;
+    killed(&data, &copy);
+    stop(&listener).await;
+    for end in [20, 30] {
+        append(&log, &messages[end - 10..end]);
+        let listener = follow(config(&copy), &log, &store);
+        until("the lines are stored", || listener.ledger().stored >= end as u64).await;
+        until("only the active segment is left", || segments(&copy).len() == 1).await;
+        assert_eq!(stop(&listener).await, 0);
+        assert_eq!(store.payloads(), messages[..end]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_wait_for_a_full_journal_and_leave_room_for_datagrams() {
+    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let (log, mut config) = (folder.path().join("app.log"), config(&folder.path().join("data")));
+    config.journal.budget_bytes = 2 << 20;
+    let mut messages = Vec::from_iter((1_000..4_000).map(|n| n.to_string().repeat(250)));
+    append(&log, &messages);
+    store.down.store(true, Ordering::Relaxed);
+    let listener = follow(config, &log, &store);
+    until("reading waits", || listener.files().is_waiting).await;
+    let (received, lag) = (listener.ledger().received, listener.files().files[0].lag_bytes);
+    assert_eq!(lag, (3_000 - received) * 1_011);
+    send(&address(&listener, "metlog"), [json(0)]);
+    until("the datagram is accepted", || listener.ledger().received > received).await;
+    store.down.store(false, Ordering::Relaxed);
+    until("the rest is read", || listener.files().files[0].lag_bytes == 0).await;
+    assert_eq!((stop(&listener).await, listener.ledger().dropped), (0, 0));
+    messages.push("p00000".into());
+    assert!(store.payloads() == messages);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_messages_arrive_whole_under_signatures_and_privacy_rules() {
+    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let (log, key) = (folder.path().join("app.log"), SigningKey { id: "k".into(), secret: b"key".to_vec() });
+    let long = "a secret and more ".repeat(60_000);
+    append(&log, std::slice::from_ref(&long));
+    let listener = follow(masking(&folder.path().join("data"), &key), &log, &store);
+    let batch = vec![Record { payload: long.clone(), timestamp: now(), ..Record::default() }];
+    for key in [Some(key), None] {
+        let (is_signed, origin) = (key.is_some(), Origin { sender: 7, key, ..Origin::default() });
+        let fragments = Packer::new(&origin).encode(&batch, 0, now()).unwrap();
+        let mut endless = fragments.iter().cycle();
+        until("the datagram is complete", || {
+            send(&address(&listener, "metlog"), endless.next());
+            if is_signed {
+                listener.senders().len() == 1
+            } else {
+                listener.ledger().rejected_by_reason.contains_key("unsigned")
+            }
+        })
+        .await;
+    }
+    until("both are stored", || listener.ledger().stored == 2).await;
+    assert_eq!(stop(&listener).await, 0);
+    assert!(store.payloads() == vec![long.replace("secret", "*"); 2]);
+}

@@ -1,0 +1,62 @@
+//! Positions as keys and values, so that a journal can store only those that have changed.
+use super::Follower;
+use super::entry::{Entry, Tracked};
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+/// The key of [`Tracked::logs`]. Each file's key is its [`Entry::serial`].
+const LOGS: u64 = 0;
+
+/// A key and its new value, which is empty if the key is removed.
+pub type Change = (u64, String);
+
+/// Knows what is stored.
+#[derive(Debug, Default)]
+pub struct Changes {
+    stored: HashMap<u64, String>,
+    last_serial: u64,
+}
+
+impl Changes {
+    /// Resumes from the stored keys and values. Also returns how many of them cannot be read.
+    pub fn restore<'s>(stored: impl Iterator<Item = (u64, &'s str)>) -> (Changes, Tracked, usize) {
+        let (mut changes, mut tracked, mut unreadable) = (Changes::default(), Tracked::default(), 0);
+        for (key, value) in stored {
+            let read = match key {
+                LOGS => serde_json::from_str(value).map(|logs| tracked.logs = logs),
+                serial => serde_json::from_str(value).map(|entry| tracked.files.push(Entry { serial, ..entry })),
+            };
+            unreadable += usize::from(read.is_err());
+            changes.stored.insert(key, value.to_owned());
+            changes.last_serial = changes.last_serial.max(key);
+        }
+        (changes, tracked, unreadable)
+    }
+
+    /// What has changed since the last call. It must be stored together with the messages that were read meanwhile.
+    pub fn take(&mut self, follower: &mut Follower) -> Vec<Change> {
+        let (Tracked { logs, files }, mut changes) = (&mut follower.tracked, Vec::new());
+        let mut set = |key: u64, value: serde_json::Result<String>| {
+            // Only a path that is not UTF-8 cannot be encoded, and neither patterns nor a configuration yield one.
+            if let Some(value) = value.ok().filter(|value| self.stored.get(&key) != Some(value)) {
+                self.stored.insert(key, value.clone());
+                changes.push((key, value));
+            }
+        };
+        let touched = follower.touched.replace(BTreeSet::new());
+        let is_scanned = touched.is_none();
+        for at in touched.unwrap_or_else(|| (0..files.len()).collect()) {
+            if files[at].serial == 0 {
+                self.last_serial += 1;
+                files[at].serial = self.last_serial;
+            }
+            set(files[at].serial, serde_json::to_string(&files[at]));
+        }
+        if is_scanned {
+            set(LOGS, serde_json::to_string(logs));
+            let present: HashSet<u64> = files.iter().map(|entry| entry.serial).chain([LOGS]).collect();
+            changes
+                .extend(self.stored.extract_if(|key, _| !present.contains(key)).map(|(key, _)| (key, String::new())));
+        }
+        changes
+    }
+}

@@ -1,0 +1,189 @@
+//! Finds the logs that the configured paths and patterns stand for at this moment.
+use super::entry::Entry;
+use super::identify::Scope;
+use super::listing::{Log, Resolver, directory_of};
+use crate::lines::Encoding;
+use crate::parse;
+pub use glob::{Pattern, PatternError};
+use std::collections::{BTreeSet, HashMap};
+use std::io::{self, ErrorKind};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+/// As in a shell, only `**` matches several directories.
+const MATCHING: glob::MatchOptions =
+    glob::MatchOptions { case_sensitive: true, require_literal_separator: true, require_literal_leading_dot: false };
+
+/// Logs that are read in the same way.
+#[derive(Debug, Clone, Default)]
+pub struct Input {
+    /// Paths, and patterns with `*`, `**`, `?` or `[…]`.
+    pub paths: Vec<PathBuf>,
+    /// Leaves out matches of the patterns, by their path or, if it has no `/`, by their name.
+    pub exclude: Vec<Pattern>,
+    /// For files that do not reveal their own.
+    pub encoding: Encoding,
+    /// What their lines mean.
+    pub parse: parse::Options,
+}
+
+impl Input {
+    fn excludes(&self, path: &Path) -> bool {
+        let name = Path::new(path.file_name().unwrap_or_default());
+        self.exclude.iter().any(|pattern| [path, name].iter().any(|path| pattern.matches_path_with(path, MATCHING)))
+    }
+}
+
+/// Why a log is read.
+#[derive(Debug, Clone)]
+pub(super) struct Reason {
+    /// The index of its input.
+    pub input: usize,
+    /// The pattern that it matches, with its directory resolved; `None` if it is named.
+    pub pattern: Option<PathBuf>,
+}
+
+/// The logs of one scan. A log belongs to the first input that has it.
+#[derive(Debug, Default)]
+pub(super) struct Watched {
+    pub logs: Vec<Log>,
+    pub reasons: Vec<Reason>,
+    /// All patterns, as in [`Reason::pattern`].
+    pub patterns: Vec<(usize, PathBuf)>,
+    indexes: HashMap<PathBuf, usize>,
+}
+
+impl Watched {
+    /// The logs that exist, and those that the `entries` remember: they may be in the middle of a rotation.
+    pub fn find(
+        inputs: &[Input],
+        excluded: &[PathBuf],
+        entries: &[Entry],
+        before: &Watched,
+        problems: &mut BTreeSet<String>,
+    ) -> Watched {
+        let (mut watched, mut resolver) = (Watched::default(), Resolver::default());
+        for (at, input) in inputs.iter().enumerate() {
+            for path in &input.paths {
+                let pattern = as_pattern(path).map(resolve_pattern);
+                let paths = match as_pattern(path) {
+                    Some(text) => matches(text, |error| problems.extend([error.to_string()])),
+                    None => vec![path.clone()],
+                };
+                for path in paths {
+                    let log = resolver.resolve(&path);
+                    let is_excluded = excluded.iter().any(|excluded| log.target.starts_with(excluded))
+                        || (pattern.is_some() && (input.excludes(&path) || input.excludes(&log.name)));
+                    if !is_excluded {
+                        problems.extend(pattern.is_none().then(|| problem_of(&path)).flatten());
+                        watched.add(log, Reason { input: at, pattern: pattern.clone() });
+                    }
+                }
+                watched.patterns.extend(pattern.map(|pattern| (at, pattern)));
+            }
+        }
+        let scope = Scope::new(&watched.logs);
+        let gone: Vec<&Log> = entries.iter().filter(|entry| scope.log_of(entry).is_none()).map(|it| &it.log).collect();
+        let compile = |(at, pattern): &(usize, PathBuf)| Some((*at, Pattern::new(pattern.to_str()?).ok()?));
+        let patterns: Vec<_> = watched.patterns.iter().filter_map(compile).collect();
+        for log in gone {
+            let matched = || {
+                let has = |(at, pattern): &&(usize, Pattern)| {
+                    pattern.matches_path_with(&log.name, MATCHING) && !inputs[*at].excludes(&log.name)
+                };
+                let (input, pattern) = patterns.iter().find(has)?;
+                let reason = Reason { input: *input, pattern: Some(pattern.as_str().into()) };
+                log.name.symlink_metadata().is_err().then_some(reason)
+            };
+            if let Some(reason) = before.reason_of(log).cloned().or_else(matched) {
+                watched.add(log.clone(), reason);
+            }
+        }
+        watched
+    }
+
+    pub fn reason_of(&self, log: &Log) -> Option<&Reason> {
+        self.indexes.get(&log.name).map(|at| &self.reasons[*at])
+    }
+
+    fn add(&mut self, log: Log, reason: Reason) {
+        if !self.indexes.contains_key(&log.name) {
+            self.indexes.insert(log.name.clone(), self.logs.len());
+            self.logs.push(log);
+            self.reasons.push(reason);
+        }
+    }
+}
+
+/// The files that a path or pattern stands for.
+///
+/// # Errors
+/// If a pattern is invalid, matches nothing, or leads to a directory that cannot be read.
+pub fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
+    let Some(pattern) = as_pattern(path) else { return Ok(vec![path.to_owned()]) };
+    let mut failure = None;
+    let paths = matches(pattern, |error| failure = Some(error));
+    failure.map_or(Ok(paths.into_iter().filter(|path| !path.is_dir()).collect()), Err)
+}
+
+fn has_wildcard(text: &str) -> bool {
+    text.contains(['*', '?', '['])
+}
+
+/// `None` if it has no wildcard, or is the very name of a file.
+fn as_pattern(path: &Path) -> Option<&str> {
+    path.to_str().filter(|text| has_wildcard(text) && path.symlink_metadata().is_err())
+}
+
+/// The directory before the first wildcard, and the rest.
+fn split_pattern(pattern: &str) -> (&Path, &str) {
+    let slash = pattern[..pattern.find(['*', '?', '[']).unwrap_or(0)].rfind('/');
+    slash.map_or((Path::new("."), pattern), |at| (Path::new(&pattern[..=at]), &pattern[at + 1..]))
+}
+
+fn resolve_pattern(pattern: &str) -> PathBuf {
+    let (directory, rest) = split_pattern(pattern);
+    let directory = directory.canonicalize().unwrap_or_else(|_| directory.to_owned());
+    Path::new(&Pattern::escape(&directory.to_string_lossy())).join(rest)
+}
+
+fn matches(pattern: &str, mut problem: impl FnMut(io::Error)) -> Vec<PathBuf> {
+    let mut report = |path: &dyn std::fmt::Display, why: &dyn std::fmt::Display| {
+        problem(io::Error::other(format!("{path}: {why}")));
+    };
+    let all = glob::glob_with(pattern, MATCHING).map_err(|error| report(&pattern, &error));
+    let Ok(all) = all else { return Vec::new() };
+    // The library's own option for this panics on names that are not UTF-8.
+    let is_hidden = |path: &Path| path.file_name().is_some_and(|name| name.as_bytes().starts_with(b"."));
+    let (mut paths, mut has_failed) = (Vec::new(), false);
+    for found in all {
+        match found {
+            Ok(path) if is_hidden(&path) && !is_hidden(Path::new(pattern)) => (),
+            Ok(path) => paths.push(path),
+            // It was removed after it was listed.
+            Err(error) if error.error().kind() == ErrorKind::NotFound => (),
+            Err(error) => {
+                has_failed = true;
+                report(&error.path().display(), error.error());
+            }
+        }
+    }
+    if paths.is_empty() && !has_failed {
+        let exists = split_pattern(pattern).0.exists();
+        report(&pattern, &if exists { "no such file matches the pattern" } else { "its directory does not exist" });
+    }
+    paths
+}
+
+/// Why a path does not lead to a file.
+fn problem_of(path: &Path) -> Option<String> {
+    let reason = match path.metadata() {
+        Ok(metadata) if metadata.is_file() => return None,
+        Ok(metadata) if metadata.is_dir() => "it is a directory".to_owned(),
+        Ok(_) => "it is not a regular file".to_owned(),
+        Err(error) if error.kind() != ErrorKind::NotFound => error.to_string(),
+        Err(_) if !directory_of(&Log::resolve(path).name).exists() => "its directory does not exist".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Some(format!("{}: {reason}", path.display()))
+}

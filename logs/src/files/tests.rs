@@ -1,0 +1,122 @@
+//! Tests patterns, held records and the descriptor limit, with positions stored as a journal stores them.
+use super::*;
+use crate::parse::{self, Format};
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::Write;
+
+struct Journal {
+    directory: tempfile::TempDir,
+    positions: BTreeMap<u64, String>,
+    payloads: Vec<String>,
+    running: Option<(Follower, Changes)>,
+    now: Instant,
+}
+
+impl Journal {
+    fn new() -> Journal {
+        let (positions, payloads, running) = Default::default();
+        Journal { directory: tempfile::tempdir().unwrap(), positions, payloads, running, now: Instant::now() }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    fn append(&self, name: &str, text: &str) {
+        let mut file = fs::File::options().append(true).create(true).open(self.path(name)).unwrap();
+        file.write_all(text.as_bytes()).unwrap();
+    }
+
+    /// Lets time pass, scans, and takes at most this many steps.
+    fn run(&mut self, seconds: u64, steps: usize) -> &mut Follower {
+        let (paths, exclude) = (vec![self.path("*.log")], vec![Pattern::new("own*").unwrap()]);
+        let (follower, changes) = self.running.get_or_insert_with(|| {
+            let parse = parse::Options { format: Format::Auto, ..Default::default() };
+            let inputs = vec![Input { paths, exclude, parse, ..Input::default() }];
+            let (changes, tracked, _) = Changes::restore(self.positions.iter().map(|(key, value)| (*key, &**value)));
+            (Follower::new(Options { inputs, follow: true, open_max: 3, ..Options::default() }, tracked), changes)
+        });
+        self.now += Duration::from_secs(seconds);
+        follower.scan(self.now).unwrap();
+        for _ in 0..steps {
+            let has_more = follower.step(1, &mut |parsed| {
+                let Parsed::Text(record) = parsed else { panic!("{parsed:?}") };
+                self.payloads.push(record.payload.clone());
+            });
+            self.positions.extend(changes.take(follower));
+            self.positions.retain(|_, value| !value.is_empty());
+            if !has_more {
+                break;
+            }
+        }
+        follower
+    }
+
+    /// Reads everything, and takes the payloads so far, sorted.
+    fn drain(&mut self) -> Vec<String> {
+        self.run(0, usize::MAX);
+        self.run(1, usize::MAX);
+        self.payloads.sort();
+        std::mem::take(&mut self.payloads)
+    }
+}
+
+#[test]
+fn kill_at_any_line_of_interleaved_stack_traces_loses_and_repeats_nothing() {
+    let lines =
+        ["stderr F a", "stdout P b", "stderr F \tat 1", "stdout F b", "stdout F c", "stderr F \tat 2", "stderr F d"];
+    let lines = lines.map(|line| format!("2025-03-04T05:06:07Z {line}\n"));
+    for (written, steps) in (1..=lines.len()).flat_map(|written| (1..=written + 1).map(move |steps| (written, steps))) {
+        let mut journal = Journal::new();
+        journal.append("app.log", &lines[..written].concat());
+        journal.run(0, steps);
+        journal.running = None;
+        journal.append("app.log", &lines[written..].concat());
+        assert_eq!(journal.drain(), ["a\n\tat 1\n\tat 2", "bb", "c", "d"], "{written} lines, {steps} steps");
+        journal.running = None;
+        assert!(journal.drain().is_empty());
+    }
+}
+
+#[test]
+fn patterns_find_later_files_with_their_rotations() {
+    let mut journal = Journal::new();
+    for name in ["a.log", "a.log.1", "own.log", ".hidden.log"] {
+        journal.append(name, &format!("{name}\n"));
+    }
+    assert_eq!(journal.drain(), ["a.log"]);
+    journal.running = None;
+    journal.append("a.log", "renamed and not recreated\n");
+    fs::rename(journal.path("a.log"), journal.path("a.log.2")).unwrap();
+    journal.append("b.log.1", "b1\n");
+    journal.append("b.log", "b2\n");
+    assert_eq!(journal.drain(), ["b1", "b2", "renamed and not recreated"]);
+}
+
+#[test]
+fn keeps_few_files_open_and_forgets_deleted_ones() {
+    let (mut journal, names) = (Journal::new(), Vec::from_iter((10..50).map(|n| format!("app-{n}.log"))));
+    names.iter().for_each(|name| journal.append(name, &format!("{name}\n")));
+    assert!(journal.run(0, 1).lags().iter().all(|lag| lag.lag_bytes == 11));
+    assert_eq!(journal.drain(), names);
+    let follower = journal.run(0, 1);
+    assert_eq!(follower.tracked.files.iter().filter(|entry| entry.file.is_some()).count(), 3);
+    assert_eq!(Vec::from_iter(follower.lags().iter().map(|lag| lag.lag_bytes)), [0; 40]);
+    names[1..].iter().for_each(|name| fs::remove_file(journal.path(name)).unwrap());
+    for seconds in [0, 10, 10, FORGET_AFTER.as_secs()] {
+        assert!(journal.run(seconds, 1).take_notices().is_empty());
+    }
+    assert_eq!(journal.positions.len(), 2, "one file, and the pattern");
+}
+
+#[test]
+fn notices_a_change_to_a_file_that_was_idle() {
+    let mut journal = Journal::new();
+    journal.append("app.log", "one\n");
+    fs::File::open(journal.path("app.log")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert_eq!(journal.drain(), ["one"]);
+    assert!(journal.run(0, 1).tracked.files[0].verified.is_some());
+    fs::write(journal.path("app.log"), "two\n").unwrap();
+    assert_eq!(journal.drain(), ["two"]);
+}

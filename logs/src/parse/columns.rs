@@ -1,0 +1,149 @@
+//! Finds the columns of a message among the fields of a structured logger.
+use super::counts::Counts;
+use super::{severity, short};
+use crate::lines::LINE_BYTES_MAX;
+use crate::record::{Fields, Record};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Column {
+    Time,
+    Severity,
+    Message,
+    Logger,
+    Hostname,
+    Pid,
+    TraceId,
+    SpanId,
+}
+
+const COLUMNS: usize = Column::SpanId as usize + 1;
+/// The rank of keys that applications use for other things too, so that an unreadable value is no mistake.
+const AMBIGUOUS: u8 = 9;
+
+/// The column that a key may stand for, and its rank: the lowest with a readable value wins, and then the first.
+fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
+    Some(match key {
+        "@timestamp" | "@t" | "__REALTIME_TIMESTAMP" => (Column::Time, 0),
+        "time" | "ts" | "timestamp" | "Timestamp" | "asctime" => (Column::Time, 1),
+        "t" | "date" | "datetime" | "timeMillis" => (Column::Time, AMBIGUOUS),
+        "log.level" | "@l" | "level_name" | "levelname" | "PRIORITY" => (Column::Severity, 0),
+        "level" | "lvl" | "severity" | "Level" | "LogLevel" => (Column::Severity, 1),
+        "msg" | "@m" | "RenderedMessage" | "MESSAGE" => (Column::Message, 0),
+        "message" => (Column::Message, 1),
+        "Message" | "event" | "fields.message" | "log" | "payload" => (Column::Message, AMBIGUOUS),
+        "service.name" | "SYSLOG_IDENTIFIER" => (Column::Logger, 0),
+        "logger" | "log.logger" => (Column::Logger, 1),
+        // Only bunyan, which also writes `v`, reserves the name.
+        "name" if fields.get("v") == Some("0") => (Column::Logger, 1),
+        "hostname" | "host.hostname" | "_HOSTNAME" => (Column::Hostname, 0),
+        "host.name" => (Column::Hostname, 1),
+        // Vector's; elsewhere it is often the host of a request.
+        "host" if fields.get("source_type").is_some() => (Column::Hostname, 1),
+        "pid" | "process.pid" | "_PID" => (Column::Pid, 0),
+        "trace_id" => (Column::TraceId, 0),
+        "traceId" | "traceID" | "traceid" | "TraceId" | "trace.id" | "@tr" | "otelTraceID" => (Column::TraceId, 1),
+        "span_id" => (Column::SpanId, 0),
+        "spanId" | "spanID" | "spanid" | "SpanId" | "span.id" | "@sp" | "otelSpanID" => (Column::SpanId, 1),
+        "Properties.TraceId" => (Column::TraceId, 2),
+        "Properties.SpanId" => (Column::SpanId, 2),
+        _ => return None,
+    })
+}
+
+/// What was found, apart from the columns that are set in the record.
+#[derive(Debug, Default)]
+pub struct Found {
+    pub time: Option<i64>,
+    pub severity: Option<u8>,
+    pub has_message: bool,
+}
+
+/// Moves fields of the record into its columns. A value that cannot be read stays a field.
+pub fn extract(
+    record: &mut Record,
+    takes_logger: bool,
+    read_time: impl Fn(&str) -> Option<i64>,
+    counts: &mut Counts,
+) -> Found {
+    let (mut found, mut ids) = (Found::default(), [None, None]);
+    let (mut ranks, mut taken, mut is_expected) = ([u8::MAX; COLUMNS], [usize::MAX; COLUMNS], [false; COLUMNS]);
+    for (at, (key, value)) in record.fields.iter().enumerate() {
+        let Some((column, rank)) = column_of(key, &record.fields).filter(|(it, rank)| *rank < ranks[*it as usize])
+        else {
+            continue;
+        };
+        let name = Some(short(value)).filter(|name| !matches!(*name, "" | "null"));
+        let read = match column {
+            Column::Time => read_time(value).map(|time| found.time = Some(time)),
+            Column::Severity => severity::read(value).map(|severity| found.severity = Some(severity.number())),
+            Column::Message => {
+                value.clone_into(&mut record.payload);
+                Some(())
+            }
+            Column::Logger => name.filter(|_| takes_logger).map(|name| name.clone_into(&mut record.logger)),
+            Column::Hostname => name.map(|name| record.hostname = Some(name.to_owned())),
+            Column::Pid => value.parse().ok().map(|pid| record.pid = Some(pid)),
+            Column::TraceId => id(value).map(|id| ids[0] = Some(id)),
+            Column::SpanId => id(value).map(|id| ids[1] = Some(id)),
+        };
+        is_expected[column as usize] |= rank < AMBIGUOUS;
+        if read.is_some() {
+            (ranks[column as usize], taken[column as usize]) = (rank, at);
+        }
+    }
+    counts.without_time += u64::from(is_expected[Column::Time as usize] && found.time.is_none());
+    counts.without_severity += u64::from(is_expected[Column::Severity as usize] && found.severity.is_none());
+    found.has_message = ranks[Column::Message as usize] < AMBIGUOUS || {
+        let is_rendered = render_template(record);
+        if is_rendered {
+            taken[Column::Message as usize] = usize::MAX;
+        }
+        is_rendered || ranks[Column::Message as usize] == AMBIGUOUS
+    };
+    record.fields.remove(&taken);
+    for (key, id) in ["trace_id", "span_id"].into_iter().zip(ids) {
+        id.into_iter().for_each(|id| record.fields.push(key, &id));
+    }
+    found
+}
+
+/// True if the fields have a key that only a logger would write.
+pub fn has_any(fields: &Fields) -> bool {
+    let is_telling =
+        |(column, rank)| matches!(column, Column::Time | Column::Severity | Column::Message) && rank < AMBIGUOUS;
+    fields.iter().any(|(key, _)| column_of(key, fields).is_some_and(is_telling))
+}
+
+/// A trace or span ID as the table `spans` has it.
+fn id(text: &str) -> Option<String> {
+    (matches!(text.len(), 16 | 32) && text.bytes().all(|byte| byte.is_ascii_hexdigit()))
+        .then(|| text.to_ascii_lowercase())
+}
+
+/// Sets the payload from Serilog's message template, in which `{Name}` stands for a property. False if there is none.
+fn render_template(record: &mut Record) -> bool {
+    /// Each needs a search of the fields.
+    const HOLES_MAX: usize = 100;
+    let Record { fields, payload, .. } = record;
+    let compact = fields.get("@mt").map(|template| (template, ""));
+    let Some((mut rest, prefix)) = compact.or_else(|| Some((fields.get("MessageTemplate")?, "Properties."))) else {
+        return false;
+    };
+    payload.clear();
+    for _ in 0..HOLES_MAX {
+        let Some(at) = rest.find(['{', '}']).filter(|_| payload.len() < LINE_BYTES_MAX) else { break };
+        let (brace, after) = rest[at..].split_at(1);
+        payload.push_str(&rest[..at]);
+        let property = after.split_once('}').filter(|_| brace == "{").and_then(|(hole, after)| {
+            let name = hole.trim_start_matches(['@', '$']).split([':', ',']).next()?;
+            Some((fields.iter().find(|(key, _)| key.strip_prefix(prefix) == Some(name))?.1, after))
+        });
+        // A doubled brace stands for itself.
+        let (text, after) =
+            after.strip_prefix(brace).map(|after| (brace, after)).or(property).unwrap_or((brace, after));
+        payload.push_str(text);
+        rest = after;
+    }
+    payload.push_str(rest);
+    true
+}

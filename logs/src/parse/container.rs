@@ -1,0 +1,86 @@
+//! What container runtimes put around the lines of a program, and what the path of a Kubernetes log says.
+use super::json;
+use super::options::Format;
+use crate::lines::Line;
+use crate::record::Fields;
+use chrono::DateTime;
+use regex::Regex;
+use std::path::Path;
+use std::sync::LazyLock;
+
+pub const STREAMS: [&str; 2] = ["stdout", "stderr"];
+
+/// What the runtime says about a line.
+#[derive(Debug, Clone, Default)]
+pub struct Envelope {
+    /// µs since 1970 UTC.
+    pub time: i64,
+    /// An index of [`STREAMS`].
+    pub stream: usize,
+    /// The line goes on in the next one of its stream.
+    pub is_partial: bool,
+    /// Docker's labels and tags.
+    pub attributes: Fields,
+}
+
+/// Leaves only the program's text in the line, if it has an envelope that the format allows. `fields` is scratch space.
+pub fn unwrap(line: &mut Line, format: Format, path: &mut String, fields: &mut Fields) -> Option<Envelope> {
+    match line.text.as_bytes().first()? {
+        b'{' if format == Format::Docker || (format == Format::Auto && line.text.starts_with(r#"{"log":""#)) => {
+            json::flatten(&line.text, path, fields)?;
+            docker(line, fields)
+        }
+        b'1'..=b'9' if format.allows(Format::Cri) => cri(line),
+        _ => None,
+    }
+}
+
+fn docker(line: &mut Line, fields: &Fields) -> Option<Envelope> {
+    let (mut envelope, log) = (envelope(fields.get("time")?, fields.get("stream")?)?, fields.get("log")?);
+    for (key, value) in fields.iter().filter(|(key, _)| !matches!(*key, "log" | "stream" | "time")) {
+        // With any other key it is what a log forwarder has made of the line.
+        envelope.attributes.push(key.starts_with("attrs").then_some(key)?, value);
+    }
+    let whole = log.strip_suffix('\n').map(|text| text.strip_suffix('\r').unwrap_or(text));
+    envelope.is_partial = whole.is_none();
+    whole.unwrap_or(log).clone_into(&mut line.text);
+    line.invalid = line.invalid.take().map(|_| Vec::new());
+    Some(envelope)
+}
+
+/// `2025-03-04T05:06:07.123456789Z stdout F text`, with `P` for a partial line.
+fn cri(line: &mut Line) -> Option<Envelope> {
+    let mut words = line.text.splitn(4, ' ');
+    let (time, stream, tags) = (words.next()?, words.next()?, words.next()?);
+    let is_partial = match tags.split(':').next()? {
+        "P" => true,
+        "F" => false,
+        _ => return None,
+    };
+    let (envelope, start) = (envelope(time, stream)?, line.text.len() - words.next().map_or(0, str::len));
+    line.text.drain(..start);
+    line.invalid.iter_mut().for_each(|bytes| drop(bytes.drain(..start.min(bytes.len()))));
+    Some(Envelope { is_partial, ..envelope })
+}
+
+fn envelope(time: &str, stream: &str) -> Option<Envelope> {
+    let stream = STREAMS.iter().position(|known| *known == stream)?;
+    let time = super::time::storable(DateTime::parse_from_rfc3339(time).ok()?.timestamp_micros())?;
+    Some(Envelope { time, stream, ..Envelope::default() })
+}
+
+/// The fields `namespace`, `pod` and `container`, if the kubelet named this log.
+pub fn kubernetes_fields(path: &Path) -> Fields {
+    static LAYOUTS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
+        let layouts = [
+            r"(^|/)pods/(?<namespace>[^_/]+)_(?<pod>[^_/]+)_[^_/]+/(?<container>[^/]+)/[0-9]+\.log[^/]*$",
+            r"(^|/)(?<pod>[^_/]+)_(?<namespace>[^_/]+)_(?<container>[^_/]+)-[0-9a-f]{64}\.log$",
+        ];
+        layouts.into_iter().filter_map(|layout| Regex::new(layout).ok()).collect()
+    });
+    let (mut fields, path) = (Fields::default(), path.to_string_lossy());
+    if let Some(groups) = LAYOUTS.iter().find_map(|layout| layout.captures(&path)) {
+        ["namespace", "pod", "container"].into_iter().for_each(|key| fields.push(key, &groups[key]));
+    }
+    fields
+}

@@ -1,0 +1,174 @@
+//! Tests each format, and the joining of lines.
+use super::tests::{NOW, read};
+use super::*;
+
+/// 2025-03-04T05:06:07Z.
+const TIME: i64 = 1_741_064_767_000_000;
+const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+
+fn in_format(format: Format, text: impl Into<Vec<u8>>) -> (Vec<Record>, Counts) {
+    let (records, parser) = read(Options { format, ..Options::default() }, "app.log", text);
+    (records, parser.counts)
+}
+
+fn auto(text: impl Into<Vec<u8>>) -> Vec<Record> {
+    in_format(Format::Auto, text).0
+}
+
+fn payloads(records: &[Record]) -> Vec<&str> {
+    records.iter().map(|record| record.payload.as_str()).collect()
+}
+
+fn fields(record: &Record) -> String {
+    Vec::from_iter(record.fields.iter().map(|(key, value)| format!("{key}={value}"))).join(" ")
+}
+
+#[test]
+fn structured_loggers_get_their_columns() {
+    // Each line, then the logger and the fields that are left.
+    let cases = r#"
+{"level":40,"time":1741064767000,"pid":2,"hostname":"vm","name":"jo","trace_id":"ID","msg":"disk low"} -> app.log name=jo trace_id=ID
+{"name":"shop","hostname":"vm","pid":2,"level":40,"user":7,"msg":"disk low","time":"2025-03-04T05:06:07.000Z","v":0} -> shop user=7 v=0
+{"level":"warn","ts":1741064767.0000001,"logger":"shop","msg":"disk low","time":"12ms","traceID":"ID"} -> shop time=12ms trace_id=ID
+{"level":"warn","list":[1,{"a":null}],"time":"2025-03-04T07:06:07+02:00","message":"disk low"} -> app.log list[0]=1 list[1].a=null
+{"time":"2025-03-04T05:06:07Z","level":"WARN+2","msg":"disk low","type":"t","payload":{"a":"b"}} -> app.log type=t payload.a=b
+{"event":"login","level":"warning","msg":"disk low","time":"2025-03-04T05:06:07Z"} -> app.log event=login
+{"user": 7, "event": "disk low", "level": "warning", "timestamp": 1741064767.0} -> app.log user=7
+{"@t":"2025-03-04T05:06:07.0000000Z","@mt":"disk {@State:l}","@l":"Warning","@tr":"ID","State":"low"} -> app.log @mt=disk {@State:l} State=low trace_id=ID
+{"Timestamp":"2025-03-04T06:06:07+01:00","Level":"Warning","MessageTemplate":"disk {S}","Properties":{"S":"low"}} -> app.log MessageTemplate=disk {S} Properties.S=low
+{"@timestamp":"2025-03-04T05:06:07Z","log":{"level":"warn","logger":"a.B"},"message":"disk low","service.name":"shop","trace":{"id":"ID"}} -> shop log.logger=a.B trace_id=ID
+{"date":1741064767.0,"log":"disk low","level":"warn"} -> app.log
+time="2025-03-04T05:06:07Z" level=warning msg="disk low" q="a \"b\"\x41\u00e9" empty= -> app.log q=a "b"Aé empty=
+<12>1 2025-03-04T05:06:07Z vm shop 2 - [a b="c"] disk low -> shop facility=user a.b=c"#;
+    for case in cases.replace("\"ID\"", &format!("\"{}\"", TRACE.to_uppercase())).trim().lines() {
+        let (line, expected) = case.split_once(" -> ").unwrap();
+        let (records, counts) = in_format(Format::Auto, line);
+        let record = &records[0];
+        assert_eq!((record.timestamp, record.severity, record.payload.as_str()), (TIME, 4, "disk low"), "{line}");
+        let found = format!("{} {}", record.logger, fields(record)).replace(TRACE, "ID");
+        assert_eq!((found.trim_end(), counts.remarks()), (expected, vec![]));
+        assert_eq!(record.origin(""), line.contains("vm").then_some(("vm", 2)));
+    }
+}
+
+#[test]
+fn unreadable_values_and_lines_are_kept_and_counted() {
+    let text = "{\"time\":\"noon\",\"level\":\"loud\",\"msg\":\"a\"}\n{\"msg\":\"cut\n{\"n\":1}";
+    let (records, counts) = in_format(Format::Json, text);
+    assert_eq!(payloads(&records), ["a", "{\"msg\":\"cut", "{\"n\":1}"]);
+    assert_eq!((records[0].timestamp, fields(&records[0]).as_str()), (NOW, "time=noon level=loud"));
+    assert_eq!(counts, Counts { texts: 3, without_time: 1, without_severity: 1, unparsed: 1, ..Counts::default() });
+}
+
+#[test]
+fn wide_json_keeps_nested_values_as_text() {
+    let list = format!("[{}0]", "0,".repeat(10_000));
+    let records = auto(format!(r#"{{"list":{list},"msg":"a"}}"#));
+    assert!(payloads(&records) == ["a"] && fields(&records[0]) == format!("list={list}"));
+}
+
+#[test]
+fn metlog_json_keeps_its_meaning_among_other_json() {
+    let records = auto("{\"type\":\"a\",\"payload\":\"p\"}\n{\"type\":\"b\",\"fields\":{\"message\":\"m\"}}");
+    assert_eq!(
+        Vec::from_iter(records.iter().map(|it| (it.r#type.as_str(), fields(it)))),
+        [("a", "".into()), ("b", "message=m".into())]
+    );
+}
+
+#[test]
+fn reads_access_logs() {
+    let text = r#"10.0.0.1 - jo [04/Mar/2025:06:06:07 +0100] "GET /a?b=1 HTTP/1.1" 200 12 "-" "Bot \"1\"" "-"
+shop:443 ::1 - - [04/Mar/2025:05:06:07 +0000] "-" 408 -"#;
+    for format in [Format::Auto, Format::Combined] {
+        let records = in_format(format, text).0;
+        assert_eq!((payloads(&records), records[0].timestamp), (vec!["GET /a?b=1 HTTP/1.1", "-"], TIME));
+        let first = r#"client=10.0.0.1 user=jo method=GET path=/a?b=1 protocol=HTTP/1.1 status=200 bytes=12 user_agent=Bot "1""#;
+        assert_eq!([fields(&records[0]), fields(&records[1])], [first, "vhost=shop:443 client=::1 status=408"]);
+    }
+}
+
+#[test]
+fn reads_syslog_files_in_the_given_zone() {
+    let options = Options { format: Format::Auto, zone: "Europe/Berlin".parse().unwrap(), ..Options::default() };
+    let record = read(options, "syslog", "Mar  4 06:06:07 vm sshd[2]: hello").0.remove(0);
+    assert_eq!((record.timestamp, record.origin("")), (TIME, Some(("vm", 2))));
+    assert_eq!([record.logger, record.payload], ["sshd", "hello"]);
+}
+
+#[test]
+fn text_stays_whole_and_gets_the_time_and_severity_at_its_start() {
+    for (line, time, severity) in [
+        ("2025-03-04 05:06:07,000 [main] ERROR a.B - no INFO", TIME, 3),
+        ("2025-03-04T05:06:07Z WARN shop: slow", TIME, 4),
+        ("2025/03/04 05:06:07 [error] 1#1: open() failed", TIME, 3),
+        ("[Tue Mar 04 05:06:07 2025] [core:notice] up", TIME, 5),
+        ("2025-03-04 06:06:07.000 +01:00 [WRN] slow", TIME, 4),
+        ("E0304 05:06:07.000000    1 main.go:1] failed", TIME, 3),
+        ("2025-03-04 05:06:07 an error is only a word", TIME, 6),
+        ("WARNING:root:slow", NOW, 4),
+        ("a=1 b=2", NOW, 6),
+    ] {
+        let record = auto(line).remove(0);
+        assert_eq!((record.payload.as_str(), record.timestamp, record.severity), (line, time, severity));
+    }
+}
+
+#[test]
+fn joins_partial_lines_of_each_stream_and_parses_the_result() {
+    let line = r#"{"level":"error","msg":"café"}"#.as_bytes();
+    let cri = |head: &str, text: &[u8]| [b"2025-03-04T05:06:07Z ", head.as_bytes(), text, b"\n"].concat();
+    // The split falls inside a character.
+    let parts = [cri("stdout P ", &line[..28]), cri("stderr F ", b"{}"), cri("stdout F ", &line[28..])].concat();
+    let options = Options { format: Format::Auto, ..Options::default() };
+    let (records, parser) = read(options, "/var/log/pods/shop_web-1_0a-1b/app/0.log", parts);
+    assert_eq!((payloads(&records), parser.counts.lossy), (vec!["{}", "café"], 0));
+    assert_eq!((records[1].timestamp, records[1].severity, records[1].logger.as_str()), (TIME, 3, "app"));
+    assert_eq!(fields(&records[1]), "stream=stdout namespace=shop pod=web-1 container=app");
+
+    let docker =
+        |log| format!(r#"{{"log":"{log}","stream":"stderr","attrs":{{"tag":"t"}},"time":"2025-03-04T05:06:07Z"}}"#);
+    let text = [docker("level=warn "), docker("msg=slow\\r\\n"), docker("cut")].join("\n");
+    let options = Options { format: Format::Docker, ..Options::default() };
+    let records = read(options, &format!("web-1_shop_my-app-{}.log", "0".repeat(64)), text).0;
+    assert_eq!((payloads(&records), records[0].severity, records[1].timestamp), (vec!["slow", "cut"], 4, TIME));
+    assert_eq!(fields(&records[0]), "stream=stderr attrs.tag=t namespace=shop pod=web-1 container=my-app");
+}
+
+const TRACES: [&str; 6] = [
+    "ERROR failed\njava.io.IOException: closed\nby peer\n\tat a.B.c(B.java:1)\nCaused by: a.Oops\n\t... 3 more",
+    "failed\nTraceback (most recent call last):\n  File \"a.py\", line 1\nKeyError: 'a'\n\nDuring handling of the above exception, \
+     another exception occurred:\n\nTraceback (most recent call last):\n  File \"a.py\", line 3\nshop.Gone",
+    "panic: nil map\n[signal SIGSEGV]\n\ngoroutine 1 [running]:\nmain.(*Cart).pay(0x1, {0x2})\n\t/a.go:1 +0x1\ncreated by main.main\n\t/a.go:2\nexit status 2",
+    "thread 'main' panicked at src/main.rs:2:5:\nno cart\nstack backtrace:\n   0: shop::main\n             at ./src/main.rs:2:5\nnote: Some details are omitted",
+    "Exception in thread \"main\" java.lang.Error\n\tat a.B.c(B.java:1)",
+    "2025-03-04T05:06:07Z\tWARN\tslow\nmain.main\n\t/a.go:7",
+];
+
+#[test]
+fn joins_stack_traces_with_their_message_and_nothing_else() {
+    for trace in TRACES {
+        let expected = ["before", trace, " INFO after", "Error: on its own", "{}", "last"];
+        assert_eq!(payloads(&auto(expected.join("\n"))), expected);
+        let in_container = |line| format!("2025-03-04T05:06:07Z stderr F {line}\n2025-03-04T05:06:07Z stdout F {{}}\n");
+        let records = auto(String::from_iter(trace.lines().map(in_container)));
+        assert_eq!(payloads(&records).last(), Some(&trace));
+    }
+}
+
+#[test]
+fn start_pattern_decides_what_is_joined() {
+    let (multiline, pattern) =
+        (Regex::new("^#").ok().map(Multiline::Start), Regex::new("^#(?<n>.) (?<payload>.*)$").ok());
+    let records = read(Options { multiline, pattern, ..Options::default() }, "app", "#1 a\nb\n\nc\n#2 d\n").0;
+    assert_eq!((payloads(&records), fields(&records[0]).as_str()), (vec!["a\nb\n\nc", "d"], "n=1"));
+}
+
+#[test]
+fn lines_that_are_not_joined_inherit_time_and_severity() {
+    let text =
+        "2025-03-04 05:06:07 ERROR a\nTraceback (most recent call last):\n  File\nKeyError\n2025-03-04 05:06:08 b\nc";
+    let options = Options { format: Format::Auto, multiline: Some(Multiline::Off), ..Options::default() };
+    let found = Vec::from_iter(read(options, "app", text).0.iter().map(|it| (it.timestamp, it.severity)));
+    assert_eq!(found, [(TIME, 3), (TIME, 3), (TIME, 3), (TIME, 3), (TIME + 1_000_000, 6), (NOW, 6)]);
+}

@@ -1,0 +1,103 @@
+//! Tells Metlog JSON from the JSON of other loggers, and reads it as a listener would.
+use crate::record::Record;
+use memchr::memmem::Finder;
+use metlog_schemas::metlog_json::{Decoder, statistic};
+use metlog_schemas::rows::MessageRows;
+use metlog_schemas::wire::limits::{DATAGRAM_BYTES_MAX, NAME_BYTES_MAX};
+use metlog_schemas::wire::message::ENV_VERSION_WIRE;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+/// What a line of Metlog JSON is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Message,
+    /// A counter or timer.
+    Statistic,
+    /// A listener would reject it.
+    Invalid,
+}
+
+/// Reads Metlog JSON, reusing its buffers.
+#[derive(Debug)]
+pub struct Reader {
+    decoder: Decoder,
+    rows: MessageRows,
+    r#type: Finder<'static>,
+    ours: [Finder<'static>; 3],
+    theirs: [Finder<'static>; 3],
+}
+
+impl Reader {
+    pub fn new() -> Reader {
+        Reader {
+            decoder: Decoder::default(),
+            rows: MessageRows::default(),
+            r#type: Finder::new(r#""type""#),
+            ours: [r#""payload""#, r#""fields""#, r#""env_version""#].map(Finder::new),
+            theirs: [r#""msg""#, r#""message""#, r#""level""#].map(Finder::new),
+        }
+    }
+
+    /// `None` unless it is an object with a string `type` and one of `payload`, `fields` and `env_version`. If
+    /// `expects_others`, it must not have the keys of other loggers either. A message replaces the record.
+    pub fn read(&mut self, text: &str, expects_others: bool, now: i64, record: &mut Record) -> Option<Kind> {
+        let has_any = |keys: &[Finder<'_>]| keys.iter().any(|key| key.find(text.as_bytes()).is_some());
+        if !text.starts_with('{') || self.r#type.find(text.as_bytes()).is_none() || !has_any(&self.ours) {
+            return None;
+        }
+        // Looking for the keys anywhere usually saves parsing the line twice.
+        let is_clear = expects_others && !has_any(&self.theirs);
+        if !is_clear && !has_envelope(text, expects_others) {
+            return None;
+        }
+        let kind = self.decode(text, now, record);
+        kind.or_else(|| (!is_clear || has_envelope(text, true)).then_some(Kind::Invalid))
+    }
+
+    fn decode(&mut self, text: &str, now: i64, record: &mut Record) -> Option<Kind> {
+        let row = self.decoder.decode(text.as_bytes(), &mut self.rows).ok()?;
+        if let Some(statistic) = statistic(&row) {
+            return (statistic.is_ok() && text.len() <= DATAGRAM_BYTES_MAX).then_some(Kind::Statistic);
+        }
+        let message = row.to_message(now);
+        let names = [&message.r#type, &message.logger, &message.hostname, &message.env_version];
+        if names.iter().any(|name| name.len() > NAME_BYTES_MAX) {
+            return None;
+        }
+        let mut fields = std::mem::take(&mut record.fields);
+        fields.clear();
+        message.fields.iter().for_each(|(key, value)| fields.push(key, value));
+        *record = Record {
+            timestamp: message.timestamp,
+            r#type: message.r#type,
+            logger: message.logger,
+            severity: message.severity.number(),
+            hostname: Some(message.hostname),
+            pid: Some(message.pid),
+            env_version: Some(message.env_version).filter(|version| version != ENV_VERSION_WIRE),
+            tokens: message.tokens,
+            payload: message.payload,
+            fields,
+        };
+        Some(Kind::Message)
+    }
+}
+
+fn has_envelope(text: &str, expects_others: bool) -> bool {
+    #[derive(Deserialize)]
+    struct Envelope {
+        #[serde(rename = "type")]
+        _type: String,
+        payload: Option<IgnoredAny>,
+        fields: Option<IgnoredAny>,
+        env_version: Option<IgnoredAny>,
+        msg: Option<IgnoredAny>,
+        message: Option<IgnoredAny>,
+        level: Option<IgnoredAny>,
+    }
+    serde_json::from_str::<Envelope>(text).is_ok_and(|it| {
+        let is_other = expects_others && it.env_version.is_none() && it.msg.or(it.message).or(it.level).is_some();
+        it.payload.or(it.fields).or(it.env_version).is_some() && !is_other
+    })
+}

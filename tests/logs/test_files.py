@@ -1,0 +1,46 @@
+"""`[[listener.files]]` in a real server: kills, many files, and `status`."""
+
+import resource
+import subprocess
+
+from metlog_process import until
+
+TRACE = "2025-03-04 05:06:07 ERROR failed\njava.io.IOException: closed\n\tat a.B.c(B.java:1)"
+
+
+def following(start_metlog, directory, **options):
+    return start_metlog(listener=f'files = [{{paths = ["{directory}/*.log"]}}]\n', **options)
+
+
+def payloads(metlog):
+    return sorted(row["payload"] for row in metlog.sql("select payload from messages"))
+
+
+def test_kill_and_rotation_lose_and_repeat_nothing(start_metlog, tmp_path):
+    metlog, log, long = following(start_metlog, tmp_path), tmp_path / "app.log", "x" * (1 << 20)
+    log.write_text(f'{{"msg":"first"}}\n{TRACE[:25]}')
+    until("the first line arrives", lambda: metlog.ledger()["received"])
+    metlog.kill()
+    with open(log, "a") as file:
+        file.write(TRACE[25:] + "\n")
+    log.rename(tmp_path / "app.log.1")
+    log.write_text(long + "\n")
+    metlog.start()
+    until("the rest arrives", lambda: metlog.ledger()["received"] >= 3)
+    assert payloads(metlog) == sorted(["first", TRACE, long])
+
+
+def test_more_files_than_descriptors_are_read_and_shown(start_metlog, tmp_path):
+    names = sorted(f"app-{n}.log" for n in range(400))
+    for name in names:
+        (tmp_path / name).write_text(f'{{"time":"never","msg":"{name}"}}\n')
+    limit = (256, 256)
+    metlog = following(start_metlog, tmp_path, before_exec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, limit))
+    command = [metlog.binary, "status", "--server", f"127.0.0.1:{metlog.http}"]
+
+    def status():
+        return subprocess.run(command, capture_output=True, text=True, check=True).stdout
+
+    until("all are read", lambda: "Following 400 files, with a lag of 0 bytes" in status())
+    assert "400 lines have an invalid time" in status()
+    assert payloads(metlog) == names
