@@ -11,7 +11,7 @@ VARIANTS = [[], ["--set=listener.persistence.enabled=false,agent.enabled=false"]
 MISTAKES = {
     "nodes=4": "nodes", "listener.replicas=2": "replicas", "listener.kind=Job": "DaemonSet", "image.repository=": "set image.repository",
     "listener.kind=DaemonSet": "shared store", "listener.enabled=false": "agents need a listener",
-    "listener.config.listener.keys.a=b": "requires signatures",
+    "listener.config.listener.keys.a=b": "requires signatures", "listener.containerLogs=true": "needs listener.kind=DaemonSet",
 }
 
 

@@ -13,6 +13,8 @@ listener:
   # Deployment: one listener with a persistent volume.
   # DaemonSet: one per node, with its journal on the node. Needs a shared store in config.sink.parquet.url.
   kind: Deployment
+  # For a DaemonSet: collect the logs of the node's containers, with namespace, pod and container as fields.
+  containerLogs: false
   # The page and SQL are reachable only through `kubectl port-forward` until config.access has users, tokens or insecure.
   config: {}
   # Environment variables, kept in a Secret. Refer to them in `config` as "${env:NAME}".

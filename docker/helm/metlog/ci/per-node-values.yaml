@@ -1,6 +1,7 @@
-# A listener on every node, with S3, Kafka, ZooKeeper, a token and signed datagrams.
+# A listener on every node, with S3, Kafka, ZooKeeper, a token, signed datagrams and container logs.
 listener:
   kind: DaemonSet
+  containerLogs: true
   secrets: {AWS_ACCESS_KEY_ID: id, AWS_SECRET_ACCESS_KEY: secret, KAFKA_PASSWORD: 'a "quoted" \ one', SIGNING_KEY: key}
   ports:
     zipkin: null

@@ -43,6 +43,10 @@ spec:
     runAsGroup: 65532
     fsGroup: 65532
     fsGroupChangePolicy: OnRootMismatch
+    {{- if $values.containerLogs }}
+    # containerd lets the group root read its logs.
+    supplementalGroups: [0]
+    {{- end }}
     seccompProfile: {type: RuntimeDefault}
   volumes:
     - name: config

@@ -38,7 +38,15 @@
 {{- $query := dict "listen" (ternary "127.0.0.1:5580" "0.0.0.0:5580" (empty (include "metlog.exposed" .))) -}}
 {{- $config := dict "data" "/var/lib/metlog" "listener" $listener "query" $query -}}
 {{- if .Values.kafka.brokers }}{{ $_ := set $config "sink" (dict "kafka" (deepCopy .Values.kafka)) }}{{ end -}}
-{{- mergeOverwrite $config .Values.listener.config | toJson -}}
+{{- $config = mergeOverwrite $config (deepCopy .Values.listener.config) -}}
+{{- if .Values.listener.containerLogs -}}
+  {{- if ne .Values.listener.kind "DaemonSet" }}{{ fail "listener.containerLogs needs listener.kind=DaemonSet" }}{{ end -}}
+  {{- /* The listener's own log is left out: what it says about reading must not become more to read. */ -}}
+  {{- $own := printf "/var/log/pods/%s_%s-*/listener/*" .Release.Namespace (include "metlog.name" . | trunc 40) -}}
+  {{- $pods := dict "paths" (list "/var/log/pods/*/*/*.log") "exclude" (list $own) -}}
+  {{- $_ := set $config.listener "files" (append ($config.listener.files | default list) $pods) -}}
+{{- end -}}
+{{- toJson $config -}}
 {{- end -}}
 
 {{- define "metlog.agent.config" -}}

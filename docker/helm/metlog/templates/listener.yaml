@@ -17,6 +17,9 @@ spec:
     matchLabels: {{- include "metlog.selector" $component | nindent 6 }}
   template:
     {{- include "metlog.pod" $component | nindent 4 }}
+      {{- if $values.containerLogs }}
+        - {name: pods, hostPath: {path: /var/log/pods, type: Directory}}
+      {{- end }}
         - name: data
       {{- if not $volume.enabled }}
           emptyDir: {}
@@ -41,6 +44,9 @@ spec:
       containers:
         {{- include "metlog.container" $component | nindent 8 }}
             - {name: data, mountPath: /var/lib/metlog}
+            {{- if $values.containerLogs }}
+            - {name: pods, mountPath: /var/log/pods, readOnly: true}
+            {{- end }}
           args: [up, --config, /etc/metlog/metlog.toml]
           ports: [{name: query, containerPort: 5580}]
           {{- /* A listener that drops messages stays ready: it counts them, and its page says why. */}}
