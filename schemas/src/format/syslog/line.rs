@@ -128,7 +128,7 @@ fn rfc3164(mut line: Line<'_>) -> Line<'_> {
         }
     }
     if line.has_header()
-        && let Some(tagged) = tag(line.text)
+        && let Some(tagged) = tag(line.text, line.time.is_some())
     {
         (line.application, line.process_id, line.text) = tagged;
     }
@@ -146,14 +146,15 @@ fn is_name(word: &str) -> bool {
     word.len() <= WORD_BYTES_MAX && !word.bytes().all(|byte| byte.is_ascii_digit()) && Severity::find(word).is_none()
 }
 
-/// The application, process and text in `application[process]: text` or `application: text`.
-fn tag(text: &str) -> Option<(&str, &str, &str)> {
+/// The application, process and text in `application[process]: text` or `application: text`. After a time, the
+/// first form needs no colon: rsyslog leaves it out when it converts from RFC 5424.
+fn tag(text: &str, follows_time: bool) -> Option<(&str, &str, &str)> {
     let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_./()@+%".contains(byte);
     let (application, rest) = text.split_at(text.bytes().take_while(is_allowed).count());
     let (process, rest) = match rest.strip_prefix('[') {
         Some(rest) if !application.is_empty() => {
             let (process, rest) = rest.split_at(rest.bytes().take_while(is_allowed).count());
-            (process, rest.strip_prefix("]:")?)
+            (process, rest.strip_prefix("]:").or_else(|| rest.strip_prefix(']').filter(|rest| follows_time && rest.starts_with(' ')))?)
         }
         _ => ("", rest.strip_prefix(':').filter(|rest| word(rest).0.is_empty() && is_name(application))?),
     };

@@ -25,6 +25,8 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
     ("<30>Jan  1 01:00:29 cron[12]: started\n", "6|peer|cron|12|started", "2026-01-01T00:00:29.000000Z"),
     ("<30>Jan 1 01:00:29 cron: a: b", "6|peer|cron|0|a: b", "2026-01-01T00:00:29.000000Z"),
     ("<22>Jan 01 01:00:29 ::1 postfix/smtpd[7]:  x", "6|::1|postfix/smtpd|7| x", "2026-01-01T00:00:29.000000Z"),
+    ("<19>Jan  1 01:00:29 web postfix/smtpd[9] x", "3|web|postfix/smtpd|9|x", "2026-01-01T00:00:29.000000Z"),
+    ("<11>items[0] is empty", "3|peer||0|items[0] is empty", RECEIPT),
     ("<13>Jan  1 01:00:29 web -- MARK --", "5|web||0|-- MARK --", "2026-01-01T00:00:29.000000Z"),
     ("<166>Mar 04 2025 05:06:07: %ASA-6-1: built", "6|peer|%ASA-6-1|0|built", "2025-03-04T04:06:07.000000Z"),
     ("<13>Mar  4 05:06:07.25 2025 sw a: b", "5|sw|a|0|b", "2025-03-04T04:06:07.250000Z"),
