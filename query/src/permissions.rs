@@ -35,23 +35,55 @@ pub struct Permissions {
     role: Role,
     /// `None` means all loggers.
     loggers: Option<BTreeSet<String>>,
+    /// Not a [`Role`], because programs match on those exhaustively.
+    #[serde(default)]
+    can_edit: bool,
 }
 
 impl Permissions {
     /// Full access without a user: for a command on a warehouse, or a server without authentication.
     pub const fn everything() -> Permissions {
-        Permissions { user: None, role: Role::Admin, loggers: None }
+        Permissions { user: None, role: Role::Admin, loggers: None, can_edit: true }
     }
 
     /// A user who may do everything.
     pub fn admin(user: impl Into<String>) -> Permissions {
-        Permissions { user: Some(user.into()), role: Role::Admin, loggers: None }
+        Permissions { user: Some(user.into()), ..Permissions::everything() }
     }
 
     /// A user who reads what these loggers sent, or everything.
     pub fn reader(user: impl Into<String>, loggers: Option<Vec<String>>) -> Permissions {
         let loggers = loggers.map(|loggers| loggers.into_iter().collect());
-        Permissions { user: Some(user.into()), role: Role::Reader, loggers }
+        Permissions { user: Some(user.into()), role: Role::Reader, loggers, can_edit: false }
+    }
+
+    /// A reader who may also save reports and dashboards.
+    pub fn editor(user: impl Into<String>, loggers: Option<Vec<String>>) -> Permissions {
+        Permissions { can_edit: true, ..Permissions::reader(user, loggers) }
+    }
+
+    /// The same user without the permission to save.
+    #[must_use]
+    pub fn read_only(self) -> Permissions {
+        Permissions { can_edit: false, ..self }
+    }
+
+    /// The same user, seeing at most these loggers; `None` means all.
+    #[must_use]
+    pub fn within(self, loggers: Option<&BTreeSet<String>>) -> Permissions {
+        let Some(loggers) = loggers else { return self };
+        let loggers = loggers.iter().filter(|logger| self.sees_logger(logger)).cloned().collect();
+        Permissions { role: Role::Reader, loggers: Some(loggers), ..self }
+    }
+
+    /// True if all of these loggers are visible; `None` means all that there are.
+    pub fn covers(&self, loggers: Option<&BTreeSet<String>>) -> bool {
+        self.loggers.as_ref().is_none_or(|own| loggers.is_some_and(|loggers| loggers.is_subset(own)))
+    }
+
+    /// True if the user may save reports and dashboards.
+    pub fn can_edit(&self) -> bool {
+        self.can_edit
     }
 
     /// The user name; `None` without authentication.

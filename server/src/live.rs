@@ -1,17 +1,24 @@
 //! Connects the web UI to this process's listener.
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
+use metlog_listener::config::Config;
 use metlog_listener::{Listener, LiveEvent};
 use metlog_schemas::status::SenderRow;
 use metlog_web::{Live, LiveRows, Rejected, Sender, Snapshot, Status};
 use std::sync::Arc;
 
 /// A listener's state and live rows, for the web UI.
-pub fn live_state(listener: &Listener) -> Arc<dyn Live> {
-    Arc::new(LiveListener(listener.clone()))
+pub fn live_state(listener: &Listener, config: &Config) -> Arc<dyn Live> {
+    let has_tls = |key: &String| config.tls.as_ref().is_some_and(|tls| !tls.plain.contains(key));
+    let tls_keys = listener.addresses().into_iter().map(|(key, _)| key).filter(has_tls).collect();
+    Arc::new(LiveListener { listener: listener.clone(), tls_keys, requires_signature: !config.keys.is_empty() })
 }
 
-struct LiveListener(Listener);
+struct LiveListener {
+    listener: Listener,
+    tls_keys: Vec<String>,
+    requires_signature: bool,
+}
 
 impl Live for LiveListener {
     fn status(&self) -> Status {
@@ -19,16 +26,18 @@ impl Live for LiveListener {
     }
 
     fn snapshot(&self) -> Snapshot {
-        let health = self.0.health();
+        let health = self.listener.health();
         Snapshot {
             ok: health.ok,
             problems: health.problems,
-            ledger: self.0.ledger(),
-            sinks: self.0.sinks(),
-            journal: self.0.journal(),
-            addresses: self.0.addresses(),
-            kernel_drops: self.0.kernel_drops(),
-            series: self.0.series(),
+            ledger: self.listener.ledger(),
+            sinks: self.listener.sinks(),
+            journal: self.listener.journal(),
+            addresses: self.listener.addresses(),
+            tls_keys: self.tls_keys.clone(),
+            requires_signature: self.requires_signature,
+            kernel_drops: self.listener.kernel_drops(),
+            series: self.listener.series(),
         }
     }
 
@@ -37,7 +46,7 @@ impl Live for LiveListener {
     }
 
     fn sender_rows(&self) -> Vec<SenderRow> {
-        self.0.senders()
+        self.listener.senders()
     }
 
     fn rejected(&self) -> Vec<Rejected> {
@@ -47,7 +56,7 @@ impl Live for LiveListener {
             source: row.source.map(|address| address.to_string()).unwrap_or_default(),
             text: row.text,
         };
-        self.0.rejected().into_iter().map(rejected).collect()
+        self.listener.rejected().into_iter().map(rejected).collect()
     }
 
     fn subscribe(&self) -> BoxStream<'static, LiveRows> {
@@ -58,6 +67,6 @@ impl Live for LiveListener {
             };
             Some((rows, live))
         };
-        stream::unfold(self.0.subscribe(), next).boxed()
+        stream::unfold(self.listener.subscribe(), next).boxed()
     }
 }

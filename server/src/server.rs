@@ -3,7 +3,7 @@ use crate::access::{Access, AccessConfig, protect};
 use metlog_listener::{Limits, Listener, Tls};
 use metlog_query::{Permissions, Pool, graphite};
 use metlog_schemas::budget::Budget;
-use metlog_web::Site;
+use metlog_web::{Library, Site};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -98,12 +98,18 @@ impl Server {
 
     /// Serves the web UI, the listener's state if there is one, and the query APIs if the site has a pool, until the
     /// returned value is dropped.
-    pub fn serve(self, listener: Option<&Listener>, site: Site, graphite: graphite::Config) -> JoinSet<()> {
+    pub fn serve(
+        self,
+        listener: Option<&Listener>,
+        site: Site,
+        library: Library,
+        graphite: graphite::Config,
+    ) -> JoinSet<()> {
         let pool = site.pool.clone();
         if let Some((listener, pool)) = listener.zip(pool.as_ref()) {
             self.serve_zipkin(listener, pool);
         }
-        let routes = crate::routes::router(listener, site, graphite);
+        let routes = crate::routes::router(listener, site, graphite).layer(axum::Extension(library));
         let mut servers = JoinSet::new();
         let is_tls = self.tls.is_some();
         for (address, listener) in self.http {

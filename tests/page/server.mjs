@@ -46,8 +46,9 @@ export class Server {
     server.statsd = Number(address("statsd").split(":")[1]);
     server.otlp = `http://${address("otlp_http")}`;
     await server.sendHostile();
-    await server.until("the demo's data", async () => (await server.sql("select count(*) as n from messages"))[0].n > 50);
-    await server.until("the demo's metrics", async () => (await server.sql("select count(*) as n from metrics where kind = 'timer'"))[0].n > 2);
+    // The demo's history is there at once, so these wait for live traffic.
+    await server.until("the demo's data", async () => (await server.sql("select count(*) as n from messages where hostname != 'demo'"))[0].n > 50);
+    await server.until("the demo's metrics", async () => (await server.sql("select count(*) as n from metrics where kind = 'timer' and window_seconds < 60"))[0].n > 2);
     return server;
   }
 

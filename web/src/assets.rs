@@ -49,6 +49,8 @@ assets! {
     "messages.js",
     "visible.js",
     "explore.js",
+    "draft.js",
+    "first.js",
     "traces.js",
     "icon.svg",
     "vendor/uplot.js",

@@ -20,6 +20,7 @@ mod partial;
 mod query;
 pub mod range;
 pub mod request;
+mod saved;
 mod site;
 #[cfg(test)]
 mod tests;
@@ -34,6 +35,7 @@ pub use live::{Live, LiveRows, Rejected, Snapshot};
 pub use query::{ResultSet, ViewError};
 pub use range::{Micros, Range, Zone};
 pub use request::{RequestContext, Session};
+pub use saved::Library;
 pub use site::Site;
 pub use view::login::{LOGIN_POLICY, Notice, login_page};
 pub use view::page::Page;

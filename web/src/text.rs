@@ -37,6 +37,11 @@ pub fn visible(text: &str) -> Markup {
     }
 }
 
+/// The same for text whose line breaks and tabs are layout, such as SQL.
+pub(crate) fn visible_lines(text: &str) -> Markup {
+    html! { @for line in text.lines() { (visible(&line.replace('\t', "    "))) "\n" } }
+}
+
 /// The same without elements, for attributes and titles.
 pub fn visible_plain(text: &str) -> String {
     text.chars().fold(String::with_capacity(text.len()), |mut out, c| {

@@ -225,7 +225,8 @@ pub struct UpOptions {
     pub config: ConfigOptions,
     #[command(flatten)]
     pub addresses: AddressOptions,
-    /// Run a small demo service that sends messages and metrics through the client library.
+    /// Run a small demo service that sends messages and metrics through the client library. On an empty data
+    /// directory it starts with two weeks of history.
     #[arg(long)]
     pub demo: bool,
 }
@@ -410,8 +411,8 @@ fn dialect(name: &str) -> Result<Dialect, String> {
 pub struct TokenOptions {
     /// Name of the program that will use the token.
     pub name: String,
-    /// reader or admin. Admins can also see server-wide data, such as /api/rejected.
-    #[arg(long, value_parser = ["reader", "admin"], default_value = "reader")]
+    /// reader, editor or admin. Editors can save reports and dashboards. Admins can also see server-wide data, such as /api/rejected.
+    #[arg(long, value_parser = ["reader", "editor", "admin"], default_value = "reader")]
     pub role: String,
     /// Restrict the token to these comma-separated loggers; by default it can read all.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]

@@ -19,13 +19,13 @@ pub fn run(options: &ServeOptions) -> Result<(), Failure> {
     }
     let runtime = Runtime::new().map_err(Failure::failed)?;
     // Report a warehouse that cannot be opened before serving anything.
-    let directory = sinks::open_warehouse(&config.sinks.parquet)?.folder;
+    let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
     runtime.block_on(async {
         let server = server::bind(&config).await?;
-        let pool = query_worker::pool(&config, directory, None)?;
+        let pool = query_worker::pool(&config, warehouse.folder.clone(), None)?;
         let addresses = server.addresses();
         let mut signals = Signals::new().map_err(Failure::failed)?;
-        let _servers = server::serve(server, &config, None, Some(pool))?;
+        let _servers = server::serve(server, &config, None, Some(pool), warehouse)?;
         let url = &config.sinks.parquet.url;
         let scheme = if config.access.tls.is_some() { "https" } else { "http" };
         let lines = addresses.iter().map(|address| {

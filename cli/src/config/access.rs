@@ -3,7 +3,7 @@ use super::document::{Document, Section};
 use super::query::QueryConfig;
 use super::values;
 use ipnet::IpNet;
-use metlog_query::{Permissions, Role};
+use metlog_query::Permissions;
 use metlog_server::access::{AccessConfig, TlsFiles, Token, User, password, token};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -110,8 +110,16 @@ pub(super) fn name(section: &mut Section<'_>, names: &mut BTreeSet<String>) -> O
     name
 }
 
+#[derive(Clone, Copy)]
+enum Role {
+    Reader,
+    Editor,
+    Admin,
+}
+
 fn permissions(section: &mut Section<'_>, name: Option<&str>) -> Option<Permissions> {
-    let role = section.read("role", values::choice(&[("reader", Role::Reader), ("admin", Role::Admin)]));
+    let roles = &[("reader", Role::Reader), ("editor", Role::Editor), ("admin", Role::Admin)];
+    let role = section.read("role", values::choice(roles));
     let loggers = section.read("loggers", values::texts);
     let name = name?;
     match role.unwrap_or(Role::Reader) {
@@ -123,6 +131,7 @@ fn permissions(section: &mut Section<'_>, name: Option<&str>) -> Option<Permissi
             None
         }
         Role::Admin => Some(Permissions::admin(name)),
+        Role::Editor => Some(Permissions::editor(name, loggers)),
         Role::Reader => Some(Permissions::reader(name, loggers)),
     }
 }

@@ -5,8 +5,9 @@ use crate::failure::Failure;
 use metlog_listener::Listener;
 use metlog_query::{Pool, PoolConfig};
 use metlog_server::{BindError, Server};
-use metlog_web::Site;
-use metlog_web::alert::Alerts;
+use metlog_sink::store::Store;
+use metlog_web::alert::{Alerts, SavedRules};
+use metlog_web::{Library, Site};
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
@@ -74,25 +75,35 @@ pub fn serve(
     config: &Config,
     listener: Option<&Listener>,
     pool: Option<Arc<Pool>>,
+    warehouse: Store,
 ) -> Result<JoinSet<()>, Failure> {
     let host = if listener.is_some() { CompactorHost::Listener } else { CompactorHost::Serve };
     let warehouse_status = super::compactor::start(config, host)?;
+    let library = Library::new(warehouse.objects, warehouse.prefix, warehouse.folder);
     // Only the receiving server evaluates alerts, so that nobody is notified twice.
-    let alerts = listener.and(pool.clone()).and_then(|pool| start_alerts(config, pool));
-    let live = listener.map(metlog_server::live_state);
+    let alerts = listener.and(pool.clone()).and_then(|pool| start_alerts(config, pool, library.clone()));
+    let live = listener.map(|listener| metlog_server::live_state(listener, &config.listener));
     let site = Site::new(pool, live, config.web.reports.clone(), config.sinks.parquet.url.clone());
     let idle_after = config.listener.statsd_windows.idle_after;
     let graphite = metlog_query::graphite::Config { naming: config.sinks.naming.clone(), idle_after };
     site.watch.follow_warehouse(warehouse_status);
-    Ok(server.serve(listener, Site { alerts, ..site }, graphite))
+    Ok(server.serve(listener, Site { alerts, ..site }, library, graphite))
 }
 
-/// Alerts from the owner's reports.
-fn start_alerts(config: &Config, pool: Arc<Pool>) -> Option<Arc<Alerts>> {
+/// Alerts from the owner's report files and from saved reports.
+fn start_alerts(config: &Config, pool: Arc<Pool>, library: Library) -> Option<Arc<Alerts>> {
     let AlertConfig { webhook, headers, url } = config.alert.clone();
     let state = config.listener.data.join("alerts.json");
-    let config = metlog_web::alert::Config { rules: config.web.reports.clone()?, webhook, headers, url, state };
-    match Alerts::start(config, pool) {
+    let access = config.access.clone();
+    let saved = SavedRules::new(library, move |author| access.permissions_of(author));
+    let config = metlog_web::alert::Config {
+        rules: config.web.reports.clone().unwrap_or_default(),
+        webhook,
+        headers,
+        url,
+        state,
+    };
+    match Alerts::start_with(config, pool, saved) {
         Ok(alerts) => Some(alerts),
         Err(error) => {
             tracing::error!(%error, "alerts are not evaluated");

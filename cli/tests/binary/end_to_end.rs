@@ -265,7 +265,10 @@ fn listen_has_the_state_and_no_sql() {
 
 #[test]
 fn the_demo_has_something_to_ask_about() {
-    let mut metlog = Running::start(tempfile::tempdir().unwrap(), "", &["up", "--demo"]);
+    // A warehouse that is not empty gets no history, so all rows are from live traffic.
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir_all(folder.path().join("data/warehouse/messages")).unwrap();
+    let mut metlog = Running::start(folder, "", &["up", "--demo"]);
     until("pages and metrics are there", || {
         let types = metlog.query("select count(distinct type) as n from messages")[0]["n"].as_u64();
         let metrics = metlog.query("select count(distinct name) as n from metrics")[0]["n"].as_u64();

@@ -12,6 +12,7 @@ mod permissions;
 mod results;
 mod running;
 mod s3;
+mod saving;
 mod shipping;
 mod states;
 mod strays;

@@ -46,14 +46,15 @@ impl Server {
         Server { process, address, root, requests }
     }
 
-    /// The requests since the last call, excluding writes.
+    /// The requests since the last call, excluding writes and the periodic listing of saved alert rules.
     fn reads(&self) -> Vec<String> {
         // Requests are printed in order, so all earlier ones are there once this one is.
         let mut stream = TcpStream::connect(&self.address).unwrap();
         stream.write_all(b"OPTIONS /mark HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
         until("the mark is printed", || self.requests.lock().unwrap().iter().any(|line| line == "OPTIONS /mark"));
         let seen = std::mem::take(&mut *self.requests.lock().unwrap());
-        seen.into_iter().filter(|line| line.starts_with("GET ") || line.starts_with("HEAD ")).collect()
+        let is_read = |line: &String| line.starts_with("GET ") || line.starts_with("HEAD ");
+        seen.into_iter().filter(|line| is_read(line) && !line.contains("saved")).collect()
     }
 
     /// The contents of `[sink.parquet]` and its options table.
@@ -85,6 +86,12 @@ fn what_is_stored_in_a_bucket_is_found_there() {
     let config = config.to_str().unwrap();
     let warehouse = ["query", "--config", config, "--warehouse", "s3://bucket/ware/house", "--format", "csv", counts];
     assert_eq!(stdout_of(&warehouse).trim(), "n,d\n100,100");
+}
+
+#[test]
+fn servers_of_one_bucket_share_reports() {
+    let server = Server::new();
+    crate::saving::assert_servers_share_reports(&server.config("secret"));
 }
 
 #[test]

@@ -56,6 +56,13 @@ pub struct Token {
     pub permissions: Permissions,
 }
 
+impl Token {
+    /// True until it expires.
+    pub(super) fn is_valid(&self) -> bool {
+        self.expires.is_none_or(|expires| chrono::Utc::now().timestamp() < expires)
+    }
+}
+
 impl std::fmt::Debug for User {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("User").field("permissions", &self.permissions).finish_non_exhaustive()
@@ -73,5 +80,16 @@ impl AccessConfig {
     /// True if clients must authenticate.
     pub fn is_required(&self) -> bool {
         !self.users.is_empty() || !self.tokens.is_empty()
+    }
+
+    /// What the user or unexpired token with this name may see; if there are both, what both may see. Without
+    /// authentication, everyone sees everything.
+    pub fn permissions_of(&self, name: &str) -> Option<Permissions> {
+        if !self.is_required() {
+            return Some(Permissions::everything());
+        }
+        let tokens = self.tokens.iter().filter(|token| token.is_valid()).map(|token| &token.permissions);
+        let all = self.users.iter().map(|user| &user.permissions).chain(tokens);
+        all.filter(|known| known.user() == Some(name)).cloned().reduce(|one, other| one.within(other.loggers()))
     }
 }

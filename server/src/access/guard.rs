@@ -51,7 +51,9 @@ async fn admit(access: &Access, mut request: Request, endpoint: Endpoint) -> Res
     let peer = peer.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
     let (method, uri, headers) = (request.method(), request.uri(), request.headers());
     let is_trusted = access.is_trusted(peer);
-    if endpoint.is_loopback && !is_trusted && !origin::is_for_us(uri, headers, &access.hosts) {
+    // A proxy forwards other hosts' requests, under any name.
+    let is_local = endpoint.is_loopback && !is_trusted;
+    if is_local && !origin::is_for_us(uri, headers, &access.hosts) {
         let message = "unknown Host header for a server on loopback: add the name to `hosts` in [access]";
         return Err(rejection(StatusCode::MISDIRECTED_REQUEST, "forbidden", message));
     }
@@ -64,7 +66,8 @@ async fn admit(access: &Access, mut request: Request, endpoint: Endpoint) -> Res
         endpoint.is_tls || (is_trusted && headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https"));
     let is_open = OPEN_PATHS.contains(&uri.path()) || uri.path().starts_with(OPEN_FOLDER);
     let permissions = match access.authenticate(headers, peer, is_tls).await {
-        Ok(permissions) => Some(permissions),
+        Ok(permissions) if access.config.is_required() || is_local => Some(permissions),
+        Ok(permissions) => Some(permissions.read_only()),
         Err(_) if is_open => None,
         Err(error) => return Err(unauthenticated(&request, error)),
     };

@@ -84,7 +84,11 @@ async fn log_out(
 
 /// The current user and their permissions.
 async fn user(permissions: Permissions) -> Response {
-    let role = if permissions.is_admin() { "admin" } else { "reader" };
+    let role = match (permissions.is_admin(), permissions.can_edit()) {
+        (true, _) => "admin",
+        (false, true) => "editor",
+        (false, false) => "reader",
+    };
     Json(json!({"user": permissions.user(), "role": role, "loggers": permissions.loggers()})).into_response()
 }
 
@@ -117,7 +121,9 @@ fn page(next: &str, user: &str, error: Option<AuthError>, is_over: bool) -> Resp
         Some(AuthError::TooMany) => StatusCode::TOO_MANY_REQUESTS,
         Some(_) => StatusCode::UNAUTHORIZED,
     };
-    (status, [(header::CONTENT_SECURITY_POLICY, LOGIN_POLICY)], Html(page.into_string())).into_response()
+    // Under `no-referrer` the form is posted with `Origin: null`, which over plain HTTP looks like another site.
+    let headers = [(header::CONTENT_SECURITY_POLICY, LOGIN_POLICY), (header::REFERRER_POLICY, "same-origin")];
+    (status, headers, Html(page.into_string())).into_response()
 }
 
 #[cfg(test)]

@@ -2,8 +2,8 @@
 //!
 //! A request must carry a token, a name and password, or a session cookie, or come from a proxy that identifies the
 //! user; otherwise it is refused, except for `/health` and the login itself. If neither users nor tokens are
-//! configured, anyone who can reach the address has full access, and the address must be on loopback unless `insecure`
-//! is set.
+//! configured, anyone who can reach the address can read everything, and the address must be on loopback unless
+//! `insecure` is set. Saving is then possible only on loopback.
 mod config;
 mod credentials;
 mod guard;
@@ -24,7 +24,7 @@ use password::{Outcome, Passwords};
 use sessions::Sessions;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 use subtle::ConstantTimeEq;
 
 /// Why a request is not served.
@@ -130,15 +130,13 @@ impl Access {
     /// If the token is unknown or has expired.
     pub fn by_token(&self, token: &str) -> Result<Permissions, AuthError> {
         let hash = token::hash(token);
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs().cast_signed());
         // Compare all tokens, regardless of which one matches.
         let found = self
             .config
             .tokens
             .iter()
             .fold(None, |found, known| if bool::from(known.sha256.ct_eq(&hash)) { Some(known) } else { found });
-        let valid = found.filter(|known| known.expires.is_none_or(|expires| now < expires));
-        valid.map(|known| known.permissions.clone()).ok_or(AuthError::Wrong)
+        found.filter(|known| known.is_valid()).map(|known| known.permissions.clone()).ok_or(AuthError::Wrong)
     }
 
     /// The permissions of the session's user.

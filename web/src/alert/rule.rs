@@ -1,11 +1,11 @@
 //! A rule: a report (`title`, `sql`, parameters with their defaults) with an `[alert]` table.
-use crate::parameter::Value as Literal;
-use crate::range::{Micros, moment};
+use crate::parameter::{self, Value as Literal};
+use crate::range::{Micros, Range, moment};
 use std::path::Path;
 use std::time::Duration;
 use toml::{Table, Value};
 
-/// Maximum rules per folder.
+/// Maximum number of rules.
 pub const RULES_MAX: usize = 200;
 /// Maximum size of a rule file.
 const FILE_BYTES_MAX: u64 = 256 * 1024;
@@ -154,6 +154,14 @@ impl Rule {
                 .unwrap_or_else(|| DEFAULT_SEVERITY.to_owned()),
         }))
     }
+
+    /// Its SQL for the window that ends at `now`, with all parameters filled in.
+    pub(crate) fn sql_at(&self, now: Micros) -> String {
+        let range = Range { from: String::new(), to: String::new(), start: now - self.window, end: now };
+        let mut values = parameter::of_range(&range);
+        values.extend(self.parameters.iter().cloned());
+        parameter::fill(&self.sql, &values).sql
+    }
 }
 
 fn text_of(table: &Table, key: &str) -> Result<Option<String>, String> {
@@ -226,6 +234,7 @@ fn parameters(report: &Table) -> Vec<(String, Literal)> {
         let literal = match (of, default?) {
             ("interval", Value::String(text)) => Literal::Seconds(length(text)?.as_secs() as i64),
             ("number", Value::String(text)) => Literal::Number(text.trim().parse().ok()?),
+            ("boolean", Value::String(text)) => Literal::Boolean(text.parse().ok()?),
             (_, Value::String(text)) => Literal::Text(text.clone()),
             (_, Value::Integer(number)) => Literal::Number(*number as f64),
             (_, Value::Float(number)) => Literal::Number(*number),

@@ -1,11 +1,11 @@
 //! Evaluates rules when they are due, and notifies the webhook of what changed.
 use super::instances::instances;
 use super::rule::{Rule, RuleError, read_folder};
+use super::saved::SavedRules;
 use super::state::{Alert, RuleState, State};
 use super::state_file;
 use super::webhook::{Webhook, WebhookError};
-use crate::parameter;
-use crate::range::{Micros, Range};
+use crate::range::Micros;
 use arrow::array::RecordBatch;
 use futures::future::BoxFuture;
 use metlog_query::output::MaybePartial;
@@ -20,12 +20,15 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
 /// Runs SQL, and returns either all of its rows or why it cannot.
-pub type RunQuery = Arc<dyn Fn(String) -> BoxFuture<'static, Result<Vec<RecordBatch>, String>> + Send + Sync>;
+pub type RunQuery = Arc<dyn Fn(String) -> Rows + Send + Sync>;
+/// The same with a rule's permissions.
+type RunQueryAs = Box<dyn Fn(String, Permissions) -> Rows + Send + Sync>;
+type Rows = BoxFuture<'static, Result<Vec<RecordBatch>, String>>;
 
 /// Where rules and state are kept, and whom to notify.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// The reports folder.
+    /// The reports folder; empty if there is none.
     pub rules: PathBuf,
     /// The webhook to notify, if any.
     pub webhook: Option<String>,
@@ -56,7 +59,8 @@ pub struct Seen {
 pub struct Alerts {
     config: Config,
     webhook: Option<Webhook>,
-    run_query: RunQuery,
+    run_query: RunQueryAs,
+    saved_rules: SavedRules,
     state: Mutex<State>,
     /// What the file holds. Locked while it is written: evaluating and notifying both do that.
     saved: Mutex<State>,
@@ -82,6 +86,10 @@ impl Alerts {
     /// # Errors
     /// A description, if a header or TLS cannot be set up.
     pub fn new(config: Config, run_query: RunQuery) -> Result<Alerts, String> {
+        Alerts::resume(config, Box::new(move |sql, _| run_query(sql)), SavedRules::default())
+    }
+
+    fn resume(config: Config, run_query: RunQueryAs, saved_rules: SavedRules) -> Result<Alerts, String> {
         let webhook = config.webhook.as_ref().map(|url| Webhook::new(url, &config.headers, &config.url));
         let webhook = webhook.transpose().map_err(|error| error.to_string())?;
         let saved = state_file::read(&config.state);
@@ -89,7 +97,7 @@ impl Alerts {
         let mut state = saved.clone();
         state.upgrade(&rules);
         let (state, saved, rules) = (Mutex::new(state), Mutex::new(saved), Mutex::new(rules));
-        Ok(Alerts { config, webhook, run_query, state, saved, rules, webhook_error: Mutex::default() })
+        Ok(Alerts { config, webhook, run_query, saved_rules, state, saved, rules, webhook_error: Mutex::default() })
     }
 
     /// Evaluates rules until the last reference to the result is dropped. Needs a runtime.
@@ -97,8 +105,16 @@ impl Alerts {
     /// # Errors
     /// Same as [`Alerts::new`].
     pub fn start(config: Config, pool: Arc<Pool>) -> Result<Arc<Alerts>, String> {
-        let run_query: RunQuery = Arc::new(move |sql| Box::pin(complete_rows(Arc::clone(&pool), sql)));
-        let alerts = Arc::new(Alerts::new(config, run_query)?);
+        Alerts::start_with(config, pool, SavedRules::default())
+    }
+
+    /// The same, with saved rules besides the files.
+    ///
+    /// # Errors
+    /// Same as [`Alerts::new`].
+    pub fn start_with(config: Config, pool: Arc<Pool>, saved_rules: SavedRules) -> Result<Arc<Alerts>, String> {
+        let run_query: RunQueryAs = Box::new(move |sql, user| Box::pin(complete_rows(Arc::clone(&pool), sql, user)));
+        let alerts = Arc::new(Alerts::resume(config, run_query, saved_rules)?);
         tokio::spawn(evaluate_periodically(Arc::downgrade(&alerts)));
         tokio::spawn(notify_periodically(Arc::downgrade(&alerts)));
         Ok(alerts)
@@ -124,6 +140,11 @@ impl Alerts {
         states.into_iter().map(|(name, state)| (name.clone(), state, rule(&name))).collect()
     }
 
+    /// The same for the rules whose data this user may read.
+    pub(crate) fn snapshot_for(&self, user: &Permissions) -> Vec<(String, RuleState, Option<Rule>)> {
+        self.snapshot().into_iter().filter(|(name, ..)| self.saved_rules.is_visible(name, user)).collect()
+    }
+
     /// Why the webhook is not accepting notifications.
     pub fn webhook_error(&self) -> Option<String> {
         lock(&self.webhook_error).clone()
@@ -132,13 +153,15 @@ impl Alerts {
     /// Reads the rules, evaluates those that are due, and writes the state if it changed.
     pub async fn evaluate_due(&self, now: Micros) {
         let folder = self.config.rules.clone();
+        let known: Vec<String> = lock(&self.state).rules.keys().cloned().collect();
         let Ok(read) = tokio::task::spawn_blocking(move || read_folder(&folder)).await else { return };
-        let (rules, errors) = read.unwrap_or_else(|error| {
+        let (mut rules, mut errors) = read.unwrap_or_else(|error| {
             let message = format!("{} cannot be listed: {error}", self.config.rules.display());
             let unreadable = |name: &String| RuleError { name: name.clone(), message: message.clone() };
-            (Vec::new(), lock(&self.state).rules.keys().map(unreadable).collect())
+            (Vec::new(), known.iter().filter(|name| !self.saved_rules.contains(name)).map(unreadable).collect())
         });
-        lock(&self.rules).clone_from(&rules);
+        self.saved_rules.add_to(&mut rules, &mut errors, &known).await;
+        let before = std::mem::replace(&mut *lock(&self.rules), rules.clone());
         {
             let mut state = lock(&self.state);
             let names = rules.iter().map(|rule| rule.name.as_str());
@@ -153,10 +176,13 @@ impl Alerts {
         }
         let last = |rule: &Rule| lock(&self.state).rules.get(&rule.name).and_then(|known| known.evaluated);
         // A clock that was set back does not stop a rule.
-        let due: Vec<&Rule> =
-            rules.iter().filter(|rule| last(rule).is_none_or(|at| !(0..rule.every).contains(&(now - at)))).collect();
+        let is_late = |rule: &Rule| last(rule).is_none_or(|at| !(0..rule.every).contains(&(now - at)));
+        // Whoever saves a rule expects to see its effect.
+        let is_edited = |rule: &Rule| self.saved_rules.contains(&rule.name) && !before.contains(rule);
+        let due: Vec<&Rule> = rules.iter().filter(|rule| is_late(rule) || is_edited(rule)).collect();
         for rule in due {
-            let found = (self.run_query)(filled(rule, now)).await.and_then(|batches| instances(rule, &batches));
+            let Some(user) = self.saved_rules.permissions(&rule.name) else { continue };
+            let found = (self.run_query)(rule.sql_at(now), user).await.and_then(|batches| instances(rule, &batches));
             let mut state = lock(&self.state);
             match found {
                 Ok(found) => state.evaluated(rule, found, now),
@@ -213,17 +239,9 @@ impl Alerts {
 }
 
 /// A row that is missing from a partial result would resolve its alert, and a count that is too low could raise one.
-async fn complete_rows(pool: Arc<Pool>, sql: String) -> Result<Vec<RecordBatch>, String> {
-    let found = pool.query(Query::batches(sql, &Permissions::everything())).await.and_then(MaybePartial::complete);
+async fn complete_rows(pool: Arc<Pool>, sql: String, user: Permissions) -> Result<Vec<RecordBatch>, String> {
+    let found = pool.query(Query::batches(sql, &user)).await.and_then(MaybePartial::complete);
     found.map(|found| found.batches).map_err(|error| error.to_string())
-}
-
-/// The rule's SQL with its parameters.
-fn filled(rule: &Rule, now: Micros) -> String {
-    let range = Range { from: String::new(), to: String::new(), start: now - rule.window, end: now };
-    let mut values = parameter::of_range(&range);
-    values.extend(rule.parameters.iter().cloned());
-    parameter::fill(&rule.sql, &values).sql
 }
 
 fn now() -> Micros {

@@ -82,7 +82,8 @@ macro_rules! convert {
 }
 
 convert!(from: Status => Snapshot, [ok problems journal addresses kernel_drops series],
-    ledger: from.ledger.into(), sinks: from.sinks.into_iter().map(Into::into).collect());
+    ledger: from.ledger.into(), sinks: from.sinks.into_iter().map(Into::into).collect(),
+    tls_keys: Vec::new(), requires_signature: false);
 convert!(from: Snapshot => Status, [ok problems journal addresses kernel_drops series],
     ledger: from.ledger.into(), sinks: from.sinks.into_iter().map(Into::into).collect());
 convert!(from: Ledger => status::Ledger,

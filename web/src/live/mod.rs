@@ -53,6 +53,10 @@ pub struct Snapshot {
     pub journal: JournalRow,
     /// The name of each socket and the address that it is bound to.
     pub addresses: Vec<(String, String)>,
+    /// The names of the addresses that require TLS if they use TCP.
+    pub tls_keys: Vec<String>,
+    /// True if Metlog datagrams must be signed.
+    pub requires_signature: bool,
     /// Datagrams dropped by the kernel since the start, by socket address.
     pub kernel_drops: BTreeMap<String, u64>,
     /// The number of known metric series.

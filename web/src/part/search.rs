@@ -1,6 +1,7 @@
 //! The message search box: its input, errors, removable terms and SQL.
+use crate::part::save;
 use crate::request::RequestContext;
-use crate::text::{visible, visible_plain};
+use crate::text::{visible, visible_lines, visible_plain};
 use maud::{Markup, html};
 use metlog_query::filter::{Filter, FilterError, term};
 use metlog_schemas::table::Table;
@@ -88,6 +89,32 @@ impl Search {
         }
     }
 
+    /// Links that save the filter as a count over time, or as a list of the newest messages.
+    fn save_links(&self, request: &RequestContext) -> Markup {
+        let condition = format!("timestamp >= :from and timestamp < :to and ({})", self.filter.to_sql());
+        let counts = format!(
+            "select time, sum(n) as messages, sum(sum(n)) over () as total\n\
+             from (select time_bucket(:bucket, timestamp) as time, count(*) as n\n      from messages\n      where {condition}\n      group by 1\n      \
+             -- The total is 0 if nothing matches, so that an alert can fire on silence.\n      \
+             union all select time_bucket(:bucket, :from), 0)\n\
+             group by 1\norder by 1"
+        );
+        let list = format!(
+            "select timestamp, severity, type, logger, payload\nfrom messages\nwhere {condition}\norder by timestamp desc\nlimit 100"
+        );
+        let title = if self.text.is_empty() { "All messages".to_owned() } else { format!("Messages: {}", self.text) };
+        let chart = [
+            ("chart.type", "columns"),
+            ("chart.time", "time"),
+            ("chart.values", "messages"),
+            ("alert.column", "total"),
+        ];
+        html! {
+            (save::link(request, "Save as report", &[&[("title", &*title), ("sql", &*counts)], &chart[..]].concat()))
+            (save::link(request, "Save as list", &[("title", &title), ("sql", &list)]))
+        }
+    }
+
     fn chips(&self, request: &RequestContext) -> Markup {
         let parts = self.filter.parts();
         let without = |at: usize| {
@@ -101,6 +128,7 @@ impl Search {
                 span.chip { code { (visible(&part.to_string())) } a href=(self.here(request, &without(at))) title="Remove this condition" { "×" span.sr { " Remove " (visible_plain(&part.to_string())) } } }
             }
             @if self.path != LIVE { a.watch href=(request.link(LIVE, &[("filter", &self.text)])) { "Watch live" } }
+            (self.save_links(request))
             details.sql {
                 summary { "SQL" }
                 pre tabindex="0" { code { (visible_lines(&sql)) } }
@@ -108,11 +136,6 @@ impl Search {
             }
         }
     }
-}
-
-/// Multi-line SQL, with each line's control characters made visible.
-fn visible_lines(text: &str) -> Markup {
-    html! { @for line in text.lines() { (visible(line)) "\n" } }
 }
 
 fn help() -> Markup {

@@ -29,6 +29,7 @@ macro_rules! views {
 views! {
     overview "Overview" "/"
     reports "Reports" "/reports"
+    dashboards "Dashboards" "/dashboards"
     alerts "Alerts" "/alerts"
     messages "Messages" "/messages"
     series "Metrics" "/series"

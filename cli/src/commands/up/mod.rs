@@ -47,8 +47,9 @@ fn serve_until_stopped(
     let runtime = Runtime::new().map_err(Failure::failed)?;
     let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
     let directory = warehouse.folder.clone();
+    let needs_history = is_demo && demo::history::is_wanted(&config, directory.as_deref());
     let server = runtime.block_on(server::bind(&config))?;
-    let sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse))?;
+    let sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse.clone()))?;
     let listener = Listener::start_with(config.listener.clone(), config.intake.clone(), sinks, runtime.handle())
         .map_err(|error| not_started(&config, &error))?;
     runtime.block_on(async {
@@ -56,7 +57,10 @@ fn serve_until_stopped(
         let pool = has_sql.then(|| query_worker::pool(&config, directory, Some(hot))).transpose()?;
         let signals = Signals::new().map_err(Failure::failed)?;
         let (addresses, flight) = (server.addresses(), server.flight_addresses());
-        let _servers = server::serve(server, &config, Some(&listener), pool)?;
+        let _servers = server::serve(server, &config, Some(&listener), pool, warehouse)?;
+        if needs_history && let Err(error) = demo::history::submit(&listener).await {
+            tracing::warn!("the demo starts without history: {error}");
+        }
         let demo = if is_demo { Some(start_demo(&config, &listener)?) } else { None };
         let mesh = if config.mesh.is_there { Some(start_mesh(&config, &listener).await?) } else { None };
         // Stdout may be closed; that is no reason to exit.

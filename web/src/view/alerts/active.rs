@@ -1,5 +1,5 @@
 //! The card of current alerts: firing, pending, and resolved ones that the webhook has not accepted yet.
-use crate::alert::{Alert, Alerts, Phase, Seen};
+use crate::alert::{Alert, Alerts, Phase};
 use crate::number::counted;
 use crate::request::{RequestContext, segment};
 use crate::text::visible;
@@ -36,9 +36,10 @@ pub(super) fn report_link(request: &RequestContext, rule: &str) -> String {
 
 /// The card; empty if there are no rules.
 pub(crate) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
-    let (seen, webhook_error) = (alerts.seen(), alerts.webhook_error());
-    let mut all: Vec<(&Seen, &Alert)> =
-        seen.iter().flat_map(|rule| rule.alerts.iter().map(move |alert| (rule, alert))).collect();
+    let seen = alerts.snapshot_for(&request.rights);
+    let webhook_error = alerts.webhook_error().filter(|_| !request.rights.is_restricted());
+    let mut all: Vec<(&String, &Alert)> =
+        seen.iter().flat_map(|(rule, state, _)| state.alerts.values().map(move |tracked| (rule, &tracked.alert))).collect();
     all.sort_by_key(|(_, alert)| (order(alert.phase), alert.since));
     let firing = all.iter().filter(|(_, alert)| alert.phase == Phase::Firing).count();
     let more = all.len().saturating_sub(ALERTS_MAX);
@@ -55,7 +56,7 @@ pub(crate) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
                         thead { tr { th scope="col" { "state" } th scope="col" { "alert" } th scope="col" { "labels" } th scope="col" { "since" } } }
                         tbody { @for (rule, alert) in &all { tr {
                             td.t { (badge(alert.phase)) }
-                            td.wide { a href=(report_link(request, &rule.rule)) { (visible(&alert.summary)) } }
+                            td.wide { a href=(report_link(request, rule)) { (visible(&alert.summary)) } }
                             td.wide { (labels(&alert.labels)) }
                             td.t { (super::to_the_second(alert.since)) }
                         } } }

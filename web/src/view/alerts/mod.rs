@@ -28,19 +28,18 @@ pub(crate) fn routes() -> Router<Site> {
 
 async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Alerts");
-    if request.rights.is_restricted() {
-        page.now(block::empty("Alerts require access to all loggers.", "A rule may query any logger's data."));
-        return page;
-    }
     let Some(alerts) = &request.site.alerts else {
-        let advice = "Rules are evaluated by `metlog up`, from the directory that `reports` in [web] names.";
+        let advice = "Rules need SQL, which `metlog listen` does not have.";
         page.now(block::empty("This server evaluates no alert rules.", advice));
         return page;
     };
     page.refresh(REFRESH_SECONDS);
-    let mut rows = alerts.snapshot();
+    let mut rows = alerts.snapshot_for(&request.rights);
+    if request.rights.is_restricted() {
+        page.now(html! { p.note { "Rules that may read other loggers than yours are not shown." } });
+    }
     if rows.is_empty() {
-        page.now(block::empty("No alert rules.", "Add an [alert] table with a threshold to one of your reports."));
+        page.now(block::empty("No alert rules.", "Save a report with a threshold, or add an [alert] table to a report's file."));
         return page;
     }
     rows.sort_by_key(|(_, state, _)| Reverse([Phase::Firing, Phase::Pending].map(|phase| count(state, phase) > 0)));

@@ -6,7 +6,7 @@ use crate::query::{ViewError, ResultSet};
 use crate::cell::Cell;
 use crate::number::{bytes, grouped, span};
 use crate::parameter::{Filled, fill, of_range};
-use crate::part::block;
+use crate::part::{block, save};
 use crate::part::suggest::suggest;
 use crate::part::table::kind;
 use crate::text::visible;
@@ -173,7 +173,7 @@ fn done(request: &RequestContext, sql: &str, kept: &ResultSet, count: usize, too
                 strong { (grouped(count as u64)) @if count == 1 { " row" } @else { " rows" } } " in " (span(took.as_secs_f64().max(0.001)))
                 span.note { (read(scanned)) }
             }
-            p.files { @for (format, title) in super::export::FORMATS { a href=(file(format)) download { (title) } } }
+            p.files { (save::link(request, "Save as report", &[("sql", sql)])) @for (format, title) in super::export::FORMATS { a href=(file(format)) download { (title) } } }
         }
         (block::partial(kept.partial.as_deref()))
         @if count > SHOWN_MAX { p.banner.warn.cut { "Showing the first " (grouped(SHOWN_MAX as u64)) " of " (grouped(count as u64)) " rows. Downloads include all of them." } }

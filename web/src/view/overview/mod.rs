@@ -16,6 +16,7 @@ use crate::site::Site;
 use crate::text::visible;
 use crate::request::RequestContext;
 use axum::Router;
+use axum::http::HeaderMap;
 use axum::routing::get;
 use maud::html;
 
@@ -29,19 +30,20 @@ pub(crate) fn routes() -> Router<Site> {
     Router::new().route("/", get(show)).route(REJECTED, get(rejected))
 }
 
-async fn show(request: RequestContext) -> Page {
+async fn show(request: RequestContext, headers: HeaderMap) -> Page {
     let mut page = request.page("Overview");
-    page.refresh(REFRESH_SECONDS);
     // Counts across all loggers are shown only to users who may see all loggers.
     let live = request.site.live.clone().filter(|_| !request.rights.is_restricted());
-    if let Some(live) = &live {
-        let status = live.snapshot();
+    let status = live.as_ref().map(|live| live.snapshot());
+    let is_empty = status.as_ref().is_some_and(first::is_needed);
+    if is_empty { page.script("first.js") } else { page.refresh(REFRESH_SECONDS) }
+    if let Some(status) = status {
         page.now(state::banner(&request, &status));
         if let Some(alerts) = &request.site.alerts {
             page.now(super::alerts::active::card(&request, alerts));
         }
-        if status.ledger.received == 0 {
-            page.now(first::commands(&status));
+        if is_empty {
+            page.now(first::card(&request, &headers, &status));
         }
         page.now(ledger::card(&request, &status));
     } else if request.site.live.is_none() {

@@ -1,5 +1,7 @@
-//! All reports: the built-in ones, and those in the owner's folder, which is reread each time.
+//! All reports: the built-in ones, those in the owner's folder and the saved ones, which are reread each time.
 use super::file::{Problem, Report, read};
+use crate::request::RequestContext;
+use crate::saved::{self, Item, Kind, Library};
 use std::path::Path;
 
 /// Maximum files read from the owner's folder.
@@ -13,7 +15,7 @@ macro_rules! shipped {
 }
 
 /// In display order.
-const SHIPPED: [(&str, &str); 10] = shipped![
+pub(super) const SHIPPED: [(&str, &str); 10] = shipped![
     "unique-users",
     "request-time",
     "error-rate",
@@ -28,18 +30,81 @@ const SHIPPED: [(&str, &str); 10] = shipped![
 
 /// Reports, and files that are not valid reports.
 #[derive(Debug, Default)]
-pub(super) struct ReportCatalog {
-    pub(super) reports: Vec<Report>,
-    /// Files and what is wrong with them.
-    pub(super) broken: Vec<(String, Vec<Problem>)>,
+pub(in crate::view) struct ReportCatalog {
+    pub(in crate::view) reports: Vec<Report>,
+    pub(super) broken: Vec<Broken>,
+    /// Why the saved reports are missing.
+    pub(in crate::view) error: Option<saved::Error>,
+}
+
+/// A file, and what is wrong with it.
+#[derive(Debug, PartialEq)]
+pub(super) struct Broken {
+    pub(super) file: String,
+    pub(super) problems: Vec<Problem>,
+    pub(super) saved: Option<Item>,
+}
+
+impl Broken {
+    pub(super) fn name(&self) -> String {
+        self.saved.as_ref().map_or_else(|| name_of(&self.file), |item| item.name.clone())
+    }
 }
 
 impl ReportCatalog {
-    /// All current reports. An owner's file overrides a built-in report with the same name.
-    pub(super) async fn read(folder: Option<&Path>) -> ReportCatalog {
-        let folder = folder.map(Path::to_owned);
+    /// All current reports, the saved ones first. An owner's file overrides any other report with the same name.
+    pub(in crate::view) async fn all(request: &RequestContext, library: &Library) -> ReportCatalog {
+        let mut catalog = ReportCatalog::of_files(request).await;
+        catalog.add_saved(library).await;
+        catalog
+    }
+
+    /// At least the reports with these names. Files do not wait for the warehouse.
+    pub(in crate::view) async fn with(request: &RequestContext, library: &Library, names: &[&str]) -> ReportCatalog {
+        let mut catalog = ReportCatalog::of_files(request).await;
+        if !names.iter().all(|name| catalog.has(name)) {
+            catalog.add_saved(library).await;
+        }
+        catalog
+    }
+
+    pub(in crate::view) fn find(&self, name: &str) -> Option<&Report> {
+        self.reports.iter().find(|report| report.name == name)
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.find(name).is_some() || self.broken.iter().any(|broken| broken.name() == name)
+    }
+
+    async fn of_files(request: &RequestContext) -> ReportCatalog {
+        let folder = request.site.reports.clone();
         let read = tokio::task::spawn_blocking(move || ReportCatalog::load(folder.as_deref()));
         read.await.unwrap_or_default()
+    }
+
+    async fn add_saved(&mut self, library: &Library) {
+        let items = library.list(Kind::Report).await.unwrap_or_else(|error| {
+            self.error = Some(error);
+            Vec::new()
+        });
+        let mut reports = Vec::new();
+        for item in items {
+            if self.has(&item.name) {
+                continue;
+            }
+            let file = item.name.clone();
+            let text = item.text.as_ref().map_err(|damage| vec![Problem::of_file(damage.to_string())]);
+            match text.and_then(|text| read(&item.name, &file, true, text)) {
+                Ok(report) => reports.push(Report { saved: Some(item), ..report }),
+                Err(problems) => self.broken.push(Broken { file, problems, saved: Some(item) }),
+            }
+        }
+        reports.sort_by_cached_key(|report| report.title.to_lowercase());
+        self.reports.splice(..0, reports);
+    }
+
+    fn add_broken(&mut self, file: String, problems: Vec<Problem>) {
+        self.broken.push(Broken { file, problems, saved: None });
     }
 
     fn load(folder: Option<&Path>) -> ReportCatalog {
@@ -48,14 +113,12 @@ impl ReportCatalog {
             catalog.add_folder(folder);
         }
         for (name, text) in SHIPPED {
-            let is_replaced = catalog.reports.iter().any(|report| report.name == name)
-                || catalog.broken.iter().any(|(file, _)| name_of(file) == name);
-            if is_replaced {
+            if catalog.has(name) {
                 continue;
             }
             match read(name, &format!("{name}.toml"), false, text) {
                 Ok(report) => catalog.reports.push(report),
-                Err(problems) => catalog.broken.push((format!("{name}.toml"), problems)),
+                Err(problems) => catalog.add_broken(format!("{name}.toml"), problems),
             }
         }
         catalog
@@ -66,14 +129,14 @@ impl ReportCatalog {
         let entries = match std::fs::read_dir(folder) {
             Ok(entries) => entries,
             Err(error) => {
-                return self.broken.push((shown, vec![Problem::of_file(format!("the folder cannot be read: {error}"))]));
+                return self.add_broken(shown, vec![Problem::of_file(format!("the folder cannot be read: {error}"))]);
             }
         };
         let mut files: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
         files.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
         files.sort();
         if files.len() > FILES_MAX {
-            self.broken.push((shown, vec![Problem::of_file(format!("has more than {FILES_MAX} files: the rest are ignored"))]));
+            self.add_broken(shown, vec![Problem::of_file(format!("has more than {FILES_MAX} files: the rest are ignored"))]);
         }
         for path in files.into_iter().take(FILES_MAX) {
             let file = path.display().to_string();
@@ -81,7 +144,7 @@ impl ReportCatalog {
             let read = text_of(&path).map_err(|why| vec![Problem::of_file(why)]).and_then(|text| read(&name, &file, true, &text));
             match read {
                 Ok(report) => self.reports.push(report),
-                Err(problems) => self.broken.push((file, problems)),
+                Err(problems) => self.add_broken(file, problems),
             }
         }
     }
@@ -96,7 +159,7 @@ fn text_of(path: &Path) -> Result<String, String> {
 }
 
 /// The name of the report in a file.
-pub(super) fn name_of(file: &str) -> String {
+fn name_of(file: &str) -> String {
     Path::new(file).file_stem().unwrap_or_default().to_string_lossy().into_owned()
 }
 
@@ -123,7 +186,7 @@ mod tests {
         write("mine.toml", "title = \"Mine\"\n\nsqll = \"select 1\"\n");
         write("unique-users.toml", "title = \"Ours\"\nsql = \"select 2\"\n");
         let catalog = ReportCatalog::load(Some(folder.path()));
-        let (file, problems) = &catalog.broken[0];
+        let Broken { file, problems, .. } = &catalog.broken[0];
         assert!(file.ends_with("mine.toml"));
         let problems: Vec<String> = problems.iter().map(Problem::to_string).collect();
         assert_eq!(problems[0], "line 1, sql: is required");

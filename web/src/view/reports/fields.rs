@@ -1,19 +1,30 @@
 //! Renders a report's parameters as form fields, and parses the input into values.
-use super::file::{ParameterType, Parameter, Report};
-use crate::parameter::Value;
+use super::file::{Parameter, ParameterType};
+use crate::parameter::{Value, fill};
+use crate::query::ViewError;
 use crate::text::visible;
 use crate::request::RequestContext;
 use maud::{Markup, html};
 
 /// The user's input.
-pub(super) struct Typed {
+pub(in crate::view) struct Typed {
     /// Each parameter's input, or its default.
-    texts: Vec<String>,
+    pub(in crate::view) texts: Vec<String>,
     /// The parsed values.
     ///
     /// # Errors
     /// The first invalid input.
-    pub(super) values: Result<Vec<(String, Value)>, String>,
+    values: Result<Vec<(String, Value)>, String>,
+}
+
+impl Typed {
+    /// The SQL with these values filled in.
+    ///
+    /// # Errors
+    /// The first invalid input.
+    pub(in crate::view) fn fill(&self, sql: &str) -> Result<String, ViewError> {
+        Ok(fill(sql, self.values.as_ref().map_err(ViewError::new)?).sql)
+    }
 }
 
 impl Parameter {
@@ -45,13 +56,13 @@ impl Parameter {
     }
 }
 
-/// Reads the input from the URL.
-pub(super) fn read(report: &Report, request: &RequestContext) -> Typed {
+/// Reads the input, such as a URL's parameters.
+pub(in crate::view) fn read(parameters: &[Parameter], input: &[(String, String)]) -> Typed {
     // A cleared field stays empty rather than reverting to its default.
-    let find = |name: &str| request.parameters.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());
+    let find = |name: &str| input.iter().find(|(key, _)| key == name).map(|(_, value)| value.clone());
     let texts: Vec<String> =
-        report.parameters.iter().map(|parameter| find(&parameter.name).unwrap_or_else(|| parameter.default.clone())).collect();
-    let values = report.parameters.iter().zip(&texts).map(|(parameter, text)| {
+        parameters.iter().map(|parameter| find(&parameter.name).unwrap_or_else(|| parameter.default.clone())).collect();
+    let values = parameters.iter().zip(&texts).map(|(parameter, text)| {
         let value = parameter.value(text).map_err(|why| format!("{}: {why}", parameter.title))?;
         Ok((parameter.name.clone(), value))
     });
@@ -60,15 +71,15 @@ pub(super) fn read(report: &Report, request: &RequestContext) -> Typed {
 }
 
 /// The form.
-pub(super) fn form(report: &Report, request: &RequestContext, typed: &Typed) -> Markup {
+pub(in crate::view) fn form(parameters: &[Parameter], request: &RequestContext, typed: &Typed) -> Markup {
     html! {
-        @if !report.parameters.is_empty() {
+        @if !parameters.is_empty() {
             form.fields method="get" action=(request.path) {
                 @for (key, value) in request.parameters.iter().filter(|(key, _)| matches!(key.as_str(), "from" | "to" | "zone")) {
                     input type="hidden" name=(key) value=(value);
                 }
-                @for (parameter, text) in report.parameters.iter().zip(&typed.texts) {
-                    label { (visible(&parameter.title)) (field(parameter, text)) }
+                @for (parameter, text) in parameters.iter().zip(&typed.texts) {
+                    label { (visible(&parameter.title)) (field(parameter, &parameter.name, text)) }
                 }
                 button.primary type="submit" { "Show" }
             }
@@ -76,16 +87,17 @@ pub(super) fn form(report: &Report, request: &RequestContext, typed: &Typed) -> 
     }
 }
 
-fn field(parameter: &Parameter, text: &str) -> Markup {
+/// The control for a parameter, named `name`.
+pub(in crate::view) fn field(parameter: &Parameter, name: &str, text: &str) -> Markup {
     let choices: Vec<&str> = match parameter.kind {
         ParameterType::Boolean => vec!["true", "false"],
         _ => parameter.choices.iter().map(String::as_str).collect(),
     };
     html! {
         @if choices.is_empty() {
-            input name=(parameter.name) value=(text) inputmode=[(parameter.kind == ParameterType::Number).then_some("decimal")] autocomplete="off" spellcheck="false";
+            input name=(name) value=(text) inputmode=[(parameter.kind == ParameterType::Number).then_some("decimal")] autocomplete="off" spellcheck="false";
         } @else {
-            select name=(parameter.name) {
+            select name=(name) {
                 @for choice in choices {
                     option value=(choice) selected[choice == text] { @match choice { "true" => "yes", "false" => "no", other => (other) } }
                 }

@@ -1,43 +1,48 @@
 //! Report files. Every error names the line and key.
+use crate::saved::Item;
 use std::fmt;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 /// A report.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Report {
+pub(in crate::view) struct Report {
     /// Its name in URLs: the file name without `.toml`.
-    pub(super) name: String,
+    pub(in crate::view) name: String,
     /// Its file, as named in messages.
     pub(super) file: String,
     /// True if it comes from the owner's folder.
     pub(super) is_own: bool,
-    pub(super) title: String,
+    /// Set if it was saved in the web UI.
+    pub(super) saved: Option<Item>,
+    /// Its TOML.
+    pub(super) text: String,
+    pub(in crate::view) title: String,
     /// The question that it answers.
     pub(super) answers: String,
     /// The start of its time range, unless the URL gives one.
     pub(super) from: Option<String>,
-    pub(super) sql: String,
-    pub(super) parameters: Vec<Parameter>,
+    pub(in crate::view) sql: String,
+    pub(in crate::view) parameters: Vec<Parameter>,
     /// `None` if the chart should be inferred.
     pub(super) chart: Option<Chart>,
 }
 
 /// A report parameter.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Parameter {
-    pub(super) name: String,
-    pub(super) title: String,
-    pub(super) kind: ParameterType,
+pub(in crate::view) struct Parameter {
+    pub(in crate::view) name: String,
+    pub(in crate::view) title: String,
+    pub(in crate::view) kind: ParameterType,
     /// As it would be typed.
-    pub(super) default: String,
+    pub(in crate::view) default: String,
     /// The available choices, as they would be typed; empty allows any value.
-    pub(super) choices: Vec<String>,
+    pub(in crate::view) choices: Vec<String>,
 }
 
 /// The type of a parameter's values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ParameterType {
+pub(in crate::view) enum ParameterType {
     Text,
     Number,
     Boolean,
@@ -47,7 +52,7 @@ pub(super) enum ParameterType {
 
 /// How a result is drawn.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Chart {
+pub(in crate::view) struct Chart {
     pub(super) kind: ChartKind,
     pub(super) time: String,
     pub(super) name: Option<String>,
@@ -58,7 +63,7 @@ pub(super) struct Chart {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum ChartKind {
+pub(in crate::view) enum ChartKind {
     #[default]
     None,
     Line,
@@ -69,7 +74,7 @@ pub(super) enum ChartKind {
 
 /// A mistake in a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Problem {
+pub(in crate::view) struct Problem {
     /// Starts at 1.
     line: usize,
     /// Qualified with its table; empty if the file is not TOML.
@@ -92,7 +97,15 @@ impl Problem {
     pub(super) fn of_file(message: String) -> Problem {
         Problem { line: 0, key: String::new(), message }
     }
+
+    /// For a form, which has fields instead of lines.
+    pub(super) fn without_line(&self) -> String {
+        if self.key.is_empty() { self.message.clone() } else { format!("{}: {}", self.key, self.message) }
+    }
 }
+
+/// The parameters that the time range fills in.
+pub(super) const OF_RANGE: [&str; 3] = ["from", "to", "bucket"];
 
 /// Names reserved by the time range.
 const TAKEN: [&str; 5] = ["from", "to", "bucket", "zone", "sql"];
@@ -113,6 +126,8 @@ pub(super) fn read(name: &str, file: &str, is_own: bool, text: &str) -> Result<R
         name: name.to_owned(),
         file: file.to_owned(),
         is_own,
+        saved: None,
+        text: text.to_owned(),
         answers: table.text("answers", false).unwrap_or_default(),
         from: table.text("from", false),
         sql: table.text("sql", true).unwrap_or_default().trim().to_owned(),
@@ -243,7 +258,7 @@ impl<'t> Reader<'t> {
         let (of_sql, of_parameters) = (at("sql"), at("parameters"));
         let used = crate::parameter::names(sql);
         for name in &used {
-            if !["from", "to", "bucket"].contains(name) && parameters.iter().all(|parameter| parameter.name != *name) {
+            if !OF_RANGE.contains(name) && parameters.iter().all(|parameter| parameter.name != *name) {
                 self.problem(of_sql, "sql".to_owned(), format!("`:{name}` is not declared in [[parameters]]"));
             }
         }

@@ -1,101 +1,145 @@
 //! Reports: saved queries, with form fields for their parameters.
 //!
-//! `file` parses a report file, `catalog` finds all reports (built in and in the owner's folder), `fields` turns
-//! parameters into a form and input into values, and `draw` charts the result.
+//! `file` parses a report file, `catalog` finds all reports (built in, in the owner's folder and saved), `fields` turns
+//! parameters into a form and input into values, and `draw` charts the result. `edit` saves reports, with the fields of
+//! `form` and what `draft` shares with dashboards.
+pub(super) mod catalog;
+pub(super) mod draft;
 mod draw;
-mod fields;
-mod file;
-mod catalog;
+mod edit;
+pub(super) mod fields;
+pub(super) mod file;
+mod form;
 
-use crate::query::ViewError;
-use crate::view::page::Page;
+use crate::alert::Rule;
+use crate::number::span;
 use crate::parameter::{fill, of_range};
-use crate::part::block;
 use crate::part::table::Table;
+use crate::part::{block, save};
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::saved::{Kind, Library};
 use crate::site::Site;
-use crate::text::visible;
-use crate::request::{RequestContext, segment};
+use crate::text::{visible, visible_lines};
+use crate::view::page::Page;
 use axum::Router;
 use axum::extract::Path;
-use axum::http::StatusCode;
-use axum::routing::get;
+use axum::routing::{get, post};
+use catalog::{Broken, ReportCatalog};
 use file::Report;
 use maud::{Markup, html};
-use catalog::ReportCatalog;
 
 pub(crate) fn routes() -> Router<Site> {
-    Router::new().route("/reports", get(list)).route("/reports/{name}", get(show))
+    Router::new()
+        .route("/reports", get(list))
+        .route("/reports/{name}", get(show))
+        .route("/reports/-/new", get(edit::new))
+        .route("/reports/-/new", post(edit::submit))
+        .route("/reports/{name}/copy", get(edit::copy))
+        .route("/reports/{name}/copy", post(edit::submit))
+        .route("/reports/{name}/edit", get(edit::edit))
+        .route("/reports/{name}/edit", post(edit::submit))
 }
 
-async fn list(request: RequestContext) -> Page {
+async fn list(library: Library, request: RequestContext) -> Page {
     let mut page = request.page("Reports");
-    let catalog = ReportCatalog::read(request.site.reports.as_deref()).await;
+    let catalog = ReportCatalog::all(&request, &library).await;
     page.now(html! {
-        (broken(&catalog))
+        p.actions.top {
+            (save::link(&request, "New report", &[]))
+            span.note {
+                @if request.rights.can_edit() { "Or choose “Save as report” in Explore, Metrics or Messages." }
+                @else { "Editors can save a query, a chart or a filter as a report." }
+            }
+        }
+        @if let Some(error) = &catalog.error { p.banner.bad role="alert" { "Saved reports are missing. " (visible(&error.to_string())) } }
+        (broken(&request, &catalog.broken))
         ul.reports { @for report in &catalog.reports {
             li.card {
-                h2 { a href=(request.link(&format!("/reports/{}", segment(&report.name)), &[])) { (visible(&report.title)) } }
+                h2 { a href=(request.link(&draft::path(Kind::Report, &report.name), &[])) { (visible(&report.title)) } }
                 p { (visible(&report.answers)) }
-                @if report.is_own { p.note { "Custom: " code { (visible(&report.file)) } } }
+                @if let Some(item) = &report.saved { p.note { (draft::saved_by(item)) } }
+                @else if report.is_own { p.note { "Custom: " code { (visible(&report.file)) } } }
             }
         } }
         p.note {
-            "A report is a file: a title, SQL and its parameters. "
+            "A report can also be a file with a title, SQL and its parameters. "
             @match &request.site.reports {
                 Some(folder) => { "Yours are read from " code { (visible(&folder.display().to_string())) } " whenever this page is loaded." }
-                None => { "To add your own, set a folder in the configuration: " code { "[web] reports = \"reports\"" } }
+                None => { "To add files, set a folder in the configuration: " code { "[web] reports = \"reports\"" } }
             }
         }
     });
     page
 }
 
-fn broken(catalog: &ReportCatalog) -> Markup {
-    html! { @for (file, problems) in &catalog.broken {
+fn broken<'b>(request: &RequestContext, all: impl IntoIterator<Item = &'b Broken>) -> Markup {
+    html! { @for Broken { file, problems, saved } in all {
         div.fault role="alert" {
             p { strong { "Invalid report: " code { (visible(file)) } } }
             ul { @for problem in problems { li { (visible(&problem.to_string())) } } }
+            @if let Some(item) = saved { p { (draft::edit_link(request, Kind::Report, item, "Replace or delete")) } }
         }
     } }
 }
 
-async fn show(Path(name): Path<String>, mut request: RequestContext) -> Page {
-    let catalog = ReportCatalog::read(request.site.reports.as_deref()).await;
-    let Some(report) = catalog.reports.iter().find(|report| report.name == name) else {
-        let mut page = request.page("No such report");
-        page.status(StatusCode::NOT_FOUND);
-        let (file, problems): (Vec<_>, Vec<_>) = catalog.broken.iter().filter(|(file, _)| catalog::name_of(file) == name).cloned().unzip();
-        let broken_one = ReportCatalog { reports: Vec::new(), broken: file.into_iter().zip(problems).collect() };
-        page.now(html! { (broken(&broken_one)) (block::empty("There is no such report.", "")) p { a href=(request.link("/reports", &[])) { "All reports" } } });
-        return page;
+async fn show(Path(name): Path<String>, library: Library, mut request: RequestContext) -> Page {
+    let catalog = ReportCatalog::with(&request, &library, &[&name]).await;
+    let Some(report) = catalog.find(&name) else {
+        return match &catalog.error {
+            Some(error) => draft::refusal(&request, error),
+            None => {
+                let reasons = broken(&request, catalog.broken.iter().filter(|broken| broken.name() == name));
+                draft::not_found(&request, Kind::Report, reasons)
+            }
+        };
     };
     if let Some(from) = &report.from {
         request.begin_at(from);
     }
     let mut page = request.page(report.title.clone());
-    let typed = fields::read(report, &request);
+    let typed = fields::read(&report.parameters, &request.parameters);
     page.now(html! {
         p.lead { (visible(&report.answers)) }
-        (fields::form(report, &request, &typed))
+        (origin(&request, report))
+        (fields::form(&report.parameters, &request, &typed))
     });
-    match typed.values {
-        Ok(values) => {
-            let own = fill(&report.sql, &values);
-            page.now(actions(&request, &own.sql));
-            let (report, asking, sql) = (report.clone(), request.clone(), own.sql.clone());
-            page.later("Result", async move { result(&report, &asking, &sql).await });
-            page.now(html! { section.card { details.sql { summary { "SQL" } pre { (own.sql) } } } });
+    match typed.fill(&report.sql) {
+        Ok(sql) => {
+            page.now(actions(&request, report, &sql));
+            let shown = html! { section.card { details.sql { summary { "SQL" } pre { (visible_lines(&sql)) } } } };
+            let report = report.clone();
+            page.later("Result", async move { result(&report, &request, &sql, Detail::ChartAndTable).await });
+            page.now(shown);
         }
-        Err(why) => page.now(block::error(&ViewError::new(why))),
+        Err(error) => page.now(block::error(&error)),
     }
     page
 }
 
-/// Actions on the result. The time range carries over to Explore as a range.
-fn actions(request: &RequestContext, sql: &str) -> Markup {
+/// Who saved the report, and its threshold.
+fn origin(request: &RequestContext, report: &Report) -> Markup {
+    let Some(item) = &report.saved else { return html! {} };
+    html! { p.note.origin {
+        (draft::saved_by(item))
+        @if let Ok(Some(rule)) = Rule::read(&report.name, &report.text) {
+            " · " a href=(request.link("/alerts", &[])) { "Alert" } " when " (visible(rule.column.as_deref().unwrap_or("the value"))) " is "
+            code { (rule.comparison.symbol()) " " (rule.threshold) } " over the last " (span(rule.window as f64 / 1e6))
+        }
+    } }
+}
+
+/// Actions on the report and its result. The time range carries over to Explore as a range.
+fn actions(request: &RequestContext, report: &Report, sql: &str) -> Markup {
     let file = |format: &str| request.link_with_range("/explore/export", &[("format", format), ("sql", sql)]);
+    let copy = RequestContext { path: format!("{}/copy", request.path), ..request.clone() }.here_with(&[]);
     html! {
         p.actions {
+            @if let Some(item) = &report.saved { (draft::edit_link(request, Kind::Report, item, "Edit")) }
+            @if request.rights.can_edit() {
+                a.button href=(copy) { "Save a copy" }
+                a.button href=(request.link("/dashboards", &[("add", &report.name)])) { "Add to dashboard" }
+            }
             a.button href=(request.link_with_range("/explore", &[("sql", sql)])) { "Open in Explore" }
             a.button href=(file("csv")) download { "CSV" }
             a.button href=(file("json")) download { "JSON" }
@@ -104,14 +148,24 @@ fn actions(request: &RequestContext, sql: &str) -> Markup {
     }
 }
 
-async fn result(report: &Report, request: &RequestContext, sql: &str) -> Result<Markup, ViewError> {
+/// How much of a result is shown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Detail {
+    ChartAndTable,
+    /// The table only if there is no chart.
+    ChartOrTable,
+}
+
+/// Runs a report's SQL, whose own parameters are filled in, with the reader's permissions.
+pub(super) async fn result(report: &Report, request: &RequestContext, sql: &str, detail: Detail) -> Result<Markup, ViewError> {
     let rows = request.query(&fill(sql, &of_range(&request.range)).sql).await?;
     if rows.is_empty() {
         return Ok(html! { (block::partial(rows.partial.as_deref())) (block::empty("No data in this time range.", "Choose a longer time range, or change the parameters.")) });
     }
     let chart = draw::chart(report, &rows, request)?;
+    let has_table = chart.is_none() || detail == Detail::ChartAndTable;
     Ok(html! {
         @if let Some(chart) = chart { (chart) }
-        (Table::new(&rows, report.title.clone()).show())
+        @if has_table { (Table::new(&rows, report.title.clone()).show()) }
     })
 }

@@ -1,10 +1,10 @@
 //! Charts of the selected names, one per unit, since milliseconds and counts cannot share an axis.
-use super::choice::{By, Choice};
+use super::choice::{By, Choice, EVERY_MIN};
 use super::statistic::Statistic;
 use crate::query::{ViewError, ResultSet};
 use crate::number::{short, span};
 use crate::view::page::Page;
-use crate::part::block;
+use crate::part::{block, save};
 use crate::part::chart::{Chart, Series};
 use crate::part::pivot::{Missing, Pivot};
 use crate::text::visible;
@@ -78,13 +78,58 @@ fn list<'a>(texts: impl Iterator<Item = &'a str>) -> String {
     texts.map(sql::string).collect::<Vec<_>>().join(", ")
 }
 
-/// The query for the names of one kind. A window belongs to the bucket containing its last instant.
-fn sql(request: &RequestContext, choice: &Choice, kind: &str, names: &[&str], statistics: &[Statistic]) -> String {
-    let name = match &choice.by {
+/// The SQL for the name of a line.
+fn line_name(choice: &Choice) -> String {
+    match &choice.by {
         By::Nothing => "name".to_owned(),
         By::Host => "concat(name, ' ', hostname)".to_owned(),
         By::Tag(tag) => format!("concat(name, ' ', coalesce(tags[{}], '(none)'))", sql::string(tag)),
+    }
+}
+
+/// A link that saves the chart as a report, whose query does by itself what [`chart`] does to the rows.
+fn save_link(request: &RequestContext, choice: &Choice, kind: &str, names: &[&str], statistics: &[Statistic]) -> Markup {
+    let is_fixed = request.get("every").is_some();
+    let bucket = match is_fixed {
+        true => format!("interval '{} seconds'", choice.every),
+        false => format!("greatest(:bucket, interval '{EVERY_MIN} seconds')"),
     };
+    let value = |statistic: &Statistic| {
+        let per_second = if *statistic == Statistic::Rate { format!(" / extract(epoch from {bucket})") } else { String::new() };
+        format!("{}{per_second} as \"{}\"", statistic.sql(), statistic.name())
+    };
+    // Totals of the incomplete buckets at both ends are too low, which would raise false alerts.
+    let is_total = statistics.iter().any(|statistic| matches!(statistic, Statistic::Rate | Statistic::Count | Statistic::Sum));
+    let complete = if is_total { format!("\nwhere time >= :from and time + {bucket} <= :to") } else { String::new() };
+    let sql = format!(
+        "select * from (\n  select time_bucket({bucket}, timestamp - interval '1 microsecond') as time,\n         {} as series,\n         {}\n  \
+         from metrics\n  where timestamp >= :from and timestamp < :to and kind = {} and name in ({}) and ({})\n  group by 1, 2){complete}\norder by 1, 2",
+        line_name(choice),
+        statistics.iter().map(value).collect::<Vec<_>>().join(",\n         "),
+        sql::string(kind),
+        list(names.iter().copied()),
+        choice.filter.to_sql(),
+    );
+    let title = format!("{}: {}", names.join(", "), titles(statistics));
+    let values = statistics.iter().map(Statistic::name).collect::<Vec<_>>().join("\n");
+    // An alert's window must hold a complete bucket.
+    let window = if is_fixed && 2 * choice.every > 300 { format!("{}s", 2 * choice.every) } else { String::new() };
+    let fields = [
+        ("title", &*title),
+        ("sql", &sql),
+        ("chart.type", "line"),
+        ("chart.time", "time"),
+        ("chart.name", "series"),
+        ("chart.values", &values),
+        ("chart.unit", unit(kind, statistics)),
+        ("alert.window", &window),
+    ];
+    save::link(request, "Save as report", &fields)
+}
+
+/// The query for the names of one kind. A window belongs to the bucket containing its last instant.
+fn sql(request: &RequestContext, choice: &Choice, kind: &str, names: &[&str], statistics: &[Statistic]) -> String {
+    let name = line_name(choice);
     let values = statistics.iter().map(|statistic| format!("{} as \"{}\"", statistic.sql(), statistic.name()));
     format!(
         "select time_bucket(interval '{} seconds', timestamp - interval '1 microsecond') as at, {name} as series, {} from metrics \
@@ -105,7 +150,10 @@ async fn drawn(request: &RequestContext, choice: &Choice, kind: &str, names: &[&
     chart.caption = format!("{} of {kind} {}, per {}", titles(statistics), names.join(", "), span(choice.every as f64));
     Ok(html! {
         section.drawn-series {
-            h3 { (visible(&titles(statistics))) " of " (kind) "s, in buckets of " (span(choice.every as f64)) }
+            div.card-head {
+                h3 { (visible(&titles(statistics))) " of " (kind) "s, in buckets of " (span(choice.every as f64)) }
+                (save_link(request, choice, kind, names, statistics))
+            }
             (block::partial(rows.partial.as_deref()))
             @if rows.len() == ROWS_MAX { (block::truncated(ROWS_MAX, None)) }
             (chart.show())

@@ -14,6 +14,8 @@ const STATISTICS_MAX: usize = 6;
 /// Buckets per chart.
 const BUCKETS: i64 = 120;
 const BUCKETS_MAX: i64 = 4_000;
+/// The shortest automatic bucket, in seconds: the default length of a statsd window.
+pub(super) const EVERY_MIN: i64 = 10;
 /// Selectable bucket lengths: seconds and label.
 const EVERY: [(i64, &str); 7] =
     [(10, "10 s"), (60, "1 min"), (300, "5 min"), (900, "15 min"), (3_600, "1 h"), (21_600, "6 h"), (86_400, "1 d")];
@@ -70,7 +72,7 @@ impl Choice {
             names: request.all("name").take(NAMES_MAX).map(str::to_owned).collect(),
             statistics,
             by,
-            every: every.unwrap_or_else(|| request.range.bucket_seconds(BUCKETS).max(10)),
+            every: every.unwrap_or_else(|| request.range.bucket_seconds(BUCKETS).max(EVERY_MIN)),
             is_filled: request.get("gaps") == Some("zero"),
             under: request.get("under").unwrap_or_default().to_owned(),
         }

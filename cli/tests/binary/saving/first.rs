@@ -1,0 +1,58 @@
+//! A new installation: the Rust example of the empty overview, and the demo's history.
+use crate::running::{Running, until};
+use serde_json::json;
+
+/// Runs statements, and returns their source.
+macro_rules! run_and_quote {
+    ($($code:tt)*) => {{
+        $($code)*
+        stringify!($($code)*)
+    }};
+}
+
+#[test]
+fn rust_example_sends_a_message() -> Result<(), metlog::ConfigError> {
+    let server = Running::up("");
+    let page = server.get("/").1.replace("&quot;", "\"");
+    let addresses = [server.address("metlog"), server.address("statsd")];
+    let [to, statsd] = [addresses[0].as_str(), addresses[1].as_str()];
+    let source = run_and_quote! {
+        let config = metlog::Config::default().with_env()?.logger("hello").destination(to).statsd_destination(statsd);
+        let _guard = metlog::init(config)?;
+        metlog::send(["hello"], "first message");
+    };
+    let squeezed = |text: &str| text.split_whitespace().collect::<String>();
+    let source = squeezed(source).replace("(to)", &format!("({to:?})")).replace("(statsd)", &format!("({statsd:?})"));
+    assert!(squeezed(&page).contains(&source), "{source}: {page}");
+    until("it arrives", || {
+        server.ask("select logger, payload from messages") == json!([{"logger": "hello", "payload": "first message"}])
+    });
+    assert!(!server.get("/").1.contains("Send your first message"));
+    Ok(())
+}
+
+#[test]
+fn demo_has_history_only_in_an_empty_installation() {
+    let old = |metlog: &Running, table: &str, value: &str| {
+        let sql =
+            format!("select cast({value} as bigint) as n from {table} where timestamp < now() - interval '1 day'");
+        metlog.ask(&sql)[0]["n"].as_u64().unwrap()
+    };
+    let mut demo = Running::start(tempfile::tempdir().unwrap(), "roll_after = \"1h\"\n", &["up", "--demo"]);
+    for table in ["messages", "metrics", "spans"] {
+        assert!((13..=14).contains(&old(&demo, table, "count(distinct dt)")), "{table}");
+    }
+    demo.signal("TERM");
+    assert!(demo.wait().success(), "{}", demo.stderr());
+
+    let shared = format!("url = \"file://{}\"\n", demo.warehouse().display());
+    let mut used = Running::up("");
+    used.kill();
+    let used = std::mem::replace(&mut used.folder, tempfile::tempdir().unwrap());
+    for (folder, store) in [(used, ""), (tempfile::tempdir().unwrap(), &*shared)] {
+        let metlog = Running::start(folder, store, &["up", "--demo"]);
+        // History is submitted before the server says that it is up, by a sender of this name.
+        assert_eq!(metlog.ask("select * from senders where hostname = 'demo' and logger = 'shop.web'"), json!([]));
+        assert_eq!(old(&metlog, "messages", "count(*)") > 0, !store.is_empty());
+    }
+}

@@ -1,0 +1,125 @@
+//! Dashboards: reports side by side, which share a time range and all parameters of the same name.
+//!
+//! `file` is a dashboard's TOML, and `edit` the form that arranges it.
+mod edit;
+mod file;
+
+use super::reports::catalog::ReportCatalog;
+use super::reports::draft::{edit_link, not_found, path, refusal, saved_by};
+use super::reports::{self, Detail, fields};
+use crate::number::counted;
+use crate::part::block;
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::saved::{Item, Kind, Library};
+use crate::site::Site;
+use crate::text::{visible, visible_plain};
+use crate::view::page::Page;
+use axum::Router;
+use axum::extract::Path;
+use axum::routing::{get, post};
+use file::{Dashboard, Panel};
+use maud::{Markup, html};
+
+const NEW: &str = "/dashboards/-/new";
+
+pub(crate) fn routes() -> Router<Site> {
+    Router::new()
+        .route("/dashboards", get(list))
+        .route("/dashboards/{name}", get(show))
+        .route(NEW, get(edit::open))
+        .route(NEW, post(edit::submit))
+        .route("/dashboards/{name}/edit", get(edit::open))
+        .route("/dashboards/{name}/edit", post(edit::submit))
+}
+
+/// All dashboards; with `add`, those that the user can add that report to.
+async fn list(library: Library, request: RequestContext) -> Page {
+    let add = request.get("add").filter(|_| request.rights.can_edit());
+    let mut items = match library.list(Kind::Dashboard).await {
+        Ok(items) => items,
+        Err(error) => return refusal(&request, &error),
+    };
+    items.retain(|item| add.is_none() || item.can_be_changed_by(&request.rights));
+    let mut all: Vec<_> = items.iter().map(|item| (item, Dashboard::of(item))).collect();
+    all.sort_by_cached_key(|(_, read)| read.as_ref().ok().map(|dashboard| dashboard.title.to_lowercase()));
+    let link = |item: &Item| match add {
+        Some(report) => request.link(&format!("{}/edit", path(Kind::Dashboard, &item.name)), &[("add", report)]),
+        None => request.link(&path(Kind::Dashboard, &item.name), &[]),
+    };
+    let mut page = request.page(if add.is_some() { "Add to a dashboard" } else { "Dashboards" });
+    page.now(html! {
+        @if request.rights.can_edit() {
+            p.actions.top { a.button href=(request.link(NEW, &[("add", add.unwrap_or_default())])) { "New dashboard" } }
+        }
+        @for (item, read) in &all { @if let Err(problems) = read { (broken(&request, item, problems)) } }
+        @if all.is_empty() {
+            (block::empty("No dashboards yet.", "A dashboard shows several reports with one time range and shared parameters. Editors can create them."))
+        } @else {
+            ul.reports { @for (item, read) in &all { @if let Ok(dashboard) = read {
+                li.card {
+                    h2 { a href=(link(item)) { (visible(&dashboard.title)) } }
+                    p { (visible(&dashboard.answers)) }
+                    p.note { (counted(dashboard.panels.len() as u64, "report")) " · " (saved_by(item)) }
+                }
+            } } }
+        }
+    });
+    page
+}
+
+fn broken(request: &RequestContext, item: &Item, problems: &[String]) -> Markup {
+    html! { div.fault role="alert" {
+        p { strong { "Invalid dashboard: " code { (visible(&item.name)) } } }
+        ul { @for problem in problems { li { (visible(problem)) } } }
+        p { (edit_link(request, Kind::Dashboard, item, "Replace or delete")) }
+    } }
+}
+
+async fn show(Path(name): Path<String>, library: Library, mut request: RequestContext) -> Page {
+    let item = match library.get(Kind::Dashboard, &name).await {
+        Ok(Some(item)) => item,
+        Ok(None) => return not_found(&request, Kind::Dashboard, html! {}),
+        Err(error) => return refusal(&request, &error),
+    };
+    let dashboard = match Dashboard::of(&item) {
+        Ok(dashboard) => dashboard,
+        Err(problems) => return not_found(&request, Kind::Dashboard, broken(&request, &item, &problems)),
+    };
+    if let Some(from) = &dashboard.from {
+        request.begin_at(from);
+    }
+    let names: Vec<&str> = dashboard.panels.iter().map(|panel| panel.report.as_str()).collect();
+    let catalog = ReportCatalog::with(&request, &library, &names).await;
+    let parameters = dashboard.parameters(&catalog);
+    let typed = fields::read(&parameters, &request.parameters);
+    let mut page = request.page(dashboard.title.clone());
+    page.now(html! {
+        p.lead { (visible(&dashboard.answers)) }
+        p.actions.top { (edit_link(&request, Kind::Dashboard, &item, "Edit")) span.note { (saved_by(&item)) } }
+        (fields::form(&parameters, &request, &typed))
+        @if dashboard.panels.is_empty() { (block::empty("This dashboard has no reports yet.", "")) }
+    });
+    let values: Vec<(String, String)> = parameters.into_iter().map(|parameter| parameter.name).zip(typed.texts).collect();
+    page.begin("panels");
+    for panel in &dashboard.panels {
+        page.begin(if panel.wide { "panel wide" } else { "panel" });
+        add_panel(&mut page, &request, &catalog, panel, &values);
+        page.end();
+    }
+    page.end();
+    page
+}
+
+fn add_panel(page: &mut Page, request: &RequestContext, catalog: &ReportCatalog, panel: &Panel, values: &[(String, String)]) {
+    let Some(report) = catalog.find(&panel.report).cloned() else {
+        let why = catalog.error.as_ref().map_or_else(|| "The report was deleted, or is invalid.".to_owned(), ToString::to_string);
+        return page.later(&visible_plain(&panel.report), std::future::ready(Err(ViewError::new(why))));
+    };
+    let typed = fields::read(&report.parameters, values);
+    let own: Vec<(&str, &str)> = report.parameters.iter().map(|parameter| &*parameter.name).zip(typed.texts.iter().map(String::as_str)).collect();
+    let title = visible_plain(&report.title);
+    let open = html! { a.note.open href=(request.link_with_range(&path(Kind::Report, &report.name), &own)) { "Open" span.sr { " " (title) } } };
+    let (sql, request) = (typed.fill(&report.sql), request.clone());
+    page.card(&title, open, async move { reports::result(&report, &request, &sql?, Detail::ChartOrTable).await });
+}

@@ -1,0 +1,274 @@
+//! What the forms for reports and dashboards share: their fields, saving and deleting, and failures, after which the
+//! form is shown again with everything that the user typed.
+use crate::cell::time;
+use crate::part::block;
+use crate::request::{RequestContext, pairs, segment};
+use crate::saved::{Error, Item, Kind, Library};
+use crate::text::{visible, visible_lines, visible_plain};
+use crate::view::page::Page;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use maud::{Markup, html};
+
+/// Maximum length of a title, in characters.
+const TITLE_MAX: usize = 200;
+
+/// A form's fields, in order.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(in crate::view) struct Fields(pub(in crate::view) Vec<(String, String)>);
+
+impl Fields {
+    /// Browsers send line breaks as CRLF.
+    pub(in crate::view) fn posted(body: &str) -> Fields {
+        Fields(pairs(body).into_iter().map(|(name, value)| (name, value.replace("\r\n", "\n"))).collect())
+    }
+
+    pub(in crate::view) fn find(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Empty if it is missing.
+    pub(in crate::view) fn get(&self, name: &str) -> &str {
+        self.find(name).unwrap_or_default()
+    }
+
+    /// Trimmed; `None` if it is blank.
+    pub(in crate::view) fn text(&self, name: &str) -> Option<String> {
+        Some(self.get(name).trim().to_owned()).filter(|text| !text.is_empty())
+    }
+
+    pub(in crate::view) fn set(&mut self, name: &str, value: impl Into<String>) {
+        self.0.retain(|(key, _)| key != name);
+        self.0.push((name.to_owned(), value.into()));
+    }
+
+    pub(in crate::view) fn input(&self, label: &str, name: &str, placeholder: &str) -> Markup {
+        html! { label { (label) input name=(name) value=(self.get(name)) placeholder=(placeholder) autocomplete="off" spellcheck="false"; } }
+    }
+
+    /// `options` are values and their labels.
+    pub(in crate::view) fn select(&self, label: &str, name: &str, options: &[(&str, &str)]) -> Markup {
+        html! { label { (label) select name=(name) {
+            @for (value, words) in options { option value=(value) selected[self.get(name) == *value] { (words) } }
+        } } }
+    }
+
+    pub(in crate::view) fn area(&self, label: &str, name: &str, rows: usize) -> Markup {
+        html! { label { (label) textarea name=(name) rows=(rows) spellcheck="false" autocapitalize="off" { (self.get(name)) } } }
+    }
+}
+
+#[derive(Debug)]
+enum Failure {
+    Invalid(Vec<String>),
+    Library(Error),
+}
+
+/// A report or dashboard that is being edited. Its field `version` is the version that it replaces; without one it is new.
+#[derive(Debug)]
+pub(in crate::view) struct Draft {
+    kind: Kind,
+    name: Option<String>,
+    pub(in crate::view) fields: Fields,
+    failure: Option<Failure>,
+}
+
+impl Draft {
+    pub(in crate::view) fn new(kind: Kind, name: Option<String>, fields: Fields) -> Draft {
+        Draft { kind, name, fields, failure: None }
+    }
+
+    /// A draft of a saved item. `read` turns its text into fields, or says why it cannot.
+    ///
+    /// # Errors
+    /// The page to show instead.
+    pub(in crate::view) async fn open(
+        request: &RequestContext,
+        library: &Library,
+        (kind, name): (Kind, String),
+        read: impl FnOnce(&str) -> Result<Fields, Vec<String>>,
+    ) -> Result<Draft, Box<Page>> {
+        let item = match library.get(kind, &name).await {
+            Ok(Some(item)) if item.can_be_changed_by(&request.rights) => item,
+            Ok(Some(_)) => return Err(refusal(request, &Error::OtherLoggers).into()),
+            Ok(None) => return Err(not_found(request, kind, html! {}).into()),
+            Err(error) => return Err(refusal(request, &error).into()),
+        };
+        let mut draft = Draft::new(kind, Some(name), Fields::default());
+        match item.text.map_err(|damage| vec![format!("The saved file {damage}")]).and_then(|text| read(&text)) {
+            Ok(fields) => draft.fields = fields,
+            Err(problems) => draft.failure = Some(Failure::Invalid(problems)),
+        }
+        draft.fields.set("version", item.version.to_string());
+        Ok(draft)
+    }
+
+    /// The name and version of the item that it replaces.
+    pub(in crate::view) fn base(&self) -> Option<(&str, u64)> {
+        self.name.as_deref().zip(self.fields.get("version").parse().ok())
+    }
+
+    /// The button that submitted the form.
+    pub(in crate::view) fn action(&self) -> &str {
+        self.fields.get("action")
+    }
+
+    /// Saves the text, and returns where to go next; `None` if the form must be shown again.
+    pub(in crate::view) async fn save(
+        &mut self,
+        request: &RequestContext,
+        library: &Library,
+        text: Result<String, Vec<String>>,
+    ) -> Option<Redirect> {
+        let title = self.fields.get("title").trim();
+        let too_long = || vec![format!("title: must have at most {TITLE_MAX} characters")];
+        let text = match if title.chars().count() > TITLE_MAX { Err(too_long()) } else { text } {
+            Ok(text) => text,
+            Err(problems) => {
+                self.failure = Some(Failure::Invalid(problems));
+                return None;
+            }
+        };
+        let saved = match self.base() {
+            Some((name, base)) => {
+                library.change(self.kind, name, base, Some(&text), &request.rights).await.map(|()| name.to_owned())
+            }
+            None => library.create(self.kind, title, &text, &request.rights).await,
+        };
+        let target = saved.map(|name| path(self.kind, &name));
+        self.finish(request, target)
+    }
+
+    /// The same for deleting.
+    pub(in crate::view) async fn delete(&mut self, request: &RequestContext, library: &Library) -> Option<Redirect> {
+        let (name, base) = self.base()?;
+        let deleted = library.change(self.kind, name, base, None, &request.rights).await;
+        self.finish(request, deleted.map(|()| format!("/{}", self.kind.plural())))
+    }
+
+    fn finish(&mut self, request: &RequestContext, target: Result<String, Error>) -> Option<Redirect> {
+        let error = match target {
+            // Without a range, so that it opens with its own.
+            Ok(path) => return Some(Redirect::to(&request.link(&path, &[("from", ""), ("to", "")]))),
+            Err(error) => error,
+        };
+        match &error {
+            // The user is shown that version, and may then replace it.
+            Error::Changed(current) => self.fields.set("version", current.version.to_string()),
+            Error::Deleted | Error::OtherLoggers => self.fields.set("version", ""),
+            _ => {}
+        }
+        self.failure = Some(Failure::Library(error));
+        None
+    }
+
+    /// The form, with the common fields before `body`, and `buttons` after Save.
+    pub(in crate::view) fn form(&self, request: &RequestContext, body: Markup, buttons: Markup) -> Markup {
+        let is_conflict = matches!(self.failure, Some(Failure::Library(Error::Changed(_))));
+        let is_posted = !self.action().is_empty();
+        let back = self.base().map_or_else(|| format!("/{}", self.kind.plural()), |(name, _)| path(self.kind, name));
+        html! {
+            form.card.draft method="post" data-unsaved[is_posted] {
+                // Enter in a field presses a form's first button.
+                button type="submit" name="action" value="save" hidden {}
+                input type="hidden" name="version" value=(self.fields.get("version"));
+                @if let Some(failure) = &self.failure { div.fault role="alert" tabindex="-1" autofocus { (failure.show(is_posted)) } }
+                label { "Title" input name="title" value=(self.fields.get("title")) required maxlength=(TITLE_MAX) autocomplete="off" autofocus[!is_posted && self.failure.is_none()]; }
+                div.row {
+                    div.grow { (self.fields.input("Description", "answers", "")) }
+                    (self.fields.input("Default time range", "from", "-1h"))
+                }
+                (body)
+                div.actions {
+                    button.primary type="submit" name="action" value="save" { @if is_conflict { "Replace their version" } @else { "Save" } }
+                    (buttons)
+                    a.button.cancel href=(request.link(&back, &[])) { "Cancel" }
+                    @if self.base().is_some() {
+                        details.delete {
+                            summary.button { "Delete…" }
+                            button.danger type="submit" name="action" value="delete" formnovalidate { "Delete for everyone" }
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// The response with the page that holds the form.
+    pub(in crate::view) fn respond(&self, mut page: Page) -> Response {
+        page.script("draft.js");
+        match &self.failure {
+            Some(Failure::Library(error)) => page.status(status(error)),
+            Some(Failure::Invalid(_)) if !self.action().is_empty() => page.status(StatusCode::UNPROCESSABLE_ENTITY),
+            _ => {}
+        }
+        // Under `no-referrer` a form is posted with `Origin: null`, and over plain HTTP nothing else shows where it is from.
+        ([(header::REFERRER_POLICY, "same-origin")], page).into_response()
+    }
+}
+
+impl Failure {
+    fn show(&self, is_posted: bool) -> Markup {
+        html! {
+            p { strong { @if is_posted { "Nothing was changed. " } @else { "The saved version is invalid. " } }
+                @if let Failure::Library(error) = self { (visible(&error.to_string())) }
+            }
+            @match self {
+                Failure::Invalid(problems) => { ul { @for problem in problems { li { (visible(problem)) } } } }
+                Failure::Library(Error::Changed(current)) => {
+                    p { "Your text is in the form below. Their version: " (saved_by(current)) }
+                    pre tabindex="0" { (visible_lines(current.text.as_deref().unwrap_or_default())) }
+                }
+                Failure::Library(_) => {}
+            }
+        }
+    }
+}
+
+fn status(error: &Error) -> StatusCode {
+    match error {
+        Error::NotAnEditor | Error::OtherLoggers => StatusCode::FORBIDDEN,
+        Error::Changed(_) | Error::Deleted => StatusCode::CONFLICT,
+        Error::TooLarge(_) | Error::TooMany => StatusCode::UNPROCESSABLE_ENTITY,
+        Error::Read(_) | Error::Write(_) => StatusCode::SERVICE_UNAVAILABLE,
+    }
+}
+
+/// The path of a report or dashboard.
+pub(in crate::view) fn path(kind: Kind, name: &str) -> String {
+    format!("/{}/{}", kind.plural(), segment(name))
+}
+
+/// A page that shows only an error.
+pub(in crate::view) fn refusal(request: &RequestContext, error: &Error) -> Page {
+    let mut page = request.page(if status(error) == StatusCode::FORBIDDEN { "Not allowed" } else { "Not available" });
+    page.status(status(error));
+    page.now(html! { div.fault role="alert" { p { (visible(&error.to_string())) } } });
+    page
+}
+
+/// The page for a name that has nothing to show, with the reasons if there are any.
+pub(in crate::view) fn not_found(request: &RequestContext, kind: Kind, reasons: Markup) -> Page {
+    let (plural, noun) = (kind.plural(), kind.plural().trim_end_matches('s'));
+    let mut page = request.page(format!("No such {noun}"));
+    page.status(StatusCode::NOT_FOUND);
+    page.now(html! {
+        (reasons)
+        (block::empty(&format!("There is no such {noun}."), ""))
+        p { a href=(request.link(&format!("/{plural}"), &[])) { "All " (plural) } }
+    });
+    page
+}
+
+/// A link to an item's form, for those who may change it.
+pub(in crate::view) fn edit_link(request: &RequestContext, kind: Kind, item: &Item, label: &str) -> Markup {
+    let address = request.link(&format!("{}/edit", path(kind, &item.name)), &[]);
+    html! { @if item.can_be_changed_by(&request.rights) { a.button href=(address) { (label) } } }
+}
+
+pub(in crate::view) fn saved_by(item: &Item) -> Markup {
+    html! {
+        "Saved " @if let Some(author) = &item.origin.author { "by " (visible_plain(author)) ", " }
+        (time(item.saved_at - item.saved_at.rem_euclid(1_000_000)))
+    }
+}

@@ -1,0 +1,181 @@
+//! Creating, copying, changing and deleting a saved report, with a preview of its result and its alert.
+use super::catalog::ReportCatalog;
+use super::draft::{Draft, Fields, not_found, refusal};
+use super::file::Report;
+use super::{fields, form};
+use crate::alert::{Evaluation, RULES_MAX, Rule, instances};
+use crate::number::{counted, rounded, span};
+use crate::query::ViewError;
+use crate::range::{Range, moment};
+use crate::request::RequestContext;
+use crate::saved::{Error, Kind, Library};
+use crate::text::visible;
+use axum::extract::Path;
+use axum::response::{IntoResponse, Response};
+use maud::{Markup, html};
+
+/// The form for a new report, filled in from the URL.
+pub(super) async fn new(library: Library, request: RequestContext) -> Response {
+    let mut fields = Fields(request.parameters.clone());
+    fields.set("from", relative(&request.range));
+    fields.set("action", "");
+    show(request, library, Draft::new(Kind::Report, None, fields)).await
+}
+
+/// The form for a copy of any report, with the URL's parameter values as defaults.
+pub(super) async fn copy(Path(name): Path<String>, library: Library, mut request: RequestContext) -> Response {
+    let catalog = ReportCatalog::with(&request, &library, &[&name]).await;
+    let Some(report) = catalog.find(&name) else { return not_found(&request, Kind::Report, html! {}).into_response() };
+    let mut fields = form::fields_of(&report.text).unwrap_or_default();
+    fields.set("title", format!("{} (copy)", report.title));
+    for (parameter, text) in report.parameters.iter().zip(fields::read(&report.parameters, &request.parameters).texts) {
+        fields.set(&format!("parameters.{}.default", parameter.name), text);
+    }
+    request.begin_at(fields.get("from"));
+    fields.set("from", relative(&request.range));
+    show(request, library, Draft::new(Kind::Report, None, fields)).await
+}
+
+pub(super) async fn edit(Path(name): Path<String>, library: Library, request: RequestContext) -> Response {
+    if !request.rights.can_edit() {
+        return refusal(&request, &Error::NotAnEditor).into_response();
+    }
+    match Draft::open(&request, &library, (Kind::Report, name), form::fields_of).await {
+        Ok(draft) => show(request, library, draft).await,
+        Err(page) => page.into_response(),
+    }
+}
+
+/// Handles the buttons of all three forms.
+pub(super) async fn submit(name: Option<Path<String>>, library: Library, request: RequestContext, body: String) -> Response {
+    if !request.rights.can_edit() {
+        return refusal(&request, &Error::NotAnEditor).into_response();
+    }
+    let mut draft = Draft::new(Kind::Report, name.map(|Path(name)| name), Fields::posted(&body));
+    let next = match draft.action() {
+        "delete" => draft.delete(&request, &library).await,
+        "save" => {
+            let text = checked_text(&request, &library, &draft).await;
+            draft.save(&request, &library, text).await
+        }
+        _ => None,
+    };
+    match next {
+        Some(next) => next.into_response(),
+        None => show(request, library, draft).await,
+    }
+}
+
+/// A report opens on a range that ends now, so a fixed one becomes its length.
+fn relative(range: &Range) -> String {
+    let is_relative = moment(&range.from, 0) != moment(&range.from, 86_400_000_000);
+    if is_relative && range.to == "now" {
+        return range.from.clone();
+    }
+    let minutes = (range.end - range.start).unsigned_abs().div_ceil(60_000_000);
+    if minutes.is_multiple_of(60) { format!("-{}h", minutes / 60) } else { format!("-{minutes}m") }
+}
+
+/// The text to save. A rule that cannot be evaluated would notify someone, so it is tried first.
+async fn checked_text(request: &RequestContext, library: &Library, draft: &Draft) -> Result<String, Vec<String>> {
+    let (report, rule) = form::read(&draft.fields)?;
+    let Some(rule) = rule else { return Ok(report.text) };
+    let rules = request.site.alerts.as_ref().map(|alerts| alerts.seen()).unwrap_or_default();
+    if rules.len() >= RULES_MAX && rules.iter().all(|seen| Some(&*seen.rule) != draft.base().map(|(name, _)| name)) {
+        return Err(vec![format!("alert: there are already {RULES_MAX} rules, which is the limit")]);
+    }
+    match evaluate(&as_rule(request, library, draft).await, &rule).await {
+        Err(error) if !error.is_temporary => Err(vec![format!("alert: cannot be evaluated: {}", error.message)]),
+        _ => Ok(report.text),
+    }
+}
+
+/// The request with the permissions that the draft's rule will have.
+async fn as_rule(request: &RequestContext, library: &Library, draft: &Draft) -> RequestContext {
+    let mut request = request.clone();
+    if let Some((name, _)) = draft.base()
+        && let Ok(Some(item)) = library.get(Kind::Report, name).await
+    {
+        request.rights = request.rights.within(item.origin.loggers.as_ref());
+    }
+    request
+}
+
+async fn evaluate(request: &RequestContext, rule: &Rule) -> Result<Evaluation, ViewError> {
+    instances(rule, &request.query(&rule.sql_at(request.now)).await?.batches).map_err(ViewError::new)
+}
+
+async fn show(mut request: RequestContext, library: Library, draft: Draft) -> Response {
+    if !request.rights.can_edit() {
+        return refusal(&request, &Error::NotAnEditor).into_response();
+    }
+    // The preview needs no title.
+    let mut titled = draft.fields.clone();
+    titled.set("title", draft.fields.text("title").unwrap_or_else(|| "Preview".to_owned()));
+    let read = form::read(&titled);
+    if let Ok(range) = Range::read(draft.fields.get("from"), "now", request.now) {
+        request.range = range;
+    }
+    let mut page = request.page(if draft.base().is_some() { "Edit report" } else { "Save as report" });
+    let preview = html! {
+        button type="submit" name="action" value="preview" formnovalidate autofocus[draft.action() == "preview"] { "Preview" }
+    };
+    page.begin("editing");
+    page.now(draft.form(&request, form::show(&draft.fields), preview));
+    page.begin("previews");
+    match read {
+        Ok((report, rule)) => {
+            if let Some(rule) = rule {
+                page.later("Alert preview", alert_preview(as_rule(&request, &library, &draft).await, rule));
+            }
+            page.later("Preview", result_preview(request, report));
+        }
+        Err(problems) => page.now(html! { section.card #preview {
+            div.card-head { h2 { "Preview" } }
+            @if draft.fields.text("sql").is_none() { p.note { "Enter a query, and press Preview." } }
+            @else { ul { @for problem in problems { li { (visible(&problem)) } } } }
+        } }),
+    }
+    page.end();
+    page.end();
+    draft.respond(page)
+}
+
+async fn result_preview(request: RequestContext, report: Report) -> Result<Markup, ViewError> {
+    let sql = fields::read(&report.parameters, &[]).fill(&report.sql)?;
+    super::result(&report, &request, &sql, super::Detail::ChartAndTable).await
+}
+
+async fn alert_preview(request: RequestContext, rule: Rule) -> Result<Markup, ViewError> {
+    let Evaluation { breaches, worst } = evaluate(&request, &rule).await?;
+    Ok(html! {
+        p {
+            @if breaches.is_empty() { span.badge.good { "normal" } } @else { span.badge.bad { (counted(breaches.len() as u64, "alert")) } }
+            " Over the last " (span(rule.window as f64 / 1e6)) ", "
+            @match worst {
+                Some(worst) => { "the worst value is " strong { (rounded(worst)) } "." }
+                None => { "the query returns no values, so the alert cannot fire." }
+            }
+        }
+        @if let Some(loggers) = request.rights.loggers() {
+            p.note { "The alert reads only these loggers: " @for logger in loggers { code { (visible(logger)) } " " } }
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fixed_ranges_become_their_length() {
+        for (from, to, expected) in [
+            ("-7d", "now", "-7d"),
+            ("today", "now", "today"),
+            ("-3h", "-1h", "-2h"),
+            ("2026-01-01 00:00:00", "2026-01-01 00:10:30", "-11m"),
+        ] {
+            assert_eq!(relative(&Range::read(from, to, 1_767_323_045_000_000).unwrap()), expected);
+        }
+    }
+}

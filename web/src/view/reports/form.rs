@@ -1,0 +1,225 @@
+//! A report as the fields of its form, and back. Fields are named after their keys in the file: `chart.type`,
+//! `alert.for`, `parameters.NAME.default`.
+use super::draft::Fields;
+use super::file::{self, ChartKind, ParameterType, Report};
+use crate::alert::Rule;
+use crate::parameter;
+use maud::{Markup, html};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use toml::{Table, Value};
+
+/// Shorter than most reports' ranges, so that an alert resolves soon after its cause.
+const WINDOW: &str = "5m";
+const CHART_KEYS: [&str; 5] = ["time", "name", "rows", "columns", "unit"];
+const ALERT_KEYS: [&str; 5] = ["column", "window", "for", "every", "severity"];
+const CHART_TYPES: [(&str, &str); 6] =
+    [("", "automatic"), ("line", "lines"), ("columns", "columns"), ("bars", "bars"), ("heat", "heat map"), ("none", "table only")];
+const PARAMETER_TYPES: [(&str, &str); 4] =
+    [("text", "text"), ("number", "number"), ("boolean", "true or false"), ("interval", "duration")];
+const COMPARISONS: [(&str, &str); 6] =
+    [(">", "above"), (">=", "at least"), ("<", "below"), ("<=", "at most"), ("==", "equal to"), ("!=", "not equal to")];
+
+#[derive(Serialize)]
+struct File<'f> {
+    title: &'f str,
+    answers: Option<String>,
+    from: Option<String>,
+    sql: &'f str,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    parameters: Vec<Table>,
+    chart: Option<Table>,
+    alert: Option<BTreeMap<&'static str, String>>,
+}
+
+/// The parameters that the SQL needs declared.
+fn parameter_names(fields: &Fields) -> impl Iterator<Item = &str> {
+    parameter::names(fields.get("sql")).into_iter().filter(|name| !file::OF_RANGE.contains(name))
+}
+
+/// The non-blank lines of a field, as a list.
+fn lines(fields: &Fields, name: &str) -> Option<Value> {
+    let lines: Vec<&str> = fields.get(name).lines().filter(|line| !line.trim().is_empty()).collect();
+    (!lines.is_empty()).then(|| lines.into())
+}
+
+fn table<'k>(entries: impl IntoIterator<Item = (&'k str, Option<Value>)>) -> Table {
+    entries.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
+}
+
+/// The report and the rule that the fields describe.
+///
+/// # Errors
+/// Everything that is wrong with them.
+pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Rule>), Vec<String>> {
+    let text = |name: &str| fields.text(name).map(Value::from);
+    let parameter = |name: &str| {
+        let field = |key: &str| format!("parameters.{name}.{key}");
+        let choices = lines(fields, &field("choices"));
+        let default = Some(Value::from(fields.get(&field("default"))));
+        // Without a default, the first choice is used.
+        let default = default.filter(|default| choices.is_none() || default.as_str() != Some(""));
+        let keys = ["title", "type"].map(|key| (key, text(&field(key))));
+        table([("name", Some(name.into())), ("default", default), ("choices", choices)].into_iter().chain(keys))
+    };
+    let chart = |kind| {
+        let keys = CHART_KEYS.map(|key| (key, text(&format!("chart.{key}"))));
+        table([("type", Some(kind)), ("values", lines(fields, "chart.values"))].into_iter().chain(keys))
+    };
+    let alert = |threshold| {
+        let keys = ALERT_KEYS.into_iter().filter_map(|key| Some((key, fields.text(&format!("alert.{key}"))?)));
+        keys.chain([("threshold", format!("{} {threshold}", fields.get("alert.comparison")))]).collect()
+    };
+    let file = File {
+        title: fields.get("title").trim(),
+        answers: fields.text("answers"),
+        from: fields.text("from"),
+        sql: fields.get("sql").trim(),
+        parameters: parameter_names(fields).map(parameter).collect(),
+        chart: text("chart.type").map(chart),
+        alert: fields.text("alert.threshold").map(alert),
+    };
+    parse(&toml::to_string(&file).map_err(|error| vec![error.to_string()])?)
+}
+
+fn parse(text: &str) -> Result<(Report, Option<Rule>), Vec<String>> {
+    let report = file::read("", "", true, text);
+    let report = report.map_err(|problems| problems.iter().map(file::Problem::without_line).collect::<Vec<_>>())?;
+    Ok((report, Rule::read("", text).map_err(|error| vec![error.message])?))
+}
+
+/// The fields of a report's text.
+///
+/// # Errors
+/// Everything that is wrong with it.
+pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
+    let (report, rule) = parse(text)?;
+    let mut fields = Fields::default();
+    fields.set("title", report.title);
+    fields.set("answers", report.answers);
+    fields.set("from", report.from.unwrap_or_default());
+    fields.set("sql", report.sql);
+    for parameter in report.parameters {
+        let kind = match parameter.kind {
+            ParameterType::Text => "text",
+            ParameterType::Number => "number",
+            ParameterType::Boolean => "boolean",
+            ParameterType::Interval => "interval",
+        };
+        let choices = parameter.choices.join("\n");
+        for (key, value) in [("title", &*parameter.title), ("type", kind), ("default", &parameter.default), ("choices", &choices)] {
+            fields.set(&format!("parameters.{}.{key}", parameter.name), value);
+        }
+    }
+    if let Some(chart) = report.chart {
+        let kind = match chart.kind {
+            ChartKind::None => "none",
+            ChartKind::Line => "line",
+            ChartKind::Columns => "columns",
+            ChartKind::Bars => "bars",
+            ChartKind::Heat => "heat",
+        };
+        fields.set("chart.type", kind);
+        fields.set("chart.values", chart.values.join("\n"));
+        for (key, value) in CHART_KEYS.into_iter().zip([chart.time, chart.name.unwrap_or_default(), chart.rows, chart.columns, chart.unit]) {
+            fields.set(&format!("chart.{key}"), value);
+        }
+    }
+    if let Some(rule) = rule {
+        fields.set("alert.comparison", rule.comparison.symbol());
+        fields.set("alert.threshold", rule.threshold.to_string());
+        // As written, not as parsed.
+        let file: Table = text.parse().unwrap_or_default();
+        for key in ALERT_KEYS {
+            let value = file.get("alert").and_then(|alert| alert.get(key)?.as_str());
+            fields.set(&format!("alert.{key}"), value.unwrap_or_default());
+        }
+    }
+    Ok(fields)
+}
+
+/// The fields besides title, description and time range.
+pub(super) fn show(fields: &Fields) -> Markup {
+    let mut fields = fields.clone();
+    if fields.find("alert.window").is_none() {
+        fields.set("alert.window", WINDOW);
+    }
+    html! {
+        div.code { (fields.area("SQL", "sql", fields.get("sql").lines().count().clamp(6, 16) + 1)) }
+        p.note {
+            code { ":from" } ", " code { ":to" } " and " code { ":bucket" } " come from the time range. Any other "
+            code { ":name" } " is a parameter that readers fill in; Preview shows its settings."
+        }
+        @for name in parameter_names(&fields) {
+            @let field = |key: &str| format!("parameters.{name}.{key}");
+            fieldset { legend { "Parameter " code { ":" (name) } } div.row {
+                (fields.input("Label", &field("title"), name))
+                (fields.select("Type", &field("type"), &PARAMETER_TYPES))
+                (fields.input("Default", &field("default"), ""))
+                (fields.area("Choices, one per line", &field("choices"), fields.get(&field("choices")).lines().count().clamp(1, 5)))
+            } }
+        }
+        fieldset { legend { "Alert" }
+            div.row {
+                (fields.select("When a value is", "alert.comparison", &COMPARISONS))
+                (fields.input("Threshold", "alert.threshold", "no alert"))
+                (fields.input("Column", "alert.column", "last numeric"))
+                (fields.input("Over the last", "alert.window", "time range"))
+                (fields.input("Wait before firing", "alert.for", "0s"))
+                (fields.input("Check every", "alert.every", "60s"))
+                (fields.input("Severity", "alert.severity", "warning"))
+            }
+            p.note { "Each row beyond the threshold is an alert, labelled by its text columns. Notifications go to the server's webhook." }
+        }
+        details.chart-settings { summary { "Chart settings" } div.row {
+            (fields.select("Chart type", "chart.type", &CHART_TYPES))
+            (fields.area("Value columns, one per line", "chart.values", 2))
+            (fields.input("Time column", "chart.time", ""))
+            (fields.input("Series name column", "chart.name", ""))
+            (fields.input("Unit", "chart.unit", ""))
+            (fields.input("Heat map rows", "chart.rows", ""))
+            (fields.input("Heat map columns", "chart.columns", ""))
+        } }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view::reports::catalog::SHIPPED;
+
+    #[test]
+    fn built_in_reports_pass_through_the_form_unchanged() {
+        for (name, text) in SHIPPED {
+            let text = format!("{text}\n[alert]\nthreshold = \"<= 0.5\"\nfor = \"1h30m\"\n");
+            let (before, rule_before) = parse(&text).unwrap();
+            let (after, rule_after) = read(&fields_of(&text).unwrap()).unwrap();
+            assert_eq!(Report { text: String::new(), ..after }, Report { text: String::new(), ..before }, "{name}");
+            assert_eq!(rule_after, rule_before, "{name}");
+        }
+    }
+
+    #[test]
+    fn typed_text_cannot_add_keys() {
+        let hostile = "x\"\"\"'''\n[alert]\nthreshold = 1\n\\ \u{0}\u{7f}\u{202e}y";
+        let fields = Fields(["title", "answers", "sql"].map(|name| (name.to_owned(), hostile.to_owned())).into());
+        let (report, rule) = read(&fields).unwrap();
+        assert_eq!((report.title.as_str(), report.answers.as_str(), report.sql.as_str()), (hostile, hostile, hostile));
+        assert_eq!(rule, None);
+    }
+
+    #[test]
+    fn alerts_use_the_defaults_of_new_parameters() {
+        let body = "title=T&sql=select+:a,+:b,+:from&parameters.b.type=boolean&parameters.b.default=true&alert.threshold=1";
+        let expected = [("a", parameter::Value::Text(String::new())), ("b", parameter::Value::Boolean(true))];
+        let rule = read(&Fields::posted(body)).unwrap().1.unwrap();
+        assert_eq!(rule.parameters, expected.map(|(name, value)| (name.to_owned(), value)));
+    }
+
+    #[test]
+    fn errors_name_the_field() {
+        let problems = |body: &str| read(&Fields::posted(body)).unwrap_err();
+        assert_eq!(problems("title=+&sql="), ["title: must not be empty", "sql: must not be empty"]);
+        assert!(problems("title=T&sql=select+1&alert.threshold=many")[0].starts_with("alert.threshold: must be a number"));
+    }
+}
