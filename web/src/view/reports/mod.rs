@@ -44,6 +44,7 @@ pub(crate) fn routes() -> Router<Site> {
 async fn list(library: Library, request: RequestContext) -> Page {
     let mut page = request.page("Reports");
     let catalog = ReportCatalog::all(&request, &library).await;
+    let service = request.get("service").unwrap_or_default();
     page.now(html! {
         p.actions.top {
             (save::link(&request, "New report", &[]))
@@ -52,11 +53,12 @@ async fn list(library: Library, request: RequestContext) -> Page {
                 @else { "Editors can save a query, a chart or a filter as a report." }
             }
         }
+        @if !service.is_empty() { p.lead { "Reports with a service parameter are narrowed to " code { (visible(service)) } "." } }
         @if let Some(error) = &catalog.error { p.banner.bad role="alert" { "Saved reports are missing. " (visible(&error.to_string())) } }
         (broken(&request, &catalog.broken))
         ul.reports { @for report in &catalog.reports {
             li.card {
-                h2 { a href=(request.link(&draft::path(Kind::Report, &report.name), &[])) { (visible(&report.title)) } }
+                h2 { a href=(request.link(&draft::path(Kind::Report, &report.name), &[("service", service)])) { (visible(&report.title)) } }
                 p { (visible(&report.answers)) }
                 @if let Some(item) = &report.saved { p.note { (draft::saved_by(item)) } }
                 @else if report.is_own { p.note { "Custom: " code { (visible(&report.file)) } } }

@@ -4,9 +4,8 @@ use super::shop::{Event, Shop};
 use crate::config::Config;
 use crate::failure::Failure;
 use metlog_listener::{Listener, Unavailable, last_segment};
-use metlog_schemas::format::Format;
 use metlog_schemas::format::otlp::{Signal, json::to_protobuf};
-use metlog_schemas::format::wire::Wire;
+use metlog_schemas::format::sockets;
 use metlog_schemas::time::{HOUR, SECOND};
 use metlog_schemas::wire::span::{SpanKind, Status};
 use metlog_schemas::wire::v1::{DoesNotFit, Draft, Encoder, SpanDraft};
@@ -39,10 +38,12 @@ pub fn is_wanted(config: &Config, warehouse: Option<&Path>) -> bool {
 pub async fn submit(listener: &Listener) -> Result<(), Failure> {
     let (datagrams, metrics) = generate(StdRng::from_rng(&mut rand::rng()), chrono::Utc::now().timestamp_micros());
     let metrics = to_protobuf(Signal::Metrics.request(), metrics.to_string().as_bytes()).map_err(Failure::failed)?;
+    let socket = sockets().into_iter().find(|socket| socket.key == "metlog");
+    let code = socket.ok_or_else(|| Failure::failed("this build has no Metlog socket"))?.code;
     let submit = listener.submit();
     let submitted = async {
         let room = submit.begin(datagrams.len() * DATAGRAM_BYTES)?;
-        submit.submit_authorised(Wire::CODE, datagrams, None, room).await?;
+        submit.submit_authorised(code, datagrams, None, room).await?;
         let room = submit.begin(metrics.len())?;
         submit.submit_whole(Signal::Metrics.code(), None, room, |_| Ok::<_, Unavailable>(metrics)).await
     };
