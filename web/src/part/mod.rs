@@ -8,6 +8,7 @@ pub mod heat;
 pub(crate) mod measure;
 pub(crate) mod patterns;
 pub mod pivot;
+pub(crate) mod save;
 pub(crate) mod search;
 pub mod spark;
 pub mod suggest;

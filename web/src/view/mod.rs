@@ -30,6 +30,7 @@ views! {
     overview "Overview" "/"
     services "Services" "/services"
     reports "Reports" "/reports"
+    dashboards "Dashboards" "/dashboards"
     alerts "Alerts" "/alerts"
     messages "Messages" "/messages"
     series "Metrics" "/series"
