@@ -2,6 +2,9 @@
 //!
 //! A pattern depends on its message alone, unlike the templates that Drain learns from a stream. It is therefore the same in
 //! every time range, on every server and for every reader, and it can be used in a filter.
+#[cfg(test)]
+mod tests;
+
 use arrow::array::{Array, StringArray, StringBuilder};
 
 /// Stands for one or more variable parts.

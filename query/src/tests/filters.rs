@@ -26,6 +26,21 @@ fn letters() -> RecordBatch {
     messages(super::HOUR, &["x", "y", "z"])
 }
 
+#[tokio::test]
+async fn pattern_term_selects_the_rows_of_one_group() {
+    let rows = messages(super::HOUR, &["it's \"7\" late", "it's  \"12\" late", "it's on time"]);
+    let all = pids(&read(""), &rows);
+    let engine = engine(&Arc::new(InMemory::new()), Some(FakeHot::new(1, vec![rows.clone()])));
+    let groups = "select log_pattern(payload) as p, count(*) as n from messages group by 1 order by 2";
+    check(ask(&engine, groups).await, json!([{"p": "it's on time", "n": 1}, {"p": "it's \"<*>\" late", "n": 2}]));
+    for (operator, expected) in [("=", &all[..2]), ("!=", &all[2..])] {
+        let filter = read(&read(&term("pattern", operator, "it's \"<*>\" late")).to_string());
+        assert_eq!(pids(&filter, &rows), expected);
+        let found = ask(&engine, &format!("select pid from messages where {} order by pid", filter.to_sql())).await;
+        check(found, expected.iter().map(|pid| json!({ "pid": pid })).collect());
+    }
+}
+
 /// The engine accepts even the largest filters.
 #[tokio::test]
 async fn the_largest_filters_run() {

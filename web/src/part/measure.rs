@@ -113,3 +113,29 @@ impl Measure {
         Some(format!("{sign}{} {unit}", rounded(change.abs())))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_are_relative_except_those_of_percentages() {
+        for (unit, values, expected) in [
+            (Unit::Count, [Some(150.0), Some(100.0)], Some("+50 %")),
+            (Unit::Count, [Some(0.0), Some(8.0)], Some("−100 %")),
+            (Unit::Count, [Some(-1.0), Some(-2.0)], Some("+50 %")),
+            (Unit::Count, [Some(3.0), Some(0.0)], Some("new")),
+            (Unit::Count, [Some(0.0), Some(0.0)], Some("±0 %")),
+            (Unit::Percent, [Some(5.0), Some(7.5)], Some("−2.5 pp")),
+            (Unit::Milliseconds, [Some(5.0), None], None),
+        ] {
+            assert_eq!(Measure { unit, values, links: Periods::default() }.change().as_deref(), expected, "{values:?}");
+        }
+    }
+
+    #[test]
+    fn previous_period_has_the_same_length_and_starts_in_1970_at_the_earliest() {
+        let previous = |start, end| periods(&pinned(start, end)).map(|range| (range.start, range.end))[1];
+        assert_eq!([previous(100, 130), previous(10, 130), previous(-5, 130)], [(70, 100), (0, 10), (-5, -5)]);
+    }
+}
