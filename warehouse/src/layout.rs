@@ -58,10 +58,12 @@ pub enum Side {
     Summary,
     /// Metrics, combined by series and interval.
     Rollup(Resolution),
+    /// The search index of messages or spans.
+    Search,
 }
 
 impl Side {
-    const ALL: [Side; 3] = [Side::Summary, Side::Rollup(Resolution::Minute), Side::Rollup(Resolution::Hour)];
+    const ALL: [Side; 4] = [Side::Summary, Side::Search, Side::Rollup(Resolution::Minute), Side::Rollup(Resolution::Hour)];
 
     /// The kinds that a table's merged objects have.
     pub(crate) fn of(table: Table) -> impl Iterator<Item = Side> {
@@ -74,6 +76,7 @@ impl Side {
             Side::Summary => "summary",
             Side::Rollup(Resolution::Minute) => "metric_minutes",
             Side::Rollup(Resolution::Hour) => "metric_hours",
+            Side::Search => "search",
         }
     }
 
@@ -83,11 +86,14 @@ impl Side {
         match self {
             Side::Summary => has_traces(table).then_some(trace_summary::NAME).or(has_series.then_some("metric_series")),
             Side::Rollup(_) => has_series.then_some(self.name()),
+            Side::Search if has_traces(table) => Some("span_search"),
+            Side::Search => (table == Table::Messages).then_some("message_search"),
         }
     }
 
     pub(crate) fn key(self, table: Table, hour: Hour, id: MergedId) -> String {
-        id.copy_key(table, hour).replacen(table.name(), self.root(table).unwrap_or_default(), 1)
+        let key = id.copy_key(table, hour).replacen(table.name(), self.root(table).unwrap_or_default(), 1);
+        if self == Side::Search { key.replace(".parquet", ".index") } else { key }
     }
 }
 

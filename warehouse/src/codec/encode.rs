@@ -16,6 +16,9 @@ use parquet::file::properties::WriterPropertiesBuilder;
 /// A row group ends at this many encoded bytes; one that is sorted in memory, at this many decoded bytes.
 pub(super) const GROUP_BYTES_MAX: usize = 32 << 20;
 const GROUP_ROWS_MAX: usize = 512 * 1024;
+/// A search decompresses a page of each column for each row that it finds, and reads a row group on one thread.
+const SEARCHED_PAGE_BYTES: usize = 256 << 10;
+const SEARCHED_GROUP_ROWS: usize = 256 * 1024;
 /// Objects that are sorted by a key have about this many row groups, so that a query for one key reads a fixed share of
 /// the object, and the footer stays small.
 const KEYED_GROUPS: usize = 16;
@@ -62,7 +65,8 @@ pub(super) fn merged_properties(table: Table, rows: u64, compression_level: i32)
         return Ok(properties);
     }
     if order == [table.definition().time] {
-        return Ok(properties.set_max_row_group_row_count(Some(GROUP_ROWS_MAX)));
+        let properties = properties.set_data_page_size_limit(SEARCHED_PAGE_BYTES);
+        return Ok(properties.set_max_row_group_row_count(Some(SEARCHED_GROUP_ROWS)));
     }
     let group_rows = (rows as usize).div_ceil(KEYED_GROUPS).clamp(KEYED_GROUP_ROWS_MIN, GROUP_ROWS_MAX);
     let properties = properties

@@ -3,6 +3,7 @@ mod decode;
 mod encode;
 mod index;
 mod rollup;
+pub mod search;
 mod series;
 mod side;
 mod sort;

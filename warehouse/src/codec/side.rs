@@ -1,6 +1,7 @@
 //! Builds side objects from the rows of a merged object.
 use super::encode::{GROUP_BYTES_MAX, config};
 use super::rollup::RollupWriter;
+use super::search;
 use super::series::SeriesSummary;
 use crate::error::Result;
 use crate::layout::{self, Side};
@@ -41,6 +42,7 @@ impl Sides {
         let writer = |side: Side| -> Result<Box<dyn SideWriter>> {
             Ok(match side {
                 Side::Summary if layout::has_traces(table) => Box::new(TraceSummaries::new(compression_level)?),
+                Side::Search => Box::new(search::Writer::new(&table.schema())),
                 Side::Summary => Box::new(SeriesSummary::new(table.schema(), properties.clone())?),
                 Side::Rollup(resolution) => Box::new(RollupWriter::new(resolution, properties.clone())?),
             })

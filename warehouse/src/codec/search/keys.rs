@@ -1,0 +1,64 @@
+//! The keys under which the index knows a block's values. They are stored, so they must never change.
+//!
+//! A text has a key for each of its *minimizers*: of the 8-grams in any 16 consecutive bytes, the one with the least hash.
+//! The choice depends on nothing outside those bytes, so a text has all keys of each of its substrings.
+use twox_hash::XxHash64;
+
+/// A shorter text has no keys.
+pub const TEXT_BYTES_MIN: usize = 16;
+const GRAM_BYTES: usize = 8;
+const WINDOW_GRAMS: usize = TEXT_BYTES_MIN - GRAM_BYTES + 1;
+
+/// Makes the keys of one column.
+#[derive(Debug)]
+pub struct Keys {
+    seed: u64,
+    folded: Vec<u8>,
+    hashes: Vec<u64>,
+}
+
+impl Keys {
+    /// For the column with this name.
+    pub fn of(column: &str) -> Keys {
+        Keys { seed: XxHash64::oneshot(0, column.as_bytes()), folded: Vec::new(), hashes: Vec::new() }
+    }
+
+    /// The key of an item of a list.
+    pub fn item(&self, value: &str) -> u64 {
+        XxHash64::oneshot(self.seed, value.as_bytes())
+    }
+
+    /// The key of a map's entry. A repeated attribute is stored as `name#2`, and must be found by `name`.
+    pub fn entry(&self, name: &str, value: &str) -> u64 {
+        XxHash64::oneshot(self.item(name.split_once('#').map_or(name, |(name, _)| name)), value.as_bytes())
+    }
+
+    /// Passes the keys of a text to `add`. They ignore the case of ASCII letters.
+    pub fn text(&mut self, text: &str, mut add: impl FnMut(u64)) {
+        self.folded.clear();
+        if text.is_ascii() {
+            self.folded.extend_from_slice(text.as_bytes());
+        } else {
+            // The Kelvin sign and the long s are the only other characters that `ilike` matches with ASCII letters.
+            self.folded.extend(text.replace('\u{212a}', "k").replace('\u{17f}', "s").bytes());
+        }
+        self.folded.make_ascii_lowercase();
+        let hash = |gram: &[u8; GRAM_BYTES]| u64::from_le_bytes(*gram).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        self.hashes.clear();
+        self.hashes.extend(self.folded.array_windows().map(hash));
+        let mut last = None;
+        for window in self.hashes.array_windows::<WINDOW_GRAMS>() {
+            let least = window.iter().copied().fold(u64::MAX, u64::min);
+            if last.replace(least) != Some(least) {
+                add(mix(least ^ self.seed));
+            }
+        }
+    }
+}
+
+/// The finalizer of SplitMix64: least hashes are small, and keys must be uniform.
+fn mix(value: u64) -> u64 {
+    let value = (value ^ value >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let value = (value ^ value >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+    value ^ value >> 31
+}

@@ -1,0 +1,131 @@
+//! Which blocks have which keys, in about two bytes for each pair.
+//!
+//! Keys are reduced to fingerprints, and these are cut into buckets of a few KiB, so that a lookup reads one. A bucket
+//! is a series of Rice codes: its number of fingerprints and, for each, the gap before it, its number of blocks, and the
+//! gap before each block.
+
+/// A key that no block has shares its fingerprint with another once in this many lookups.
+const FINGERPRINTS_PER_KEY: u64 = 8;
+const GAP_BITS: u32 = 2;
+const BUCKET_FINGERPRINTS: u64 = 16 * 1_024;
+const COUNT_BITS: u32 = 11;
+const BLOCK_MASK: u64 = 0xffff;
+
+/// A key and a block as one number, which sorts by the key's fingerprint.
+pub(super) fn posting(key: u64, block: usize) -> u64 {
+    key & !BLOCK_MASK | block as u64
+}
+
+pub(super) fn fingerprint(key: u64, fingerprints: u64) -> u64 {
+    ((u128::from(key & !BLOCK_MASK) * u128::from(fingerprints)) >> 64) as u64
+}
+
+pub(super) fn bucket(fingerprint: u64) -> usize {
+    (fingerprint / BUCKET_FINGERPRINTS) as usize
+}
+
+fn block_bits(blocks: usize, count: usize) -> u32 {
+    (blocks / (count + 1)).max(1).ilog2()
+}
+
+/// Passes each bucket to `write`, and returns the number of fingerprints.
+pub(super) fn encode(postings: &mut [u64], blocks: usize, mut write: impl FnMut(&[u8])) -> u64 {
+    postings.sort_unstable();
+    let keys = postings.chunk_by(|a, b| a & !BLOCK_MASK == b & !BLOCK_MASK).count() as u64;
+    let fingerprints = keys.max(1) * FINGERPRINTS_PER_KEY;
+    let of = |posting: &u64| fingerprint(*posting, fingerprints);
+    let (mut rest, mut found) = (&*postings, Vec::new());
+    for first in (0..fingerprints).step_by(BUCKET_FINGERPRINTS as usize) {
+        let own;
+        (own, rest) = rest.split_at(rest.partition_point(|posting| of(posting) < first + BUCKET_FINGERPRINTS));
+        let groups = || own.chunk_by(|a, b| of(a) == of(b));
+        let (mut bits, mut next) = (BitWriter::default(), first);
+        bits.write(groups().count() as u64, COUNT_BITS);
+        for group in groups() {
+            found.clear();
+            found.extend(group.iter().map(|posting| posting & BLOCK_MASK));
+            found.sort_unstable();
+            found.dedup();
+            bits.write(of(&group[0]) - next, GAP_BITS);
+            bits.write(found.len() as u64 - 1, 0);
+            next = of(&group[0]) + 1;
+            let mut next_block = 0;
+            for block in &found {
+                bits.write(block - next_block, block_bits(blocks, found.len()));
+                next_block = block + 1;
+            }
+        }
+        write(&bits.bytes);
+    }
+    fingerprints
+}
+
+/// The blocks of a fingerprint, given its bucket.
+pub(super) fn find(bucket: &[u8], fingerprint: u64, blocks: usize) -> Option<Vec<usize>> {
+    let (mut bits, mut next, mut found) = (BitReader { bytes: bucket, at: 0 }, 0, Vec::new());
+    let wanted = (fingerprint % BUCKET_FINGERPRINTS) as usize;
+    for _ in 0..bits.read(COUNT_BITS)? {
+        let current = next + bits.read(GAP_BITS)?;
+        if current > wanted {
+            break;
+        }
+        let (count, mut next_block) = (bits.read(0)? + 1, 0);
+        let low_bits = block_bits(blocks, count);
+        for _ in 0..count {
+            next_block += bits.read(low_bits)? + 1;
+            if current == wanted {
+                found.push(next_block - 1);
+            }
+        }
+        next = current + 1;
+    }
+    found.iter().all(|block| *block < blocks).then_some(found)
+}
+
+/// Writes Rice codes: a number's high part as that many zeros and a one, then its low bits.
+#[derive(Default)]
+struct BitWriter {
+    bytes: Vec<u8>,
+    at: usize,
+}
+
+impl BitWriter {
+    fn write(&mut self, value: u64, low_bits: u32) {
+        self.at += (value >> low_bits) as usize;
+        let (start, code) = (self.at / 8, ((value & ((1 << low_bits) - 1)) << 1 | 1) << (self.at % 8));
+        self.at += 1 + low_bits as usize;
+        self.bytes.resize(self.at.div_ceil(8), 0);
+        self.bytes[start..].iter_mut().zip(code.to_le_bytes()).for_each(|(byte, bits)| *byte |= bits);
+    }
+}
+
+struct BitReader<'b> {
+    bytes: &'b [u8],
+    at: usize,
+}
+
+impl BitReader<'_> {
+    /// At least the next 57 bits; zeros after the last.
+    fn peek(&self) -> Option<u64> {
+        let rest = self.bytes.get(self.at / 8..)?;
+        let word = match rest.first_chunk() {
+            Some(word) => u64::from_le_bytes(*word),
+            None => rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)),
+        };
+        Some(word >> (self.at % 8))
+    }
+
+    fn read(&mut self, low_bits: u32) -> Option<usize> {
+        const STEP: usize = 32;
+        let mut high = 0;
+        loop {
+            let word = self.peek()?;
+            let zeros = (word.trailing_zeros() as usize).min(STEP);
+            (high, self.at) = (high + zeros, self.at + zeros);
+            if zeros < STEP {
+                self.at += 1 + low_bits as usize;
+                return Some(high << low_bits | (word >> (zeros + 1)) as usize & ((1 << low_bits) - 1));
+            }
+        }
+    }
+}

@@ -1,0 +1,221 @@
+//! Builds a search index, and decides which values are worth a column.
+use super::column::ColumnBuilder;
+use super::keys::Keys;
+use super::{BLOCK_ROWS, Directory, MAGIC, Section, StoredColumn, append_part, postings, shape};
+use crate::codec::side::SideWriter;
+use crate::error::Result;
+use arrow::array::{Array, AsArray, MapArray, RecordBatch, StringArray};
+use arrow::datatypes::{DataType, Field, Schema};
+use arrow::error::ArrowError;
+use bytes::Bytes;
+use hashbrown::HashMap;
+
+/// The column whose substrings are indexed.
+const TEXT: &str = "payload";
+/// Fewer rows are scanned as fast as an index is read.
+const ROWS_MIN: usize = 2 * BLOCK_ROWS;
+/// A section ends at this many rows, or when building it takes this much memory.
+const SECTION_ROWS_MAX: usize = 256 * BLOCK_ROWS;
+const SECTION_BYTES_MAX: usize = 48 << 20;
+/// The keys of a map that are followed in a section, and how many of them get a column.
+const CANDIDATES_MAX: usize = 1_024;
+const COLUMNS_MAX: usize = 64;
+/// A key needs a value in one of this many rows.
+const ROWS_PER_VALUE_MAX: usize = 128;
+/// A column must not repeat the object: its dictionary may have this many bytes for each value, which rules out IDs …
+const DICTIONARY_BYTES_PER_VALUE: usize = 8;
+/// … or, for shapes, this fraction of the texts.
+const SHAPES_FRACTION: usize = 8;
+/// A dictionary's first values are all new, so it is given up early only at this much excess.
+const EXCESS_BYTES_MAX: usize = 1 << 20;
+const RECENT_POSTINGS: usize = 32 * 1_024;
+
+pub(crate) struct Writer {
+    index: Vec<u8>,
+    directory: Directory,
+    pub(super) section_rows_max: usize,
+    /// The rest describes the open section.
+    rows: usize,
+    postings: Postings,
+    inputs: Vec<Input>,
+}
+
+struct Postings {
+    all: Vec<u64>,
+    /// Catches most repetitions of a key within a block.
+    recent: Vec<Option<u64>>,
+    block: usize,
+}
+
+/// An indexed column of the table.
+struct Input {
+    at: usize,
+    keys: Keys,
+    /// By key; the shapes of a text have the empty one. `None` once a column is given up.
+    columns: HashMap<String, Option<ColumnBuilder>>,
+}
+
+fn is_indexed(field: &Field) -> bool {
+    let is_map = |field: &Field| field.data_type() == &metlog_schemas::table::map_type();
+    match field.data_type() {
+        DataType::Utf8 => field.name() == TEXT,
+        DataType::List(item) => match item.data_type() {
+            DataType::Struct(parts) => parts.iter().any(|part| is_map(part)),
+            other => *other == DataType::Utf8,
+        },
+        _ => is_map(field),
+    }
+}
+
+impl Writer {
+    pub(crate) fn new(schema: &Schema) -> Writer {
+        let fields = || schema.fields().iter().enumerate().filter(|(_, field)| is_indexed(field));
+        let inputs = fields().map(|(at, field)| Input { at, keys: Keys::of(field.name()), columns: HashMap::new() });
+        let indexed = fields().map(|(_, field)| field.name().clone()).collect();
+        Writer {
+            index: Vec::new(),
+            directory: Directory { indexed, sections: Vec::new() },
+            section_rows_max: SECTION_ROWS_MAX,
+            rows: 0,
+            postings: Postings { all: Vec::new(), recent: vec![None; RECENT_POSTINGS], block: 0 },
+            inputs: inputs.collect(),
+        }
+    }
+
+    /// Gives up the columns that have grown too large, and returns the memory of the open section.
+    fn trim(&mut self) -> usize {
+        let mut bytes = self.postings.all.len() * size_of::<u64>();
+        for (input, name) in self.inputs.iter_mut().zip(&self.directory.indexed) {
+            for column in input.columns.values_mut() {
+                column.take_if(|column| excess_bytes(name, column) > EXCESS_BYTES_MAX);
+                bytes += column.as_ref().map_or(0, ColumnBuilder::memory_bytes);
+            }
+        }
+        bytes
+    }
+
+    fn end_section(&mut self) -> Result<()> {
+        let (rows, first) =
+            (std::mem::take(&mut self.rows), self.directory.sections.last().map_or(0, |it| it.rows.end));
+        if rows == 0 {
+            return Ok(());
+        }
+        let mut buckets = vec![self.index.len() as u64];
+        let write = |bucket: &[u8]| buckets.push(append_part(&mut self.index, bucket).end);
+        let fingerprints = postings::encode(&mut self.postings.all, rows.div_ceil(BLOCK_ROWS), write);
+        self.postings.all.clear();
+        self.postings.recent.fill(None);
+        let mut columns = Vec::new();
+        for (input, name) in self.inputs.iter_mut().zip(&self.directory.indexed) {
+            let mut kept: Vec<_> = input.columns.drain().filter_map(|(key, column)| Some((key, column?))).collect();
+            kept.retain(|(_, it)| it.rows.len() * ROWS_PER_VALUE_MAX >= rows && excess_bytes(name, it) == 0);
+            kept.sort_by(|a, b| (b.1.rows.len(), &a.0).cmp(&(a.1.rows.len(), &b.0)));
+            for (key, column) in kept.into_iter().take(COLUMNS_MAX) {
+                let bytes = append_part(&mut self.index, &column.encode(rows)?);
+                columns.push(StoredColumn { name: name.clone(), key: (name != TEXT).then_some(key), bytes });
+            }
+        }
+        self.directory.sections.push(Section { rows: first..first + rows, fingerprints, buckets, columns });
+        Ok(())
+    }
+}
+
+fn excess_bytes(name: &str, column: &ColumnBuilder) -> usize {
+    let allowed = match name {
+        TEXT => column.text_bytes / SHAPES_FRACTION,
+        _ => column.rows.len() * DICTIONARY_BYTES_PER_VALUE,
+    };
+    column.dictionary_bytes.saturating_sub(allowed)
+}
+
+impl SideWriter for Writer {
+    fn add(&mut self, rows: &RecordBatch) -> Result<()> {
+        let mut start = 0;
+        while start < rows.num_rows() {
+            let length = (rows.num_rows() - start).min(BLOCK_ROWS - self.rows % BLOCK_ROWS);
+            self.postings.block = self.rows / BLOCK_ROWS;
+            for input in &mut self.inputs {
+                input.add(&rows.column(input.at).slice(start, length), self.rows as u32, &mut self.postings)?;
+            }
+            (start, self.rows) = (start + length, self.rows + length);
+            if self.trim() >= SECTION_BYTES_MAX || self.rows >= self.section_rows_max {
+                self.end_section()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn finish(mut self: Box<Self>) -> Result<Bytes> {
+        if self.directory.sections.is_empty() && self.rows < ROWS_MIN {
+            return Ok(Bytes::new());
+        }
+        self.end_section()?;
+        let directory =
+            serde_json::to_vec(&self.directory).map_err(|error| ArrowError::JsonError(error.to_string()))?;
+        let part = append_part(&mut self.index, &directory);
+        self.index.extend(((part.end - part.start) as u32).to_le_bytes().into_iter().chain(*MAGIC));
+        Ok(self.index.into())
+    }
+}
+
+impl Postings {
+    fn add(&mut self, key: u64) {
+        let posting = postings::posting(key, self.block);
+        if self.recent[key as usize % RECENT_POSTINGS].replace(posting) != Some(posting) {
+            self.all.push(posting);
+        }
+    }
+
+    /// Adds the items and entries of lists and maps, at any depth.
+    fn add_nested(&mut self, array: &dyn Array, keys: &Keys) {
+        if let Some(maps) = array.as_map_opt() {
+            let values = entries(maps).filter_map(|(_, name, value)| Some(keys.entry(name, value?)));
+            values.for_each(|key| self.add(key));
+        } else if let Some(lists) = array.as_list_opt::<i32>() {
+            let (first, end) = (lists.value_offsets()[0] as usize, lists.value_offsets()[lists.len()] as usize);
+            let items = lists.values().slice(first, end - first);
+            match items.as_string_opt::<i32>() {
+                Some(items) => items.iter().flatten().for_each(|item| self.add(keys.item(item))),
+                None => self.add_nested(&items, keys),
+            }
+        } else if let Some(parts) = array.as_struct_opt() {
+            parts.columns().iter().for_each(|part| self.add_nested(part, keys));
+        }
+    }
+}
+
+/// The row, key and value of each entry of maps of texts.
+fn entries(maps: &MapArray) -> impl Iterator<Item = (usize, &str, Option<&str>)> {
+    let texts: Option<(&StringArray, &StringArray)> = maps.keys().as_string_opt().zip(maps.values().as_string_opt());
+    texts.into_iter().flat_map(move |(keys, values)| {
+        maps.value_offsets().windows(2).enumerate().flat_map(move |(row, ends)| {
+            let entry = move |at| (row, keys.value(at), values.is_valid(at).then(|| values.value(at)));
+            (ends[0] as usize..ends[1] as usize).map(entry)
+        })
+    })
+}
+
+impl Input {
+    fn add(&mut self, array: &dyn Array, first_row: u32, postings: &mut Postings) -> Result<()> {
+        if let Some(texts) = array.as_string_opt::<i32>() {
+            let shapes = self.columns.entry_ref("").or_insert_with(|| Some(ColumnBuilder::new()));
+            let mut shape = String::new();
+            for (row, text) in (first_row..).zip(texts).filter_map(|(row, text)| Some((row, text?))) {
+                self.keys.text(text, |key| postings.add(key));
+                if let Some(shapes) = shapes {
+                    shape::write(text, &mut shape);
+                    shapes.add(row, Some(&shape))?;
+                }
+            }
+        }
+        postings.add_nested(array, &self.keys);
+        for (row, key, value) in array.as_map_opt().into_iter().flat_map(entries) {
+            let column = match self.columns.len() < CANDIDATES_MAX {
+                true => self.columns.entry_ref(key).or_insert_with(|| Some(ColumnBuilder::new())).as_mut(),
+                false => self.columns.get_mut(key).and_then(Option::as_mut),
+            };
+            column.map(|column| column.add(first_row + row as u32, value)).transpose()?;
+        }
+        Ok(())
+    }
+}
