@@ -63,7 +63,8 @@ pub enum Side {
 }
 
 impl Side {
-    const ALL: [Side; 4] = [Side::Summary, Side::Search, Side::Rollup(Resolution::Minute), Side::Rollup(Resolution::Hour)];
+    const ALL: [Side; 4] =
+        [Side::Summary, Side::Search, Side::Rollup(Resolution::Minute), Side::Rollup(Resolution::Hour)];
 
     /// The kinds that a table's merged objects have.
     pub(crate) fn of(table: Table) -> impl Iterator<Item = Side> {

@@ -17,8 +17,8 @@ mod storage;
 #[cfg(test)]
 mod tests;
 
-pub use compact::{Compactor, Mode, Progress, Report, Retention, Settings, Step, status};
 pub use codec::{RowFilter, search};
+pub use compact::{Compactor, Mode, Progress, Report, Retention, Settings, Step, status};
 pub use error::{Error, Result};
 pub use layout::{Day, Side};
 pub use read::{Catalog, Hot, Object, TableView};
