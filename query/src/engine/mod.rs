@@ -9,6 +9,7 @@ use crate::permissions::Permissions;
 use crate::plan::aggregate_cache::{self, AggregateCache};
 use crate::plan::explain;
 use crate::plan::failed_cast::RowSearch;
+use crate::plan::fields::PushDownFields;
 use crate::plan::{newest_first, prepare, rollups, single_stage, window_memory};
 use crate::scan::hot::{Hot, LocalSource, Source};
 use crate::scan::objects::OnlyStore;
@@ -253,6 +254,7 @@ fn state(runtime: Arc<RuntimeEnv>) -> Result<SessionState, Error> {
     let builder = functions::allowed(SessionStateBuilder::new_with_default_features())
         .with_config(config)
         .with_runtime_env(runtime)
+        .with_physical_optimizer_rule(Arc::new(PushDownFields))
         .with_file_formats(Vec::new())
         .with_table_factories(Default::default());
     Ok(builder.build())

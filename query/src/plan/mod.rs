@@ -4,6 +4,7 @@ pub(crate) mod depth;
 pub(crate) mod expansion;
 pub(crate) mod explain;
 pub(crate) mod failed_cast;
+pub(crate) mod fields;
 pub(crate) mod hints;
 pub(crate) mod newest_first;
 pub(crate) mod prepare;

@@ -3,6 +3,7 @@
 use crate::plan::aggregate_cache::CachedAggregateExec;
 use crate::plan::newest_first::NewestFirstExec;
 use crate::scan::objects::ObjectScan;
+use crate::scan::objects::metrics::{BYTES_SCANNED, GROUPS_PRUNED, GROUPS_SEARCHED};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::metrics::MetricValue;
 use serde::{Deserialize, Serialize};
@@ -19,7 +20,7 @@ pub struct Scanned {
     pub objects_cached: u64,
     /// Row groups read.
     pub row_groups: u64,
-    /// Row groups that were left out by bounds, Bloom filters or the absence of a map value.
+    /// Row groups that were left out by bounds, Bloom filters, search indexes or the absence of a value.
     pub row_groups_pruned: u64,
     /// Rows produced from objects.
     pub rows: u64,
@@ -41,10 +42,11 @@ fn add(plan: &Arc<dyn ExecutionPlan>, sum: &mut Scanned) {
         for metric in metrics.iter() {
             match metric.value() {
                 MetricValue::OutputRows(rows) => sum.rows += rows.value() as u64,
-                MetricValue::Count { name, count } if name == "bytes_scanned" => sum.bytes += count.value() as u64,
-                MetricValue::Count { name, count } if name == crate::scan::footers::PRUNED => {
+                MetricValue::Count { name, count } if name == BYTES_SCANNED => sum.bytes += count.value() as u64,
+                MetricValue::Count { name, count } if name == GROUPS_PRUNED => {
                     sum.row_groups_pruned += count.value() as u64;
                 }
+                MetricValue::Count { name, count } if name == GROUPS_SEARCHED => sum.row_groups += count.value() as u64,
                 MetricValue::PruningMetrics { name, pruning_metrics } => {
                     let (pruned, matched) = (pruning_metrics.pruned() as u64, pruning_metrics.matched() as u64);
                     match name.as_ref() {

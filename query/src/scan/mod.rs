@@ -14,4 +14,5 @@ pub(crate) mod time_range;
 pub(crate) mod trace_index;
 pub(crate) mod trace_summaries;
 pub(crate) mod unpartitioned;
+pub(crate) mod wanted;
 pub(crate) mod warehouse;

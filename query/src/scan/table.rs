@@ -3,7 +3,6 @@
 //! This relies on taking the hot rows first and listing the store second. A segment stored in between appears in both,
 //! and its objects are hidden; one stored earlier is in the listing, whatever the listener releases afterwards.
 use crate::scan::hot;
-use crate::scan::map_values::Wanted;
 use crate::scan::objects::{Object, Reading, summary_of};
 use crate::scan::partition::{Hours, Pruning};
 use crate::scan::restricted::is_of_times;
@@ -11,6 +10,7 @@ use crate::scan::snapshot::Sources;
 use crate::scan::time_range::{self, Times};
 use crate::scan::trace_index;
 use crate::scan::unpartitioned::file_schema;
+use crate::scan::wanted;
 use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
 use datafusion::catalog::{Session, TableProvider};
@@ -103,12 +103,12 @@ impl TableProvider for FactTable {
         objects.retain(|object| !self.left_out.contains(&object.path));
         let time = self.table.definition().time;
         let times = Times::of(time, filters);
-        let wanted = Wanted::of(filters, time, times.range()).map(Arc::new);
         let reading = Reading {
             // Most rows in the remaining objects fall within the requested time range.
             filters_first: !filters.iter().all(|filter| is_of_times(self.table, filter)),
-            is_selective: wanted.is_some() || (self.table == Table::Spans && !filters.is_empty()),
-            wanted,
+            is_selective: self.table == Table::Spans && !filters.is_empty(),
+            wanted: wanted::clauses(filters).into(),
+            times: times.range().map(|range| (time, range)),
             newest_first_by: pruning.has_window().then_some(time),
             ..Reading::default()
         };

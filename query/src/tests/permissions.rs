@@ -63,7 +63,7 @@ fn reader() -> Permissions {
     Permissions::reader("ann", Some(vec!["sync".into()]))
 }
 
-async fn ask_as(permissions: &Permissions, engine: &Engine, sql: &str) -> Result<Value, Error> {
+pub(super) async fn ask_as(permissions: &Permissions, engine: &Engine, sql: &str) -> Result<Value, Error> {
     let rows = engine.query_within(sql, permissions, Duration::from_secs(30), true).await?;
     let schema = rows.schema();
     let batches = rows.collect().await?;

@@ -78,7 +78,7 @@ impl Split<'_> {
         }
         if let Some(scan) = ObjectScan::of(plan)
             && let Some(chunks) = chunk::split(scan.objects(), self.threads)
-            && let Some(recipe) = recipe.with_scan(scan.config())
+            && let Some(recipe) = recipe.with_scan(scan)
         {
             let recipe = self.session.intern(recipe);
             for chunk in chunks {

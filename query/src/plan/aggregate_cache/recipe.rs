@@ -3,9 +3,9 @@
 //! Operators and expressions go by an allow-list. Anything that depends on more than the row itself (`random()`, a
 //! subquery, a dynamic filter, a limit, a reader's permissions) has no recipe and is never cached.
 use super::Plan;
+use crate::scan::objects::ObjectScan;
 use arrow::datatypes::SchemaRef;
 use datafusion::common::UnnestOptions;
-use datafusion::datasource::physical_plan::FileScanConfig;
 use datafusion::logical_expr::Volatility;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::expressions::{
@@ -89,14 +89,15 @@ impl Recipe {
     }
 
     /// Adds the scan, with the projection and the filter that were pushed into it.
-    pub(super) fn with_scan(&self, scan: &FileScanConfig) -> Option<Recipe> {
-        if scan.limit.is_some() {
+    pub(super) fn with_scan(&self, scan: &ObjectScan) -> Option<Recipe> {
+        if scan.config().limit.is_some() {
             return None;
         }
-        let source = &scan.file_source;
+        let source = &scan.config().file_source;
         let columns = source.projection()?.iter().map(|column| Arc::clone(&column.expr));
         let table = Arc::clone(source.table_schema().table_schema());
-        self.clone().then(Step::Project, columns)?.then(Step::Scan { table }, source.filter())
+        let filters = source.filter().into_iter().chain(scan.conditions().iter().cloned());
+        self.clone().then(Step::Project, columns)?.then(Step::Scan { table }, filters)
     }
 
     fn then(mut self, step: Step, expressions: impl IntoIterator<Item = Expression>) -> Option<Recipe> {

@@ -2,9 +2,23 @@
 //!
 //! DataFusion registers some forty metrics for each file and keeps them until the plan is dropped. Here each object has
 //! a set of its own, which is added to the totals when the object has been read.
+use arrow::array::RecordBatch;
+use datafusion::error::Result;
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
+use futures::stream::BoxStream;
+use futures::{Stream, StreamExt};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The counter of bytes that were read from objects and their indexes.
+pub(crate) const BYTES_SCANNED: &str = "bytes_scanned";
+/// The counters of row groups that a search skipped whole, and of those that it answered without Parquet's decoder. A
+/// section of a search index counts as a row group.
+pub(crate) const GROUPS_PRUNED: &str = "row_groups_pruned_search";
+pub(crate) const GROUPS_SEARCHED: &str = "row_groups_matched_search";
+/// The counters of rows that a search ruled out by the blocks of an index, and by the values of columns or pages.
+pub(super) const ROWS_PRUNED_INDEX: &str = "rows_pruned_search_index";
+pub(super) const ROWS_PRUNED_VALUES: &str = "rows_pruned_search_values";
 
 /// Metrics of finished objects that wait to be added up.
 const UNSUMMED_MAX: usize = 2_048;
@@ -45,6 +59,19 @@ impl ScanMetrics {
         let mut all = sets.finished.clone();
         all.extend(sets.open.values().flat_map(ExecutionPlanMetricsSet::clone_inner));
         all.aggregate_by_name()
+    }
+}
+
+/// The rows of an object, or of a part of one.
+pub(super) type Rows = BoxStream<'static, Result<RecordBatch>>;
+
+impl Tracked {
+    /// Keeps the metrics open for as long as these rows are read.
+    pub(super) fn during(self, rows: impl Stream<Item = Result<RecordBatch>> + Send + 'static) -> Rows {
+        rows.inspect(move |_| {
+            let _open = &self;
+        })
+        .boxed()
     }
 }
 

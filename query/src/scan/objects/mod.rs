@@ -3,14 +3,17 @@
 //! DataFusion's own scan opens one file at a time in each partition, copies its list of files at every step of
 //! planning, and stops at the first file that fails. This one leaves filters, projections and decoding to DataFusion,
 //! and takes over the rest: which objects are open ([`stream`]), and how their bytes are fetched ([`reader`]).
-mod metrics;
+//! Conditions on texts and maps are applied before DataFusion decodes anything ([`search`]).
+pub(crate) mod metrics;
+mod piece;
 pub(crate) mod reader;
+pub(crate) mod search;
 mod stream;
 
-use crate::scan::map_values::Wanted;
 use crate::scan::store::QueryStore;
+use crate::scan::wanted::Clause;
 use datafusion::common::config::{ConfigOptions, TableParquetOptions};
-use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::tree_node::{TreeNodeIterator, TreeNodeRecursion};
 use datafusion::common::{Statistics, internal_datafusion_err};
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::parquet::ParquetAccessPlan;
@@ -21,13 +24,15 @@ use datafusion::error::Result;
 use datafusion::execution::object_store::{ObjectStoreRegistry, ObjectStoreUrl};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::projection::ProjectionExprs;
+use datafusion::physical_expr::utils::reassign_expr_columns;
 use datafusion::physical_expr::{EquivalenceProperties, Partitioning, PhysicalExpr};
 use datafusion::physical_plan::coop::cooperative;
 use datafusion::physical_plan::execution_plan::SchedulingType;
-use datafusion::physical_plan::filter_pushdown::FilterPushdownPropagation;
+use datafusion::physical_plan::filter_pushdown::{FilterPushdownPropagation, PushedDown};
 use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
 use datafusion::physical_plan::{DisplayFormatType, ExecutionPlan};
 use metlog_schemas::object_path::ObjectPath;
+use metlog_warehouse::Side;
 use metrics::ScanMetrics;
 use object_store::{ObjectMeta, ObjectStore};
 use std::any::Any;
@@ -62,10 +67,12 @@ pub(crate) struct Reading {
     /// Reads filter columns first, then only the matching parts of the others. This costs an extra request per
     /// condition and large object, but decodes only ten of 131,072 rows for a trace.
     pub(crate) filters_first: bool,
-    /// True if few rows are wanted: see [`crate::scan::footers`].
+    /// True if few rows are wanted, so that the page index is worth loading.
     pub(crate) is_selective: bool,
-    /// The map values that the filters require.
-    pub(crate) wanted: Option<Arc<Wanted>>,
+    /// What the filters require a row to contain.
+    pub(crate) wanted: Arc<[Clause]>,
+    /// The time column, and the first and last µs that the filters allow.
+    pub(crate) times: Option<(&'static str, (i64, i64))>,
     /// The rows to read, for the objects of which not all are wanted.
     pub(crate) rows: Arc<BTreeMap<ObjectPath, ParquetAccessPlan>>,
     /// The time column, if the newest rows are wanted: they are read first, so that the others can be skipped.
@@ -77,6 +84,8 @@ pub(crate) struct Reading {
 pub(crate) struct ObjectScan {
     /// Columns, filter and limit. It has no files.
     config: FileScanConfig,
+    /// Further filters, on the table's columns: those on maps, which DataFusion's reader does not take.
+    conditions: Vec<Arc<dyn PhysicalExpr>>,
     reading: Reading,
     store: Arc<QueryStore>,
     listed: Arc<[Object]>,
@@ -108,7 +117,17 @@ impl ObjectScan {
             .build();
         let partitions = stream::count_pieces(&objects).clamp(1, options.execution.target_partitions);
         let (share, listed, metrics) = (0..objects.len(), objects.into(), Arc::default());
-        Ok(DataSourceExec::from_data_source(ObjectScan { config, reading, store, listed, share, partitions, metrics }))
+        let conditions = Vec::new();
+        Ok(DataSourceExec::from_data_source(ObjectScan {
+            config,
+            conditions,
+            reading,
+            store,
+            listed,
+            share,
+            partitions,
+            metrics,
+        }))
     }
 
     /// The scan that a node of a plan is, if any.
@@ -119,6 +138,11 @@ impl ObjectScan {
     /// Its columns, filter and limit.
     pub(crate) fn config(&self) -> &FileScanConfig {
         &self.config
+    }
+
+    /// The filters that it applies besides that of [`ObjectScan::config`].
+    pub(crate) fn conditions(&self) -> &[Arc<dyn PhysicalExpr>] {
+        &self.conditions
     }
 
     /// Its objects, oldest hour first.
@@ -133,9 +157,9 @@ impl ObjectScan {
     }
 
     /// The same scan with what DataFusion has made of its configuration.
-    fn with_config(&self, config: &Arc<dyn DataSource>) -> Result<Arc<dyn DataSource>> {
+    fn with_config(&self, config: &Arc<dyn DataSource>) -> Result<ObjectScan> {
         let config = config.downcast_ref::<FileScanConfig>().ok_or_else(|| internal_datafusion_err!("not a scan"))?;
-        Ok(Arc::new(ObjectScan { config: config.clone(), ..self.clone() }))
+        Ok(ObjectScan { config: config.clone(), ..self.clone() })
     }
 }
 
@@ -158,6 +182,11 @@ impl DataSource for ObjectScan {
     fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
         let separator = if format == DisplayFormatType::TreeRender { "\n" } else { ", " };
         write!(f, "objects={}{separator}", self.objects().len())?;
+        self.conditions.iter().try_for_each(|condition| write!(f, "condition={condition}{separator}"))?;
+        let indexed = self.objects().iter().filter(|object| object.side(Side::Search).is_some()).count();
+        if indexed > 0 {
+            write!(f, "search_indexes={indexed}{separator}")?;
+        }
         let named = self.objects().iter().take(NAMED_MAX);
         let mut config = self.config.clone();
         config.file_groups =
@@ -182,7 +211,7 @@ impl DataSource for ObjectScan {
     }
 
     fn with_fetch(&self, limit: Option<usize>) -> Option<Arc<dyn DataSource>> {
-        self.with_config(&self.config.with_fetch(limit)?).ok()
+        Some(Arc::new(self.with_config(&self.config.with_fetch(limit)?).ok()?))
     }
 
     fn fetch(&self) -> Option<usize> {
@@ -194,7 +223,8 @@ impl DataSource for ObjectScan {
     }
 
     fn try_swapping_with_projection(&self, projection: &ProjectionExprs) -> Result<Option<Arc<dyn DataSource>>> {
-        self.config.try_swapping_with_projection(projection)?.map(|config| self.with_config(&config)).transpose()
+        let Some(config) = self.config.try_swapping_with_projection(projection)? else { return Ok(None) };
+        Ok(Some(Arc::new(self.with_config(&config)?)))
     }
 
     fn try_pushdown_filters(
@@ -202,16 +232,28 @@ impl DataSource for ObjectScan {
         filters: Vec<Arc<dyn PhysicalExpr>>,
         options: &ConfigOptions,
     ) -> Result<FilterPushdownPropagation<Arc<dyn DataSource>>> {
-        let FilterPushdownPropagation { filters, updated_node } = self.config.try_pushdown_filters(filters, options)?;
-        let updated_node = updated_node.map(|config| self.with_config(&config)).transpose()?;
-        Ok(FilterPushdownPropagation { filters, updated_node })
+        let mut pushed = self.config.try_pushdown_filters(filters.clone(), options)?;
+        let mut scan = pushed.updated_node.as_ref().map(|config| self.with_config(config)).transpose()?;
+        let source = &self.config.file_source;
+        let takes_more = self.reading.filters_first && self.reading.rows.is_empty() && self.config.limit.is_none();
+        for (filter, outcome) in filters.iter().zip(&mut pushed.filters) {
+            if let Some(columns) = source.projection().filter(|_| takes_more && matches!(outcome, PushedDown::No)) {
+                let filter =
+                    reassign_expr_columns(columns.unproject_expr(filter)?, source.table_schema().table_schema())?;
+                if search::depends_only_on_row(&filter) {
+                    scan.get_or_insert_with(|| self.clone()).conditions.push(filter);
+                    *outcome = PushedDown::Yes;
+                }
+            }
+        }
+        Ok(FilterPushdownPropagation { updated_node: scan.map(|scan| Arc::new(scan) as _), ..pushed })
     }
 
     fn apply_expressions(
         &self,
         visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
     ) -> Result<TreeNodeRecursion> {
-        self.config.apply_expressions(visit)
+        self.conditions.iter().apply_until_stop(&mut *visit)?.visit_sibling(|| self.config.apply_expressions(visit))
     }
 }
 

@@ -2,6 +2,7 @@
 //! and one for each group of nearby ranges.
 //!
 //! Requests run as tasks of their own, so they proceed, and do not time out, while the scan is busy with another object.
+use super::metrics::BYTES_SCANNED;
 use crate::scan::store::QueryStore;
 use bytes::Bytes;
 use datafusion::common::runtime::SpawnedTask;
@@ -50,7 +51,8 @@ impl OpenObject {
 
     /// A reader outside of a plan.
     pub(crate) fn reader(self: &Arc<Self>) -> Box<dyn AsyncFileReader + Send> {
-        Box::new(Reader { object: Arc::clone(self), allowance: None, held: None, bytes_scanned: Count::new() })
+        let object = Arc::clone(self);
+        Box::new(Reader { object, allowance: None, held: None, bytes_scanned: Count::new(), needs_page_index: false })
     }
 
     fn tail_start(&self) -> u64 {
@@ -137,6 +139,16 @@ impl Allowance {
 pub(super) struct ReaderFactory {
     pub(super) object: Arc<OpenObject>,
     pub(super) allowance: Allowance,
+    /// DataFusion loads the page index anew for each query, and only when a filter can use it; but it is also what lets
+    /// the reader skip the pages between a few selected rows. Requested here, it is cached with the footer.
+    pub(super) needs_page_index: bool,
+}
+
+impl ReaderFactory {
+    pub(super) fn reader(&self, bytes_scanned: Count) -> Box<dyn AsyncFileReader + Send> {
+        let (object, allowance) = (Arc::clone(&self.object), Some(self.allowance.clone()));
+        Box::new(Reader { object, allowance, held: None, bytes_scanned, needs_page_index: self.needs_page_index })
+    }
 }
 
 impl ParquetFileReaderFactory for ReaderFactory {
@@ -147,9 +159,7 @@ impl ParquetFileReaderFactory for ReaderFactory {
         _: Option<usize>,
         metrics: &ExecutionPlanMetricsSet,
     ) -> datafusion::error::Result<Box<dyn AsyncFileReader + Send>> {
-        let bytes_scanned = MetricBuilder::new(metrics).counter("bytes_scanned", partition);
-        let allowance = Some(self.allowance.clone());
-        Ok(Box::new(Reader { object: Arc::clone(&self.object), allowance, held: None, bytes_scanned }))
+        Ok(self.reader(MetricBuilder::new(metrics).counter(BYTES_SCANNED, partition)))
     }
 }
 
@@ -159,9 +169,10 @@ struct Reader {
     /// For the bytes of the last read, which are being decoded.
     held: Option<OwnedSemaphorePermit>,
     bytes_scanned: Count,
+    needs_page_index: bool,
 }
 
-async fn spawned<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
+pub(super) async fn spawned<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
     SpawnedTask::spawn(work).join_unwind().await.map_err(|error| ParquetError::External(Box::new(error)))?
 }
 
@@ -200,6 +211,7 @@ impl AsyncFileReader for Reader {
         &'a mut self,
         options: Option<&'a ArrowReaderOptions>,
     ) -> BoxFuture<'a, Result<Arc<ParquetMetaData>>> {
+        let options = options.filter(|_| !self.needs_page_index);
         let page_index = options.map_or(PageIndexPolicy::Optional, ArrowReaderOptions::column_index_policy);
         let object = Arc::clone(&self.object);
         spawned(async move { object.footer(page_index).await }).boxed()

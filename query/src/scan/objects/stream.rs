@@ -2,30 +2,21 @@
 //!
 //! An object is decoded until it has to wait for the store, which happens only between row groups. So the objects that
 //! wait hold compressed bytes, within an allowance, and only one at a time holds a decoder.
-use super::metrics::Tracked;
-use super::reader::{Allowance, OpenObject, ReaderFactory, tail_bytes};
+use super::metrics::Rows;
+use super::piece::{Partition, Piece};
+use super::reader::{Allowance, OpenObject, tail_bytes};
+use super::search::Search;
 use super::{Object, ObjectScan};
 use crate::error::{is_missing_object, predicate};
-use crate::scan::footers::Selective;
 use crate::scan::store::REQUESTS_MAX;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use arrow::error::ArrowError;
-use datafusion::common::{ScalarValue, internal_datafusion_err};
-use datafusion::datasource::listing::PartitionedFile;
-use datafusion::datasource::physical_plan::{
-    FileScanConfigBuilder, FileSource, FileStream, FileStreamBuilder, ParquetFileReaderFactory, ParquetSource,
-};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::memory_pool::MemoryLimit;
 use datafusion::execution::{RecordBatchStream, TaskContext};
-use datafusion::physical_expr::expressions::col;
-use datafusion::physical_expr::{EquivalenceProperties, PhysicalSortExpr};
-use datafusion::physical_plan::SortOrderPushdownResult;
 use futures::stream::{FuturesUnordered, StreamFuture};
 use futures::{Stream, StreamExt, ready};
-use object_store::ObjectStore;
-use std::ops::Range;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
@@ -43,25 +34,20 @@ pub(super) fn count_pieces(objects: &[Object]) -> usize {
     objects.iter().map(|object| object.meta.size.div_ceil(PIECE_BYTES) as usize).sum()
 }
 
-struct Piece {
-    /// Its place among the scan's objects.
-    object: usize,
-    open: Arc<OpenObject>,
-    bytes: Range<u64>,
-}
-
 /// The pieces that no partition of a scan has taken yet.
 pub(super) struct Queue(Mutex<Box<dyn Iterator<Item = Piece> + Send>>);
 
 impl Queue {
     pub(super) fn new(scan: &ObjectScan) -> Queue {
         let (scan, is_reversed) = (scan.clone(), scan.reading.newest_first_by.is_some());
-        let pieces = (0..scan.objects().len()).flat_map(move |object| {
-            let meta = &scan.objects()[object].meta;
-            let (size, open) = (meta.size, OpenObject::new(Arc::clone(&scan.store), meta.clone()));
-            (0..size.div_ceil(PIECE_BYTES)).map(move |piece| {
-                let start = piece * PIECE_BYTES;
-                Piece { object, open: Arc::clone(&open), bytes: start..size.min(start + PIECE_BYTES) }
+        let pieces = (0..scan.objects().len()).flat_map(move |at| {
+            let (object, index) = (Arc::clone(&scan.objects()[at]), Arc::default());
+            let (size, open) = (object.meta.size, OpenObject::new(Arc::clone(&scan.store), object.meta.clone()));
+            (0..size.div_ceil(PIECE_BYTES)).map(move |piece| Piece {
+                object: Arc::clone(&object),
+                open: Arc::clone(&open),
+                index: Arc::clone(&index),
+                bytes: piece * PIECE_BYTES..size.min((piece + 1) * PIECE_BYTES),
             })
         });
         Queue(Mutex::new(if is_reversed { Box::new(pieces.rev()) } else { Box::new(pieces) }))
@@ -74,10 +60,9 @@ impl Queue {
 
 /// A piece that is being read.
 struct OpenPiece {
-    rows: FileStream,
-    /// What opening it fetches.
+    rows: Rows,
+    /// What it holds while it waits.
     bytes: u64,
-    _metrics: Tracked,
 }
 
 impl Stream for OpenPiece {
@@ -90,12 +75,10 @@ impl Stream for OpenPiece {
 
 /// The rows of the pieces that one partition takes from the queue.
 pub(super) struct ObjectStream {
-    scan: ObjectScan,
+    partition: Arc<Partition>,
+    search: Option<Arc<Search>>,
     schema: SchemaRef,
     queue: Arc<Queue>,
-    /// DataFusion requires it, but reads through [`ReaderFactory`].
-    store: Arc<dyn ObjectStore>,
-    batch_rows: usize,
     decoding: Option<OpenPiece>,
     waiting: FuturesUnordered<StreamFuture<OpenPiece>>,
     /// How many pieces may be open now, and at most.
@@ -103,7 +86,6 @@ pub(super) struct ObjectStream {
     width_max: usize,
     open_bytes: u64,
     open_bytes_max: u64,
-    allowance: Allowance,
     rows_left: usize,
 }
 
@@ -119,17 +101,20 @@ impl ObjectStream {
         Ok(ObjectStream {
             schema: scan.config.projected_schema()?,
             queue,
-            store: context.runtime_env().object_store(&scan.config.object_store_url)?,
-            batch_rows: context.session_config().batch_size(),
             decoding: None,
             waiting: FuturesUnordered::new(),
             width: if scan.config.limit.is_some() { LIMITED_WIDTH.min(width_max) } else { width_max },
             width_max,
             open_bytes: 0,
             open_bytes_max,
-            allowance: Allowance::new(open_bytes_max),
             rows_left: scan.config.limit.unwrap_or(usize::MAX),
-            scan,
+            search: Search::of(&scan)?.map(Arc::new),
+            partition: Arc::new(Partition {
+                store: context.runtime_env().object_store(&scan.config.object_store_url)?,
+                batch_rows: context.session_config().batch_size(),
+                allowance: Allowance::new(open_bytes_max),
+                scan,
+            }),
         })
     }
 
@@ -146,59 +131,13 @@ impl ObjectStream {
     }
 
     fn open(&self, piece: Piece) -> Result<OpenPiece> {
-        let object = &self.scan.objects()[piece.object];
-        let source = self.source(piece.open)?;
-        let mut file = PartitionedFile::new_from_meta(object.meta.clone());
-        if piece.bytes != (0..object.meta.size) {
-            file = file.with_range(piece.bytes.start.cast_signed(), piece.bytes.end.cast_signed());
-        }
-        if let Some(rows) = self.scan.reading.rows.get(&object.path) {
-            file = file.with_extension(rows.clone());
-        }
-        if let Some(hour) = object.path.partition.hour()
-            && !source.table_schema().table_partition_cols().is_empty()
-        {
-            file.partition_values = vec![ScalarValue::from(hour.date()), ScalarValue::from(hour.of_day() as i32)];
-        }
-        let config = FileScanConfigBuilder::new(self.scan.config.object_store_url.clone(), Arc::clone(&source))
-            .with_file(file)
-            .with_limit(self.scan.config.limit)
-            .build();
-        let rows = FileStreamBuilder::new(&config)
-            .with_partition(0)
-            .with_morselizer(source.create_morselizer(Arc::clone(&self.store), &config, 0)?)
-            .with_metrics(source.metrics())
-            .build()?;
-        let metrics = self.scan.metrics.track(source.metrics().clone());
-        Ok(OpenPiece { rows, bytes: tail_bytes(object.meta.size), _metrics: metrics })
-    }
-
-    /// The scan's source for one object. It is built anew, since a clone would share the metrics of the original.
-    fn source(&self, object: Arc<OpenObject>) -> Result<Arc<dyn FileSource>> {
-        let (reading, planned) = (&self.scan.reading, &self.scan.config.file_source);
-        let planned = planned.downcast_ref::<ParquetSource>().ok_or_else(|| internal_datafusion_err!("not Parquet"))?;
-        let mut readers: Arc<dyn ParquetFileReaderFactory> =
-            Arc::new(ReaderFactory { object, allowance: self.allowance.clone() });
-        if reading.is_selective {
-            readers = Arc::new(Selective { inner: readers, wanted: reading.wanted.clone() });
-        }
-        let mut source = ParquetSource::new(planned.table_schema().clone())
-            .with_table_parquet_options(planned.table_parquet_options().clone())
-            .with_parquet_file_reader_factory(readers);
-        if let Some(filter) = planned.filter() {
-            source = source.with_predicate(filter);
-        }
-        let projected = planned.projection().map(|columns| source.try_pushdown_projection(columns)).transpose()?;
-        let mut source = projected.flatten().ok_or_else(|| internal_datafusion_err!("a scan without columns"))?;
-        if let Some(time) = reading.newest_first_by {
-            let schema = planned.table_schema().table_schema();
-            let order = [PhysicalSortExpr::new_default(col(time, schema)?).desc()];
-            let sorted = source.try_pushdown_sort(&order, &EquivalenceProperties::new(Arc::clone(schema)))?;
-            if let SortOrderPushdownResult::Inexact { inner } = sorted {
-                source = inner;
-            }
-        }
-        Ok(source.with_batch_size(self.batch_rows))
+        let size = piece.object.meta.size;
+        let holds_columns = self.search.as_ref().is_some_and(|search| search.holds_columns());
+        let rows = match &self.search {
+            Some(search) => search.read(&self.partition, piece),
+            None => self.partition.decode(&piece, self.partition.request(&piece)?)?,
+        };
+        Ok(OpenPiece { rows, bytes: if holds_columns { size.min(PIECE_BYTES) } else { tail_bytes(size) } })
     }
 
     fn poll_batch(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<RecordBatch>>> {
@@ -216,7 +155,7 @@ impl ObjectStream {
                     None => break,
                 },
             };
-            let gaps = &self.scan.store.gaps;
+            let gaps = &self.partition.scan.store.gaps;
             match step {
                 Some(Ok(batch)) => {
                     let rows = batch.num_rows().min(self.rows_left);

@@ -7,6 +7,7 @@ mod plans;
 mod reading;
 mod requests;
 mod rollups;
+mod search;
 mod store_outage;
 mod trace_summaries;
 mod traces;

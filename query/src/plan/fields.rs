@@ -1,0 +1,80 @@
+//! Moves `map['key']` down into the scans of objects, which may have the values without decoding the map.
+//!
+//! DataFusion moves a projection through a union only if it has fewer columns than its input.
+use crate::scan::objects::ObjectScan;
+use crate::scan::objects::search::takes_fields;
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::error::Result;
+use datafusion::physical_expr::projection::ProjectionExprs;
+use datafusion::physical_expr_common::physical_expr::is_volatile;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::coop::CooperativeExec;
+use datafusion::physical_plan::execution_plan::ChildrenPropertiesMode;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::{ExecutionPlan, Partitioning, ReplaceChildrenOptions};
+use std::sync::Arc;
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+#[derive(Debug)]
+pub(crate) struct PushDownFields;
+
+impl PhysicalOptimizerRule for PushDownFields {
+    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+        let rewritten = plan.transform_up(|plan| {
+            let Some(projection) = plan.downcast_ref::<ProjectionExec>() else { return Ok(Transformed::no(plan)) };
+            let (columns, input) = (projection.projection_expr(), projection.input());
+            let expressions: Vec<_> = columns.expr_iter().collect();
+            if expressions.iter().any(is_volatile) || !takes_fields(&expressions, &input.schema())? {
+                return Ok(Transformed::no(plan));
+            }
+            let pushed = push(columns, input)?.filter(|pushed| pushed.schema() == plan.schema());
+            Ok(pushed.map_or_else(|| Transformed::no(Arc::clone(&plan)), Transformed::yes))
+        });
+        Ok(rewritten?.data)
+    }
+
+    fn name(&self) -> &str {
+        "PushDownFields"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// These columns of a plan, with the same partitions; `None` if no scan would compute them.
+fn push(columns: &ProjectionExprs, plan: &Plan) -> Result<Option<Plan>> {
+    let above = |input: &Plan| ProjectionExec::try_new(columns.iter().cloned(), Arc::clone(input));
+    if ObjectScan::of(plan).is_some() {
+        return plan.try_swapping_with_projection(&above(plan)?);
+    }
+    if let Some(projection) = plan.downcast_ref::<ProjectionExec>() {
+        let is_stable = !projection.expr().iter().any(|column| is_volatile(&column.expr));
+        return if is_stable {
+            push(&projection.projection_expr().try_merge(columns)?, projection.input())
+        } else {
+            Ok(None)
+        };
+    }
+    let partitioning = plan.downcast_ref::<RepartitionExec>().map(RepartitionExec::partitioning);
+    let keeps_rows = plan.is::<UnionExec>()
+        || plan.is::<CooperativeExec>()
+        || matches!(partitioning, Some(Partitioning::RoundRobinBatch(_)));
+    if !keeps_rows {
+        return Ok(None);
+    }
+    let pushed = plan.children().into_iter().map(|input| push(columns, input)).collect::<Result<Vec<_>>>()?;
+    if pushed.iter().all(Option::is_none) {
+        return Ok(None);
+    }
+    let inputs = pushed.into_iter().zip(plan.children()).map(|(pushed, input)| match pushed {
+        Some(pushed) => Ok(pushed),
+        None => Ok(Arc::new(above(input)?) as Plan),
+    });
+    let options = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
+    Arc::clone(plan).replace_children(inputs.collect::<Result<_>>()?, options).map(Some)
+}

@@ -1,0 +1,307 @@
+//! Searches give what a plain scan gives, whatever the state of the objects and their indexes, and read little.
+use super::fake_store::FakeStore;
+use super::merged::{compact, keys, store_segment, warehouse};
+use super::*;
+use crate::tests::permissions::ask_as;
+use crate::trace::find::Search;
+use crate::trace::tests::{rows::batch, span};
+use crate::trace::{Attribute, Event, Span};
+use crate::{Condition, Permissions, Scanned};
+use arrow::array::BooleanArray;
+use metlog_warehouse::{Compactor, RowFilter, Settings};
+use proptest::prelude::Rng;
+use proptest::test_runner::{RngAlgorithm, TestRng};
+use serde_json::json;
+use std::time::Duration;
+
+const ROWS: usize = 4_500;
+const LINES: [&str; 7] = [
+    "Failed password for user # from 10.0.#.7",
+    "error: 100% of disk_# is full, see C:\\logs\\dead#beef\\all_of_them",
+    "Größe überschritten: Straße # ÉCHEC de la connexion 数据库连接失败",
+    "the \u{212a}elvin \u{17f}cale stops at # degrees, \u{212a}abc1",
+    "cache face#face added\nsecond line of the error",
+    "#error#",
+    "",
+];
+
+fn id(row: usize) -> String {
+    format!("{:016x}", (row as u64 + 1).wrapping_mul(0xd6e8_feb8_6659_fd93))
+}
+
+fn payload(row: usize) -> String {
+    // Each line is missing from some blocks.
+    let line = LINES[(row % 4 + row / 1_024) % LINES.len()].replace('#', &(row % 300).to_string());
+    if line.is_empty() { line } else { format!("{line} request={}", id(row)) }
+}
+
+fn rows(places: impl Iterator<Item = usize>) -> RecordBatch {
+    let mut rows = MessageRows::default();
+    for row in places {
+        let fields = [
+            ("trace", Some(id(row + ROWS))),
+            ("status", (row % 9 > 0).then(|| ["200", "500", "", "Ünknown"][row % 13 % 4].to_owned())),
+            ("ms", (row % 5 > 0).then(|| (row % 400).to_string())),
+            ("rare", (row % 997 == 0).then(|| "yes".to_owned())),
+            ("status#2", (row % 50 == 1).then(|| "404".to_owned())),
+        ];
+        let fields = fields.into_iter().filter(|_| row % 41 > 0).filter_map(|(key, value)| Some((key.into(), value?)));
+        let message = Message {
+            timestamp: HOUR.start() + row as i64 * 500_000,
+            logger: ["app", "sync"][row % 3 % 2].into(),
+            pid: row as _,
+            payload: payload(row),
+            tokens: vec![format!("t{}", row / 700)],
+            fields: fields.collect(),
+            ..Message::default()
+        };
+        rows.push_message(&message, 1);
+    }
+    rows.finish().unwrap()
+}
+
+/// Two objects with interleaved rows.
+async fn stored() -> Arc<FakeStore> {
+    let store = FakeStore::new(Arc::default());
+    for segment in 0..2 {
+        store_segment(&store, "b", segment as u64, vec![(Table::Messages, rows((segment..ROWS).step_by(2)))]).await;
+    }
+    store
+}
+
+struct Queries(TestRng);
+
+impl Queries {
+    fn below(&mut self, end: usize) -> usize {
+        self.0.next_u32() as usize % end
+    }
+
+    fn pick(&mut self, texts: &[&str]) -> String {
+        texts[self.below(texts.len())].to_owned()
+    }
+
+    fn substring(&mut self) -> String {
+        let text: Vec<char> = payload(self.below(ROWS)).chars().collect();
+        let start = self.below(text.len() + 1);
+        text[start..].iter().take([3, 6, 17, 30][self.below(4)]).collect()
+    }
+
+    fn term(&mut self) -> String {
+        let escaped = |text: String| text.replace('\\', r"\\").replace('%', r"\%").replace('_', r"\_");
+        match self.below(9) {
+            0 => format!("contains(payload, '{}')", self.substring()),
+            1 => format!("payload like '%{}%'", escaped(self.substring())),
+            2 => format!("payload like '%{}%{}%'", self.substring(), self.substring()),
+            3 => format!(
+                "payload ilike '%{}%'",
+                escaped(self.substring().to_lowercase().to_uppercase().replace("SS", "ß"))
+            ),
+            4 => format!("fields['trace'] = '{}'", id(ROWS + self.below(ROWS))),
+            5 => format!("try_cast(fields['ms'] as double) > {}", self.below(400)),
+            6 => format!("array_has(tokens, 't{}')", self.below(8)),
+            7 => self.pick(&["logger = 'app'", "timestamp > '2026-03-04T05:20:00Z'", "pid % 2 = 0", "hour = 5"]),
+            _ => self.pick(&FIXED),
+        }
+    }
+
+    fn condition(&mut self) -> String {
+        let (a, b) = (self.term(), self.term());
+        match self.below(6) {
+            0 => format!("{a} and {b}"),
+            1 => format!("{a} or {b}"),
+            2 => format!("not ({a} {} {b})", self.pick(&["and", "or"])),
+            _ => a,
+        }
+    }
+
+    fn query(&mut self, condition: &str) -> String {
+        let form = self.pick(&[
+            "select count(*) as n from messages where ?",
+            "select pid, fields['status'] as s, fields['trace'] as t, dt from messages where ? order by pid",
+            "select fields['status'] as s, count(*) as n, count(fields['ms']) as m from messages where ? group by 1 order by 1",
+            "select pid, payload, fields['ms'] as m from messages where ? order by timestamp desc limit 7",
+            "select count(*) as n from (select fields from messages where ? limit 1500)",
+        ]);
+        form.replace('?', condition)
+    }
+}
+
+const FIXED: [&str; 16] = [
+    "payload like '%error%'",
+    "payload like '%dead%' or payload like '%face added%'",
+    "payload like 'Failed%user%' or payload like '%request=_0%'",
+    r"payload like '%100\% of disk\_%' and payload like '%C:\\logs\\dead1%'",
+    "payload ilike '%THE KELVIN SCALE STOPS%' and payload ilike '%kabc%'",
+    "payload ilike '%GRÖßE ÜBERSCHRITTEN%échec de la connexion%'",
+    "payload not like '%连接%' and payload != ''",
+    "payload ~ 'password for user 1'",
+    "fields['status'] = '500'",
+    "fields['status'] = '' or fields['status'] = '404'",
+    "fields['status'] != '200'",
+    "fields['status'] is null",
+    "coalesce(fields['absent'], 'x') = 'x' and fields['rare'] in ('yes', 'a', 'b', 'c')",
+    "array_has(attribute_values(fields, 'status'), '404')",
+    "cast(fields['ms'] as int) between 10 and 20",
+    "fields['ms'] < fields['status']",
+];
+
+struct Erased(Condition);
+
+impl RowFilter for Erased {
+    fn matches(&self, rows: &RecordBatch) -> Result<BooleanArray, ArrowError> {
+        Ok(self.0.evaluate(rows).unwrap())
+    }
+}
+
+/// Compares the store with a listener that holds these rows: its rows are scanned by DataFusion alone.
+async fn compare(store: &Arc<FakeStore>, rows: RecordBatch, queries: &[String], stage: &str) {
+    let (plain, engine) =
+        (engine(&Arc::default(), Some(FakeHot::new(0, vec![rows]))), store.engine(Config::default(), None));
+    let users = [Permissions::reader("ann", Some(vec!["sync".into()])), Permissions::everything()];
+    for (at, sql) in queries.iter().enumerate() {
+        let user = &users[usize::from(at % 8 != 7 || at < FIXED.len())];
+        let expected = ask_as(user, &plain, sql).await.unwrap();
+        assert!(ask_as(user, &engine, sql).await.unwrap() == expected, "{stage}: {sql}");
+    }
+}
+
+fn queries(seed: u8, fixed: &[&str], random: usize) -> Vec<String> {
+    let mut queries = Queries(TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]));
+    let random: Vec<String> = (0..random).map(|_| queries.condition()).collect();
+    fixed.iter().copied().chain(random.iter().map(String::as_str)).map(|condition| queries.query(condition)).collect()
+}
+
+/// More with `METLOG_SEARCH_QUERIES`.
+fn random_count() -> usize {
+    std::env::var("METLOG_SEARCH_QUERIES").map_or(24, |count| count.parse().unwrap())
+}
+
+#[tokio::test]
+async fn unmerged_objects_give_the_results_of_a_plain_scan() {
+    compare(&stored().await, rows(0..ROWS), &queries(1, &FIXED, random_count()), "as the sink writes").await;
+    let store = FakeStore::new(Arc::default());
+    let layout = WriterProperties::builder()
+        .set_max_row_group_row_count(Some(2_000))
+        .set_dictionary_page_size_limit(9_000)
+        .set_write_batch_size(100)
+        .set_data_page_row_count_limit(300);
+    put_as(&*store.inner, &key(Table::Messages, HOUR, "b", 1), &rows(0..ROWS), layout.build()).await;
+    compare(&store, rows(0..ROWS), &queries(2, &FIXED, 0), "in small pages").await;
+}
+
+#[tokio::test]
+async fn indexed_objects_give_the_results_of_a_plain_scan() {
+    let store = stored().await;
+    compact(&store, 0, None).await;
+    compare(&store, rows(0..ROWS), &queries(3, &FIXED, 2 * random_count()), "indexed").await;
+}
+
+#[tokio::test]
+async fn damaged_or_missing_index_changes_no_result() {
+    let store = stored().await;
+    compact(&store, 0, None).await;
+    let path = Path::from(keys(&store, "merged/message_search").await.remove(0));
+    let intact = store.inner.get(&path).await.unwrap().bytes().await.unwrap();
+    let queries = queries(4, &[FIXED[0], FIXED[4], FIXED[8]], 3);
+    let end = intact.len();
+    for (stage, damaged) in
+        [("buckets", 0..end / 2), ("columns", end / 2..end - 1_000), ("directory", end - 30..end - 29)]
+    {
+        let mut bytes = intact.to_vec();
+        bytes[damaged].iter_mut().step_by(20).for_each(|byte| *byte ^= 4);
+        store.inner.put(&path, bytes.into()).await.unwrap();
+        compare(&store, rows(0..ROWS), &queries, stage).await;
+    }
+    store.inner.put(&path, intact.slice(..end / 2).into()).await.unwrap();
+    compare(&store, rows(0..ROWS), &queries, "truncated").await;
+    store.inner.delete(&path).await.unwrap();
+    compare(&store, rows(0..ROWS), &queries, "deleted").await;
+}
+
+#[tokio::test]
+async fn erased_rows_leave_the_index_of_a_replacement() {
+    let (store, replace_after) = (stored().await, Some(Duration::from_secs(3_600)));
+    compact(&store, 8, replace_after).await;
+    assert_eq!((keys(&store, "messages").await.len(), keys(&store, "merged/message_search").await.len()), (1, 1));
+    let erased = Erased(Condition::new(Table::Messages, "pid % 7 = 3").unwrap());
+    Compactor::new(warehouse(&store), Settings::default()).erase(Table::Messages, &erased).await.unwrap();
+    let (left, queries) = (rows((0..ROWS).filter(|row| row % 7 != 3)), queries(5, &[FIXED[0], FIXED[8], FIXED[14]], 3));
+    for indexes in 0..2 {
+        assert_eq!(keys(&store, "merged/message_search").await.len(), indexes);
+        compare(&store, left.clone(), &queries, "erased").await;
+        compact(&store, 9, replace_after).await;
+    }
+}
+
+#[tokio::test]
+async fn cast_fails_only_for_rows_that_other_conditions_keep() {
+    let store = stored().await;
+    for _ in 0..2 {
+        let engine = store.engine(Config::default(), None);
+        let count = |condition| {
+            format!("select count(*) > 0 as any from messages where {condition} cast(fields['status'] as int) > 300")
+        };
+        check(ask(&engine, &count("fields['status'] like '_00' and")).await, json!([{"any": true}]));
+        assert!(ask(&engine, &count("")).await.unwrap_err().message.contains("found in messages where"));
+        compact(&store, 0, None).await;
+    }
+}
+
+/// The number of rows, and what was read for them.
+async fn scan(engine: &Engine, sql: &str) -> (usize, Scanned) {
+    let rows = engine.query(sql).await.unwrap();
+    let plan = rows.plan();
+    let count = rows.collect().await.unwrap().iter().map(RecordBatch::num_rows).sum();
+    (count, crate::plan::statistics::scanned(&plan))
+}
+
+#[tokio::test]
+async fn index_answers_without_reading_the_object() {
+    let store = stored().await;
+    compact(&store, 0, None).await;
+    let object = keys(&store, "merged/messages").await.remove(0);
+    store.reading_of.lock().unwrap().insert(object, super::fake_store::Behavior::Failing);
+    let engine = store.engine(Config::default(), Some(FakeHot::new(0, vec![messages(HOUR, &["hot"])])));
+    let errors = (0..ROWS).filter(|row| payload(*row).contains("error")).count();
+    for (sql, count, pruned) in [
+        ("select * from messages where payload like '%0123456789abcdef%'", 0, 1),
+        ("select * from messages where fields['trace'] = 'absent' or array_has(tokens, 'absent')", 0, 1),
+        ("select 1 from messages where payload ilike '%ERROR%'", errors, 0),
+        ("select fields['status'], count(*) from messages where cast(fields['ms'] as double) > 9 group by 1", 5, 0),
+        ("select fields['status'], count(*) from messages group by 1", 5, 0),
+    ] {
+        let (found, scanned) = scan(&engine, sql).await;
+        assert_eq!((found, scanned.row_groups_pruned), (count, pruned), "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn explain_shows_the_rows_that_the_index_skipped() {
+    let store = stored().await;
+    compact(&store, 0, None).await;
+    let sql = format!("explain analyze select pid from messages where contains(payload, 'request={}')", id(1_500));
+    let plan = ask(&store.engine(Config::default(), None), &sql).await.unwrap().to_string();
+    assert!(plan.contains("search_indexes=1") && plan.contains("rows_pruned_search_index=3.48 K"), "{plan}");
+}
+
+#[tokio::test]
+async fn trace_search_uses_the_index_of_span_attributes() {
+    let (store, start) = (FakeStore::new(Arc::default()), HOUR.start().unsigned_abs() * 1_000);
+    let of = |n: u64| Span {
+        attributes: vec![Attribute::text("user", format!("u{n}"))],
+        events: vec![Event { attributes: vec![Attribute::text("k", format!("e{n}"))], ..Event::default() }],
+        ..span(n + 1, 0, start + n, start + n)
+    };
+    for segment in 0..2 {
+        let spans = batch(&(segment * 1_100..(segment + 1) * 1_100).map(of).collect::<Vec<_>>());
+        store_segment(&store, "b", segment, vec![(Table::Spans, spans)]).await;
+    }
+    compact(&store, 0, None).await;
+    let engine = store.engine(Config::default(), None);
+    // Pages are searched for values only, so they would not rule out the last.
+    for (key, value, count) in [("user", "u7", 1), ("k", "e2100", 1), ("service.name", "shop", 2_200), ("k", "u7", 0)] {
+        let search = Search { tags: vec![(key.into(), value.into())], until: start * 2, ..Search::default() };
+        let (found, scanned) = scan(&engine, &format!("select span_id from spans where {}", search.condition())).await;
+        assert_eq!((found, scanned.row_groups_pruned), (count, u64::from(count == 0)), "{key}={value}");
+    }
+}
