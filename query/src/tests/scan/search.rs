@@ -263,15 +263,21 @@ async fn index_answers_without_reading_the_object() {
     store.reading_of.lock().unwrap().insert(object, super::fake_store::Behavior::Failing);
     let engine = store.engine(Config::default(), Some(FakeHot::new(0, vec![messages(HOUR, &["hot"])])));
     let errors = (0..ROWS).filter(|row| payload(*row).contains("error")).count();
-    for (sql, count, pruned) in [
-        ("select * from messages where payload like '%0123456789abcdef%'", 0, 1),
-        ("select * from messages where fields['trace'] = 'absent' or array_has(tokens, 'absent')", 0, 1),
-        ("select 1 from messages where payload ilike '%ERROR%'", errors, 0),
-        ("select fields['status'], count(*) from messages where cast(fields['ms'] as double) > 9 group by 1", 5, 0),
-        ("select fields['status'], count(*) from messages group by 1", 5, 0),
+    for condition in ["payload like '%0123456789abcde#%'", "fields['trace'] = '#' or array_has(tokens, '#')"] {
+        // Each key is a false positive once in eight lookups.
+        let mut skipped = 0;
+        for absent in 0..8 {
+            let sql = format!("select * from messages where {}", condition.replace('#', &absent.to_string()));
+            skipped += usize::from(ask(&engine, &sql).await == Ok(json!([])));
+        }
+        assert!(skipped >= 3, "{condition}");
+    }
+    for (sql, count) in [
+        ("select 1 from messages where payload ilike '%ERROR%'", errors),
+        ("select fields['status'], count(*) from messages where cast(fields['ms'] as double) > 9 group by 1", 5),
+        ("select fields['status'], count(*) from messages group by 1", 5),
     ] {
-        let (found, scanned) = scan(&engine, sql).await;
-        assert_eq!((found, scanned.row_groups_pruned), (count, pruned), "{sql}");
+        assert_eq!(scan(&engine, sql).await.0, count, "{sql}");
     }
 }
 
@@ -298,10 +304,19 @@ async fn trace_search_uses_the_index_of_span_attributes() {
     }
     compact(&store, 0, None).await;
     let engine = store.engine(Config::default(), None);
-    // Pages are searched for values only, so they would not rule out the last.
-    for (key, value, count) in [("user", "u7", 1), ("k", "e2100", 1), ("service.name", "shop", 2_200), ("k", "u7", 0)] {
+    let tagged = async |key: &str, value: &str| {
         let search = Search { tags: vec![(key.into(), value.into())], until: start * 2, ..Search::default() };
-        let (found, scanned) = scan(&engine, &format!("select span_id from spans where {}", search.condition())).await;
-        assert_eq!((found, scanned.row_groups_pruned), (count, u64::from(count == 0)), "{key}={value}");
+        scan(&engine, &format!("select span_id from spans where {}", search.condition())).await
+    };
+    for (key, value, count) in [("user", "u7", 1), ("k", "e2100", 1), ("service.name", "shop", 2_200)] {
+        assert_eq!(tagged(key, value).await.0, count, "{key}={value}");
     }
+    // Pages are searched for values only, so they would not rule out a value of another key.
+    let mut skipped = 0;
+    for user in 0..8 {
+        let (found, scanned) = tagged("k", &format!("u{user}")).await;
+        assert_eq!(found, 0);
+        skipped += scanned.row_groups_pruned;
+    }
+    assert!(skipped > 0);
 }

@@ -259,14 +259,18 @@ impl Reader {
                 None => others.push(&condition.expr),
             }
         }
+        if count == 0 {
+            self.counters.groups_searched.add(1);
+            return Ok(stream::empty().boxed());
+        }
         // The other conditions need the maps anyway.
-        if others.is_empty() && count > 0 {
+        if others.is_empty() {
             for field in &self.search.fields {
                 self.load(&stretch, field, count, &mut columns).await?;
             }
         }
         let output = Output::new(&self.search, &others, columns, stretch.rows.start)?;
-        if count == 0 || (of_decoder.is_empty() && !output.needs_decoding()) {
+        if of_decoder.is_empty() && !output.needs_decoding() {
             self.counters.groups_searched.add(1);
             let batch_rows = self.partition.batch_rows;
             let batches = (0..selected.len()).step_by(batch_rows).map(move |start| {
