@@ -1,0 +1,246 @@
+#!/usr/bin/env python3
+"""Six searches among a day of log messages, before and after merging, beside ClickHouse and optionally VictoriaLogs.
+
+    python3 bench_search.py --binary target/release/metlog [--million 5] [--victoria-logs FILE]
+
+Each time is the median of five queries with different constants, so that no cached result helps. The systems take
+turns, and must agree on every count. ClickHouse runs in this process, on a MergeTree table without an index.
+"""
+
+import argparse
+import contextlib
+import datetime
+import json
+import pathlib
+import random
+import re
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.parse
+import urllib.request
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
+
+import chdb.session
+from metlog_process import Metlog, all_stored, free_port, until
+from otlp_bench import cpu
+
+BATCH_ROWS = 1_000
+DAY_SECONDS = 86_400
+WORDS = ["error", "timeout", "lock", "onnect", "user"]
+# By logger. A word is one of `NOUNS`, and each number is drawn anew.
+LINES = {
+    "gateway": [
+        '{ip} - - "GET /v2/{noun}/{n} HTTP/1.1" 200 {n} "-" "Mozilla/5.0 (X11; Linux x86_64)" upstream_time=0.{n}',
+        "upstream timeout while reading the response header for /v2/{noun}/{n}, client {ip}, upstream {ip}:8080",
+        "connect() to {ip}:8080 failed with error 111 (connection refused), trying the next server of pool {noun}",
+    ],
+    "storage": [
+        "Replicated block {noun}_{n}{n} of {n} bytes from /{ip}:50010 to /{ip}:50010 in {n} ms, 3 replicas are live",
+        "Waited {n} ms for the lock on partition {noun}-{n}, held by transaction {n}{n} of worker thread pool-{n}",
+        "Checksum error in segment /var/lib/storage/{noun}/{n}.log at offset {n}; repairing it from replica {ip}",
+    ],
+    "auth": [
+        "Accepted a public key for user {noun}{n} from {ip} port {n}; the session expires in 3600 seconds",
+        "Rejected the password of user {noun}{n} from {ip} port {n}: disconnecting after too many attempts",
+    ],
+    "worker": [
+        "Job export_{noun} (attempt 1 of 5, queue default, priority normal) finished {n} items in {n} ms on node {ip}",
+        "Cache miss for key {noun}:{n}:profile; loaded {n} bytes from the primary database at {ip} for 300 s",
+    ],
+}
+NOUNS = ["account", "basket", "comment", "device", "feed", "invoice", "order", "payment", "quota", "report", "session"]
+
+Row = dict[str, Any]
+
+
+class Query(NamedTuple):
+    sql: str
+    logsql: str
+
+
+COUNT = "select count(*) as n from messages where "
+QUERIES = {
+    "a request ID in the text": Query(COUNT + "payload like '%{request}%'", '"{request}" | count() n'),
+    "a trace ID in a field": Query(COUNT + "fields['trace_id'] = '{trace}'", 'fields.trace_id:="{trace}" | count() n'),
+    "newest 100 of one user": Query(
+        "select timestamp, payload from messages where fields['user'] = 'u{turn}' order by timestamp desc limit 100",
+        'fields.user:="u{turn}" | sort by (_time desc) | limit 100 | fields _time, _msg',
+    ),
+    "a frequent substring": Query(COUNT + "payload like '%{word}%'", '~"{word}" | count() n'),
+    "count by a field": Query(
+        "select fields['path'] as p, count(*) as n from messages where fields['status'] = '50{turn}' group by 1",
+        'fields.status:="50{turn}" | stats by (fields.path) count() n',
+    ),
+    "a number in a field": Query(COUNT + "cast(fields['ms'] as double) > 90{turn}", "fields.ms:>90{turn} | count() n"),
+}
+System = Callable[[Query], list[Row]]
+
+
+def message(at: float, needle: dict[str, str]) -> Row:
+    bits = random.getrandbits
+    logger = random.choice(list(LINES))
+    draws = {
+        "ip": lambda: f"10.0.{bits(2)}.{bits(5)}",
+        "noun": lambda: random.choice(NOUNS),
+        "n": lambda: str(bits(10)),
+    }
+    line = re.sub(r"\{(\w+)\}", lambda name: draws[name[1]](), random.choice(LINES[logger]))
+    return {
+        "timestamp": datetime.datetime.fromtimestamp(at, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ"),
+        "type": "log",
+        "logger": logger,
+        "payload": f"{line} request={needle['request']}",
+        "fields": {
+            "trace_id": needle["trace"],
+            "user": f"u{bits(17)}",
+            "path": f"/api/p{bits(5)}",
+            "status": str(200 if bits(4) else 500 + bits(3)),
+            "ms": str(bits(10)),
+        },
+    }
+
+
+def batches(rows: int) -> Iterator[tuple[bytes, dict[str, str]]]:
+    """Lines of JSON, and the IDs of one of them."""
+    start = time.time() - DAY_SECONDS
+    for first in range(0, rows, BATCH_ROWS):
+        places = range(first, min(rows, first + BATCH_ROWS))
+        needles = [{"request": random.randbytes(8).hex(), "trace": random.randbytes(16).hex()} for _ in places]
+        lines = (
+            json.dumps(message(start + at * DAY_SECONDS / rows, it)) + "\n"
+            for at, it in zip(places, needles, strict=True)
+        )
+        yield "".join(lines).encode(), random.choice(needles)
+
+
+def post(url: str, body: bytes, content_type: str = "application/x-ndjson") -> bytes:
+    with urllib.request.urlopen(
+        urllib.request.Request(url, body, {"Content-Type": content_type}), timeout=120
+    ) as response:
+        return bytes(response.read())
+
+
+def json_lines(body: bytes) -> list[Row]:
+    return [json.loads(line) for line in body.splitlines()]
+
+
+def size(directory: pathlib.Path) -> int:
+    return sum(path.stat().st_size for path in directory.rglob("*") if path.is_file())
+
+
+def peak_mib(pid: int) -> int:
+    """Of a process or its largest child."""
+    process = pathlib.Path(f"/proc/{pid}")
+    children = [int(child) for task in process.glob("task/*/children") for child in task.read_text().split()]
+    own = int((process / "status").read_text().split("VmHWM:")[1].split()[0]) >> 10
+    return max([own, *map(peak_mib, children)])
+
+
+@contextlib.contextmanager
+def victoria_logs(binary: str, directory: pathlib.Path) -> Iterator[tuple[str, int]]:
+    """Its URL and process ID."""
+    address = f"127.0.0.1:{free_port()}"
+
+    def is_up() -> bool:
+        with contextlib.suppress(OSError):
+            return bool(post(f"http://{address}/health", b""))
+        return False
+
+    command = [binary, f"-httpListenAddr={address}", f"-storageDataPath={directory}"]
+    with subprocess.Popen(command, stderr=subprocess.DEVNULL) as process:
+        try:
+            until("VictoriaLogs listens", is_up)
+            yield f"http://{address}", process.pid
+        finally:
+            process.kill()
+
+
+def clickhouse(directory: pathlib.Path, warehouse: pathlib.Path) -> System:
+    session = chdb.session.Session(str(directory))
+    columns = "timestamp DateTime64(6), logger String, payload String, fields Map(String, String)"
+    session.query(
+        "create table messages engine MergeTree order by (logger, timestamp) "
+        f"as select * from file('{warehouse}/messages/**/*.parquet', Parquet, '{columns}')"
+    )
+    return lambda query: json_lines(session.query(query.sql, "JSONEachRow").bytes())
+
+
+def compare(title: str, systems: dict[str, System], needles: list[dict[str, str]]) -> None:
+    print(f"\n| {title} | {' | '.join(systems)} |\n|{'---|' * (len(systems) + 1)}")
+    for name, template in QUERIES.items():
+        seconds: dict[str, list[float]] = {system: [] for system in systems}
+        for turn, word in enumerate(WORDS):
+            constants = {**random.choice(needles), "turn": turn, "word": word}
+            query, counts = Query(*(text.format(**constants) for text in template)), {}
+            for system, run in systems.items():
+                start = time.perf_counter()
+                rows = run(query)
+                seconds[system].append(time.perf_counter() - start)
+                counts[system] = sum(int(row.get("n", 1)) for row in rows)
+            if len({*counts.values(), *([1] if " ID " in name else [])}) > 1:
+                sys.exit(f"wrong counts for {query.sql}: {counts}")
+        print(
+            f"| {name} | {' | '.join(f'{statistics.median(it) * 1000:.0f} ms' for it in seconds.values())} |",
+            flush=True,
+        )
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--binary", required=True)
+    parser.add_argument("--million", type=float, default=5)
+    parser.add_argument("--victoria-logs", metavar="FILE")
+    options = parser.parse_args()
+    rows, port, needles = int(options.million * 1e6), free_port(), []
+    random.seed(1)
+    with contextlib.ExitStack() as stack:
+        directory = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        warehouse, unmerged = directory / "warehouse", '[warehouse]\ncompactor = "none"\n'
+        metlog = Metlog(options.binary, directory, unmerged, roll="20s", listener=f'http = "127.0.0.1:{port}"\n')
+        stack.callback(metlog.kill)
+        systems: dict[str, System] = {"metlog": lambda query: metlog.sql(query.sql)}
+        intakes = {"metlog": (f"http://127.0.0.1:{port}/api/messages", metlog.process.pid)}
+        if options.victoria_logs:
+            url, pid = stack.enter_context(victoria_logs(options.victoria_logs, directory / "victoria"))
+            intakes["VictoriaLogs"] = (
+                f"{url}/insert/jsonline?_msg_field=payload&_time_field=timestamp&_stream_fields=logger",
+                pid,
+            )
+
+            def logsql(query: Query) -> list[Row]:
+                form = urllib.parse.urlencode({"query": query.logsql}).encode()
+                return json_lines(post(f"{url}/select/logsql/query", form, "application/x-www-form-urlencoded"))
+
+            systems["VictoriaLogs"] = logsql
+        for body, needle in batches(rows):
+            needles.append(needle)
+            for intake, _ in intakes.values():
+                post(intake, body)
+        all_stored(metlog)
+        if options.victoria_logs:
+            until("VictoriaLogs has all rows", lambda: int(logsql(Query("", "* | count() n"))[0]["n"]) == rows, 120)
+            print(f"VictoriaLogs: {size(directory / 'victoria') / rows:.1f} bytes per message")
+        for name, (_, pid) in intakes.items():
+            print(f"{name}: {rows / cpu(pid):,.0f} messages per CPU second, peak {peak_mib(pid)} MiB")
+        systems["ClickHouse"] = clickhouse(directory / "clickhouse", warehouse)
+        compare("unmerged", systems, needles)
+        subprocess.run([options.binary, "compact", "--config", metlog.config], check=True, stdout=subprocess.DEVNULL)
+        # Workers keep their listings for some seconds.
+        until(
+            "queries use the indexes", lambda: "search_indexes" in str(metlog.sql("explain select pid from messages"))
+        )
+        compare("merged", systems, needles)
+        parts = {"originals": "messages", "merged": "merged/messages", "indexes": "merged/message_search"}
+        print(
+            "\nbytes per message: "
+            + ", ".join(f"{name} {size(warehouse / it) / rows:.1f}" for name, it in parts.items())
+        )
+        print(f"peak of the server or a query worker: {peak_mib(metlog.process.pid)} MiB")
+
+
+if __name__ == "__main__":
+    main()
