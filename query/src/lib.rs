@@ -1,8 +1,8 @@
 //! The read side: SQL over hot and stored rows.
 //!
-//! An [`Engine`] plans a query against one snapshot: the rows that a running listener still holds ([`Hot`]) and the
-//! warehouse's objects. A [`Pool`] runs engines in separate processes ([`run_worker`]), which [`router`] exposes over
-//! HTTP. [`output`] serialises results.
+//! An [`Engine`] plans a query against one snapshot: the rows that a running listener still holds ([`Hot`]), those of
+//! its [`peers`], and the warehouse's objects. A [`Pool`] runs engines in separate processes ([`run_worker`]), which
+//! [`router`] exposes over HTTP. [`output`] serialises results.
 //!
 //! Each module imports only those after it: `api`, `worker`, `engine`, `plan`, `scan`, `functions`, `trace`, `filter`,
 //! `pattern`, `output`, `permissions`, `error`.
@@ -36,7 +36,8 @@ pub use output::Batches;
 pub use permissions::{Permissions, Role};
 pub use plan::prepare::SQL_BYTES_MAX;
 pub use plan::statistics::Scanned;
-pub use scan::hot::Hot;
+pub use scan::hot::{Hot, decode_cold};
+pub use scan::peers;
 pub use scan::store::cache::ObjectCache;
 pub use worker::{Launch, Opened, Pool, PoolConfig, Query, StoreOptions, Streamed, memory_within, run_worker};
 

@@ -10,6 +10,7 @@ pub mod carbon;
 mod column;
 pub mod ddl;
 pub mod error;
+pub mod fleet;
 pub mod format;
 pub mod hot;
 pub mod object_path;

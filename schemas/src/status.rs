@@ -1,6 +1,8 @@
 //! A listener's status, as the server sends it and the web UI and the commands read it.
 //!
 //! The field names are a stable API. A missing field reads as its default, so that an older server can be watched.
+use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
+use arrow::error::ArrowError;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,6 +51,24 @@ impl Ledger {
     /// True if each message is in exactly one column.
     pub fn is_balanced(&self) -> bool {
         self.received == self.rejected + self.dropped + self.stored + self.set_aside + self.held
+    }
+
+    /// Adds another listener's counts.
+    pub fn add(&mut self, other: &Ledger) {
+        let add = |sum: &mut u64, count: u64| *sum = sum.saturating_add(count);
+        add(&mut self.received, other.received);
+        add(&mut self.rejected, other.rejected);
+        add(&mut self.dropped, other.dropped);
+        add(&mut self.stored, other.stored);
+        add(&mut self.set_aside, other.set_aside);
+        add(&mut self.missing, other.missing);
+        add(&mut self.held, other.held);
+        add(&mut self.lost, other.lost);
+        add(&mut self.dropped_by_clients, other.dropped_by_clients);
+        add(&mut self.dropped_by_kernel, other.dropped_by_kernel);
+        for (reason, count) in &other.rejected_by_reason {
+            add(self.rejected_by_reason.entry(reason.clone()).or_default(), *count);
+        }
     }
 
     /// The same as `rejected`.
@@ -125,4 +145,37 @@ pub struct SenderRow {
     pub last_seen: i64,
     /// Datagrams rejected for an implausible sequence number.
     pub implausible: u64,
+}
+
+impl SenderRow {
+    /// The table `senders`.
+    ///
+    /// # Errors
+    /// If Arrow refuses the columns, which would be a bug.
+    pub fn batch(rows: &[SenderRow]) -> Result<RecordBatch, ArrowError> {
+        let text = |of: fn(&SenderRow) -> &str| -> ArrayRef {
+            Arc::new(rows.iter().map(|row| Some(of(row))).collect::<StringArray>())
+        };
+        let number = |of: fn(&SenderRow) -> u64| -> ArrayRef {
+            Arc::new(rows.iter().map(|row| i64::try_from(of(row)).ok()).collect::<Int64Array>())
+        };
+        let time = |of: fn(&SenderRow) -> i64| -> ArrayRef {
+            Arc::new(rows.iter().map(|row| Some(of(row))).collect::<TimestampMicrosecondArray>().with_timezone("UTC"))
+        };
+        let columns = [
+            ("sender", text(|row| &row.sender)),
+            ("hostname", text(|row| &row.hostname)),
+            ("logger", text(|row| &row.logger)),
+            ("pid", number(|row| row.pid.into())),
+            ("datagrams", number(|row| row.datagrams)),
+            ("lost", number(|row| row.lost)),
+            ("late", number(|row| row.late)),
+            ("duplicates", number(|row| row.duplicates)),
+            ("dropped", number(|row| row.dropped)),
+            ("first_seen", time(|row| row.first_seen)),
+            ("last_seen", time(|row| row.last_seen)),
+            ("implausible", number(|row| row.implausible)),
+        ];
+        RecordBatch::try_from_iter_with_nullable(columns.map(|(name, column)| (name, column, true)))
+    }
 }

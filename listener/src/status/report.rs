@@ -2,13 +2,11 @@
 use super::metric::{Exposition, Metric};
 use crate::Listener;
 use crate::lock;
-use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
-use arrow::datatypes::{Field, Schema};
+use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use metlog_schemas::budget::Use;
 use metlog_schemas::status::Health;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl Listener {
@@ -113,32 +111,6 @@ impl Listener {
     /// # Errors
     /// If Arrow refuses the columns, which would be a bug.
     pub fn senders_batch(&self) -> Result<RecordBatch, ArrowError> {
-        let rows = self.senders();
-        let text = |of: fn(&crate::senders::SenderRow) -> &str| -> ArrayRef {
-            Arc::new(rows.iter().map(|row| Some(of(row))).collect::<StringArray>())
-        };
-        let number = |of: fn(&crate::senders::SenderRow) -> u64| -> ArrayRef {
-            Arc::new(rows.iter().map(|row| i64::try_from(of(row)).ok()).collect::<Int64Array>())
-        };
-        let time = |of: fn(&crate::senders::SenderRow) -> i64| -> ArrayRef {
-            Arc::new(rows.iter().map(|row| Some(of(row))).collect::<TimestampMicrosecondArray>().with_timezone("UTC"))
-        };
-        let columns = [
-            ("sender", text(|row| &row.sender)),
-            ("hostname", text(|row| &row.hostname)),
-            ("logger", text(|row| &row.logger)),
-            ("pid", number(|row| row.pid.into())),
-            ("datagrams", number(|row| row.datagrams)),
-            ("lost", number(|row| row.lost)),
-            ("late", number(|row| row.late)),
-            ("duplicates", number(|row| row.duplicates)),
-            ("dropped", number(|row| row.dropped)),
-            ("first_seen", time(|row| row.first_seen)),
-            ("last_seen", time(|row| row.last_seen)),
-            ("implausible", number(|row| row.implausible)),
-        ];
-        let fields: Vec<Field> =
-            columns.iter().map(|(name, column)| Field::new(*name, column.data_type().clone(), true)).collect();
-        RecordBatch::try_new(Arc::new(Schema::new(fields)), columns.into_iter().map(|(_, column)| column).collect())
+        crate::senders::SenderRow::batch(&self.senders())
     }
 }

@@ -12,6 +12,7 @@ use crate::plan::failed_cast::RowSearch;
 use crate::plan::{newest_first, prepare, single_stage, window_memory};
 use crate::scan::hot::{Hot, LocalSource, Source};
 use crate::scan::objects::OnlyStore;
+use crate::scan::peers::Peers;
 use crate::scan::snapshot::{CATALOG, SCHEMA, Snapshot, Sources};
 use crate::scan::store::cache::RangeCache;
 use crate::scan::store::{Gaps, SharedStore};
@@ -82,6 +83,7 @@ pub struct Engine {
     store: SharedStore,
     aggregates: Arc<AggregateCache>,
     source: Option<Arc<dyn Source>>,
+    peers: Option<Arc<dyn Peers>>,
 }
 
 impl Engine {
@@ -113,13 +115,19 @@ impl Engine {
             .build_arc()?;
         let aggregates = AggregateCache::new(config.cache_bytes);
         let store = SharedStore::new(store, prefix, runtime.cache_manager.get_file_metadata_cache());
-        Ok(Engine { config, state: Arc::new(state(runtime)?), store, aggregates, source })
+        Ok(Engine { config, state: Arc::new(state(runtime)?), store, aggregates, source, peers: None })
     }
 
     /// Declares that the warehouse is this local directory. Objects that are added or deleted by hand are then noticed
     /// at once, even in hours that have been merged.
     pub fn with_directory(mut self, directory: PathBuf) -> Engine {
         self.store.set_directory(directory);
+        self
+    }
+
+    /// Includes the rows that these listeners have not stored yet.
+    pub fn with_peers(mut self, peers: Option<Arc<dyn Peers>>) -> Engine {
+        self.peers = peers;
         self
     }
 
@@ -184,15 +192,17 @@ impl Run {
     async fn start(&self) -> Result<(SendableRecordBatchStream, Arc<dyn ExecutionPlan>), Error> {
         let Run { engine, sql, permissions, gaps, pool, until } = self;
         let mut state = SessionState::clone(&engine.state);
-        let sources =
-            Sources::new(engine.store.for_query(engine.config.store_wait, gaps.clone()), engine.source.clone());
-        state.register_catalog_list(Snapshot::catalogs(&sources, permissions)?);
+        let store = engine.store.for_query(engine.config.store_wait, gaps.clone());
+        let sources = Sources::new(store, engine.source.clone(), engine.peers.clone(), permissions);
+        state.register_catalog_list(Snapshot::catalogs(&sources)?);
         // Files and their statistics cover other users' rows too.
         state.config_mut().options_mut().explain.logical_plan_only = permissions.is_restricted();
         state.mark_start_execution();
         let logical = prepare::plan(&state, sql).await?;
         explain::check(&logical, permissions)?;
-        let optimized = newest_first::apply(state.optimize(&logical)?, &state, &sources)?;
+        let optimized = state.optimize(&logical)?;
+        sources.narrow_to(&optimized, &state)?;
+        let optimized = newest_first::apply(optimized, &state, &sources)?;
         let plan = state.query_planner().create_physical_plan(&optimized, &state).await?;
         let plan = single_stage::large_aggregates(window_memory::count_windows(plan)?)?;
         let plan = aggregate_cache::apply(plan, &engine.aggregates, gaps, state.config().target_partitions())?;

@@ -142,6 +142,11 @@ impl From<DataFusionError> for Error {
         {
             return Error::new(ErrorKind::Storage, error.to_string());
         }
+        if let DataFusionError::External(inner) = root
+            && let Some(error) = inner.downcast_ref::<Error>()
+        {
+            return error.clone();
+        }
         let (kind, message) = message::message(root);
         Error { kind, message, position }
     }

@@ -82,7 +82,7 @@ fn terms(filter: &Expr) -> Option<Vec<Term>> {
 }
 
 /// The planner casts a list of texts only to rename its item field.
-fn uncast(list: &Expr) -> &Expr {
+pub(crate) fn uncast(list: &Expr) -> &Expr {
     match list {
         Expr::Cast(cast) if matches!(cast.field.data_type(), DataType::List(item) if item.data_type().is_string()) => {
             &cast.expr

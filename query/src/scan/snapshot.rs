@@ -3,30 +3,35 @@ use crate::error::HotError;
 use crate::permissions::Permissions;
 use crate::scan::hot::Source;
 use crate::scan::hot::plan::HotView;
-use crate::scan::restricted::{self, Filtered};
-use crate::scan::store::QueryStore;
+use crate::scan::peers::plan::PeerView;
+use crate::scan::peers::{Peers, SENDERS, latest_time};
+use crate::scan::restricted::Filtered;
+use crate::scan::status_tables::{LISTENERS, StatusTable};
+use crate::scan::store::listings::Progress;
+use crate::scan::store::{Gaps, QueryStore};
 use crate::scan::table::FactTable;
 use crate::scan::trace_summaries::Summaries;
 use crate::scan::warehouse::Warehouse;
 use async_trait::async_trait;
 use datafusion::catalog::{
-    CatalogProvider, CatalogProviderList, MemTable, MemoryCatalogProvider, MemoryCatalogProviderList, SchemaProvider,
+    CatalogProvider, CatalogProviderList, MemoryCatalogProvider, MemoryCatalogProviderList, SchemaProvider, Session,
     TableProvider,
 };
 use datafusion::common::plan_err;
 use datafusion::error::Result;
+use datafusion::logical_expr::LogicalPlan;
+use futures::future::{OptionFuture, join};
+use metlog_schemas::status::SenderRow;
 use metlog_schemas::table::Table;
 use metlog_schemas::trace_summary;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::OnceCell;
 
 /// The catalog's name in `information_schema`.
 pub(crate) const CATALOG: &str = "metlog";
 /// The schema's name in `information_schema`.
 pub(crate) const SCHEMA: &str = "public";
-/// Senders and how much of their data was lost; known only to a running listener.
-const SENDERS: &str = "senders";
 /// What Graphite's names are looked up in: see [`FactTable::of_series`]. It is not listed among the tables.
 pub(crate) const SERIES: &str = "metric_series";
 
@@ -34,26 +39,65 @@ pub(crate) const SERIES: &str = "metric_series";
 pub(crate) struct Sources {
     store: Arc<QueryStore>,
     listener: Option<Arc<dyn Source>>,
-    taken: OnceCell<(Option<Arc<HotView>>, Warehouse)>,
+    peers: Option<Arc<dyn Peers>>,
+    permissions: Arc<Permissions>,
+    /// No scan wants rows from after this time.
+    latest: OnceLock<i64>,
+    taken: OnceCell<Taken>,
+}
+
+struct Taken {
+    hot: Option<Arc<HotView>>,
+    peers: Option<Arc<PeerView>>,
+    warehouse: Warehouse,
 }
 
 impl Sources {
-    pub(crate) fn new(store: Arc<QueryStore>, listener: Option<Arc<dyn Source>>) -> Arc<Sources> {
-        Arc::new(Sources { store, listener, taken: OnceCell::new() })
+    pub(crate) fn new(
+        store: Arc<QueryStore>,
+        listener: Option<Arc<dyn Source>>,
+        peers: Option<Arc<dyn Peers>>,
+        permissions: &Permissions,
+    ) -> Arc<Sources> {
+        let permissions = Arc::new(permissions.clone());
+        Arc::new(Sources { store, listener, peers, permissions, latest: OnceLock::new(), taken: OnceCell::new() })
     }
 
-    /// The hot rows, and the warehouse without them. It cannot be listed before they are taken.
+    /// Leaves out the peers that hold only rows which no scan of this optimised plan wants.
+    pub(crate) fn narrow_to(&self, plan: &LogicalPlan, state: &dyn Session) -> Result<()> {
+        if self.peers.is_some() {
+            let _ = self.latest.set(latest_time(plan, state)?);
+        }
+        Ok(())
+    }
+
+    /// The hot rows, and the warehouse without them and those of peers. It cannot be listed before they are taken.
     pub(crate) async fn get(&self) -> Result<(Option<&Arc<HotView>>, &Warehouse)> {
-        let take = || async {
-            let hot = match &self.listener {
-                Some(listener) => Some(Arc::new(HotView::new(listener.take().await.map_err(HotError)?))),
-                None => None,
-            };
-            let warehouse = Warehouse::new(Arc::clone(&self.store), hot.as_deref());
-            Result::<_>::Ok((hot, warehouse))
-        };
-        let (hot, warehouse) = self.taken.get_or_try_init(take).await?;
-        Ok((hot.as_ref(), warehouse))
+        let taken = self.taken.get_or_try_init(|| self.take()).await?;
+        Ok((taken.hot.as_ref(), &taken.warehouse))
+    }
+
+    /// The hot rows of other listeners.
+    pub(crate) async fn peers(&self) -> Result<Option<&Arc<PeerView>>> {
+        Ok(self.taken.get_or_try_init(|| self.take()).await?.peers.as_ref())
+    }
+
+    pub(crate) fn gaps(&self) -> &Gaps {
+        &self.store.gaps
+    }
+
+    async fn take(&self) -> Result<Taken> {
+        let latest = self.latest.get().copied().unwrap_or(i64::MAX);
+        let hot = OptionFuture::from(self.listener.as_ref().map(|listener| listener.take()));
+        let peers = self.peers.as_ref().map(|peers| peers.snapshot(latest, Permissions::clone(&self.permissions)));
+        let (hot, peers) = join(hot, OptionFuture::from(peers)).await;
+        let hot = hot.transpose().map_err(HotError)?.map(|hot| Arc::new(HotView::new(hot)));
+        let peers = peers.transpose().map_err(HotError)?;
+        let peers = peers.map(|peers| PeerView::new(peers, self.gaps().clone())).transpose()?;
+        let own = hot.as_ref().map(|hot| (hot.snapshot.listener().to_owned(), hot.snapshot.first_segment()));
+        let first_segments = peers.iter().flat_map(|peers| peers.coverage.first_segments.clone());
+        let progress = Progress::new(own, first_segments, peers.as_ref().map_or(0, |peers| peers.coverage.others));
+        Ok(Taken { hot, peers, warehouse: Warehouse::new(Arc::clone(&self.store), progress) })
     }
 }
 
@@ -71,12 +115,20 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    /// A catalog for one query, restricted to these permissions.
+    fn names(&self) -> impl Iterator<Item = &'static str> {
+        let has_peers = self.sources.peers.is_some();
+        let senders = (has_peers || self.sources.listener.is_some()).then_some(SENDERS);
+        // A ledger counts the messages of all loggers.
+        let listeners = (has_peers && !self.permissions.is_restricted()).then_some(LISTENERS);
+        self.tables.iter().map(|(table, _)| *table).chain(senders).chain(listeners)
+    }
+
+    /// A catalog for one query, restricted to its permissions.
     ///
     /// # Errors
     /// None that external input can cause.
-    pub(crate) fn catalogs(sources: &Arc<Sources>, permissions: &Permissions) -> Result<Arc<dyn CatalogProviderList>> {
-        let permissions = Arc::new(permissions.clone());
+    pub(crate) fn catalogs(sources: &Arc<Sources>) -> Result<Arc<dyn CatalogProviderList>> {
+        let permissions = Arc::clone(&sources.permissions);
         let seen = |table: Table| {
             let rows = Arc::new(FactTable::new(table, Arc::clone(sources)));
             Some((table.name(), Filtered::of(table, rows, &permissions)?))
@@ -106,12 +158,11 @@ impl fmt::Debug for Snapshot {
 #[async_trait]
 impl SchemaProvider for Snapshot {
     fn table_names(&self) -> Vec<String> {
-        let senders = self.sources.listener.is_some().then_some(SENDERS);
-        self.tables.iter().map(|(table, _)| *table).chain(senders).map(str::to_owned).collect()
+        self.names().map(str::to_owned).collect()
     }
 
     fn table_exist(&self, name: &str) -> bool {
-        self.tables.iter().any(|(table, _)| *table == name) || (name == SENDERS && self.sources.listener.is_some())
+        self.names().any(|table| table == name)
     }
 
     async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
@@ -122,13 +173,25 @@ impl SchemaProvider for Snapshot {
             let rows = Arc::new(FactTable::of_series(Arc::clone(&self.sources)));
             return Ok(Filtered::of(Table::Metrics, rows, &self.permissions));
         }
-        match &self.sources.listener {
-            _ if name != SENDERS => Ok(None),
-            None => plan_err!("`senders` is only available from a running listener, not from the warehouse"),
-            Some(source) => {
-                let batch = restricted::senders(source.senders().await.map_err(HotError)?, &self.permissions)?;
-                Ok(Some(Arc::new(MemTable::try_new(batch.schema(), vec![vec![batch]])?)))
+        let sources = Arc::clone(&self.sources);
+        let table = match (name, &self.sources.listener, &self.sources.peers) {
+            (SENDERS | LISTENERS, None, None) => {
+                return plan_err!(
+                    "`{name}` is only available from a running listener or server, not from the warehouse"
+                );
             }
-        }
+            (SENDERS, listener, _) => {
+                let own = match listener {
+                    Some(listener) => listener.senders().await.map_err(HotError)?,
+                    None => SenderRow::batch(&[])?,
+                };
+                StatusTable::senders(own, sources, Arc::clone(&self.permissions))
+            }
+            (LISTENERS, _, Some(peers)) if self.table_exist(name) => {
+                StatusTable::listeners(Arc::clone(peers), sources)?
+            }
+            _ => return Ok(None),
+        };
+        Ok(Some(Arc::new(table)))
     }
 }

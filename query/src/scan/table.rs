@@ -119,6 +119,9 @@ impl TableProvider for FactTable {
             let partitions = state.config().target_partitions();
             inputs.extend(hot::plan::scan(hot, self.table, &self.schema, columns.as_ref(), limit_below, partitions)?);
         }
+        if let Some(peers) = self.sources.peers().await?.filter(|_| pruning.keeps_unpartitioned()) {
+            inputs.extend(peers.scan(self.table, &self.schema, columns.as_ref(), filters)?);
+        }
         let is_within = |object: &Object| object.path.partition.hour().is_some_and(|hour| times.hold_throughout(hour));
         let (mut within, others): (Vec<Object>, Vec<Object>) = objects.into_iter().partition(is_within);
         if self.takes_summaries {

@@ -2,11 +2,10 @@
 //!
 //! **Invariant.** A query looks at each hour once, after it has taken the hot rows. All its scans therefore agree, even
 //! while objects are being merged or replaced.
-use crate::scan::hot::plan::HotView;
 use crate::scan::objects::reader::OpenObject;
 use crate::scan::objects::{Object, ObjectScan, Reading};
 use crate::scan::partition::{Hours, Pruning};
-use crate::scan::store::listings::{Listing, Of};
+use crate::scan::store::listings::{Listing, Of, Progress};
 use crate::scan::store::{Bounded, Gaps, QueryStore};
 use crate::scan::unpartitioned::{self, file_schema};
 use datafusion::catalog::Session;
@@ -19,7 +18,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use metlog_schemas::object_path::{ObjectPath, Partition};
 use metlog_schemas::table::{Table, TableMap};
 use metlog_schemas::time::Hour;
-use metlog_warehouse::{Hot, TableView};
+use metlog_warehouse::TableView;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore};
 use std::collections::{BTreeSet, HashMap};
@@ -37,18 +36,15 @@ const FEW_HOURS: usize = 12;
 #[derive(Debug)]
 pub(crate) struct Warehouse {
     store: Arc<QueryStore>,
-    /// The rows that the query takes from a listener instead.
-    hot: Option<Hot>,
+    progress: Arc<Progress>,
     tables: TableMap<OnceCell<TableView>>,
     seen: Mutex<HashMap<Of, Arc<Listing>>>,
 }
 
 impl Warehouse {
-    /// The view of a query that has taken these hot rows.
-    pub(crate) fn new(store: Arc<QueryStore>, hot: Option<&HotView>) -> Warehouse {
-        let hot = hot.map(|hot| &hot.snapshot);
-        let hot = hot.map(|hot| Hot { listener: hot.listener().to_owned(), first_segment: hot.first_segment() });
-        Warehouse { store, hot, tables: TableMap::default(), seen: Mutex::default() }
+    /// The view of a query that has taken its hot rows.
+    pub(crate) fn new(store: Arc<QueryStore>, progress: Arc<Progress>) -> Warehouse {
+        Warehouse { store, progress, tables: TableMap::default(), seen: Mutex::default() }
     }
 
     /// What the query could not see.
@@ -111,7 +107,7 @@ impl Warehouse {
 
     async fn view(&self, table: Table) -> Result<&TableView, metlog_warehouse::Error> {
         let now = chrono::Utc::now().timestamp_micros();
-        let view = || self.store.shared.catalog.table(self.bounded(), table, self.hot.clone(), now);
+        let view = || self.store.shared.catalog.table(self.bounded(), table, Some(self.progress.hot.clone()), now);
         self.tables[table].get_or_try_init(view).await
     }
 
@@ -150,7 +146,7 @@ impl Warehouse {
 
     /// The objects that hold the rows of these originals, as far as they still exist and are not hot.
     pub(crate) async fn locate(&self, originals: BTreeSet<ObjectPath>) -> Result<Vec<Object>> {
-        let found = self.store.shared.catalog.locate(self.bounded(), originals, self.hot.as_ref()).await;
+        let found = self.store.shared.catalog.locate(self.bounded(), originals, Some(&self.progress.hot)).await;
         Ok(found.map_err(store_error)?.into_iter().map(Arc::new).collect())
     }
 
@@ -198,24 +194,20 @@ impl Warehouse {
         Arc::clone(self.seen().entry(of).or_insert(listing))
     }
 
-    fn first_segment(&self) -> Option<u64> {
-        self.hot.as_ref().map(|hot| hot.first_segment)
-    }
-
     /// A listing of this query, or one of an earlier query that is still fresh.
     fn known(&self, of: &Of) -> Option<Arc<Listing>> {
         let seen = self.seen().get(of).cloned();
-        let fresh = || self.store.shared.listings.fresh(of, self.first_segment(), Instant::now());
+        let fresh = || self.store.shared.listings.fresh(of, &self.progress, Instant::now());
         seen.or_else(|| Some(self.see(of.clone(), fresh()?)))
     }
 
     fn keep(&self, of: Of, made: Instant, listing: Listing) -> Arc<Listing> {
-        self.see(of.clone(), self.store.shared.listings.keep(of, made, self.first_segment(), listing))
+        self.see(of.clone(), self.store.shared.listings.keep(of, made, &self.progress, listing))
     }
 
     /// When the store fails, the previous listing is better than none, and the result says so.
     fn fall_back(&self, of: Of) -> Arc<Listing> {
-        let last = self.store.shared.listings.last(&of, self.first_segment());
+        let last = self.store.shared.listings.last(&of, &self.progress);
         self.gaps().leave_out(match last {
             Some(_) => "recently stored rows may be missing",
             None => "stored rows are missing",

@@ -304,7 +304,7 @@ async fn workers_share_the_object_cache() {
     put(&LocalFileSystem::new_with_prefix(&folder).unwrap(), &own, &messages(HOUR, &["x", "y"])).await;
     let cache = Arc::new(crate::ObjectCache::in_memory(1 << 20, Default::default()));
     for _ in 0..2 {
-        let options = crate::StoreOptions { cache: Some(Arc::clone(&cache)), directory: None };
+        let options = crate::StoreOptions { cache: Some(Arc::clone(&cache)), ..Default::default() };
         let pool = Pool::with_options(PoolConfig::default(), launch(&folder, false), None, options);
         let router = crate::router(Arc::clone(&pool)).layer(axum::Extension(crate::Permissions::everything()));
         let server = Server { router, pool, _folder: tempfile::tempdir().unwrap() };

@@ -1,11 +1,13 @@
 //! Runs one query on one worker: serves its requests for hot rows, and forwards its result as fast as it is read.
 use super::frame::{Frame, FrameKind};
 use super::messages::{Begin, BytesOf, Done, Failed, RowsOf, Taken, to_ipc};
+use super::peers::PeerSession;
 use super::pool::Pool;
 use super::process::Worker;
 use super::scheduler::Permit;
 use crate::error::{Error, ErrorKind, too_late};
 use crate::output::batch_bytes;
+use crate::permissions::Permissions;
 use crate::plan::statistics::Scanned;
 use crate::scan::hot::{self, RowRange, chunk, missing};
 use crate::scan::store::cache::RangeCache;
@@ -55,6 +57,7 @@ pub(crate) async fn start(
     worker: Worker,
     permit: Permit,
     until: Instant,
+    permissions: Permissions,
     progress: watch::Sender<Scanned>,
 ) -> Result<Reply, Error> {
     let (body, chunks) = mpsc::channel(CHUNKS_MAX);
@@ -62,6 +65,7 @@ pub(crate) async fn start(
     let is_complete = Arc::new(AtomicBool::new(false));
     let failure = Arc::new(OnceLock::new());
     let exchange = Exchange {
+        peers: pool.peers().map(|peers| PeerSession::new(Arc::clone(peers), permissions)),
         pool,
         worker,
         permit,
@@ -99,6 +103,7 @@ struct Exchange {
     left: Option<u64>,
     /// The rows that the query sees.
     hot: Option<HotRows>,
+    peers: Option<PeerSession>,
 }
 
 /// How an exchange ended.
@@ -260,6 +265,10 @@ impl Exchange {
     }
 
     async fn requested(&mut self, frame: &Frame) -> Result<Vec<u8>, ArrowError> {
+        if let (FrameKind::Peers, Some(peers)) = (frame.kind, &mut self.peers) {
+            let reply = timeout_at(self.until, peers.reply(frame.value()?)).await;
+            return reply.map_err(io::Error::from)?;
+        }
         let hot = self.pool.hot.clone().ok_or_else(|| missing("listener"))?;
         match frame.kind {
             FrameKind::Take => {

@@ -48,10 +48,12 @@ pub(crate) enum FrameKind {
     CacheGet = 26,
     /// Worker: a key of the object cache, followed by its bytes. There is no reply.
     CachePut = 27,
+    /// Worker: a request about other listeners ([`super::peers::Request`]).
+    Peers = 28,
 }
 
 impl FrameKind {
-    const ALL: [FrameKind; 16] = [
+    const ALL: [FrameKind; 17] = [
         FrameKind::Setup,
         FrameKind::Query,
         FrameKind::Reply,
@@ -68,6 +70,7 @@ impl FrameKind {
         FrameKind::Progress,
         FrameKind::CacheGet,
         FrameKind::CachePut,
+        FrameKind::Peers,
     ];
 }
 

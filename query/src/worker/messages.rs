@@ -27,6 +27,8 @@ pub(crate) struct Setup {
     pub(crate) store: Value,
     /// True if there is a listener.
     pub(crate) has_hot: bool,
+    /// True if the server queries other listeners.
+    pub(crate) has_peers: bool,
     /// True if the server has an object cache.
     pub(crate) has_cache: bool,
     /// The warehouse's directory, if it is local.
@@ -37,7 +39,19 @@ impl Setup {
     pub(crate) fn new(config: &Config, store: Value, has_hot: bool, options: &StoreOptions) -> Setup {
         let (has_cache, directory) = (options.cache.is_some(), options.directory.clone().map(Into::into));
         let Config { memory_bytes, cache_bytes, rows_max, time_max, store_wait, .. } = *config;
-        Setup { memory_bytes, cache_bytes, rows_max, time_max, store_wait, store, has_hot, has_cache, directory }
+        let has_peers = options.peers.is_some();
+        Setup {
+            memory_bytes,
+            cache_bytes,
+            rows_max,
+            time_max,
+            store_wait,
+            store,
+            has_hot,
+            has_peers,
+            has_cache,
+            directory,
+        }
     }
 
     /// Its engine's limits.

@@ -14,6 +14,7 @@ mod confine;
 mod exchange;
 mod frame;
 mod messages;
+mod peers;
 mod pool;
 mod process;
 mod remote;

@@ -9,6 +9,7 @@ use crate::engine::Config;
 use crate::error::{Error, ErrorKind, too_late};
 use crate::plan::statistics::Scanned;
 use crate::scan::hot::Hot;
+use crate::scan::peers::Peers;
 use crate::scan::store::cache::ObjectCache;
 use metlog_schemas::budget::{Budget, Reservation, Use};
 use serde_json::Value;
@@ -83,6 +84,8 @@ pub struct StoreOptions {
     pub directory: Option<PathBuf>,
     /// Where its workers keep what they fetch. Not used for a directory.
     pub cache: Option<Arc<ObjectCache>>,
+    /// The other listeners that write to it.
+    pub peers: Option<Arc<dyn Peers>>,
 }
 
 /// Counts since start-up.
@@ -137,6 +140,11 @@ impl Pool {
         pool
     }
 
+    /// See [`StoreOptions::peers`].
+    pub fn peers(&self) -> Option<&Arc<dyn Peers>> {
+        self.options.peers.as_ref()
+    }
+
     /// The counts in Prometheus text format.
     pub fn metrics_text(&self) -> String {
         let count = |count: &AtomicU64| count.load(Ordering::Relaxed);
@@ -187,7 +195,7 @@ impl Pool {
             Err(error) => Err(error),
         };
         sent.map_err(|error| internal(&format!("a query worker is not responding: {error}")))?;
-        exchange::start(Arc::clone(self), worker, permit, until, progress).await
+        exchange::start(Arc::clone(self), worker, permit, until, query.permissions, progress).await
     }
 
     /// Waits for memory; `None` on timeout.

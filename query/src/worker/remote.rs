@@ -56,7 +56,7 @@ impl Channel {
         let _ = waiting.send(reply);
     }
 
-    async fn request(&self, kind: FrameKind, value: &impl serde::Serialize) -> Result<Vec<u8>, ArrowError> {
+    pub(super) async fn request(&self, kind: FrameKind, value: &impl serde::Serialize) -> Result<Vec<u8>, ArrowError> {
         self.exchange(Frame::json(kind, 0, value)?).await
     }
 

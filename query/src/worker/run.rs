@@ -1,6 +1,7 @@
 //! The worker process, from start-up to its last query.
 use super::frame::{self, BYTES_MAX_TO_WORKER, Frame, FrameKind};
 use super::messages::{Done, Failed, Query, Setup};
+use super::peers::RemotePeers;
 use super::remote::{Channel, Remote};
 use super::{confine, text};
 use crate::engine::Engine;
@@ -61,7 +62,8 @@ pub fn run_worker(open: impl FnOnce(&Value) -> Result<Opened, String>, decoder: 
     let source = setup.has_hot.then(|| Arc::new(Remote { line: Arc::clone(&line), decoder }) as Arc<dyn Source>);
     let opened = open(&setup.store).map_err(|message| Error::new(ErrorKind::Storage, message));
     let engine = opened.and_then(|Opened { store, prefix }| Engine::with_source(config.clone(), store, prefix, source));
-    let engine = engine.map(|engine| match setup.directory {
+    let peers = setup.has_peers.then(|| Arc::new(RemotePeers(Arc::clone(&line))) as _);
+    let engine = engine.map(|engine| engine.with_peers(peers)).map(|engine| match setup.directory {
         Some(directory) => engine.with_directory(directory.into()),
         None if setup.has_cache => engine.with_cache(Arc::clone(&line) as _),
         None => engine,

@@ -8,14 +8,28 @@ use metlog_schemas::object_path::ObjectPath;
 use metlog_schemas::table::Table;
 use metlog_schemas::time::Hour;
 use object_store::ObjectMeta;
+use std::collections::BTreeMap;
 
-/// The rows that a query takes from a running listener rather than from the store.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Hot {
-    /// The listener's name.
-    pub listener: String,
-    /// The hot rows are those of this segment and all later ones.
-    pub first_segment: u64,
+/// The rows that a query takes from running listeners rather than from the store: for each listener's name, those of one
+/// segment and all later ones.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub struct Hot(BTreeMap<String, u64>);
+
+impl Hot {
+    /// True if all of `other`'s rows are among these.
+    pub fn includes(&self, other: &Hot) -> bool {
+        other.0.iter().all(|(listener, segment)| self.contains(listener, *segment))
+    }
+
+    pub(crate) fn contains(&self, listener: &str, segment: u64) -> bool {
+        self.0.get(listener).is_some_and(|first| segment >= *first)
+    }
+}
+
+impl FromIterator<(String, u64)> for Hot {
+    fn from_iter<I: IntoIterator<Item = (String, u64)>>(first_segments: I) -> Hot {
+        Hot(first_segments.into_iter().collect())
+    }
 }
 
 /// An object to read.
@@ -52,11 +66,12 @@ pub(crate) struct Resolver<'r> {
 
 impl Resolver<'_> {
     pub(crate) fn is_hot(&self, path: &ObjectPath) -> bool {
-        self.hot.is_some_and(|hot| path.segment >= hot.first_segment && path.listener == hot.listener)
+        self.hot.is_some_and(|hot| hot.contains(&path.listener, path.segment))
     }
 
     pub(crate) fn has_hot_rows(&self, merged: &Merged) -> bool {
-        self.hot.is_some_and(|hot| merged.cover.last(&hot.listener).is_some_and(|last| last >= hot.first_segment))
+        let mut first_segments = self.hot.into_iter().flat_map(|hot| &hot.0);
+        first_segments.any(|(listener, first)| merged.cover.last(listener).is_some_and(|last| last >= *first))
     }
 
     /// The copy of a merged object.

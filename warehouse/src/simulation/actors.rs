@@ -189,16 +189,14 @@ impl Run {
         for (listener, journal) in self.model.borrow().journals.iter().enumerate() {
             if listener == 0 && has_hot_rows {
                 seen = journal.segments[journal.stored..].concat();
-                hot = Some(Hot { listener: "web0".to_owned(), first_segment: journal.stored as u64 });
+                hot = Some(Hot::from_iter([("web0".to_owned(), journal.stored as u64)]));
             }
             for (segment, rows) in journal.segments.iter().enumerate().filter(|_| is_lookup && self.below(2) == 0) {
                 wanted.extend(rows.iter().map(|row| (*row, path(listener, segment, row))));
             }
         }
         let store = Arc::new(if self.has(Bug::NoSecondLook) { self.client.caching() } else { self.client.clone() });
-        let is_hot = |path: &ObjectPath| {
-            hot.as_ref().is_some_and(|it| it.listener == path.listener && it.first_segment <= path.segment)
-        };
+        let is_hot = |path: &ObjectPath| hot.as_ref().is_some_and(|hot| hot.contains(&path.listener, path.segment));
         let told = hot.clone().filter(|_| !self.has(Bug::HotRowsInCopies));
         let objects: Vec<Object> = if is_lookup {
             required.retain(|row| wanted.contains_key(row));

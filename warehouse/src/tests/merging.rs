@@ -198,7 +198,7 @@ async fn replaced_segment_that_is_stored_again_is_never_counted_twice() {
     let warehouse = Warehouse::remote();
     warehouse.store(3, "app", &["a", "b", "c"]).await;
     warehouse.compact(Mode::Complete, &replacing()).await;
-    let hot = Some(Hot { listener: "web".to_owned(), first_segment: 1 });
+    let hot = Some(Hot::from_iter([("web".to_owned(), 1)]));
     let view = warehouse.catalog.table(Arc::clone(&warehouse.store.objects), Table::Messages, hot, warehouse.now());
     let result = view.await.unwrap().objects(&[Hour::of(warehouse.hours_ago(3)).into()]).await;
     assert!(matches!(result, Err(Error::Redelivery(_))), "{result:?}");

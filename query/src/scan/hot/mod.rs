@@ -107,11 +107,7 @@ impl HotSnapshot for LocalSnapshot {
         async move {
             let segment = segment.ok_or_else(|| missing("segment"))?;
             // Keep this off the threads that serve requests.
-            let decoded = tokio::task::spawn_blocking(move || {
-                let mut bytes = Vec::new();
-                while read_more(&*segment, &mut bytes)? {}
-                decoder(&segment.description(), &bytes)
-            });
+            let decoded = tokio::task::spawn_blocking(move || decode_cold(&*segment, &decoder));
             decoded.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))?
         }
         .boxed()
@@ -120,6 +116,16 @@ impl HotSnapshot for LocalSnapshot {
 
 /// Segment bytes read at a time.
 pub(crate) const CHUNK_BYTES: usize = 1 << 20;
+
+/// All rows of a segment that is only in the journal. Blocking and CPU-bound.
+///
+/// # Errors
+/// If it cannot be read or decoded.
+pub fn decode_cold(segment: &dyn ColdSegment, decoder: &Decoder) -> Result<TableMap<Vec<RecordBatch>>, ArrowError> {
+    let mut bytes = Vec::new();
+    while read_more(segment, &mut bytes)? {}
+    decoder(&segment.description(), &bytes)
+}
 
 /// Reads the next chunk; false at the end.
 fn read_more(segment: &dyn ColdSegment, bytes: &mut Vec<u8>) -> io::Result<bool> {

@@ -136,20 +136,20 @@ fn split(snapshot: &dyn HotSnapshot, table: Table, parts_max: usize) -> Vec<Part
 
 /// Which columns are read, and which are derived from them.
 #[derive(Debug)]
-struct Columns {
+pub(crate) struct Columns {
     table: Table,
     /// After projection.
-    schema: SchemaRef,
+    pub(crate) schema: SchemaRef,
     /// Indices into the table's columns followed by the partition columns.
     asked: Vec<usize>,
     /// Indices into the table's columns, ascending.
-    read: Arc<[usize]>,
+    pub(crate) read: Arc<[usize]>,
     /// Number of the table's own columns.
     own: usize,
 }
 
 impl Columns {
-    fn new(table: Table, schema: &SchemaRef, projection: Option<&Vec<usize>>) -> Result<Columns> {
+    pub(crate) fn new(table: Table, schema: &SchemaRef, projection: Option<&Vec<usize>>) -> Result<Columns> {
         let own = table.schema().fields().len();
         let asked = projection.cloned().unwrap_or_else(|| (0..schema.fields().len()).collect());
         let of_time = match asked.iter().any(|at| *at >= own) {
@@ -170,7 +170,7 @@ impl Columns {
     }
 
     /// Builds the requested columns from those read; `dt` and `hour` are derived from the time.
-    fn finish(&self, batch: &RecordBatch) -> Result<RecordBatch> {
+    pub(crate) fn finish(&self, batch: &RecordBatch) -> Result<RecordBatch> {
         let columns = self.asked.iter().map(|at| match at.checked_sub(self.own) {
             None => match self.read.binary_search(at) {
                 Ok(place) if place < batch.num_columns() => Ok(Arc::clone(batch.column(place))),

@@ -1,9 +1,15 @@
 //! What one query could not read, and when it stops trying.
+use crate::error::ErrorKind;
+use datafusion::error::DataFusionError;
 use object_store::Error;
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
+
+/// Listeners that a partial result's reason names; the others are counted.
+const NAMES_MAX: usize = 10;
 
 /// What a query could not see.
 #[derive(Debug, Clone)]
@@ -24,14 +30,35 @@ struct State {
     /// The first failure since the store last answered.
     failing_since: Option<Instant>,
     has_skipped_objects: bool,
+    /// The listeners whose unstored rows are missing, and why.
+    listeners: BTreeMap<String, String>,
+    /// Why there may be more of them.
+    discovery_error: Option<String>,
 }
 
 impl State {
     fn fail(&mut self, error: &dyn Display) {
-        // A single line, since it goes into a header.
-        let line = || error.to_string().lines().next().unwrap_or_default().chars().take(200).collect();
-        self.failure.get_or_insert_with(line);
+        self.failure.get_or_insert_with(|| line(error));
     }
+
+    fn missing_listeners(&self) -> Option<String> {
+        let Some((first, why)) = self.listeners.first_key_value() else {
+            return self.discovery_error.as_ref().map(|why| line(why));
+        };
+        let names: Vec<&str> = self.listeners.keys().take(NAMES_MAX).map(String::as_str).collect();
+        Some(match self.listeners.len() {
+            1 => format!("unstored rows of the listener {first} are missing: {}", line(why)),
+            count => {
+                let (names, more) = (names.join(", "), if count > NAMES_MAX { ", ..." } else { "" });
+                format!("unstored rows of {count} listeners are missing ({names}{more}); {first}: {}", line(why))
+            }
+        })
+    }
+}
+
+/// A single line, since it goes into a header.
+fn line(error: &dyn Display) -> String {
+    error.to_string().lines().next().unwrap_or_default().chars().take(200).collect()
 }
 
 /// A store operation.
@@ -76,11 +103,28 @@ impl Gaps {
         self.state().has_skipped_objects = true;
     }
 
+    /// Records listeners whose unstored rows are missing, each with the cause, and why there may be unknown ones.
+    ///
+    /// # Errors
+    /// If anything is missing, and the query is strict.
+    pub(crate) fn miss_listeners(
+        &self,
+        listeners: impl IntoIterator<Item = (String, String)>,
+        discovery_error: Option<String>,
+    ) -> Result<(), DataFusionError> {
+        let mut state = self.state();
+        state.listeners.extend(listeners);
+        state.discovery_error = state.discovery_error.take().or(discovery_error);
+        let Some(reason) = state.missing_listeners().filter(|_| self.is_strict) else { return Ok(()) };
+        Err(DataFusionError::External(Box::new(crate::error::Error::new(ErrorKind::Storage, reason))))
+    }
+
     /// Why the result is partial; `None` if it is complete.
     pub(crate) fn reason(&self) -> Option<String> {
         let state = self.state();
-        let missing = state.missing.as_deref()?;
-        Some(format!("{missing}: {}", state.failure.as_deref().unwrap_or("the store failed")))
+        let cause = state.failure.as_deref().unwrap_or("the store failed");
+        let stored = state.missing.as_ref().map(|missing| format!("{missing}: {cause}"));
+        stored.into_iter().chain(state.missing_listeners()).reduce(|stored, unstored| format!("{stored}; {unstored}"))
     }
 
     /// True if this operation is no longer attempted, because the store is down and a partial result is acceptable.

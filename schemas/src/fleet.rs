@@ -1,0 +1,157 @@
+//! The listeners of a warehouse, as `/api/fleet`, the table `listeners` and the overview show them.
+//!
+//! The field names are a stable API. A missing field reads as its default, so that versions can be mixed.
+use crate::status::Ledger;
+use crate::table::timestamp_type;
+use arrow::array::{ArrayRef, Float64Array, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
+use arrow::error::ArrowError;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// Reads one count of a ledger.
+pub type Count = fn(&Ledger) -> u64;
+
+/// The counts that are shown for each listener, with their names.
+pub const COUNTS: [(&str, Count); 9] = [
+    ("received", |ledger| ledger.received),
+    ("stored", |ledger| ledger.stored),
+    ("held", |ledger| ledger.held),
+    ("set_aside", |ledger| ledger.set_aside),
+    ("rejected", |ledger| ledger.rejected),
+    ("dropped", |ledger| ledger.dropped),
+    ("lost", |ledger| ledger.lost),
+    ("dropped_by_clients", |ledger| ledger.dropped_by_clients),
+    ("dropped_by_kernel", |ledger| ledger.dropped_by_kernel),
+];
+
+/// What a listener says about itself.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// Its release.
+    pub version: String,
+    /// Where its messages are.
+    pub ledger: Ledger,
+    /// The last segment that it has stored.
+    pub stored_segment: Option<u64>,
+    /// How long its oldest sealed segment has been waiting for the store.
+    pub lag_seconds: f64,
+}
+
+/// Whether queries see a listener's unstored rows.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    /// They do.
+    Up,
+    /// It accepts only peers on its own host, which is another one.
+    Isolated,
+    /// It stopped after storing everything.
+    Stopped,
+    /// It has been silent for so long that results are no longer marked as partial.
+    Gone,
+    /// It does not respond, so results are partial.
+    #[default]
+    #[serde(other)]
+    Down,
+}
+
+impl State {
+    /// Its name in JSON and SQL.
+    pub const fn name(self) -> &'static str {
+        match self {
+            State::Up => "up",
+            State::Isolated => "isolated",
+            State::Stopped => "stopped",
+            State::Gone => "gone",
+            State::Down => "down",
+        }
+    }
+}
+
+/// One listener.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ListenerRow {
+    /// Its name in the warehouse.
+    pub name: String,
+    /// Whether queries see its unstored rows.
+    pub state: State,
+    /// Where peers reach it.
+    pub address: Option<String>,
+    /// When `report` was current, µs since 1970 UTC.
+    pub last_contact: i64,
+    /// Why it cannot be reached.
+    pub problem: Option<String>,
+    /// The latest that is known of it.
+    #[serde(flatten)]
+    pub report: Report,
+}
+
+impl ListenerRow {
+    /// What an operator should know about it, if anything. Contains text from the warehouse.
+    pub fn warning(&self) -> Option<String> {
+        let (name, held) = (&self.name, self.report.ledger.held);
+        let unstored = format!("{held} unstored message{} at its last contact", if held == 1 { "" } else { "s" });
+        let problem = self.problem.as_deref().unwrap_or("no response");
+        match self.state {
+            State::Down => Some(format!("{name} is down, and had {unstored}: {problem}")),
+            State::Gone if held > 0 => Some(format!("{name} is gone, and had {unstored}")),
+            _ => None,
+        }
+    }
+}
+
+/// All listeners.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FleetStatus {
+    /// By name.
+    pub listeners: Vec<ListenerRow>,
+    /// The sum of their ledgers.
+    pub total: Ledger,
+    /// Why the list may be incomplete.
+    pub error: Option<String>,
+}
+
+impl FleetStatus {
+    /// Sorts and sums the listeners.
+    pub fn new(mut listeners: Vec<ListenerRow>, error: Option<String>) -> FleetStatus {
+        listeners.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        let mut total = Ledger::default();
+        listeners.iter().for_each(|row| total.add(&row.report.ledger));
+        FleetStatus { listeners, total, error }
+    }
+
+    /// What needs attention.
+    pub fn warnings(&self) -> Vec<String> {
+        self.error.iter().cloned().chain(self.listeners.iter().filter_map(ListenerRow::warning)).collect()
+    }
+
+    /// The table `listeners`.
+    ///
+    /// # Errors
+    /// If Arrow refuses the columns, which would be a bug.
+    pub fn batch(&self) -> Result<RecordBatch, ArrowError> {
+        let rows = || self.listeners.iter();
+        let text =
+            |of: fn(&ListenerRow) -> Option<&str>| -> ArrayRef { Arc::new(StringArray::from_iter(rows().map(of))) };
+        let number = |of: &dyn Fn(&Report) -> Option<u64>| -> ArrayRef {
+            Arc::new(rows().map(|row| i64::try_from(of(&row.report)?).ok()).collect::<Int64Array>())
+        };
+        let counts = COUNTS.map(|(name, count)| (name, number(&|report| Some(count(&report.ledger)))));
+        let contacts = TimestampMicrosecondArray::from_iter_values(rows().map(|row| row.last_contact));
+        let columns = [
+            ("name", text(|row| Some(&row.name))),
+            ("state", text(|row| Some(row.state.name()))),
+            ("version", text(|row| Some(&row.report.version))),
+            ("address", text(|row| row.address.as_deref())),
+            ("last_contact", Arc::new(contacts.with_data_type(timestamp_type()))),
+            ("lag_seconds", Arc::new(Float64Array::from_iter_values(rows().map(|row| row.report.lag_seconds)))),
+            ("stored_segment", number(&|report| report.stored_segment)),
+            ("problem", text(|row| row.problem.as_deref())),
+        ];
+        let columns = columns.into_iter().chain(counts);
+        RecordBatch::try_from_iter_with_nullable(columns.map(|(name, column)| (name, column, true)))
+    }
+}
