@@ -13,7 +13,7 @@ pub fn hot_rows(listener: &Listener) -> Arc<dyn Hot> {
     Arc::new(HotListener(listener.clone()))
 }
 
-struct HotListener(Listener);
+pub(crate) struct HotListener(pub(crate) Listener);
 
 impl Hot for HotListener {
     fn rows(&self) -> BoxFuture<'_, Result<HotRows, ArrowError>> {

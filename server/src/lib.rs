@@ -5,7 +5,9 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod access;
+mod bind_error;
 mod error;
+mod fleet;
 mod hot;
 mod live;
 mod monitoring;
@@ -16,6 +18,8 @@ mod status;
 pub mod tail;
 mod warehouse;
 
+pub use bind_error::BindError;
+pub use fleet::PeerPort;
 pub use hot::hot_rows;
 pub use live::live_state;
-pub use server::{BindError, Config, HTTP_KEY, Server};
+pub use server::{Config, HTTP_KEY, Server};

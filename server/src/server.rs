@@ -1,5 +1,7 @@
 //! Binds the addresses that expose data, with TLS and authentication if configured.
 use crate::access::{Access, AccessConfig, protect};
+use crate::bind_error::BindError;
+use metlog_fleet::Fleet;
 use metlog_listener::{Limits, Listener, Tls};
 use metlog_query::{Permissions, Pool, graphite};
 use metlog_schemas::budget::Budget;
@@ -28,30 +30,13 @@ pub struct Config {
     pub budget: Budget,
 }
 
-/// Why a server cannot start.
-#[derive(Debug, thiserror::Error)]
-pub enum BindError {
-    /// The certificate or its key is unusable.
-    #[error("access.tls: {0}")]
-    Tls(String),
-    /// An address cannot be bound.
-    #[error("{key}: cannot listen on {address}")]
-    Address {
-        /// The configuration key that names it.
-        key: &'static str,
-        /// The address.
-        address: SocketAddr,
-        /// The cause.
-        source: std::io::Error,
-    },
-}
-
 /// Addresses that are bound but not yet served.
 pub struct Server {
     http: Vec<(SocketAddr, TcpListener)>,
     flight: Vec<(SocketAddr, TcpListener)>,
     tls: Option<Tls>,
     access: Arc<Access>,
+    fleet: Option<Fleet>,
     config: Config,
 }
 
@@ -66,9 +51,14 @@ impl Server {
         let http = bind(HTTP_KEY, &config.listen).await?;
         let flight = bind(FLIGHT_KEY, &config.flight).await?;
         let access = Access::new(&config.access, &config.hostname);
-        let server = Server { http, flight, tls, access, config };
+        let server = Server { http, flight, tls, access, fleet: None, config };
         server.warn_of_plain_text();
         Ok(server)
+    }
+
+    /// Adds the other listeners of the warehouse to the status and the live tail.
+    pub fn with_fleet(self, fleet: Option<Fleet>) -> Server {
+        Server { fleet, ..self }
     }
 
     /// The bound addresses; at least one.
@@ -103,7 +93,7 @@ impl Server {
         if let Some((listener, pool)) = listener.zip(pool.as_ref()) {
             self.serve_zipkin(listener, pool);
         }
-        let routes = crate::routes::router(listener, site, graphite);
+        let routes = crate::routes::router(listener, self.fleet, site, graphite);
         let mut servers = JoinSet::new();
         let is_tls = self.tls.is_some();
         for (address, listener) in self.http {

@@ -1,6 +1,5 @@
-//! The routes that report on a running listener: its ledger, senders, sinks, alerts and live messages.
+//! The routes that report on a running listener: its ledger, senders and sinks; and the one for a server's alerts.
 use crate::error::{self, bad_request, forbidden, reject_restricted};
-use crate::tail::tail;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
@@ -15,19 +14,25 @@ use serde::Deserialize;
 use serde_json::json;
 use std::sync::Arc;
 
-/// The description of this file's routes.
+/// The description of [`routes`].
 pub const OPENAPI: Description = Description::new(include_str!("status.json"));
 
-/// The routes.
-pub fn routes(listener: Listener, rules: Option<Arc<Alerts>>) -> Router {
+/// The description of [`alert_routes`].
+pub const ALERTS_OPENAPI: Description = Description::new(include_str!("alerts.json"));
+
+/// The route of the alerts, which need no listener.
+pub fn alert_routes(rules: Option<Arc<Alerts>>) -> Router {
+    ALERTS_OPENAPI.register(Router::new(), Router::route, [("/api/alerts", get(alerts))]).with_state(rules)
+}
+
+/// The listener's routes.
+pub fn routes(listener: Listener) -> Router {
     let routes = [
         ("/api/ledger", get(ledger)),
         ("/api/senders", get(senders)),
         ("/api/rejected", get(rejected)),
         ("/api/addresses", get(addresses)),
         ("/api/sinks", get(sinks)),
-        ("/api/alerts", get(alerts).with_state(rules)),
-        ("/api/tail", get(tail)),
     ];
     OPENAPI.register(Router::new(), Router::route, routes).with_state(listener)
 }

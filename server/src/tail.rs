@@ -1,32 +1,45 @@
-//! `GET /api/tail`: messages as they arrive, filtered on the server, as JSON lines.
+//! `GET /api/tail`: messages as they arrive at any listener, filtered there, as JSON lines.
 //!
 //! Each line is a message, unless it has one of the keys below. A slow reader misses messages and is told how many.
 //! With `rate`, at most that many messages are sent per second, and a line each second reports how many there were.
 use crate::error::bad_request;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
+use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use futures::stream;
+use axum::routing::get;
+use futures::StreamExt;
+use futures::future::OptionFuture;
+use futures::stream::{self, BoxStream};
+use metlog_fleet::{Fleet, TailEvent};
 use metlog_listener::{Listener, Live, LiveEvent};
 use metlog_query::Permissions;
 use metlog_query::filter::{Filter, FilterError, term};
 use metlog_query::format::{Format, Writer};
+use metlog_schemas::openapi::Description;
 use metlog_schemas::table::Table;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std::collections::HashMap;
 use std::convert::Infallible;
 use std::time::Duration;
+use tokio::sync::mpsc;
 use tokio::time::{Interval, MissedTickBehavior, interval};
+
+/// The description of this file's route.
+pub(crate) const OPENAPI: Description = Description::new(include_str!("tail.json"));
 
 /// Key of a non-message line: the number of row batches, from any table, that came too fast for this reader.
 pub const MISSED: &str = "missed_batches";
 /// On the same line: how many messages they contained, before filtering. Omitted for readers restricted to some
 /// loggers.
 pub const MISSED_MESSAGES: &str = "missed_messages";
+/// On the same line, with no batches missed: which listener's messages are not being shown, and why.
+pub const GAP: &str = "gap";
 /// The key of a line that counts messages received, matched, shown and missed.
 pub const COUNTS: &str = "live";
 
@@ -36,9 +49,9 @@ const RATE_MAX: u32 = 1_000;
 const PARTS_OF_SECOND: u32 = 4;
 
 /// The parameters of `/api/tail`; all that are given must match.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct TailQuery {
+struct TailQuery {
     r#type: Option<String>,
     logger: Option<String>,
     token: Option<String>,
@@ -70,9 +83,25 @@ impl TailQuery {
     }
 }
 
+/// The route, for the messages of this process's listener and of its peers.
+pub(crate) fn routes(listener: Option<Listener>, fleet: Option<Fleet>) -> Router {
+    OPENAPI.register(Router::new(), Router::route, [("/api/tail", get(tail))]).with_state((listener, fleet))
+}
+
+/// This listener's part of another server's tail; `None` if the parameters are invalid.
+pub(crate) fn for_peer(
+    listener: &Listener,
+    parameters: Value,
+    permissions: Permissions,
+) -> Option<BoxStream<'static, Bytes>> {
+    let query: TailQuery = serde_json::from_value(parameters).ok()?;
+    let rate = query.rate.map(|rate| rate.min(RATE_MAX));
+    Some(Tail::new(Some(listener.subscribe()), None, permissions, query.filter().ok()?, rate).lines())
+}
+
 /// Streams until the reader disconnects or the listener stops.
-pub(crate) async fn tail(
-    State(listener): State<Listener>,
+async fn tail(
+    State((listener, fleet)): State<(Option<Listener>, Option<Fleet>)>,
     permissions: Permissions,
     query: Result<Query<TailQuery>, QueryRejection>,
 ) -> Response {
@@ -90,16 +119,14 @@ pub(crate) async fn tail(
     if query.rate.is_some_and(|rate| !(1..=RATE_MAX).contains(&rate)) {
         return bad_request(&format!("rate must be from 1 to {RATE_MAX} messages per second"), json!({}));
     }
-    let tail = Tail::new(listener.subscribe(), permissions, filter, query.rate);
-    let lines = stream::unfold(tail, |mut tail| async move {
-        let lines = tail.next_lines().await?;
-        Some((Ok::<Bytes, Infallible>(lines.into()), tail))
-    });
+    let live = listener.map(|listener| listener.subscribe());
+    let peers = OptionFuture::from(fleet.as_ref().map(|fleet| fleet.tail(json!(query), permissions.clone()))).await;
+    let lines = Tail::new(live, peers, permissions, filter, query.rate).lines().map(Ok::<_, Infallible>);
     ([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)).into_response()
 }
 
 /// Message counts since the reader connected.
-#[derive(Debug, Clone, Default, Serialize)]
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 struct Counts {
     /// All messages the reader may see, except missed ones.
     received: u64,
@@ -109,6 +136,13 @@ struct Counts {
     shown: u64,
     /// Messages that came too fast to be checked against the filter.
     missed: u64,
+}
+
+/// What tells a peer's other lines from its messages.
+#[derive(Deserialize)]
+struct PeerLine {
+    live: Option<Counts>,
+    missed_batches: Option<u64>,
 }
 
 /// How many more may be sent.
@@ -138,7 +172,10 @@ impl Budget {
 
 /// One reader.
 struct Tail {
-    live: Live,
+    live: Option<Live>,
+    peers: Option<mpsc::Receiver<TailEvent>>,
+    /// What each peer last reported.
+    peer_counts: HashMap<String, Counts>,
     permissions: Permissions,
     filter: Filter,
     counts: Counts,
@@ -146,39 +183,87 @@ struct Tail {
 }
 
 impl Tail {
-    fn new(live: Live, permissions: Permissions, filter: Filter, rate: Option<u32>) -> Tail {
-        Tail { live, permissions, filter, counts: Counts::default(), budget: rate.map(Budget::new) }
+    fn new(
+        live: Option<Live>,
+        peers: Option<mpsc::Receiver<TailEvent>>,
+        permissions: Permissions,
+        filter: Filter,
+        rate: Option<u32>,
+    ) -> Tail {
+        let (counts, budget) = (Counts::default(), rate.map(Budget::new));
+        Tail { live, peers, peer_counts: HashMap::new(), permissions, filter, counts, budget }
+    }
+
+    fn lines(self) -> BoxStream<'static, Bytes> {
+        stream::unfold(self, |mut tail| async move { Some((tail.next_lines().await?.into(), tail)) }).boxed()
     }
 
     /// The next available lines, never empty; `None` once the listener has stopped.
     async fn next_lines(&mut self) -> Option<Vec<u8>> {
         loop {
-            let event = match &mut self.budget {
-                None => self.live.next().await?,
-                Some(budget) => tokio::select! {
-                    event = self.live.next() => event?,
-                    _ = budget.tick.tick() => {
-                        if budget.refill() {
-                            return Some(line(&json!({ COUNTS: self.counts })));
-                        }
-                        continue;
-                    }
+            let own = OptionFuture::from(self.live.as_mut().map(Live::next));
+            let peers = OptionFuture::from(self.peers.as_mut().map(mpsc::Receiver::recv));
+            let tick = OptionFuture::from(self.budget.as_mut().map(|budget| budget.tick.tick()));
+            let lines = tokio::select! {
+                Some(event) = own => self.own_lines(event?),
+                Some(event) = peers => match event? {
+                    TailEvent::Lines { listener, lines } => self.peer_lines(&listener, &lines),
+                    TailEvent::Gap(why) => line(&json!({ MISSED: 0, GAP: why })),
                 },
-            };
-            let lines = match event {
-                LiveEvent::Missed { batches, rows } => self.missed(batches, rows[Table::Messages]),
-                LiveEvent::Rows(rows) if rows.table == Table::Messages => {
-                    self.render(&rows.batch).unwrap_or_else(|error| {
-                        tracing::error!(%error, "messages could not be shown");
-                        Vec::new()
-                    })
-                }
-                LiveEvent::Rows(_) => Vec::new(),
+                Some(_) = tick => match self.budget.as_mut().is_some_and(Budget::refill) {
+                    true => line(&json!({ COUNTS: self.counts })),
+                    false => Vec::new(),
+                },
+                else => return None,
             };
             if !lines.is_empty() {
                 return Some(lines);
             }
         }
+    }
+
+    fn own_lines(&mut self, event: LiveEvent) -> Vec<u8> {
+        match event {
+            LiveEvent::Missed { batches, rows } => self.missed(batches, rows[Table::Messages]),
+            LiveEvent::Rows(rows) if rows.table == Table::Messages => {
+                self.render(&rows.batch).unwrap_or_else(|error| {
+                    tracing::error!(%error, "messages could not be shown");
+                    Vec::new()
+                })
+            }
+            LiveEvent::Rows(_) => Vec::new(),
+        }
+    }
+
+    /// The peer has applied the permissions and the filter. Its counts join this reader's, and the rate holds for the sum.
+    fn peer_lines(&mut self, peer: &str, lines: &[u8]) -> Vec<u8> {
+        let mut shown = Vec::new();
+        for text in lines.split_inclusive(|byte| *byte == b'\n').filter(|text| text.ends_with(b"}\n")) {
+            match serde_json::from_slice(text) {
+                Ok(PeerLine { live: Some(now), .. }) => {
+                    let before = self.peer_counts.insert(peer.to_owned(), now).unwrap_or_default();
+                    let add = |sum: &mut u64, now: u64, before| *sum = sum.saturating_add(now.saturating_sub(before));
+                    add(&mut self.counts.received, now.received, before.received);
+                    add(&mut self.counts.matched, now.matched, before.matched);
+                    add(&mut self.counts.missed, now.missed, before.missed);
+                }
+                Ok(PeerLine { missed_batches, .. }) if missed_batches.is_some() || self.allow(1) == 1 => {
+                    shown.extend_from_slice(text);
+                }
+                _ => (),
+            }
+        }
+        shown
+    }
+
+    /// How many of these matching messages may be shown now.
+    fn allow(&mut self, mut messages: usize) -> usize {
+        if let Some(budget) = &mut self.budget {
+            messages = messages.min(budget.left);
+            budget.left -= messages;
+        }
+        self.counts.shown += messages as u64;
+        messages
     }
 
     /// Restricted readers must not learn how much others send.
@@ -196,14 +281,9 @@ impl Tail {
     fn render(&mut self, batch: &RecordBatch) -> Result<Vec<u8>, ArrowError> {
         let seen = self.permissions.filter(Table::Messages, batch)?;
         let matched = self.filter.apply(&seen)?;
-        let most = self.budget.as_ref().map_or(usize::MAX, |budget| budget.left);
-        let shown = matched.slice(0, matched.num_rows().min(most));
-        if let Some(budget) = &mut self.budget {
-            budget.left -= shown.num_rows();
-        }
+        let shown = matched.slice(0, self.allow(matched.num_rows()));
         self.counts.received += seen.num_rows() as u64;
         self.counts.matched += matched.num_rows() as u64;
-        self.counts.shown += shown.num_rows() as u64;
         json_lines(&shown)
     }
 }
@@ -239,6 +319,21 @@ mod tests {
         assert_eq!(sql("{}").unwrap(), "true");
         assert!(sql(r#"{"severity": "loud"}"#).unwrap_err().contains("not a severity"));
         assert!(sql(r#"{"filter": "tipe=x"}"#).unwrap_err().contains("did you mean `type`"));
+    }
+
+    #[tokio::test]
+    async fn peers_share_the_rate_and_add_to_the_counts() {
+        let mut tail = Tail::new(None, None, Permissions::everything(), Filter::all(Table::Messages), Some(8));
+        tail.budget.as_mut().unwrap().refill();
+        let counts = |n: u64| line(&json!({ COUNTS: Counts { received: 2 * n, matched: n, ..Counts::default() } }));
+        assert_eq!(tail.peer_lines("a", b"not json}\n{\"pid\":1}\n{\"pid\":"), b"{\"pid\":1}\n");
+        let more = b"{\"pid\":2}\n{\"pid\":3}\n{\"missed_batches\":1}\n";
+        assert_eq!(tail.peer_lines("b", more), b"{\"pid\":2}\n{\"missed_batches\":1}\n");
+        // The last two are from a new connection to `a`.
+        for (peer, matched) in [("a", 1), ("b", 5), ("a", 3), ("a", 0), ("a", 2)] {
+            assert_eq!(tail.peer_lines(peer, &counts(matched)), b"");
+        }
+        assert_eq!((tail.counts.received, tail.counts.matched, tail.counts.shown), (20, 10, 2));
     }
 
     #[tokio::test]

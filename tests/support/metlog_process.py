@@ -99,10 +99,11 @@ TRACE_ADDRESSES = ("otlp_grpc", "otlp_http", "jaeger_compact", "jaeger_binary", 
 
 class Metlog:
     def __init__(self, binary, folder, extra="", carbon=None, receiver=None, flush="1s", roll="1s", listener="", statsd="",
-                 parquet="", environment=None, before_exec=None, bind="127.0.0.1", token=None):
+                 parquet="", environment=None, before_exec=None, bind="127.0.0.1", token=None,
+                 name="test", command="up", warehouse=None):
         """`listener`, `statsd` and `parquet` are more lines of these sections, `extra` is what stands after all others;
         `before_exec` runs in the child before it becomes the binary."""
-        self.binary, self.folder = binary, pathlib.Path(folder)
+        self.binary, self.folder, self.command = binary, pathlib.Path(folder), command
         self.headers = {"Authorization": f"Bearer {token}"} if token else {}
         self.environment, self.before_exec = {**os.environ, **(environment or {})}, before_exec
         self.metlog, self.statsd, self.http = free_port(socket.SOCK_DGRAM), free_port(socket.SOCK_DGRAM), free_port()
@@ -114,9 +115,9 @@ class Metlog:
         self.config = self.folder / "metlog.toml"
         self.config.write_text(
             f'data = "{self.folder}/data"\n'
-            f'[listener]\nname = "test"\nmetlog = "{bind}:{self.metlog}"\nstatsd = "127.0.0.1:{self.statsd}"\n{listener}'
+            f'[listener]\nname = "{name}"\nmetlog = "{bind}:{self.metlog}"\nstatsd = "127.0.0.1:{self.statsd}"\n{listener}'
             f'[statsd]\nflush_interval = "{flush}"\npercentiles = [90]\n{statsd}'
-            f'[sink.parquet]\nurl = "file://{self.folder}/warehouse"\nroll_after = "{roll}"\n{parquet}'
+            f'[sink.parquet]\nurl = "file://{warehouse or self.folder / "warehouse"}"\nroll_after = "{roll}"\n{parquet}'
             f'{graphite}{http}[query]\nlisten = "127.0.0.1:{self.http}"\n{extra}'
         )
         self.start()
@@ -124,7 +125,7 @@ class Metlog:
     def start(self):
         with open(self.folder / "metlog.log", "ab") as log:
             self.process = subprocess.Popen(
-                [self.binary, "up", "--config", str(self.config)], stdout=log, stderr=log, env=self.environment,
+                [self.binary, self.command, "--config", str(self.config)], stdout=log, stderr=log, env=self.environment,
                 preexec_fn=self.before_exec)
         deadline = time.monotonic() + 30
         while time.monotonic() < deadline:

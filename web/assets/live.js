@@ -144,6 +144,7 @@ const exact = (_, value, context) => (typeof value === "number" && !Number.isSaf
 function read(line) {
   const item = JSON.parse(line, exact);
   if (item.live) count(item.live);
+  else if (item.gap) take(item.gap);
   else if (item.missed_batches) take(item.missed_messages ? `${item.missed_messages.toLocaleString("en")} messages arrived too fast to be shown` : "Messages arrived too fast to be shown");
   else take(item);
 }

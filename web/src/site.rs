@@ -34,6 +34,11 @@ impl Site {
         let watch = live.as_ref().map(Watch::start).unwrap_or_default();
         Site { pool, live, watch, reports, warehouse, alerts: None }
     }
+
+    /// True if it sees running listeners: its own, or those of its warehouse.
+    pub(crate) fn sees_listeners(&self) -> bool {
+        self.live.is_some() || self.pool.as_ref().is_some_and(|pool| pool.peers().is_some())
+    }
 }
 
 impl std::fmt::Debug for Site {

@@ -7,9 +7,10 @@ use crate::tools::{self, PYTHON, Tool};
 use crate::workspace::{cargo, release_binary};
 
 /// Name, environment, script, and what precedes the binary among its arguments. Any other name is a shape of the flood.
-const SCRIPTS: [(&str, Tool, &str, &[&str]); 4] = [
+const SCRIPTS: [(&str, Tool, &str, &[&str]); 5] = [
     ("reports", NOTEBOOK, "benches/query/bench_reports.py", &[]),
     ("fresh", PYTHON, "benches/pipeline/bench_fresh.py", &[]),
+    ("fleet", PYTHON, "benches/fleet/bench_fleet.py", &[]),
     ("traces", NOTEBOOK, "benches/query/bench_traces.py", &["--binary"]),
     ("lookup", NOTEBOOK, "benches/query/bench_lookup.py", &["--binary"]),
 ];

@@ -42,6 +42,7 @@ cargo xtask bench [--binary FILE] [--against FILE] [--turns N] [SHAPE…]
                                              the whole process under load, beside another binary in turns
 cargo xtask bench [--binary FILE] reports    the shipped reports over 10 million messages, beside DuckDB
 cargo xtask bench [--binary FILE] fresh      how long after a send SQL sees the message, beside 100,000 messages a second
+cargo xtask bench [--binary FILE] fleet      the same on `serve` with 20 listeners, and what they add to a query
 cargo xtask bench [--binary FILE] stalls     delays of intake at 300,000 messages a second with 100,000 series
 cargo xtask bench [--binary FILE] traces     reading traces among 10 million spans
 cargo xtask bench [--binary FILE] lookup     a trace by its id among 100 million spans in 10,000 objects

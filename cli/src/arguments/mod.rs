@@ -331,6 +331,9 @@ pub struct StatusOptions {
     /// Write one JSON object instead of text.
     #[arg(long)]
     pub json: bool,
+    /// Show every listener of the warehouse, and the sum of their ledgers.
+    #[arg(long)]
+    pub fleet: bool,
 }
 
 /// `metlog tail`.

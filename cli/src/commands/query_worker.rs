@@ -4,6 +4,7 @@ use crate::config::Config;
 use crate::failure::Failure;
 use crate::startup::server::pool_config;
 use crate::startup::sinks::open_url;
+use metlog_fleet::Fleet;
 use metlog_query::{Hot, Launch, ObjectCache, Opened, Pool, StoreOptions, run_worker};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -25,8 +26,17 @@ struct Store {
 ///
 /// # Errors
 /// If the disk cache cannot be created.
-pub fn pool(config: &Config, directory: Option<PathBuf>, hot: Option<Arc<dyn Hot>>) -> Result<Arc<Pool>, Failure> {
+pub fn pool(
+    config: &Config,
+    directory: Option<PathBuf>,
+    hot: Option<Arc<dyn Hot>>,
+    fleet: Option<Fleet>,
+) -> Result<Arc<Pool>, Failure> {
     let mut options = StoreOptions::default();
+    if let Some(fleet) = fleet {
+        tokio::spawn(fleet.refresh());
+        options.peers = Some(Arc::new(fleet));
+    }
     match directory {
         Some(directory) => options.directory = Some(directory),
         None => options.cache = object_cache(config)?.map(Arc::new),

@@ -4,7 +4,7 @@ use crate::arguments::ServeOptions;
 use crate::config::{self, ParquetConfig};
 use crate::failure::Failure;
 use crate::startup::signals::Signals;
-use crate::startup::{server, sinks};
+use crate::startup::{fleet, server, sinks};
 use tokio::runtime::Runtime;
 
 /// Serves until it is stopped.
@@ -19,13 +19,14 @@ pub fn run(options: &ServeOptions) -> Result<(), Failure> {
     }
     let runtime = Runtime::new().map_err(Failure::failed)?;
     // Report a warehouse that cannot be opened before serving anything.
-    let directory = sinks::open_warehouse(&config.sinks.parquet)?.folder;
+    let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
     runtime.block_on(async {
-        let server = server::bind(&config).await?;
-        let pool = query_worker::pool(&config, directory, None)?;
+        let fleet = fleet::open(&config, &warehouse, None)?;
+        let server = server::bind(&config).await?.with_fleet(fleet.clone());
+        let pool = query_worker::pool(&config, warehouse.folder.clone(), None, fleet)?;
         let addresses = server.addresses();
         let mut signals = Signals::new().map_err(Failure::failed)?;
-        let _servers = server::serve(server, &config, None, Some(pool))?;
+        let _servers = server::serve(server, &config, None, Some(pool), warehouse)?;
         let url = &config.sinks.parquet.url;
         let scheme = if config.access.tls.is_some() { "https" } else { "http" };
         let lines = addresses.iter().map(|address| {

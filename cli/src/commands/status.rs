@@ -5,6 +5,7 @@ use crate::client::{ApiClient, runtime};
 use crate::failure::Failure;
 use crate::output::plural::grouped;
 use crate::output::warehouse::describe;
+use metlog_schemas::fleet::FleetStatus;
 use serde_json::{Value, json};
 use std::fmt::Write;
 
@@ -36,6 +37,9 @@ const LOSSES: [(&str, &str); 3] = [
 pub fn run(options: &StatusOptions) -> Result<(), Failure> {
     runtime()?.block_on(async {
         let server = ApiClient::new(&options.server)?;
+        if options.fleet {
+            return show_fleet(&server, options.json).await;
+        }
         let health: Value = json(&server, "/health", true).await?;
         let ledger: Value = json(&server, "/api/ledger", false).await?;
         // An older server has no sample.
@@ -59,6 +63,21 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
         print(&text)?;
         wrong.map_or(Ok(()), |wrong| Err(Failure::failed(wrong)))
     })
+}
+
+async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
+    let mut value = json(server, "/api/fleet", false).await?;
+    let status: FleetStatus = serde_json::from_value(value.clone()).map_err(Failure::failed)?;
+    let wrong = match status.warnings().is_empty() {
+        true => wrong(&json!({"ok": true}), &value["total"]),
+        false => Some("some listeners need attention".to_owned()),
+    };
+    (value["ok"], value["wrong"]) = (wrong.is_none().into(), json!(wrong));
+    print(&match as_json {
+        true => format!("{value}\n"),
+        false => crate::output::fleet::describe(&status, chrono::Utc::now().timestamp_micros()),
+    })?;
+    wrong.map_or(Ok(()), |wrong| Err(Failure::failed(wrong)))
 }
 
 /// What is wrong, worst first; `None` if all is well.

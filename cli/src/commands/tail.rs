@@ -6,7 +6,7 @@ use crate::output::logs;
 use crate::output::plural::{counted, verb};
 use metlog_query::filter::Filter;
 use metlog_schemas::table::Table;
-use metlog_server::tail::{COUNTS, MISSED, MISSED_MESSAGES};
+use metlog_server::tail::{COUNTS, GAP, MISSED, MISSED_MESSAGES};
 use reqwest::Response;
 use serde_json::Value;
 use std::fmt::Write as _;
@@ -92,7 +92,9 @@ fn print(lines: &[u8], as_json: bool) -> std::io::Result<()> {
     let mut out = stdout().lock();
     for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
         let message: Value = serde_json::from_slice(line)?;
-        if let Some(missed) = message[MISSED].as_u64() {
+        if let Some(gap) = message[GAP].as_str() {
+            logs::say(&format!("({})", metlog_query::format::harmless(gap)));
+        } else if let Some(missed) = message[MISSED].as_u64() {
             // Readers restricted to some loggers are not told how many messages the others send.
             let (count, noun) = match message[MISSED_MESSAGES].as_u64() {
                 Some(messages) => (messages, "message"),

@@ -164,7 +164,7 @@ fn header(value: &DeValue<'_>) -> Result<String, String> {
     }
 }
 
-fn networks(value: &DeValue<'_>) -> Result<Vec<IpNet>, String> {
+pub(super) fn networks(value: &DeValue<'_>) -> Result<Vec<IpNet>, String> {
     let parse = |text: &String| {
         text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)).map_err(|_| {
             format!("`{text}` is neither an address such as \"127.0.0.1\" nor a network such as \"10.0.0.0/8\"")

@@ -7,6 +7,7 @@ mod access;
 mod alert;
 mod document;
 mod expand;
+mod fleet;
 mod intake;
 mod kafka;
 mod limits;
@@ -54,6 +55,8 @@ pub struct Config {
     pub query: QueryConfig,
     /// Who has access.
     pub access: AccessConfig,
+    /// The other listeners of the warehouse; `None` if they are ignored.
+    pub fleet: Option<fleet::FleetConfig>,
     /// The page.
     pub web: WebConfig,
     /// Where alert notifications go.
@@ -170,11 +173,12 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     let web = web::read(&mut root, &context.folder);
     let alert = alert::read(&mut root, &query.listen);
     let mesh = mesh::read(&mut root, &context.hostname, context.addresses.listen_offset);
-    check_addresses(document, &listener, &query, &mesh);
+    let fleet = fleet::read(&mut root);
+    check_addresses(document, &listener, &query, &mesh, fleet.as_ref());
     let access = access::read(&mut root);
     access::check(document, &access, &query);
     root.finish();
-    Config { listener, intake, sinks, warehouse, query, access, web, alert, mesh }
+    Config { listener, intake, sinks, warehouse, query, access, fleet, web, alert, mesh }
 }
 
 /// No two sockets may use the same port.
@@ -183,6 +187,7 @@ fn check_addresses(
     listener: &metlog_listener::config::Config,
     query: &QueryConfig,
     mesh: &MeshConfig,
+    fleet: Option<&fleet::FleetConfig>,
 ) {
     let (mut udp, mut tcp, mut paths) = (Vec::new(), Vec::new(), Vec::new());
     // An optional default address is skipped at start-up if something else needs its port.
@@ -203,6 +208,7 @@ fn check_addresses(
     }
     tcp.extend(query.listen.iter().map(|address| ("query.listen".to_owned(), *address)));
     tcp.extend(query.flight.iter().map(|address| ("query.flight".to_owned(), *address)));
+    tcp.extend(fleet.map(|fleet| ("fleet.listen".to_owned(), fleet.peers.listen)));
     if mesh.is_there {
         tcp.push(("mesh.listen".to_owned(), mesh.listen));
         udp.push(("mesh.listen".to_owned(), mesh.listen));

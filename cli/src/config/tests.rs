@@ -70,6 +70,24 @@ fn typed_keys(text: &str) -> BTreeSet<String> {
 }
 
 #[test]
+fn fleet_beyond_loopback_needs_a_token_and_networks() {
+    for (keys, expected) in [
+        ("listen = \"0.0.0.0:5581\"", "fleet.listen: needs a `token`"),
+        ("advertise = \"10.0.0.1:5581\"", "fleet.advertise: needs a `token`"),
+        ("networks = [\"10.0.0.0/8\"]", "fleet.networks: needs a `token`"),
+        ("token = \"0123456789abcdef\"", "fleet.token: needs `networks`"),
+        ("token = \"hunter2\"\nnetworks = [\"::1\"]", "fleet.token: must be at least 16"),
+        ("tls.name = \"fleet.test\"", "fleet.tls.name: needs a `ca`"),
+        ("listen = \"127.0.0.1:5580\"", "use the same port"),
+    ] {
+        let found = problems(&format!("[fleet]\n{keys}"));
+        assert!(found.contains(expected) && !found.contains("hunter2"), "{found}");
+    }
+    let fleet = config("[fleet]\nlisten = \"0.0.0.0:5581\"\ntoken = \"0123456789abcdef\"\nnetworks = [\"::1\"]").fleet;
+    assert!(fleet.is_some() && !format!("{fleet:?}").contains("abcdef"));
+}
+
+#[test]
 fn defaults_that_are_promises() {
     let config = config("");
     let listener = &config.listener;

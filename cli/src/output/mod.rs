@@ -1,4 +1,5 @@
 //! What the commands write for people: logs, counts in words, and text that is safe for a terminal.
+pub mod fleet;
 pub mod logs;
 pub mod plural;
 pub mod terminal;

@@ -1,6 +1,7 @@
 //! Sets up the process, and builds its components from the configuration.
 pub mod allocator;
 pub mod compactor;
+pub mod fleet;
 pub mod footprint;
 pub mod mesh;
 mod mesh_kafka;

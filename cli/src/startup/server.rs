@@ -5,8 +5,10 @@ use crate::failure::Failure;
 use metlog_listener::Listener;
 use metlog_query::{Pool, PoolConfig};
 use metlog_server::{BindError, Server};
+use metlog_sink::store::Store;
 use metlog_web::Site;
-use metlog_web::alert::Alerts;
+use metlog_web::alert::{Alerts, NotificationLog};
+use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
@@ -55,13 +57,18 @@ pub async fn bind(config: &Config) -> Result<Server, Failure> {
         hostname: config.listener.hostname.clone(),
         budget: config.listener.budget.clone(),
     };
-    Server::bind(config).await.map_err(|error| match error {
+    Server::bind(config).await.map_err(not_started)
+}
+
+/// Why an address is not served, with a hint if it is in use.
+pub fn not_started(error: BindError) -> Failure {
+    match error {
         BindError::Address { key, address, source } => {
             let flag = if key == metlog_server::HTTP_KEY { "--http" } else { "" };
             not_bound(key, flag, Protocol::Tcp, address, &source)
         }
-        BindError::Tls(_) => Failure::failed(error),
-    })
+        BindError::Tls(_) | BindError::Fleet(_) => Failure::failed(error),
+    }
 }
 
 /// Serves the listener's state if there is one, and queries if there is a pool, until the result is dropped.
@@ -74,11 +81,21 @@ pub fn serve(
     config: &Config,
     listener: Option<&Listener>,
     pool: Option<Arc<Pool>>,
+    warehouse: Store,
 ) -> Result<JoinSet<()>, Failure> {
     let host = if listener.is_some() { CompactorHost::Listener } else { CompactorHost::Serve };
     let warehouse_status = super::compactor::start(config, host)?;
-    // Only the receiving server evaluates alerts, so that nobody is notified twice.
-    let alerts = listener.and(pool.clone()).and_then(|pool| start_alerts(config, pool));
+    // Servers without a listener may share a configuration, and so a data directory.
+    let state = config.listener.data.join(match (listener, server.addresses().first()) {
+        (None, Some(address)) => format!("alerts-serve-{}.json", address.port()),
+        _ => "alerts.json".to_owned(),
+    });
+    let identity = format!("{} {}", config.listener.hostname, state.display());
+    let log = NotificationLog::new(Arc::clone(&warehouse.objects), warehouse.prefix.clone(), identity);
+    let alerts = pool.clone().and_then(|pool| start_alerts(config, pool, state));
+    if let Some(alerts) = alerts.as_ref().filter(|_| config.fleet.is_some()) {
+        alerts.share(log);
+    }
     let live = listener.map(metlog_server::live_state);
     let site = Site::new(pool, live, config.web.reports.clone(), config.sinks.parquet.url.clone());
     let idle_after = config.listener.statsd_windows.idle_after;
@@ -88,9 +105,8 @@ pub fn serve(
 }
 
 /// Alerts from the owner's reports.
-fn start_alerts(config: &Config, pool: Arc<Pool>) -> Option<Arc<Alerts>> {
+fn start_alerts(config: &Config, pool: Arc<Pool>, state: PathBuf) -> Option<Arc<Alerts>> {
     let AlertConfig { webhook, headers, url } = config.alert.clone();
-    let state = config.listener.data.join("alerts.json");
     let config = metlog_web::alert::Config { rules: config.web.reports.clone()?, webhook, headers, url, state };
     match Alerts::start(config, pool) {
         Ok(alerts) => Some(alerts),

@@ -15,8 +15,9 @@ const BASE: Description = Description::new(include_str!("base.json"));
 /// The description of every router.
 fn parts() -> impl Iterator<Item = Description> {
     let own = [BASE, crate::access::OPENAPI, crate::monitoring::OPENAPI, crate::status::OPENAPI];
+    let fleet = [crate::fleet::OPENAPI, crate::tail::OPENAPI, crate::status::ALERTS_OPENAPI];
     let query = [sql::OPENAPI, filter::OPENAPI, graphite::OPENAPI, jaeger::OPENAPI, zipkin::OPENAPI];
-    own.into_iter().chain(query).chain(metlog_listener::OPENAPI)
+    own.into_iter().chain(fleet).chain(query).chain(metlog_listener::OPENAPI)
 }
 
 static DOCUMENT: LazyLock<String> = LazyLock::new(|| {

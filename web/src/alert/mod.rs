@@ -11,6 +11,7 @@ mod instances;
 mod payload;
 mod rule;
 mod runner;
+mod shared;
 mod state;
 mod state_file;
 #[cfg(test)]
@@ -19,5 +20,6 @@ mod webhook;
 
 pub use rule::{Rule, RuleError};
 pub use runner::{Alerts, Config, Seen};
+pub use shared::NotificationLog;
 pub(crate) use state::RuleState;
 pub use state::{Alert, Phase};

@@ -1,6 +1,7 @@
 //! Evaluates rules when they are due, and notifies the webhook of what changed.
 use super::instances::instances;
 use super::rule::{Rule, RuleError, read_folder};
+use super::shared::{Notification, NotificationLog, Turn};
 use super::state::{Alert, RuleState, State};
 use super::state_file;
 use super::webhook::{Webhook, WebhookError};
@@ -11,7 +12,7 @@ use futures::future::BoxFuture;
 use metlog_query::output::MaybePartial;
 use metlog_query::{Permissions, Pool, Query};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 /// How often to check for due rules and changed rule files.
@@ -64,6 +65,7 @@ pub struct Alerts {
     rules: Mutex<Vec<Rule>>,
     /// Why the webhook did not accept the last request.
     webhook_error: Mutex<Option<String>>,
+    log: OnceLock<NotificationLog>,
 }
 
 impl std::fmt::Debug for Alerts {
@@ -89,7 +91,16 @@ impl Alerts {
         let mut state = saved.clone();
         state.upgrade(&rules);
         let (state, saved, rules) = (Mutex::new(state), Mutex::new(saved), Mutex::new(rules));
-        Ok(Alerts { config, webhook, run_query, state, saved, rules, webhook_error: Mutex::default() })
+        Ok(Alerts {
+            config,
+            webhook,
+            run_query,
+            state,
+            saved,
+            rules,
+            webhook_error: Mutex::default(),
+            log: OnceLock::new(),
+        })
     }
 
     /// Evaluates rules until the last reference to the result is dropped. Needs a runtime.
@@ -102,6 +113,11 @@ impl Alerts {
         tokio::spawn(evaluate_periodically(Arc::downgrade(&alerts)));
         tokio::spawn(notify_periodically(Arc::downgrade(&alerts)));
         Ok(alerts)
+    }
+
+    /// From now on, leaves out the notifications that other servers with this log have sent.
+    pub fn share(&self, log: NotificationLog) {
+        self.log.get_or_init(|| log);
     }
 
     /// The state of each rule.
@@ -192,12 +208,7 @@ impl Alerts {
         }
         let mut failure = None;
         for rule in due {
-            let Some(group) = lock(&self.state).prepare(&rule) else { continue };
-            self.save();
-            let Err(error) = webhook.post(&group, now).await else {
-                lock(&self.state).accepted(&group, now);
-                continue;
-            };
+            let Err(error) = self.notify(webhook, &rule, now).await else { continue };
             tracing::warn!(why = %error, rule, "alert webhook failed");
             failure = Some(error.to_string());
             // A webhook that rejects one rule's notification may still accept the others'.
@@ -209,6 +220,27 @@ impl Alerts {
         let is_delivered = failure.is_none();
         *lock(&self.webhook_error) = failure;
         is_delivered
+    }
+
+    /// Posts one rule's notification, unless that is up to another server.
+    async fn notify(&self, webhook: &Webhook, rule: &str, now: Micros) -> Result<(), WebhookError> {
+        let (log, mut claim) = (self.log.get().filter(|_| !webhook.is_alertmanager()), None);
+        if let Some(log) = log {
+            let every = lock(&self.rules).iter().find(|it| it.name == rule).map_or(0, |it| it.every);
+            let due = Notification { webhook: webhook.url(), rule, every, repeat: webhook.repeat_interval(), now };
+            let Turn::Notify(claimed) = log.begin(&due, &self.state).await else { return Ok(()) };
+            claim = claimed;
+        }
+        let Some(group) = lock(&self.state).prepare(rule) else { return Ok(()) };
+        self.save();
+        let posted = webhook.post(&group, now).await;
+        if posted.is_ok() {
+            lock(&self.state).accepted(&group, now);
+        }
+        if let Some((log, claim)) = log.zip(claim) {
+            log.end(claim, posted.is_ok().then_some(&group), now).await;
+        }
+        posted
     }
 }
 

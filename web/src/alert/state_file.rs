@@ -24,6 +24,8 @@ pub fn read(file: &Path) -> State {
 /// Writes atomically: either the old or the new state survives, whatever happens.
 pub fn write(file: &Path, state: &State) -> std::io::Result<()> {
     let text = serde_json::to_vec(state)?;
+    // A server without a listener has no data directory yet.
+    file.parent().map_or(Ok(()), std::fs::create_dir_all)?;
     let beside = file.with_extension("new");
     let mut new = std::fs::File::create(&beside)?;
     new.write_all(&text)?;

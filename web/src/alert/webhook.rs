@@ -57,7 +57,13 @@ impl Webhook {
         Ok(Webhook { url: url.to_owned(), external_url: external_url.to_owned(), client })
     }
 
-    fn is_alertmanager(&self) -> bool {
+    /// Its URL, which may contain a secret.
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// True for an Alertmanager, which merges what several servers send.
+    pub fn is_alertmanager(&self) -> bool {
         self.url.trim_end_matches('/').ends_with(ALERTMANAGER_PATH)
     }
 

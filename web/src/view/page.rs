@@ -71,6 +71,11 @@ impl Page {
         self.push("</div>".to_owned());
     }
 
+    /// Adds a part that takes time, and may turn out to be empty.
+    pub(crate) fn when_ready(&mut self, part: impl Future<Output = Markup> + Send + 'static) {
+        self.parts.push(Part::Later(part.map(Markup::into_string).boxed()));
+    }
+
     /// Adds a titled part that needs a query. Errors are shown in its place.
     pub fn later(&mut self, title: &str, part: impl Future<Output = Result<Markup, ViewError>> + Send + 'static) {
         self.card(title, html! {}, part);

@@ -15,8 +15,12 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("metlog-listener", &["metlog-logs", "metlog-schemas", "metlog-sink"]),
     ("metlog-warehouse", &["metlog-schemas", "metlog-sink"]),
     ("metlog-query", &["metlog-schemas", "metlog-warehouse"]),
+    ("metlog-fleet", &["metlog-query", "metlog-schemas", "metlog-sink"]),
     ("metlog-web", &["metlog-query", "metlog-schemas"]),
-    ("metlog-server", &["metlog-listener", "metlog-query", "metlog-schemas", "metlog-web"]),
+    (
+        "metlog-server",
+        &["metlog-fleet", "metlog-listener", "metlog-query", "metlog-schemas", "metlog-sink", "metlog-web"],
+    ),
     ("metlog-mesh", &["metlog", "metlog-schemas"]),
     ("xtask", &[]),
     ("metlog-test-features", &["metlog"]),

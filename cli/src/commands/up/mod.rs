@@ -10,7 +10,7 @@ use crate::output::plural::{counted, grouped, verb};
 use crate::startup::mesh::Mesh;
 use crate::startup::port_owner::{Protocol, not_bound};
 use crate::startup::signals::Signals;
-use crate::startup::{server, sinks};
+use crate::startup::{fleet, server, sinks};
 use demo::{Demo, reachable};
 use metlog_listener::config::{At, Listen};
 use metlog_listener::ledger::Ledger;
@@ -48,21 +48,28 @@ fn serve_until_stopped(
     let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
     let directory = warehouse.folder.clone();
     let server = runtime.block_on(server::bind(&config))?;
-    let sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse))?;
+    let sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse.clone()))?;
+    let peer_port = runtime.block_on(fleet::bind(&config))?;
     let listener = Listener::start_with(config.listener.clone(), config.intake.clone(), sinks, runtime.handle())
         .map_err(|error| not_started(&config, &error))?;
     runtime.block_on(async {
         let hot = metlog_server::hot_rows(&listener);
-        let pool = has_sql.then(|| query_worker::pool(&config, directory, Some(hot))).transpose()?;
         let signals = Signals::new().map_err(Failure::failed)?;
+        let (member, announcer) = fleet::join(peer_port, &config, &listener, &warehouse).await.unzip();
+        let fleet = fleet::open(&config, &warehouse, member)?;
+        let server = server.with_fleet(fleet.clone());
+        let pool = has_sql.then(|| query_worker::pool(&config, directory, Some(hot), fleet)).transpose()?;
         let (addresses, flight) = (server.addresses(), server.flight_addresses());
-        let _servers = server::serve(server, &config, Some(&listener), pool)?;
+        let _servers = server::serve(server, &config, Some(&listener), pool, warehouse)?;
         let demo = if is_demo { Some(start_demo(&config, &listener)?) } else { None };
         let mesh = if config.mesh.is_there { Some(start_mesh(&config, &listener).await?) } else { None };
         // Stdout may be closed; that is no reason to exit.
         let _ = print(&start_text(&config, &listener.addresses(), &addresses, &flight, has_sql, is_demo));
-        stop_when_told(listener, signals, demo, mesh).await?;
-        Ok(())
+        let stopped = stop_when_told(listener, signals, demo, mesh).await;
+        if let Some(announcer) = announcer {
+            announcer.stop().await;
+        }
+        stopped
     })
 }
 

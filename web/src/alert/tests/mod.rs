@@ -1,5 +1,6 @@
 //! Rules over fake results, and a webhook that listens on a real socket.
 mod notifications;
+mod servers;
 
 use super::instances::{Evaluation, instances};
 use super::rule::Rule;

@@ -47,9 +47,9 @@ fn listed(request: &RequestContext) -> Vec<Listed> {
             Listed { name: table.name(), row: definition.row, sample, columns: own.chain(of_path).collect() }
         })
         .collect();
-    if request.site.live.is_some() {
+    if request.site.sees_listeners() {
         let columns = SENDERS.map(|(name, kind, meaning)| (name.to_owned(), kind.to_owned(), meaning.to_owned()));
-        all.push(Listed { name: "senders", row: "One row per sender known to the running server; not stored.", sample: "select * from senders order by lost desc limit 20".to_owned(), columns: columns.into() });
+        all.push(Listed { name: "senders", row: "One row per sender known to a running listener; not stored.", sample: "select * from senders order by lost desc limit 20".to_owned(), columns: columns.into() });
     }
     all
 }

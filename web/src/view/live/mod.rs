@@ -23,7 +23,7 @@ pub(crate) fn routes() -> Router<Site> {
 
 async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Live");
-    if request.site.live.is_none() {
+    if !request.site.sees_listeners() {
         page.now(block::empty(
             "No live messages on this server.",
             "This server only reads a warehouse. Open the live view on a server started with `metlog up`.",

@@ -1,8 +1,10 @@
 //! The overview: overall health, incoming data, and where every message is.
 //!
-//! `state` is the one-word status and its reasons, `ledger` the flow, `rates` the incoming data, `places` the sinks,
+//! `state` is the one-word status and its reasons, `ledger` the flow, `fleet` all listeners,
+//! `rates` the incoming data, `places` the sinks,
 //! journal and senders, and `first` what an empty installation shows.
 mod first;
+mod fleet;
 mod ledger;
 mod places;
 mod rates;
@@ -56,6 +58,12 @@ async fn show(request: RequestContext) -> Page {
         page.now(ledger::card(&request, &status));
     } else if request.site.live.is_none() {
         page.now(html! { p.note { "This server reads " code { (request.site.warehouse) } " and does not receive messages." } });
+        if let Some(alerts) = request.site.alerts.as_ref().filter(|_| !request.rights.is_restricted()) {
+            page.now(super::alerts::active::card(&request, alerts));
+        }
+    }
+    if !request.rights.is_restricted() {
+        page.when_ready(fleet::card(request.clone()));
     }
     if request.site.pool.is_some() {
         rates::cards(&mut page, &request);

@@ -1,0 +1,148 @@
+//! The announcements as a server knows them. They are listed only when needed, and read only when they have changed.
+use crate::announcement::{self, Announcement, DIRECTORY, ReadError};
+use crate::client::Dialer;
+use crate::peer::{Peer, no_response};
+use futures::future::ready;
+use futures::{StreamExt, TryStreamExt, stream};
+use metlog_sink::store::Store;
+use object_store::ObjectMeta;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+/// A listing is refreshed when it is older than this.
+const FRESH_TIME: Duration = Duration::from_secs(5);
+/// Until this age it is used in the meantime.
+const USABLE_TIME: Duration = Duration::from_secs(30);
+/// The same for a listener without peers, whose queries should not wait for one more request.
+const USABLE_TIME_ALONE: Duration = Duration::from_secs(600);
+/// A local directory with up to this many announcements is listed for every request.
+const CHEAP_LISTING_MAX: usize = 100;
+const LISTENERS_MAX: usize = 10_000;
+const READS_AT_ONCE: usize = 64;
+
+pub(crate) struct Directory {
+    store: Store,
+    /// The listener of this process, which is not a peer.
+    own: Option<String>,
+    pub(crate) dialer: Dialer,
+    known: Mutex<Known>,
+    refreshing: tokio::sync::Mutex<()>,
+}
+
+#[derive(Default)]
+struct Known {
+    peers: BTreeMap<String, Arc<Peer>>,
+    /// When the last listing began.
+    listed: Option<Instant>,
+    /// Why it failed.
+    error: Option<String>,
+}
+
+impl Directory {
+    pub(crate) fn new(store: Store, own: Option<String>, dialer: Dialer) -> Arc<Directory> {
+        Arc::new(Directory { store, own, dialer, known: Mutex::default(), refreshing: tokio::sync::Mutex::default() })
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The peers, and why there may be others.
+    pub(crate) async fn peers(self: &Arc<Self>) -> (Vec<Arc<Peer>>, Option<String>) {
+        let is_alone = |known: &Known| self.own.is_some() && known.peers.is_empty();
+        let (is_fresh, is_usable) = {
+            let known = self.known();
+            let age = known.listed.map_or(Duration::MAX, |listed| listed.elapsed());
+            match is_alone(&known) {
+                _ if self.store.folder.is_some() && known.peers.len() <= CHEAP_LISTING_MAX => (false, false),
+                true => (age < FRESH_TIME, age < USABLE_TIME_ALONE),
+                false if known.error.is_some() => (false, false),
+                false => (age < FRESH_TIME, age < USABLE_TIME),
+            }
+        };
+        let (mut late, limit) = (None, self.dialer.config.timeout);
+        if !is_fresh {
+            // A refresh that is already running will do, unless the caller waits for one.
+            let since = Instant::now().checked_sub(if is_usable { FRESH_TIME } else { Duration::ZERO });
+            let refresh = tokio::spawn(Arc::clone(self).refresh(since));
+            if !is_usable && timeout(limit, refresh).await.is_err() {
+                late = Some(no_response(limit));
+            }
+        }
+        let known = self.known();
+        // A single host need not be allowed to list the directory, and an outage of its store is reported by the scan.
+        let error = late.or_else(|| known.error.clone()).filter(|_| !is_alone(&known));
+        let error = error.map(|why| format!("the listeners of the warehouse cannot be listed: {why}"));
+        (known.peers.values().cloned().collect(), error)
+    }
+
+    /// Lists the announcements, unless a listing has begun since the given time.
+    pub(crate) async fn refresh(self: Arc<Self>, since: Option<Instant>) {
+        let _turn = self.refreshing.lock().await;
+        if since.is_some_and(|since| self.known().listed >= Some(since)) {
+            return;
+        }
+        let started = Instant::now();
+        let error = self.update().await.err().map(|error| error.to_string());
+        let mut known = self.known();
+        if let (Some(error), None) = (&error, &known.error) {
+            tracing::warn!("cannot list `{DIRECTORY}` of the warehouse: {error}");
+        }
+        (known.listed, known.error) = (Some(started), error);
+    }
+
+    async fn update(&self) -> std::io::Result<()> {
+        let listed = self.store.objects.list(Some(&self.store.path(DIRECTORY))).try_filter_map(|object| {
+            let name = announcement::name_of(&self.store, &object).map(str::to_owned);
+            let is_current = !announcement::is_expired(announcement::written_at(&object));
+            ready(Ok(name
+                .filter(|name| is_current && self.own.as_ref() != Some(name))
+                .map(|name| (name, Some(object)))))
+        });
+        let mut listed: BTreeMap<String, Option<ObjectMeta>> = listed.take(LISTENERS_MAX + 1).try_collect().await?;
+        if listed.len() > LISTENERS_MAX {
+            return Err(std::io::Error::other(format!("there are more than {LISTENERS_MAX}")));
+        }
+        for (name, peer) in &self.known().peers {
+            // Some file systems omit a file that is replaced during the listing, so a missing one is read to be sure.
+            let object = listed.entry(name.clone()).or_default();
+            if object.is_some() && *object == peer.object {
+                listed.remove(name);
+            }
+        }
+        stream::iter(listed).for_each_concurrent(READS_AT_ONCE, |(name, object)| self.read(name, object)).await;
+        Ok(())
+    }
+
+    /// Reads one announcement now. `None` if it no longer exists.
+    pub(crate) async fn reread(&self, name: &str) -> Option<Arc<Peer>> {
+        let _ = timeout(self.dialer.config.timeout, self.read(name.to_owned(), None)).await;
+        self.known().peers.get(name).cloned()
+    }
+
+    /// `listed` is how a listing describes the object, which may differ from a response's headers.
+    async fn read(&self, name: String, listed: Option<ObjectMeta>) {
+        let found = Announcement::read(&self.store, &name).await;
+        let peers = &mut self.known().peers;
+        let previous = peers.get(&name).map(Arc::as_ref);
+        let peer = match (found, listed) {
+            (Ok((announcement, object)), listed) => {
+                let mut peer = Peer::new(announcement, object, previous, &self.dialer);
+                peer.object = listed.or(peer.object);
+                Some(peer)
+            }
+            (Err(ReadError::Store(object_store::Error::NotFound { .. })), _) => None,
+            (Err(ReadError::Store(_)), _) if previous.is_some() => return,
+            (Err(error), listed) => {
+                let object = listed.or_else(|| previous?.object.clone());
+                object.map(|object| Peer::unreadable(name.clone(), object, &error))
+            }
+        };
+        match peer.filter(|peer| !announcement::is_expired(peer.announced_at)) {
+            Some(peer) => peers.insert(name, Arc::new(peer)),
+            None => peers.remove(&name),
+        };
+    }
+}

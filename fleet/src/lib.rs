@@ -1,0 +1,34 @@
+//! The listeners of one warehouse: how they find each other, and how a server gets the rows that they have not stored.
+//!
+//! A listener is a [`Member`]. Its [`Announcer`] keeps `listeners/<name>.json` up to date, and [`router`] serves its
+//! unstored rows over Arrow Flight. A server's [`Fleet`] reads the announcements, and contacts those listeners for
+//! queries, the live tail and the status. `docs/fleet.md` is the manual.
+//!
+//! **Invariants.** An announcement is untrusted input: `trust` alone decides which addresses are contacted, and which get
+//! the token. Every wait for a peer or the store is bounded. A peer whose rows a query may lack is named in the result.
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+// gRPC handlers return `Status`, which is large.
+#![allow(clippy::result_large_err)]
+
+mod announcement;
+mod announcer;
+mod client;
+mod config;
+mod directory;
+mod fleet;
+mod member;
+mod peer;
+mod protocol;
+mod service;
+mod tail;
+#[cfg(test)]
+mod tests;
+mod trust;
+
+pub use announcer::Announcer;
+pub use config::{Config, Error, TlsConfig, Token};
+pub use fleet::Fleet;
+pub use member::{Local, Member};
+pub use service::router;
+pub use tail::TailEvent;
+pub use trust::reachable_address;

@@ -1,0 +1,91 @@
+//! Follows the live tails of all peers, including those that start or return later.
+use crate::fleet::Fleet;
+use crate::protocol::Call;
+use arrow_flight::FlightData;
+use bytes::Bytes;
+use metlog_query::Permissions;
+use serde_json::Value;
+use std::collections::HashSet;
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
+use tonic::Streaming;
+
+/// How often peers that are not being followed are called.
+const CALL_INTERVAL: Duration = Duration::from_secs(1);
+/// Events that wait for the reader. Beyond that, peers count what it misses.
+const EVENTS_MAX: usize = 4;
+
+/// Something from the peers' tails.
+#[derive(Debug, PartialEq, Eq)]
+pub enum TailEvent {
+    /// What a peer's own `/api/tail` would send.
+    Lines {
+        /// The peer.
+        listener: String,
+        /// Whole lines, which are not validated.
+        lines: Bytes,
+    },
+    /// Messages are not being shown. Sent once for each outage.
+    Gap(String),
+}
+
+impl Fleet {
+    /// Returns once the peers that respond are being followed. `parameters` are those of `/api/tail`.
+    pub async fn tail(&self, parameters: Value, permissions: Permissions) -> mpsc::Receiver<TailEvent> {
+        let ((events, received), (started, has_started)) = (mpsc::channel(EVENTS_MAX), oneshot::channel());
+        let fleet = self.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                () = fleet.follow(Call::Tail(parameters), permissions, &events, started) => (),
+                () = events.closed() => (),
+            }
+        });
+        let _ = has_started.await;
+        received
+    }
+
+    async fn follow(
+        &self,
+        call: Call,
+        permissions: Permissions,
+        events: &mpsc::Sender<TailEvent>,
+        started: oneshot::Sender<()>,
+    ) {
+        let (mut tails, mut followed, mut started) = (JoinSet::new(), HashSet::new(), Some(started));
+        let mut reported = HashSet::new();
+        loop {
+            while let Some(Ok(ended)) = tails.try_join_next() {
+                followed.remove(&ended);
+            }
+            let (mut peers, error) = self.directory.peers().await;
+            peers.retain(|peer| !followed.contains(&peer.name));
+            // By the listener that they concern.
+            let mut gaps: Vec<(Option<String>, String)> = error.map(|error| (None, error)).into_iter().collect();
+            for (peer, reply) in self.call(peers, call.clone(), &permissions).await {
+                let name = peer.name.clone();
+                if let Some(reply) = reply {
+                    followed.insert(name.clone());
+                    tails.spawn(forward(name, reply.rest, events.clone()));
+                } else if let Some(why) = self.problem(&peer) {
+                    gaps.push((Some(name.clone()), format!("messages of the listener {name} are not shown: {why}")));
+                }
+            }
+            // Ends the caller's wait.
+            drop(started.take());
+            let before = std::mem::replace(&mut reported, gaps.iter().map(|(of, _)| of.clone()).collect());
+            for (_, gap) in gaps.into_iter().filter(|(of, _)| !before.contains(of)) {
+                let _ = events.send(TailEvent::Gap(gap)).await;
+            }
+            tokio::time::sleep(CALL_INTERVAL).await;
+        }
+    }
+}
+
+/// Returns the listener's name when its tail ends.
+async fn forward(listener: String, mut messages: Streaming<FlightData>, events: mpsc::Sender<TailEvent>) -> String {
+    while let Ok(Some(message)) = messages.message().await {
+        let _ = events.send(TailEvent::Lines { listener: listener.clone(), lines: message.app_metadata }).await;
+    }
+    listener
+}

@@ -1,0 +1,84 @@
+//! Discovery in a remote store, where a listing is reused: its requests, and what happens while it is out of date.
+use super::*;
+use futures::TryStreamExt;
+use object_store::memory::InMemory;
+use std::time::Instant;
+
+fn remote() -> Warehouse {
+    let store = Store { objects: Arc::new(InMemory::new()), prefix: "logs".into(), folder: None };
+    Warehouse { store, ..Warehouse::new() }
+}
+
+#[tokio::test]
+async fn restart_and_clean_stop_are_noticed_before_the_next_listing() {
+    let warehouse = remote();
+    let (first, server) = (warehouse.listener("a", &["a1"]).await, warehouse.server(config()));
+    assert_eq!(complete(&server, ALL).await, ["a1"]);
+    first.journal().health = Health::Failing;
+    let mut second = warehouse.start(Warehouse::fake("a", &["a1", "a2"]), Options::default()).await;
+    assert_eq!(complete(&server, ALL).await, ["a1", "a2"]);
+    second.store(&warehouse.store).await;
+    second.announcer.take().unwrap().stop().await;
+    second.journal().health = Health::Failing;
+    assert_eq!(complete(&server, ALL).await, ["a1", "a2"]);
+}
+
+#[tokio::test]
+async fn busy_listener_announces_itself_early_only_for_late_rows() {
+    let warehouse = remote();
+    let process = warehouse.start(Warehouse::fake("a", &[]), Options::default()).await;
+    let (first, calls) = (warehouse.announcement("a").await, process.calls.load(Ordering::SeqCst));
+    process.accept("a1");
+    until(async || process.calls.load(Ordering::SeqCst) >= calls + 2).await;
+    assert_eq!(warehouse.announcement("a").await, first);
+    process.accept_at(7, "a0");
+    until(async || warehouse.announcement("a").await["oldest"] == 7).await;
+}
+
+#[tokio::test]
+async fn week_old_announcements_are_ignored_and_deleted() {
+    let warehouse = Warehouse::new();
+    warehouse.listener("old", &["o1"]).await;
+    let file = warehouse.store.folder.as_ref().unwrap().join("listeners/old.json");
+    let written = std::time::SystemTime::now() - Duration::from_secs(8 * 86_400);
+    std::fs::File::open(&file).unwrap().set_modified(written).unwrap();
+    assert_eq!(states(&warehouse.fleet(config())).await, []);
+    warehouse.listener("new", &[]).await;
+    until(async || !file.exists()).await;
+}
+
+/// Prints what discovery and fan-out cost, with `--nocapture`. `METLOG_FLEET_LISTENERS` sets the size.
+#[tokio::test(flavor = "multi_thread")]
+async fn large_fleet_is_read_once_and_queried_whole() {
+    let count = std::env::var("METLOG_FLEET_LISTENERS").map_or(100, |count| count.parse().unwrap());
+    metlog_listener::raise_descriptor_limit();
+    let (warehouse, mut expected) = (remote(), Vec::new());
+    for number in 0..count {
+        let payloads: Vec<String> = (0..10).map(|row| format!("{number:05}.{row}")).collect();
+        warehouse.listener(&format!("host{number}"), &payloads.iter().map(String::as_str).collect::<Vec<_>>()).await;
+        expected.extend(payloads);
+    }
+    let sizes: Vec<u64> = warehouse.store.objects.list(None).map_ok(|object| object.size).try_collect().await.unwrap();
+    println!("{count} listeners, whose announcements take {} bytes", sizes.iter().sum::<u64>());
+    let fleet = warehouse.fleet(config());
+    let server = warehouse.engine(fleet.clone(), None);
+    timed("first discovery", fleet.refresh()).await;
+    let (before, _) = fleet.directory.peers().await;
+    warehouse.announce("host0", warehouse.announcement("host0").await).await;
+    timed("later discovery", fleet.refresh()).await;
+    let (after, _) = fleet.directory.peers().await;
+    let read_again = before.iter().zip(&after).filter(|(before, after)| !Arc::ptr_eq(before, after));
+    assert_eq!(read_again.map(|(peer, _)| peer.name.as_str()).collect::<Vec<_>>(), ["host0"]);
+    assert_eq!(timed("status, with connecting", fleet.status()).await.unwrap().total.held, 10 * count);
+    assert!(timed("all rows", complete(&server, ALL)).await == expected);
+    assert_eq!(timed("one row", complete(&server, &format!("{ALL} where payload = '00000.3'"))).await, ["00000.3"]);
+    let old = format!("{ALL} where timestamp < now() - interval '1 hour'");
+    assert_eq!(timed("an old range", complete(&server, &old)).await, [""; 0]);
+}
+
+async fn timed<T>(what: &str, work: impl Future<Output = T>) -> T {
+    let started = Instant::now();
+    let value = work.await;
+    println!("{what}: {:.1?}", started.elapsed());
+    value
+}

@@ -1,0 +1,213 @@
+"""Real listeners and servers on one warehouse: queries, the tail, traces, Graphite, status and alerts see them all."""
+
+import hashlib
+import http.server
+import json
+import signal
+import subprocess
+import threading
+import time
+import urllib.error
+import urllib.parse
+import urllib.request
+from collections import Counter
+
+import pytest
+from metlog_process import Metlog, all_stored, until
+from wire import wire_datagram
+
+PAYLOADS = "select payload from messages order by payload"
+# A loaded machine must not make a peer seem slow.
+PATIENT = '[fleet]\ntimeout = "30s"\n'
+SECRET = 'token = "0123456789abcdef"\nnetworks = ["127.0.0.1"]\n'
+
+
+@pytest.fixture
+def start(binary, tmp_path):
+    started = []
+
+    def start(name, command="listen", extra=PATIENT, roll="1h", **options):
+        (tmp_path / name).mkdir()
+        place = {"name": name, "command": command, "warehouse": tmp_path / "warehouse"}
+        started.append(Metlog(binary, tmp_path / name, extra=extra, roll=roll, **place, **options))
+        return started[-1]
+
+    yield start
+    for process in started:
+        process.kill()
+
+
+def request(server, path, token=None):
+    headers = {"Authorization": f"Bearer {token}"} if token else server.headers
+    return urllib.request.urlopen(
+        urllib.request.Request(f"http://127.0.0.1:{server.http}{path}", None, headers), timeout=90
+    )
+
+
+def query(server, sql, token=None):
+    """The first column, and why it is partial."""
+    with request(server, "/api/sql?" + urllib.parse.urlencode({"query": sql}), token) as response:
+        return [next(iter(row.values())) for row in json.load(response)], response.headers["metlog-partial"]
+
+
+def deliver(listener, datagrams, port=None):
+    before = listener.ledger()["received"]
+    listener.send(port or listener.metlog, datagrams)
+    until("the datagrams arrive", lambda: listener.ledger()["received"] >= before + len(datagrams))
+
+
+def send(listener, *payloads, logger="app"):
+    deliver(listener, [json.dumps({"type": "t", "logger": logger, "payload": payload}) for payload in payloads])
+
+
+def status(server, *options):
+    command = [server.binary, "status", "--fleet", "--server", f"127.0.0.1:{server.http}", *options]
+    return subprocess.run(command, capture_output=True, text=True, check=False)
+
+
+def test_each_row_is_seen_once_while_segments_are_stored_and_merged(start):
+    listeners = [start("a", "up", roll="200ms"), start("b", roll="300ms"), start("c", roll="100ms")]
+    servers, sent, compactor = [start("server", "serve"), listeners[0]], [], None
+    for turn in range(24):
+        for number, listener in enumerate(listeners):
+            sent.append(f"{turn:02}.{number}")
+            send(listener, sent[-1])
+        if turn == 12:
+            listeners[1].kill()
+            listeners[1].start()
+        if compactor is None or compactor.poll() is not None:
+            compactor = subprocess.Popen(
+                [servers[0].binary, "compact", "--config", servers[0].config], stdout=subprocess.DEVNULL
+            )
+        assert query(servers[turn % 2], PAYLOADS) == (sent, None)
+    assert compactor.wait() == 0
+    for listener in listeners:
+        all_stored(listener)
+    assert query(servers[0], "select sum(stored) from listeners") == ([len(sent)], None)
+
+
+def test_killed_listener_is_named_and_stopped_one_is_not(start):
+    killed, stopped, server = start("killed"), start("stopped"), start("server", "serve")
+    send(killed, "k1", "k2")
+    send(stopped, "s1")
+    assert query(server, PAYLOADS) == (["k1", "k2", "s1"], None)
+    assert status(server).returncode == 0
+    stopped.stop()
+    assert query(server, PAYLOADS) == (["k1", "k2", "s1"], None)
+
+    killed.kill()
+    rows, partial = query(server, PAYLOADS)
+    assert rows == ["s1"]
+    assert partial.startswith("unstored rows of the listener killed are missing: Connection refused")
+    assert query(server, "select count(*) from messages where timestamp < now() - interval '1 hour'") == ([0], None)
+    warning = "killed is down, and had 2 unstored messages"
+    shown = status(server)
+    assert shown.returncode == 1
+    assert warning in shown.stdout
+    assert shown.stdout.splitlines()[3].split()[:4] == ["total", "3", "1", "2"]
+    assert warning in server.get("/").decode()
+    states = [(row["name"], row["state"]) for row in json.loads(status(server, "--json").stdout)["listeners"]]
+    assert states == [("killed", "down"), ("stopped", "stopped")]
+
+    killed.start()
+    assert query(server, PAYLOADS) == (["k1", "k2", "s1"], None)
+
+
+def test_frozen_listener_is_partial_until_it_is_gone(start, tmp_path):
+    frozen = start("frozen")
+    send(frozen, "f1")
+    announcement = tmp_path / "warehouse/listeners/frozen.json"
+    until("the count is announced", lambda: json.loads(announcement.read_text())["ledger"]["held"] == 1)
+    frozen.process.send_signal(signal.SIGSTOP)
+    server = start("server", "serve", '[fleet]\ntimeout = "500ms"\n')
+    until("it is named", lambda: "the listener frozen" in query(server, PAYLOADS)[1])
+    forgetful = start("forgetful", "serve", '[fleet]\ntimeout = "500ms"\ngone_after = "3s"\n')
+    until("it is gone", lambda: query(forgetful, PAYLOADS) == ([], None))
+    assert query(forgetful, "select state || ' ' || held from listeners")[0] == ["gone 1"]
+    frozen.process.send_signal(signal.SIGCONT)
+    until("it is back", lambda: query(server, PAYLOADS) == (["f1"], None))
+
+
+def test_traces_series_and_senders_span_listeners(start):
+    listeners, server, now = [start("a"), start("b")], start("server", "serve"), int(time.time() * 1e6)
+    trace = bytes(15) + b"\x07"
+    for number, listener in enumerate(listeners, 1):
+        span = (trace, number.to_bytes(8, "big"), (number - 1).to_bytes(8, "big"), "get", now * 1000, 5000, {}, [])
+        deliver(listener, [wire_datagram(number, 0, now, 1, f"host{number}", f"service{number}", [], [span])])
+        deliver(listener, [f"hits:{number}|c"], listener.statsd)
+    for path in (f"/api/traces/{trace.hex()}", "/api/traces?service=service2"):
+        assert [len(found["spans"]) for found in json.loads(server.get(path))["data"]] == [2]
+    assert query(server, "select hostname from senders order by 1") == (["host1", "host2"], None)
+
+    def hits():
+        series = json.loads(server.get("/render?target=stats.counters.hits.count&from=-5min&format=json"))
+        return sum(value or 0 for one in series for value, _ in one["datapoints"])
+
+    until("both windows are in the graph", lambda: hits() == 3)
+    assert [listener.ledger()["stored"] for listener in listeners] == [0, 0]
+
+
+def test_authentication_and_restriction_hold_on_peers(start):
+    def entry(name, rights):
+        return f'[[access.tokens]]\nname = "{name}"\nsha256 = "{hashlib.sha256(name.encode()).hexdigest()}"\n{rights}\n'
+
+    access = entry("root", 'role = "admin"') + entry("ann", 'loggers = ["sync"]')
+    listener, server = (
+        start(name, command, PATIENT + SECRET + access, token="root")
+        for name, command in (("a", "listen"), ("b", "up"))
+    )
+    with request(server, "/api/tail", "ann") as tail:
+        send(listener, "secret", logger="other")
+        send(listener, "from a", logger="sync")
+        assert json.loads(tail.readline())["payload"] == "from a"
+        send(server, "from b", logger="sync")
+        assert json.loads(tail.readline())["payload"] == "from b"
+    assert query(server, PAYLOADS) == (["from a", "from b", "secret"], None)
+    assert query(server, PAYLOADS, "ann") == (["from a", "from b"], None)
+    with pytest.raises(urllib.error.HTTPError, match="403"):
+        request(server, "/api/fleet", "ann")
+    rows, partial = query(start("stranger", "serve"), PAYLOADS)
+    assert rows == []
+    assert "(a, b); a: it requires fleet.token" in partial
+
+
+def test_tail_on_serve_filters_and_reports_a_lost_listener(start):
+    a, b, server = start("a"), start("b"), start("server", "serve")
+    with request(server, "/api/tail?filter=wanted") as tail:
+        for listener, payload in ((a, "wanted 1"), (b, "wanted 2")):
+            send(listener, "other", payload)
+            assert json.loads(tail.readline())["payload"] == payload
+        b.kill()
+        assert json.loads(tail.readline())["gap"].startswith("messages of the listener b are not shown")
+
+
+def test_servers_with_the_same_rule_notify_once(start, tmp_path):
+    told = Counter()
+
+    class Webhook(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            told[json.loads(self.rfile.read(int(self.headers["Content-Length"])))["status"]] += 1
+            self.send_response(204)
+            self.end_headers()
+
+    (tmp_path / "reports").mkdir()
+    (tmp_path / "reports/odd.toml").write_text(
+        'title = "Odd"\nsql = "select count(*) % 2 as n from messages"\n[alert]\nthreshold = 0\nevery = "1s"\n'
+    )
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Webhook) as webhook:
+        threading.Thread(target=webhook.serve_forever, daemon=True).start()
+        extra = f'{PATIENT}[web]\nreports = "{tmp_path}/reports"\n[alert]\nwebhook = "http://127.0.0.1:{webhook.server_port}/"\n'
+        listener, servers = start("a"), [start("first", "serve", extra), start("second", "serve", extra)]
+
+        def alerts():
+            return [
+                alert for server in servers for alert in json.loads(server.get("/api/alerts"))["rules"][0]["alerts"]
+            ]
+
+        until("the rule is read", lambda: all(json.loads(server.get("/api/alerts"))["rules"] for server in servers))
+        send(listener, "1")
+        until("both know that the webhook was told", lambda: len([alert for alert in alerts() if alert["told"]]) == 2)
+        send(listener, "2")
+        until("both know that it is resolved", lambda: not alerts())
+        webhook.shutdown()
+    assert told == {"firing": 1, "resolved": 1}

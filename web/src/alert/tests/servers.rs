@@ -1,0 +1,101 @@
+//! Several servers with the same rule and webhook.
+use super::*;
+use crate::alert::NotificationLog;
+use object_store::ObjectStore;
+use object_store::local::LocalFileSystem;
+use object_store::memory::InMemory;
+use tempfile::TempDir;
+
+/// Servers whose rule is evaluated every 10 s.
+struct Servers {
+    all: Vec<(Alerts, TempDir)>,
+    receiver: Receiver,
+    outcome: Arc<Mutex<Outcome>>,
+}
+
+impl Servers {
+    async fn new(count: usize, store: Arc<dyn ObjectStore>) -> Servers {
+        let (receiver, outcome) = (Receiver::new().await, Arc::new(Mutex::new(Ok(Vec::new()))));
+        let start = |number: usize| {
+            let folder = tempfile::tempdir().unwrap();
+            write_rule(folder.path(), RULE);
+            let alerts = alerts(folder.path(), &format!("{}/hook", receiver.url), &outcome);
+            alerts.share(NotificationLog::new(Arc::clone(&store), "warehouse".into(), number.to_string()));
+            (alerts, folder)
+        };
+        Servers { all: (0..count).map(start).collect(), receiver, outcome }
+    }
+
+    /// These servers evaluate and notify side by side, with these loggers in breach. Returns what the webhook got.
+    async fn step(&self, servers: &[usize], second: i64, loggers: &[&str]) -> Vec<String> {
+        let breaches: Vec<(&str, f64)> = loggers.iter().map(|logger| (*logger, 9.0)).collect();
+        *self.outcome.lock().unwrap() = Ok(vec![rows(&breaches)]);
+        let steps = servers.iter().map(|at| async move {
+            self.all[*at].0.evaluate_due(second * SECOND).await;
+            self.all[*at].0.tell(second * SECOND).await
+        });
+        futures::future::join_all(steps).await;
+        self.receiver.taken().iter().map(statuses).collect()
+    }
+}
+
+const NOTHING: [&str; 0] = [];
+
+#[tokio::test]
+async fn each_change_is_sent_once() {
+    let servers = Servers::new(3, Arc::new(InMemory::new())).await;
+    assert_eq!(servers.step(&[0, 1], 0, &["a"]).await, ["firing: a firing"]);
+    assert_eq!(servers.step(&[0, 1], 10, &["a"]).await, NOTHING);
+    assert_eq!(servers.step(&[2], 100, &["a"]).await, NOTHING, "a server that starts later");
+    assert_eq!(servers.step(&[2], 110, &["a", "b"]).await, ["firing: a firing, b firing"]);
+    assert_eq!(servers.step(&[0, 1], 115, &["a", "b"]).await, NOTHING);
+    let later = 110 + 4 * 3_600;
+    assert_eq!(servers.step(&[0, 1, 2], later, &["a", "b"]).await, ["firing: a firing, b firing"], "the reminder");
+    assert_eq!(servers.step(&[0, 1, 2], later + 10, &[]).await, ["resolved: a resolved, b resolved"]);
+    assert_eq!(servers.step(&[0, 1, 2], later + 100, &[]).await, NOTHING);
+    assert_eq!(servers.step(&[0, 1, 2], later + 110, &["a"]).await, ["firing: a firing"]);
+}
+
+#[tokio::test]
+async fn older_result_does_not_fire_an_alert_again() {
+    let servers = Servers::new(2, Arc::new(InMemory::new())).await;
+    assert_eq!(servers.step(&[0], 0, &["a"]).await, ["firing: a firing"]);
+    servers.all[1].0.evaluate_due(9 * SECOND).await;
+    assert_eq!(servers.step(&[0], 10, &[]).await, ["resolved: a resolved"]);
+    for second in [11, 19, 60] {
+        assert_eq!(servers.step(&[1], second, &[]).await, NOTHING, "at {second}");
+    }
+}
+
+#[tokio::test]
+async fn another_server_resolves_the_alert_of_one_that_died() {
+    let servers = Servers::new(2, Arc::new(InMemory::new())).await;
+    assert_eq!(servers.step(&[0], 0, &["a"]).await, ["firing: a firing"]);
+    assert_eq!(servers.step(&[1], 5, &["a"]).await, NOTHING);
+    assert_eq!(servers.step(&[1], 15, &[]).await, NOTHING, "the first still has its turn");
+    assert_eq!(servers.step(&[1], 26, &[]).await, ["resolved: a resolved"]);
+}
+
+#[tokio::test]
+async fn another_server_retries_a_failed_notification() {
+    let servers = Servers::new(2, Arc::new(InMemory::new())).await;
+    servers.receiver.status.store(503, Ordering::SeqCst);
+    assert_eq!(servers.step(&[0], 100, &["a"]).await, NOTHING);
+    servers.receiver.status.store(200, Ordering::SeqCst);
+    assert_eq!(servers.step(&[1], 101, &["a"]).await, ["firing: a firing"]);
+    assert_eq!(servers.step(&[0], 200, &["a"]).await, NOTHING);
+}
+
+#[tokio::test]
+async fn failing_store_suppresses_no_notification() {
+    let folder = tempfile::tempdir().unwrap();
+    let (warehouse, away) = (folder.path().join("warehouse"), folder.path().join("away"));
+    let servers = Servers::new(1, Arc::new(LocalFileSystem::new_with_prefix(folder.path()).unwrap())).await;
+    assert_eq!(servers.step(&[0], 0, &["a"]).await, ["firing: a firing"]);
+    std::fs::rename(&warehouse, &away).unwrap();
+    std::fs::write(&warehouse, "").unwrap();
+    assert_eq!(servers.step(&[0], 10, &[]).await, ["resolved: a resolved"]);
+    std::fs::remove_file(&warehouse).unwrap();
+    std::fs::rename(&away, &warehouse).unwrap();
+    assert_eq!(servers.step(&[0], 20, &["a"]).await, ["firing: a firing"], "the record still says that it fires");
+}
