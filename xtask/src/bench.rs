@@ -11,6 +11,7 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("aged", NOTEBOOK, "benches/warehouse/bench_aged.py", &["--binary"]),
     ("reports", NOTEBOOK, "benches/query/bench_reports.py", &[]),
     ("fresh", PYTHON, "benches/pipeline/bench_fresh.py", &[]),
+    ("fleet", PYTHON, "benches/fleet/bench_fleet.py", &[]),
     ("traces", NOTEBOOK, "benches/query/bench_traces.py", &["--binary"]),
     ("syslog", PYTHON, "benches/pipeline/bench_syslog.py", &[]),
     ("lookup", NOTEBOOK, "benches/query/bench_lookup.py", &["--binary"]),

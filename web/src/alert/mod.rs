@@ -12,6 +12,7 @@ mod payload;
 mod rule;
 mod runner;
 mod saved;
+mod shared;
 mod state;
 mod state_file;
 #[cfg(test)]
@@ -23,5 +24,6 @@ pub(crate) use rule::RULES_MAX;
 pub use rule::{Rule, RuleError};
 pub use runner::{Alerts, Config, Seen};
 pub use saved::SavedRules;
+pub use shared::NotificationLog;
 pub(crate) use state::RuleState;
 pub use state::{Alert, Phase};
