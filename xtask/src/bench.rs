@@ -13,6 +13,8 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("fresh", PYTHON, "benches/pipeline/bench_fresh.py", &[]),
     ("fleet", PYTHON, "benches/fleet/bench_fleet.py", &[]),
     ("traces", NOTEBOOK, "benches/query/bench_traces.py", &["--binary"]),
+    ("logs", PYTHON, "benches/pipeline/bench_logs.py", &[]),
+    ("search", Tool::Python("search"), "benches/query/bench_search.py", &["--binary"]),
     ("syslog", PYTHON, "benches/pipeline/bench_syslog.py", &[]),
     ("lookup", NOTEBOOK, "benches/query/bench_lookup.py", &["--binary"]),
 ];
@@ -22,7 +24,12 @@ pub fn measure(arguments: &Arguments) -> Outcome {
         SCRIPTS.iter().find(|(name, ..)| arguments.names.iter().any(|named| named == name))
     {
         tools::install(&[*python])?;
-        return run(script(*python, file).args(*before).arg(arguments.binary_or(release_binary)?));
+        let mut script = script(*python, file);
+        script.args(*before).arg(arguments.binary_or(release_binary)?).args(arguments.forward("--million"));
+        if let Some(binary) = arguments.file("--victoria-logs")? {
+            script.arg("--victoria-logs").arg(binary);
+        }
+        return run(&mut script);
     }
     let mut flood = cargo(&["bench", "--locked", "--package", "metlog-cli", "--bench", "flood", "--"]);
     for option in ["--binary", "--against"] {

@@ -1,9 +1,11 @@
 //! `POST /api/messages`: Metlog JSON over HTTP, for clients that want a response: one message, an array, or lines.
+//! With the parameter `format`, the body is any other kind of log.
 //!
 //! 200 means that the accepted messages are journaled and synced: they survive a kill and a power cut, and are stored
 //! once. The body says how many were accepted, and which were not and why.
 use super::bagheera;
 use super::body::{self, Unread};
+use super::convert::{self, Unconverted};
 use super::inflate::{Encoding, Refused, UNSUPPORTED, inflate};
 use super::split::{self, Unsplit};
 use super::submit::{Room, Submit, Submitted, Unavailable};
@@ -29,6 +31,8 @@ const ITEMS_MAX: usize = 1_000_000;
 const COPIES: usize = 3;
 /// Memory per message beside its text: its place in the body, its source and its outcome.
 const ITEM_BYTES: usize = 80;
+/// The response to what Fluent Bit sends by default.
+const NO_MESSAGEPACK: &str = "MessagePack is not supported: send JSON or lines of text";
 /// Maximum number of rejections listed individually.
 const LISTED_MAX: usize = 100;
 
@@ -63,10 +67,21 @@ async fn messages(State((submit, config)): State<(Submit, Arc<SubmitConfig>)>, r
     }
     let source = peer_of(&request);
     let submitted = async {
+        let options = convert::options(request.uri().query().unwrap_or_default())?;
+        if request.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "application/msgpack") {
+            return Err(Failed::Permanent(StatusCode::UNSUPPORTED_MEDIA_TYPE, NO_MESSAGEPACK.to_owned()));
+        }
         let (body, room) = Body::read(&submit, request, BODY_BYTES_MAX).await?;
         let journal = move |submit: &Submit, room: &mut Room| {
             let text = body.into_text(room)?;
-            let items = split_within(&text, ITEMS_MAX, room)?;
+            let converted;
+            let items = match options {
+                None => split_within(&text, ITEMS_MAX, room)?,
+                Some(options) => {
+                    converted = convert::messages(text, options, ITEMS_MAX, room)?;
+                    converted.iter().map(Vec::as_slice).collect()
+                }
+            };
             Ok::<_, Failed>(submit.journal(metlog_json::RECORD_CODE, items.into_iter(), source, Trust::Signature)?)
         };
         submit.submit_with(room, journal).await
@@ -107,6 +122,16 @@ impl From<Unsplit> for Failed {
             _ => StatusCode::BAD_REQUEST,
         };
         Failed::Permanent(status, unsplit.to_string())
+    }
+}
+
+impl From<Unconverted> for Failed {
+    fn from(unconverted: Unconverted) -> Failed {
+        match unconverted {
+            Unconverted::Unavailable(unavailable) => unavailable.into(),
+            Unconverted::TooLarge => Failed::Permanent(StatusCode::PAYLOAD_TOO_LARGE, unconverted.to_string()),
+            _ => Failed::Permanent(StatusCode::BAD_REQUEST, unconverted.to_string()),
+        }
     }
 }
 

@@ -7,6 +7,7 @@ pub mod bagheera;
 mod bind;
 pub mod body;
 pub mod connections;
+mod convert;
 mod cors;
 pub mod grpc;
 pub mod http;

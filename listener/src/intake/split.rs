@@ -10,7 +10,9 @@ pub enum Unsplit {
     Empty,
     #[error("the body is not a valid JSON array: {0}")]
     InvalidArray(String),
-    #[error("the body is not a JSON object, an array of objects or lines of objects")]
+    #[error(
+        "the body is not a JSON object, an array of objects or lines of objects; other logs need the parameter `format`"
+    )]
     NotJson,
     #[error("a request may contain at most {0} messages")]
     TooMany(usize),
@@ -28,7 +30,8 @@ pub fn to_utf8(body: Vec<u8>) -> Vec<u8> {
     char::decode_utf16(units).map(|found| found.unwrap_or(char::REPLACEMENT_CHARACTER)).collect::<String>().into_bytes()
 }
 
-fn without_mark(text: &[u8]) -> &[u8] {
+/// Text without a leading byte order mark.
+pub fn without_mark(text: &[u8]) -> &[u8] {
     text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text)
 }
 

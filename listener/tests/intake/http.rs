@@ -155,3 +155,37 @@ async fn reports_the_index_of_every_rejected_item() {
         assert_eq!((listener.ledger().stored, listener.ledger().rejected), (accepted as u64, rejected as u64));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn format_reads_what_log_shippers_send() {
+    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let listener = start(with_http(&folder.path().join("data")), &store);
+    let to = address(&listener, "http");
+    let fluent_bit = r#"{"date":1700000000.5,"log":"text"}"#;
+    let vector = r#"{"host":"web","message":"text","source_type":"file","timestamp":"2023-11-14T22:13:20.5Z"}"#;
+    let bodies = [
+        ("json", format!("[{fluent_bit},{vector}]")),
+        ("auto", format!("\u{feff}[\n{fluent_bit},\n{}\n]", vector.replace(',', ",\n"))),
+        ("json", format!("{fluent_bit}{vector}")),
+        ("auto", format!("{fluent_bit}\r\n{vector}\r\n")),
+        ("logfmt&time_zone=+01:00", "time=2023-11-14T23:13:20.5 level=info msg=text\n".repeat(2)),
+    ];
+    for (format, body) in &bodies {
+        let (status, _, response) =
+            request(&to, &format!("/api/messages?logger=app&format={format}"), "", body.as_bytes());
+        assert_eq!((status, &response["accepted"]), (200, &json!(2)), "{body}");
+    }
+    for (format, header, body, expected, cause) in [
+        ("xml", "", b"a".to_vec(), 400, "logfmt"),
+        ("auto", "", super::otlp::gzip(b"a"), 400, "Content-Encoding"),
+        ("auto", "Content-Type: application/msgpack\r\n", b"a".to_vec(), 415, "MessagePack"),
+        (&format!("lines&type={}", "t".repeat(30_000)), "", b"a\n".repeat(1 << 20), 413, "smaller batches"),
+    ] {
+        let (status, _, response) = request(&to, &format!("/api/messages?format={format}"), header, &body);
+        assert!(status == expected && response.to_string().contains(cause), "{status} {response}");
+    }
+    assert_eq!(stop(&listener).await, 0);
+    let rows = store.messages().iter().flat_map(super::privacy::objects).collect::<Vec<_>>();
+    let columns: Vec<Value> = rows.iter().map(|row| json!([row["timestamp"], row["logger"], row["payload"]])).collect();
+    assert_eq!(columns, vec![json!(["2023-11-14T22:13:20.500Z", "app", "text"]); 2 * bodies.len()]);
+}

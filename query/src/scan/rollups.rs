@@ -68,7 +68,7 @@ impl TableProvider for Rollups {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let (schema, times) = (self.schema(), Times::of(Table::Metrics.definition().time, filters));
         let columns = projection.cloned().unwrap_or_else(|| (0..schema.fields().len()).collect());
-        let warehouse = &self.sources.get().await?.warehouse;
+        let (_, warehouse) = self.sources.get().await?;
         let objects = warehouse.list(Table::Metrics, &Pruning::new(state, &schema, filters)).await?;
         let is_within = |object: &Object| object.path.partition.hour().is_some_and(|hour| times.hold_throughout(hour));
         let rollup = |object: Object| summary_of(&object, object.side(Side::Rollup(self.resolution)).cloned());

@@ -10,7 +10,7 @@ use metlog_schemas::sql::string;
 
 pub(super) fn card(service: &Service) -> Markup {
     let request = &service.request;
-    let rules = request.site.alerts.iter().filter(|_| !request.rights.is_restricted()).flat_map(|alerts| alerts.snapshot());
+    let rules = request.site.alerts.iter().flat_map(|alerts| alerts.snapshot_for(&request.rights));
     let rows = html! { @for (name, state, rule) in rules {
         @let is_named = rule.is_some_and(|rule| rule_names(&rule, &service.name));
         @let active = state.alerts.values().map(|tracked| &tracked.alert).filter(|alert| alert.phase != Phase::Resolved);
