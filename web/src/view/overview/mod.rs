@@ -35,10 +35,10 @@ pub(crate) fn routes() -> Router<Site> {
     Router::new().route("/", get(home)).route(PATH, get(show)).route(REJECTED, get(rejected))
 }
 
-async fn home(request: RequestContext) -> Page {
+async fn home(request: RequestContext, headers: HeaderMap) -> Page {
     match super::services::home_page(&request) {
         Some(page) => page,
-        None => show(request).await,
+        None => show(request, headers).await,
     }
 }
 
