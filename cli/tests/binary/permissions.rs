@@ -167,19 +167,7 @@ pub const VIEWS: &[Line] = &[
     ("GET /services", NotTheirs, "/services?service=browserid&user=who"),
     ("GET /messages/patterns", Rows, "/messages/patterns"),
     ("GET /reports", Nothing, "/reports"),
-    // What saved reports and alerts show is tested in `saving`.
-    ("GET /reports/-/new", Refused, "/reports/-/new?sql=select+*+from+messages"),
-    ("POST /reports/-/new", Refused, "/reports/-/new sql=select+*+from+messages"),
-    ("GET /reports/{name}/copy", Refused, "/reports/top-tokens/copy"),
-    ("POST /reports/{name}/copy", Refused, "/reports/top-tokens/copy sql=select+1"),
-    ("GET /reports/{name}/edit", Nothing, "/reports/x/edit"),
-    ("POST /reports/{name}/edit", Refused, "/reports/x/edit sql=select+1"),
     ("GET /dashboards", Nothing, "/dashboards"),
-    ("GET /dashboards/{name}", Nothing, "/dashboards/x"),
-    ("GET /dashboards/-/new", Refused, "/dashboards/-/new"),
-    ("POST /dashboards/-/new", Refused, "/dashboards/-/new title=x"),
-    ("GET /dashboards/{name}/edit", Nothing, "/dashboards/x/edit"),
-    ("POST /dashboards/{name}/edit", Refused, "/dashboards/x/edit title=x"),
     ("GET /messages", Rows, "/messages"),
     ("GET /messages", NotTheirs, "/messages?filter=logger%3Dbrowserid"),
     ("GET /messages", Rows, "/messages?by=type&columns=timestamp,type,logger,tokens,fields.who,payload"),
@@ -218,11 +206,26 @@ pub const VIEWS: &[Line] = &[
     ),
 ];
 
+/// The forms that save, and what was saved; `saving` tests what that shows.
+const SAVING: &[Line] = &[
+    ("GET /reports/-/new", Refused, "/reports/-/new?sql=select+*+from+messages"),
+    ("POST /reports/-/new", Refused, "/reports/-/new sql=select+*+from+messages"),
+    ("GET /reports/{name}/copy", Refused, "/reports/top-tokens/copy"),
+    ("POST /reports/{name}/copy", Refused, "/reports/top-tokens/copy sql=select+1"),
+    ("GET /reports/{name}/edit", Nothing, "/reports/x/edit"),
+    ("POST /reports/{name}/edit", Refused, "/reports/x/edit sql=select+1"),
+    ("GET /dashboards/{name}", Nothing, "/dashboards/x"),
+    ("GET /dashboards/-/new", Refused, "/dashboards/-/new"),
+    ("POST /dashboards/-/new", Refused, "/dashboards/-/new title=x"),
+    ("GET /dashboards/{name}/edit", Nothing, "/dashboards/x/edit"),
+    ("POST /dashboards/{name}/edit", Refused, "/dashboards/x/edit title=x"),
+];
+
 /// All built-in reports.
 const REPORT: &str = "GET /reports/{name}";
 
 fn lines() -> Vec<(String, Expect, String)> {
-    let all = [OWN, GRAPHITE, JAEGER, ZIPKIN, VIEWS].concat();
+    let all = [OWN, GRAPHITE, JAEGER, ZIPKIN, VIEWS, SAVING].concat();
     let mut lines: Vec<_> =
         all.into_iter().map(|(of, expect, request)| (of.to_owned(), expect, request.to_owned())).collect();
     lines.extend(reports().into_iter().map(|name| (REPORT.to_owned(), Nothing, format!("/reports/{name}"))));

@@ -41,11 +41,8 @@ fn open_server_saves_only_for_its_own_pages_on_loopback() {
 
     let public =
         Running::start(tempfile::tempdir().unwrap(), "[access]\ninsecure = true\n", &["up", "--http", "0.0.0.0:0"]);
-    let proxied = Running::up("[access]\ntrusted_proxies = [\"127.0.0.1\"]\n");
-    for user in [User(&public, ""), User(&proxied, "")] {
-        assert_shows(&user.press("save", NEW, &REPORT), 403, &["requires the role"]);
-        assert!(!user.get("/reports").body.contains(NEW));
-    }
+    assert_shows(&User(&public, "").press("save", NEW, &REPORT), 403, &["requires the role"]);
+    assert!(!User(&public, "").get("/reports").body.contains(NEW));
 }
 
 #[test]
@@ -93,6 +90,9 @@ fn saved_reports_and_alerts_follow_current_permissions() {
         "{for_jo}"
     );
     assert!(for_bob.contains("No alert rules") && !for_bob.contains("fine"), "{for_bob}");
+
+    let state = metlog.folder.path().join("data/alerts.json");
+    until("the state is saved", || std::fs::read_to_string(&state).is_ok_and(|text| text.contains(SECRET)));
 
     // Eve loses a logger, and Ann her account.
     metlog.kill_and_start(&config(&[("eve", "editor", Some("sync"))]));

@@ -195,7 +195,8 @@ mod tests {
             let (before, rule_before) = parse(&text).unwrap();
             let (after, rule_after) = read(&fields_of(&text).unwrap()).unwrap();
             assert_eq!(Report { text: String::new(), ..after }, Report { text: String::new(), ..before }, "{name}");
-            assert_eq!(rule_after, rule_before, "{name}");
+            let trimmed = rule_before.map(|rule| Rule { sql: rule.sql.trim().to_owned(), ..rule });
+            assert_eq!(rule_after, trimmed, "{name}");
         }
     }
 

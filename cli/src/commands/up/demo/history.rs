@@ -13,6 +13,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::io::ErrorKind::NotFound;
 use std::path::Path;
 
 const HOURS: i64 = 14 * 24;
@@ -28,7 +29,9 @@ const BUCKETS: usize = 40;
 pub fn is_wanted(config: &Config, warehouse: Option<&Path>) -> bool {
     let is_empty = |directory: &Path| directory.read_dir().is_ok_and(|mut entries| entries.next().is_none());
     let has_copies = config.sinks.http.is_some() || !config.sinks.kafka.brokers.is_empty();
-    matches!(last_segment(&config.listener.data), Ok(None)) && warehouse.is_some_and(is_empty) && !has_copies
+    let is_new =
+        last_segment(&config.listener.data).map_or_else(|error| error.kind() == NotFound, |last| last.is_none());
+    is_new && warehouse.is_some_and(is_empty) && !has_copies
 }
 
 /// Submits the history, and returns once it is in the journal.
