@@ -106,6 +106,7 @@ fn text_stays_whole_and_gets_the_time_and_severity_at_its_start() {
         ("2025-03-04 06:06:07.000 +01:00 [WRN] slow", TIME, 4),
         ("E0304 05:06:07.000000    1 main.go:1] failed", TIME, 3),
         ("2025-03-04 05:06:07 an error is only a word", TIME, 6),
+        ("250304 050607 148 WARN dfs.DataNode: slow", TIME, 4),
         ("WARNING:root:slow", NOW, 4),
         ("a=1 b=2", NOW, 6),
     ] {
@@ -154,6 +155,12 @@ fn joins_stack_traces_with_their_message_and_nothing_else() {
         let records = auto(String::from_iter(trace.lines().map(in_container)));
         assert_eq!(payloads(&records).last(), Some(&trace));
     }
+}
+
+#[test]
+fn trailing_spaces_neither_split_a_stack_trace_nor_add_lines() {
+    let trace = "2025-03-04 05:06:07 WARN slow \nmain.main \n\t/a.go:7 ";
+    assert_eq!(payloads(&auto(format!("{trace}\n  \n\nnext one"))), [trace, "next one"]);
 }
 
 #[test]

@@ -144,7 +144,10 @@ impl<P> Stream<P> {
 
     fn pass_record(&mut self, source: &Source, output: &mut Output<'_>) {
         if let Some((mut held, _)) = self.record.take() {
-            held.text.lines.truncate(held.text.lines.trim_end_matches('\n').len());
+            let lines = &mut held.text.lines;
+            let end = lines.trim_ascii_end().len();
+            let blank = lines[end..].find('\n').map_or(lines.len(), |at| end + at);
+            lines.truncate(blank);
             held.pass(source, output);
         }
     }

@@ -38,6 +38,7 @@ impl Trace {
 
     /// The state after a line, or `None` if the line starts a record. `first` is the first line of this one.
     pub fn after(self, first: &str, line: &str) -> Option<Trace> {
+        let line = line.trim_ascii_end();
         if self == Trace::RustPanic {
             return Some(Trace::Other);
         }
