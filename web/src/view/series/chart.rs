@@ -89,7 +89,9 @@ fn line_name(choice: &Choice) -> String {
 
 /// A link that saves the chart as a report, whose query does by itself what [`chart`] does to the rows.
 fn save_link(request: &RequestContext, choice: &Choice, kind: &str, names: &[&str], statistics: &[Statistic]) -> Markup {
-    let is_fixed = request.get("every").is_some();
+    let is_total = statistics.iter().any(|statistic| matches!(statistic, Statistic::Rate | Statistic::Count | Statistic::Sum));
+    // A total depends on the length of its bucket, so a threshold must see the one that the chart has.
+    let is_fixed = is_total || request.get("every").is_some();
     let bucket = match is_fixed {
         true => format!("interval '{} seconds'", choice.every),
         false => format!("greatest(:bucket, interval '{EVERY_MIN} seconds')"),
@@ -99,7 +101,6 @@ fn save_link(request: &RequestContext, choice: &Choice, kind: &str, names: &[&st
         format!("{}{per_second} as \"{}\"", statistic.sql(), statistic.name())
     };
     // Totals of the incomplete buckets at both ends are too low, which would raise false alerts.
-    let is_total = statistics.iter().any(|statistic| matches!(statistic, Statistic::Rate | Statistic::Count | Statistic::Sum));
     let complete = if is_total { format!("\nwhere time >= :from and time + {bucket} <= :to") } else { String::new() };
     let sql = format!(
         "select * from (\n  select time_bucket({bucket}, timestamp - interval '1 microsecond') as time,\n         {} as series,\n         {}\n  \

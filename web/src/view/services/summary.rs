@@ -28,7 +28,7 @@ impl Requests {
         let rank = |(name, totals): &(&String, &Periods<Totals>)| {
             let name = name.to_ascii_lowercase();
             let is_named_so = ["request", "response"].iter().any(|word| name.contains(word));
-            (is_named_so, (totals[0].count + totals[1].count) as u64)
+            (totals.iter().any(|of| of.p95.is_some()), is_named_so, (totals[0].count + totals[1].count) as u64)
         };
         // Reversed, so that the first name wins a tie.
         let (name, totals) = timers.iter().rev().max_by_key(rank)?;

@@ -10,9 +10,10 @@ use metlog_schemas::table::Table;
 use std::collections::BTreeMap;
 
 /// The totals of rows with the columns `count`, `sketch` and `unit`. OpenTelemetry's histograms are often in seconds.
+/// Those that measure no time, such as sizes, get no percentiles.
 pub(super) const OF_SKETCHES: &str = "sum(count) as n, 0.0 as errors, 0.0 as stored, \
-    sketch_quantile(sketch_merge(sketch), 0.5) * max(case unit when 's' then 1e3 when 'us' then 1e-3 when 'ns' then 1e-6 else 1.0 end) as p50, \
-    sketch_quantile(sketch_merge(sketch), 0.95) * max(case unit when 's' then 1e3 when 'us' then 1e-3 when 'ns' then 1e-6 else 1.0 end) as p95";
+    sketch_quantile(sketch_merge(sketch), 0.5) * max(case when unit is null or unit in ('', 'ms', 'milliseconds') then 1.0 when unit in ('s', 'seconds') then 1e3 when unit = 'us' then 1e-3 when unit = 'ns' then 1e-6 end) as p50, \
+    sketch_quantile(sketch_merge(sketch), 0.95) * max(case when unit is null or unit in ('', 'ms', 'milliseconds') then 1.0 when unit in ('s', 'seconds') then 1e3 when unit = 'us' then 1e-3 when unit = 'ns' then 1e-6 end) as p95";
 
 /// The position of the first column that rows are grouped by: after the period and the totals.
 pub(super) const SUBJECT: usize = 6;
