@@ -72,7 +72,9 @@ impl SavedRules {
             return errors.extend(unknown.map(|name| RuleError { name: name.clone(), message: error.clone() }));
         };
         grants.clear();
-        for item in items.iter().filter(|item| !files.contains(&item.name)) {
+        // A damaged report that was no rule before must not raise an alert.
+        let items = items.iter().filter(|item| item.text.is_ok() || known.contains(&item.name));
+        for item in items.filter(|item| !files.contains(&item.name)) {
             let Some(read) = self.read(item, rules.len()).transpose() else { continue };
             let permissions = read.as_ref().ok().map(|(_, permissions)| permissions.clone());
             grants.insert(item.name.clone(), Grant { loggers: item.origin.loggers.clone(), permissions });

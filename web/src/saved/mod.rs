@@ -117,6 +117,10 @@ impl Library {
     ) -> Result<(), Error> {
         let versions = self.writable(by)?;
         let mut current = self.get(kind, name).await?;
+        // Its loggers are unknown for now, and a new version would lose them.
+        if let Some(Item { text: Err(item::Damage::Unreadable(why)), .. }) = &current {
+            return Err(Error::Read(why.clone()));
+        }
         if current.as_ref().is_some_and(|item| !item.can_be_changed_by(by)) {
             return Err(Error::OtherLoggers);
         }

@@ -74,7 +74,13 @@ pub(in crate::view) struct Draft {
 }
 
 impl Draft {
-    pub(in crate::view) fn new(kind: Kind, name: Option<String>, fields: Fields) -> Draft {
+    pub(in crate::view) fn new(kind: Kind, name: Option<String>, mut fields: Fields) -> Draft {
+        // Only the button that says so overwrites a version that someone else saved meanwhile.
+        let replaced = fields.get("replace").to_owned();
+        if !replaced.is_empty() {
+            fields.set("version", replaced);
+            fields.set("action", "save");
+        }
         Draft { kind, name, fields, failure: None }
     }
 
@@ -152,11 +158,8 @@ impl Draft {
             Ok(path) => return Some(Redirect::to(&request.link(&path, &[("from", ""), ("to", "")]))),
             Err(error) => error,
         };
-        match &error {
-            // The user is shown that version, and may then replace it.
-            Error::Changed(current) => self.fields.set("version", current.version.to_string()),
-            Error::Deleted | Error::OtherLoggers => self.fields.set("version", ""),
-            _ => {}
+        if matches!(error, Error::Deleted | Error::OtherLoggers) {
+            self.fields.set("version", "");
         }
         self.failure = Some(Failure::Library(error));
         None
@@ -164,7 +167,6 @@ impl Draft {
 
     /// The form, with the common fields before `body`, and `buttons` after Save.
     pub(in crate::view) fn form(&self, request: &RequestContext, body: Markup, buttons: Markup) -> Markup {
-        let is_conflict = matches!(self.failure, Some(Failure::Library(Error::Changed(_))));
         let is_posted = !self.action().is_empty();
         let back = self.base().map_or_else(|| format!("/{}", self.kind.plural()), |(name, _)| path(self.kind, name));
         html! {
@@ -180,7 +182,9 @@ impl Draft {
                 }
                 (body)
                 div.actions {
-                    button.primary type="submit" name="action" value="save" { @if is_conflict { "Replace their version" } @else { "Save" } }
+                    @if let Some(Failure::Library(Error::Changed(current))) = &self.failure {
+                        button.primary type="submit" name="replace" value=(current.version) { "Replace their version" }
+                    } @else { button.primary type="submit" name="action" value="save" { "Save" } }
                     (buttons)
                     a.button.cancel href=(request.link(&back, &[])) { "Cancel" }
                     @if self.base().is_some() {
