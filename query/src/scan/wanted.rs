@@ -63,7 +63,7 @@ fn required(filter: &Expr) -> Vec<Clause> {
     }
 }
 
-fn text(expr: &Expr) -> Option<&str> {
+pub(crate) fn text(expr: &Expr) -> Option<&str> {
     expr.as_literal()?.try_as_str().flatten()
 }
 
@@ -87,7 +87,9 @@ fn entry(function: &str, call: &Expr, value: &str) -> Option<Term> {
 
 fn item(list: &Expr, value: &str) -> Option<Term> {
     let Expr::Column(column) = list else { return entry("attribute_values", list, value) };
-    Some(Term { column: column.name.clone(), map_value: None, keys: vec![Keys::of(&column.name).item(value)] })
+    // A text can be cast to a list, but the index has no items for it.
+    let keys = (column.name != "payload").then(|| vec![Keys::of(&column.name).item(value)])?;
+    Some(Term { column: column.name.clone(), map_value: None, keys })
 }
 
 fn substring(of: &Expr, part: &str) -> Option<Term> {

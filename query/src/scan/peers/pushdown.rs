@@ -2,6 +2,7 @@
 use crate::filter::{self, term};
 use crate::scan::partition::{Hours, Pruning};
 use crate::scan::time_range::Times;
+use crate::scan::wanted::{text, uncast};
 use datafusion::catalog::Session;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -125,12 +126,7 @@ impl Columns {
     }
 
     fn list<'e>(&self, expr: &'e Expr) -> Option<&'e str> {
-        let Expr::Column(column) = crate::scan::wanted::uncast(expr) else { return None };
+        let Expr::Column(column) = uncast(expr) else { return None };
         column.name.strip_suffix('s').filter(|item| self.has(item))
     }
-}
-
-fn text(expr: &Expr) -> Option<&str> {
-    let Expr::Literal(literal, _) = expr else { return None };
-    literal.try_as_str().flatten()
 }

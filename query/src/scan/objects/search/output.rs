@@ -104,9 +104,20 @@ impl Output {
             arrays.extend(array);
         }
         let mut input = batch(Arc::new(Schema::new(fields)), arrays, count)?;
+        let keep = |condition: &Expression, input: &RecordBatch| -> Result<RecordBatch> {
+            let outcomes = condition.evaluate(input)?.into_array(input.num_rows())?;
+            Ok(filter_record_batch(input, as_boolean_array(&outcomes)?)?)
+        };
+        // As on a dictionary, a condition fails the query only for rows that the others keep.
+        let mut failed = Vec::new();
         for condition in &self.conditions {
-            let outcomes = condition.evaluate(&input)?.into_array(input.num_rows())?;
-            input = filter_record_batch(&input, as_boolean_array(&outcomes)?)?;
+            match keep(condition, &input) {
+                Ok(kept) => input = kept,
+                Err(_) => failed.push(condition),
+            }
+        }
+        for condition in failed {
+            input = keep(condition, &input)?;
         }
         let evaluate = |expr: &Expression| expr.evaluate(&input)?.into_array(input.num_rows());
         batch(Arc::clone(&self.schema), self.projection.iter().map(evaluate).collect::<Result<_>>()?, input.num_rows())
