@@ -159,7 +159,11 @@ impl Peer {
             Route::Blocked(why) => (State::Down, Some(why.clone())),
             Route::Call(link) => {
                 let why = link.history().failure.as_ref().map(|failure| failure.why.clone());
-                (State::Down, Some(why.unwrap_or_else(|| "no response".to_owned())))
+                match why {
+                    // Without a fleet token it is no member, and must not make every result partial.
+                    Some(why) if why.contains(crate::service::CLOSED) => (State::Isolated, Some(why)),
+                    why => (State::Down, Some(why.unwrap_or_else(|| "no response".to_owned()))),
+                }
             }
         };
         let response = self.link().and_then(|link| link.history().response.clone());

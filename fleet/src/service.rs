@@ -88,6 +88,9 @@ fn internal(error: impl std::fmt::Display) -> Status {
     Status::internal(error.to_string())
 }
 
+/// The refusal of a listener that is not set up to serve any peer.
+pub(crate) const CLOSED: &str = "it requires authentication, and has no fleet.token";
+
 impl Service {
     fn authenticate(&self, headers: &HeaderMap) -> Result<(), Status> {
         let problem = match (&self.token, headers.get(header::AUTHORIZATION)) {
@@ -95,7 +98,7 @@ impl Service {
             (None, _) if self.is_open => return Ok(()),
             (Some(_), Some(_)) => "it has another fleet.token",
             (Some(_), None) => "it requires fleet.token, which is sent only to addresses in fleet.networks",
-            (None, _) => "it requires authentication, and has no fleet.token",
+            (None, _) => CLOSED,
         };
         Err(Status::unauthenticated(problem))
     }

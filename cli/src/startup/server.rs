@@ -90,10 +90,13 @@ pub fn serve(
         (None, Some(address)) => format!("alerts-serve-{}.json", address.port()),
         _ => "alerts.json".to_owned(),
     });
-    let identity = format!("{} {}", config.listener.hostname, state.display());
+    let identity =
+        format!("{} {}", config.listener.hostname, std::path::absolute(&state).unwrap_or_default().display());
     let log = NotificationLog::new(Arc::clone(&warehouse.objects), warehouse.prefix.clone(), identity);
     let library = Library::new(warehouse.objects, warehouse.prefix, warehouse.folder);
-    let alerts = pool.clone().and_then(|pool| start_alerts(config, pool, library.clone(), state));
+    // Outside a fleet, only the receiving server evaluates alerts, so that nobody is notified twice.
+    let evaluates = listener.is_some() || config.fleet.is_some();
+    let alerts = pool.clone().filter(|_| evaluates).and_then(|pool| start_alerts(config, pool, library.clone(), state));
     if let Some(alerts) = alerts.as_ref().filter(|_| config.fleet.is_some()) {
         alerts.share(log);
     }

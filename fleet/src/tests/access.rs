@@ -34,7 +34,7 @@ async fn protected_listener_without_a_token_serves_nobody() {
     let warehouse = Warehouse::new();
     warehouse.start(Warehouse::fake("a", &["a1"]), Options { is_protected: true, ..Options::default() }).await;
     for config in [config(), with_token(SECRET, "127.0.0.0/8")] {
-        assert!(refusal(&warehouse, config).await.contains("it requires authentication"));
+        assert_eq!(complete(&warehouse.server(config), ALL).await, [""; 0]);
     }
 }
 

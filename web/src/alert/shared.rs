@@ -5,6 +5,7 @@
 //! the only one to notify until the others have evaluated the rule again, so they cannot contradict it with older results.
 //!
 //! **Invariant.** If the store fails or is read-only, the server notifies anyway: twice is better than never.
+use super::runner::lock;
 use super::state::{Group, Phase, State};
 use crate::range::Micros;
 use futures::TryStreamExt;
@@ -15,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 const DIRECTORY: &str = "alerts";
@@ -79,10 +80,6 @@ pub(super) struct Claim {
     version: u64,
     record: Record,
     previous_lease: (String, Micros),
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Labels may be confidential, and so may a webhook's URL.

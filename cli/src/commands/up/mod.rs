@@ -57,19 +57,23 @@ fn serve_until_stopped(
         let hot = metlog_server::hot_rows(&listener);
         let signals = Signals::new().map_err(Failure::failed)?;
         let (member, announcer) = fleet::join(peer_port, &config, &listener, &warehouse).await.unzip();
-        let fleet = fleet::open(&config, &warehouse, member)?;
-        let server = server.with_fleet(fleet.clone());
-        let pool = has_sql.then(|| query_worker::pool(&config, directory, Some(hot), fleet)).transpose()?;
-        let (addresses, flight) = (server.addresses(), server.flight_addresses());
-        let _servers = server::serve(server, &config, Some(&listener), pool, warehouse)?;
-        if needs_history && let Err(error) = demo::history::submit(&listener).await {
-            tracing::warn!("the demo starts without history: {error}");
-        }
-        let demo = if is_demo { Some(start_demo(&config, &listener)?) } else { None };
-        let mesh = if config.mesh.is_there { Some(start_mesh(&config, &listener).await?) } else { None };
-        // Stdout may be closed; that is no reason to exit.
-        let _ = print(&start_text(&config, &listener.addresses(), &addresses, &flight, has_sql, is_demo));
-        let stopped = stop_when_told(listener, signals, demo, mesh).await;
+        // A start that fails must withdraw the announcement too.
+        let serving = async {
+            let fleet = fleet::open(&config, &warehouse, member)?;
+            let server = server.with_fleet(fleet.clone());
+            let pool = has_sql.then(|| query_worker::pool(&config, directory, Some(hot), fleet)).transpose()?;
+            let (addresses, flight) = (server.addresses(), server.flight_addresses());
+            let _servers = server::serve(server, &config, Some(&listener), pool, warehouse)?;
+            if needs_history && let Err(error) = demo::history::submit(&listener).await {
+                tracing::warn!("the demo starts without history: {error}");
+            }
+            let demo = if is_demo { Some(start_demo(&config, &listener)?) } else { None };
+            let mesh = if config.mesh.is_there { Some(start_mesh(&config, &listener).await?) } else { None };
+            // Stdout may be closed; that is no reason to exit.
+            let _ = print(&start_text(&config, &listener.addresses(), &addresses, &flight, has_sql, is_demo));
+            stop_when_told(listener, signals, demo, mesh).await
+        };
+        let stopped = serving.await;
         if let Some(announcer) = announcer {
             announcer.stop().await;
         }

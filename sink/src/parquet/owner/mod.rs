@@ -16,6 +16,7 @@ use crate::SinkError;
 use crate::store::Store;
 use claim::{Claim, ClaimError, Stored};
 use metlog_schemas::object_path::LISTENER_BYTES_MAX;
+use object_store::ObjectStoreExt;
 use record::Record;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -78,6 +79,9 @@ impl Owner {
         if owner.is_confirmed || is_in_use && owner.record.warehouse.as_ref() == Some(&warehouse) {
             return Ok(owner);
         }
+        let was_own =
+            owner.record.warehouse.as_ref() == Some(&warehouse) || owner.record.name.ends_with(&owner.record.id);
+        let former = was_own.then(|| store.path(&format!("listeners/{}.json", owner.record.name)));
         let writer = ObjectWriter::new(store.clone(), timeout(store));
         let claim = Claim { writer: &writer, name: &wanted, id: &owner.record.id };
         (owner.record.name, owner.record.warehouse) = match claim.acquire(stored, timeout(store)).await {
@@ -95,6 +99,10 @@ impl Owner {
             }
         };
         owner.record.write(data)?;
+        // Its announcement under the former name would count its ledger twice, and look like a listener that is down.
+        if let Some(former) = former {
+            let _ = tokio::time::timeout(timeout(store), store.objects.delete(&former)).await;
+        }
         Ok(Owner { is_confirmed: true, ..owner })
     }
 
