@@ -91,6 +91,13 @@ impl Fields {
         self.spans.push([start, start + key.len(), self.text.len()]);
     }
 
+    /// Adds a field that keeps its key even if an earlier one has the same.
+    pub(crate) fn push_preferred(&mut self, key: &str, value: &str) {
+        let (same, last) = (self.iter().position(|(found, _)| found == key), self.len());
+        self.push(key, value);
+        self.spans.swap(same.unwrap_or(last), last);
+    }
+
     /// The keys and values, in the order in which they were added.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &str)> + Clone {
         self.spans.iter().map(|&[key, value, end]| (&self.text[key..value], &self.text[value..end]))

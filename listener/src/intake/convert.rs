@@ -79,10 +79,14 @@ pub fn messages(
         }
         room.reach(held + (COPIES * bytes).next_multiple_of(STEP_BYTES)).map_err(Unconverted::Unavailable)
     };
-    metlog_logs::stream::to_metlog_json(body, &mut Parser::new(options), crate::clock::wall(), |item| {
+    let mut parser = Parser::new(options);
+    metlog_logs::stream::to_metlog_json(body, &mut parser, crate::clock::wall(), |item| {
         outcome = add(item);
         if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
+    if parser.counts.truncated > 0 {
+        tracing::warn!("/api/messages: {} lines were cut to the longest that a row holds", parser.counts.truncated);
+    }
     outcome.map(|()| items)
 }
 

@@ -187,9 +187,10 @@ impl Follower {
                 self.remember_and_forget(now);
                 self.enqueue(now);
                 self.scan_time = started.elapsed();
-                break;
+                return Ok(());
             }
         }
+        self.problems.insert("files appear or are renamed faster than they can be scanned: nothing is read".to_owned());
         Ok(())
     }
 

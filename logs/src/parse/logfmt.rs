@@ -2,7 +2,8 @@
 use crate::record::Fields;
 use metlog_schemas::metlog_json::FIELDS_MAX;
 
-/// Adds the pairs of a line; `None` if it has none, or is malformed. A key without a value is `true` if `allows_flags`.
+/// Adds the pairs of a line; `None` if it has none, or is malformed. A key without a value is `true` if `allows_flags`,
+/// unless the line begins with it, as prose does.
 pub fn read(line: &str, allows_flags: bool, value: &mut String, fields: &mut Fields) -> Option<()> {
     let (mut rest, mut has_pair) = (line.trim_ascii(), false);
     while !rest.is_empty() {
@@ -15,7 +16,7 @@ pub fn read(line: &str, allows_flags: bool, value: &mut String, fields: &mut Fie
                 fields.push(key, value);
                 after
             }
-            None if allows_flags => {
+            None if allows_flags && has_pair => {
                 fields.push(key, "true");
                 after
             }

@@ -47,7 +47,7 @@ impl Reader {
             return None;
         }
         // Looking for the keys anywhere usually saves parsing the line twice.
-        let is_clear = expects_others && !has_any(&self.theirs);
+        let is_clear = expects_others && has_any(&self.ours[2..]) && !has_any(&self.theirs);
         if !is_clear && !has_envelope(text, expects_others) {
             return None;
         }

@@ -185,11 +185,11 @@ impl Parser {
             record.payload.clone_from(&text.lines);
         }
         if let Some(envelope) = envelope {
-            record.fields.push("stream", container::STREAMS[envelope.stream]);
+            record.fields.push_preferred("stream", container::STREAMS[envelope.stream]);
             envelope.attributes.iter().for_each(|(key, value)| record.fields.push(key, value));
         }
         if self.format != Format::Lines {
-            source.fields.iter().for_each(|(key, value)| record.fields.push(key, value));
+            source.fields.iter().for_each(|(key, value)| record.fields.push_preferred(key, value));
         }
         match kind {
             Some(Kind::Message) if envelope.is_none() => Parsed::Json(record, trimmed),
@@ -354,7 +354,15 @@ fn read_syslog(line: &str, is_certain: bool, context: Context, zone: Zone, recor
         let tag = line.strip_suffix(found.text).is_some_and(|header| header.trim_ascii_end().ends_with(':'));
         let is_name =
             |name: &str| name.starts_with(|c: char| c.is_ascii_alphanumeric()) && severity::read(name).is_none();
-        tag && is_name(found.hostname) && severity::read(found.application).is_none() && !context.is_in_container
+        // As in `2025-03-04T05:06:07Z Starting server: …`. Syslog daemons write a numeric offset.
+        let is_word = found.hostname.starts_with(|c: char| c.is_ascii_uppercase())
+            && found.hostname.bytes().skip(1).all(|byte| byte.is_ascii_lowercase());
+        let is_prose =
+            found.timestamp.starts_with(|c: char| c.is_ascii_digit()) && (is_word || found.timestamp.ends_with('Z'));
+        tag && !is_prose
+            && is_name(found.hostname)
+            && severity::read(found.application).is_none()
+            && !context.is_in_container
     };
     if !found.has_header() || !(is_certain || found.priority.is_some() || has_tag()) {
         return None;

@@ -14,7 +14,7 @@ static TIME: LazyLock<Option<Regex>> = LazyLock::new(|| {
         (?: \d{4}[-/]\d\d[-/]\d\d[T\x20] | \d\d-[A-Z][a-z]{2}-\d{4}\x20 | [A-Z][a-z]{2}\x20[\x20\d]?\d\x20 )
         \d\d:\d\d:\d\d (?:[.,]\d+)?
         (?: Z | [+-]\d\d(?::?\d\d)?\b | \x20[+-]\d\d:?\d\d\b
-          | \x20(?:UTC|GMT|[PMCE][SD]T|[CEW]ES?T|[BIJK]ST|MSK|AE[SD]T)\b )?
+          | \x20(?:UTC|GMT|[PMCE][SD]T|[CEW]ES?T|[BIJK]ST|MSK|AE[SD]T|[AP]M)\b )?
       | [A-Z][a-z]{2}\x20[A-Z][a-z]{2}\x20[\x20\d]\d\x20\d\d:\d\d:\d\d(?:\.\d+)?\x20\d{4}
       | \d\d[01]\d[0-3]\d\x20[0-2]\d[0-5]\d[0-5]\d\b
       | [IWEF]\d{4}\x20\d\d:\d\d:\d\d\.\d{6}

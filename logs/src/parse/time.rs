@@ -5,8 +5,9 @@ use chrono_tz::Tz;
 use std::str::FromStr;
 
 /// Formats tried if none is given. Each may be followed by a zone.
-const USUAL: [&str; 13] = [
+const USUAL: [&str; 14] = [
     "%Y-%m-%dT%H:%M:%S%.f",
+    "%Y-%m-%d %I:%M:%S%.f %p",
     "%Y-%m-%d %H:%M:%S%.f",
     "%Y-%m-%dt%H:%M:%S%.f",
     "%Y/%m/%d %H:%M:%S%.f",

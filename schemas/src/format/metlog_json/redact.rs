@@ -52,8 +52,13 @@ fn own_fields_first(row: &Row<'_>, message: &mut Message) {
 
 /// Serialises a message as Metlog JSON. `timestamp` is `None` if it has none.
 pub fn as_json(message: &Message, timestamp: Option<i64>) -> Vec<u8> {
-    let fields: serde_json::Map<_, _> =
-        message.fields.iter().map(|(key, value)| (key.clone(), value.as_str().into())).collect();
+    let mut fields = serde_json::Map::new();
+    for (at, (key, value)) in message.fields.iter().enumerate() {
+        // A repeated key is numbered. The jump keeps the search short when one key is repeated many times.
+        let numbered = (2..10).chain(at + 10..).map(|number| format!("{key}#{number}"));
+        let free = std::iter::once(key.clone()).chain(numbered).find(|key| !fields.contains_key(key));
+        fields.insert(free.unwrap_or_default(), value.as_str().into());
+    }
     let mut object = serde_json::json!({
         "type": message.r#type, "logger": message.logger, "severity": message.severity.number(),
         "payload": message.payload, "fields": fields, "tokens": message.tokens, "env_version": message.env_version,
