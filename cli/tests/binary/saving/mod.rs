@@ -63,12 +63,17 @@ pub fn assert_servers_share_reports(store: &str) {
     assert_eq!(two.save(&edit, &[("version", "1"), ("title", "Theirs"), ("sql", "select 2")]), path);
     let mine = |version| [("version", version), ("title", "Mine"), ("sql", "select 'my text'")];
     for action in ["save", "delete"] {
-        let texts =
-            ["Someone else changed it", "Theirs", "select 'my text'</textarea>", "name=\"version\" value=\"2\""];
+        let texts = [
+            "Someone else changed it",
+            "Theirs",
+            "select 'my text'</textarea>",
+            "name=\"version\" value=\"1\"",
+            "name=\"replace\" value=\"2\"",
+        ];
         assert_shows(&one.press(action, &edit, &mine("1")), 409, &texts);
     }
     assert_shows(&one.get(&path), 200, &["<h1>Theirs</h1>"]);
-    one.save(&edit, &mine("2"));
+    one.save(&edit, &[&mine("1")[..], &[("replace", "2")]].concat());
     assert_shows(&two.get(&path), 200, &["<h1>Mine</h1>"]);
 
     assert_eq!(two.press("delete", &edit, &mine("3")).status, 303);
