@@ -105,3 +105,15 @@ fn suggests_a_format_without_applying_it() {
         assert_eq!((parser.suggestion, verbatim), (expected, (line, 6, 0)));
     }
 }
+
+#[test]
+fn does_not_take_ordinary_lines_for_another_format() {
+    let first = |format, line: &str| read(Options { format, ..Options::default() }, "app", line).0.remove(0);
+    let prose = first(Format::Auto, "2025-03-04T05:06:07Z Starting server: listening on 80");
+    assert!(prose.hostname.is_none() && prose.payload.contains("Starting server: listening"), "{prose:?}");
+    assert_eq!(first(Format::Logfmt, "Connection to db failed retry=3").payload, "Connection to db failed retry=3");
+    let serilog = r#"{"@t":"2025-03-04T05:06:07Z","@mt":"Paid","@l":"Error","type":"card","req":{"payload":"x"}}"#;
+    let serilog = first(Format::Auto, serilog);
+    assert_eq!((serilog.timestamp, serilog.severity, serilog.payload.as_str()), (1_741_064_767_000_000, 3, "Paid"));
+    assert_eq!(first(Format::Auto, "2025-03-04 05:06:07 PM started").timestamp, 1_741_107_967_000_000);
+}

@@ -37,6 +37,19 @@ async fn put_unclaimed(store: &Faulty, hours_ago: i64, segment: u64) {
     store.objects.put(&store.store().path(&key), "".into()).await.unwrap();
 }
 
+#[tokio::test]
+async fn a_new_name_withdraws_only_its_own_announcement() {
+    let (store, [first, twin]) = (Faulty::default(), directories());
+    let announcement = store.store().path("listeners/web.json");
+    start("web", &first, &store).await;
+    store.objects.put(&announcement, "{}".into()).await.unwrap();
+    start("web", &twin, &store).await;
+    start("other", &twin, &store).await;
+    assert!(store.objects.head(&announcement).await.is_ok());
+    start("api", &first, &store).await;
+    assert!(store.objects.head(&announcement).await.is_err());
+}
+
 fn directories<const N: usize>() -> [TempDir; N] {
     std::array::from_fn(|_| tempdir().unwrap())
 }
