@@ -71,7 +71,7 @@ async fn every_unix_socket_gets_the_configured_mode_and_group() {
             At::Addresses(_) => None,
         });
         let found: Vec<_> = paths.map(|file| (file.mode() & 0o7777, file.gid())).collect();
-        assert_eq!(found, [(expected, group.unwrap_or(own.gid())); 4]);
+        assert_eq!(found, [(expected, group.unwrap_or(own.gid())); 5]);
         stop(&listener).await;
     }
 }
