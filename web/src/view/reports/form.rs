@@ -32,9 +32,14 @@ struct File<'f> {
     alert: Option<BTreeMap<&'static str, String>>,
 }
 
-/// The parameters that the SQL needs declared.
+/// The parameters that the SQL needs declared: in the order of their fields, and new ones last.
 fn parameter_names(fields: &Fields) -> impl Iterator<Item = &str> {
-    parameter::names(fields.get("sql")).into_iter().filter(|name| !file::OF_RANGE.contains(name))
+    let mut names = parameter::names(fields.get("sql"));
+    names.sort_by_cached_key(|name| {
+        let field = format!("parameters.{name}.type");
+        fields.0.iter().position(|(key, _)| *key == field).unwrap_or(usize::MAX)
+    });
+    names.into_iter().filter(|name| !file::OF_RANGE.contains(name))
 }
 
 /// The non-blank lines of a field, as a list.
@@ -212,7 +217,7 @@ mod tests {
     #[test]
     fn alerts_use_the_defaults_of_new_parameters() {
         let body = "title=T&sql=select+:a,+:b,+:from&parameters.b.type=boolean&parameters.b.default=true&alert.threshold=1";
-        let expected = [("a", parameter::Value::Text(String::new())), ("b", parameter::Value::Boolean(true))];
+        let expected = [("b", parameter::Value::Boolean(true)), ("a", parameter::Value::Text(String::new()))];
         let rule = read(&Fields::posted(body)).unwrap().1.unwrap();
         assert_eq!(rule.parameters, expected.map(|(name, value)| (name.to_owned(), value)));
     }
