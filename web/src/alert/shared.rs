@@ -125,7 +125,8 @@ impl NotificationLog {
         let Some(group) = adopt(&mut lock(state), &record, due) else { return Ok(None) };
         let (holder, until) = &record.lease;
         // A lease from a clock that is far ahead must not silence the rule.
-        if *holder != self.server && (due.now..=due.now + 2 * (due.every + LEASE_MARGIN)).contains(until) {
+        let is_another = !holder.is_empty() && *holder != self.server;
+        if is_another && (due.now..=due.now + 2 * (due.every + LEASE_MARGIN)).contains(until) {
             return Ok(None);
         }
         // Until a response arrives, the webhook may believe either phase.

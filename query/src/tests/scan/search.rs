@@ -251,7 +251,8 @@ async fn cast_fails_only_for_rows_that_other_conditions_keep() {
 async fn scan(engine: &Engine, sql: &str) -> (usize, Scanned) {
     let rows = engine.query(sql).await.unwrap();
     let plan = rows.plan();
-    let count = rows.collect().await.unwrap().iter().map(RecordBatch::num_rows).sum();
+    let count =
+        rows.collect().await.unwrap_or_else(|error| panic!("{sql}: {error}")).iter().map(RecordBatch::num_rows).sum();
     (count, crate::plan::statistics::scanned(&plan))
 }
 
