@@ -6,6 +6,7 @@ use crate::scan::objects::search::takes_fields;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
+use datafusion::physical_expr::expressions::Literal;
 use datafusion::physical_expr::projection::ProjectionExprs;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
@@ -28,7 +29,10 @@ impl PhysicalOptimizerRule for PushDownFields {
             let Some(projection) = plan.downcast_ref::<ProjectionExec>() else { return Ok(Transformed::no(plan)) };
             let (columns, input) = (projection.projection_expr(), projection.input());
             let expressions: Vec<_> = columns.expr_iter().collect();
-            if expressions.iter().any(is_volatile) || !takes_fields(&expressions, &input.schema())? {
+            // As in `select 1`: a scan that is asked for constants need not decode the columns of its conditions.
+            let is_constant =
+                !expressions.is_empty() && expressions.iter().all(|it| it.downcast_ref::<Literal>().is_some());
+            if expressions.iter().any(is_volatile) || !(is_constant || takes_fields(&expressions, &input.schema())?) {
                 return Ok(Transformed::no(plan));
             }
             let pushed = push(columns, input)?.filter(|pushed| pushed.schema() == plan.schema());
