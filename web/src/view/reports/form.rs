@@ -196,7 +196,8 @@ mod tests {
     #[test]
     fn built_in_reports_pass_through_the_form_unchanged() {
         for (name, text) in SHIPPED {
-            let text = format!("{text}\n[alert]\nthreshold = \"<= 0.5\"\nfor = \"1h30m\"\n");
+            let alert = if text.contains("\n[alert]") { "" } else { "[alert]\nthreshold = \"<= 0.5\"\nfor = \"1h30m\"\n" };
+            let text = format!("{text}\n{alert}");
             let (before, rule_before) = parse(&text).unwrap();
             let (after, rule_after) = read(&fields_of(&text).unwrap()).unwrap();
             assert_eq!(Report { text: String::new(), ..after }, Report { text: String::new(), ..before }, "{name}");
