@@ -161,7 +161,7 @@ impl Peer {
                 let why = link.history().failure.as_ref().map(|failure| failure.why.clone());
                 match why {
                     // Without a fleet token it is no member, and must not make every result partial.
-                    Some(why) if why.contains(crate::service::CLOSED) => (State::Isolated, Some(why)),
+                    Some(why) if why.contains(crate::service::CLOSED) => (State::Isolated, None),
                     why => (State::Down, Some(why.unwrap_or_else(|| "no response".to_owned()))),
                 }
             }
