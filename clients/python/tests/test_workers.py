@@ -21,7 +21,7 @@ def check_delivery(inbox, method, scenario, host):
 
 
 @pytest.mark.parametrize("method", METHODS)
-@pytest.mark.parametrize("scenario", ["pool", "recycled_pool", "executor", "joined", "late_thread"])
+@pytest.mark.parametrize("scenario", ["pool", "recycled_pool", "executor", "joined", "late_thread", "result_queue"])
 def test_queued_calls_are_sent_before_a_result_or_an_exit(inbox, method, scenario):
     # With a hostname, calls are never sent directly.
     check_delivery(inbox, method, scenario, "localhost")

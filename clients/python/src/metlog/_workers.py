@@ -46,12 +46,15 @@ def _is_worker() -> bool:
 def _install(util: Any, flush: Callable[[], None], close: Callable[[], None]) -> None:
     util.Finalize(None, _finish, (close,), exitpriority=-100)
     if _is_worker():
-        from multiprocessing.connection import Connection
+        from multiprocessing import connection
 
-        for name in ("send", "send_bytes"):
-            # Both are inherited, unless this process or an ancestor has wrapped them.
-            if name not in vars(Connection):
-                setattr(Connection, name, _after(flush, getattr(Connection, name)))
+        # Not ``send`` and ``send_bytes``, which both call this: a queue binds those before a forked worker gets here.
+        for name in ("Connection", "PipeConnection"):
+            pipe: Any = getattr(connection, name, None)
+            send = getattr(pipe, "_send_bytes", None)
+            # This process or an ancestor may have wrapped it.
+            if send is not None and not hasattr(send, "metlog_flushes"):
+                pipe._send_bytes = _after(flush, send)
 
 
 def _after(flush: Callable[[], None], send: Callable[..., None]) -> Callable[..., None]:
@@ -61,6 +64,7 @@ def _after(flush: Callable[[], None], send: Callable[..., None]) -> Callable[...
             flush()
         send(*arguments, **keywords)
 
+    vars(flush_and_send)["metlog_flushes"] = True
     return flush_and_send
 
 

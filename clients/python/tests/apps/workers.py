@@ -29,6 +29,12 @@ def send_and_wait(done):
     time.sleep(600)
 
 
+def send_and_report(results):
+    send_all()
+    results.put("done")
+    time.sleep(600)
+
+
 def send_and_compute(done):
     send_all()
     done.set()
@@ -71,6 +77,12 @@ def daemon(context, target=send_and_wait):
     process.start()
     done.wait()
     return process
+
+
+def result_queue(context):
+    results = context.Queue()
+    context.Process(target=send_and_report, args=(results,), daemon=True).start()
+    results.get()
 
 
 def terminated(context):
