@@ -162,6 +162,16 @@ async fn points_without_a_number_are_no_reset() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn points_without_a_count_are_no_reset() {
+    for kind in ["summary", "histogram", "exponentialHistogram"] {
+        let points = [json!({"count": 10, "sum": 5}), json!({}), json!({"count": 30, "sum": 15})];
+        let requests = (1..).zip(points).map(|(nth, point)| metric(&Value::Null, kind, (0, nth), point));
+        let rows = stored_points(requests).await;
+        assert_eq!([total(&rows, "count"), total(&rows, "sum")], [30.0, 15.0], "{kind}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn scopes_and_attribute_types_tell_series_apart() {
     let attribute = |value: Value| json!([{"key": "k", "value": value}]);
     let series = [

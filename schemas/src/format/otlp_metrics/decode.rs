@@ -185,7 +185,7 @@ fn convert_total(
     let increase = match revision {
         Revision::First => state.grown(series.id().first_revision, total, at.received_at)?,
         // A point without a number says nothing about the total.
-        _ if metric.kind == PointKind::Sum && point.value.is_none() => return Ok(true),
+        _ if point.lacks_total(metric.kind) => return Ok(true),
         _ => state.increase(series.id(), Total { time: time_of(point, at), ..total }, at.received_at)?,
     };
     point.start = increase.since;

@@ -193,6 +193,15 @@ impl<'a> Point<'a> {
         Ok(())
     }
 
+    /// True if a cumulative point has no number. A missing count reads as 0, which is a total only for a baseline or
+    /// without a start time: any other reset has a new start, and so a total of its own.
+    pub fn lacks_total(&self, kind: PointKind) -> bool {
+        match kind {
+            PointKind::Gauge | PointKind::Sum => self.value.is_none(),
+            _ => self.count == 0 && self.sum.is_none() && (1..self.time).contains(&self.start),
+        }
+    }
+
     /// The point as a cumulative total since its start.
     pub fn total(&self, kind: PointKind) -> Total {
         let numbers = match kind {
