@@ -71,7 +71,9 @@ struct Type {
 /// True for a type such as `meter`, which etsy's server counts, unless it may be a gauge, timer or set written wrongly.
 fn is_other_counter(word: &[u8]) -> bool {
     let resembles = matches!(word, [b'g' | b'h' | b'd' | b's' | b't', ..] | [b'm' | b'u' | b'n', b's', ..]);
-    !resembles && word.iter().all(u8::is_ascii_lowercase)
+    // Units of time such as `millis` and `nanos`, and statsite's gauge.
+    let is_measure = matches!(word, [b'm', b'i', ..] | [b'n', b'a', ..] | [b'k', b'v']);
+    !resembles && !is_measure && word.iter().all(u8::is_ascii_lowercase)
 }
 
 /// A line of values, split after its name.

@@ -180,6 +180,9 @@ fn damaged_types_never_become_counters() {
     for r#type in ["g@0.5", "g#env:a", "g;", "g x", "gg", "G", "gauge", "ms\0x", "ms1", "msec", "MS", "us", "timer", "hist"] {
         check(&format!("a:1|{type}"), &["no_type"]);
     }
+    for r#type in ["millis", "micros", "nanos", "kv"] {
+        check(&format!("a:1|{type}"), &["no_type"]);
+    }
     check("a:1|gb:2|c", &["no_type"]);
     check("a:1|cb:2|c", &["no_type"]);
     check("a:1|meter", &["a c 1"]);
