@@ -66,7 +66,7 @@ impl SetAsideQuota {
         (files > 0).then(|| {
             format!(
                 "set_aside holds data that was not delivered or cannot be read (files: {files}, bytes: {bytes} of at \
-                 most {}, counted against journal.budget): run `metlog recover`, and delete what it leaves",
+                 most {}, counted against journal.budget): stop metlog, run `metlog recover`, and delete what it leaves",
                 self.bytes_max()
             )
         })
