@@ -16,7 +16,7 @@ use crate::scan::objects::OnlyStore;
 use crate::scan::peers::Peers;
 use crate::scan::snapshot::{CATALOG, SCHEMA, Snapshot, Sources};
 use crate::scan::store::cache::RangeCache;
-use crate::scan::store::{Gaps, SharedStore};
+use crate::scan::store::{Gaps, SharedStore, Stage};
 use crate::trace::find::SpanSource;
 use arrow::array::RecordBatch;
 use datafusion::error::DataFusionError;
@@ -42,7 +42,7 @@ use tokio::time::{Instant, timeout_at};
 /// Memory for object footers, which are cached across queries.
 const FOOTERS_BYTES_MAX: usize = 32 << 20;
 
-/// How often a query starts again because an object that it had listed is gone.
+/// How often a query starts again because an object that it had listed is gone, or a rollup or summary is unreadable.
 const RESTARTS_MAX: usize = 2;
 
 /// Query limits.
@@ -215,17 +215,27 @@ impl Run {
     }
 
     /// The next batch. Merging and retention delete objects all the time, so a query that misses one starts again, as
-    /// long as it has returned no rows.
+    /// long as it has returned no rows. So does one that cannot read a rollup or summary.
     async fn advance(running: Running) -> Result<Option<(RecordBatch, Running)>, DataFusionError> {
         let (run, mut rows, mut restarts) = running;
         loop {
             let error = match rows.try_next().await {
-                Ok(batch) => return Ok(batch.map(|batch| (batch, (run, rows, 0)))),
-                Err(error) if is_missing_object(&error) => error,
-                Err(error) => return Err(error),
+                Ok(batch) => {
+                    run.gaps.sides.enter(Stage::Returning);
+                    return Ok(batch.map(|batch| (batch, (run, rows, 0))));
+                }
+                Err(error) => error,
             };
-            run.engine.store.invalidate();
+            let has_failed_side = run.gaps.sides.take_restart();
+            if is_missing_object(&error) {
+                run.engine.store.invalidate();
+            } else if !has_failed_side {
+                return Err(error);
+            }
             restarts = restarts.checked_sub(1).ok_or(error)?;
+            if restarts == 0 {
+                run.gaps.sides.enter(Stage::LastAttempt);
+            }
             drop(rows);
             (rows, _) = run.start().await?;
         }

@@ -13,9 +13,9 @@ use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::expr_rewriter::unnormalize_cols;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, TableProviderFilterPushDown, TableType};
 use datafusion::physical_expr::expressions::Column;
@@ -96,7 +96,7 @@ impl TableProvider for Filtered {
         columns_of(self.owner).into_iter().try_for_each(&mut add)?;
         filters.iter().flat_map(Expr::column_refs).try_for_each(|column| add(&column.name))?;
         let mut plan = self.inner.scan(state, Some(&read), &filters, None).await?;
-        if let Some(filter) = conjunction(filters.into_iter().map(unqualified).collect::<Result<Vec<_>>>()?) {
+        if let Some(filter) = conjunction(unnormalize_cols(filters)) {
             let columns = DFSchema::try_from(plan.schema())?;
             plan = Arc::new(FilterExec::try_new(state.create_physical_expr(filter, &columns)?, plan)?);
         }
@@ -141,18 +141,6 @@ pub(crate) fn is_of_times(table: Table, filter: &Expr) -> bool {
         }
         comparison => compares_with_constants(comparison, is_time),
     }
-}
-
-fn unqualified(filter: Expr) -> Result<Expr> {
-    let plain = filter.transform(|expr| {
-        Ok(match expr {
-            Expr::Column(column) => {
-                Transformed::yes(Expr::Column(datafusion::common::Column::new_unqualified(column.name)))
-            }
-            other => Transformed::no(other),
-        })
-    });
-    plain.map(|plain| plain.data)
 }
 
 /// The senders that a reader sees.

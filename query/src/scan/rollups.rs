@@ -70,9 +70,9 @@ impl TableProvider for Rollups {
         let columns = projection.cloned().unwrap_or_else(|| (0..schema.fields().len()).collect());
         let (_, warehouse) = self.sources.get().await?;
         let objects = warehouse.list(Table::Metrics, &Pruning::new(state, &schema, filters)).await?;
-        let is_within = |object: &Object| object.path.partition.hour().is_some_and(|hour| times.hold_throughout(hour));
-        let rollup = |object: Object| summary_of(&object, object.side(Side::Rollup(self.resolution)).cloned());
-        let stored: Vec<Object> = objects.into_iter().filter(is_within).filter_map(rollup).collect();
+        let within = objects.into_iter().filter(|object| times.hold_throughout(object.path.partition));
+        let rollup = |object: Object| summary_of(&object, object.side(Side::Rollup(self.resolution)), warehouse.gaps());
+        let stored: Vec<Object> = within.filter_map(rollup).collect();
         let rest = self.rows().without(stored.iter().map(|of| of.path.clone()));
         let names: Vec<&str> = columns.iter().map(|at| schema.field(*at).name().as_str()).collect();
         let mut plans = vec![unrolled(state, &rest, &names, filters).await?];

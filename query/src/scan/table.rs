@@ -123,12 +123,12 @@ impl TableProvider for FactTable {
         if let Some(peers) = self.sources.peers().await?.filter(|_| pruning.keeps_unpartitioned()) {
             inputs.extend(peers.scan(self.table, &self.schema, columns.as_ref(), filters)?);
         }
-        let is_within = |object: &Object| object.path.partition.hour().is_some_and(|hour| times.hold_throughout(hour));
-        let (mut within, others): (Vec<Object>, Vec<Object>) = objects.into_iter().partition(is_within);
+        let (mut within, others): (Vec<Object>, Vec<Object>) =
+            objects.into_iter().partition(|object| times.hold_throughout(object.path.partition));
         if self.takes_summaries {
             within = within
                 .into_iter()
-                .map(|object| summary_of(&object, object.side(Side::Summary).cloned()).unwrap_or(object))
+                .map(|object| summary_of(&object, object.side(Side::Summary), warehouse.gaps()).unwrap_or(object))
                 .collect();
         }
         if !others.is_empty() {

@@ -5,14 +5,16 @@
 //! which therefore does not repeat them.
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::Session;
-use datafusion::common::{Column, DFSchema, ScalarValue};
+use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
+use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use datafusion::physical_expr::expressions::Column as PhysicalColumn;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::{ExecutionPlan, PhysicalExpr};
+use metlog_schemas::object_path::Partition;
 use metlog_schemas::time::{HOUR, Hour};
 use std::sync::Arc;
 
@@ -120,9 +122,9 @@ impl Times {
         self.range
     }
 
-    /// True if they hold for every row in an hour.
-    pub(crate) fn hold_throughout(&self, hour: Hour) -> bool {
-        let start = hour.start();
+    /// True if they hold for every row in a partition. The unknown one never counts.
+    pub(crate) fn hold_throughout(&self, partition: Partition) -> bool {
+        let Some(start) = partition.hour().map(Hour::start) else { return false };
         self.filter.is_none() || self.range.is_some_and(|(first, last)| first <= start && start + HOUR - 1 <= last)
     }
 
@@ -150,7 +152,7 @@ impl Times {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         if let Some(filter) = &self.filter {
             let columns = DFSchema::try_from(plan.schema())?;
-            let filter = unqualified(filter.clone())?;
+            let filter = unnormalize_col(filter.clone());
             plan = Arc::new(FilterExec::try_new(state.create_physical_expr(filter, &columns)?, plan)?);
         }
         let schema = plan.schema();
@@ -161,17 +163,6 @@ impl Times {
         });
         Ok(Arc::new(ProjectionExec::try_new(columns.collect::<Vec<_>>(), plan)?))
     }
-}
-
-fn unqualified(filter: Expr) -> Result<Expr> {
-    use datafusion::common::tree_node::{Transformed, TreeNode};
-    let plain = filter.transform(|expr| {
-        Ok(match expr {
-            Expr::Column(column) => Transformed::yes(Expr::Column(Column::new_unqualified(column.name))),
-            other => Transformed::no(other),
-        })
-    });
-    plain.map(|plain| plain.data)
 }
 
 #[cfg(test)]
@@ -210,7 +201,7 @@ mod tests {
     #[test]
     fn an_hour_is_within_only_where_all_of_it_is() {
         let hour = Hour(1_000);
-        let holds = |filters: &[Expr]| Times::of("timestamp", filters).hold_throughout(hour);
+        let holds = |filters: &[Expr]| Times::of("timestamp", filters).hold_throughout(Partition::Hour(hour));
         let (time, start) = (|| col("timestamp"), hour.start());
         assert!(holds(&[]) && holds(&[col("payload").eq(lit("x"))]), "what is not about time is for others");
         assert!(holds(&[time().gt_eq(at(start)), time().lt(at(start + HOUR))]));

@@ -104,25 +104,27 @@ impl Warehouse {
         let directories: Vec<String> = days.iter().map(|day| format!("{NAME}/dt={day}")).collect();
         let listed = self.files(&directories).await?.into_iter().map(|meta| (meta.location.clone(), meta));
         let mut listed: HashMap<_, _> = listed.collect();
-        let mut checks = Vec::new();
+        let (mut summaries, mut checks) = (Vec::new(), Vec::new());
         for object in objects {
             let summary = match object.is_merged() {
                 true => object.side(Side::Summary).cloned(),
                 false => listed.remove(&self.path(&trace_summary::key(&object.path))),
             };
-            let summary = summary_of(&object, summary);
-            checks
-                .extend(summary.map(|summary| async move { self.is_within(&object, times).await.then_some(summary) }));
+            let Some(summary) = summary_of(&object, summary.as_ref(), self.gaps()) else { continue };
+            // A check takes more memory than a listed object, and only the hours at the ends of the range need one.
+            match times.hold_throughout(object.path.partition) {
+                true => summaries.push(summary),
+                false => checks.push(async move { self.is_within(&object, times).await.then_some(summary) }),
+            }
         }
         let checked: Vec<_> = stream::iter(checks).buffered(REQUESTS_MAX).collect().await;
-        Ok(checked.into_iter().flatten().collect())
+        summaries.extend(checked.into_iter().flatten());
+        summaries.sort_unstable_by(|a, b| a.path.cmp(&b.path));
+        Ok(summaries)
     }
 
     /// False also if the footer cannot be read: the scan of the object then reports why.
     async fn is_within(&self, object: &Object, times: &Times) -> bool {
-        if object.path.partition.hour().is_some_and(|hour| times.hold_throughout(hour)) {
-            return true;
-        }
         let Ok(footer) = self.open(object.meta.clone()).reader().get_metadata(None).await else { return false };
         let mut bounds = footer.row_groups().iter().map(|group| footers::bounds(group, TIME));
         bounds.all(|bounds| bounds.zip(times.range()).is_some_and(|(is, wanted)| wanted.0 <= is.0 && is.1 <= wanted.1))

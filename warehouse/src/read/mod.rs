@@ -174,7 +174,8 @@ impl TableView {
         };
         let (mut objects, unknown) = futures::future::try_join(self.days_objects(days), unknown).await?;
         objects.extend(unknown.iter().filter(|object| !self.resolver().is_hot(&object.path)).map(Object::from));
-        objects.sort_by(|a, b| a.path.cmp(&b.path));
+        // Paths are unique, and a stable sort would need room for half the objects again.
+        objects.sort_unstable_by(|a, b| a.path.cmp(&b.path));
         Ok(objects)
     }
 
@@ -183,7 +184,7 @@ impl TableView {
     }
 
     async fn days_objects(&self, mut days: BTreeMap<Day, Vec<Hour>>) -> Result<Vec<Object>> {
-        let (mut objects, mut newer) = (Vec::new(), None);
+        let (mut objects, mut newer) = (Vec::<Object>::new(), None);
         for _ in 0..ATTEMPTS_MAX {
             let versions = newer.as_ref().unwrap_or(&self.versions);
             let drafts = stream::iter(std::mem::take(&mut days)).map(|(day, hours)| self.draft(versions, day, hours));
@@ -191,6 +192,7 @@ impl TableView {
             if drafts.iter().any(|draft| !draft.listed.is_empty()) {
                 newer = Some(Versions::list(&self.storage, self.table).await?);
             }
+            objects.reserve_exact(drafts.iter().map(|draft| draft.objects.as_ref().map_or(0, Vec::len)).sum());
             for draft in drafts {
                 if self.is_current(&draft, newer.as_ref().unwrap_or(&self.versions)).await? {
                     objects.extend(draft.objects?);
@@ -243,6 +245,7 @@ impl TableView {
             for object in &mut objects {
                 object.sides.retain(|(_, meta)| exists(meta));
             }
+            objects.shrink_to_fit();
             Ok(objects)
         };
         let listed = open.iter().map(|hour| (*hour, manifest.hour(*hour).epoch)).collect();

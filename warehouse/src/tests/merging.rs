@@ -7,6 +7,7 @@ use metlog_schemas::object_path::ObjectPath;
 use metlog_schemas::time::HOUR;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, PutOptions, PutPayload};
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -81,6 +82,27 @@ async fn merging_gives_one_object_an_hour_and_leaves_the_table_alone() {
         assert_eq!((status.oldest, status.pending_since), (Some(warehouse.hours_ago(30) - SECOND), None));
         assert_eq!(warehouse.compact(Mode::Complete, &Settings::default()).await.written, 0);
     }
+}
+
+#[tokio::test]
+async fn background_passes_write_each_row_twice_after_its_listener() {
+    let (warehouse, mut copies) = (Warehouse::remote(), BTreeMap::new());
+    for minute in (5..=120).step_by(5) {
+        // Enough originals for a merge, four times in the hour.
+        if minute < 60 && minute % 15 == 5 {
+            warehouse.store(3, "app", &[format!("{minute:02}").as_str(); 50]).await;
+        }
+        warehouse.ahead.set(warehouse.hours_ago(3) + minute * 60 * SECOND - chrono::Utc::now().timestamp_micros());
+        warehouse.compact(Mode::Background, &Settings::default()).await;
+        for key in warehouse.keys("merged/messages").await {
+            let rows = warehouse.get(&warehouse.store.path(&key)).await;
+            copies.insert(key, strings(&rows, "payload"));
+        }
+    }
+    let mut written: Vec<String> = copies.into_values().flatten().collect();
+    written.sort();
+    assert_eq!(written, [["05"; 100], ["20"; 100], ["35"; 100], ["50"; 100]].concat());
+    assert_eq!(warehouse.objects(Table::Messages).await.len(), 1);
 }
 
 #[tokio::test]

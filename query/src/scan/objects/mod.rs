@@ -10,7 +10,7 @@ pub(crate) mod reader;
 pub(crate) mod search;
 mod stream;
 
-use crate::scan::store::QueryStore;
+use crate::scan::store::{Gaps, QueryStore};
 use crate::scan::wanted::Clause;
 use datafusion::common::config::{ConfigOptions, TableParquetOptions};
 use datafusion::common::tree_node::{TreeNodeIterator, TreeNodeRecursion};
@@ -52,9 +52,16 @@ const NAMED_MAX: usize = 1_000;
 /// A stored object, shared by the listing and the scans that have it.
 pub(crate) type Object = Arc<metlog_warehouse::Object>;
 
-/// An object's summary, if it has one, as an object with the same partition and name.
-pub(crate) fn summary_of(object: &Object, summary: Option<ObjectMeta>) -> Option<Object> {
-    Some(Arc::new(metlog_warehouse::Object { path: object.path.clone(), meta: summary?, sides: Vec::new() }))
+/// An object's summary or rollup, if it has one that the query can read, as an object with the same partition and name.
+pub(crate) fn summary_of(object: &Object, summary: Option<&ObjectMeta>, gaps: &Gaps) -> Option<Object> {
+    let meta = summary.filter(|meta| gaps.sides.allows(&meta.location))?.clone();
+    Some(Arc::new(metlog_warehouse::Object { path: object.path.clone(), meta, sides: Vec::new() }))
+}
+
+/// True for what [`summary_of`] returns. Rows lie in `<table>/dt=…/hour=…/`, and summaries under another name.
+fn is_summary(object: &Object) -> bool {
+    let location: &str = object.meta.location.as_ref();
+    location.rsplit('/').nth(3).is_some_and(|directory| directory != object.path.table.name())
 }
 
 /// What to read from objects, and how.

@@ -6,9 +6,9 @@ use super::metrics::Rows;
 use super::piece::{Partition, Piece};
 use super::reader::{Allowance, OpenObject, tail_bytes};
 use super::search::Search;
-use super::{Object, ObjectScan};
+use super::{Object, ObjectScan, is_summary};
 use crate::error::{is_missing_object, predicate};
-use crate::scan::store::REQUESTS_MAX;
+use crate::scan::store::{Gaps, REQUESTS_MAX};
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use arrow::error::ArrowError;
@@ -60,6 +60,7 @@ impl Queue {
 
 /// A piece that is being read.
 struct OpenPiece {
+    object: Object,
     rows: Rows,
     /// What it holds while it waits.
     bytes: u64,
@@ -131,13 +132,13 @@ impl ObjectStream {
     }
 
     fn open(&self, piece: Piece) -> Result<OpenPiece> {
-        let size = piece.object.meta.size;
+        let (object, size) = (Arc::clone(&piece.object), piece.object.meta.size);
         let holds_columns = self.search.as_ref().is_some_and(|search| search.holds_columns());
         let rows = match &self.search {
             Some(search) => search.read(&self.partition, piece),
             None => self.partition.decode(&piece, self.partition.request(&piece)?)?,
         };
-        Ok(OpenPiece { rows, bytes: if holds_columns { size.min(PIECE_BYTES) } else { tail_bytes(size) } })
+        Ok(OpenPiece { object, rows, bytes: if holds_columns { size.min(PIECE_BYTES) } else { tail_bytes(size) } })
     }
 
     fn poll_batch(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<RecordBatch>>> {
@@ -163,7 +164,7 @@ impl ObjectStream {
                     self.decoding = Some(piece);
                     return Poll::Ready(Some(Ok(if rows < batch.num_rows() { batch.slice(0, rows) } else { batch })));
                 }
-                Some(Err(error)) if gaps.is_strict() || !is_unreadable(&error) => {
+                Some(Err(error)) if ends_scan(&piece.object, &error, gaps) => {
                     self.rows_left = 0;
                     return Poll::Ready(Some(Err(error)));
                 }
@@ -177,6 +178,15 @@ impl ObjectStream {
         self.waiting.clear();
         Poll::Ready(None)
     }
+}
+
+/// False if the scan goes on without the object. A rollup or summary ends it, so that the query can read the rows instead.
+fn ends_scan(object: &Object, error: &DataFusionError, gaps: &Gaps) -> bool {
+    let can_skip = is_unreadable(error);
+    let starts_again = is_summary(object)
+        && (can_skip || is_missing_object(error))
+        && gaps.sides.note(&object.meta.location, error.find_root());
+    starts_again || gaps.is_strict() || !can_skip
 }
 
 /// True if the store did not deliver an object, or its bytes are damaged. An object that is gone is another matter: its

@@ -1,4 +1,5 @@
 //! What one query could not read, and when it stops trying.
+use super::sides::FailedSides;
 use crate::error::ErrorKind;
 use datafusion::error::DataFusionError;
 use object_store::Error;
@@ -17,6 +18,7 @@ pub(crate) struct Gaps {
     /// True if gaps fail the query.
     is_strict: bool,
     state: Arc<Mutex<State>>,
+    pub(crate) sides: FailedSides,
 }
 
 #[derive(Debug, Default)]
@@ -70,7 +72,7 @@ pub(super) enum Verb {
 
 impl Gaps {
     pub(crate) fn new(is_strict: bool) -> Gaps {
-        Gaps { is_strict, state: Arc::default() }
+        Gaps { is_strict, state: Arc::default(), sides: FailedSides::default() }
     }
 
     pub(crate) fn is_strict(&self) -> bool {

@@ -4,9 +4,11 @@ mod bounded;
 pub(crate) mod cache;
 mod gaps;
 pub(crate) mod listings;
+mod sides;
 
 pub(crate) use bounded::Bounded;
 pub(crate) use gaps::Gaps;
+pub(crate) use sides::Stage;
 
 use crate::error::ErrorKind;
 use bytes::Bytes;

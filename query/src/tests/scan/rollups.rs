@@ -1,6 +1,7 @@
 //! Aggregates of `metrics` give the same results from rollups as from rows, and use rollups only where they do.
 use super::fake_store::{Behavior, FakeStore};
 use super::merged::{compact, keys, store_segment, warehouse};
+use super::store_outage::lenient;
 use super::*;
 use crate::{Condition, ErrorKind, Permissions};
 use arrow::array::BooleanArray;
@@ -154,6 +155,55 @@ async fn restricted_reader_sees_only_the_rollups_of_its_series() {
     assert_eq!(count("05:00:20").await, 2 * (16 + 18));
     archive_rows(&store).await;
     assert_eq!(count("06:00:00").await, 2 * 18);
+}
+
+#[tokio::test]
+async fn unreadable_rollup_or_summary_gives_way_to_the_rows() {
+    for (directory, sql) in [
+        ("merged/metric_hours", "select hour, count(*), sum(count) from metrics group by 1 order by 1"),
+        (
+            "merged/metric_minutes",
+            "select date_trunc('minute', timestamp), count(*) from metrics group by 1 order by 1",
+        ),
+        ("merged/metric_series", "select distinct hour, name from metric_series order by 1, 2"),
+    ] {
+        for damage in ["deleted", "truncated", "overwritten", "archived"] {
+            let (store, _) = filled().await;
+            let engine = || store.engine(Config::default(), None);
+            let expected = ask(&engine(), sql).await.unwrap();
+            compact(&store, 0, None).await;
+            let sides = keys(&store, directory).await;
+            assert_eq!(sides.len(), 2);
+            for key in sides {
+                let path = Path::from(key.as_str());
+                let size = store.inner.head(&path).await.unwrap().size as usize;
+                match damage {
+                    "deleted" => store.inner.delete(&path).await.unwrap(),
+                    "truncated" => drop(store.inner.put(&path, vec![0_u8; size / 2].into()).await.unwrap()),
+                    "overwritten" => drop(store.inner.put(&path, vec![0_u8; size].into()).await.unwrap()),
+                    _ => store.reading_of.lock().unwrap().extend([(key, Behavior::Archived)]),
+                }
+                assert_eq!(lenient(&engine(), sql).await, Ok((expected.clone(), None)), "{path} is {damage}");
+                assert_eq!(ask(&engine(), sql).await.as_ref(), Ok(&expected), "{path} is {damage}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn unreadable_rollup_costs_only_the_rows_of_its_own_hour() {
+    const COUNT: &str = "select count(*) as n, count(value) as v from metrics";
+    let (store, _) = filled().await;
+    compact(&store, 0, None).await;
+    let (rollups, copies) = (keys(&store, "merged/metric_hours").await, keys(&store, "merged/metrics").await);
+    let archive = |key: &str| store.reading_of.lock().unwrap().extend([(key.to_owned(), Behavior::Archived)]);
+    archive(&rollups[0]);
+    archive(&copies[1]);
+    let (rows, partial) = lenient(&store.engine(Config::default(), None), COUNT).await.unwrap();
+    assert_eq!((&rows[0]["n"], partial), (&json!(360), None));
+    archive(&copies[0]);
+    let (rows, partial) = lenient(&store.engine(Config::default(), None), COUNT).await.unwrap();
+    assert_eq!((&rows[0]["n"], partial.is_some()), (&json!(180), true));
 }
 
 struct Matching(Condition);

@@ -1,0 +1,61 @@
+//! The rollups and summaries that one query could not read. They only stand in for rows, so the query starts again and
+//! reads the rows instead.
+use object_store::path::Path;
+use std::collections::HashSet;
+use std::fmt::Display;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// How far a query has got.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// It can start again.
+    #[default]
+    Early,
+    /// It has started for the last time.
+    LastAttempt,
+    /// It has returned rows.
+    Returning,
+}
+
+/// Shared by all attempts of a query.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct FailedSides(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    stage: Stage,
+    failed: HashSet<Path>,
+    wants_restart: bool,
+}
+
+impl FailedSides {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn enter(&self, stage: Stage) {
+        self.state().stage = stage;
+    }
+
+    /// An attempt ends at its first failure, so there may be more: after any, the last attempt reads only rows.
+    pub(crate) fn allows(&self, side: &Path) -> bool {
+        let state = self.state();
+        state.failed.is_empty() || (state.stage == Stage::Early && !state.failed.contains(side))
+    }
+
+    /// Records a failure. Returns true if the scan should fail, so that the query starts again.
+    pub(crate) fn note(&self, side: &Path, cause: &dyn Display) -> bool {
+        let mut state = self.state();
+        if state.failed.is_empty() {
+            tracing::warn!("warehouse: cannot read {side}; if it is damaged, delete it: {cause}");
+        }
+        state.failed.insert(side.clone());
+        state.wants_restart = state.stage != Stage::Returning;
+        state.wants_restart
+    }
+
+    /// True if a scan has asked to start again since the last call.
+    pub(crate) fn take_restart(&self) -> bool {
+        std::mem::take(&mut self.state().wants_restart)
+    }
+}
