@@ -12,7 +12,7 @@ use metlog_schemas::time::Hour;
 use metlog_sink::store::Store;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, UpdateVersion};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::PathBuf;
@@ -73,12 +73,12 @@ impl Storage {
         Ok(objects)
     }
 
-    /// A day's copies and side objects.
-    pub(crate) async fn list_copies(&self, table: Table, day: Day) -> Result<BTreeSet<Path>> {
-        let mut paths = BTreeSet::new();
+    /// A day's copies and side objects, with their sizes. One whose size is not that in the manifest is as good as lost.
+    pub(crate) async fn list_copies(&self, table: Table, day: Day) -> Result<BTreeMap<Path, u64>> {
+        let mut paths = BTreeMap::new();
         for root in layout::roots(table) {
             let listed = self.list(&day.directory(&format!("{COPIES}/{root}"))).await?;
-            paths.extend(listed.into_iter().map(|meta| meta.location));
+            paths.extend(listed.into_iter().map(|meta| (meta.location, meta.size)));
         }
         Ok(paths)
     }

@@ -185,7 +185,7 @@ impl<'j> DayJob<'j> {
         let storage = self.compactor.storage.clone();
         let existing = if queue.len() > 2 { Some(storage.hours(self.table.name(), self.day).await?) } else { None };
         let has_merged = manifest.merged().next().is_some();
-        let copies = if has_merged { storage.list_copies(self.table, self.day).await? } else { BTreeSet::new() };
+        let copies = if has_merged { storage.list_copies(self.table, self.day).await? } else { BTreeMap::new() };
         let (mut finished, mut actions, mut objects) = (Vec::new(), Vec::new(), 0);
         for hour in queue.iter().copied().rev() {
             let now = self.compactor.now();

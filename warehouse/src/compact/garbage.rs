@@ -32,7 +32,7 @@ impl DayJob<'_> {
         }
         let mut garbage = storage.list_copies(self.table, self.day).await?;
         // A later version may yet introduce the others.
-        garbage.retain(|path| path.filename().and_then(MergedId::parse).is_some_and(|id| id.version() <= *newest));
+        garbage.retain(|path, _| path.filename().and_then(MergedId::parse).is_some_and(|id| id.version() <= *newest));
         let first_used = if collect == Collect::WithoutGrace { all.len() - 1 } else { first_kept };
         for listed in all[first_used..].iter().rev() {
             if garbage.is_empty() {
@@ -50,7 +50,7 @@ impl DayJob<'_> {
                 }
             }
         }
-        storage.delete(garbage.into_iter().collect()).await?;
+        storage.delete(garbage.into_keys().collect()).await?;
         storage.delete(all[..first_kept].iter().map(|(_, meta)| meta.location.clone()).collect()).await
     }
 }

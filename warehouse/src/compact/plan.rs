@@ -13,7 +13,7 @@ use metlog_schemas::time::{HOUR, Hour};
 use metlog_schemas::trace_summary;
 use object_store::ObjectMeta;
 use object_store::path::Path;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A listener's last segment is taken to have its receipt after this many µs.
 const SETTLED_AFTER_MICROS: i64 = 7 * 24 * HOUR;
@@ -78,7 +78,7 @@ impl DayJob<'_> {
         manifest: &mut Manifest,
         hour: Hour,
         listing: Listing,
-        copies: &BTreeSet<Path>,
+        copies: &BTreeMap<Path, u64>,
     ) -> Result<Outcome> {
         self.check_guards(manifest.version, &listing.objects).await?;
         let version = manifest.version;
@@ -120,19 +120,18 @@ impl DayJob<'_> {
     }
 
     /// Records the listing, and drops the merged objects that it contradicts.
-    fn reconcile(&self, state: &mut HourState, hour: Hour, listing: &Listing, copies: &BTreeSet<Path>) {
-        let exists = |key: String| copies.contains(&self.compactor.storage.path(&key));
+    fn reconcile(&self, state: &mut HourState, hour: Hour, listing: &Listing, copies: &BTreeMap<Path, u64>) {
         let objects = &listing.objects;
         state.merged.retain_mut(|merged| {
             self.drop_lost_sides(merged, hour, objects, copies);
-            let (has_copy, has_replacement) =
-                (exists(merged.id.copy_key(self.table, hour)), merged.replacement_in(objects).is_some());
+            let copy_size = copies.get(&self.compactor.storage.path(&merged.id.copy_key(self.table, hour))).copied();
+            let has_replacement = merged.replacement_in(objects).is_some();
             if merged.state == State::Replacing && has_replacement && merged.inputs_in(objects).next().is_none() {
                 merged.state = State::Replaced;
             }
             match merged.state {
-                State::Copy => has_copy && merged.is_intact(objects),
-                State::Replacing => has_copy || has_replacement,
+                State::Copy => copy_size == Some(merged.size) && merged.is_intact(objects),
+                State::Replacing => copy_size.is_some() || has_replacement,
                 State::Replaced => has_replacement,
             }
         });

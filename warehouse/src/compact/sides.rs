@@ -11,7 +11,7 @@ use futures::StreamExt;
 use metlog_schemas::time::Hour;
 use object_store::path::Path;
 use rand::RngExt;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 impl DayJob<'_> {
     pub(super) async fn store_sides(
@@ -37,12 +37,13 @@ impl DayJob<'_> {
         merged: &mut Merged,
         hour: Hour,
         listing: &[Listed],
-        existing: &BTreeSet<Path>,
+        existing: &BTreeMap<Path, u64>,
     ) {
         let replacement = merged.replacement_in(listing);
         merged.sides.retain(|name, stored| {
             let path = |side: Side| self.compactor.storage.path(&side.key(self.table, hour, stored.id));
-            let exists = Side::of(self.table).any(|side| side.name() == name && existing.contains(&path(side)));
+            let size = Side::of(self.table).find(|side| side.name() == name).and_then(|side| existing.get(&path(side)));
+            let exists = size.copied() == Some(stored.size);
             (exists || stored.size == 0) && replacement.is_none_or(|listed| stored.describes(&listed.meta))
         });
     }

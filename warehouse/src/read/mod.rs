@@ -220,7 +220,8 @@ impl TableView {
         let manifest = self.catalog.manifests.load(&self.storage, versions.newest(day)).await?;
         let is_checked = self.checks_copies && manifest.merged().next().is_some();
         let existing = if is_checked { Some(self.storage.list_copies(self.table, day).await?) } else { None };
-        let exists = |meta: &ObjectMeta| existing.as_ref().is_none_or(|existing| existing.contains(&meta.location));
+        let exists =
+            |meta: &ObjectMeta| existing.as_ref().is_none_or(|sizes| sizes.get(&meta.location) == Some(&meta.size));
         let resolver = self.resolver();
         let is_usable = |hour, merged: &Merged| exists(&resolver.copy(hour, merged).meta);
         let (sealed, open): (Vec<Hour>, Vec<Hour>) = hours.iter().partition(|hour| {

@@ -167,6 +167,22 @@ async fn deleted_copy_gives_way_to_its_originals_and_is_written_again() {
 }
 
 #[tokio::test]
+async fn truncated_copy_gives_way_to_its_originals_and_never_replaces_them() {
+    for warehouse in Warehouse::both() {
+        warehouse.store(3, "app", &["a", "b"]).await;
+        warehouse.store(0, "app", &["last"]).await;
+        warehouse.compact(Mode::Complete, &Settings::default()).await;
+        let copy = warehouse.store.path(&warehouse.keys("merged/messages").await[0]);
+        warehouse.store.objects.put(&copy, "PAR1".into()).await.unwrap();
+        warehouse.catalog.invalidate();
+        assert_eq!(warehouse.payloads().await, ["a", "b", "last"]);
+        let report = warehouse.compact(Mode::Complete, &replacing()).await;
+        assert_eq!((report.merged, report.replaced), (2, 2));
+        assert_eq!(warehouse.glob("messages", "payload").await, ["a", "b", "last"]);
+    }
+}
+
+#[tokio::test]
 async fn unreadable_original_is_reported_and_the_rest_is_merged() {
     let warehouse = Warehouse::remote();
     warehouse.store(3, "app", &["a", "b", "c"]).await;

@@ -31,6 +31,17 @@ async fn lost_side_object_is_built_again() {
 }
 
 #[tokio::test]
+async fn truncated_side_object_is_built_again() {
+    for warehouse in Warehouse::both() {
+        merge_spans(&warehouse, &Settings::default()).await;
+        let summary = warehouse.store.path(&warehouse.keys(SUMMARIES).await[0]);
+        warehouse.store.objects.put(&summary, "PAR1".into()).await.unwrap();
+        warehouse.compact(Mode::Complete, &Settings::default()).await;
+        assert_eq!(summarized(&warehouse).await, Some(3));
+    }
+}
+
+#[tokio::test]
 async fn erasing_from_a_replacement_deletes_its_side_objects_and_the_next_pass_builds_them() {
     let settings = Settings { replace_after: Some(Duration::from_secs(3_600)), ..Settings::default() };
     for warehouse in Warehouse::both() {
