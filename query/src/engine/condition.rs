@@ -4,6 +4,7 @@ use crate::plan::depth;
 use arrow::array::{ArrayRef, AsArray, BooleanArray, Int32Array, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimestampMicrosecondType};
 use datafusion::common::DFSchema;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, ExprSchemable};
@@ -39,6 +40,9 @@ impl Condition {
             return invalid(&format!("unexpected `{word}` after the condition"));
         }
         let expression: Expr = state.create_logical_expr_from_sql_expr(parsed, &columns)?;
+        if expression.exists(|part| Ok(is_subquery(part)))? {
+            return invalid("the condition cannot have a subquery; list its values instead");
+        }
         if expression.is_volatile() {
             return invalid("the condition must give the same result every time");
         }
@@ -71,5 +75,20 @@ impl Condition {
         let rows = rows.map_err(DataFusionError::from)?;
         let values = self.expression.evaluate(&rows)?.into_array(rows.num_rows())?;
         values.as_boolean_opt().cloned().ok_or_else(|| internal("the condition is not boolean"))
+    }
+}
+
+fn is_subquery(expr: &Expr) -> bool {
+    matches!(expr, Expr::Exists(_) | Expr::InSubquery(_) | Expr::SetComparison(_) | Expr::ScalarSubquery(_))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejects_a_subquery_in_plain_words() {
+        let error = Condition::new(Table::Messages, "pid = 1 or payload in (select 'a')").unwrap_err();
+        assert_eq!(error.message, "the condition cannot have a subquery; list its values instead");
     }
 }
