@@ -7,6 +7,7 @@ use metlog_schemas::object_path::ObjectPath;
 use metlog_schemas::time::HOUR;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, PutOptions, PutPayload};
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -84,6 +85,27 @@ async fn merging_gives_one_object_an_hour_and_leaves_the_table_alone() {
 }
 
 #[tokio::test]
+async fn background_passes_write_each_row_twice_after_its_listener() {
+    let (warehouse, mut copies) = (Warehouse::remote(), BTreeMap::new());
+    for minute in (5..=120).step_by(5) {
+        // Enough originals for a merge, four times in the hour.
+        if minute < 60 && minute % 15 == 5 {
+            warehouse.store(3, "app", &[format!("{minute:02}").as_str(); 50]).await;
+        }
+        warehouse.ahead.set(warehouse.hours_ago(3) + minute * 60 * SECOND - chrono::Utc::now().timestamp_micros());
+        warehouse.compact(Mode::Background, &Settings::default()).await;
+        for key in warehouse.keys("merged/messages").await {
+            let rows = warehouse.get(&warehouse.store.path(&key)).await;
+            copies.insert(key, strings(&rows, "payload"));
+        }
+    }
+    let mut written: Vec<String> = copies.into_values().flatten().collect();
+    written.sort();
+    assert_eq!(written, [["05"; 100], ["20"; 100], ["35"; 100], ["50"; 100]].concat());
+    assert_eq!(warehouse.objects(Table::Messages).await.len(), 1);
+}
+
+#[tokio::test]
 async fn dry_run_reports_the_work_and_writes_nothing() {
     let warehouse = Warehouse::remote();
     warehouse.store(3, "app", &["a", "b", "c"]).await;
@@ -141,6 +163,22 @@ async fn deleted_copy_gives_way_to_its_originals_and_is_written_again() {
         warehouse.catalog.invalidate();
         assert_eq!(warehouse.payloads().await, ["a", "b"]);
         assert_eq!(warehouse.compact(Mode::Complete, &Settings::default()).await.merged, 2);
+    }
+}
+
+#[tokio::test]
+async fn truncated_copy_gives_way_to_its_originals_and_never_replaces_them() {
+    for warehouse in Warehouse::both() {
+        warehouse.store(3, "app", &["a", "b"]).await;
+        warehouse.store(0, "app", &["last"]).await;
+        warehouse.compact(Mode::Complete, &Settings::default()).await;
+        let copy = warehouse.store.path(&warehouse.keys("merged/messages").await[0]);
+        warehouse.store.objects.put(&copy, "PAR1".into()).await.unwrap();
+        warehouse.catalog.invalidate();
+        assert_eq!(warehouse.payloads().await, ["a", "b", "last"]);
+        let report = warehouse.compact(Mode::Complete, &replacing()).await;
+        assert_eq!((report.merged, report.replaced), (2, 2));
+        assert_eq!(warehouse.glob("messages", "payload").await, ["a", "b", "last"]);
     }
 }
 
