@@ -81,6 +81,9 @@ pub(super) struct Entry {
     /// Since when a pattern's file has been gone.
     #[serde(skip)]
     pub missing_since: Option<Instant>,
+    /// The last scan could not judge its file, so it is not read before the next one.
+    #[serde(skip)]
+    pub is_unsettled: bool,
 }
 
 impl Entry {

@@ -34,6 +34,15 @@ impl<'l> Scope<'l> {
     }
 }
 
+/// What a scan concluded.
+pub struct Identified {
+    pub tracked: Tracked,
+    /// What the user should know, each about the file or log at a path.
+    pub notices: Vec<(PathBuf, String)>,
+    /// The files that were truncated meanwhile, for which the conclusions do not hold.
+    pub truncated: Vec<Candidate>,
+}
+
 /// One scan's work.
 pub struct Identification<'s> {
     logs: &'s [Log],
@@ -54,19 +63,19 @@ pub struct Identification<'s> {
     families: Vec<Vec<usize>>,
     /// The logs for which a new rotation was compared with the live file.
     compared: HashSet<usize>,
-    notices: Vec<String>,
+    notices: Vec<(PathBuf, String)>,
 }
 
 impl<'s> Identification<'s> {
-    /// Returns the updated entries and what the user should know; `None` if a log was truncated meanwhile.
+    /// Updates the entries.
     pub fn run(
         logs: &'s [Log],
         is_known: &'s [bool],
         candidates: &[Candidate],
         mut tracked: Tracked,
         cache: &'s mut Cache,
-    ) -> Option<(Tracked, Vec<String>)> {
-        tracked.files.iter_mut().for_each(|entry| entry.found = None);
+    ) -> Identified {
+        tracked.files.iter_mut().for_each(|entry| (entry.found, entry.is_unsettled) = (None, false));
         // An entry that has read only a header would match the files of the others too.
         tracked.files.sort_by_key(|entry| std::cmp::Reverse(entry.position.offset));
         let unclaimed = candidates.iter().map(|candidate| (candidate.id.number(), candidate.clone())).collect();
@@ -106,7 +115,7 @@ impl<'s> Identification<'s> {
             for path in originals(&candidate.path).into_iter().chain([candidate.path.clone()]) {
                 self.by_path.entry(path).or_default().push(*number);
             }
-            if candidate.rotation_of.is_some() || candidate.uncompressed_path().is_some() {
+            if candidate.is_archive() {
                 self.archives.push(*number);
             }
         }
@@ -259,7 +268,7 @@ impl<'s> Identification<'s> {
         match (end, unrotated) {
             _ if is_named => Some(Role::Read),
             (Err(error), _) if error.kind() == ErrorKind::Unsupported => {
-                self.notices.push(format!("{}: skipped: {error}", candidate.path.display()));
+                self.notices.push((candidate.path.clone(), format!("skipped: {error}")));
                 Some(Role::Ignored)
             }
             (Err(_), Some(_)) => None,
@@ -269,8 +278,8 @@ impl<'s> Identification<'s> {
         }
     }
 
-    fn finish(mut self, candidates: &[Candidate]) -> Option<(Tracked, Vec<String>)> {
-        let mut exists = vec![false; self.logs.len()];
+    fn finish(mut self, candidates: &[Candidate]) -> Identified {
+        let (mut exists, mut truncated) = (vec![false; self.logs.len()], Vec::new());
         candidates.iter().filter_map(|candidate| candidate.named).for_each(|log| exists[log] = true);
         let listed: HashSet<_> = candidates.iter().map(|candidate| candidate.id.number()).collect();
         for mut entry in std::mem::take(&mut self.tracked.files) {
@@ -280,7 +289,7 @@ impl<'s> Identification<'s> {
                     && (entry.role == Role::Read && found.is_live() && !entry.is_compressed);
                 let sample = is_checked.then(|| self.sample(&found, entry.position.offset).ok()).flatten();
                 if sample.is_some_and(|sample| !sample.matches(&entry.position)) {
-                    return None;
+                    truncated.push(found.clone());
                 }
                 self.update(&mut entry, &found);
             } else if holds(&entry, &entry.position) && !listed.contains(&entry.id.number()) {
@@ -292,11 +301,11 @@ impl<'s> Identification<'s> {
                 let is_rotation = originals(&entry.log.name).iter().any(|path| self.scope.log_at(path).is_some());
                 let was_live = entry.is_current && !is_rotation;
                 if entry.role == Role::Read && entry.position.offset > 0 && (was_live || entry.has_unread()) {
-                    self.notices.push(format!(
-                        "{}: the file was truncated or replaced, and no copy was found: any data after byte {} is lost",
-                        entry.log.name.display(),
+                    let notice = format!(
+                        "the file was truncated or replaced, and no copy was found: any data after byte {} is lost",
                         entry.position.offset
-                    ));
+                    );
+                    self.notices.push((entry.log.name, notice));
                 }
                 continue;
             } else {
@@ -304,7 +313,7 @@ impl<'s> Identification<'s> {
             }
             self.tracked.files.push(entry);
         }
-        Some((self.tracked, self.notices))
+        Identified { tracked: self.tracked, notices: self.notices, truncated }
     }
 
     fn update(&self, entry: &mut Entry, found: &Candidate) {

@@ -127,6 +127,11 @@ impl Candidate {
         self.named.is_some() && self.rotation_of.is_none()
     }
 
+    /// True if its name says that it is a rotation, or compressed.
+    pub fn is_archive(&self) -> bool {
+        self.rotation_of.is_some() || self.uncompressed_path().is_some()
+    }
+
     /// Its path before compression, if its name says that it is compressed.
     pub fn uncompressed_path(&self) -> Option<PathBuf> {
         uncompressed(&self.path)
@@ -237,9 +242,16 @@ pub fn originals(path: &Path) -> Vec<PathBuf> {
 
 /// True if two names in one directory differ only in their numbers and compression.
 pub fn are_related(a: &Path, b: &Path) -> bool {
-    let letters =
-        |path| uncompressed_name(path).into_iter().filter(|c| !c.is_ascii_digit() && !c.is_ascii_punctuation());
-    a.parent() == b.parent() && letters(a).eq(letters(b))
+    a.parent() == b.parent() && letters(a) == letters(b)
+}
+
+/// A path that is the same for all names that [`are_related`].
+pub fn family_of(path: &Path) -> PathBuf {
+    directory_of(path).join(OsStr::from_bytes(&letters(path)))
+}
+
+fn letters(path: &Path) -> Vec<u8> {
+    uncompressed_name(path).into_iter().filter(|c| !c.is_ascii_digit() && !c.is_ascii_punctuation()).collect()
 }
 
 #[cfg(test)]

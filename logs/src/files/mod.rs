@@ -11,6 +11,7 @@ mod inputs;
 mod listing;
 #[cfg(test)]
 mod tests;
+mod unsettled;
 
 pub use changes::{Change, Changes};
 pub(crate) use entry::FileV1;
@@ -29,6 +30,7 @@ use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use unsettled::Unsettled;
 
 /// A record is complete once nothing has continued it for this long, and so is the last line of a rotated file.
 const QUIET: Duration = Duration::from_secs(1);
@@ -38,7 +40,7 @@ const KEEP_OPEN: Duration = Duration::from_secs(5);
 const FORGET_AFTER: Duration = Duration::from_secs(3_600);
 /// How much of a live file is read before the others get their turn.
 const TURN_BYTES: u64 = 32 << 20;
-/// How often a scan starts over because files were renamed or truncated during it.
+/// How often a scan starts over because files were renamed or truncated during it, before it goes on without them.
 const SCAN_ATTEMPTS: usize = 10;
 /// The least and the most time between scans.
 const REST_MIN: Duration = Duration::from_millis(200);
@@ -169,29 +171,54 @@ impl Follower {
     pub fn scan(&mut self, now: Instant) -> io::Result<()> {
         (self.reading, self.has_more, self.touched) = (None, true, None);
         self.queue.clear();
-        for _ in 0..SCAN_ATTEMPTS {
-            let (started, Options { inputs, excluded, .. }) = (Instant::now(), &self.options);
-            self.problems.clear();
-            self.watched = Watched::find(inputs, excluded, &self.tracked.files, &self.watched, &mut self.problems);
-            let (before, is_known) = (self.list()?, self.known_logs());
-            let logs = &self.watched.logs;
-            let identified = Identification::run(logs, &is_known, &before, self.tracked.clone(), &mut self.cache);
-            let after = self.list()?;
-            let is_same = |(a, b): (&Candidate, &Candidate)| a.id == b.id && a.path.as_os_str() == b.path;
-            let is_stable = before.len() == after.len() && before.iter().zip(&after).all(is_same);
-            if let Some((tracked, notices)) = identified.filter(|_| is_stable) {
-                (self.tracked, self.has_more) = (tracked, false);
-                self.notices.extend(notices);
-                let present: HashSet<_> = after.iter().map(|it| (it.id, it.stamp)).collect();
-                self.cache.retain(|(id, stamp, _), _| present.contains(&(*id, *stamp)));
-                self.remember_and_forget(now);
-                self.enqueue(now);
-                self.scan_time = started.elapsed();
-                return Ok(());
+        let started = Instant::now();
+        for attempt in 1..=SCAN_ATTEMPTS {
+            let before = self.look()?;
+            if self.conclude(&before, attempt == SCAN_ATTEMPTS, now)? {
+                break;
             }
         }
-        self.problems.insert("files appear or are renamed faster than they can be scanned: nothing is read".to_owned());
+        self.scan_time = started.elapsed();
         Ok(())
+    }
+
+    /// Finds the logs, and lists their files.
+    fn look(&mut self) -> io::Result<Vec<Candidate>> {
+        let Options { inputs, excluded, .. } = &self.options;
+        self.problems.clear();
+        self.watched = Watched::find(inputs, excluded, &self.tracked.files, &self.watched, &mut self.problems);
+        self.list()
+    }
+
+    /// Identifies the files that were listed `before`, and queues them. If some have moved since, it does nothing and
+    /// returns false, except in the last attempt: then only they are left for the next scan.
+    fn conclude(&mut self, before: &[Candidate], is_last: bool, now: Instant) -> io::Result<bool> {
+        let (logs, is_known) = (&self.watched.logs, self.known_logs());
+        let mut identified = Identification::run(logs, &is_known, before, self.tracked.clone(), &mut self.cache);
+        let after = self.list()?;
+        let is_same = |(a, b): (&Candidate, &Candidate)| a.id == b.id && a.path.as_os_str() == b.path;
+        let is_stable = before.len() == after.len() && before.iter().zip(&after).all(is_same);
+        let unsettled = if is_stable && identified.truncated.is_empty() {
+            Unsettled::default()
+        } else if is_last {
+            Unsettled::find(logs, [before, after.as_slice()], &self.tracked.files, &identified)
+        } else {
+            return Ok(false);
+        };
+        unsettled.revert(&self.tracked.files, &mut identified);
+        // Naming each short-lived file would flood the log.
+        for log in logs.iter().filter(|log| unsettled.has(&log.name)) {
+            let directory = directory_of(&log.name).display();
+            self.problems
+                .insert(format!("{directory}: some files are renamed or removed during every scan: they wait"));
+        }
+        (self.tracked, self.has_more) = (identified.tracked, false);
+        self.notices.extend(identified.notices.iter().map(|(path, notice)| format!("{}: {notice}", path.display())));
+        let present: HashSet<_> = after.iter().map(|it| (it.id, it.stamp)).collect();
+        self.cache.retain(|(id, stamp, _), _| present.contains(&(*id, *stamp)));
+        self.remember_and_forget(&unsettled, now);
+        self.enqueue(now);
+        Ok(true)
     }
 
     fn list(&self) -> io::Result<Vec<Candidate>> {
@@ -214,12 +241,16 @@ impl Follower {
     }
 
     /// Notes what has been scanned, and drops the entries of patterns' files that are gone for good.
-    fn remember_and_forget(&mut self, now: Instant) {
+    fn remember_and_forget(&mut self, unsettled: &Unsettled, now: Instant) {
         let Watched { logs, reasons, patterns, .. } = &self.watched;
-        let named = logs.iter().zip(reasons).filter(|(_, reason)| reason.pattern.is_none());
+        let named =
+            logs.iter().zip(reasons).filter(|(log, reason)| reason.pattern.is_none() && !unsettled.has(&log.name));
         let paths = named.flat_map(|(log, _)| log.paths()).chain(patterns.iter().map(|(_, pattern)| pattern));
         self.tracked.logs.extend(paths.cloned());
         self.tracked.files.retain_mut(|entry| {
+            if entry.is_unsettled && entry.missing_since.is_none() {
+                return true;
+            }
             if !entry.is_missing() || self.watched.reason_of(&entry.log).is_none_or(|it| it.pattern.is_none()) {
                 entry.missing_since = None;
                 return true;
@@ -246,9 +277,9 @@ impl Follower {
             entry.settle(now, QUIET);
             let idle = now.duration_since(active_at);
             if self.options.follow && !entry.is_compressed && (entry.has_unread() || idle < KEEP_OPEN) {
-                openable.push((entry.found.is_some(), Reverse(entry.stamp.modified), at));
+                openable.push((entry.found.is_some() && !entry.is_unsettled, Reverse(entry.stamp.modified), at));
             }
-            if entry.has_unread() && entry.failed != Some(entry.stamp) {
+            if entry.has_unread() && !entry.is_unsettled && entry.failed != Some(entry.stamp) {
                 let is_final = !self.options.follow || idle >= QUIET;
                 queue.push((log, entry.is_current, entry.stamp.modified, at, is_final));
             }

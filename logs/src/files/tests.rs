@@ -31,7 +31,7 @@ impl Journal {
     /// Lets time pass, scans, and takes at most this many steps.
     fn run(&mut self, seconds: u64, steps: usize) -> &mut Follower {
         let (paths, exclude) = (vec![self.path("*.log")], vec![Pattern::new("own*").unwrap()]);
-        let (follower, changes) = self.running.get_or_insert_with(|| {
+        let (follower, _) = self.running.get_or_insert_with(|| {
             let parse = parse::Options { format: Format::Auto, ..Default::default() };
             let inputs = vec![Input { paths, exclude, parse, ..Input::default() }];
             let (changes, tracked, _) = Changes::restore(self.positions.iter().map(|(key, value)| (*key, &**value)));
@@ -39,6 +39,23 @@ impl Journal {
         });
         self.now += Duration::from_secs(seconds);
         follower.scan(self.now).unwrap();
+        self.read(steps)
+    }
+
+    /// Reads after a scan in whose last attempt the files change, and takes the payloads so far, sorted.
+    fn disturb(&mut self, change: impl FnOnce(&Journal)) -> Vec<String> {
+        let before = self.run(0, 0).look().unwrap();
+        change(self);
+        let now = self.now;
+        assert!(!self.read(0).conclude(&before, false, now).unwrap());
+        assert!(self.read(0).conclude(&before, true, now).unwrap());
+        self.read(usize::MAX);
+        self.payloads.sort();
+        std::mem::take(&mut self.payloads)
+    }
+
+    fn read(&mut self, steps: usize) -> &mut Follower {
+        let (follower, changes) = self.running.as_mut().unwrap();
         for _ in 0..steps {
             let has_more = follower.step(1, &mut |parsed| {
                 let Parsed::Text(record) = parsed else { panic!("{parsed:?}") };
@@ -119,4 +136,48 @@ fn notices_a_change_to_a_file_that_was_idle() {
     assert!(journal.run(0, 1).tracked.files[0].verified.is_some());
     fs::write(journal.path("app.log"), "two\n").unwrap();
     assert_eq!(journal.drain(), ["two"]);
+}
+
+/// A line that is complete at once, because no stack trace can follow JSON.
+fn json(message: &str) -> String {
+    format!("{{\"msg\":\"{message}\"}}\n")
+}
+
+#[test]
+fn files_that_move_during_a_scan_hold_up_no_others() {
+    let mut journal = Journal::new();
+    for (name, message) in [("busy.log", "a1"), ("job-1.log", "b1"), ("job-2.log", "c1")] {
+        journal.append(name, &json(message));
+    }
+    assert_eq!(journal.drain(), ["a1", "b1", "c1"]);
+    for (name, message) in [("busy.log", "a2"), ("job-2.log", "c2"), ("job-3.log", "d1")] {
+        journal.append(name, &json(message));
+    }
+    let read = journal.disturb(|journal| {
+        fs::rename(journal.path("busy.log"), journal.path("busy.log.1")).unwrap();
+        journal.append("busy.log", &json("a3"));
+        fs::remove_file(journal.path("job-1.log")).unwrap();
+    });
+    assert_eq!(read, ["c2", "d1"]);
+    let follower = journal.read(0);
+    assert!(follower.problems().len() == 1 && !follower.has_more(), "{:?}", follower.problems());
+    journal.running = None;
+    assert_eq!(journal.drain(), ["a2", "a3"]);
+    assert!(journal.read(0).problems().is_empty());
+}
+
+#[test]
+fn copy_that_a_scan_missed_is_neither_lost_nor_repeated() {
+    let mut journal = Journal::new();
+    journal.append("app.log", &json("a1"));
+    assert_eq!(journal.drain(), ["a1"]);
+    journal.append("app.log", &json("a2"));
+    journal.append("other.log", &json("b1"));
+    let read = journal.disturb(|journal| {
+        fs::copy(journal.path("app.log"), journal.path("app.log.1")).unwrap();
+        fs::write(journal.path("app.log"), json("a3")).unwrap();
+    });
+    assert_eq!(read, ["b1"]);
+    assert_eq!(journal.drain(), ["a2", "a3"]);
+    assert!(journal.read(0).take_notices().is_empty());
 }
