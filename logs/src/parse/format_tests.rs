@@ -97,6 +97,44 @@ fn reads_syslog_files_in_the_given_zone() {
 }
 
 #[test]
+fn syslog_files_keep_their_order_in_the_repeated_hour() {
+    let options = Options { format: Format::Syslog, zone: "Europe/Berlin".parse().unwrap(), ..Options::default() };
+    let text = ["02:10", "02:50", "02:10", "02:50", "03:10"].map(|time| format!("Oct 26 {time}:00 vm app: text\n"));
+    let records = read(options, "syslog", text.concat()).0;
+    let minutes_of_day = Vec::from_iter(records.iter().map(|record| record.timestamp / 60_000_000 % 1_440));
+    assert_eq!(minutes_of_day, [10, 50, 70, 110, 130]);
+}
+
+#[test]
+fn zones_in_text_are_applied_or_counted() {
+    for time in [
+        "2025-03-03 19:06:07 HST",
+        "2025-03-03 20:06:07 AKST",
+        "2025-03-04 18:06:07 NZDT",
+        "2025-03-04 15:36:07 ACDT",
+        "2025-03-04 07:06:07 UTC+2",
+        "2025-03-04 10:36:07 GMT+05:30",
+        "2025-03-03 09:06:07 PM PST",
+        "Tue Mar  4 06:06:07 CET 2025",
+        "2025-03-04 05:06:07 POST",
+    ] {
+        let (records, counts) = in_format(Format::Auto, format!("{time} WARN slow"));
+        assert_eq!((records[0].timestamp, records[0].severity, counts.without_time), (TIME, 4, 0), "{time}");
+    }
+    let (records, counts) = in_format(Format::Auto, "2025-03-04 05:06:07 AST slow");
+    assert_eq!((records[0].timestamp, counts.without_time), (NOW, 1));
+}
+
+#[test]
+fn kubernetes_fields_come_before_those_of_the_line() {
+    let line = r#"2025-03-04T05:06:07Z stdout F {"msg":"a","pod":"other","stream":"video","logger":"own"}"#;
+    let options = Options { format: Format::Auto, ..Options::default() };
+    let record = read(options, "/var/log/pods/shop_web-1_0a-1b/app/0.log", line).0.remove(0);
+    let expected = "pod=web-1 stream=stdout logger=own stream=video namespace=shop pod=other container=app";
+    assert_eq!((record.logger.as_str(), fields(&record).as_str()), ("app", expected));
+}
+
+#[test]
 fn text_stays_whole_and_gets_the_time_and_severity_at_its_start() {
     for (line, time, severity) in [
         ("2025-03-04 05:06:07,000 [main] ERROR a.B - no INFO", TIME, 3),

@@ -374,10 +374,7 @@ fn read_syslog(line: &str, is_certain: bool, context: Context, zone: Zone, recor
     record.hostname = Some(short(found.hostname).to_owned()).filter(|name| !name.is_empty());
     record.pid = found.pid();
     found.fields(|key, value| record.fields.push(key, value));
-    let time = found.time.and_then(|time| match zone {
-        Zone::Fixed(zone) => time.resolve(&zone, context.now),
-        Zone::Named(zone) => time.resolve(&zone, context.now),
-    });
+    let time = found.time.and_then(|stated| time::of_syslog(stated, zone, context.now, context.before));
     Some((time.and_then(time::storable), found.severity().map(Severity::number)))
 }
 

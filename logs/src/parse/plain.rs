@@ -1,5 +1,6 @@
 //! Finds the time and severity at the start of a line of text.
 use super::severity;
+use super::time::abbreviations;
 use metlog_schemas::wire::Severity;
 use regex::Regex;
 use std::sync::LazyLock;
@@ -12,14 +13,14 @@ const HEAD_BYTES: usize = 96;
 static TIME: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let pattern = r"(?x-u) ^(?:
         (?: \d{4}[-/]\d\d[-/]\d\d[T\x20] | \d\d-[A-Z][a-z]{2}-\d{4}\x20 | [A-Z][a-z]{2}\x20[\x20\d]?\d\x20 )
-        \d\d:\d\d:\d\d (?:[.,]\d+)?
+        \d\d:\d\d:\d\d (?:[.,]\d+)? (?:\x20[AP]M\b)?
         (?: Z | [+-]\d\d(?::?\d\d)?\b | \x20[+-]\d\d:?\d\d\b
-          | \x20(?:UTC|GMT|[PMCE][SD]T|[CEW]ES?T|[BIJK]ST|MSK|AE[SD]T|[AP]M)\b )?
-      | [A-Z][a-z]{2}\x20[A-Z][a-z]{2}\x20[\x20\d]\d\x20\d\d:\d\d:\d\d(?:\.\d+)?\x20\d{4}
+          | \x20(?:UTC|GMT)[+-]\d\d?(?::?\d\d)?\b | \x20(?:ZONES)\b )?
+      | [A-Z][a-z]{2}\x20[A-Z][a-z]{2}\x20[\x20\d]\d\x20\d\d:\d\d:\d\d(?:\.\d+)?(?:\x20(?:ZONES))?\x20\d{4}
       | \d\d[01]\d[0-3]\d\x20[0-2]\d[0-5]\d[0-5]\d\b
       | [IWEF]\d{4}\x20\d\d:\d\d:\d\d\.\d{6}
     )";
-    Regex::new(pattern).ok()
+    Regex::new(&pattern.replace("ZONES", &abbreviations().join("|"))).ok()
 });
 
 /// The time that a line starts with, perhaps in brackets, and its severity.

@@ -2,6 +2,7 @@
 use chrono::format::{Fixed, Item, Numeric, Parsed, StrftimeItems, parse_and_remainder};
 use chrono::{DateTime, Datelike, FixedOffset, MappedLocalTime, NaiveDateTime, Offset, TimeZone, Utc};
 use chrono_tz::Tz;
+use metlog_schemas::format::syslog;
 use std::str::FromStr;
 
 /// Formats tried if none is given. Each may be followed by a zone.
@@ -28,22 +29,36 @@ const USUAL: [&str; 14] = [
     "%m%d %H:%M:%S%.f",
 ];
 
-/// Abbreviations with one common meaning, by hours east of UTC. Others, such as CST and IST, need a named zone.
-const ABBREVIATIONS: [(i32, &[&str]); 13] = [
-    (-10, &["HST"]),
-    (-9, &["AKST"]),
-    (-8, &["PST", "AKDT"]),
-    (-7, &["PDT", "MST"]),
-    (-6, &["MDT"]),
-    (-5, &["EST", "CDT"]),
-    (-4, &["EDT"]),
+/// Abbreviations with one common meaning, by minutes east of UTC.
+const ABBREVIATIONS: [(i32, &[&str]); 25] = [
+    (-600, &["HST"]),
+    (-540, &["AKST", "HDT"]),
+    (-480, &["PST", "AKDT"]),
+    (-420, &["PDT", "MST"]),
+    (-360, &["MDT"]),
+    (-300, &["EST", "CDT"]),
+    (-240, &["EDT"]),
+    (-210, &["NST"]),
+    (-180, &["ADT", "BRT"]),
+    (-150, &["NDT"]),
     (0, &["UTC", "UT", "GMT", "Z", "WET"]),
-    (1, &["CET", "WEST"]),
-    (2, &["CEST", "EET"]),
-    (3, &["EEST", "MSK"]),
-    (9, &["JST", "KST"]),
-    (10, &["AEST"]),
+    (60, &["CET", "WEST", "WAT", "MEZ"]),
+    (120, &["CEST", "EET", "SAST", "CAT", "MESZ"]),
+    (180, &["EEST", "MSK", "EAT", "IDT", "TRT"]),
+    (300, &["PKT"]),
+    (345, &["NPT"]),
+    (420, &["WIB", "ICT"]),
+    (480, &["HKT", "SGT", "AWST", "WITA", "MYT", "PHT"]),
+    (540, &["JST", "KST"]),
+    (570, &["ACST"]),
+    (600, &["AEST", "ChST"]),
+    (630, &["ACDT"]),
+    (660, &["AEDT"]),
+    (720, &["NZST"]),
+    (780, &["NZDT"]),
 ];
+/// Abbreviations with several meanings, which need a named zone.
+const AMBIGUOUS: [&str; 4] = ["AST", "BST", "CST", "IST"];
 
 const SECOND_MICROSECONDS: i64 = 1_000_000;
 /// How far in the future a date without a year may be before it is assigned to the previous year.
@@ -162,10 +177,29 @@ impl TimeReader {
         }
         let known = ABBREVIATIONS.iter().find(|(_, names)| names.iter().any(|known| known.eq_ignore_ascii_case(name)));
         let zone = match known {
-            Some((hours, _)) => Zone::Fixed(FixedOffset::east_opt(hours * 3_600)?),
+            Some((minutes, _)) => Zone::Fixed(FixedOffset::east_opt(minutes * 60)?),
             None => name.parse().ok()?,
         };
         in_zone(local, zone, previous)
+    }
+}
+
+/// The abbreviations of zones that are too long to be taken for something else.
+pub(super) fn abbreviations() -> Vec<&'static str> {
+    let known = ABBREVIATIONS.into_iter().flat_map(|(_, names)| names.iter().copied());
+    known.chain(AMBIGUOUS).filter(|name| name.len() > 2).collect()
+}
+
+/// The time of a syslog line, by the rules of [`TimeReader::read`]. Those of a socket assume that it was just sent.
+pub(super) fn of_syslog(time: syslog::Time, zone: Zone, now: i64, previous: Option<i64>) -> Option<i64> {
+    let Some(local) = time.local(now + AHEAD_MICROSECONDS) else { return time.utc() };
+    // The first line of a request has none before it, but may have been written just now.
+    let is_fresh = |found: &i64| previous.is_some() || (now - *found).abs() <= DISORDER_MICROSECONDS;
+    let found = in_zone(local, zone, previous.or(Some(now))).filter(is_fresh).or_else(|| in_zone(local, zone, None));
+    match (found, zone) {
+        // The clocks skipped it.
+        (None, Zone::Named(zone)) => time.resolve(&zone, now),
+        _ => found,
     }
 }
 
@@ -321,6 +355,15 @@ mod tests {
         check(Some("%F %T %Z"), "Asia/Shanghai", "2025-07-04 08:06:07 CST", Some("2025-07-04T00:06:07Z"));
         check(None, "Europe/Berlin", "2025-01-04 05:06:07", Some("2025-01-04T04:06:07Z"));
         check(None, "Europe/Berlin", "2025-07-04 05:06:07", Some("2025-07-04T03:06:07Z"));
+    }
+
+    #[test]
+    fn first_syslog_line_is_in_the_repeated_hour_only_if_it_is_fresh() {
+        let time = syslog::parse("Oct 26 02:30:00 vm app: text").time.unwrap();
+        let at = |now: &str| of_syslog(time, "Europe/Berlin".parse().unwrap(), micros(now), None);
+        assert_eq!(at("2025-10-26T00:30:01Z"), Some(micros("2025-10-26T00:30:00Z")));
+        assert_eq!(at("2025-10-26T01:30:01Z"), Some(micros("2025-10-26T01:30:00Z")));
+        assert_eq!(at("2026-10-20T00:00:00Z"), Some(micros("2025-10-26T00:30:00Z")));
     }
 
     #[test]

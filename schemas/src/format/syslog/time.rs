@@ -29,20 +29,28 @@ impl Time {
         if let Kind::Utc(timestamp) = self.0 { Some(timestamp) } else { None }
     }
 
-    /// µs since 1970 UTC. A missing year is the latest that puts it at most 31 days after `near`, and a time that
-    /// occurs twice in `zone` is the one closer to `near`. `None` if it is before 1970 or after 9999.
-    pub fn resolve<Z: TimeZone>(self, zone: &Z, near: i64) -> Option<i64> {
-        let local = match self.0 {
-            Kind::Utc(timestamp) => return Some(timestamp),
-            Kind::Local(local) => local,
+    /// What the sender's clock showed, if it has no zone of its own. A missing year is the last that does not put it
+    /// after `latest`, in µs since 1970.
+    pub fn local(self, latest: i64) -> Option<NaiveDateTime> {
+        match self.0 {
+            Kind::Utc(_) => None,
+            Kind::Local(local) => Some(local),
             Kind::WithoutYear { month, day, time } => {
-                let latest = near.checked_add(AHEAD_MAX)?;
                 let year = i32::try_from(civil_from_days(Hour::of(latest).days()).0).ok()?;
                 // Leap days are up to eight years apart.
                 let dates = (year - 8..=year).rev().filter_map(|year| NaiveDate::from_ymd_opt(year, month, day));
-                dates.map(|date| date.and_time(time)).find(|local| local.and_utc().timestamp_micros() <= latest)?
+                dates.map(|date| date.and_time(time)).find(|local| local.and_utc().timestamp_micros() <= latest)
             }
-        };
+        }
+    }
+
+    /// µs since 1970 UTC. A missing year is the latest that puts it at most 31 days after `near`, and a time that
+    /// occurs twice in `zone` is the one closer to `near`. `None` if it is before 1970 or after 9999.
+    pub fn resolve<Z: TimeZone>(self, zone: &Z, near: i64) -> Option<i64> {
+        if let Some(timestamp) = self.utc() {
+            return Some(timestamp);
+        }
+        let local = self.local(near.checked_add(AHEAD_MAX)?)?;
         let with = |offset: Z::Offset| local.and_utc().timestamp_micros() - i64::from(offset.fix().local_minus_utc()) * SECOND;
         let timestamp = match zone.offset_from_local_datetime(&local) {
             MappedLocalTime::Single(offset) => with(offset),
