@@ -1,7 +1,7 @@
 //! The `format` parameter of `POST /api/messages`: turns a body of log lines into Metlog JSON, with the parsers of files.
 use super::split::{self, Unsplit};
 use super::submit::{Room, Unavailable};
-use metlog_logs::parse::{Format, Options, Parser};
+use metlog_logs::parse::{Counts, Format, Options, Parser, Remark};
 use metlog_schemas::format::metlog_json;
 use serde::de::IgnoredAny;
 use std::fmt::Display;
@@ -54,7 +54,8 @@ pub fn options(query: &str) -> Result<Option<Options>, Unconverted> {
     }))
 }
 
-/// The messages of a body, each as Metlog JSON. Their memory is added to the reservation in `room`.
+/// The messages of a body, each as Metlog JSON, and what became of its lines. Their memory is added to the reservation
+/// in `room`.
 ///
 /// # Errors
 /// [`Unconverted`].
@@ -63,7 +64,7 @@ pub fn messages(
     options: Options,
     items_max: usize,
     room: &mut Room,
-) -> Result<Vec<Vec<u8>>, Unconverted> {
+) -> Result<(Vec<Vec<u8>>, Counts), Unconverted> {
     if COMPRESSED.iter().any(|start| body.starts_with(start)) {
         return Err(Unconverted::Compressed);
     }
@@ -87,7 +88,13 @@ pub fn messages(
     if parser.counts.truncated > 0 {
         tracing::warn!("/api/messages: {} lines were cut to the longest that a row holds", parser.counts.truncated);
     }
-    outcome.map(|()| items)
+    outcome.map(|()| (items, parser.counts))
+}
+
+/// What the sender should know about lines that were stored, without the options that only `metlog replay` has.
+pub fn warnings(counts: &Counts) -> Vec<String> {
+    let reword = |remark: &Remark| remark.to_string().replace(": see --encoding", "").replace("--", "");
+    counts.remarks().iter().map(reword).collect()
 }
 
 /// One object per line, for the other layouts that log shippers send: an array, and objects without newlines between

@@ -17,10 +17,11 @@ use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
+use metlog_logs::parse::Counts;
 use metlog_schemas::format::metlog_json;
 use serde_json::json;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Maximum body size after decompression.
@@ -66,6 +67,8 @@ async fn messages(State((submit, config)): State<(Submit, Arc<SubmitConfig>)>, r
         return bagheera::refused(denied);
     }
     let source = peer_of(&request);
+    let counts = Arc::new(OnceLock::<Counts>::new());
+    let counted = Arc::clone(&counts);
     let submitted = async {
         let options = convert::options(request.uri().query().unwrap_or_default())?;
         if request.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "application/msgpack") {
@@ -74,19 +77,22 @@ async fn messages(State((submit, config)): State<(Submit, Arc<SubmitConfig>)>, r
         let (body, room) = Body::read(&submit, request, BODY_BYTES_MAX).await?;
         let journal = move |submit: &Submit, room: &mut Room| {
             let text = body.into_text(room)?;
-            let converted;
+            let converted: (Vec<Vec<u8>>, Counts);
             let items = match options {
                 None => split_within(&text, ITEMS_MAX, room)?,
                 Some(options) => {
                     converted = convert::messages(text, options, ITEMS_MAX, room)?;
-                    converted.iter().map(Vec::as_slice).collect()
+                    counted.get_or_init(|| converted.1);
+                    converted.0.iter().map(Vec::as_slice).collect()
                 }
             };
             Ok::<_, Failed>(submit.journal(metlog_json::RECORD_CODE, items.into_iter(), source, Trust::Signature)?)
         };
         submit.submit_with(room, journal).await
     };
-    submitted.await.map_or_else(IntoResponse::into_response, |submitted| answer(&submitted))
+    let outcome = submitted.await;
+    let warnings = counts.get().map(convert::warnings).unwrap_or_default();
+    outcome.map_or_else(IntoResponse::into_response, |submitted| answer(&submitted, &warnings))
 }
 
 /// The sender of a request.
@@ -204,11 +210,14 @@ pub(super) fn retry_later(unavailable: Unavailable) -> Response {
 }
 
 /// 200 if anything was accepted, or the body had no messages; 400 if all of them were refused.
-pub(super) fn answer(submitted: &Submitted) -> Response {
+pub(super) fn answer(submitted: &Submitted, warnings: &[String]) -> Response {
     let Submitted { accepted, rejected } = submitted;
     let listed: Vec<_> =
         rejected.iter().take(LISTED_MAX).map(|(at, reason)| json!({"index": at, "reason": reason})).collect();
     let status = if *accepted == 0 && !rejected.is_empty() { StatusCode::BAD_REQUEST } else { StatusCode::OK };
-    let body = json!({"accepted": accepted, "rejected": rejected.len(), "errors": listed});
+    let mut body = json!({"accepted": accepted, "rejected": rejected.len(), "errors": listed});
+    if !warnings.is_empty() {
+        body["warnings"] = json!(warnings);
+    }
     (status, axum::Json(body)).into_response()
 }

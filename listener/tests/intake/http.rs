@@ -189,3 +189,20 @@ async fn format_reads_what_log_shippers_send() {
     let columns: Vec<Value> = rows.iter().map(|row| json!([row["timestamp"], row["logger"], row["payload"]])).collect();
     assert_eq!(columns, vec![json!(["2023-11-14T22:13:20.500Z", "app", "text"]); 2 * bodies.len()]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn format_keeps_repeated_keys_and_warns_of_what_it_cannot_read() {
+    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let listener = start(with_http(&folder.path().join("data")), &store);
+    let to = address(&listener, "http");
+    let send = |body: &str| request(&to, "/api/messages?format=logfmt", "", body.as_bytes()).2;
+    assert_eq!(send("msg=twice tag=a tag=b"), json!({"accepted": 1, "rejected": 0, "errors": []}));
+    let warnings =
+        ["1 line has an invalid time: the current time was used", "1 line is longer than 2 MiB: the rest was not sent"];
+    let response = send(&format!("time=noon msg=late\nmsg={}\n", "x".repeat(3 << 20)));
+    assert_eq!(response, json!({"accepted": 2, "rejected": 0, "errors": [], "warnings": warnings}));
+    assert_eq!(stop(&listener).await, 0);
+    let rows = store.messages().iter().flat_map(super::privacy::objects).collect::<Vec<_>>();
+    let twice = rows.iter().find(|row| row["payload"] == "twice").unwrap();
+    assert_eq!(twice["fields"], json!({"tag": "a", "tag#2": "b"}));
+}

@@ -128,7 +128,7 @@ impl Intake {
         });
         match journaled.await.unwrap_or(Err(Unavailable::Stopping)) {
             Err(unavailable) => retry_later(unavailable),
-            Ok(submitted) if submitted.accepted == 0 => super::http::answer(&submitted),
+            Ok(submitted) if submitted.accepted == 0 => super::http::answer(&submitted, &[]),
             Ok(Submitted { rejected, .. }) => created(&id.unwrap_or_else(new_id), &rejected),
         }
     }
