@@ -22,12 +22,18 @@ const AMBIGUOUS: u8 = 9;
 
 /// The column that a key may stand for, and its rank: the lowest with a readable value wins, and then the first.
 fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
+    // zap's settings for development have keys of one letter.
+    let is_zap = || ["L", "T", "M"].into_iter().all(|letter| fields.get(letter).is_some());
     Some(match key {
+        "T" if is_zap() => (Column::Time, 1),
+        "L" if is_zap() => (Column::Severity, 1),
+        "M" if is_zap() => (Column::Message, 1),
+        "N" if is_zap() => (Column::Logger, 1),
         "@timestamp" | "@t" | "__REALTIME_TIMESTAMP" => (Column::Time, 0),
         "time" | "ts" | "timestamp" | "Timestamp" | "asctime" => (Column::Time, 1),
         "t" | "date" | "datetime" | "timeMillis" => (Column::Time, AMBIGUOUS),
         "log.level" | "@l" | "level_name" | "levelname" | "PRIORITY" => (Column::Severity, 0),
-        "level" | "lvl" | "severity" | "Level" | "LogLevel" => (Column::Severity, 1),
+        "level" | "lvl" | "severity" | "Level" | "LogLevel" | "log_level" => (Column::Severity, 1),
         "msg" | "@m" | "RenderedMessage" | "MESSAGE" => (Column::Message, 0),
         "message" => (Column::Message, 1),
         "Message" | "event" | "fields.message" | "log" | "payload" => (Column::Message, AMBIGUOUS),

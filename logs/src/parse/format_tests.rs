@@ -37,6 +37,8 @@ fn structured_loggers_get_their_columns() {
 {"@t":"2025-03-04T05:06:07.0000000Z","@mt":"disk {@State:l}","@l":"Warning","@tr":"ID","State":"low"} -> app.log @mt=disk {@State:l} State=low trace_id=ID
 {"Timestamp":"2025-03-04T06:06:07+01:00","Level":"Warning","MessageTemplate":"disk {S}","Properties":{"S":"low"}} -> app.log MessageTemplate=disk {S} Properties.S=low
 {"@timestamp":"2025-03-04T05:06:07Z","log":{"level":"warn","logger":"a.B"},"message":"disk low","service.name":"shop","trace":{"id":"ID"}} -> shop log.logger=a.B trace_id=ID
+{"L":"WARN","T":"2025-03-04T06:06:07.000+0100","N":"shop","C":"a.go:1","M":"disk low"} -> shop C=a.go:1
+{"event":"disk low","log_level":"warning","timestamp":1.741064767e9,"T":"x"} -> app.log T=x
 {"date":1741064767.0,"log":"disk low","level":"warn"} -> app.log
 time="2025-03-04T05:06:07Z" level=warning msg="disk low" q="a \"b\"\x41\u00e9" empty= -> app.log q=a "b"Aé empty=
 <12>1 2025-03-04T05:06:07Z vm shop 2 - [a b="c"] disk low -> shop facility=user a.b=c"#;
@@ -145,6 +147,13 @@ fn text_stays_whole_and_gets_the_time_and_severity_at_its_start() {
         ("E0304 05:06:07.000000    1 main.go:1] failed", TIME, 3),
         ("2025-03-04 05:06:07 an error is only a word", TIME, 6),
         ("250304 050607 148 WARN dfs.DataNode: slow", TIME, 4),
+        ("2025-03-04 05:06:07 [warning  ] slow", TIME, 4),
+        ("2025-03-04T05:06:07Z\terror\tfailed", TIME, 3),
+        ("2025-03-04 08:06:07.000 +03 [12] ERROR:  failed", TIME, 3),
+        ("2025-03-04 05:06:07 +03 degrees", TIME, 6),
+        ("ERROR 2025-03-04 05:06:07,000 failed", TIME, 3),
+        ("[WARN ] 2025-03-04 05:06:07 slow", TIME, 4),
+        ("\x1b[2m2025-03-04T05:06:07Z\x1b[0m \x1b[1;31mERROR\x1b[0m failed", TIME, 3),
         ("WARNING:root:slow", NOW, 4),
         ("a=1 b=2", NOW, 6),
     ] {

@@ -6,7 +6,7 @@ use metlog_schemas::format::syslog;
 use std::str::FromStr;
 
 /// Formats tried if none is given. Each may be followed by a zone.
-const USUAL: [&str; 14] = [
+const USUAL: [&str; 15] = [
     "%Y-%m-%dT%H:%M:%S%.f",
     "%Y-%m-%d %I:%M:%S%.f %p",
     "%Y-%m-%d %H:%M:%S%.f",
@@ -25,6 +25,8 @@ const USUAL: [&str; 14] = [
     "%d.%m.%Y %H:%M:%S%.f",
     // Tomcat.
     "%d-%b-%Y %H:%M:%S%.f",
+    // Mail and HTTP.
+    "%a, %d %b %Y %H:%M:%S",
     // Kubernetes.
     "%m%d %H:%M:%S%.f",
 ];
@@ -265,6 +267,10 @@ fn in_zone(local: NaiveDateTime, zone: Zone, previous: Option<i64>) -> Option<i6
 
 /// Seconds, milliseconds, microseconds or nanoseconds since 1970, depending on the number of digits.
 fn since_1970(text: &str) -> Option<i64> {
+    // Tools that rewrite JSON may give a number an exponent.
+    if text.as_bytes().get(1) == Some(&b'.') && text.contains(['e', 'E']) {
+        return since_1970(&format!("{:.6}", text.parse::<f64>().ok()?));
+    }
     let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, ""));
     if !whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit()) {
         return None;
@@ -314,6 +320,8 @@ mod tests {
             ("17/06/09 20:10:40", "2017-06-09T20:10:40Z"),
             ("081109 203615", "2008-11-09T20:36:15Z"),
             ("1741064767", "2025-03-04T05:06:07Z"),
+            ("1.7410647671234e+09", "2025-03-04T05:06:07.1234Z"),
+            ("Tue, 04 Mar 2025 05:06:07 GMT", "2025-03-04T05:06:07Z"),
             ("1741064767.5", "2025-03-04T05:06:07.5Z"),
             ("1741064767123.5", "2025-03-04T05:06:07.1235Z"),
             ("1741064767123456", "2025-03-04T05:06:07.123456Z"),
