@@ -211,6 +211,11 @@ fn trailing_spaces_neither_split_a_stack_trace_nor_add_lines() {
 }
 
 #[test]
+fn blank_lines_around_json_add_no_rows() {
+    assert_eq!(payloads(&auto("\n{\"msg\":\"a\"}\n\n  \n{\"msg\":\"b\"}\n\n")), ["a", "b"]);
+}
+
+#[test]
 fn start_pattern_decides_what_is_joined() {
     let (multiline, pattern) =
         (Regex::new("^#").ok().map(Multiline::Start), Regex::new("^#(?<n>.) (?<payload>.*)$").ok());

@@ -109,6 +109,11 @@ impl<P> Stream<P> {
             (held.end, *trace) = (line.end, next);
             return;
         }
+        // Blank lines after JSON are dropped like those after any other message.
+        if matches!(multiline, Multiline::Auto) && output.parser.format != Format::Lines && text.trim_ascii().is_empty()
+        {
+            return;
+        }
         let trace = match multiline {
             Multiline::Off => None,
             Multiline::Auto if text.is_empty() => None,
