@@ -266,7 +266,9 @@ impl Follower {
     fn enqueue(&mut self, now: Instant) {
         let (scope, mut queue, mut openable) = (Scope::new(&self.watched.logs), Vec::new(), Vec::new());
         for (at, entry) in self.tracked.files.iter_mut().enumerate() {
-            let log = scope.log_of(entry).or(entry.found.as_ref().and_then(|found| found.named.or(found.rotation_of)));
+            // What an earlier scan found has that scan's indexes of logs.
+            let found = entry.found.as_ref().filter(|_| !entry.is_unsettled);
+            let log = scope.log_of(entry).or(found.and_then(|found| found.named.or(found.rotation_of)));
             let log = log.filter(|_| entry.role == Role::Read && !entry.is_missing());
             (entry.input, entry.stays_open) = (log.map(|log| self.watched.reasons[log].input), false);
             if log.is_none() {
