@@ -37,6 +37,8 @@ fn structured_loggers_get_their_columns() {
 {"@t":"2025-03-04T05:06:07.0000000Z","@mt":"disk {@State:l}","@l":"Warning","@tr":"ID","State":"low"} -> app.log @mt=disk {@State:l} State=low trace_id=ID
 {"Timestamp":"2025-03-04T06:06:07+01:00","Level":"Warning","MessageTemplate":"disk {S}","Properties":{"S":"low"}} -> app.log MessageTemplate=disk {S} Properties.S=low
 {"@timestamp":"2025-03-04T05:06:07Z","log":{"level":"warn","logger":"a.B"},"message":"disk low","service.name":"shop","trace":{"id":"ID"}} -> shop log.logger=a.B trace_id=ID
+{"L":"WARN","T":"2025-03-04T06:06:07.000+0100","N":"shop","C":"a.go:1","M":"disk low"} -> shop C=a.go:1
+{"event":"disk low","log_level":"warning","timestamp":1.741064767e9,"T":"x"} -> app.log T=x
 {"date":1741064767.0,"log":"disk low","level":"warn"} -> app.log
 time="2025-03-04T05:06:07Z" level=warning msg="disk low" q="a \"b\"\x41\u00e9" empty= -> app.log q=a "b"Aé empty=
 <12>1 2025-03-04T05:06:07Z vm shop 2 - [a b="c"] disk low -> shop facility=user a.b=c"#;
@@ -97,6 +99,44 @@ fn reads_syslog_files_in_the_given_zone() {
 }
 
 #[test]
+fn syslog_files_keep_their_order_in_the_repeated_hour() {
+    let options = Options { format: Format::Syslog, zone: "Europe/Berlin".parse().unwrap(), ..Options::default() };
+    let text = ["02:10", "02:50", "02:10", "02:50", "03:10"].map(|time| format!("Oct 26 {time}:00 vm app: text\n"));
+    let records = read(options, "syslog", text.concat()).0;
+    let minutes_of_day = Vec::from_iter(records.iter().map(|record| record.timestamp / 60_000_000 % 1_440));
+    assert_eq!(minutes_of_day, [10, 50, 70, 110, 130]);
+}
+
+#[test]
+fn zones_in_text_are_applied_or_counted() {
+    for time in [
+        "2025-03-03 19:06:07 HST",
+        "2025-03-03 20:06:07 AKST",
+        "2025-03-04 18:06:07 NZDT",
+        "2025-03-04 15:36:07 ACDT",
+        "2025-03-04 07:06:07 UTC+2",
+        "2025-03-04 10:36:07 GMT+05:30",
+        "2025-03-03 09:06:07 PM PST",
+        "Tue Mar  4 06:06:07 CET 2025",
+        "2025-03-04 05:06:07 POST",
+    ] {
+        let (records, counts) = in_format(Format::Auto, format!("{time} WARN slow"));
+        assert_eq!((records[0].timestamp, records[0].severity, counts.without_time), (TIME, 4, 0), "{time}");
+    }
+    let (records, counts) = in_format(Format::Auto, "2025-03-04 05:06:07 AST slow");
+    assert_eq!((records[0].timestamp, counts.without_time), (NOW, 1));
+}
+
+#[test]
+fn kubernetes_fields_come_before_those_of_the_line() {
+    let line = r#"2025-03-04T05:06:07Z stdout F {"msg":"a","pod":"other","stream":"video","logger":"own"}"#;
+    let options = Options { format: Format::Auto, ..Options::default() };
+    let record = read(options, "/var/log/pods/shop_web-1_0a-1b/app/0.log", line).0.remove(0);
+    let expected = "pod=web-1 stream=stdout logger=own stream=video namespace=shop pod=other container=app";
+    assert_eq!((record.logger.as_str(), fields(&record).as_str()), ("app", expected));
+}
+
+#[test]
 fn text_stays_whole_and_gets_the_time_and_severity_at_its_start() {
     for (line, time, severity) in [
         ("2025-03-04 05:06:07,000 [main] ERROR a.B - no INFO", TIME, 3),
@@ -107,6 +147,13 @@ fn text_stays_whole_and_gets_the_time_and_severity_at_its_start() {
         ("E0304 05:06:07.000000    1 main.go:1] failed", TIME, 3),
         ("2025-03-04 05:06:07 an error is only a word", TIME, 6),
         ("250304 050607 148 WARN dfs.DataNode: slow", TIME, 4),
+        ("2025-03-04 05:06:07 [warning  ] slow", TIME, 4),
+        ("2025-03-04T05:06:07Z\terror\tfailed", TIME, 3),
+        ("2025-03-04 08:06:07.000 +03 [12] ERROR:  failed", TIME, 3),
+        ("2025-03-04 05:06:07 +03 degrees", TIME, 6),
+        ("ERROR 2025-03-04 05:06:07,000 failed", TIME, 3),
+        ("[WARN ] 2025-03-04 05:06:07 slow", TIME, 4),
+        ("\x1b[2m2025-03-04T05:06:07Z\x1b[0m \x1b[1;31mERROR\x1b[0m failed", TIME, 3),
         ("WARNING:root:slow", NOW, 4),
         ("a=1 b=2", NOW, 6),
     ] {
@@ -161,6 +208,11 @@ fn joins_stack_traces_with_their_message_and_nothing_else() {
 fn trailing_spaces_neither_split_a_stack_trace_nor_add_lines() {
     let trace = "2025-03-04 05:06:07 WARN slow \nmain.main \n\t/a.go:7 ";
     assert_eq!(payloads(&auto(format!("{trace}\n  \n\nnext one"))), [trace, "next one"]);
+}
+
+#[test]
+fn blank_lines_around_json_add_no_rows() {
+    assert_eq!(payloads(&auto("\n{\"msg\":\"a\"}\n\n  \n{\"msg\":\"b\"}\n\n")), ["a", "b"]);
 }
 
 #[test]
