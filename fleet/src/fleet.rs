@@ -1,16 +1,17 @@
 //! All peers at once: their snapshots and rows for a query, and their status.
 use crate::announcement::now;
-use crate::client::{Dialer, describe};
+use crate::client::Dialer;
 use crate::config::{Config, Error};
 use crate::directory::Directory;
 use crate::member::Member;
-use crate::peer::{Peer, Reply, no_response};
+use crate::peer::{Peer, Reply};
 use crate::protocol::{Call, Summary};
+use crate::scan::{self, Source};
 use arrow::error::ArrowError;
 use arrow_flight::FlightData;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{self, BoxStream};
-use futures::{FutureExt, StreamExt};
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use metlog_query::Permissions;
 use metlog_query::peers::{Coverage, PeerRows, PeerSnapshot, Peers, Piece, Selection};
 use metlog_schemas::fleet::{FleetStatus, ListenerRow, State};
@@ -18,14 +19,10 @@ use metlog_sink::store::Store;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc;
-use tokio::time::timeout;
 use tonic::{Status, Streaming};
 
-/// Peers whose rows one scan reads at a time. Each takes up to about 1 MiB.
-const READS_AT_ONCE: usize = 32;
-/// Messages that wait for the query.
-const PIECES_MAX: usize = 8;
+/// The timeouts that one scan waits for all peers together. By default that leaves time within `query.time_max`.
+const SCAN_TIMEOUTS: u32 = 8;
 /// A peer gets one more timeout for each segment that it must decode, up to this many.
 const COLD_TIMEOUTS_MAX: u32 = 4;
 
@@ -93,18 +90,14 @@ impl Fleet {
             };
             coverage.first_segments.insert(peer.name.clone(), summary.first_segment);
             coverage.tables.extend(summary.tables.iter().cloned());
-            held.push(Arc::new(Held {
-                peer,
-                summary,
-                permissions: permissions.clone(),
-                timeout: self.config().timeout,
-            }));
+            held.push(Held::new(peer, summary, permissions.clone(), self.config().timeout));
             open.push(rest);
         }
         let mut hasher = DefaultHasher::new();
         others.iter().for_each(|peer| (&peer.name, peer.stored_segment()).hash(&mut hasher));
         coverage.others = hasher.finish();
-        PeerSnapshot { coverage, rows: Arc::new(Snapshots { held, _open: open.into() }) }
+        let patience = self.config().timeout * SCAN_TIMEOUTS;
+        PeerSnapshot { coverage, rows: Arc::new(Snapshots { held, patience, _open: open.into() }) }
     }
 
     async fn collect_status(&self) -> Result<FleetStatus, ArrowError> {
@@ -131,55 +124,39 @@ impl Peers for Fleet {
 }
 
 struct Snapshots {
-    held: Vec<Arc<Held>>,
+    held: Vec<Held>,
+    patience: Duration,
     /// Dropping these responses releases the snapshots. The mutex only makes them `Sync`.
     _open: std::sync::Mutex<Vec<Streaming<FlightData>>>,
 }
 
 /// One peer's snapshot.
 struct Held {
-    peer: Arc<Peer>,
-    summary: Summary,
-    permissions: Permissions,
-    timeout: Duration,
+    tables: Vec<String>,
+    source: Arc<Source>,
 }
 
 impl PeerRows for Snapshots {
     fn read(&self, selection: Selection) -> BoxStream<'static, Result<Piece, ArrowError>> {
-        let wanted: Vec<_> =
-            self.held.iter().filter(|it| it.summary.tables.contains(&selection.table)).cloned().collect();
-        let (pieces, mut received) = mpsc::channel(PIECES_MAX);
-        // In a task of its own, so that a query that pauses does not make peers seem slow.
-        tokio::spawn(async move {
-            let read = |held: Arc<Held>| held.read(selection.clone(), pieces.clone());
-            tokio::select! {
-                () = stream::iter(wanted).for_each_concurrent(READS_AT_ONCE, read) => (),
-                () = pieces.closed() => (),
-            }
-        });
-        stream::poll_fn(move |context| received.poll_recv(context)).map(Ok).boxed()
+        let wanted = self.held.iter().filter(|held| held.tables.contains(&selection.table));
+        let sources: Vec<_> = wanted.map(|held| Arc::clone(&held.source)).collect();
+        scan::read(sources, selection, self.patience).map(Ok).boxed()
     }
 }
 
 impl Held {
-    async fn read(self: Arc<Self>, selection: Selection, pieces: mpsc::Sender<Piece>) {
-        if let Err(status) = self.forward(selection, &pieces).await {
-            let _ =
-                pieces.send(Piece { listener: self.peer.name.clone(), data: None, failure: describe(&status) }).await;
-        }
+    fn new(peer: Arc<Peer>, summary: Summary, permissions: Permissions, timeout: Duration) -> Held {
+        let (name, snapshot) = (peer.name.clone(), summary.snapshot);
+        let limit = timeout * (1 + summary.cold_segments.min(COLD_TIMEOUTS_MAX));
+        let source = Source::new(name, limit, move |selection| {
+            let response = request(Arc::clone(&peer), Call::Rows { snapshot, selection }, permissions.clone());
+            stream::once(response).try_flatten().boxed()
+        });
+        Held { tables: summary.tables, source }
     }
+}
 
-    async fn forward(&self, selection: Selection, pieces: &mpsc::Sender<Piece>) -> Result<(), Status> {
-        let limit = self.timeout * (1 + self.summary.cold_segments.min(COLD_TIMEOUTS_MAX));
-        let late = |_| Status::deadline_exceeded(no_response(limit));
-        let client = self.peer.client().ok_or_else(|| Status::internal("it cannot be called"))?;
-        let call = client.call(Call::Rows { snapshot: self.summary.snapshot, selection }, &self.permissions);
-        let mut messages = timeout(limit, call).await.map_err(late)??;
-        while let Some(data) = timeout(limit, messages.message()).await.map_err(late)?? {
-            // If the query has ended, this future is dropped.
-            let _ =
-                pieces.send(Piece { listener: self.peer.name.clone(), data: Some(data), failure: String::new() }).await;
-        }
-        Ok(())
-    }
+async fn request(peer: Arc<Peer>, call: Call, permissions: Permissions) -> Result<Streaming<FlightData>, Status> {
+    let client = peer.client().ok_or_else(|| Status::internal("it cannot be called"))?;
+    client.call(call, &permissions).await
 }

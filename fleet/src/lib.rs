@@ -19,6 +19,7 @@ mod fleet;
 mod member;
 mod peer;
 mod protocol;
+mod scan;
 mod service;
 mod tail;
 #[cfg(test)]

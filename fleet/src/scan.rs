@@ -1,0 +1,172 @@
+//! Reads the rows of one scan from many peers, within bounded memory and a bounded wait.
+use crate::client::describe;
+use crate::peer::no_response;
+use arrow_flight::FlightData;
+use futures::StreamExt;
+use futures::stream::{self, BoxStream};
+use metlog_query::peers::{Piece, Selection};
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+use tonic::Status;
+
+/// Peers whose rows one scan reads at a time. Each takes up to about 1 MiB.
+const READS_AT_ONCE: usize = 32;
+/// Messages that wait for the query.
+const PIECES_MAX: usize = 8;
+/// How often within its patience a scan checks whether it is waiting for peers.
+const CHECKS: u32 = 64;
+
+/// A peer's response to a selection.
+pub(crate) type Messages = BoxStream<'static, Result<FlightData, Status>>;
+
+/// One peer, as all scans of a query read it.
+pub(crate) struct Source {
+    name: String,
+    /// The longest wait for one message.
+    limit: Duration,
+    open: Box<dyn Fn(Selection) -> Messages + Send + Sync>,
+    /// Why a scan went on without it. The query's other scans then do not wait for it again.
+    failure: OnceLock<String>,
+}
+
+/// The messages of all sources, interleaved. After waiting for them for `patience` in all, it reports those that have not
+/// ended as failed: a limit for each message would not bound many stalled peers, nor one that trickles.
+pub(crate) fn read(sources: Vec<Arc<Source>>, selection: Selection, patience: Duration) -> BoxStream<'static, Piece> {
+    let (pieces, mut received) = mpsc::channel(PIECES_MAX);
+    // In a task of its own, so that a query that pauses does not make peers seem slow.
+    tokio::spawn(async move {
+        tokio::select! {
+            () = read_all(sources, selection, patience, pieces.clone()) => (),
+            () = pieces.closed() => (),
+        }
+    });
+    stream::poll_fn(move |context| received.poll_recv(context)).boxed()
+}
+
+async fn read_all(sources: Vec<Arc<Source>>, selection: Selection, patience: Duration, pieces: mpsc::Sender<Piece>) {
+    let mut unread = BTreeMap::new();
+    for source in &sources {
+        unread.insert(source.name.clone(), Arc::clone(source));
+    }
+    let sender = pieces.clone();
+    let reads = stream::iter(sources).map(move |source: Arc<Source>| source.read(selection.clone(), sender.clone()));
+    let mut ended = reads.buffer_unordered(READS_AT_ONCE).take_until(wait_out(patience, pieces.clone())).boxed();
+    while let Some(name) = ended.next().await {
+        unread.remove(&name);
+    }
+    drop(ended);
+    for source in unread.into_values() {
+        source.fail(format!("the listeners did not send their rows within {patience:?}"), &pieces).await;
+    }
+}
+
+/// Time does not count while the channel is full, because it is then the peers that wait for the query.
+async fn wait_out(patience: Duration, pieces: mpsc::Sender<Piece>) {
+    let mut left = CHECKS;
+    while left > 0 {
+        sleep(patience / CHECKS).await;
+        left -= u32::from(pieces.capacity() > 0);
+    }
+}
+
+impl Source {
+    pub(crate) fn new(
+        name: String,
+        limit: Duration,
+        open: impl Fn(Selection) -> Messages + Send + Sync + 'static,
+    ) -> Arc<Source> {
+        Arc::new(Source { name, limit, open: Box::new(open), failure: OnceLock::new() })
+    }
+
+    /// Returns its name once its rows or its failure are sent.
+    async fn read(self: Arc<Self>, selection: Selection, pieces: mpsc::Sender<Piece>) -> String {
+        if let Err(why) = self.forward(selection, &pieces).await {
+            self.fail(why, &pieces).await;
+        }
+        self.name.clone()
+    }
+
+    async fn forward(&self, selection: Selection, pieces: &mpsc::Sender<Piece>) -> Result<(), String> {
+        if let Some(why) = self.failure.get() {
+            return Err(why.clone());
+        }
+        let mut messages = (self.open)(selection);
+        while let Some(message) = timeout(self.limit, messages.next()).await.map_err(|_| no_response(self.limit))? {
+            let data = Some(message.map_err(|status| describe(&status))?);
+            // If the query has ended, this future is dropped.
+            let _ = pieces.send(Piece { listener: self.name.clone(), data, failure: String::new() }).await;
+        }
+        Ok(())
+    }
+
+    async fn fail(&self, why: String, pieces: &mpsc::Sender<Piece>) {
+        let failure = self.failure.get_or_init(|| why).clone();
+        let _ = pieces.send(Piece { listener: self.name.clone(), data: None, failure }).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    const SHORT: Duration = Duration::from_millis(50);
+    const LONG: Duration = Duration::from_secs(3_600);
+
+    fn healthy(messages: usize) -> Arc<Source> {
+        Source::new("healthy".to_owned(), LONG, move |_| {
+            stream::iter(vec![FlightData::new(); messages]).map(Ok).boxed()
+        })
+    }
+
+    /// The number of messages, and the failures by listener.
+    async fn outcome(pieces: BoxStream<'static, Piece>) -> (usize, BTreeMap<String, String>) {
+        let pieces = timeout(Duration::from_secs(60), pieces.collect::<Vec<Piece>>()).await.unwrap();
+        let (rows, failures): (Vec<Piece>, Vec<Piece>) = pieces.into_iter().partition(|piece| piece.data.is_some());
+        (rows.len(), failures.into_iter().map(|piece| (piece.listener, piece.failure)).collect())
+    }
+
+    #[tokio::test]
+    async fn any_number_of_stalled_peers_is_named_and_waited_for_once() {
+        let (calls, mut sources) = (Arc::new(AtomicUsize::new(0)), vec![healthy(3)]);
+        for number in 0..1_000 {
+            let calls = Arc::clone(&calls);
+            sources.push(Source::new(number.to_string(), LONG, move |_| {
+                calls.fetch_add(1, Ordering::SeqCst);
+                stream::pending().boxed()
+            }));
+        }
+        for patience in [SHORT, LONG] {
+            let (messages, failures) = outcome(read(sources.clone(), Selection::default(), patience)).await;
+            assert_eq!((messages, failures.len(), calls.load(Ordering::SeqCst)), (3, 1_000, READS_AT_ONCE));
+            assert_eq!(failures["999"], "the listeners did not send their rows within 50ms");
+        }
+    }
+
+    #[tokio::test]
+    async fn silent_peer_has_its_own_limit() {
+        let silent = Source::new("silent".to_owned(), SHORT, |_| stream::pending().boxed());
+        let (messages, failures) = outcome(read(vec![silent, healthy(3)], Selection::default(), LONG)).await;
+        assert_eq!((messages, failures.len()), (3, 1));
+        assert_eq!(failures["silent"], "no response within 50ms");
+    }
+
+    #[tokio::test]
+    async fn peer_that_never_ends_is_named() {
+        let trickling = Source::new("trickling".to_owned(), LONG, |_| {
+            stream::repeat(SHORT / 10).then(sleep).map(|()| Ok(FlightData::new())).boxed()
+        });
+        let (_, failures) = outcome(read(vec![trickling], Selection::default(), SHORT)).await;
+        assert!(failures.contains_key("trickling"));
+    }
+
+    #[tokio::test]
+    async fn query_that_pauses_loses_nothing() {
+        let pieces = read(vec![healthy(4 * PIECES_MAX)], Selection::default(), SHORT);
+        sleep(10 * SHORT).await;
+        assert_eq!(outcome(pieces).await, (4 * PIECES_MAX, BTreeMap::new()));
+    }
+}
