@@ -11,13 +11,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// A listing is refreshed when it is older than this.
-const FRESH_TIME: Duration = Duration::from_secs(5);
-/// Until this age it is used in the meantime.
-const USABLE_TIME: Duration = Duration::from_secs(30);
-/// The same for a listener without peers, whose queries should not wait for one more request.
-const USABLE_TIME_ALONE: Duration = Duration::from_secs(600);
-/// A local directory with up to this many announcements is listed for every request.
+/// How long a listing of a remote store is used, and so the longest that a new listener goes unnoticed.
+pub(crate) const USABLE_TIME: Duration = Duration::from_secs(1);
+/// The same for a listener without peers, whose queries reuse their other listings for as long.
+pub(crate) const USABLE_TIME_ALONE: Duration = Duration::from_secs(5);
+/// The same for a large fleet, whose listing is slow. From half this age on it is refreshed in the background.
+const USABLE_TIME_LARGE: Duration = Duration::from_secs(10);
+/// A fleet with more peers is large. A local directory with up to this many is listed for every request.
 const CHEAP_LISTING_MAX: usize = 100;
 const LISTENERS_MAX: usize = 10_000;
 const READS_AT_ONCE: usize = 64;
@@ -38,6 +38,8 @@ struct Known {
     listed: Option<Instant>,
     /// Why it failed.
     error: Option<String>,
+    /// When the listing that is still running began.
+    running: Option<Instant>,
 }
 
 impl Directory {
@@ -52,22 +54,28 @@ impl Directory {
     /// The peers, and why there may be others.
     pub(crate) async fn peers(self: &Arc<Self>) -> (Vec<Arc<Peer>>, Option<String>) {
         let is_alone = |known: &Known| self.own.is_some() && known.peers.is_empty();
-        let (is_fresh, is_usable) = {
-            let known = self.known();
-            let age = known.listed.map_or(Duration::MAX, |listed| listed.elapsed());
-            match is_alone(&known) {
-                _ if self.store.folder.is_some() && known.peers.len() <= CHEAP_LISTING_MAX => (false, false),
-                true => (age < FRESH_TIME, age < USABLE_TIME_ALONE),
-                false if known.error.is_some() => (false, false),
-                false => (age < FRESH_TIME, age < USABLE_TIME),
-            }
-        };
         let (mut late, limit) = (None, self.dialer.config.timeout);
-        if !is_fresh {
-            // A refresh that is already running will do, unless the caller waits for one.
-            let since = Instant::now().checked_sub(if is_usable { FRESH_TIME } else { Duration::ZERO });
-            let refresh = tokio::spawn(Arc::clone(self).refresh(since));
-            if !is_usable && timeout(limit, refresh).await.is_err() {
+        let (age, (fresh_time, usable_time)) = {
+            let known = self.known();
+            let is_stuck = known.running.is_some_and(|started| started.elapsed() > limit);
+            let times = match is_alone(&known) {
+                _ if self.store.folder.is_some() && known.peers.len() <= CHEAP_LISTING_MAX => {
+                    (Duration::ZERO, Some(Duration::ZERO))
+                }
+                // A single host does not wait for a store that has just failed it.
+                true if is_stuck || known.error.is_some() => (USABLE_TIME_ALONE, None),
+                true => (USABLE_TIME_ALONE, Some(USABLE_TIME_ALONE)),
+                false if known.error.is_some() => (Duration::ZERO, Some(Duration::ZERO)),
+                false if known.peers.len() > CHEAP_LISTING_MAX => (USABLE_TIME_LARGE / 2, Some(USABLE_TIME_LARGE)),
+                false => (USABLE_TIME, Some(USABLE_TIME)),
+            };
+            (known.listed.map(|listed| listed.elapsed()), times)
+        };
+        if age.is_none_or(|age| age >= fresh_time) {
+            // A listing that is already running will do if it began recently enough.
+            let refresh = tokio::spawn(Arc::clone(self).refresh(Instant::now().checked_sub(fresh_time)));
+            let must_wait = usable_time.is_some_and(|usable| age.is_none_or(|age| age >= usable));
+            if must_wait && timeout(limit, refresh).await.is_err() {
                 late = Some(no_response(limit));
             }
         }
@@ -85,12 +93,13 @@ impl Directory {
             return;
         }
         let started = Instant::now();
+        self.known().running = Some(started);
         let error = self.update().await.err().map(|error| error.to_string());
         let mut known = self.known();
         if let (Some(error), None) = (&error, &known.error) {
             tracing::warn!("cannot list `{DIRECTORY}` of the warehouse: {error}");
         }
-        (known.listed, known.error) = (Some(started), error);
+        (known.listed, known.error, known.running) = (Some(started), error, None);
     }
 
     async fn update(&self) -> std::io::Result<()> {
@@ -134,7 +143,10 @@ impl Directory {
                 Some(peer)
             }
             (Err(ReadError::Store(object_store::Error::NotFound { .. })), _) => None,
-            (Err(ReadError::Store(_)), _) if previous.is_some() => return,
+            // A peer that responds speaks for itself. Any other whose announcement has changed may have started again.
+            (Err(ReadError::Store(_)), listed) if previous.is_some_and(|it| listed.is_none() || it.is_expected()) => {
+                return;
+            }
             (Err(error), listed) => {
                 let object = listed.or_else(|| previous?.object.clone());
                 object.map(|object| Peer::unreadable(name.clone(), object, &error))

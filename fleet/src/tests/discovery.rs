@@ -1,5 +1,6 @@
 //! Discovery in a remote store, where a listing is reused: its requests, and what happens while it is out of date.
 use super::*;
+use crate::directory::{USABLE_TIME, USABLE_TIME_ALONE};
 use futures::TryStreamExt;
 use object_store::memory::InMemory;
 use std::time::Instant;
@@ -21,6 +22,32 @@ async fn restart_and_clean_stop_are_noticed_before_the_next_listing() {
     second.announcer.take().unwrap().stop().await;
     second.journal().health = Health::Failing;
     assert_eq!(complete(&server, ALL).await, ["a1", "a2"]);
+}
+
+#[tokio::test]
+async fn new_and_restarted_listeners_are_in_the_first_query_after_a_second() {
+    let warehouse = remote();
+    let mut stopped = warehouse.start(Warehouse::fake("a", &[]), Options::default()).await;
+    stopped.announcer.take().unwrap().stop().await;
+    until(async || warehouse.announcement("a").await["stopped"] == true).await;
+    let server = warehouse.server(config());
+    assert_eq!(complete(&server, ALL).await, [""; 0]);
+    warehouse.listener("a", &["a1"]).await;
+    warehouse.listener("b", &["b1"]).await;
+    tokio::time::sleep(USABLE_TIME).await;
+    assert_eq!(complete(&server, ALL).await, ["a1", "b1"]);
+}
+
+#[tokio::test]
+async fn single_host_sees_its_first_peer_in_the_first_query_after_five_seconds() {
+    let (warehouse, own) = (remote(), Warehouse::fake("own", &["o1"]));
+    let member = Member::new("own".to_owned(), config().listen, own.clone());
+    let fleet = Fleet::new(config(), warehouse.store.clone(), Some(member)).unwrap();
+    let server = warehouse.engine(fleet, Some(own));
+    assert_eq!(complete(&server, ALL).await, ["o1"]);
+    warehouse.listener("a", &["a1"]).await;
+    tokio::time::sleep(USABLE_TIME_ALONE).await;
+    assert_eq!(complete(&server, ALL).await, ["a1", "o1"]);
 }
 
 #[tokio::test]
