@@ -60,8 +60,9 @@ async fn alerts(State(alerts): State<Option<Arc<Alerts>>>, permissions: Permissi
         return error::response(StatusCode::FORBIDDEN, "request", "alerts require access to all loggers");
     }
     let webhook_error = alerts.as_ref().and_then(|alerts| alerts.webhook_error());
+    let sharing_error = alerts.as_ref().and_then(|alerts| alerts.sharing_error());
     let rules = alerts.map(|alerts| alerts.seen()).unwrap_or_default();
-    Json(json!({ "rules": rules, "webhook_error": webhook_error })).into_response()
+    Json(json!({ "rules": rules, "webhook_error": webhook_error, "sharing_error": sharing_error })).into_response()
 }
 
 /// The parameters of `/api/senders`: all senders, or one by its hex id.

@@ -129,12 +129,30 @@ impl Alerts {
         let alerts = Arc::new(Alerts::resume(config, run_query, saved_rules)?);
         tokio::spawn(evaluate_periodically(Arc::downgrade(&alerts)));
         tokio::spawn(notify_periodically(Arc::downgrade(&alerts)));
+        tokio::spawn(check_sharing_periodically(Arc::downgrade(&alerts)));
         Ok(alerts)
     }
 
     /// From now on, leaves out the notifications that other servers with this log have sent.
     pub fn share(&self, log: NotificationLog) {
         self.log.get_or_init(|| log);
+    }
+
+    /// An Alertmanager merges duplicates itself.
+    fn shared_log(&self) -> Option<&NotificationLog> {
+        self.log.get().filter(|_| self.webhook.as_ref().is_some_and(|webhook| !webhook.is_alertmanager()))
+    }
+
+    /// Why this server may repeat the notifications of others.
+    pub fn sharing_error(&self) -> Option<String> {
+        self.shared_log()?.error()
+    }
+
+    /// Keeps [`Alerts::sharing_error`] up to date, so that it is known before an alert fires.
+    pub(super) async fn check_sharing(&self, now: Micros) {
+        if let Some(log) = self.shared_log() {
+            log.check(now).await;
+        }
     }
 
     /// The state of each rule.
@@ -251,7 +269,7 @@ impl Alerts {
 
     /// Posts one rule's notification, unless that is up to another server.
     async fn notify(&self, webhook: &Webhook, rule: &str, now: Micros) -> Result<(), WebhookError> {
-        let (log, mut claim) = (self.log.get().filter(|_| !webhook.is_alertmanager()), None);
+        let (log, mut claim) = (self.shared_log(), None);
         if let Some(log) = log {
             let every = lock(&self.rules).iter().find(|it| it.name == rule).map_or(0, |it| it.every);
             let due = Notification { webhook: webhook.url(), rule, every, repeat: webhook.repeat_interval(), now };
@@ -285,6 +303,15 @@ async fn evaluate_periodically(alerts: Weak<Alerts>) {
     loop {
         let Some(alerts) = alerts.upgrade() else { return };
         alerts.evaluate_due(now()).await;
+        drop(alerts);
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn check_sharing_periodically(alerts: Weak<Alerts>) {
+    loop {
+        let Some(alerts) = alerts.upgrade() else { return };
+        alerts.check_sharing(now()).await;
         drop(alerts);
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -4,7 +4,8 @@
 //! has already accepted. For the rest it must create the record's next version, which only one server can. That makes it
 //! the only one to notify until the others have evaluated the rule again, so they cannot contradict it with older results.
 //!
-//! **Invariant.** If the store fails or is read-only, the server notifies anyway: twice is better than never.
+//! **Invariant.** If the store fails or is read-only, the server notifies anyway: twice is better than never. It
+//! finds that out when it starts, and says so.
 use super::runner::lock;
 use super::state::{Group, Phase, State};
 use crate::range::Micros;
@@ -29,6 +30,10 @@ const VERSIONS_KEPT: u64 = 8;
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 /// After a timeout, notifications do not wait for the store for this long.
 const PAUSE: Micros = 10 * SECOND;
+/// A record that only shows whether a server can keep records.
+const CHECK: &str = "check";
+/// How often that is tried while it fails.
+const CHECK_INTERVAL: Micros = 60 * SECOND;
 
 /// The records of a warehouse, as one server uses them.
 #[derive(Debug)]
@@ -44,6 +49,9 @@ struct Local {
     /// When this server last notified of a rule without recording it. Earlier entries may be out of date.
     unrecorded: HashMap<String, Micros>,
     paused_until: Micros,
+    next_check: Micros,
+    /// Why this server cannot keep records.
+    error: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -101,6 +109,40 @@ impl NotificationLog {
         NotificationLog { store, prefix, server, local: Mutex::default() }
     }
 
+    /// Why this server may repeat the notifications of others.
+    pub(super) fn error(&self) -> Option<String> {
+        lock(&self.local).error.clone()
+    }
+
+    /// Tries to keep a record, unless that is known to work.
+    pub(super) async fn check(&self, now: Micros) {
+        if now < lock(&self.local).next_check {
+            return;
+        }
+        let directory = self.prefix.clone().join(DIRECTORY).join(CHECK);
+        let outcome = bounded(self.try_record(&directory)).await;
+        let mut local = lock(&self.local);
+        if let (Err(error), None) = (&outcome, &local.error) {
+            tracing::warn!(
+                "cannot record notifications in `{DIRECTORY}` of the warehouse, so the webhook may be notified twice if \
+                 another server has the same rules; allow this server to list, read and write there, or set \
+                 alert.webhook on one server only: {error}"
+            );
+        }
+        local.next_check = if outcome.is_ok() { Micros::MAX } else { now + CHECK_INTERVAL };
+        local.error = outcome.err().map(|error| error.to_string());
+    }
+
+    async fn try_record(&self, directory: &Path) -> io::Result<()> {
+        self.newest(directory).await?;
+        let bytes = serde_json::to_vec(&Record::default())?.into();
+        match self.store.put_opts(&path(directory, 0), bytes, PutMode::Create.into()).await {
+            // A store checks the permission before the condition.
+            Ok(_) | Err(object_store::Error::AlreadyExists { .. }) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     /// Updates the state with what other servers have told the webhook, and decides who tells it the rest.
     pub(super) async fn begin(&self, due: &Notification<'_>, state: &Mutex<State>) -> Turn {
         if due.now >= lock(&self.local).paused_until {
@@ -109,8 +151,10 @@ impl NotificationLog {
                 Err(error) => error,
             };
             tracing::warn!(%error, rule = due.rule, "other servers may send this notification too");
+            let mut local = lock(&self.local);
+            local.next_check = due.now;
             if error.kind() == io::ErrorKind::TimedOut {
-                lock(&self.local).paused_until = due.now + PAUSE;
+                local.paused_until = due.now + PAUSE;
             }
         }
         lock(&self.local).unrecorded.insert(due.rule.to_owned(), due.now);

@@ -99,3 +99,24 @@ async fn failing_store_suppresses_no_notification() {
     std::fs::rename(&away, &warehouse).unwrap();
     assert_eq!(servers.step(&[0], 20, &["a"]).await, ["firing: a firing"], "the record still says that it fires");
 }
+
+#[tokio::test]
+async fn server_that_cannot_record_notifications_says_so_before_any_is_due() {
+    let folder = tempfile::tempdir().unwrap();
+    let warehouse = folder.path().join("warehouse");
+    let servers = Servers::new(2, Arc::new(LocalFileSystem::new_with_prefix(folder.path()).unwrap())).await;
+    std::fs::write(&warehouse, "").unwrap();
+    servers.all[0].0.check_sharing(0).await;
+    assert!(servers.all[0].0.sharing_error().is_some());
+    std::fs::remove_file(&warehouse).unwrap();
+    // The second finds what the first has written.
+    for (alerts, _) in &servers.all {
+        alerts.check_sharing(60 * SECOND).await;
+        assert_eq!(alerts.sharing_error(), None);
+    }
+    std::fs::remove_dir_all(&warehouse).unwrap();
+    std::fs::write(&warehouse, "").unwrap();
+    assert_eq!(servers.step(&[0], 70, &["a"]).await, ["firing: a firing"]);
+    servers.all[0].0.check_sharing(71 * SECOND).await;
+    assert!(servers.all[0].0.sharing_error().is_some(), "a permission that is withdrawn later");
+}
