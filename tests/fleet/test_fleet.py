@@ -4,6 +4,7 @@ import hashlib
 import http.server
 import json
 import signal
+import socket
 import subprocess
 import threading
 import time
@@ -111,6 +112,25 @@ def test_killed_listener_is_named_and_stopped_one_is_not(start):
 
     killed.start()
     assert query(server, PAYLOADS) == (["k1", "k2", "s1"], None)
+
+
+def test_failed_start_makes_no_result_partial(start, tmp_path):
+    listener, server = start("a"), start("server", "serve")
+    send(listener, "a1")
+    listener.stop()
+    announcement = tmp_path / "warehouse/listeners/a.json"
+    before = json.loads(announcement.read_text())["instance"]
+    # The mesh agent starts last, after the announcement.
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        mesh = f'[mesh]\nlisten = "127.0.0.1:{taken.getsockname()[1]}"\npeers = []\n'
+        listener.config.write_text(listener.config.read_text() + mesh)
+        command = [listener.binary, "listen", "--config", listener.config]
+        failed = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
+    assert failed.returncode == 1
+    assert "mesh.listen" in failed.stderr
+    assert json.loads(announcement.read_text())["instance"] != before
+    assert query(server, PAYLOADS) == (["a1"], None)
+    assert query(server, "select state from listeners") == (["stopped"], None)
 
 
 def test_frozen_listener_is_partial_until_it_is_gone(start, tmp_path):
