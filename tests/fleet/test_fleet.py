@@ -114,6 +114,13 @@ def test_killed_listener_is_named_and_stopped_one_is_not(start):
     assert query(server, PAYLOADS) == (["k1", "k2", "s1"], None)
 
 
+def test_status_explains_what_a_server_lacks(start):
+    server = start("server", "serve", "[fleet]\nenabled = false\n")
+    assert "is not part of a fleet" in status(server).stderr
+    command = [server.binary, "status", "--server", f"127.0.0.1:{server.http}"]
+    assert "has no ledger" in subprocess.run(command, capture_output=True, text=True, check=False).stderr
+
+
 def test_failed_start_makes_no_result_partial(start, tmp_path):
     listener, server = start("a"), start("server", "serve")
     send(listener, "a1")

@@ -6,6 +6,7 @@ use crate::failure::Failure;
 use crate::output::plural::grouped;
 use crate::output::warehouse::describe;
 use metlog_schemas::fleet::FleetStatus;
+use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 use std::fmt::Write;
 
@@ -30,6 +31,10 @@ const LOSSES: [(&str, &str); 3] = [
     ("dropped_by_kernel", "datagrams that overflowed a receive buffer since the server started"),
 ];
 
+const NO_LEDGER: &str =
+    "receives no messages, so it has no ledger; `metlog status --fleet` shows those of the listeners";
+const NO_FLEET: &str = "is not part of a fleet: it has `fleet.enabled = false`, or is an older release";
+
 /// Fetches and prints the status.
 ///
 /// # Errors
@@ -41,7 +46,7 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
             return show_fleet(&server, options.json).await;
         }
         let health: Value = json(&server, "/health", true).await?;
-        let ledger: Value = json(&server, "/api/ledger", false).await?;
+        let ledger: Value = required(&server, "/api/ledger", NO_LEDGER).await?;
         // An older server has no sample.
         let rejected: Value = json(&server, "/api/rejected", false).await.unwrap_or_default();
         let warehouse: Value = json(&server, "/api/warehouse", false).await.unwrap_or_default();
@@ -69,7 +74,7 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
 }
 
 async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
-    let mut value = json(server, "/api/fleet", false).await?;
+    let mut value = required(server, "/api/fleet", NO_FLEET).await?;
     let status: FleetStatus = serde_json::from_value(value.clone()).map_err(Failure::failed)?;
     let wrong = match status.warnings().is_empty() {
         true => wrong(&json!({"ok": true}), &value["total"]),
@@ -110,7 +115,19 @@ fn in_json(address: &str, health: &Value, ledger: &Value, wrong: Option<&str>) -
 
 /// `health` responds with an error status if something is wrong, with details in the body.
 pub(super) async fn json(server: &ApiClient, path: &str, even_if_failed: bool) -> Result<Value, Failure> {
+    decode(server, path, server.get_with_timeout(path, &[]).await?, even_if_failed).await
+}
+
+/// `if_absent` says what it means that a server lacks this route.
+async fn required(server: &ApiClient, path: &str, if_absent: &str) -> Result<Value, Failure> {
     let response = server.get_with_timeout(path, &[]).await?;
+    if response.status() == StatusCode::NOT_FOUND {
+        return Err(Failure::failed(format!("{} {if_absent}", server.address())));
+    }
+    decode(server, path, response, false).await
+}
+
+async fn decode(server: &ApiClient, path: &str, response: Response, even_if_failed: bool) -> Result<Value, Failure> {
     if !response.status().is_success() && !even_if_failed {
         return Err(server.error(response).await);
     }
