@@ -53,7 +53,7 @@ async fn one_of_many_concurrent_edits_wins() {
         let has_won = saved.text == Ok(number.to_string());
         assert_eq!(outcome, if has_won { Ok(()) } else { Err(Error::Changed(Box::new(saved.clone()))) });
     }
-    assert_eq!(saved.version, 2);
+    assert_eq!((saved.version, files(&directory).len()), (2, 2));
 }
 
 #[tokio::test]

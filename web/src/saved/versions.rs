@@ -8,6 +8,8 @@ use metlog_schemas::error::with_causes;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
 use std::collections::{BTreeMap, HashMap};
+use std::fs::{self, File};
+use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -119,28 +121,29 @@ impl Versions {
     ) -> Result<bool, Error> {
         let path = self.root(kind).join(format!("{name}.{version}.toml"));
         let file = file.unwrap_or_else(|| DELETED.to_owned());
-        match in_time(self.store.put_opts(&path, file.into(), PutMode::Create.into())).await {
-            Ok(_) => {}
-            Err(object_store::Error::AlreadyExists { .. }) => return Ok(false),
-            Err(error) => return Err(Error::Write(with_causes(&error))),
+        if !in_time(self.put_new(path, file)).await.map_err(|error| Error::Write(with_causes(&error)))? {
+            return Ok(false);
         }
         self.changes.fetch_add(1, Ordering::Relaxed);
-        self.sync(path).await.map_err(|error| Error::Write(error.to_string()))?;
         if let Err(error) = self.prune(kind).await {
             tracing::debug!(%error, "old versions of saved {} are kept", kind.plural());
         }
         Ok(true)
     }
 
-    /// Syncs a local file and the directories that lead to it, which `object_store` does not.
-    async fn sync(&self, path: Path) -> std::io::Result<()> {
-        let Some(root) = self.directory.clone() else { return Ok(()) };
-        let sync = move || {
-            let file = root.join(path.as_ref());
-            let mut paths = file.ancestors().take_while(|path| path.starts_with(&root));
-            paths.try_for_each(|path| std::fs::File::open(path)?.sync_all())
+    /// Stores an object unless it exists. Returns true if it did.
+    async fn put_new(&self, path: Path, file: String) -> object_store::Result<bool> {
+        use object_store::Error::{AlreadyExists, Generic, Precondition};
+        let Some(root) = self.directory.clone() else {
+            return match self.store.put_opts(&path, file.into(), PutMode::Create.into()).await {
+                Ok(_) => Ok(true),
+                Err(AlreadyExists { .. } | Precondition { .. }) => Ok(false),
+                Err(error) => Err(error),
+            };
         };
-        tokio::task::spawn_blocking(sync).await?
+        let written = tokio::task::spawn_blocking(move || create_file(&root, path.as_ref(), &file)).await;
+        let written = written.unwrap_or_else(|error| Err(io::Error::other(error)));
+        written.map_err(|error| Generic { store: "warehouse directory", source: error.into() })
     }
 
     /// Deletes old versions, oldest first, so that a failure never makes an earlier one current.
@@ -156,6 +159,25 @@ impl Versions {
         }
         Ok(())
     }
+}
+
+/// Syncs a file before it gets its name, which `object_store` does not: after a power cut, an empty version would hide
+/// the one before it. False if the name is taken.
+fn create_file(root: &std::path::Path, key: &str, text: &str) -> io::Result<bool> {
+    // `object_store` does not list names that end in `#` and digits.
+    let (target, temporary) = (root.join(key), root.join(format!("{key}#{}", rand::random::<u64>())));
+    fs::create_dir_all(target.parent().unwrap_or(root))?;
+    let mut file = File::create_new(&temporary)?;
+    let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
+    let linked = written.and_then(|()| fs::hard_link(&temporary, &target));
+    let _ = fs::remove_file(&temporary);
+    match linked {
+        Ok(()) => {}
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(false),
+        Err(error) => return Err(error),
+    }
+    let mut directories = target.ancestors().skip(1).take_while(|directory| directory.starts_with(root));
+    directories.try_for_each(|directory| File::open(directory)?.sync_all()).map(|()| true)
 }
 
 async fn in_time<T>(request: impl Future<Output = object_store::Result<T>>) -> object_store::Result<T> {
