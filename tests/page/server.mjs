@@ -108,7 +108,7 @@ export class Server {
     const folder = mkdtempSync(join(tmpdir(), "metlog-page-users-"));
     const line = spawnSync(this.binary, ["password"], { input: `${password}\n`, encoding: "utf8" }).stdout;
     const config = join(folder, "metlog.toml");
-    writeFileSync(config, `${LISTENER}[[access.users]]\nname = "ann"\n${line}loggers = ["sync"]\n`);
+    writeFileSync(config, `${LISTENER}[access]\nhosts = ["metlog.test"]\n[[access.users]]\nname = "ann"\n${line}loggers = ["sync"]\n`);
     const any = "127.0.0.1:0";
     const guarded = spawn(this.binary, ["up", "--config", config, "--data", join(folder, "data"), "--http", any, "--metlog", any, "--statsd", any], { cwd: folder, stdio: ["ignore", "pipe", "inherit"] });
     let text = "";

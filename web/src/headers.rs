@@ -11,22 +11,23 @@ pub const API_POLICY: &str = "default-src 'none'; frame-ancestors 'none'; sandbo
 
 /// Sets the headers for the page's own responses.
 pub async fn of_page(response: Response) -> Response {
-    with_headers(response, PAGE_POLICY)
+    // Under `no-referrer` a form is posted with `Origin: null`, and over plain HTTP nothing else shows where it is from.
+    with_headers(response, PAGE_POLICY, "same-origin")
 }
 
 /// Sets the headers for all other server responses.
 pub async fn of_api(response: Response) -> Response {
-    with_headers(response, API_POLICY)
+    with_headers(response, API_POLICY, "no-referrer")
 }
 
-fn with_headers(mut response: Response, policy: &'static str) -> Response {
+fn with_headers(mut response: Response, policy: &'static str, referrer: &'static str) -> Response {
     let headers = response.headers_mut();
     let mut set = |name: HeaderName, value: &'static str| {
         headers.entry(name).or_insert(HeaderValue::from_static(value));
     };
     set(header::CONTENT_SECURITY_POLICY, policy);
     set(header::X_CONTENT_TYPE_OPTIONS, "nosniff");
-    set(header::REFERRER_POLICY, "no-referrer");
+    set(header::REFERRER_POLICY, referrer);
     set(HeaderName::from_static("cross-origin-opener-policy"), "same-origin");
     set(HeaderName::from_static("cross-origin-resource-policy"), "same-origin");
     response

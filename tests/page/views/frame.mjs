@@ -5,7 +5,7 @@ export default async function frame(browser, server) {
   const response = await fetch(`${server.base}/`);
   const policy = response.headers.get("content-security-policy");
   check(policy.startsWith("default-src 'none'") && !/unsafe|nonce|\*/.test(policy), `the policy is strict: ${policy}`);
-  check(response.headers.get("referrer-policy") === "no-referrer", "SQL in an address is passed on to nobody");
+  check(response.headers.get("referrer-policy") === "same-origin", "SQL in an address is passed on to no other site");
   const asset = (await response.text()).match(/\/assets\/[0-9a-f]{16}\/page\.js/)[0];
   const script = await fetch(server.base + asset);
   check(script.headers.get("content-encoding") === "gzip", "assets are compressed");

@@ -46,5 +46,14 @@ export default async function login(browser, server) {
     const status = await late.evaluate(async () => (await fetch("/explore/result?sql=select+1")).status);
     check(status === 401, `a query without a session is refused: ${status}`);
     await browser.context.clearCookies();
+
+    // Over plain HTTP to a name other than localhost, a browser sends no `Sec-Fetch-Site`, only `Origin`.
+    const plain = await browser.context.newPage();
+    browser.pages.add(plain);
+    await plain.goto(`${base.replace("127.0.0.1", "metlog.test")}/reports`);
+    await enter(plain, PASSWORD);
+    await plain.waitForURL(/\/reports$/);
+    const [logout] = await Promise.all([plain.waitForResponse(/\/logout$/), plain.locator(".user button").click()]);
+    check(logout.status() === 303, `logging out works over plain HTTP: ${logout.status()}`);
   });
 }

@@ -6,7 +6,7 @@ use crate::request::{RequestContext, pairs, segment};
 use crate::saved::{Error, Item, Kind, Library};
 use crate::text::{visible, visible_lines, visible_plain};
 use crate::view::page::Page;
-use axum::http::{StatusCode, header};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 
@@ -206,8 +206,7 @@ impl Draft {
             Some(Failure::Invalid(_)) if !self.action().is_empty() => page.status(StatusCode::UNPROCESSABLE_ENTITY),
             _ => {}
         }
-        // Under `no-referrer` a form is posted with `Origin: null`, and over plain HTTP nothing else shows where it is from.
-        ([(header::REFERRER_POLICY, "same-origin")], page).into_response()
+        page.into_response()
     }
 }
 
