@@ -177,3 +177,14 @@ fn dashboard_gives_its_range_and_parameters_to_all_reports() {
     assert_shows(&user.get(&path), 200, &[">a all 900", ">b all 900", "The report was deleted"]);
     assert_shows(&user.get(&format!("{path}?from=-1h&who=o%27x")), 200, &[">a o'x 60", ">b o'x 60"]);
 }
+
+#[test]
+fn dashboard_keeps_the_defaults_of_a_missing_report() {
+    let metlog = Running::up("");
+    let user = User(&metlog, "");
+    let fields = |report| [("version", "1"), ("title", "D"), ("defaults.who", "all"), ("panels.0.report", report)];
+    let edit = user.save("/dashboards/-/new", &fields("unreadable")) + "/edit";
+    assert_shows(&user.get(&edit), 200, &["name=\"defaults.who\" value=\"all\""]);
+    user.save(&edit, &fields("error-rate"));
+    assert!(!user.get(&edit).body.contains("defaults.who"), "no report has the parameter");
+}

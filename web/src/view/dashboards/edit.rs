@@ -43,7 +43,9 @@ pub(super) async fn submit(name: Option<Path<String>>, library: Library, request
     // Keep only the defaults that differ from the reports' own, so that later changes to those apply.
     if catalog.error.is_none() {
         let own = Dashboard { panels: dashboard.panels.clone(), ..Dashboard::default() }.parameters(&catalog);
-        dashboard.defaults.retain(|name, value| own.iter().any(|own| own.name == *name && own.default != *value));
+        // A report that is invalid for now may have the parameter.
+        let is_any_missing = dashboard.panels.iter().any(|panel| catalog.find(&panel.report).is_none());
+        dashboard.defaults.retain(|name, value| own.iter().find(|own| own.name == *name).map_or(is_any_missing, |own| own.default != *value));
     }
     let focus = rearrange(&mut dashboard.panels, draft.action());
     let next = match draft.action() {
@@ -111,7 +113,10 @@ fn dashboard_of(fields: &Fields) -> Dashboard {
 
 fn show(request: &RequestContext, catalog: &ReportCatalog, draft: &Draft, dashboard: &Dashboard, focus: Option<&str>) -> Response {
     let parameters = dashboard.parameters(catalog);
+    // Those of reports that cannot be read now have no field, and must survive the edit.
+    let unknown = dashboard.defaults.iter().filter(|(name, _)| parameters.iter().all(|known| known.name != **name));
     let body = html! {
+        @for (name, value) in unknown { input type="hidden" name=(format!("{DEFAULT}{name}")) value=(value); }
         fieldset { legend { "Reports" }
             @if let Some(error) = &catalog.error { p.banner.bad role="alert" { (visible(&error.to_string())) } }
             ol.arranged { @for (at, panel) in dashboard.panels.iter().enumerate() { (row(catalog, panel, at, focus)) } }
@@ -172,6 +177,17 @@ mod tests {
             assert_eq!(rearrange(&mut panels, action).as_deref(), focus);
             assert_eq!(panels.iter().map(|panel| &*panel.report).collect::<String>(), order);
         }
+    }
+
+    #[tokio::test]
+    async fn form_keeps_defaults_of_reports_that_are_not_listed() {
+        let site = crate::site::Site::new(None, None, None, String::new());
+        let request = RequestContext::new(site, metlog_query::Permissions::everything(), "/dashboards/d/edit", "", 0);
+        let catalog = ReportCatalog::default();
+        let draft = Draft::new(Kind::Dashboard, None, Fields::posted("title=T&defaults.who=all&panels.0.report=x"));
+        let page = show(&request, &catalog, &draft, &dashboard_of(&draft.fields), None).into_body();
+        let page = String::from_utf8(axum::body::to_bytes(page, 1 << 20).await.unwrap().to_vec()).unwrap();
+        assert!(page.contains("name=\"defaults.who\" value=\"all\""), "{page}");
     }
 
     #[test]
