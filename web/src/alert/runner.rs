@@ -23,7 +23,7 @@ const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_se
 /// Runs SQL, and returns either all of its rows or why it cannot.
 pub type RunQuery = Arc<dyn Fn(String) -> Rows + Send + Sync>;
 /// The same with a rule's permissions.
-type RunQueryAs = Box<dyn Fn(String, Permissions) -> Rows + Send + Sync>;
+pub(super) type RunQueryAs = Box<dyn Fn(String, Permissions) -> Rows + Send + Sync>;
 type Rows = BoxFuture<'static, Result<Vec<RecordBatch>, String>>;
 
 /// Where rules and state are kept, and whom to notify.
@@ -91,7 +91,7 @@ impl Alerts {
         Alerts::resume(config, Box::new(move |sql, _| run_query(sql)), SavedRules::default())
     }
 
-    fn resume(config: Config, run_query: RunQueryAs, saved_rules: SavedRules) -> Result<Alerts, String> {
+    pub(super) fn resume(config: Config, run_query: RunQueryAs, saved_rules: SavedRules) -> Result<Alerts, String> {
         let webhook = config.webhook.as_ref().map(|url| Webhook::new(url, &config.headers, &config.url));
         let webhook = webhook.transpose().map_err(|error| error.to_string())?;
         let saved = state_file::read(&config.state);
@@ -159,7 +159,11 @@ impl Alerts {
 
     /// The same for the rules whose data this user may read.
     pub(crate) fn snapshot_for(&self, user: &Permissions) -> Vec<(String, RuleState, Option<Rule>)> {
-        self.snapshot().into_iter().filter(|(name, ..)| self.saved_rules.is_visible(name, user)).collect()
+        let mut rules = self.snapshot();
+        rules.retain(|(name, state, _)| {
+            !user.is_restricted() || (state.is_of_saved_rule && self.saved_rules.is_visible(name, user))
+        });
+        rules
     }
 
     /// Why the webhook is not accepting notifications.
@@ -177,7 +181,17 @@ impl Alerts {
             let unreadable = |name: &String| RuleError { name: name.clone(), message: message.clone() };
             (Vec::new(), known.iter().filter(|name| !self.saved_rules.contains(name)).map(unreadable).collect())
         });
+        for name in rules.iter().map(|rule| &rule.name).chain(errors.iter().map(|error| &error.name)) {
+            if let Some(overridden) = lock(&self.state).rules.get_mut(name) {
+                overridden.is_of_saved_rule = false;
+            }
+        }
         self.saved_rules.add_to(&mut rules, &mut errors, &known).await;
+        let claim = |state: &mut State, name: &String| {
+            if let Some(own) = state.rules.get_mut(name).filter(|_| self.saved_rules.contains(name)) {
+                own.claim_for_saved_rule(!known.contains(name));
+            }
+        };
         let before = std::mem::replace(&mut *lock(&self.rules), rules.clone());
         {
             let mut state = lock(&self.state);
@@ -188,6 +202,7 @@ impl Alerts {
                 let is_known = state.rules.get(name).is_some_and(|known| known.error.as_ref() == Some(message));
                 if !is_known {
                     state.failed(name, None, message, now);
+                    claim(&mut state, name);
                 }
             }
         }
@@ -205,6 +220,7 @@ impl Alerts {
                 Ok(found) => state.evaluated(rule, found, now),
                 Err(why) => state.failed(&rule.name, Some(rule), &why, now),
             }
+            claim(&mut state, &rule.name);
         }
         self.save();
     }

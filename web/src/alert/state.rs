@@ -133,6 +133,8 @@ pub struct RuleState {
     pub alerts: BTreeMap<String, Tracked>,
     /// Its latest transitions, newest first.
     pub history: VecDeque<Transition>,
+    /// True if all of this comes from the saved rule of its name, and nothing from a file's, which reads all loggers.
+    pub is_of_saved_rule: bool,
 }
 
 /// Everything that persists across restarts.
@@ -261,6 +263,18 @@ impl State {
 }
 
 impl RuleState {
+    /// Records that a saved rule was just evaluated, or failed. After a file's rule of the same name, the state becomes
+    /// its own once that rule's alerts are gone, without the history.
+    pub fn claim_for_saved_rule(&mut self, is_new: bool) {
+        let is_settled = self.error.is_none() && self.alerts.values().all(|it| it.alert.phase != Phase::Resolved);
+        if is_new {
+            self.is_of_saved_rule = true;
+        } else if !self.is_of_saved_rule && is_settled {
+            self.history.clear();
+            self.is_of_saved_rule = true;
+        }
+    }
+
     /// Ends all alerts but those with these keys. Only the ones that were posted need a notification.
     fn resolve_all_but(&mut self, keys: &BTreeSet<String>, now: Micros) {
         self.alerts.retain(|key, tracked| {

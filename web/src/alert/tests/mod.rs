@@ -1,5 +1,6 @@
 //! Rules over fake results, and a webhook that listens on a real socket.
 mod notifications;
+mod saved;
 mod servers;
 
 use super::instances::{Evaluation, instances};
