@@ -4,7 +4,7 @@ use crate::range::{Micros, Range, Zone};
 use crate::site::Site;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use metlog_query::{Batches, Query, Rights};
+use metlog_query::{Batches, Error, ErrorKind, Query, Rights, Scanned};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Defines which characters stay unescaped in a query string.
@@ -135,6 +135,36 @@ impl RequestContext {
             false => rows.complete()?,
         };
         Ok(ResultSet { schema, batches, partial })
+    }
+
+    /// Runs a page part's query with few rows, and says how much of the store it read, if the user may know that.
+    pub(crate) async fn query_with_statistics(&self, sql: &str) -> Result<(ResultSet, Option<Scanned>), ViewError> {
+        if let Some(pool) = self.site.pool.as_ref().filter(|_| !self.rights.is_restricted()) {
+            let (told, progress) = tokio::sync::watch::channel(Scanned::default());
+            let read = async {
+                let begun = pool.query_stream(Query::streamed(sql, &self.rights), told).await?;
+                let mut streamed = begun.report(|reason| crate::partial::note(Some(reason)));
+                let mut batches = Vec::new();
+                while let Some(batch) = streamed.next().await? {
+                    batches.push(batch);
+                }
+                Ok::<_, Error>(ResultSet {
+                    schema: streamed.schema.clone(),
+                    batches,
+                    partial: streamed.partial.clone(),
+                })
+            };
+            match read.await {
+                Ok(rows) => {
+                    let scanned = *progress.borrow();
+                    return Ok((rows, Some(scanned)));
+                }
+                // A stream fails at a gap that it finds after it began. A whole result keeps the other rows.
+                Err(error) if error.kind == ErrorKind::Storage => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok((self.query(sql).await?, None))
     }
 
     /// The former name of [`RequestContext::query`].

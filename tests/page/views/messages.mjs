@@ -14,6 +14,7 @@ export default async function messages(browser, server) {
   check(await page.evaluate(() => document.querySelector("#over-time figure").metlogPlot.data[1].some((value) => value > 0)), "the histogram has points");
   check(await page.locator("#rows tbody tr").count() > 50, "there are rows");
   check((await page.locator("#rows .pages").textContent()).includes("Rows 1 to 100"), "the rows are counted");
+  check((await page.locator("#rows .scanned").textContent()).includes("read from"), "it says how much was read");
   await resize(page, { width: 1440, height: 900 });
   const first = await page.locator("#rows tbody tr").first().boundingBox();
   check(first.y < 450, `rows get most of the screen, but begin at ${first.y}`);

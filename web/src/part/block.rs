@@ -1,7 +1,9 @@
-//! Placeholders for when there is nothing else to show: loading, empty, failed, truncated.
+//! Notes in place of a result or beside it: loading, empty, failed, truncated, and how much was read.
+use crate::number::{bytes, counted, grouped};
 use crate::query::ViewError;
 use crate::text::visible;
 use maud::{Markup, html};
+use metlog_query::Scanned;
 
 /// Shown until the part arrives. The style sheet hides it briefly at first, and once anything follows it.
 pub fn loading() -> Markup {
@@ -48,17 +50,40 @@ pub(crate) async fn with_partial_banner(part: impl Future<Output = Markup>) -> M
 pub fn truncated(shown: usize, of: Option<u64>) -> Markup {
     html! {
         p.banner.warn {
-            "Showing the first " (crate::number::grouped(shown as u64))
-            @if let Some(of) = of { " of " (crate::number::grouped(of)) }
+            "Showing the first " (grouped(shown as u64))
+            @if let Some(of) = of { " of " (grouped(of)) }
             " rows."
         }
     }
+}
+
+/// What a query read and what it skipped.
+pub(crate) fn scanned(scanned: Scanned) -> String {
+    if scanned.objects == 0 {
+        return "read from memory and the journal".to_owned();
+    }
+    let mut text = format!("{} read from {}", bytes(scanned.bytes), counted(scanned.objects, "stored object"));
+    let pruned = [
+        (scanned.objects_cached, "objects cached"),
+        (scanned.objects_pruned, "objects skipped"),
+        (scanned.row_groups_pruned, "row groups skipped"),
+    ];
+    for (count, what) in pruned.into_iter().filter(|(count, _)| *count > 0) {
+        text.push_str(&format!(", {} {what}", grouped(count)));
+    }
+    text
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::partial::note;
+
+    #[test]
+    fn scan_note_names_only_what_was_skipped() {
+        let statistics = Scanned { objects: 3, bytes: 1_536, row_groups_pruned: 1_200, ..Scanned::default() };
+        assert_eq!(scanned(statistics), "1.5 KiB read from 3 stored objects, 1,200 row groups skipped");
+    }
 
     #[tokio::test]
     async fn partial_banner_appears_once_in_its_own_part() {

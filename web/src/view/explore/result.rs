@@ -171,7 +171,7 @@ fn done(request: &RequestContext, sql: &str, kept: &ResultSet, count: usize, too
         div.sum role="status" data-rows=(count) data-ms=(took.as_millis()) {
             p {
                 strong { (grouped(count as u64)) @if count == 1 { " row" } @else { " rows" } } " in " (span(took.as_secs_f64().max(0.001)))
-                span.note { (read(scanned)) }
+                @if !request.rights.is_restricted() { span.note { " · " (block::scanned(scanned)) } }
             }
             p.files { (save::link(request, "Save as report", &[("sql", sql)])) @for (format, title) in super::export::FORMATS { a href=(file(format)) download { (title) } } }
         }
@@ -180,19 +180,6 @@ fn done(request: &RequestContext, sql: &str, kept: &ResultSet, count: usize, too
         @if count == 0 { (block::empty("The query returned no rows.", "Check the time range and the conditions.")) }
         @if let Some(chart) = suggest(kept, &request.range) { div.suggested { (chart) } }
     }
-}
-
-/// What was read and what was pruned.
-fn read(scanned: Scanned) -> String {
-    if scanned.objects == 0 {
-        return " · read from memory and the journal".to_owned();
-    }
-    let mut text = format!(" · {} read from {}", bytes(scanned.bytes), crate::number::counted(scanned.objects, "stored object"));
-    let pruned = [(scanned.objects_cached, "objects cached"), (scanned.objects_pruned, "objects skipped"), (scanned.row_groups_pruned, "row groups skipped")];
-    for (count, what) in pruned.into_iter().filter(|(count, _)| *count > 0) {
-        text.push_str(&format!(", {} {what}", grouped(count)));
-    }
-    text
 }
 
 /// An error, with its position in the original SQL.

@@ -70,17 +70,19 @@ async fn rows(request: &RequestContext, search: &Search) -> Result<Markup, ViewE
         search.condition(request),
         ROWS + 1
     );
-    let rows = request.query(&sql).await?;
+    let (rows, scanned) = request.query_with_statistics(&sql).await?;
+    let scanned = html! { @if let Some(scanned) = scanned { p.note.scanned { "Rows: " (block::scanned(scanned)) "." } } };
     let mut messages = message::of(&rows)?;
     let has_more = messages.len() > ROWS;
     messages.truncate(ROWS);
     if messages.is_empty() {
-        return Ok(html! { (block::partial(rows.partial.as_deref())) (nothing(skip, search)) });
+        return Ok(html! { (block::partial(rows.partial.as_deref())) (nothing(skip, search)) (scanned) });
     }
     Ok(html! {
         (block::partial(rows.partial.as_deref()))
         (table(request, search, &messages, None))
         (pages(request, skip, messages.len(), has_more))
+        (scanned)
     })
 }
 
