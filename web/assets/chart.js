@@ -26,6 +26,11 @@ export function short(value) {
   return String(Number(value.toPrecision(4)));
 }
 
+/** The number of a series' colour. Those of an earlier period follow the current ones, and share their colours.
+ * @param {{current: number}} data
+ * @param {number} at */
+const hue = (data, at) => (at >= data.current ? at - data.current : at) % COLOURS;
+
 /** Each series on top of those before it. */
 function stacked(values) {
   const sums = [];
@@ -69,7 +74,7 @@ function tooltip(data, shownValues) {
     if (data.stack) lines.reverse();
     tip.replaceChildren(head, ...lines.slice(0, 12).map(({ name, at, value }) => {
       const line = document.createElement("div");
-      line.className = `s${at % COLOURS}`;
+      line.className = `s${hue(data, at)}`;
       const label = document.createElement("span");
       label.append(document.createElement("i"), name);
       const number = document.createElement("span");
@@ -117,9 +122,11 @@ export function chart(figure, choose) {
   const isLonely = (at) => data.values[at].filter((value) => value != null).length < 40;
   const series = order.map((at) => ({
     label: data.names[at],
-    stroke: () => (data.stack ? colour("--card") : colour(`--s${at % COLOURS}`)),
+    stroke: () => (data.stack ? colour("--card") : colour(`--s${hue(data, at)}`)),
+    dash: at >= data.current ? [4, 4] : undefined,
     fill: data.stack ? () => colour(`--s${at % COLOURS}`) : () => (data.names.length === 1 ? faint(colour("--s0"), 0.12) : undefined),
     width: data.stack ? 0 : 1.5,
+    alpha: at >= data.current ? 0.6 : 1,
     paths: bars,
     points: { show: !data.stack && isLonely(at) },
   }));

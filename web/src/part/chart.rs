@@ -54,6 +54,11 @@ pub struct Chart {
 impl Chart {
     /// The chart and its table.
     pub fn show(&self) -> Markup {
+        self.show_compared(self.series.len())
+    }
+
+    /// The same, where the series after the first `current` repeat those for an earlier period, and are drawn dashed.
+    pub(crate) fn show_compared(&self, current: usize) -> Markup {
         let shown = &self.series[..self.series.len().min(SERIES_MAX)];
         if self.times.is_empty() || shown.is_empty() {
             return crate::part::block::empty("No data in this time range.", "");
@@ -65,6 +70,7 @@ impl Chart {
             "times": self.times.iter().map(|at| seconds(*at)).collect::<Vec<_>>(),
             "names": names,
             "values": values,
+            "current": current,
             "unit": self.unit,
             "stack": self.shape == Shape::Stack,
             "range": self.range.map(|(start, end)| [seconds(start), seconds(end)]),
@@ -72,9 +78,9 @@ impl Chart {
         html! {
             figure.chart data-chart=(data.to_string()) {
                 figcaption.sr { (visible(&self.caption)) }
-                div.plot { (self.drawn(shown)) }
+                div.plot { (self.drawn(shown, current)) }
                 ul.legend { @for (at, series) in shown.iter().enumerate() {
-                    li class=(format!("s{}", at % 8)) { @if series.name.is_empty() { "(empty)" } @else { (visible(&series.name)) } }
+                    li class=(style(at, current)) { @if series.name.is_empty() { "(empty)" } @else { (visible(&series.name)) } }
                 } }
                 @if self.series.len() > SERIES_MAX {
                     p.banner.warn { "Showing " (SERIES_MAX) " of " (self.series.len()) " series." }
@@ -113,7 +119,7 @@ impl Chart {
     }
 
     /// The no-script fallback: lines with the same position and size.
-    fn drawn(&self, shown: &[Series]) -> Markup {
+    fn drawn(&self, shown: &[Series], current: usize) -> Markup {
         let (first, last) = (self.times.first().copied().unwrap_or(0), self.times.last().copied().unwrap_or(0));
         let (start, end) = self.range.unwrap_or((first, last));
         let width = (end - start).max(1) as f64;
@@ -128,9 +134,14 @@ impl Chart {
         html! {
             svg.drawn viewBox=(format!("0 0 {} {}", SIZE.0, SIZE.1)) preserveAspectRatio="none" role="img" aria-label=(format!("{}, peak {} {}", self.caption, short(most), self.unit)) {
                 @for (at, series) in shown.iter().enumerate() {
-                    polyline class=(format!("line s{}", at % 8)) points=(points(series)) {}
+                    polyline class=(format!("line {}", style(at, current))) points=(points(series)) {}
                 }
             }
         }
     }
+}
+
+/// The classes of a series: see [`Chart::show_compared`].
+fn style(at: usize, current: usize) -> String {
+    at.checked_sub(current).map_or_else(|| format!("s{}", at % 8), |repeated| format!("s{} earlier", repeated % 8))
 }

@@ -103,6 +103,11 @@ impl Shop {
         self.open_as(url, &self.server.root)
     }
 
+    /// The rows of a link to Explore.
+    fn export(&self, url: &str) -> Vec<Value> {
+        serde_json::from_str(&self.open(&url.replace("/explore?", "/explore/export?format=json&"))).unwrap()
+    }
+
     fn open_as(&self, url: &str, token: &str) -> String {
         let page = self.server.get(url, token);
         assert!(page.status == 200 && !page.body.contains("class=\"fault\""), "{url}: {}", page.body);
@@ -157,8 +162,11 @@ fn service_page_counts_its_own_rows_and_links_to_them() {
     );
     assert_eq!([behind("summary", "0.005 /s", "results"), behind("summary", "20 %", "results")], [2, 1]);
     assert_eq!(behind("most-frequent-errors", "timed out after <*>", "rows"), 2);
-    let hits = shop.open(&link(card(&page, "counters"), "4").replace("/explore?", "/explore/export?format=json&"));
-    let hits: Vec<Value> = serde_json::from_str(&hits).unwrap();
+    for number in ["1", "100 %"] {
+        let calls = shop.export(&link(card(&page, "dependencies"), number));
+        assert!(matches!(calls.as_slice(), [call] if call["name"] == "select"), "{calls:?}");
+    }
+    let hits = shop.export(&link(card(&page, "counters"), "4"));
     assert_eq!(hits.iter().map(|row| row["count"].as_f64()).collect::<Vec<_>>(), [Some(4.0)]);
     let metrics = shop.open(&link(&page[page.find("<main").unwrap()..], "Metrics"));
     assert!(metrics.contains(">sync.db.rows<") && metrics.contains(">http.hits<") && !metrics.contains("syncer.jobs"));
@@ -279,5 +287,14 @@ fn every_report_can_be_narrowed_to_a_service() {
             assert_eq!(result(&narrowed), result(&shop.open_as(&url, &shop.server.ann)), "{name}");
             assert!(!result(&narrowed).is_empty() && result(&narrowed) != result(&shop.open(&url)), "{name}");
         }
+    }
+}
+
+#[test]
+fn messages_say_what_was_read_except_to_restricted_readers() {
+    let shop = Shop::start("");
+    for path in ["/messages", "/messages?filter=nowhere", "/explore?sql=select+*+from+messages"] {
+        assert!(shop.open(path).contains("read from"), "{path}");
+        assert!(!shop.open_as(path, &shop.server.ann).contains("read from"), "{path}");
     }
 }

@@ -7,7 +7,7 @@ use crate::view::page::Page;
 use crate::part::{block, save};
 use crate::part::chart::{Chart, Series};
 use crate::part::pivot::{Missing, Pivot};
-use crate::text::visible;
+use crate::text::{visible, visible_plain};
 use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_schemas::sql;
@@ -88,7 +88,7 @@ fn line_name(choice: &Choice) -> String {
 }
 
 /// A link that saves the chart as a report, whose query does by itself what [`chart`] does to the rows.
-fn save_link(request: &RequestContext, choice: &Choice, kind: &str, names: &[&str], statistics: &[Statistic]) -> Markup {
+fn save_link(request: &RequestContext, choice: &Choice, kind: &str, names: &[&str], statistics: &[Statistic], unit: &str) -> Markup {
     let is_total = statistics.iter().any(|statistic| matches!(statistic, Statistic::Rate | Statistic::Count | Statistic::Sum));
     // A total depends on the length of its bucket, so a threshold must see the one that the chart has.
     let is_fixed = is_total || request.get("every").is_some();
@@ -122,7 +122,7 @@ fn save_link(request: &RequestContext, choice: &Choice, kind: &str, names: &[&st
         ("chart.time", "time"),
         ("chart.name", "series"),
         ("chart.values", &values),
-        ("chart.unit", unit(kind, statistics)),
+        ("chart.unit", unit),
         ("alert.window", &window),
     ];
     save::link(request, "Save as report", &fields)
@@ -145,17 +145,20 @@ fn sql(request: &RequestContext, choice: &Choice, kind: &str, names: &[&str], st
 
 async fn drawn(request: &RequestContext, choice: &Choice, kind: &str, names: &[&str], statistics: &[Statistic]) -> Result<Markup, ViewError> {
     let sql = sql(request, choice, kind, names, statistics);
-    let rows = request.query(&sql).await?;
+    let (rows, units) = futures::try_join!(request.query(&sql), units(request, choice, kind, names, statistics))?;
     let mut chart = chart(request, choice, &rows, statistics)?;
-    chart.unit = unit(kind, statistics).to_owned();
+    if let [unit] = units.as_slice() {
+        chart.unit.clone_from(unit);
+    }
     chart.caption = format!("{} of {kind} {}, per {}", titles(statistics), names.join(", "), span(choice.every as f64));
     Ok(html! {
         section.drawn-series {
             div.card-head {
                 h3 { (visible(&titles(statistics))) " of " (kind) "s, in buckets of " (span(choice.every as f64)) }
-                (save_link(request, choice, kind, names, statistics))
+                (save_link(request, choice, kind, names, statistics, &chart.unit))
             }
             (block::partial(rows.partial.as_deref()))
+            @if units.len() > 1 { p.banner.warn { "These series have different units. Choose one with a filter such as " code { "tags.unit=s" } "." } }
             @if rows.len() == ROWS_MAX { (block::truncated(ROWS_MAX, None)) }
             (chart.show())
             (ends(&chart))
@@ -168,13 +171,20 @@ fn titles(statistics: &[Statistic]) -> String {
     statistics.iter().map(Statistic::name).collect::<Vec<_>>().join(", ")
 }
 
-fn unit(kind: &str, statistics: &[Statistic]) -> &'static str {
-    let is_rate = |statistic: &Statistic| *statistic == Statistic::Rate;
-    match kind {
-        _ if statistics.iter().all(is_rate) => "/s",
-        "timer" if !statistics.iter().any(|statistic| is_rate(statistic) || *statistic == Statistic::Count) => "ms",
-        _ => "",
+/// The units of a chart's values, up to two. A timer is in ms unless its tag `unit` names another, as OpenTelemetry's do.
+async fn units(request: &RequestContext, choice: &Choice, kind: &str, names: &[&str], statistics: &[Statistic]) -> Result<Vec<String>, ViewError> {
+    if statistics.iter().all(|statistic| *statistic == Statistic::Rate) {
+        return Ok(vec!["/s".to_owned()]);
     }
+    if kind != "timer" || statistics.iter().any(|statistic| matches!(statistic, Statistic::Rate | Statistic::Count)) {
+        return Ok(Vec::new());
+    }
+    let sql = format!(
+        "select distinct coalesce(nullif(tags['unit'], ''), 'ms') from metrics where {} and kind = 'timer' and name in ({}) limit 2",
+        choice.found(request),
+        list(names.iter().copied())
+    );
+    Ok(request.query(&sql).await?.iter().map(|row| visible_plain(&row[0].text())).collect())
 }
 
 fn chart(request: &RequestContext, choice: &Choice, rows: &ResultSet, statistics: &[Statistic]) -> Result<Chart, ViewError> {

@@ -1,5 +1,5 @@
 //! A service's alerts: those of rules that name it, and those whose labels do.
-use super::service::{Service, is_under};
+use super::service::{OWNER_TAGS, Service, is_under};
 use crate::alert::{Alert, Phase, Rule};
 use crate::parameter::Value;
 use crate::part::block;
@@ -40,7 +40,7 @@ fn rule_names(rule: &Rule, service: &str) -> bool {
 
 /// Whether an alert is about the service; `None` if its labels name no service at all.
 fn belongs(alert: &Alert, service: &str) -> Option<bool> {
-    let owners = ["logger", "service"].into_iter().filter_map(|label| alert.labels.get(label));
+    let owners = OWNER_TAGS.into_iter().filter_map(|label| alert.labels.get(label));
     let is_owner = owners.map(|owner| owner == service).reduce(|one, two| one || two);
     if alert.labels.get("name").is_some_and(|name| is_under(name, service)) { Some(true) } else { is_owner }
 }

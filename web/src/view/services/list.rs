@@ -1,7 +1,7 @@
 //! All services that sent something in the time range or the period before, busiest first.
-use super::service::{REQUESTS, Service, is_under};
+use super::service::{OWNER_TAGS, REQUESTS, Service, is_under};
 use super::summary::{Requests, Summary, TITLES};
-use super::totals::{OF_SKETCHES, Rows, SUBJECT, Totals};
+use super::totals::{Rows, SUBJECT, Totals, of_sketches};
 use crate::part::block;
 use crate::part::measure::{Periods, over, periods};
 use crate::query::{ResultSet, ViewError};
@@ -33,14 +33,7 @@ async fn summaries(request: &RequestContext) -> Result<BTreeMap<String, Summary>
     let periods = periods(&request.range);
     let (all_messages, request_spans) = (Rows::Messages(String::new()), Rows::Spans(REQUESTS.to_owned()));
     let traced = over(&periods, |time| format!("select distinct service from spans where {time}"));
-    // Each series counts for its name, where `owner` is empty, and for the services in its tags.
-    let series = over(&periods, |time| format!(
-        "select {OF_SKETCHES}, name, kind, owner, bool_or(logger is null and service is null) as untagged \
-         from (select *, unnest(['', logger, nullif(service, coalesce(logger, ''))]) as owner \
-           from (select name, kind, nullif(tags['logger'], '') as logger, nullif(tags['service'], '') as service, tags['unit'] as unit, \
-               sum(count) as count, sketch_merge(sketch) as sketch from metrics where {time} group by 1, 2, 3, 4, 5)) \
-         where owner is not null group by name, kind, owner"
-    ));
+    let series = over(&periods, series_sql);
     let (messages, spans, traced, series) = try_join!(
         all_messages.totals(request, &periods, "logger"),
         request_spans.totals(request, &periods, "service"),
@@ -60,6 +53,20 @@ async fn summaries(request: &RequestContext) -> Result<BTreeMap<String, Summary>
     // A visible series may also be tagged with somebody else's service.
     services.retain(|name, _| request.rights.sees_logger(name));
     Ok(services)
+}
+
+/// Each series counts for its name, where `owner` is empty, and once for each service in its tags.
+fn series_sql(time: &str) -> String {
+    let tags = OWNER_TAGS.map(|tag| format!("coalesce(tags['{tag}'], '') as \"{tag}\"")).join(", ");
+    let owners = OWNER_TAGS.map(|tag| format!("\"{tag}\"")).join(", ");
+    format!(
+        "select {}, name, kind, owner, bool_or(concat({owners}) = '') as untagged \
+         from (select *, unnest(array_distinct(['', {owners}])) as owner \
+           from (select name, kind, {tags}, tags['unit'] as unit, sum(count) as count, sketch_merge(sketch) as sketch \
+             from metrics where {time} group by name, kind, {owners}, unit)) \
+         group by name, kind, owner",
+        of_sketches()
+    )
 }
 
 /// Adds the services that only series name, and a timer to each service without request spans.

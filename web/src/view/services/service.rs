@@ -1,7 +1,7 @@
 //! Which rows belong to a service, as SQL and as links to the views that show them.
 //!
 //! A service has what a reader restricted to its name sees: the messages of that logger, the spans of that service, and the
-//! series whose name starts with it or whose `logger` or `service` tag names it.
+//! series whose name starts with it or that one of [`OWNER_TAGS`] gives to it.
 use crate::part::measure::{self, Periods};
 use crate::query::ViewError;
 use crate::range::Range;
@@ -12,6 +12,9 @@ use metlog_query::filter::{Filter, term};
 use metlog_schemas::sql::string;
 use metlog_schemas::table::Table;
 
+/// The tags of a series that name its service.
+pub(super) const OWNER_TAGS: [&str; 2] = ["logger", "service"];
+
 /// The filter for messages that are errors.
 pub(super) const ERRORS: &str = "severity<=error";
 /// The filter for spans that are requests: those that a service served, or that begin a trace with its own work.
@@ -20,6 +23,15 @@ pub(super) const REQUESTS: &str = "(kind=server or kind=consumer or (parent_span
 /// Parses a filter that a link also carries, so that a number and its rows cannot differ.
 pub(super) fn filter(table: Table, text: &str) -> Result<Filter, ViewError> {
     Filter::parse(table, text).map_err(|error| ViewError::new(format!("invalid name: {error}")))
+}
+
+/// The SQL for the length of a timer's unit in ms. OpenTelemetry's histograms are often in seconds. Null for those that
+/// measure no time, such as sizes.
+pub(super) fn milliseconds(unit: &str) -> String {
+    format!(
+        "case coalesce({unit}, '') when '' then 1.0 when 'ms' then 1.0 when 'milliseconds' then 1.0 \
+         when 's' then 1e3 when 'seconds' then 1e3 when 'us' then 1e-3 when 'ns' then 1e-6 end"
+    )
 }
 
 /// True if a series of this name belongs to the service whatever its tags.
@@ -72,7 +84,7 @@ impl Service {
     }
 
     fn tagged(&self) -> String {
-        format!("tags['logger'] = {0} or tags['service'] = {0}", string(&self.name))
+        OWNER_TAGS.map(|tag| format!("tags['{tag}'] = {}", string(&self.name))).join(" or ")
     }
 
     /// A view's URL for each period.
@@ -89,9 +101,15 @@ impl Service {
     }
 
     pub(super) fn metric_links(&self, kind: &str, name: &str) -> Periods<String> {
-        let more = if kind == "timer" { ", samples, sketch_quantile(sketch, 0.95) as p95, max" } else { "" };
+        let (more, rows) = match kind {
+            "timer" => (
+                ", samples, sketch_quantile(sketch, 0.95) * ms as p95_ms, max * ms as max_ms",
+                format!("(select *, {} as ms from metrics)", milliseconds("tags['unit']")),
+            ),
+            _ => ("", "metrics".to_owned()),
+        };
         let sql = format!(
-            "select timestamp, hostname, tags, count{more}\nfrom metrics\n\
+            "select timestamp, hostname, tags, count{more}\nfrom {rows}\n\
              where timestamp >= :from and timestamp < :to and {}\norder by timestamp desc",
             self.metric(kind, name)
         );
@@ -100,9 +118,8 @@ impl Service {
 
     /// The URL of Metrics with all its series, and the chart of one name unless that is empty.
     pub(super) fn chart_link(&self, name: &str) -> String {
-        let escaped = self.name.chars().flat_map(|c| r"\.+*?()|[]{}^$".contains(c).then_some('\\').into_iter().chain([c]));
-        let named = term("name", "~", &format!(r"^{}(\.|$)", escaped.collect::<String>()));
-        let [logger, service] = ["tags.logger", "tags.service"].map(|tag| term(tag, "=", &self.name));
-        self.request.link("/series", &[("find", &format!("{named} or {logger} or {service}")), ("name", name)])
+        let named = term("name", "~", &format!(r"^{}(\.|$)", regex::escape(&self.name)));
+        let tagged = OWNER_TAGS.map(|tag| term(&format!("tags.{tag}"), "=", &self.name)).join(" or ");
+        self.request.link("/series", &[("find", &format!("{named} or {tagged}")), ("name", name)])
     }
 }

@@ -1,5 +1,5 @@
 //! Counts, errors and durations of messages, spans and metrics, in one shape for all of them.
-use super::service::{ERRORS, filter};
+use super::service::{ERRORS, filter, milliseconds};
 use crate::cell::Cell;
 use crate::part::measure::{Periods, over};
 use crate::query::{ResultSet, ViewError};
@@ -9,11 +9,16 @@ use metlog_query::trace::find::span_weight;
 use metlog_schemas::table::Table;
 use std::collections::BTreeMap;
 
-/// The totals of rows with the columns `count`, `sketch` and `unit`. OpenTelemetry's histograms are often in seconds.
-/// Those that measure no time, such as sizes, get no percentiles.
-pub(super) const OF_SKETCHES: &str = "sum(count) as n, 0.0 as errors, 0.0 as stored, \
-    sketch_quantile(sketch_merge(sketch), 0.5) * max(case when unit is null or unit in ('', 'ms', 'milliseconds') then 1.0 when unit in ('s', 'seconds') then 1e3 when unit = 'us' then 1e-3 when unit = 'ns' then 1e-6 end) as p50, \
-    sketch_quantile(sketch_merge(sketch), 0.95) * max(case when unit is null or unit in ('', 'ms', 'milliseconds') then 1.0 when unit in ('s', 'seconds') then 1e3 when unit = 'us' then 1e-3 when unit = 'ns' then 1e-6 end) as p95";
+/// The totals of rows with the columns `count`, `sketch` and `unit`. They get percentiles only if all have the same unit
+/// of time.
+pub(super) fn of_sketches() -> String {
+    let each = format!("coalesce({}, 0.0)", milliseconds("unit"));
+    let ms = format!("case when min({each}) = max({each}) then nullif(max({each}), 0.0) end");
+    format!(
+        "sum(count) as n, 0.0 as errors, 0.0 as stored, sketch_quantile(sketch_merge(sketch), 0.5) * {ms} as p50, \
+         sketch_quantile(sketch_merge(sketch), 0.95) * {ms} as p95"
+    )
+}
 
 /// The position of the first column that rows are grouped by: after the period and the totals.
 pub(super) const SUBJECT: usize = 6;
@@ -79,8 +84,9 @@ impl Rows {
                 "select sum(count) as n, 0.0 as errors, {NO_DURATIONS}, {by} as subject from metrics where {time} and {wanted} group by subject"
             )),
             Rows::Timers(wanted) => over(ranges, |time| format!(
-                "select {OF_SKETCHES}, subject from (select {by} as subject, tags['unit'] as unit, sum(count) as count, \
-                   sketch_merge(sketch) as sketch from metrics where {time} and {wanted} group by 1, 2) group by subject"
+                "select {}, subject from (select {by} as subject, tags['unit'] as unit, sum(count) as count, \
+                   sketch_merge(sketch) as sketch from metrics where {time} and {wanted} group by 1, 2) group by subject",
+                of_sketches()
             )),
         };
         request.query(&sql).await.map(Groups)

@@ -1,6 +1,6 @@
-//! A service's traffic, request time and error rate over time.
+//! A service's traffic, request time and error rate over time, with those of the previous period.
 use super::one::Data;
-use super::service::REQUESTS;
+use super::service::{REQUESTS, Service};
 use super::totals::{Rows, Totals};
 use crate::part::chart::{Chart, Series};
 use crate::part::measure::Periods;
@@ -52,11 +52,12 @@ pub(super) fn cards(page: &mut Page, data: &Data) {
     let buckets = crate::partial::collect(read(data.clone())).boxed().shared();
     page.begin("grid three");
     for (title, unit, lines) in CHARTS {
-        let (request, buckets) = (data.service.request.clone(), buckets.clone());
+        let (service, buckets) = (data.service.clone(), buckets.clone());
         page.later(title, async move {
             let (buckets, partial) = buckets.await;
             crate::partial::note(partial.as_deref());
-            Ok(Chart { caption: title.to_owned(), unit: unit.to_owned(), ..chart(&request, &buckets?, &lines) }.show())
+            let (chart, current) = chart(&service, &buckets?, &lines);
+            Ok(Chart { caption: title.to_owned(), unit: unit.to_owned(), ..chart }.show_compared(current))
         });
     }
     page.end();
@@ -71,25 +72,34 @@ async fn read(data: Data) -> Result<Buckets, ViewError> {
             Some(name) => Rows::Timers(service.metric("timer", name)),
             None => Rows::Spans(service.spans(REQUESTS)),
         };
-        buckets.requests = rows.totals(request, &service.periods[..1], &bucket(request)).await?.by_time();
+        buckets.requests = rows.totals(request, &service.periods, &bucket(request)).await?.by_time();
         buckets.has_status = requests.timer.is_none();
     }
     Ok(buckets)
 }
 
-fn chart(request: &RequestContext, buckets: &Buckets, lines: &[Line]) -> Chart {
-    let (range, length) = (&request.range, bucket_seconds(request) * 1_000_000);
+/// The chart, and how many of its series are of the time range. The same of the previous period follow, if it has data.
+fn chart(service: &Service, buckets: &Buckets, lines: &[Line]) -> (Chart, usize) {
+    let (request, range) = (&service.request, &service.request.range);
+    let length = bucket_seconds(request) * 1_000_000;
     let times = range.bucket_starts(bucket_seconds(request));
-    // The range cuts the first and last bucket, and a small part of one gives a wild rate.
-    let seconds = |at: i64| {
-        let covered = (at + length).min(range.end).min(request.now) - at.max(range.start);
+    // By whole buckets, since those of both periods start at multiples of their length.
+    let shifts = [0, (range.end - range.start + length / 2) / length * length];
+    // A period cuts its first and last bucket, and a small part of one gives a wild rate.
+    let seconds = |period: usize, at: i64| {
+        let within = &service.periods[period];
+        let covered = (at + length).min(within.end).min(request.now) - at.max(within.start);
         (2 * covered >= length).then_some(covered as f64 / 1e6)
     };
-    let series = lines.iter().filter_map(|(name, rows, value)| {
-        let rows = rows(buckets).filter(|rows| !rows.is_empty())?;
-        let values = times.iter().map(|at| value(rows.get(at).map(|totals| totals[0]).unwrap_or_default(), seconds(*at)));
-        Some(Series { name: (*name).to_owned(), values: values.collect() })
-    });
-    let series = series.collect();
-    Chart { range: times.first().map(|first| (*first, range.end)), times, series, ..Chart::default() }
+    let lines: Vec<_> = lines.iter().filter_map(|(name, rows, value)| Some((name, rows(buckets).filter(|rows| !rows.is_empty())?, value))).collect();
+    let has_previous = lines.iter().any(|(_, rows, _)| rows.values().any(|totals| totals[1].count > 0.0));
+    let mut series = Vec::new();
+    for (period, suffix) in ["", ", previous period"].into_iter().enumerate().take(1 + usize::from(has_previous)) {
+        for (name, rows, value) in &lines {
+            let starts = times.iter().map(|at| at - shifts[period]);
+            let values = starts.map(|at| value(rows.get(&at).map(|totals| totals[period]).unwrap_or_default(), seconds(period, at)));
+            series.push(Series { name: format!("{name}{suffix}"), values: values.collect() });
+        }
+    }
+    (Chart { range: times.first().map(|first| (*first, range.end)), times, series, ..Chart::default() }, lines.len())
 }

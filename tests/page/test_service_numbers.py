@@ -1,0 +1,125 @@
+"""A service's units, charts and dependency links, and what a saved chart computes."""
+
+import html
+import json
+import re
+import time
+import urllib.parse
+import urllib.request
+
+import pytest
+from metlog_process import free_port, until
+
+
+@pytest.fixture
+def metlog(start_metlog):
+    port = free_port()
+    started = start_metlog(listener=f'otlp_http = "127.0.0.1:{port}"\n')
+    started.otlp = port
+    return started
+
+
+def send_otlp(metlog, signal, body):
+    address = f"http://127.0.0.1:{metlog.otlp}/v1/{signal}"
+    request = urllib.request.Request(address, json.dumps(body).encode(), {"Content-Type": "application/json"})
+    urllib.request.urlopen(request, timeout=30).close()
+
+
+def resource(service):
+    return {"attributes": [{"key": "service.name", "value": {"stringValue": service}}]}
+
+
+def card(metlog, path, name):
+    return metlog.get(path).decode().split(f'class="card" id="{name}"')[1].split("</section>")[0]
+
+
+def links(text):
+    """The text and the target of each link."""
+    return [(label, html.unescape(url)) for url, label in re.findall(r'<a [^>]*?href="([^"]*)"[^>]*>(.*?)</a>', text)]
+
+
+def row(text, name):
+    return next(found for found in text.split("<tr>") if f">{name}</a>" in found)
+
+
+def export(metlog, link):
+    return json.loads(metlog.get(link.replace("/explore?", "/explore/export?format=json&")))
+
+
+def chart(text):
+    return json.loads(html.unescape(re.search(r'data-chart="([^"]*)"', text)[1]))
+
+
+def test_histograms_are_times_only_in_one_unit_of_time(metlog):
+    now = time.time_ns() - 60 * 10**9
+
+    def histogram(name, unit, count):
+        point = {"startTimeUnixNano": str(now - 10**9), "timeUnixNano": str(now), "count": str(count), "sum": 2 * count}
+        point |= {"min": 2, "max": 2, "explicitBounds": [1, 3], "bucketCounts": ["0", str(count), "0"]}
+        return {"name": name, "unit": unit, "histogram": {"aggregationTemporality": 1, "dataPoints": [point]}}
+
+    metrics = [histogram("shop.request.size", "By", 50), histogram("shop.duration", "s", 5)]
+    metrics += [histogram("shop.mixed", unit, 30) for unit in ["s", "ms"]]
+    send_otlp(metlog, "metrics", {"resourceMetrics": [{"scopeMetrics": [{"metrics": metrics}]}]})
+    until("the metrics", lambda: metlog.one("select count(*) from metrics") == 4)
+
+    assert "timer shop.duration" in card(metlog, "/services?service=shop", "summary")
+    assert "timer shop.duration" in card(metlog, "/services", "all-services")
+    timers = card(metlog, "/services?service=shop", "timers")
+    assert " ms<" not in row(timers, "shop.request.size") + row(timers, "shop.mixed")
+    (_, in_metrics), _, _, (p95, in_explore) = links(row(timers, "shop.duration"))
+    assert float(p95.removesuffix(" ms")) == pytest.approx(2000, rel=0.02)
+    [behind] = export(metlog, in_explore)
+    assert [behind["p95_ms"], behind["max_ms"]] == pytest.approx([2000, 2000], rel=0.02)
+    assert chart(metlog.get(in_metrics).decode())["unit"] == "s"
+    assert "different units" in metlog.get("/series?name=shop.mixed").decode()
+
+
+def test_chart_draws_the_previous_period_over_the_range(metlog):
+    start = int(time.time()) // 3600 * 3600 - 3600
+    times = [time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(start + at)) for at in [-575, -575, 35]]
+    metlog.send(metlog.metlog, [json.dumps({"type": "log", "logger": "shop", "timestamp": at}) for at in times])
+    until("the messages", lambda: metlog.one("select count(*) from messages") == 3)
+
+    traffic = chart(card(metlog, f"/services?service=shop&from={start}&to={start + 600}", "traffic"))
+    assert (traffic["names"], traffic["current"]) == (["messages", "messages, previous period"], 1)
+    assert [values[:5] for values in traffic["values"]] == [[0, 0, 0, 0.1, 0], [0, 0, 0.2, 0, 0]]
+    first = chart(card(metlog, f"/services?service=shop&from={start - 600}&to={start}", "traffic"))
+    assert first["names"] == ["messages"]
+
+
+def test_dependency_links_to_exactly_its_calls(metlog):
+    now = str(time.time_ns() - 60 * 10**9)
+    server, client = 2, 3
+
+    def span(service, name, kind, own, parent, status=0):
+        fields = {"traceId": "ab" * 16, "spanId": f"{own:016x}", "parentSpanId": f"{parent:016x}", "name": name}
+        fields |= {"kind": kind, "status": {"code": status}, "startTimeUnixNano": now, "endTimeUnixNano": now}
+        return {"resource": resource(service), "scopeSpans": [{"spans": [fields]}]}
+
+    # As in Zipkin, the spans 2 and 3 are each shared by a client and its server.
+    spans = [span("web", "page", server, 1, 0), span("web", "call", client, 2, 1), span("cart", "get", server, 2, 1)]
+    spans += [span("cart", "call", client, 3, 2), span("db", "for cart", server, 3, 2)]
+    spans += [span("db", "fine", server, 4, 1), span("db", "failed", server, 5, 1, status=2)]
+    send_otlp(metlog, "traces", {"resourceSpans": spans})
+    until("the spans", lambda: metlog.one("select count(*) from spans") == 7)
+
+    def calls(service, peer):
+        numbers = links(row(card(metlog, f"/services?service={service}", "dependencies"), peer))[1:]
+        return [(number, sorted(call["name"] for call in export(metlog, link))) for number, link in numbers]
+
+    assert calls("web", "db") == calls("db", "web") == [("2", ["failed", "fine"]), ("50 %", ["failed"])]
+    assert calls("cart", "db") == [("1", ["for cart"]), ("0 %", [])]
+    assert calls("cart", "web") == [("1", ["get"]), ("0 %", [])]
+
+
+def test_saved_total_keeps_its_bucket_in_a_shorter_range(metlog):
+    start = int(time.time()) // 3600 * 3600 - 3600
+    metlog.send(metlog.statsd, [f"hits:{count}|c|T{start + at}" for count, at in [(1, 10), (2, 290), (4, 310)]])
+    until("the counters", lambda: metlog.one("select count(*) from metrics") == 3)
+
+    page = metlog.get("/series?name=hits&stat=count&from=-8h").decode()
+    form = dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(dict(links(page))["Save as report"]).query))
+    # An alert's window is short. Its buckets are still the chart's five minutes, and the incomplete one is left out.
+    query = urllib.parse.urlencode({"sql": form["sql"], "from": start, "to": start + 400})
+    assert [bucket["count"] for bucket in export(metlog, f"/explore?{query}")] == [3]
