@@ -74,6 +74,14 @@ def test_histograms_are_times_only_in_one_unit_of_time(metlog):
     assert chart(metlog.get(in_metrics).decode())["unit"] == "s"
     assert "different units" in metlog.get("/series?name=shop.mixed").decode()
 
+    def report(path):
+        return json.loads(metlog.get(dict(links(metlog.get(f"/reports/{path}").decode()))["JSON"]))
+
+    slowest = sorted((timer["name"], timer["mean"]) for timer in report("slowest-names"))
+    assert slowest == [("shop.duration", 2000), ("shop.mixed", 2), ("shop.mixed", 2000)]
+    for unit, expected in [("ms", (2, 30)), ("s", (2000, 35))]:
+        assert [(hour["mean"], hour["requests"]) for hour in report(f"request-time?unit={unit}")] == [expected]
+
 
 def test_chart_draws_the_previous_period_over_the_range(metlog):
     start = int(time.time()) // 3600 * 3600 - 3600
