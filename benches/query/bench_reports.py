@@ -129,9 +129,9 @@ def filled(report, begin, end):
 
 
 def for_duckdb(sql):
-    sql = re.sub(r",\s*sketch_quantile\(sketch_merge\(sketch\), [\d.]+\) as \w+", "", sql)
+    sql = re.sub(r",\s*(sketch_quantile\(sketch, [\d.]+\) \* ms|sketch_merge\(sketch\)) as \w+", "", sql)
     sql = re.sub(r"order by p99 desc", "order by mean desc", sql)
-    return sql.replace("octet_length(", "strlen(").replace(" name, sketch_quantile(sketch_merge(sketch), 0.99) as p99,", " name,")
+    return sql.replace("octet_length(", "strlen(")
 
 
 def medians(queries, turns):
