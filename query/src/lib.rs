@@ -33,7 +33,7 @@ pub use engine::{Config, Engine};
 pub use error::{Error, ErrorKind};
 pub use metlog_schemas::hot::{ColdSegment, Decoder, HotRows};
 pub use output::Batches;
-pub use permissions::{Permissions, Role};
+pub use permissions::{OWNER_TAGS, Permissions, Role};
 pub use plan::prepare::SQL_BYTES_MAX;
 pub use plan::statistics::Scanned;
 pub use scan::hot::{Hot, decode_cold};

@@ -15,8 +15,8 @@ use metlog_schemas::table::{Owner, Table};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The tags of a series that name its logger.
-const OWNER_TAGS: [&str; 2] = ["logger", "service"];
+/// The tags of a series that name its logger. OpenTelemetry's metrics have `service.name`.
+pub const OWNER_TAGS: [&str; 3] = ["logger", "service", "service.name"];
 
 /// What a user may do beyond reading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -112,7 +112,7 @@ impl Permissions {
     }
 
     /// True if the series with this name and these tags is visible: its name is one of the loggers, or starts with one
-    /// followed by a dot, or its `logger` or `service` tag names one.
+    /// followed by a dot, or one of its [`OWNER_TAGS`] names one.
     pub fn sees_series<'a>(&self, name: &str, tags: impl IntoIterator<Item = (&'a str, &'a str)>) -> bool {
         let Some(loggers) = &self.loggers else { return true };
         let is_below = |logger: &String| {

@@ -226,6 +226,29 @@ fn list_finds_loggers_span_services_tags_and_prefixes() {
 }
 
 #[test]
+fn each_owner_tag_counts_for_readers_the_view_and_reports() {
+    let shop = Shop::start("");
+    let lines = ["logger", "service", "service.name"].map(|tag| {
+        format!("tagged.hits:7|c|#{tag}:sync\ntagged.hits:100|c|#{tag}:{tag}-only\ntagged.time:5|ms|#{tag}:sync")
+    });
+    shop.server.running.send("statsd", &lines.join("\n"));
+    shop.wait_for([10, 5, 21]);
+    let range = format!("from={}&to={}", shop.end - 1_000, shop.end);
+    for token in [&shop.server.root, &shop.server.ann] {
+        for (path, id, start, end) in [
+            ("/services?service=sync", "counters", "tagged.hits|21 new", ""),
+            ("/reports/counters-changed?service=sync", "result", "tagged.hits|21|", ""),
+            ("/reports/slowest-names?service=sync", "result", "tagged.time|", "|3"),
+            ("/reports/request-time?service=sync&name=tagged.time&step=1d", "result", "", "|3"),
+        ] {
+            let found = rows(card(&shop.open_as(&format!("{path}&{range}"), token), id));
+            assert!(found.iter().any(|row| row.starts_with(start) && row.ends_with(end)), "{path}: {found:?}");
+        }
+    }
+    assert!(shop.view("/services?").contains(">service.name-only<"));
+}
+
+#[test]
 fn service_page_shows_users_losses_and_alerts() {
     let reports = tempfile::tempdir().unwrap();
     for (name, sql) in RULES {

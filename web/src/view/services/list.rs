@@ -1,5 +1,5 @@
 //! All services that sent something in the time range or the period before, busiest first.
-use super::service::{OWNER_TAGS, REQUESTS, Service, is_under};
+use super::service::{REQUESTS, Service, is_under};
 use super::summary::{Requests, Summary, TITLES};
 use super::totals::{Rows, SUBJECT, Totals, of_sketches};
 use crate::part::block;
@@ -9,6 +9,7 @@ use crate::request::RequestContext;
 use crate::view::page::Page;
 use futures::try_join;
 use maud::{Markup, html};
+use metlog_query::OWNER_TAGS;
 use std::collections::BTreeMap;
 
 /// Maximum services listed.

@@ -8,12 +8,10 @@ use crate::range::Range;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
+use metlog_query::OWNER_TAGS;
 use metlog_query::filter::{Filter, term};
 use metlog_schemas::sql::string;
 use metlog_schemas::table::Table;
-
-/// The tags of a series that name its service.
-pub(super) const OWNER_TAGS: [&str; 2] = ["logger", "service"];
 
 /// The filter for messages that are errors.
 pub(super) const ERRORS: &str = "severity<=error";
