@@ -21,6 +21,9 @@ fn main() -> ExitCode {
         if let Err(error) = allocator::purge_in_background() {
             return Failure::failed(format!("cannot start a thread: {error}")).report();
         }
+    } else {
+        // A listener leaves reading objects to its child processes.
+        allocator::keep_c_memory();
     }
     if let Command::QueryWorker = arguments.command {
         footprint::allow_huge_pages(true);

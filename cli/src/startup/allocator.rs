@@ -15,6 +15,23 @@ const PURGE_INTERVAL: Duration = Duration::from_secs(5);
 /// Far longer than [`PURGE_INTERVAL`], so that it never expires.
 const NEVER_MS: std::ffi::c_long = 3_600_000;
 
+/// Makes glibc keep some free memory. C code still allocates from it, and Parquet creates two zstd contexts for each column
+/// that it reads: faulting those in anew takes a quarter of the time of merging small objects.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+pub fn keep_c_memory() -> bool {
+    use nix::libc::{M_MMAP_THRESHOLD, M_TRIM_THRESHOLD, mallopt};
+    // SAFETY: it stores an integer under the allocator's lock.
+    #[allow(unsafe_code)]
+    let set = |option, bytes| unsafe { mallopt(option, bytes) } == 1;
+    set(M_MMAP_THRESHOLD, 4 << 20) && set(M_TRIM_THRESHOLD, 8 << 20)
+}
+
+/// Other C libraries have no such setting.
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+pub fn keep_c_memory() -> bool {
+    true
+}
+
 /// Returns free memory from a thread of its own. Otherwise any thread that frees something may do it, and so stall intake
 /// for 20 ms while it holds a lock. Call it before starting any other thread.
 ///
@@ -55,6 +72,11 @@ mod tests {
     fn the_option_is_the_purge_delay() {
         // SAFETY: it reads an integer that no test sets.
         assert_eq!(unsafe { libmimalloc_sys::mi_option_get(PURGE_DELAY) }, 1_000);
+    }
+
+    #[test]
+    fn the_c_library_accepts_the_thresholds() {
+        assert!(keep_c_memory());
     }
 
     #[test]

@@ -283,6 +283,26 @@ async fn index_answers_without_reading_the_object() {
 }
 
 #[tokio::test]
+async fn few_rows_in_many_blocks_take_their_fields_from_the_index() {
+    let store = FakeStore::new(Arc::default());
+    for segment in 0..2 {
+        let mut rows = MessageRows::default();
+        for row in segment * 15_000..(segment + 1) * 15_000 {
+            let status = if row % 1_000 == 0 { "500" } else { "200" };
+            let fields = [("status".into(), status.into()), ("path".into(), id(row * row)[..3].into())];
+            let timestamp = HOUR.start() + row as i64;
+            rows.push_message(&Message { timestamp, fields: fields.into_iter().collect(), ..Message::default() }, 1);
+        }
+        store_segment(&store, "b", segment as u64, vec![(Table::Messages, rows.finish().unwrap())]).await;
+    }
+    compact(&store, 0, None).await;
+    let object = keys(&store, "merged/messages").await.remove(0);
+    store.reading_of.lock().unwrap().insert(object, super::fake_store::Behavior::Failing);
+    let sql = "select count(fields['path']) as n from messages where fields['status'] = '500'";
+    check(ask(&store.engine(Config::default(), None), sql).await, json!([{"n": 30}]));
+}
+
+#[tokio::test]
 async fn explain_shows_the_rows_that_the_index_skipped() {
     let store = stored().await;
     compact(&store, 0, None).await;

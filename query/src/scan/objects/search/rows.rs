@@ -24,9 +24,10 @@ use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Decoding a row costs about as much as reading this many bytes of an index's column …
-const COLUMN_BYTES_PER_ROW: usize = 32;
-/// … or the pages of this many rows.
+/// Decoding any rows of a block means decompressing its pages, which costs about as much as reading this many bytes of an
+/// index's column.
+const COLUMN_BYTES_PER_BLOCK: usize = 32 << 10;
+/// Decoding a row costs about as much as reading the pages of this many rows.
 const PAGE_ROWS_PER_ROW: usize = 4;
 
 /// Consecutive rows of an object: a section of its index, or else some row groups.
@@ -62,6 +63,12 @@ fn groups(footer: &ParquetMetaData) -> Vec<(&RowGroupMetaData, Range<usize>)> {
 
 fn overlap(a: &Range<usize>, b: &Range<usize>) -> Range<usize> {
     a.start.max(b.start)..a.end.min(b.end)
+}
+
+/// The number of blocks that have a selected row.
+fn blocks(selected: &BooleanBuffer) -> usize {
+    let block = |start: usize| selected.slice(start, BLOCK_ROWS.min(selected.len() - start));
+    (0..selected.len()).step_by(BLOCK_ROWS).filter(|start| block(*start).count_set_bits() > 0).count()
 }
 
 impl Reader {
@@ -172,17 +179,24 @@ impl Reader {
     }
 
     /// Adds an input to `columns`, unless decoding the `selected` rows is cheaper. Returns true if it is there.
-    async fn load(&self, stretch: &Stretch, input: &Input, selected: usize, columns: &mut Columns) -> Result<bool> {
+    async fn load(
+        &self,
+        stretch: &Stretch,
+        input: &Input,
+        selected: &BooleanBuffer,
+        columns: &mut Columns,
+    ) -> Result<bool> {
         let is_cheap =
-            |bytes: &Range<u64>| (bytes.end - bytes.start) as usize <= (selected + BLOCK_ROWS) * COLUMN_BYTES_PER_ROW;
+            |bytes: &Range<u64>| (bytes.end - bytes.start) as usize <= (blocks(selected) + 1) * COLUMN_BYTES_PER_BLOCK;
         if !columns.contains_key(input)
             && let Some(bytes) = Reader::stored(stretch, input).filter(is_cheap)
             && let Some((index, section)) = self.index.as_ref().zip(stretch.section())
         {
             columns.extend(index.column(section, bytes).await.map(|column| (input.clone(), column)));
         }
-        if !columns.contains_key(input) && selected >= BLOCK_ROWS && self.may_read_pages() {
-            columns.extend(self.read_pages(stretch, input, selected).await?);
+        let count = selected.count_set_bits();
+        if !columns.contains_key(input) && count >= BLOCK_ROWS && self.may_read_pages() {
+            columns.extend(self.read_pages(stretch, input, count).await?);
         }
         Ok(columns.contains_key(input))
     }
@@ -246,7 +260,7 @@ impl Reader {
         for condition in &self.search.conditions {
             let mut is_loaded = count > 0;
             for input in condition.test.as_ref().map(|test| test.inputs()).unwrap_or_default() {
-                is_loaded = is_loaded && self.load(&stretch, input, count, &mut columns).await?;
+                is_loaded = is_loaded && self.load(&stretch, input, &selected, &mut columns).await?;
             }
             match condition.test.as_ref().filter(|_| is_loaded).and_then(|test| test.evaluate(&columns)) {
                 Some(outcomes) => {
@@ -266,7 +280,7 @@ impl Reader {
         // The other conditions need the maps anyway.
         if others.is_empty() {
             for field in &self.search.fields {
-                self.load(&stretch, field, count, &mut columns).await?;
+                self.load(&stretch, field, &selected, &mut columns).await?;
             }
         }
         let output = Output::new(&self.search, &others, columns, stretch.rows.start)?;
