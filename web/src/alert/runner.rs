@@ -197,7 +197,10 @@ impl Alerts {
         let (mut rules, mut errors) = read.unwrap_or_else(|error| {
             let message = format!("{} cannot be listed: {error}", self.config.rules.display());
             let unreadable = |name: &String| RuleError { name: name.clone(), message: message.clone() };
-            (Vec::new(), known.iter().filter(|name| !self.saved_rules.contains(name)).map(unreadable).collect())
+            // After a restart, only the state knows which rules are saved ones.
+            let was_saved = |name: &str| lock(&self.state).rules.get(name).is_some_and(|it| it.is_of_saved_rule);
+            let files = known.iter().filter(|name| !self.saved_rules.contains(name) && !was_saved(name));
+            (Vec::new(), files.map(unreadable).collect())
         });
         for name in rules.iter().map(|rule| &rule.name).chain(errors.iter().map(|error| &error.name)) {
             if let Some(overridden) = lock(&self.state).rules.get_mut(name) {

@@ -65,6 +65,26 @@ async fn damaged_report_raises_an_alert_only_if_it_was_a_rule() {
     assert_eq!(alerts.seen().into_iter().map(|seen| seen.rule).collect::<Vec<_>>(), [rule]);
 }
 
+#[tokio::test]
+async fn saved_rule_runs_after_a_restart_while_the_folder_cannot_be_listed() {
+    let (folder, receiver) = (tempfile::tempdir().unwrap(), Receiver::new().await);
+    let library = Library::new(Arc::new(InMemory::new()), "warehouse".into(), None);
+    let name = library.create(Kind::Report, "t", RULE, &ann()).await.unwrap();
+    let reports = folder.path().join("reports");
+    std::fs::create_dir(&reports).unwrap();
+    std::fs::write(reports.join("file.toml"), RULE).unwrap();
+    start(folder.path(), &receiver, &library).evaluate_due(0).await;
+
+    std::fs::remove_dir_all(&reports).unwrap();
+    std::fs::write(&reports, "").unwrap();
+    let alerts = start(folder.path(), &receiver, &library);
+    alerts.evaluate_due(10 * SECOND).await;
+    let broken: Vec<_> = alerts.seen().into_iter().filter(|seen| seen.error.is_some()).map(|seen| seen.rule).collect();
+    assert_eq!(broken, ["file"]);
+    let for_ann: Vec<_> = alerts.snapshot_for(&ann()).into_iter().map(|(name, it, _)| (name, it.evaluated)).collect();
+    assert_eq!(for_ann, [(name, Some(10 * SECOND))]);
+}
+
 /// Guarantees: a file's rule reads all loggers, and nothing of it reaches the author of the saved rule that it overrode.
 #[tokio::test]
 async fn author_sees_nothing_of_a_file_that_overrode_their_rule() {

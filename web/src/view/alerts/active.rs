@@ -38,6 +38,7 @@ pub(crate) fn report_link(request: &RequestContext, rule: &str) -> String {
 pub(crate) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
     let seen = alerts.snapshot_for(&request.rights);
     let webhook_error = alerts.webhook_error().filter(|_| !request.rights.is_restricted());
+    let sharing_error = alerts.sharing_error().filter(|_| !request.rights.is_restricted());
     let mut all: Vec<(&String, &Alert)> =
         seen.iter().flat_map(|(rule, state, _)| state.alerts.values().map(move |tracked| (rule, &tracked.alert))).collect();
     all.sort_by_key(|(_, alert)| (order(alert.phase), alert.since));
@@ -50,6 +51,9 @@ pub(crate) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
                 div.card-head { h2 { "Active alerts" } span.note { (counted(seen.len() as u64, "rule")) ", " (firing) " firing" } }
                 @if let Some(why) = &webhook_error {
                     p { span.badge.bad { "webhook" } " " span.note { "Delivery failed and will be retried: " (visible(why)) } }
+                }
+                @if let Some(why) = &sharing_error {
+                    p { span.badge.warn { "sharing" } " " span.note { "Notifications cannot be recorded in the warehouse, so another server may send them too: " (visible(why)) } }
                 }
                 @if all.is_empty() { p.note { "No alerts are firing or pending." } } @else {
                     div.scroll tabindex="0" role="region" aria-label="Alerts" { table.data {

@@ -3,6 +3,7 @@ use crate::cell::time;
 use crate::number::{counted, grouped, span};
 use crate::request::RequestContext;
 use crate::text::visible;
+use futures::future::{BoxFuture, FutureExt, Shared};
 use maud::{Markup, html};
 use metlog_schemas::fleet::{COUNTS, FleetStatus, ListenerRow, State};
 use metlog_schemas::status::Ledger;
@@ -13,10 +14,22 @@ const LISTENERS_MAX: usize = 100;
 /// Maximum warnings above the table.
 const WARNINGS_MAX: usize = 10;
 
+/// The state of all listeners. They are asked once, when a part of the page first waits for it.
+pub(super) type PendingStatus = Shared<BoxFuture<'static, FleetStatus>>;
+
+/// Lists no listeners if this server has no fleet.
+pub(super) fn status(request: &RequestContext) -> PendingStatus {
+    let pool = request.site.pool.clone();
+    let status = async move {
+        let Some(peers) = pool.as_ref().and_then(|pool| pool.peers()) else { return FleetStatus::default() };
+        peers.status().await.unwrap_or_else(|error| FleetStatus::new(Vec::new(), Some(error.to_string())))
+    };
+    status.boxed().shared()
+}
+
 /// The card; nothing if this server's own listener is the only one.
-pub(super) async fn card(request: RequestContext) -> Markup {
-    let Some(peers) = request.site.pool.as_ref().and_then(|pool| pool.peers()) else { return html! {} };
-    let status = peers.status().await.unwrap_or_else(|error| FleetStatus::new(Vec::new(), Some(error.to_string())));
+pub(super) async fn card(request: RequestContext, status: PendingStatus) -> Markup {
+    let status = status.await;
     let has_peers = status.listeners.len() > usize::from(request.site.live.is_some());
     html! { @if has_peers || status.error.is_some() { (table(&request, status)) } }
 }

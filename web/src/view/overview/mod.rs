@@ -49,8 +49,9 @@ async fn show(request: RequestContext, headers: HeaderMap) -> Page {
     let status = live.as_ref().map(|live| live.snapshot());
     let is_empty = status.as_ref().is_some_and(first::is_needed);
     if is_empty { page.script("first.js") } else { page.refresh(REFRESH_SECONDS) }
+    let listeners = fleet::status(&request);
     if let Some(status) = status {
-        page.now(state::banner(&request, &status));
+        page.when_ready(state::banner(request.clone(), status.clone(), listeners.clone()));
         if let Some(alerts) = &request.site.alerts {
             page.now(super::alerts::active::card(&request, alerts));
         }
@@ -65,7 +66,7 @@ async fn show(request: RequestContext, headers: HeaderMap) -> Page {
         }
     }
     if !request.rights.is_restricted() {
-        page.when_ready(fleet::card(request.clone()));
+        page.when_ready(fleet::card(request.clone(), listeners));
     }
     if request.site.pool.is_some() {
         rates::cards(&mut page, &request);

@@ -1,5 +1,6 @@
 //! A one-word status and, if it is not good, what is wrong, since when, and where to read more.
 use super::REJECTED;
+use super::fleet::PendingStatus;
 use crate::alert::{Alert, Phase, Seen};
 use crate::cell::time;
 use crate::live::Snapshot;
@@ -7,6 +8,9 @@ use crate::number::counted;
 use crate::text::visible;
 use crate::request::{RequestContext, segment};
 use maud::{Markup, html};
+use metlog_schemas::fleet::FleetStatus;
+use metlog_schemas::status::Ledger;
+use std::time::Duration;
 
 /// The state in one word.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +35,10 @@ struct Wrong {
 
 /// Maximum alerts listed individually in the banner.
 const ALERTS_MAX: usize = 5;
+/// Maximum listeners listed individually in the banner.
+const LISTENERS_MAX: usize = 5;
+/// How long the banner, and so the page, waits for the fleet: longer than the default `fleet.timeout`.
+const FLEET_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Firing alerts, oldest first, and any webhook failure.
 fn firing(request: &RequestContext, rules: &[Seen], webhook_error: Option<&str>) -> Vec<Wrong> {
@@ -60,23 +68,44 @@ fn firing(request: &RequestContext, rules: &[Seen], webhook_error: Option<&str>)
     wrong
 }
 
-fn judge(request: &RequestContext, status: &Snapshot) -> (State, Vec<Wrong>) {
+fn in_fleet(what: String) -> Wrong {
+    Wrong { what, since: None, read: ("#listeners".to_owned(), "Listeners") }
+}
+
+/// Listeners that are down or gone with unstored messages, and why there may be unknown ones.
+fn missing(fleet: &FleetStatus) -> Vec<Wrong> {
+    let mut warnings = fleet.warnings();
+    let more = warnings.len().saturating_sub(LISTENERS_MAX);
+    warnings.truncate(LISTENERS_MAX);
+    if more > 0 {
+        warnings.push(counted(more as u64, "more listener"));
+    }
+    warnings.into_iter().map(in_fleet).collect()
+}
+
+/// Each kind of loss: its count, what is counted, what happened, and the place and title to read more.
+fn losses(ledger: &Ledger) -> [(u64, &'static str, &'static str, &'static str, &'static str); 5] {
+    [
+        (ledger.dropped_by_kernel, "datagram", "overflowed a receive buffer since the server started", "#ledger", "Ledger"),
+        (ledger.lost, "datagram", "never arrived, according to sequence numbers", "#senders", "Senders"),
+        (ledger.dropped, "message", "dropped for lack of journal space or memory", "#journal", "Journal"),
+        (ledger.dropped_by_clients, "message", "dropped by clients before sending", "#senders", "Senders"),
+        (ledger.set_aside, "message", "set aside for inspection; run `metlog recover` to retry", "#ledger", "Ledger"),
+    ]
+}
+
+fn judge(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> (State, Vec<Wrong>) {
     let watch = &request.site.watch;
     let mut wrong: Vec<Wrong> = status
         .problems
         .iter()
         .map(|problem| Wrong { what: problem.clone(), since: watch.since(problem), read: place_of(request, status, problem) })
         .collect();
-    let ledger = &status.ledger;
-    let lost = [
-        (ledger.dropped_by_kernel, "datagram", "overflowed a receive buffer since the server started", "#ledger", "Ledger"),
-        (ledger.lost, "datagram", "never arrived, according to sequence numbers", "#senders", "Senders"),
-        (ledger.dropped, "message", "dropped for lack of journal space or memory", "#journal", "Journal"),
-        (ledger.dropped_by_clients, "message", "dropped by clients before sending", "#senders", "Senders"),
-        (ledger.set_aside, "message", "set aside for inspection; run `metlog recover` to retry", "#ledger", "Ledger"),
-    ];
-    for (count, noun, what, place, title) in lost {
-        if count > 0 {
+    wrong.extend(missing(fleet));
+    for ((count, noun, what, place, title), (total, ..)) in losses(&status.ledger).into_iter().zip(losses(&fleet.total)) {
+        if total > count && fleet.listeners.len() > 1 {
+            wrong.push(in_fleet(format!("across all listeners, {} {what}", counted(total, noun))));
+        } else if count > 0 {
             let what = format!("{} {what}", counted(count, noun));
             wrong.push(Wrong { what, since: None, read: (place.to_owned(), title) });
         }
@@ -104,8 +133,10 @@ fn place_of(request: &RequestContext, status: &Snapshot, problem: &str) -> (Stri
 }
 
 /// The banner at the top.
-pub(super) fn banner(request: &RequestContext, status: &Snapshot) -> Markup {
-    let (state, wrong) = judge(request, status);
+pub(super) async fn banner(request: RequestContext, status: Snapshot, fleet: PendingStatus) -> Markup {
+    let late = || FleetStatus::new(Vec::new(), Some("the state of the other listeners is not known yet".to_owned()));
+    let fleet = tokio::time::timeout(FLEET_TIMEOUT, fleet).await.unwrap_or_else(|_| late());
+    let (state, wrong) = judge(&request, &status, &fleet);
     let (class, word, sentence) = match state {
         State::Good => ("state good", "Good", "Every message is accounted for, and nothing was lost."),
         State::Attention => ("state warn", "Attention", "Messages are being accepted, but something needs attention:"),
@@ -134,14 +165,40 @@ pub(super) fn banner(request: &RequestContext, status: &Snapshot) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use metlog_schemas::status::{Ledger, SinkRow};
+    use futures::FutureExt;
+    use metlog_schemas::fleet::{ListenerRow, Report, State as Peer};
+    use metlog_schemas::status::SinkRow;
     use crate::site::Site;
     use metlog_query::Rights;
 
     fn judged(status: &Snapshot) -> (State, Vec<Wrong>) {
         let site = Site::new(None, None, None, String::new());
         site.watch.record(status, 7);
-        judge(&RequestContext::new(site, Rights::everything(), "/", "", 0), status)
+        judge(&RequestContext::new(site, Rights::everything(), "/", "", 0), status, &FleetStatus::default())
+    }
+
+    /// The banner of a healthy server whose peer is in this state.
+    async fn with_peer(state: Peer, ledger: Ledger) -> String {
+        let own = ListenerRow { name: "a".to_owned(), state: Peer::Up, ..ListenerRow::default() };
+        let peer = ListenerRow { name: "<b>".to_owned(), state, report: Report { ledger, ..Report::default() }, ..ListenerRow::default() };
+        let fleet = futures::future::ready(FleetStatus::new(vec![own, peer], None)).boxed().shared();
+        let request = RequestContext::new(Site::new(None, None, None, String::new()), Rights::everything(), "/", "", 0);
+        banner(request, Snapshot { ok: true, ..Snapshot::default() }, fleet).await.into_string()
+    }
+
+    #[tokio::test]
+    async fn it_is_not_good_while_a_peer_misses_messages() {
+        let held = Ledger { held: 2, ..Ledger::default() };
+        assert!(with_peer(Peer::Up, held.clone()).await.contains("Good"));
+        assert!(with_peer(Peer::Gone, Ledger::default()).await.contains("Good"));
+        for (state, ledger, expected) in [
+            (Peer::Down, held.clone(), "&lt;b&gt; is down, and had 2 unstored messages"),
+            (Peer::Gone, held, "&lt;b&gt; is gone, and had 2 unstored messages"),
+            (Peer::Up, Ledger { dropped: 3, ..Ledger::default() }, "across all listeners, 3 messages dropped"),
+        ] {
+            let shown = with_peer(state, ledger).await;
+            assert!(shown.contains("Attention") && shown.contains(expected) && shown.contains("#listeners"), "{shown}");
+        }
     }
 
     #[test]
