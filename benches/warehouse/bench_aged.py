@@ -58,6 +58,10 @@ QUERIES = [
     counter(24, 10),
     counter(168, 60),
 ]
+PAGES = [
+    Query(f"a service's page, {hours} h", "", f"/services?service=cart&from=-{hours}h", is_for_duckdb=False)
+    for hours in (1, 24, 168)
+]
 
 
 def on_metlog(binary: str, scratch: Path, query: Query, place: Path | SlowStore) -> str:
@@ -88,7 +92,11 @@ def on_metlog(binary: str, scratch: Path, query: Query, place: Path | SlowStore)
             server.kill()
     if response.status_code == 504:
         return "times out"
-    assert response.ok and response.json() and "metlog-partial" not in response.headers, (query, response.text[:300])
+    if query in PAGES:
+        is_complete = 'class="fault"' not in response.text and "Partial result" not in response.text
+    else:
+        is_complete = response.ok and bool(response.json()) and "metlog-partial" not in response.headers
+    assert response.ok and is_complete, (query, response.text[:300])
     return f"{seconds:.2f} s" + (f", {made:,} requests" if made else "")
 
 
@@ -146,7 +154,7 @@ def main() -> None:
         compact(binary, scratch, root, sum(count * sample.intake_seconds_a_row[name] for name, count in rows.items()))
         print("\n| merged | directory | store, 20 ms | DuckDB, directory |\n|---|---|---|---|")
         store = SlowStore(root, STORE_DELAY)
-        for query in QUERIES:
+        for query in QUERIES + PAGES:
             cells = [on_metlog(binary, scratch, query, place) for place in (root, store)] + [on_duckdb(root, query)]
             print(f"| {query.name} | {' | '.join(cells)} |", flush=True)
 

@@ -154,6 +154,7 @@ fn text_stays_whole_and_gets_the_time_and_severity_at_its_start() {
         ("ERROR 2025-03-04 05:06:07,000 failed", TIME, 3),
         ("[WARN ] 2025-03-04 05:06:07 slow", TIME, 4),
         ("\x1b[2m2025-03-04T05:06:07Z\x1b[0m \x1b[1;31mERROR\x1b[0m failed", TIME, 3),
+        ("\x1b[31mERROR\x1b[0m[2025-03-04T05:06:07Z] failed", TIME, 3),
         ("WARNING:root:slow", NOW, 4),
         ("a=1 b=2", NOW, 6),
     ] {

@@ -33,7 +33,10 @@ pub fn head(mut line: &str) -> (Option<&str>, Option<Severity>) {
     let line = line.strip_prefix('[').unwrap_or(line);
     let Some(time) = TIME.as_ref().and_then(|pattern| pattern.find(line)) else {
         let severity = find_severity(line, 1);
-        let rest = line.trim_start_matches(char::is_alphabetic).trim_start_matches(is_separator);
+        let mut rest = line.trim_start_matches(char::is_alphabetic).trim_start_matches(is_separator);
+        while let Some(after) = rest.strip_prefix(ESCAPE).and_then(after_colour) {
+            rest = after.trim_start_matches(is_separator);
+        }
         let is_possible = severity.is_some() && rest.starts_with(|c: char| c.is_ascii_digit());
         let time = TIME.as_ref().filter(|_| is_possible).and_then(|pattern| pattern.find(rest));
         return (time.map(text_of), severity);

@@ -220,10 +220,9 @@ impl Run {
         let (run, mut rows, mut restarts) = running;
         loop {
             let error = match rows.try_next().await {
-                Ok(batch) => {
-                    run.gaps.sides.enter(Stage::Returning);
-                    return Ok(batch.map(|batch| (batch, (run, rows, 0))));
-                }
+                Ok(batch) if run.gaps.sides.may_return() => return Ok(batch.map(|batch| (batch, (run, rows, 0)))),
+                // One partition's rows have overtaken another's failure.
+                Ok(_) => DataFusionError::Execution("a rollup or summary cannot be read".to_owned()),
                 Err(error) => error,
             };
             let has_failed_side = run.gaps.sides.take_restart();

@@ -37,6 +37,15 @@ impl FailedSides {
         self.state().stage = stage;
     }
 
+    /// Enters [`Stage::Returning`], unless a scan has already failed so that the query starts again.
+    pub(crate) fn may_return(&self) -> bool {
+        let mut state = self.state();
+        if state.stage != Stage::Early || !state.wants_restart {
+            state.stage = Stage::Returning;
+        }
+        state.stage == Stage::Returning
+    }
+
     /// An attempt ends at its first failure, so there may be more: after any, the last attempt reads only rows.
     pub(crate) fn allows(&self, side: &Path) -> bool {
         let state = self.state();
