@@ -122,7 +122,8 @@ fn a_wrong_secret_is_said_and_nothing_is_lost() {
 fn the_last_hour_costs_a_handful_of_requests() {
     let server = Server::new();
     // Each worker has its own caches, so a query must wait for the worker of the one before.
-    let mut metlog = Running::up(&format!("{}[query]\nconcurrency = 1\n", server.config("secret")));
+    let settings = "[query]\nconcurrency = 1\n[warehouse]\ncompactor = \"none\"\n";
+    let mut metlog = Running::up(&format!("{}{settings}", server.config("secret")));
     metlog.send("metlog", r#"{"type":"x","payload":"now","timestamp":"2026-01-02T03:00:00Z"}"#);
     until("it is received", || metlog.ledger()["received"] == 1);
     until("it is stored", || metlog.ledger()["stored"] == 1);
@@ -144,8 +145,9 @@ fn the_last_hour_costs_a_handful_of_requests() {
         let requests_of_query = || {
             server.reads();
             assert_eq!(metlog.ask(last_hour), serde_json::json!([{"n": 1}]));
-            let requests = server.reads();
-            assert!(requests.len() <= 8, "{objects}: {requests:#?}");
+            let (of_fleet, requests): (Vec<_>, Vec<_>) =
+                server.reads().into_iter().partition(|request| request.contains("listeners"));
+            assert!(of_fleet.len() <= 1 && requests.len() <= 8, "{objects}: {of_fleet:#?} {requests:#?}");
             requests
         };
         let mut first = Vec::new();
