@@ -134,8 +134,8 @@ fn the_last_hour_costs_a_handful_of_requests() {
     let mut counts: Vec<usize> = Vec::new();
     for objects in [100, 20_000] {
         for n in 0..objects {
-            let folder =
-                table.join(format!("dt=2025-{:02}-{:02}/hour={:02}", 1 + n / 672 % 12, 1 + n / 24 % 28, n % 24));
+            // One hour a day: this server walks every directory for each listing, and thousands outlast the cache.
+            let folder = table.join(format!("dt=2025-{:02}-{:02}/hour=00", 1 + n / 28 % 12, 1 + n % 28));
             let object = folder.join(format!("other-{n:012}.parquet"));
             std::fs::create_dir_all(&folder).unwrap();
             if !object.exists() {
