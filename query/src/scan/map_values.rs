@@ -1,4 +1,4 @@
-//! Whether a row group can satisfy `attributes['key'] = 'value'`, without decoding its maps.
+//! Which rows of a row group can satisfy `attributes['key'] = 'value'`, without decoding its maps.
 //!
 //! A value that is in a column is, byte for byte, in its dictionary page or in one of its plain pages. Searching those
 //! costs a small part of building the maps, needs nothing written beforehand, and has no false negatives. Anything that is
@@ -7,62 +7,112 @@
 //! DataFusion uses neither statistics nor Bloom filters of nested columns, and a Bloom filter would cost a hash per
 //! attribute at intake.
 use crate::scan::wanted::{Clause, Term};
+use arrow::array::BooleanBufferBuilder;
+use arrow::buffer::BooleanBuffer;
 use bytes::Bytes;
 use memchr::memmem;
 use parquet::arrow::async_reader::AsyncFileReader;
 use parquet::basic::{Encoding, Type};
 use parquet::column::page::Page;
 use parquet::errors::Result;
-use parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};
+use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMetaData};
+use parquet::file::page_index::offset_index::PageLocation;
 use parquet::file::serialized_reader::SerializedPageReader;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// False if no row of the group has what the clauses require.
-pub(crate) async fn may_be_in(
+/// A value that is in more pages than this is taken to be in all, so that they are not decompressed twice.
+const PAGES_MAX: usize = 3;
+
+/// The rows of a row group that may have what the clauses require.
+pub(crate) async fn rows_with(
     clauses: &[Clause],
-    group: &RowGroupMetaData,
+    footer: &ParquetMetaData,
+    group: usize,
     file: &mut impl AsyncFileReader,
-) -> Result<bool> {
+) -> Result<BooleanBuffer> {
+    let count = footer.row_group(group).num_rows().max(0) as usize;
+    let mut rows = BooleanBuffer::new_set(count);
     for terms in clauses {
-        if !has_any(terms, group, file).await? {
-            return Ok(false);
+        let Some(pages) = pages_with(terms, footer.row_group(group), file).await? else { continue };
+        if pages.is_empty() {
+            return Ok(BooleanBuffer::new_unset(count));
         }
+        let (with_page_index, mut found) = (file.get_metadata(None).await?, BooleanBufferBuilder::new(count));
+        found.append_n(count, false);
+        for (leaf, page) in pages {
+            let of_page = page_rows(&with_page_index, group, leaf).and_then(|pages| pages.into_iter().nth(page));
+            of_page.map_or(0..count, |(rows, _)| rows).for_each(|row| found.set_bit(row, true));
+        }
+        rows = &rows & &found.finish();
     }
-    Ok(true)
+    Ok(rows)
 }
 
-async fn has_any(terms: &[Term], group: &RowGroupMetaData, file: &mut impl AsyncFileReader) -> Result<bool> {
+/// The data pages that may have any of the terms, each as the places of its leaf column and of itself; `None` for all.
+async fn pages_with(
+    terms: &[Term],
+    group: &RowGroupMetaData,
+    file: &mut impl AsyncFileReader,
+) -> Result<Option<Vec<(usize, usize)>>> {
     if !terms.iter().all(|term| group.columns().iter().any(|chunk| term.is_of(chunk))) {
-        return Ok(true);
+        return Ok(None);
     }
-    let chunks: Vec<_> = group.columns().iter().filter(|chunk| terms.iter().any(|term| term.is_of(chunk))).collect();
+    let chunks = group.columns().iter().enumerate().filter(|(_, chunk)| terms.iter().any(|term| term.is_of(chunk)));
+    let (chunks, mut found) = (chunks.collect::<Vec<_>>(), Vec::new());
     // Dictionaries first: they are small, and a frequent value is in them.
     for part in 0..2 {
-        let (chunks, ranges): (Vec<&ColumnChunkMetaData>, Vec<_>) =
-            chunks.iter().map(|chunk| (*chunk, parts(chunk)[part].clone())).filter(|(_, at)| !at.is_empty()).unzip();
+        let (chunks, ranges): (Vec<(usize, &ColumnChunkMetaData)>, Vec<_>) =
+            chunks.iter().map(|it| (*it, parts(it.1)[part].clone())).filter(|(_, at)| !at.is_empty()).unzip();
         if ranges.is_empty() {
             continue;
         }
         let fetched = file.get_byte_ranges(ranges).await?;
-        for (chunk, bytes) in chunks.into_iter().zip(fetched) {
+        for ((leaf, chunk), bytes) in chunks.into_iter().zip(fetched) {
+            let mut data_pages = 0;
             for page in pages(chunk, bytes)? {
                 let page = page?;
                 if terms.iter().any(|term| term.is_of(chunk) && term.may_be_in(&page)) {
-                    return Ok(true);
+                    let is_whole = i64::from(page.num_values()) == chunk.num_values();
+                    if page.is_dictionary_page() || is_whole || found.len() == PAGES_MAX {
+                        return Ok(None);
+                    }
+                    found.push((leaf, data_pages));
                 }
+                data_pages += usize::from(page.is_data_page());
             }
         }
     }
-    Ok(false)
+    Ok(Some(found))
 }
 
-/// The bytes of a chunk's dictionary page, and those of its data pages unless they only refer to the dictionary.
+/// The bytes of a chunk's dictionary page, and those of its data pages.
+pub(crate) fn dictionary_and_data(chunk: &ColumnChunkMetaData) -> [Range<u64>; 2] {
+    let ((start, length), data) = (chunk.byte_range(), chunk.data_page_offset().unsigned_abs());
+    [start..data, data..start.saturating_add(length)]
+}
+
+/// The same, without data pages that only refer to the dictionary.
 fn parts(chunk: &ColumnChunkMetaData) -> [Range<u64>; 2] {
-    let (start, length) = chunk.byte_range();
-    let data = chunk.data_page_offset().unsigned_abs();
+    let [dictionary, data] = dictionary_and_data(chunk);
     let is_all_coded = chunk.page_encoding_stats_mask().is_some_and(|mask| mask.is_only(Encoding::RLE_DICTIONARY));
-    [start..data, data..if is_all_coded && start < data { data } else { start + length }]
+    let data = if is_all_coded && !dictionary.is_empty() { 0..0 } else { data };
+    [dictionary, data]
+}
+
+/// The rows in its row group, and the bytes, of each data page of a chunk; `None` without a sound page index.
+pub(crate) fn page_rows(
+    footer: &ParquetMetaData,
+    group: usize,
+    leaf: usize,
+) -> Option<Vec<(Range<usize>, Range<u64>)>> {
+    let pages = footer.offset_index()?.get(group)?.get(leaf)?.page_locations();
+    let ends = pages.iter().skip(1).map(|page| page.first_row_index).chain([footer.row_group(group).num_rows()]);
+    let of_page = |(page, end): (&PageLocation, i64)| {
+        let (start, size) = (u64::try_from(page.offset).ok()?, u64::try_from(page.compressed_page_size).ok()?);
+        (page.first_row_index < end).then(|| (page.first_row_index as usize..end as usize, start..start + size))
+    };
+    (pages.first()?.first_row_index == 0).then(|| pages.iter().zip(ends).map(of_page).collect())?
 }
 
 /// Decompresses consecutive pages of a chunk.

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The counter of bytes that were read from objects and their indexes.
 pub(crate) const BYTES_SCANNED: &str = "bytes_scanned";
-/// The counters of row groups that a search skipped whole, and of those that it answered without Parquet's decoder. A
+/// The counters of row groups that a search skipped whole, and of those that it answered without DataFusion's reader. A
 /// section of a search index counts as a row group.
 pub(crate) const GROUPS_PRUNED: &str = "row_groups_pruned_search";
 pub(crate) const GROUPS_SEARCHED: &str = "row_groups_matched_search";

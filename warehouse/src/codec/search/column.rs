@@ -2,20 +2,22 @@
 //!
 //! Stored, it is its decompressed size and a zstd frame: the number of values, their lengths, their bytes, and the codes,
 //! with the low bytes of all codes first.
+use super::numbers::{Bounds, NumbersBuilder};
 use crate::error::Result;
-use arrow::array::{Array, AsArray, StringArray, StringDictionaryBuilder};
+use arrow::array::{Array, ArrayRef, AsArray, StringArray, StringDictionaryBuilder};
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::datatypes::UInt32Type;
 use arrow::error::ArrowError;
+use std::sync::Arc;
 
 /// Codes are nearly random, so higher levels gain nothing.
 const ZSTD_LEVEL: i32 = 1;
 
-/// Texts of consecutive rows.
+/// Values of consecutive rows.
 #[derive(Debug)]
 pub struct Column {
-    /// The first is null.
-    pub values: StringArray,
+    /// Texts begin with a null.
+    pub values: ArrayRef,
     /// For each row, a place in `values`.
     pub codes: Vec<u32>,
 }
@@ -25,11 +27,21 @@ fn code_bytes(values: usize) -> usize {
     (values.max(1).ilog2() / 8 + 1) as usize
 }
 
+/// Content as it is stored.
+pub(super) fn compress(content: &[u8]) -> Result<Vec<u8>> {
+    let frame = zstd::bulk::compress(content, ZSTD_LEVEL).map_err(ArrowError::from)?;
+    Ok([&(content.len() as u32).to_le_bytes()[..], &frame].concat())
+}
+
+pub(super) fn decompress(bytes: &[u8]) -> Option<Vec<u8>> {
+    let (size, frame) = bytes.split_first_chunk()?;
+    zstd::bulk::decompress(frame, u32::from_le_bytes(*size) as usize).ok()
+}
+
 impl Column {
     pub(super) fn decode(bytes: &[u8], rows: usize) -> Option<Column> {
         let number = |bytes: &[u8; 4]| u32::from_le_bytes(*bytes) as usize;
-        let (size, frame) = bytes.split_first_chunk()?;
-        let content = zstd::bulk::decompress(frame, number(size)).ok()?;
+        let content = decompress(bytes)?;
         let (count, rest) = content.split_first_chunk()?;
         let count = number(count);
         let (lengths, rest) = rest.split_at_checked(count * 4)?;
@@ -44,7 +56,7 @@ impl Column {
         }
         let offsets = OffsetBuffer::from_lengths([0].into_iter().chain(lengths()));
         let nulls = NullBuffer::from_iter((0..=count).map(|at| at > 0));
-        let values = StringArray::try_new(offsets, texts.into(), Some(nulls)).ok()?;
+        let values = Arc::new(StringArray::try_new(offsets, texts.into(), Some(nulls)).ok()?);
         (codes.iter().copied().fold(0, u32::max) as usize <= count).then_some(Column { values, codes })
     }
 }
@@ -89,7 +101,18 @@ impl ColumnBuilder {
         self.dictionary_bytes + 12 * self.distinct as usize + 8 * self.rows.len()
     }
 
-    pub(super) fn encode(mut self, rows: usize) -> Result<Vec<u8>> {
+    /// The same values, if all are numbers.
+    pub(super) fn into_numbers(mut self) -> Option<NumbersBuilder> {
+        let (dictionary, mut numbers) = (self.values.finish(), NumbersBuilder::default());
+        let texts = dictionary.values().as_string::<i32>();
+        for (row, code) in self.rows.iter().zip(dictionary.keys()) {
+            numbers.add(*row, code.map(|code| texts.value(code as usize)))?;
+        }
+        Some(numbers)
+    }
+
+    /// The column, and its bounds if all values are numbers.
+    pub(super) fn encode(mut self, rows: usize) -> Result<(Vec<u8>, Option<Bounds>)> {
         let dictionary = self.values.finish();
         let values = dictionary.values().as_string::<i32>();
         let mut content = (values.len() as u32).to_le_bytes().to_vec();
@@ -102,7 +125,6 @@ impl ColumnBuilder {
                 content[plane + *row as usize] = code.map_or(0, |code| (code + 1).to_le_bytes()[byte]);
             }
         }
-        let frame = zstd::bulk::compress(&content, ZSTD_LEVEL).map_err(ArrowError::from)?;
-        Ok([&(content.len() as u32).to_le_bytes()[..], &frame].concat())
+        Ok((compress(&content)?, Bounds::of_texts(values.iter().flatten())))
     }
 }

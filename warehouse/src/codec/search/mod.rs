@@ -5,6 +5,7 @@
 //! `None` for bytes that are damaged.
 mod column;
 pub mod keys;
+mod numbers;
 mod postings;
 pub mod shape;
 #[cfg(test)]
@@ -41,6 +42,9 @@ pub struct Section {
     /// Where each bucket of fingerprints starts, and where the last one ends.
     buckets: Vec<u64>,
     columns: Vec<StoredColumn>,
+    /// They are kept apart from `columns`, all of which a reader that does not know them takes for texts.
+    #[serde(default)]
+    numbers: Vec<StoredColumn>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -49,6 +53,13 @@ struct StoredColumn {
     /// `None` for the shapes of a text.
     key: Option<String>,
     bytes: Range<u64>,
+    /// If all values are numbers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    bounds: Option<numbers::Bounds>,
+}
+
+fn find<'c>(columns: &'c [StoredColumn], name: &str, key: Option<&str>) -> Option<&'c StoredColumn> {
+    columns.iter().find(|it| it.name == name && it.key.as_deref() == key)
 }
 
 impl Directory {
@@ -85,7 +96,23 @@ impl Section {
 
     /// The bytes of the column with a map's values for a key or, without one, with the [`shape`]s of a text.
     pub fn column(&self, name: &str, key: Option<&str>) -> Option<Range<u64>> {
-        self.columns.iter().find(|it| it.name == name && it.key.as_deref() == key).map(|it| it.bytes.clone())
+        find(&self.columns, name, key).map(|it| it.bytes.clone())
+    }
+
+    /// The bytes of the column with a map's values for a key as numbers. A key has at most one of the two columns.
+    pub fn numbers(&self, name: &str, key: &str) -> Option<Range<u64>> {
+        find(&self.numbers, name, Some(key)).map(|it| it.bytes.clone())
+    }
+
+    /// The least and the greatest of a map's values for a key, if it has a column and all of them are numbers.
+    pub fn bounds(&self, name: &str, key: &str) -> Option<[f64; 2]> {
+        let column = find(&self.columns, name, Some(key)).or_else(|| find(&self.numbers, name, Some(key)))?;
+        column.bounds.map(numbers::Bounds::get)
+    }
+
+    /// Decodes the bytes of a column of numbers, which start at `start`.
+    pub fn decode_numbers(&self, bytes: &[u8], start: u64) -> Option<Column> {
+        numbers::decode(verified(bytes, start)?, self.rows.len())
     }
 
     /// Decodes the bytes of a column, which start at `start`.

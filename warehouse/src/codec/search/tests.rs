@@ -2,6 +2,8 @@
 use super::keys::Keys;
 use super::*;
 use crate::codec::side::SideWriter;
+use arrow::array::AsArray;
+use arrow::datatypes::Float64Type;
 use metlog_schemas::rows::MessageRows;
 use metlog_schemas::table::Table;
 use metlog_schemas::wire::message::Message;
@@ -14,12 +16,18 @@ fn id(row: usize) -> String {
     format!("{:016x}", (row as u64 + 1).wrapping_mul(0xd6e8_feb8_6659_fd93))
 }
 
+fn seconds(row: usize) -> Option<f64> {
+    (row % 5 > 0).then(|| (row as f64 - 3_000.5) / 7.0)
+}
+
 /// Sections of two blocks.
 fn index() -> (Vec<u8>, Directory) {
     let mut rows = MessageRows::default();
     for row in 0..ROWS {
         let mut fields = vec![("id".into(), id(row))];
         fields.extend((row % 3 > 0).then(|| ("n".into(), (row % 700).to_string())));
+        fields.extend(seconds(row).map(|seconds| ("seconds".into(), seconds.to_string())));
+        fields.push(("mixed".into(), if row == 2_500 { "none".into() } else { format!("{row}.0000001") }));
         rows.push_message(&Message { payload: format!("request {} done", id(row)), fields, ..Message::default() }, 0);
     }
     let (rows, mut writer) = (rows.finish().unwrap(), Box::new(Writer::new(&Table::Messages.schema())));
@@ -78,13 +86,31 @@ fn frequent_keys_and_shapes_get_columns_but_ids_do_not() {
         let texts = |name, key| -> Vec<Option<String>> {
             let range = section.column(name, key).unwrap();
             let column = section.decode_column(part(&index, range.clone()), range.start).unwrap();
-            let values: Vec<_> = column.values.iter().collect();
+            let values: Vec<_> = column.values.as_string::<i32>().iter().collect();
             column.codes.iter().map(|code| values[*code as usize].map(str::to_owned)).collect()
         };
         let numbers = section.rows.clone().map(|row| (row % 3 > 0).then(|| (row % 700).to_string()));
         assert_eq!(texts("fields", Some("n")), numbers.collect::<Vec<_>>());
         assert_eq!(texts("payload", None), vec![Some("request 0 done".to_owned()); section.rows.len()]);
         assert_eq!(section.column("fields", Some("id")), None);
+    }
+}
+
+#[test]
+fn long_numbers_get_a_column_of_numbers_and_all_numbers_get_bounds() {
+    let (index, directory) = index();
+    for section in &directory.sections {
+        let range = section.numbers("fields", "seconds").unwrap();
+        let column = section.decode_numbers(part(&index, range.clone()), range.start).unwrap();
+        let expected: Vec<_> = section.rows.clone().map(seconds).collect();
+        assert_eq!(column.values.as_primitive::<Float64Type>().iter().collect::<Vec<_>>(), expected);
+        let ends = [expected.iter().flatten().next(), expected.iter().flatten().last()];
+        assert_eq!(section.bounds("fields", "seconds"), Some(ends.map(|end| *end.unwrap())));
+        assert_eq!((section.bounds("fields", "n"), section.numbers("fields", "n")), (Some([0.0, 699.0]), None));
+        assert_eq!(section.numbers("fields", "id"), None);
+        let is_mixed = section.rows.contains(&2_500);
+        assert_eq!(section.numbers("fields", "mixed").is_none(), is_mixed);
+        assert_eq!(section.bounds("fields", "mixed").is_none(), is_mixed);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Builds a search index, and decides which values are worth a column.
 use super::column::ColumnBuilder;
 use super::keys::Keys;
+use super::numbers::NumbersBuilder;
 use super::{BLOCK_ROWS, Directory, MAGIC, Section, StoredColumn, append_part, postings, shape};
 use crate::codec::side::SideWriter;
 use crate::error::Result;
@@ -51,8 +52,53 @@ struct Postings {
 struct Input {
     at: usize,
     keys: Keys,
-    /// By key; the shapes of a text have the empty one. `None` once a column is given up.
-    columns: HashMap<String, Option<ColumnBuilder>>,
+    /// By key; the shapes of a text have the empty one.
+    columns: HashMap<String, Candidate>,
+}
+
+/// Values that may become a column.
+enum Candidate {
+    Texts(Box<ColumnBuilder>),
+    Numbers(NumbersBuilder),
+    GivenUp,
+}
+
+impl Candidate {
+    fn new() -> Candidate {
+        Candidate::Texts(Box::new(ColumnBuilder::new()))
+    }
+
+    fn add(&mut self, row: u32, value: Option<&str>) -> Result<()> {
+        match self {
+            Candidate::Texts(texts) => texts.add(row, value)?,
+            Candidate::Numbers(numbers) => {
+                if numbers.add(row, value).is_none() {
+                    *self = Candidate::GivenUp;
+                }
+            }
+            Candidate::GivenUp => (),
+        }
+        Ok(())
+    }
+
+    /// Gives up a dictionary that exceeds its share of the column `name` by more than this.
+    fn trim(&mut self, name: &str, excess_bytes_max: usize) {
+        *self = match std::mem::replace(self, Candidate::GivenUp) {
+            Candidate::Texts(texts) if excess_bytes(name, &texts) > excess_bytes_max => {
+                (name != TEXT).then(|| texts.into_numbers()).flatten().map_or(Candidate::GivenUp, Candidate::Numbers)
+            }
+            unchanged => unchanged,
+        };
+    }
+
+    /// The rows that have a value, and the memory.
+    fn size(&self) -> (usize, usize) {
+        match self {
+            Candidate::Texts(texts) => (texts.rows.len(), texts.memory_bytes()),
+            Candidate::Numbers(numbers) => (numbers.rows.len(), numbers.memory_bytes()),
+            Candidate::GivenUp => (0, 0),
+        }
+    }
 }
 
 fn is_indexed(field: &Field) -> bool {
@@ -87,8 +133,8 @@ impl Writer {
         let mut bytes = self.postings.all.len() * size_of::<u64>();
         for (input, name) in self.inputs.iter_mut().zip(&self.directory.indexed) {
             for column in input.columns.values_mut() {
-                column.take_if(|column| excess_bytes(name, column) > EXCESS_BYTES_MAX);
-                bytes += column.as_ref().map_or(0, ColumnBuilder::memory_bytes);
+                column.trim(name, EXCESS_BYTES_MAX);
+                bytes += column.size().1;
             }
         }
         bytes
@@ -105,17 +151,23 @@ impl Writer {
         let fingerprints = postings::encode(&mut self.postings.all, rows.div_ceil(BLOCK_ROWS), write);
         self.postings.all.clear();
         self.postings.recent.fill(None);
-        let mut columns = Vec::new();
+        let (mut columns, mut numbers) = (Vec::new(), Vec::new());
         for (input, name) in self.inputs.iter_mut().zip(&self.directory.indexed) {
-            let mut kept: Vec<_> = input.columns.drain().filter_map(|(key, column)| Some((key, column?))).collect();
-            kept.retain(|(_, it)| it.rows.len() * ROWS_PER_VALUE_MAX >= rows && excess_bytes(name, it) == 0);
-            kept.sort_by(|a, b| (b.1.rows.len(), &a.0).cmp(&(a.1.rows.len(), &b.0)));
+            let mut kept: Vec<_> = input.columns.drain().collect();
+            kept.iter_mut().for_each(|(_, column)| column.trim(name, 0));
+            kept.retain(|(_, column)| column.size().0 * ROWS_PER_VALUE_MAX >= rows);
+            kept.sort_by(|a, b| (b.1.size().0, &a.0).cmp(&(a.1.size().0, &b.0)));
             for (key, column) in kept.into_iter().take(COLUMNS_MAX) {
-                let bytes = append_part(&mut self.index, &column.encode(rows)?);
-                columns.push(StoredColumn { name: name.clone(), key: (name != TEXT).then_some(key), bytes });
+                let ((content, bounds), of_kind) = match column {
+                    Candidate::Texts(column) => (column.encode(rows)?, &mut columns),
+                    Candidate::Numbers(column) => (column.encode(rows)?, &mut numbers),
+                    Candidate::GivenUp => continue,
+                };
+                let (key, bytes) = ((name != TEXT).then_some(key), append_part(&mut self.index, &content));
+                of_kind.push(StoredColumn { name: name.clone(), key, bytes, bounds });
             }
         }
-        self.directory.sections.push(Section { rows: first..first + rows, fingerprints, buckets, columns });
+        self.directory.sections.push(Section { rows: first..first + rows, fingerprints, buckets, columns, numbers });
         Ok(())
     }
 }
@@ -198,11 +250,11 @@ fn entries(maps: &MapArray) -> impl Iterator<Item = (usize, &str, Option<&str>)>
 impl Input {
     fn add(&mut self, array: &dyn Array, first_row: u32, postings: &mut Postings) -> Result<()> {
         if let Some(texts) = array.as_string_opt::<i32>() {
-            let shapes = self.columns.entry_ref("").or_insert_with(|| Some(ColumnBuilder::new()));
+            let shapes = self.columns.entry_ref("").or_insert_with(Candidate::new);
             let mut shape = String::new();
             for (row, text) in (first_row..).zip(texts).filter_map(|(row, text)| Some((row, text?))) {
                 self.keys.text(text, |key| postings.add(key));
-                if let Some(shapes) = shapes {
+                if let Candidate::Texts(shapes) = shapes {
                     shape::write(text, &mut shape);
                     shapes.add(row, Some(&shape))?;
                 }
@@ -211,8 +263,8 @@ impl Input {
         postings.add_nested(array, &self.keys);
         for (row, key, value) in array.as_map_opt().into_iter().flat_map(entries) {
             let column = match self.columns.len() < CANDIDATES_MAX {
-                true => self.columns.entry_ref(key).or_insert_with(|| Some(ColumnBuilder::new())).as_mut(),
-                false => self.columns.get_mut(key).and_then(Option::as_mut),
+                true => Some(self.columns.entry_ref(key).or_insert_with(Candidate::new)),
+                false => self.columns.get_mut(key),
             };
             column.map(|column| column.add(first_row + row as u32, value)).transpose()?;
         }

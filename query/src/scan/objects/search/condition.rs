@@ -1,12 +1,13 @@
-//! Conditions that can be tested on a dictionary of texts instead of on each row.
+//! Conditions that can be tested on a dictionary of values instead of on each row.
 use crate::scan::wanted::{Part, pattern_parts};
-use arrow::array::{Array, AsArray, BooleanArray, RecordBatch};
-use arrow::buffer::{BooleanBuffer, NullBuffer};
-use arrow::compute::{and_kleene, not, or_kleene};
+use arrow::array::{Array, ArrayRef, AsArray, Float64Array, RecordBatch};
+use arrow::buffer::{BooleanBuffer, Buffer};
 use arrow::datatypes::{DataType, Schema};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::Operator;
-use datafusion::physical_expr::expressions::{BinaryExpr, Column as ColumnExpr, LikeExpr, Literal, NotExpr};
+use datafusion::physical_expr::expressions::{
+    BinaryExpr, CastExpr, Column as ColumnExpr, LikeExpr, Literal, NotExpr, TryCastExpr,
+};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use metlog_warehouse::search::{Column, shape};
 use std::collections::HashMap;
@@ -14,11 +15,15 @@ use std::sync::Arc;
 
 pub(super) type Expression = Arc<dyn PhysicalExpr>;
 
-/// Texts that a condition is tested on.
+/// Values that a condition is tested on.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Input {
     /// `column['key']`
     Field { column: String, key: String },
+    /// The same as a number, which only an index has.
+    Number { column: String, key: String },
+    /// A column with few distinct values, which are texts or 32-bit integers.
+    Label { column: String, is_text: bool },
     /// A column that is searched for a pattern. Other texts with the same outcome may stand in for its own: their
     /// shapes, if `fits_shapes`; and, if the pattern is only a `substring`, that or the empty text.
     Text { column: String, fits_shapes: bool, substring: Option<String> },
@@ -39,6 +44,30 @@ fn arguments<'e>(function: &str, expr: &'e Expression) -> Option<(&'e ColumnExpr
 }
 
 impl Input {
+    pub(super) fn column(&self) -> &str {
+        let (Input::Field { column, .. }
+        | Input::Number { column, .. }
+        | Input::Label { column, .. }
+        | Input::Text { column, .. }) = self;
+        column
+    }
+
+    pub(super) fn key(&self) -> Option<&str> {
+        match self {
+            Input::Field { key, .. } | Input::Number { key, .. } => Some(key),
+            Input::Label { .. } | Input::Text { .. } => None,
+        }
+    }
+
+    fn of_label(column: &ColumnExpr, schema: &Schema, labels: &[&str]) -> Option<Input> {
+        let is_text = match schema.field(column.index()).data_type() {
+            DataType::Utf8 => true,
+            DataType::Int32 => false,
+            _ => return None,
+        };
+        labels.contains(&column.name()).then(|| Input::Label { column: column.name().to_owned(), is_text })
+    }
+
     /// The input that an expression is, if it takes a text from a map.
     pub(super) fn of_field(expr: &Expression, schema: &Schema) -> Option<Input> {
         let (column, key) = arguments("get_field", expr)?;
@@ -93,34 +122,107 @@ pub(super) fn relocate(
     Ok(relocated?.data)
 }
 
+/// An expression whose only column is the input.
+pub(super) struct Leaf {
+    pub(super) input: Input,
+    expr: Expression,
+    /// The same of the field as a number, if the expression uses it in no other way.
+    pub(super) of_number: Option<Box<Leaf>>,
+}
+
+impl Leaf {
+    fn new(input: Input, expr: Expression) -> Leaf {
+        let of_number = match &input {
+            Input::Field { column, key } => without_casts(&expr).map(|expr| {
+                let input = Input::Number { column: column.clone(), key: key.clone() };
+                Box::new(Leaf { input, expr, of_number: None })
+            }),
+            _ => None,
+        };
+        Leaf { input, expr, of_number }
+    }
+
+    /// For each value, true if the outcome is `wanted`, and so is not null.
+    fn outcomes(&self, values: ArrayRef, wanted: bool) -> Option<Vec<bool>> {
+        let count = values.len();
+        let batch = RecordBatch::try_from_iter([("0", values)]).ok()?;
+        let outcomes = self.expr.evaluate(&batch).ok()?.into_array(count).ok()?;
+        Some(outcomes.as_boolean_opt()?.iter().map(|outcome| outcome == Some(wanted)).collect())
+    }
+
+    /// True if it is a comparison that no number between these passes.
+    pub(super) fn rules_out(&self, bounds: [f64; 2]) -> bool {
+        let is_monotonic = self.expr.downcast_ref::<BinaryExpr>().is_some_and(|it| {
+            matches!(it.op(), Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq)
+                && it.left().is::<ColumnExpr>()
+                && it.right().is::<Literal>()
+        });
+        is_monotonic && self.outcomes(Arc::new(Float64Array::from(bounds.to_vec())), true) == Some(vec![false; 2])
+    }
+
+    fn select(&self, columns: &Columns, selected: &BooleanBuffer, wanted: bool) -> Option<BooleanBuffer> {
+        if let Some(leaf) = self.of_number.as_ref().filter(|leaf| columns.contains_key(&leaf.input)) {
+            return leaf.select(columns, selected, wanted);
+        }
+        let Column { values, codes } = columns.get(&self.input)?;
+        let outcomes = self.outcomes(Arc::clone(values), wanted)?;
+        if !outcomes.contains(&true) {
+            return Some(BooleanBuffer::new_unset(selected.len()));
+        }
+        let of_word = |(codes, selected): (&[u32], u64)| match selected {
+            0 => 0,
+            _ => selected & codes.iter().rev().fold(0, |word, code| word << 1 | u64::from(outcomes[*code as usize])),
+        };
+        let words: Vec<u64> = codes.chunks(64).zip(selected.bit_chunks().iter_padded()).map(of_word).collect();
+        Some(BooleanBuffer::new(Buffer::from_iter(words.into_iter().map(u64::to_le)), 0, selected.len()))
+    }
+}
+
+/// The expression with its column in place of that column's casts to `double`; `None` if it has the column otherwise.
+fn without_casts(expr: &Expression) -> Option<Expression> {
+    let mut needs_text = false;
+    let replaced = Arc::clone(expr).transform_down(|node| {
+        let cast = node.downcast_ref::<CastExpr>().map(|cast| (cast.expr(), cast.cast_type()));
+        Ok(match cast.or_else(|| node.downcast_ref::<TryCastExpr>().map(|cast| (cast.expr(), cast.cast_type()))) {
+            Some((operand, DataType::Float64)) if operand.is::<ColumnExpr>() => {
+                Transformed::new(Arc::clone(operand), true, TreeNodeRecursion::Jump)
+            }
+            _ => {
+                needs_text |= node.is::<ColumnExpr>();
+                Transformed::no(node)
+            }
+        })
+    });
+    replaced.ok().filter(|_| !needs_text).map(|replaced| replaced.data)
+}
+
 /// A condition, as tests of single inputs.
 pub(super) enum Test {
-    /// The expression's only column is the input.
-    Of(Input, Expression),
+    Of(Leaf),
     Not(Box<Test>),
     And(Box<[Test; 2]>),
     Or(Box<[Test; 2]>),
 }
 
 impl Test {
-    /// `None` if the condition needs anything else of a row.
-    pub(super) fn of(expr: &Expression, schema: &Schema) -> Option<Test> {
-        let (mut fields, mut has_columns) = (Vec::new(), false);
+    /// `None` if the condition needs anything else of a row. `labels` are the columns with few distinct values.
+    pub(super) fn of(expr: &Expression, schema: &Schema, labels: &[&str]) -> Option<Test> {
+        let mut inputs = Vec::new();
         let relocated = relocate(expr, schema, |leaf| {
-            has_columns |= leaf.is_err();
-            fields.extend(leaf.ok());
+            inputs.push(leaf.map_or_else(|column| Input::of_label(column, schema, labels), Some));
             Some(0)
         });
-        fields.dedup();
-        let only_field = fields.pop().filter(|_| fields.is_empty() && !has_columns);
-        if let Some(input) = only_field.or_else(|| Input::of_pattern(expr, schema)) {
-            return Some(Test::Of(input, relocated.ok()?));
+        inputs.dedup();
+        let only_input = inputs.pop().flatten().filter(|_| inputs.is_empty());
+        if let Some(input) = only_input.or_else(|| Input::of_pattern(expr, schema)) {
+            return Some(Test::Of(Leaf::new(input, relocated.ok()?)));
         }
+        let of = |expr| Test::of(expr, schema, labels);
         if let Some(negation) = expr.downcast_ref::<NotExpr>() {
-            return Some(Test::Not(Box::new(Test::of(negation.arg(), schema)?)));
+            return Some(Test::Not(Box::new(of(negation.arg())?)));
         }
         let binary = expr.downcast_ref::<BinaryExpr>()?;
-        let both = || Some(Box::new([Test::of(binary.left(), schema)?, Test::of(binary.right(), schema)?]));
+        let both = || Some(Box::new([of(binary.left())?, of(binary.right())?]));
         match binary.op() {
             Operator::And => both().map(Test::And),
             Operator::Or => both().map(Test::Or),
@@ -128,33 +230,23 @@ impl Test {
         }
     }
 
-    pub(super) fn inputs(&self) -> Vec<&Input> {
+    pub(super) fn leaves(&self) -> Vec<&Leaf> {
         match self {
-            Test::Of(input, _) => vec![input],
-            Test::Not(test) => test.inputs(),
-            Test::And(tests) | Test::Or(tests) => tests.iter().flat_map(Test::inputs).collect(),
+            Test::Of(leaf) => vec![leaf],
+            Test::Not(test) => test.leaves(),
+            Test::And(tests) | Test::Or(tests) => tests.iter().flat_map(Test::leaves).collect(),
         }
     }
 
-    /// The outcome for each row. `None` if an input is missing, or the test fails for some value: whether that fails
-    /// the query depends on the other conditions.
-    pub(super) fn evaluate(&self, columns: &Columns) -> Option<BooleanArray> {
-        match self {
-            Test::Of(input, expr) => {
-                let Column { values, codes } = columns.get(input)?;
-                let batch = RecordBatch::try_from_iter([("0", Arc::new(values.clone()) as _)]).ok()?;
-                let outcomes = expr.evaluate(&batch).ok()?.into_array(values.len()).ok()?;
-                let outcomes = outcomes.as_boolean_opt()?;
-                let of_rows = |of_values: &BooleanBuffer| {
-                    let of_values: Vec<bool> = of_values.iter().collect();
-                    BooleanBuffer::collect_bool(codes.len(), |row| of_values[codes[row] as usize])
-                };
-                let nulls = outcomes.nulls().map(|nulls| NullBuffer::new(of_rows(nulls.inner())));
-                Some(BooleanArray::new(of_rows(outcomes.values()), nulls))
-            }
-            Test::Not(test) => not(&test.evaluate(columns)?).ok(),
-            Test::And(tests) => and_kleene(&tests[0].evaluate(columns)?, &tests[1].evaluate(columns)?).ok(),
-            Test::Or(tests) => or_kleene(&tests[0].evaluate(columns)?, &tests[1].evaluate(columns)?).ok(),
+    /// The selected rows whose outcome is `wanted`, and so is not null. `None` if an input is missing, or the test fails
+    /// for some value: whether that fails the query depends on the other conditions.
+    pub(super) fn select(&self, columns: &Columns, selected: &BooleanBuffer, wanted: bool) -> Option<BooleanBuffer> {
+        let of = |test: &Test, selected: &BooleanBuffer| test.select(columns, selected, wanted);
+        match (self, wanted) {
+            (Test::Of(leaf), _) => leaf.select(columns, selected, wanted),
+            (Test::Not(test), _) => test.select(columns, selected, !wanted),
+            (Test::And(tests), true) | (Test::Or(tests), false) => of(&tests[1], &of(&tests[0], selected)?),
+            (Test::And(tests) | Test::Or(tests), _) => Some(&of(&tests[0], selected)? | &of(&tests[1], selected)?),
         }
     }
 }

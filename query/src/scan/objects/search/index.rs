@@ -98,4 +98,8 @@ impl Index {
     pub(super) async fn column(&self, section: &Section, bytes: Range<u64>) -> Option<Column> {
         section.decode_column(&self.read_one(bytes.clone()).await?, bytes.start)
     }
+
+    pub(super) async fn numbers(&self, section: &Section, bytes: Range<u64>) -> Option<Column> {
+        section.decode_numbers(&self.read_one(bytes.clone()).await?, bytes.start)
+    }
 }

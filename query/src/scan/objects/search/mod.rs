@@ -1,15 +1,19 @@
-//! Finds the rows that conditions on texts and maps select, before anything is decoded.
+//! Finds the rows that conditions on texts, maps and labels select, before anything is decoded.
 //!
-//! 1. The search [`index`] rules out blocks of rows. Without one, row groups that lack a wanted map value are skipped.
+//! 1. The search [`index`] rules out blocks of rows. Without one, pages that lack a wanted map value are skipped.
 //! 2. Each [`condition`] that can be is tested on a dictionary, from the index's columns or from the object's [`pages`].
-//! 3. DataFusion decodes the remaining rows, unless the [`output`] needs nothing more, and the other conditions are applied.
+//! 3. The remaining rows are decoded, unless the [`output`] needs nothing more: by DataFusion if it has conditions left to
+//!    apply, or else [directly](decode).
 //!
 //! **Invariant.** Steps 1 and 2 are optional: whatever they cannot do is left to step 3, with the same result.
 mod condition;
+mod decode;
 mod index;
+mod inputs;
 mod output;
 mod pages;
 mod rows;
+mod selection;
 
 use super::ObjectScan;
 use super::metrics::{BYTES_SCANNED, GROUPS_PRUNED, GROUPS_SEARCHED, ROWS_PRUNED_INDEX, ROWS_PRUNED_VALUES, Rows};
@@ -21,8 +25,13 @@ use datafusion::physical_expr::split_conjunction;
 use datafusion::physical_expr_common::physical_expr::{is_volatile, snapshot_generation};
 use datafusion::physical_plan::metrics::{Count, ExecutionPlanMetricsSet, MetricBuilder};
 use futures::{TryStreamExt, stream};
+use metlog_schemas::table::Table;
 use rows::Reader;
 use std::sync::Arc;
+
+/// The columns of `messages` that are tested on their dictionaries. In other tables such columns give the rows their order,
+/// and DataFusion skips more by their bounds.
+const LABELS: [&str; 4] = ["logger", "type", "severity", "hostname"];
 
 /// False for `random()`, and for the filters that sorts and joins tighten while they run.
 pub(super) fn depends_only_on_row(expr: &Expression) -> bool {
@@ -57,13 +66,26 @@ struct Condition {
     is_of_decoder: bool,
 }
 
+impl Condition {
+    /// The rank of its most costly input.
+    fn cost(&self) -> Option<u8> {
+        let cost = |input: &Input| match input {
+            Input::Label { .. } => 0,
+            Input::Field { .. } | Input::Number { .. } => 1,
+            Input::Text { .. } => 2,
+        };
+        self.test.as_ref()?.leaves().into_iter().map(|leaf| cost(&leaf.input)).max()
+    }
+}
+
 /// What a scan searches for.
 pub(super) struct Search {
     conditions: Vec<Condition>,
     projection: Vec<Expression>,
     /// The fields that the projection needs.
     fields: Vec<Input>,
-    /// The schemas that expressions refer to, and of the output.
+    /// The schemas of objects, of what expressions refer to, and of the output.
+    file: SchemaRef,
     table: SchemaRef,
     schema: SchemaRef,
 }
@@ -82,14 +104,16 @@ impl Search {
     pub(super) fn of(scan: &ObjectScan) -> Result<Option<Search>> {
         let source = &scan.config.file_source;
         let table = Arc::clone(source.table_schema().table_schema());
-        let filter = source.filter();
+        let is_of_messages = scan.objects().first().is_some_and(|object| object.path.table == Table::Messages);
+        let (filter, labels) = (source.filter(), if is_of_messages { &LABELS[..] } else { &[] });
         let of_decoder = filter.iter().flat_map(split_conjunction).map(|expr| (expr, true));
         let condition = |(expr, is_of_decoder): (&Expression, bool)| {
-            let test = depends_only_on_row(expr).then(|| Test::of(expr, &table)).flatten();
+            let test = depends_only_on_row(expr).then(|| Test::of(expr, &table, labels)).flatten();
             Condition { expr: Arc::clone(expr), test, is_of_decoder }
         };
-        let conditions: Vec<_> =
+        let mut conditions: Vec<_> =
             of_decoder.chain(scan.conditions.iter().map(|expr| (expr, false))).map(condition).collect();
+        conditions.sort_by_key(|condition| condition.cost().unwrap_or(u8::MAX));
         let projection: Vec<_> = source.projection().into_iter().flat_map(|columns| columns.expr_iter()).collect();
         let fields = fields_of(&projection, &table)?;
         let is_needed = conditions.iter().any(|condition| condition.test.is_some() || !condition.is_of_decoder)
@@ -100,6 +124,7 @@ impl Search {
             conditions,
             projection,
             fields,
+            file: Arc::clone(source.table_schema().file_schema()),
             table,
             schema,
         }))

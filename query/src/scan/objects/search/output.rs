@@ -2,6 +2,7 @@
 use super::condition::{Columns, Expression, Input, relocate};
 use crate::scan::objects::piece::ROW_NUMBER;
 use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, UInt32Array};
+use arrow::buffer::BooleanBuffer;
 use arrow::compute::{filter_record_batch, take};
 use arrow::datatypes::{DataType, Field, Int64Type, Schema, SchemaRef};
 use datafusion::common::cast::as_boolean_array;
@@ -63,30 +64,41 @@ impl Output {
         Ok(Output { conditions, projection, sources, columns, first_row, table, schema })
     }
 
-    pub(super) fn needs_decoding(&self) -> bool {
-        self.sources.iter().any(|source| matches!(source, Source::Decoded(_)))
+    /// The columns of the table that are to be decoded.
+    pub(super) fn decoded(&self) -> impl Iterator<Item = usize> {
+        self.sources.iter().filter_map(|source| if let Source::Decoded(at) = source { Some(*at) } else { None })
     }
 
-    /// The columns that [`Output::of_decoded`] takes.
+    /// The columns that [`Output::of_numbered`] takes.
     pub(super) fn to_decode(&self) -> ProjectionExprs {
-        let decoded = self.sources.iter().filter_map(|source| match source {
-            Source::Decoded(at) => Some((self.table.field(*at).name().as_str(), *at)),
-            Source::Field(_) => None,
-        });
+        let decoded = self.decoded().map(|at| (self.table.field(at).name().as_str(), at));
         let row_number = (!self.columns.is_empty()).then(|| (ROW_NUMBER, self.table.fields().len()));
         let column = |(name, at)| ProjectionExpr::new(Arc::new(ColumnExpr::new(name, at)), name);
         ProjectionExprs::new(decoded.chain(row_number).map(column))
     }
 
-    pub(super) fn of_decoded(&self, decoded: &RecordBatch) -> Result<RecordBatch> {
+    pub(super) fn of_numbered(&self, decoded: &RecordBatch) -> Result<RecordBatch> {
         let numbers = decoded.column_by_name(ROW_NUMBER).and_then(|numbers| numbers.as_primitive_opt::<Int64Type>());
         let rows = numbers.into_iter().flat_map(|numbers| numbers.values()).map(|row| *row as usize - self.first_row);
         self.combine(decoded.columns(), &rows.collect::<Vec<_>>(), decoded.num_rows())
     }
 
-    /// The output for these rows of the columns at hand, if it needs no decoding.
-    pub(super) fn of_rows(&self, rows: &[usize]) -> Result<RecordBatch> {
-        self.combine(&[], rows, rows.len())
+    /// The output for the next `count` of the `selected` rows, given their [`Output::decoded`] columns. Takes those rows
+    /// off `selected`, which starts as all rows of the columns at hand, if it has to look at them.
+    pub(super) fn of_next(
+        &self,
+        decoded: &[ArrayRef],
+        count: usize,
+        selected: &mut BooleanBuffer,
+    ) -> Result<RecordBatch> {
+        let Some(length) = self.columns.values().next().map(|column| column.codes.len()) else {
+            return self.combine(decoded, &[], count);
+        };
+        let first = length - selected.len();
+        let rows: Vec<usize> = selected.set_indices().take(count).map(|at| first + at).collect();
+        let end = rows.last().map_or(first, |last| last + 1);
+        *selected = selected.slice(end - first, length - end);
+        self.combine(decoded, &rows, count)
     }
 
     fn combine(&self, decoded: &[ArrayRef], rows: &[usize], count: usize) -> Result<RecordBatch> {

@@ -1,0 +1,109 @@
+//! Chooses the cheapest source for each input of a search: a column of the index, the object's pages, or neither.
+use super::condition::{Columns, Input, Test};
+use super::pages;
+use super::rows::{Reader, Stretch};
+use super::selection::{Selection, groups};
+use arrow::buffer::BooleanBuffer;
+use datafusion::error::Result;
+use metlog_warehouse::search::Column;
+
+/// Reading any rows of a block means decompressing its pages, which costs about as much as reading this many bytes of an
+/// index's column.
+const COLUMN_BYTES_PER_BLOCK: usize = 32 << 10;
+/// Decoding a row costs about as much as reading the pages of this many rows.
+const PAGE_ROWS_PER_ROW: f64 = 4.0;
+
+impl Reader {
+    /// The selected rows that pass a test; `None` if they have to be decoded for it.
+    pub(super) async fn apply(
+        &self,
+        test: &Test,
+        stretch: &Stretch,
+        selection: &Selection,
+        columns: &mut Columns,
+    ) -> Result<Option<BooleanBuffer>> {
+        if let Test::Of(leaf) = test
+            && let Some(leaf) = &leaf.of_number
+            && let Some((section, key)) = stretch.section().zip(leaf.input.key())
+            && section.bounds(leaf.input.column(), key).is_some_and(|bounds| leaf.rules_out(bounds))
+        {
+            return Ok(Some(BooleanBuffer::new_unset(selection.bits.len())));
+        }
+        for leaf in test.leaves() {
+            if let Some(leaf) = &leaf.of_number
+                && self.load(&leaf.input, stretch, selection, columns).await?
+            {
+                continue;
+            }
+            if !self.load(&leaf.input, stretch, selection, columns).await? {
+                return Ok(None);
+            }
+        }
+        Ok(test.select(columns, &selection.bits, true))
+    }
+
+    /// Adds an input to `columns`, unless decoding the selected rows is cheaper. Returns true if it is there. It may be
+    /// wrong for rows that are not selected, which holds for the rest of the search, since a selection only shrinks.
+    pub(super) async fn load(
+        &self,
+        input: &Input,
+        stretch: &Stretch,
+        selection: &Selection,
+        columns: &mut Columns,
+    ) -> Result<bool> {
+        if !columns.contains_key(input) {
+            match self.read_index(input, stretch, selection).await {
+                Some(column) => columns.extend([(input.clone(), column)]),
+                None => self.read_pages(input, stretch, selection, columns).await?,
+            }
+        }
+        Ok(columns.contains_key(input))
+    }
+
+    async fn read_index(&self, input: &Input, stretch: &Stretch, selection: &Selection) -> Option<Column> {
+        let (index, section) = self.index.as_ref().zip(stretch.section())?;
+        let bytes = match input {
+            Input::Field { column, key } => section.column(column, Some(key))?,
+            Input::Number { column, key } => section.numbers(column, key)?,
+            Input::Text { column, fits_shapes: true, .. } => section.column(column, None)?,
+            Input::Text { .. } | Input::Label { .. } => return None,
+        };
+        if (bytes.end - bytes.start) as usize > (selection.blocks() + 1) * COLUMN_BYTES_PER_BLOCK {
+            return None;
+        }
+        match input {
+            Input::Number { .. } => index.numbers(section, bytes).await,
+            _ => index.column(section, bytes).await,
+        }
+    }
+
+    /// Adds an input and, since they are in the same pages, the other fields of its map that the search needs.
+    async fn read_pages(
+        &self,
+        input: &Input,
+        stretch: &Stretch,
+        selection: &Selection,
+        columns: &mut Columns,
+    ) -> Result<()> {
+        if matches!(input, Input::Number { .. } | Input::Text { substring: None, .. }) || !self.may_read_pages() {
+            return Ok(());
+        }
+        let footer = self.footer(Some((stretch, selection))).await?;
+        let wanted = groups(&footer).filter(|(_, rows)| selection.has_any(rows));
+        let shares: Vec<f64> = wanted.map(|(group, _)| self.share_in_time(group).unwrap_or_default()).collect();
+        if shares.iter().sum::<f64>() * PAGE_ROWS_PER_ROW < shares.len() as f64 {
+            return Ok(());
+        }
+        let mut inputs = vec![input];
+        let tested = self.search.conditions.iter().flat_map(|it| &it.test).flat_map(Test::leaves);
+        for other in tested.map(|leaf| &leaf.input).chain(&self.search.fields) {
+            let is_of_same_map = input.key().and(other.key()).is_some() && other.column() == input.column();
+            if is_of_same_map && !inputs.contains(&other) && !columns.contains_key(other) {
+                inputs.push(other);
+            }
+        }
+        let found = pages::load(&mut self.file(), &footer, &inputs, selection).await?;
+        columns.extend(inputs.into_iter().cloned().zip(found.unwrap_or_default()));
+        Ok(())
+    }
+}

@@ -1,0 +1,170 @@
+//! Chooses the pages of a column that hold selected rows, and decodes their levels.
+use super::hybrid;
+use crate::scan::map_values::{dictionary_and_data, page_rows, pages};
+use crate::scan::objects::search::selection::{Selection, groups};
+use bytes::Bytes;
+use parquet::basic::Encoding;
+use parquet::column::page::Page as StoredPage;
+use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
+use std::ops::Range;
+
+/// Stands for the place of a value that is null.
+const NULL: u32 = u32::MAX;
+
+/// Consecutive pages of a column chunk.
+pub(super) struct Part<'f> {
+    pub(super) chunk: &'f ColumnChunkMetaData,
+    /// `None` for the dictionary, which comes before the chunk's other parts.
+    rows: Option<Range<usize>>,
+    pub(super) bytes: Range<u64>,
+}
+
+/// The parts of a leaf column that hold all selected rows: whole chunks, unless the footer has its page index.
+pub(super) fn parts<'f>(footer: &'f ParquetMetaData, leaf: usize, selection: &Selection) -> Option<Vec<Part<'f>>> {
+    let mut parts: Vec<Part<'f>> = Vec::new();
+    for (at, (group, rows)) in groups(footer).enumerate().filter(|(_, (_, rows))| selection.has_any(rows)) {
+        let chunk = group.columns().get(leaf)?;
+        let [dictionary, data] = dictionary_and_data(chunk);
+        parts.extend((!dictionary.is_empty()).then_some(Part { chunk, rows: None, bytes: dictionary }));
+        let first_part = parts.len();
+        for (of_page, bytes) in page_rows(footer, at, leaf).unwrap_or_else(|| vec![(0..rows.len(), data)]) {
+            let rows = rows.start + of_page.start..rows.start + of_page.end;
+            match parts[first_part..].last_mut() {
+                _ if !selection.has_any(&rows) => (),
+                Some(Part { rows: Some(last), bytes: last_bytes, .. }) if last_bytes.end == bytes.start => {
+                    (last.end, last_bytes.end) = (rows.end, bytes.end);
+                }
+                _ => parts.push(Part { chunk, rows: Some(rows), bytes }),
+            }
+        }
+    }
+    Some(parts)
+}
+
+/// A decompressed page. It has a *level* for each value, null, and empty map.
+pub(super) struct Page<'p, D> {
+    pub(super) rows: Range<usize>,
+    /// The first level of each row, and the number of levels. Empty if each row has one.
+    starts: &'p [u32],
+    /// For each level, the place of its value. Empty if all have one.
+    places: &'p [u32],
+    pub(super) values: Values<'p, D>,
+}
+
+pub(super) enum Values<'p, D> {
+    Plain(&'p [u8]),
+    /// Places in the dictionary, and what the caller has made of that.
+    Coded(&'p [u32], &'p D),
+}
+
+impl<D> Page<'_, D> {
+    /// The levels of one of its rows, in a column of maps.
+    pub(super) fn levels(&self, row: usize) -> Range<usize> {
+        let at = row - self.rows.start;
+        self.starts[at] as usize..self.starts[at + 1] as usize
+    }
+
+    /// The place of a level's value among the page's values.
+    pub(super) fn place(&self, level: usize) -> Option<usize> {
+        match self.places.get(level) {
+            None => Some(level),
+            Some(&NULL) => None,
+            Some(place) => Some(*place as usize),
+        }
+    }
+}
+
+/// Visits the data pages of some parts. A dictionary is decompressed, and passed to `of_dictionary`, only when a page
+/// refers to it.
+pub(super) fn read<D>(
+    parts: Vec<(Part<'_>, Bytes)>,
+    mut of_dictionary: impl FnMut(&Bytes) -> Option<D>,
+    mut visit: impl FnMut(Page<'_, D>) -> Option<()>,
+) -> Option<()> {
+    let (mut starts, mut places, mut codes) = (Vec::new(), Vec::new(), Vec::new());
+    for of_chunk in parts.chunk_by(|(one, _), (two, _)| std::ptr::eq(one.chunk, two.chunk)) {
+        let (chunk, mut dictionary) = (of_chunk[0].0.chunk, None);
+        let (is_map, defined) = (chunk.column_descr().max_rep_level() > 0, chunk.column_descr().max_def_level() as u32);
+        let width = (u32::BITS - defined.leading_zeros()) as usize;
+        for (rows, bytes) in of_chunk.iter().filter_map(|(part, bytes)| Some((part.rows.as_ref()?, bytes))) {
+            let mut row = rows.start;
+            for page in pages(chunk, bytes.clone()).ok()? {
+                let page = page.ok()?;
+                let StoredPage::DataPage {
+                    def_level_encoding: Encoding::RLE, rep_level_encoding: Encoding::RLE, ..
+                } = page
+                else {
+                    return None;
+                };
+                let (mut rest, levels) = (&page.buffer()[..], page.num_values() as usize);
+                // A damaged header must not size the buffers.
+                (levels as i64 <= chunk.num_values()).then_some(())?;
+                // Levels are stored like a text, or not at all if they can only be 0.
+                if is_map {
+                    hybrid::find_zeros(next_text(&mut rest)?, levels, &mut starts)?;
+                    starts.push(levels as u32);
+                    (starts[0] == 0).then_some(())?;
+                }
+                let definitions = if defined > 0 { next_text(&mut rest)? } else { &[] };
+                let count = find_places(definitions, width, levels, defined, &mut places)?;
+                let values = match page.encoding() {
+                    Encoding::PLAIN => Values::Plain(rest),
+                    Encoding::RLE_DICTIONARY => {
+                        let (width, encoded) = rest.split_first()?;
+                        hybrid::unpack(encoded, (*width).into(), count, &mut codes)?;
+                        if dictionary.is_none() {
+                            dictionary = of_dictionary(&decompress_dictionary(&of_chunk[0])?);
+                        }
+                        Values::Coded(&codes, dictionary.as_ref()?)
+                    }
+                    _ => return None,
+                };
+                let first = row;
+                row += if is_map { starts.len() - 1 } else { levels };
+                visit(Page { rows: first..row, starts: &starts, places: &places, values })?;
+            }
+            (row == rows.end).then_some(())?;
+        }
+    }
+    Some(())
+}
+
+fn decompress_dictionary((part, bytes): &(Part<'_>, Bytes)) -> Option<Bytes> {
+    match pages(part.chunk, bytes.clone()).ok()?.next()?.ok()? {
+        StoredPage::DictionaryPage { encoding: Encoding::PLAIN, buf, .. } => Some(buf),
+        _ => None,
+    }
+}
+
+/// Replaces `places` with those of [`Page`], and returns the number of values.
+fn find_places(definitions: &[u8], width: usize, levels: usize, defined: u32, places: &mut Vec<u32>) -> Option<usize> {
+    places.clear();
+    if hybrid::repeats(definitions, width, levels, defined)? {
+        return Some(levels);
+    }
+    hybrid::unpack(definitions, width, levels, places)?;
+    let mut count = 0;
+    for place in places {
+        let has_value = *place == defined;
+        *place = if has_value { count } else { NULL };
+        count += u32::from(has_value);
+    }
+    Some(count as usize)
+}
+
+/// Takes a length and that many bytes.
+pub(super) fn next_text<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
+    let (length, rest) = bytes.split_first_chunk()?;
+    let text;
+    (text, *bytes) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+    Some(text)
+}
+
+/// What `of_text` makes of each text of a page.
+pub(super) fn map_texts<'b, T>(mut bytes: &'b [u8], mut of_text: impl FnMut(&'b [u8]) -> T) -> Option<Vec<T>> {
+    let mut all = Vec::new();
+    while !bytes.is_empty() {
+        all.push(of_text(next_text(&mut bytes)?));
+    }
+    Some(all)
+}

@@ -1,0 +1,150 @@
+//! Takes what a search needs straight from the pages that hold its selected rows: which texts have a substring, the
+//! values of some keys of a map, or a column's dictionary and codes. That costs little more than decompressing them.
+//!
+//! Only the encodings that metlog writes are understood. Anything else, and any damage, gives `None`: DataFusion then
+//! decodes the rows, or reports why it cannot.
+mod chunks;
+mod fields;
+mod hybrid;
+
+use super::condition::Input;
+use super::selection::Selection;
+use arrow::array::{ArrayBuilder, ArrayRef, BinaryBuilder, Int32Builder, StringArray};
+use bytes::Bytes;
+use chunks::{Page, Part, Values, map_texts, next_text, read};
+use memchr::memmem::Finder;
+use metlog_warehouse::search::Column;
+use parquet::arrow::async_reader::AsyncFileReader;
+use parquet::basic::{ConvertedType, Encoding, Type};
+use parquet::errors::Result;
+use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
+use parquet::schema::types::ColumnDescriptor;
+use std::sync::Arc;
+
+/// Parts of one leaf column, with their bytes.
+type Fetched<'f> = Vec<(Part<'f>, Bytes)>;
+
+/// A column for each input. Several inputs must be fields of one map. Only the selected rows have their right values.
+pub(super) async fn load(
+    file: &mut impl AsyncFileReader,
+    footer: &ParquetMetaData,
+    inputs: &[&Input],
+    selection: &Selection,
+) -> Result<Option<Vec<Column>>> {
+    let Some(parts) = inputs.first().and_then(|input| parts(footer, input, selection)) else { return Ok(None) };
+    let ranges = parts.iter().flatten().map(|part| part.bytes.clone()).collect();
+    let mut bytes = file.get_byte_ranges(ranges).await?.into_iter();
+    let mut leaves = parts.into_iter().map(|parts| parts.into_iter().zip(&mut bytes).collect::<Fetched<'_>>());
+    let (first, second) = (leaves.next().unwrap_or_default(), leaves.next().unwrap_or_default());
+    Ok(match inputs[0] {
+        Input::Field { .. } => {
+            let keys: Vec<&str> = inputs.iter().filter_map(|input| input.key()).collect();
+            fields::find(first, second, &keys, selection)
+        }
+        Input::Text { substring: Some(substring), .. } => {
+            find_substring(first, substring, selection).map(|it| vec![it])
+        }
+        Input::Label { is_text, .. } => find_labels(first, *is_text, selection).map(|it| vec![it]),
+        Input::Text { .. } | Input::Number { .. } => None,
+    })
+}
+
+/// What to fetch of an input's column, or of the keys and of the values of its map.
+fn parts<'f>(footer: &'f ParquetMetaData, input: &Input, selection: &Selection) -> Option<Vec<Vec<Part<'f>>>> {
+    let (is_map, physical) = match input {
+        Input::Field { .. } => (true, Type::BYTE_ARRAY),
+        Input::Text { substring: Some(_), .. } | Input::Label { is_text: true, .. } => (false, Type::BYTE_ARRAY),
+        Input::Label { .. } => (false, Type::INT32),
+        Input::Text { .. } | Input::Number { .. } => return None,
+    };
+    let is_understood = |leaf: &ColumnDescriptor| {
+        leaf.physical_type() == physical
+            && leaf.max_rep_level() == i16::from(is_map)
+            && matches!(leaf.converted_type(), ConvertedType::NONE | ConvertedType::UTF8 | ConvertedType::INT_32)
+    };
+    let leaves = footer.file_metadata().schema_descr().columns().iter().enumerate();
+    let leaves = leaves.filter(|(_, leaf)| leaf.path().parts().first().is_some_and(|name| name == input.column()));
+    let of_leaf = |(at, leaf): (usize, &Arc<ColumnDescriptor>)| {
+        is_understood(leaf).then(|| chunks::parts(footer, at, selection)).flatten()
+    };
+    let parts: Vec<_> = leaves.map(of_leaf).collect::<Option<_>>()?;
+    let may_be_coded = |chunk: &ColumnChunkMetaData| {
+        chunk.page_encoding_stats_mask().is_none_or(|mask| mask.is_only(Encoding::RLE_DICTIONARY))
+    };
+    let is_usable = !matches!(input, Input::Label { .. }) || parts.iter().flatten().all(|it| may_be_coded(it.chunk));
+    (is_usable && parts.len() == 1 + usize::from(is_map)).then_some(parts)
+}
+
+/// Sets the codes of a page's rows in a column without maps, given the code for each place among its values.
+fn set_codes<D>(codes: &mut [u32], selection: &Selection, page: &Page<'_, D>, code: impl Fn(usize) -> u32) {
+    let rows = selection.clip(&page.rows);
+    let own = &mut codes[rows.start - selection.first..rows.end - selection.first];
+    for (level, slot) in (rows.start.saturating_sub(page.rows.start)..).zip(own) {
+        *slot = page.place(level).map_or(0, &code);
+    }
+}
+
+/// For each row, a stand-in for its text: the substring if the text has it, or else the empty text.
+fn find_substring(parts: Fetched<'_>, substring: &str, selection: &Selection) -> Option<Column> {
+    let (finder, mut codes) = (Finder::new(substring), vec![0; selection.bits.len()]);
+    let code = |matches: &[bool], place: usize| 1 + u32::from(matches.get(place) == Some(&true));
+    read(
+        parts,
+        |dictionary| matches(dictionary, &finder),
+        |page| {
+            match page.values {
+                Values::Plain(texts) => {
+                    let matches = matches(texts, &finder)?;
+                    set_codes(&mut codes, selection, &page, |place| code(&matches, place));
+                }
+                Values::Coded(coded, matches) => {
+                    set_codes(&mut codes, selection, &page, |place| code(matches, coded[place] as usize));
+                }
+            }
+            Some(())
+        },
+    )?;
+    Some(Column { values: Arc::new(StringArray::from(vec![None, Some(""), Some(substring)])), codes })
+}
+
+/// Which texts of a page have the substring, up to the last that may. The page is searched as a whole.
+fn matches(page: &[u8], finder: &Finder<'_>) -> Option<Vec<bool>> {
+    let (mut matches, mut rest) = (Vec::new(), page);
+    while let Some(at) = finder.find(rest) {
+        let left_at_match = rest.len() - at;
+        let mut text = next_text(&mut rest)?;
+        while rest.len() >= left_at_match {
+            matches.push(false);
+            text = next_text(&mut rest)?;
+        }
+        // A match that takes in a length belongs to no text.
+        let is_within = (finder.needle().len()..=text.len()).contains(&(left_at_match - rest.len()));
+        matches.push(is_within || finder.find(text).is_some());
+    }
+    Some(matches)
+}
+
+/// A column all of whose pages refer to dictionaries.
+fn find_labels(parts: Fetched<'_>, is_text: bool, selection: &Selection) -> Option<Column> {
+    let (mut texts, mut numbers, mut codes) =
+        (BinaryBuilder::new(), Int32Builder::new(), vec![0; selection.bits.len()]);
+    texts.append_null();
+    numbers.append_null();
+    let of_dictionary = |page: &Bytes| {
+        let first = texts.len().max(numbers.len());
+        match is_text {
+            true => drop(map_texts(page, |text| texts.append_value(text))?),
+            false => numbers.extend(page.as_chunks().0.iter().map(|bytes| Some(i32::from_le_bytes(*bytes)))),
+        }
+        Some(first as u32..texts.len().max(numbers.len()) as u32)
+    };
+    read(parts, of_dictionary, |page| {
+        let Values::Coded(coded, own) = page.values else { return None };
+        ((coded.iter().copied().fold(0, u32::max) as usize) < own.len()).then_some(())?;
+        set_codes(&mut codes, selection, &page, |place| own.start + coded[place]);
+        Some(())
+    })?;
+    let values: ArrayRef =
+        if is_text { Arc::new(StringArray::try_from_binary(texts.finish()).ok()?) } else { Arc::new(numbers.finish()) };
+    Some(Column { values, codes })
+}

@@ -1,0 +1,83 @@
+//! A column of numbers, for a field whose values are too many and too long for a dictionary, and the bounds of a field.
+//!
+//! Stored, it is compressed like a column of texts: a `double` for each row, NaN for null, with the low bytes of all first.
+use super::column::{Column, compress, decompress};
+use crate::error::Result;
+use arrow::array::Float64Array;
+use arrow::buffer::NullBuffer;
+use arrow::compute::kernels::cast_utils::Parser;
+use arrow::datatypes::Float64Type;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// From here on a `double` lacks some integers, and a number is more likely an ID than a measurement.
+const MAGNITUDE_MAX: f64 = (1_u64 << 53) as f64;
+
+/// What `cast(text as double)` gives.
+fn parse(text: &str) -> Option<f64> {
+    Float64Type::parse(text).filter(|number| number.abs() < MAGNITUDE_MAX)
+}
+
+/// The least and the greatest number, as bits: JSON would round them.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Bounds([u64; 2]);
+
+impl Bounds {
+    /// `None` if there is no text, or one is not a number.
+    pub(super) fn of_texts<'t>(texts: impl Iterator<Item = &'t str>) -> Option<Bounds> {
+        Bounds::of(texts.map(parse).collect::<Option<Vec<f64>>>()?.into_iter())
+    }
+
+    fn of(numbers: impl Iterator<Item = f64> + Clone) -> Option<Bounds> {
+        Some(Bounds([numbers.clone().min_by(f64::total_cmp)?, numbers.max_by(f64::total_cmp)?].map(f64::to_bits)))
+    }
+
+    pub(super) fn get(self) -> [f64; 2] {
+        self.0.map(f64::from_bits)
+    }
+}
+
+pub(super) fn decode(bytes: &[u8], rows: usize) -> Option<Column> {
+    let planes = decompress(bytes).filter(|planes| rows > 0 && planes.len() == 8 * rows)?;
+    let mut bits = vec![0; rows];
+    for (at, plane) in planes.chunks_exact(rows).enumerate() {
+        bits.iter_mut().zip(plane).for_each(|(bits, byte)| *bits |= u64::from(*byte) << (8 * at));
+    }
+    let numbers: Vec<f64> = bits.into_iter().map(f64::from_bits).collect();
+    let nulls = NullBuffer::from_iter(numbers.iter().map(|number| !number.is_nan()));
+    Some(Column { values: Arc::new(Float64Array::new(numbers.into(), Some(nulls))), codes: (0..rows as u32).collect() })
+}
+
+/// Collects the values of the rows that have one.
+#[derive(Default)]
+pub(super) struct NumbersBuilder {
+    numbers: Vec<f64>,
+    /// The rows that were seen, even if their value is null.
+    pub(super) rows: Vec<u32>,
+}
+
+impl NumbersBuilder {
+    /// `None` if the value is not a number. A row's first value counts, as in `map['key']`.
+    pub(super) fn add(&mut self, row: u32, value: Option<&str>) -> Option<()> {
+        if self.rows.last() != Some(&row) {
+            self.numbers.push(value.map_or(Some(f64::NAN), parse)?);
+            self.rows.push(row);
+        }
+        Some(())
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        12 * self.rows.len()
+    }
+
+    pub(super) fn encode(self, rows: usize) -> Result<(Vec<u8>, Option<Bounds>)> {
+        let mut planes = Vec::with_capacity(8 * rows);
+        for (at, null) in f64::NAN.to_le_bytes().into_iter().enumerate() {
+            planes.resize((at + 1) * rows, null);
+            for (row, number) in self.rows.iter().zip(&self.numbers) {
+                planes[at * rows + *row as usize] = number.to_le_bytes()[at];
+            }
+        }
+        Ok((compress(&planes)?, Bounds::of(self.numbers.iter().copied().filter(|number| !number.is_nan()))))
+    }
+}
