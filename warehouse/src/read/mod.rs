@@ -94,7 +94,7 @@ impl Catalog {
         let (mut objects, mut missing) = (Vec::new(), BTreeMap::<Hour, Vec<ObjectPath>>::new());
         for (meta, path) in heads {
             match (meta.filter(|meta| meta.size > 0), path.partition) {
-                (Some(meta), _) => objects.push(Object { path, meta, sides: Vec::new() }),
+                (Some(meta), _) => objects.push(Object { path, meta, sides: Vec::new(), is_summary: false }),
                 (None, Partition::Hour(hour)) => missing.entry(hour).or_default().push(path),
                 (None, Partition::Unknown) => (),
             }

@@ -41,6 +41,8 @@ pub struct Object {
     pub meta: ObjectMeta,
     /// The side objects of a merged object.
     pub sides: Vec<(Side, ObjectMeta)>,
+    /// True if `meta` names a summary or rollup, which a query reads in place of the object's rows.
+    pub is_summary: bool,
 }
 
 impl Object {
@@ -49,7 +51,7 @@ impl Object {
         self.sides.iter().find(|(side, _)| *side == kind).map(|(_, meta)| meta)
     }
 
-    /// True if it holds the rows of several originals.
+    /// True if the compactor wrote it, from one or more originals.
     pub fn is_merged(&self) -> bool {
         Kind::from(&self.path) != Kind::Original
     }
@@ -57,7 +59,7 @@ impl Object {
 
 impl From<&Listed> for Object {
     fn from(listed: &Listed) -> Object {
-        Object { path: listed.path.clone(), meta: listed.meta.clone(), sides: Vec::new() }
+        Object { path: listed.path.clone(), meta: listed.meta.clone(), sides: Vec::new(), is_summary: false }
     }
 }
 
@@ -88,7 +90,7 @@ impl Resolver<'_> {
     pub(crate) fn stored_at(&self, hour: Hour, merged: &Merged, meta: ObjectMeta) -> Object {
         let sides = merged.stored_sides(self.table).filter(|(_, stored)| stored.describes(&meta));
         let sides = sides.map(|(side, it)| (side, self.meta(merged, &side.key(self.table, hour, it.id), it.size)));
-        Object { path: merged.id.path(self.table, hour), sides: sides.collect(), meta }
+        Object { path: merged.id.path(self.table, hour), sides: sides.collect(), meta, is_summary: false }
     }
 
     fn meta(&self, merged: &Merged, key: &str, size: u64) -> ObjectMeta {

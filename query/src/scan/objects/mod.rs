@@ -55,13 +55,7 @@ pub(crate) type Object = Arc<metlog_warehouse::Object>;
 /// An object's summary or rollup, if it has one that the query can read, as an object with the same partition and name.
 pub(crate) fn summary_of(object: &Object, summary: Option<&ObjectMeta>, gaps: &Gaps) -> Option<Object> {
     let meta = summary.filter(|meta| gaps.sides.allows(&meta.location))?.clone();
-    Some(Arc::new(metlog_warehouse::Object { path: object.path.clone(), meta, sides: Vec::new() }))
-}
-
-/// True for what [`summary_of`] returns. Rows lie in `<table>/dt=…/hour=…/`, and summaries under another name.
-fn is_summary(object: &Object) -> bool {
-    let location: &str = object.meta.location.as_ref();
-    location.rsplit('/').nth(3).is_some_and(|directory| directory != object.path.table.name())
+    Some(Arc::new(metlog_warehouse::Object { path: object.path.clone(), meta, sides: Vec::new(), is_summary: true }))
 }
 
 /// What to read from objects, and how.

@@ -6,7 +6,7 @@ use super::metrics::Rows;
 use super::piece::{Partition, Piece};
 use super::reader::{Allowance, OpenObject, tail_bytes};
 use super::search::Search;
-use super::{Object, ObjectScan, is_summary};
+use super::{Object, ObjectScan};
 use crate::error::{is_missing_object, predicate};
 use crate::scan::store::{Gaps, REQUESTS_MAX};
 use arrow::array::RecordBatch;
@@ -183,7 +183,7 @@ impl ObjectStream {
 /// False if the scan goes on without the object. A rollup or summary ends it, so that the query can read the rows instead.
 fn ends_scan(object: &Object, error: &DataFusionError, gaps: &Gaps) -> bool {
     let can_skip = is_unreadable(error);
-    let starts_again = is_summary(object)
+    let starts_again = object.is_summary
         && (can_skip || is_missing_object(error))
         && gaps.sides.note(&object.meta.location, error.find_root());
     starts_again || gaps.is_strict() || !can_skip
