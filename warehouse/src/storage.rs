@@ -11,7 +11,9 @@ use metlog_schemas::table::Table;
 use metlog_schemas::time::Hour;
 use metlog_sink::store::Store;
 use object_store::path::Path;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, UpdateVersion};
+use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, UpdateVersion};
+use parquet::errors::ParquetError;
+use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -23,6 +25,8 @@ use std::time::{Duration, UNIX_EPOCH};
 pub(crate) const CONCURRENT_REQUESTS: usize = 32;
 /// Larger objects are uploaded in parts of this size, so that no request runs into the client's timeout.
 const PART_BYTES: usize = 16 << 20;
+/// The first request for a footer reads this many bytes from the end of an object.
+const TAIL_BYTES: u64 = 64 << 10;
 /// Where files are written before they get their names.
 const TEMPORARY: &str = "catalog/tmp";
 
@@ -121,6 +125,28 @@ impl Storage {
 
     pub(crate) async fn get(&self, path: &Path) -> Result<Option<Bytes>> {
         optional(async { self.store.get(path).await?.bytes().await }.await)
+    }
+
+    /// An object's footer; `None` if it cannot be decoded. One that has gone or changed since it was listed is a conflict.
+    pub(crate) async fn footer(&self, meta: &ObjectMeta) -> Result<Option<ParquetMetaData>> {
+        let mut length = TAIL_BYTES;
+        loop {
+            let range = Some((meta.size.saturating_sub(length)..meta.size).into());
+            let tail = match self.store.get_opts(&meta.location, GetOptions { range, ..GetOptions::default() }).await {
+                Ok(response) if response.meta.size == meta.size => response.bytes().await?,
+                Ok(_) | Err(object_store::Error::NotFound { .. }) => return Err(Error::Conflict),
+                Err(error) => return Err(error.into()),
+            };
+            // The decoder panics on some corrupt objects.
+            let parsed = std::panic::catch_unwind(|| {
+                let mut reader = ParquetMetaDataReader::new();
+                reader.try_parse_sized(&tail, meta.size).and_then(|()| reader.finish())
+            });
+            match parsed {
+                Ok(Err(ParquetError::NeedMoreData(needed))) if needed as u64 > length => length = needed as u64,
+                other => return Ok(other.ok().and_then(std::result::Result::ok)),
+            }
+        }
     }
 
     pub(crate) async fn head(&self, key: &str) -> Result<Option<ObjectMeta>> {

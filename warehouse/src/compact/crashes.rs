@@ -21,7 +21,7 @@ const PIECE_BYTES_MIN: u64 = 1 << 20;
 pub struct Step {
     table: String,
     hour: i64,
-    /// The key and size of the input that it is decoding.
+    /// The key and size of the input that it is decoding, or of the only input of its merge.
     input: Option<(String, u64)>,
     /// The size of the inputs of its merge so far.
     input_bytes: u64,

@@ -2,13 +2,17 @@
 //!
 //! While an hour is open, only originals are merged. Afterwards small copies join in, but only if that at least doubles
 //! them, so a row is normally written three times: by its listener, while the hour is open, and after it.
+//!
+//! Only merged objects have a search index. So once its hour is over, an original that is too large to be merged with
+//! others, or has no others, gets a copy of its own.
 use super::crashes::Step;
 use super::day::DayJob;
 use super::{Mode, download};
 use crate::catalog::{self, HourState, Merged, State};
 use crate::codec::Merger;
+use crate::codec::search::BLOCK_ROWS;
 use crate::error::{Error, Result};
-use crate::layout::{self, Kind, MergedId};
+use crate::layout::{self, Kind, MergedId, Side};
 use crate::read::Resolver;
 use crate::storage::Listed;
 use futures::StreamExt;
@@ -17,9 +21,11 @@ use metlog_sink::parquet::late::LATE_AFTER_MICROS;
 use object_store::ObjectMeta;
 use rand::RngExt;
 
-/// Originals and copies of at least these sizes are good enough as they are.
-const ORIGINAL_BYTES_MAX: u64 = 32 << 20;
+/// Originals and copies of at least these sizes gain nothing from being merged with others.
+pub(super) const ORIGINAL_BYTES_MAX: u64 = 32 << 20;
 const COPY_BYTES_MAX: u64 = 16 << 20;
+/// A copy with fewer rows gets no search index.
+pub(super) const INDEXED_ROWS_MIN: i64 = 2 * BLOCK_ROWS as i64;
 /// Copies up to this total size are always merged: a request costs more than rewriting them.
 const TINY_BYTES: u64 = 1 << 20;
 /// An open hour is merged when this many originals wait, or one has waited this many µs.
@@ -33,7 +39,7 @@ enum Input<'l> {
 }
 
 impl DayJob<'_> {
-    /// Writes at most one copy, for the manifest `version`, and enters it in `state`. Returns true if inputs are left.
+    /// Writes at most one copy, for the manifest `version`, and enters it in `state`. Returns true if inputs may be left.
     pub(super) async fn merge(
         &mut self,
         state: &mut HourState,
@@ -41,17 +47,33 @@ impl DayJob<'_> {
         listing: &[Listed],
         version: u64,
     ) -> Result<bool> {
-        let originals = self.pending(state, hour, listing);
         let (now, is_eager) = (self.compactor.now(), self.task.mode != Mode::Background);
         let is_over = is_eager || now >= layout::end(hour) + LATE_AFTER_MICROS;
+        let wants_index = is_over && Side::of(self.table).any(|side| side == Side::Search);
+        let is_large = |original: &&Listed| original.meta.size >= self.compactor.original_bytes_max;
+        let (mut large, mut small): (Vec<&Listed>, Vec<&Listed>) =
+            self.pending(state, hour, listing).into_iter().partition(is_large);
+        if !wants_index {
+            large.clear();
+        }
         let joins_copies = is_over && self.compactor.crashes.piece_bytes(self.table, hour).is_none();
         let copies =
-            if joins_copies { small_copies(state, originals.iter().map(|it| it.meta.size).sum()) } else { Vec::new() };
-        // A single original is copied only to complete an hour that has copies, which can then be sealed.
-        let has_copies = state.merged.iter().any(|merged| merged.state == State::Copy);
-        if originals.len() + copies.len() < 2 && (originals.is_empty() || !has_copies) {
+            if joins_copies { small_copies(state, small.iter().map(|it| it.meta.size).sum()) } else { Vec::new() };
+        let has_copies = !large.is_empty() || state.merged.iter().any(|merged| merged.state == State::Copy);
+        let merges_small = match small[..] {
+            [] => copies.len() >= 2,
+            // Its copy completes an hour that has copies, which can then be sealed.
+            [_] if has_copies => true,
+            [single] => wants_index && self.would_get_index(single).await?,
+            _ => true,
+        };
+        if !merges_small {
+            small.clear();
+        }
+        if !merges_small && large.is_empty() {
             return Ok(false);
         }
+        let originals: Vec<&Listed> = large.iter().chain(&small).copied().collect();
         let pending_since = originals.iter().map(|original| original.meta.last_modified.timestamp_micros()).min();
         let has_waited = pending_since.is_some_and(|since| since + PENDING_MICROS_MAX <= now);
         if self.task.erase.is_some() || !(is_over || has_waited || originals.len() >= PENDING_OBJECTS_MAX) {
@@ -60,7 +82,7 @@ impl DayJob<'_> {
         }
         if self.task.mode == Mode::DryRun {
             self.report.merged += originals.len() as u64;
-            self.report.written += 1;
+            self.report.written += large.len() as u64 + u64::from(merges_small);
             self.report.replaced += if self.is_replace_due(hour) { originals.len() as u64 } else { 0 };
             return Ok(false);
         }
@@ -68,15 +90,20 @@ impl DayJob<'_> {
             (state.pending_since, self.report.is_low_on_disk) = (pending_since, true);
             return Ok(false);
         }
-        let inputs: Vec<Input<'_>> =
-            copies.into_iter().map(Input::Copy).chain(originals.into_iter().map(Input::Original)).collect();
+        // A large original is copied alone, so that memory holds nothing beside it.
+        let inputs: Vec<Input<'_>> = match large.first().copied() {
+            Some(original) => vec![Input::Original(original)],
+            None => copies.into_iter().map(Input::Copy).chain(small.into_iter().map(Input::Original)).collect(),
+        };
         let mut merger = self.compactor.codec.merger(self.table)?;
-        let (added, has_more) = self.add_inputs(merger.as_mut(), hour, &inputs).await?;
+        let (added, is_cut_short) = self.add_inputs(merger.as_mut(), hour, &inputs).await?;
+        let has_more = is_cut_short || !large.is_empty();
         if merger.is_spoiled() || added.is_empty() {
             state.pending_since = pending_since.or(Some(now));
             return Ok(true);
         }
         let merged = self.write_copy(merger, hour, version, &added, listing).await?;
+        (self.compactor.crashes.on_step)(Some(Step::new(self.table, hour)));
         self.uncommitted.0 += added.iter().filter(|input| matches!(input, Input::Original(_))).count() as u64;
         self.uncommitted.1 += 1;
         let superseded: Vec<MergedId> =
@@ -91,12 +118,16 @@ impl DayJob<'_> {
         self.compactor.storage.free_bytes().is_some_and(|free| free < self.compactor.free_bytes_min)
     }
 
+    async fn would_get_index(&self, original: &Listed) -> Result<bool> {
+        let footer = self.compactor.storage.footer(&original.meta).await?;
+        Ok(footer.map_or(0, |footer| footer.file_metadata().num_rows()) >= self.compactor.indexed_rows_min)
+    }
+
     /// The originals that can be merged.
     fn pending<'l>(&self, state: &HourState, hour: Hour, listing: &'l [Listed]) -> Vec<&'l Listed> {
         let (is_replace_due, unreadable) = (self.is_replace_due(hour), &self.compactor.unreadable);
         let is_pending = |object: &&Listed| {
             Kind::from(&object.path) == Kind::Original
-                && object.meta.size < ORIGINAL_BYTES_MAX
                 && !state.merged.iter().any(|merged| merged.cover.contains(&object.path))
                 && (!is_replace_due || self.is_settled(object))
                 && (unreadable.is_empty() || !unreadable.contains(&(object.path.key(), object.meta.size)))
@@ -118,6 +149,10 @@ impl DayJob<'_> {
             Input::Copy(copy) => resolver.copy(hour, copy).meta,
         };
         let metas: Vec<ObjectMeta> = inputs.iter().map(meta).collect();
+        let name = |meta: &ObjectMeta| (storage.key(&meta.location).to_owned(), meta.size);
+        // One input cannot be merged in smaller pieces, so it is to blame for a crash until its copy is stored.
+        let blamed = metas.first().filter(|_| metas.len() == 1).map(name);
+        (self.compactor.crashes.on_step)(Some(Step::new(self.table, hour).merging(blamed.clone(), 0)));
         let (mut added, mut downloads) = (Vec::new(), std::pin::pin!(download(&storage, metas)));
         let (mut input_bytes, piece_bytes) = (0, self.compactor.crashes.piece_bytes(self.table, hour));
         for input in inputs {
@@ -129,9 +164,9 @@ impl DayJob<'_> {
             let (meta, bytes) = downloads.next().await.unwrap_or(Err(Error::Conflict))?;
             input_bytes += meta.size;
             let step = |input| Some(Step::new(self.table, hour).merging(input, input_bytes));
-            (self.compactor.crashes.on_step)(step(Some((storage.key(&meta.location).to_owned(), meta.size))));
+            (self.compactor.crashes.on_step)(step(Some(name(&meta))));
             let outcome = merger.add(bytes);
-            (self.compactor.crashes.on_step)(step(None));
+            (self.compactor.crashes.on_step)(step(blamed.clone()));
             match (self.compactor.skip_unreadable(&meta, outcome, self.report)?, input) {
                 (Some(()), _) => added.push(*input),
                 (None, Input::Original(original)) => {

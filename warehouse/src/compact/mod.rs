@@ -86,6 +86,10 @@ pub struct Compactor {
     export_url: Option<String>,
     /// In a directory, nothing is merged while fewer bytes are free.
     pub(crate) free_bytes_min: u64,
+    /// An original of this size or more is not merged with others.
+    pub(crate) original_bytes_max: u64,
+    /// An hour's only original is copied if it has this many rows.
+    pub(crate) indexed_rows_min: i64,
 }
 
 impl Compactor {
@@ -105,6 +109,8 @@ impl Compactor {
             lease: lease::Lease::default(),
             export_url: None,
             free_bytes_min: FREE_BYTES_MIN,
+            original_bytes_max: merge::ORIGINAL_BYTES_MAX,
+            indexed_rows_min: merge::INDEXED_ROWS_MIN,
         }
     }
 

@@ -1,15 +1,11 @@
-//! What Iceberg records about one object, and reading that from its footer.
-use crate::error::{Error, Result};
+//! What Iceberg records about one object, taken from its footer.
+use crate::error::Result;
 use crate::read::Object;
 use crate::storage::Storage;
-use object_store::{GetOptions, ObjectMeta};
-use parquet::errors::ParquetError;
-use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader, RowGroupMetaData};
+use object_store::ObjectMeta;
+use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use parquet::file::statistics::Statistics;
 use serde::{Deserialize, Serialize};
-
-/// The first request reads this many bytes from the end of an object.
-const TAIL_BYTES: u64 = 64 << 10;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct DataFile {
@@ -27,7 +23,7 @@ pub(super) struct DataFile {
 
 impl DataFile {
     pub(super) async fn read(storage: &Storage, object: &Object) -> Result<DataFile> {
-        let footer = read_footer(storage, &object.meta).await?;
+        let footer = storage.footer(&object.meta).await?;
         Ok(DataFile {
             key: storage.key(&object.meta.location).to_owned(),
             size: object.meta.size,
@@ -41,28 +37,6 @@ impl DataFile {
     /// True if the object with its key is unchanged.
     pub(super) fn describes(&self, meta: &ObjectMeta) -> bool {
         self.size == meta.size && self.e_tag == meta.e_tag
-    }
-}
-
-/// `None` if it cannot be decoded. An object that has gone or changed since it was listed is a conflict.
-async fn read_footer(storage: &Storage, meta: &ObjectMeta) -> Result<Option<ParquetMetaData>> {
-    let mut length = TAIL_BYTES;
-    loop {
-        let range = Some((meta.size.saturating_sub(length)..meta.size).into());
-        let tail = match storage.store.get_opts(&meta.location, GetOptions { range, ..GetOptions::default() }).await {
-            Ok(response) if response.meta.size == meta.size => response.bytes().await?,
-            Ok(_) | Err(object_store::Error::NotFound { .. }) => return Err(Error::Conflict),
-            Err(error) => return Err(error.into()),
-        };
-        // The decoder panics on some corrupt objects.
-        let parsed = std::panic::catch_unwind(|| {
-            let mut reader = ParquetMetaDataReader::new();
-            reader.try_parse_sized(&tail, meta.size).and_then(|()| reader.finish())
-        });
-        match parsed {
-            Ok(Err(ParquetError::NeedMoreData(needed))) if needed as u64 > length => length = needed as u64,
-            other => return Ok(other.ok().and_then(std::result::Result::ok)),
-        }
     }
 }
 

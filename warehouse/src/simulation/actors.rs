@@ -53,6 +53,8 @@ pub(super) struct Run {
     pub(super) catalog: Arc<Catalog>,
     pub(super) settings: Settings,
     pub(super) codec: Tiny,
+    /// True if every original counts as worth an index, and one with two rows as too large to be merged with others.
+    pub(super) copies_alone: bool,
     pub(super) model: RefCell<Model>,
 }
 
@@ -153,6 +155,9 @@ impl Run {
         let client = self.client.clone();
         let mut compactor = Compactor::new(store, settings).with_clock(move || client.world().now);
         compactor.codec = Box::new(self.codec.clone());
+        if self.copies_alone {
+            (compactor.indexed_rows_min, compactor.original_bytes_max) = (0, 5);
+        }
         compactor.random = StdRng::seed_from_u64(self.below(usize::MAX) as u64);
         compactor
     }

@@ -67,7 +67,7 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
         writes: 0,
     };
     let catalog = Arc::new(Catalog::new(Default::default(), None));
-    Run { client: Client::new(world), catalog, settings, codec, model: Default::default() }
+    Run { client: Client::new(world), catalog, settings, codec, copies_alone: seed % 5 >= 3, model: Default::default() }
 }
 
 /// The next thing that process `slot` does: two listeners, two compactors, two readers and a user who erases.

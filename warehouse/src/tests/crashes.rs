@@ -6,6 +6,7 @@ use rand::distr::{Alphanumeric, SampleString};
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::rc::Rc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// Restarts a compactor that dies at some steps, as the server does, up to this many times. Returns its crashes.
@@ -40,6 +41,19 @@ async fn object_that_crashes_the_compactor_twice_is_skipped() {
     assert_eq!(supervise(&warehouse, 9, is_second).await, 2);
     assert_eq!(merged(&warehouse).await, [true, false]);
     assert_eq!(warehouse.payloads().await, ["a", "b", "c"]);
+}
+
+#[tokio::test]
+async fn single_original_whose_copy_crashes_the_compactor_twice_is_skipped() {
+    let warehouse = Warehouse::remote();
+    warehouse.store_rows(Table::Messages, messages(&vec![(warehouse.hours_ago(3), "app", "a"); 3_000])).await;
+    // The second step with bytes follows decoding, and lasts while the copy is written.
+    static STEPS: AtomicUsize = AtomicUsize::new(0);
+    let is_writing = |step: &serde_json::Value| {
+        step["input_bytes"].as_u64() > Some(0) && STEPS.fetch_add(1, Ordering::Relaxed) % 2 == 1
+    };
+    assert_eq!(supervise(&warehouse, 9, is_writing).await, 2);
+    assert_eq!(merged(&warehouse).await, [false]);
 }
 
 #[tokio::test]
