@@ -8,6 +8,7 @@ use crate::trace::tests::{rows::batch, span};
 use crate::trace::{Attribute, Event, Span};
 use crate::{Condition, Permissions, Scanned};
 use arrow::array::BooleanArray;
+use metlog_warehouse::search::{BLOCK_ROWS, Directory};
 use metlog_warehouse::{Compactor, RowFilter, Settings};
 use proptest::prelude::Rng;
 use proptest::test_runner::{RngAlgorithm, TestRng};
@@ -15,6 +16,7 @@ use serde_json::json;
 use std::time::Duration;
 
 const ROWS: usize = 4_500;
+const SECTION_ROWS: usize = 256 * BLOCK_ROWS;
 const LINES: [&str; 7] = [
     "Failed password for user # from 10.0.#.7",
     "error: 100% of disk_# is full, see C:\\logs\\dead#beef\\all_of_them",
@@ -35,27 +37,43 @@ fn payload(row: usize) -> String {
     if line.is_empty() { line } else { format!("{line} request={}", id(row)) }
 }
 
+fn message(row: usize) -> Message {
+    let fields = [
+        ("trace", Some(id(row + ROWS))),
+        ("status", (row % 9 > 0).then(|| ["200", "500", "", "Ünknown"][row % 13 % 4].to_owned())),
+        ("ms", (row % 5 > 0).then(|| (row % 400).to_string())),
+        ("rare", (row % 997 == 0).then(|| "yes".to_owned())),
+        ("status#2", (row % 50 == 1).then(|| "404".to_owned())),
+    ];
+    let fields = fields.into_iter().filter(|_| row % 41 > 0).filter_map(|(key, value)| Some((key.into(), value?)));
+    Message {
+        timestamp: HOUR.start() + row as i64 * 500_000,
+        logger: ["app", "sync"][row % 3 % 2].into(),
+        pid: row as _,
+        payload: payload(row),
+        tokens: vec![format!("t{}", row / 700)],
+        fields: fields.collect(),
+        ..Message::default()
+    }
+}
+
 fn rows(places: impl Iterator<Item = usize>) -> RecordBatch {
     let mut rows = MessageRows::default();
     for row in places {
-        let fields = [
-            ("trace", Some(id(row + ROWS))),
-            ("status", (row % 9 > 0).then(|| ["200", "500", "", "Ünknown"][row % 13 % 4].to_owned())),
-            ("ms", (row % 5 > 0).then(|| (row % 400).to_string())),
-            ("rare", (row % 997 == 0).then(|| "yes".to_owned())),
-            ("status#2", (row % 50 == 1).then(|| "404".to_owned())),
-        ];
-        let fields = fields.into_iter().filter(|_| row % 41 > 0).filter_map(|(key, value)| Some((key.into(), value?)));
-        let message = Message {
-            timestamp: HOUR.start() + row as i64 * 500_000,
-            logger: ["app", "sync"][row % 3 % 2].into(),
-            pid: row as _,
-            payload: payload(row),
-            tokens: vec![format!("t{}", row / 700)],
-            fields: fields.collect(),
-            ..Message::default()
+        rows.push_message(&message(row), 1);
+    }
+    rows.finish().unwrap()
+}
+
+/// Rows for two sections of an index. To be quick, most of the first one's are blank, except around its end.
+fn rows_of_two_sections() -> RecordBatch {
+    let mut rows = MessageRows::default();
+    for place in 0..SECTION_ROWS + 3_000 {
+        let content = match place.is_multiple_of(61) || place + 1_500 >= SECTION_ROWS {
+            true => message(place % ROWS),
+            false => Message { payload: "nothing to tell".into(), ..Message::default() },
         };
-        rows.push_message(&message, 1);
+        rows.push_message(&Message { timestamp: HOUR.start() + place as i64 * 10_000, pid: place as _, ..content }, 1);
     }
     rows.finish().unwrap()
 }
@@ -194,6 +212,36 @@ async fn indexed_objects_give_the_results_of_a_plain_scan() {
     let store = stored().await;
     compact(&store, 0, None).await;
     compare(&store, rows(0..ROWS), &queries(3, &FIXED, 2 * random_count()), "indexed").await;
+}
+
+#[tokio::test]
+async fn sections_that_cut_across_row_groups_and_pieces_give_the_results_of_a_plain_scan() {
+    let (store, rows) = (FakeStore::new(Arc::default()), rows_of_two_sections());
+    put(&*store.inner, &key(Table::Messages, HOUR, "b", 1), &rows).await;
+    compact(&store, 8, Some(Duration::from_secs(3_600))).await;
+    let index = Path::from(keys(&store, "merged/message_search").await.remove(0));
+    let index = store.inner.get(&index).await.unwrap().bytes().await.unwrap();
+    let place = Directory::locate(&index, index.len() as u64).unwrap();
+    let directory = Directory::decode(&index[place.start as usize..place.end as usize], place.start).unwrap();
+    assert_eq!(directory.sections.iter().map(|it| it.rows.len()).collect::<Vec<_>>(), [SECTION_ROWS, 3_000]);
+
+    // The last row of the first section, and the first of the second.
+    let [last, first] = [SECTION_ROWS - 1, SECTION_ROWS].map(|place| id(ROWS + place % ROWS));
+    let at_the_cut = format!("fields['trace'] in ('{last}', '{first}')");
+    let mut sql = vec![format!("select pid, payload, fields['ms'] as m from messages where {at_the_cut} order by pid")];
+    let others = queries(6, &[FIXED[0], FIXED[3], FIXED[8], FIXED[11], FIXED[14]], random_count() / 4);
+    sql.extend(others.iter().map(|query| query.replace("order by pid", "order by pid desc limit 5000")));
+    compare(&store, rows.clone(), &sql[..3], "a row group for each section").await;
+
+    // An index knows only the places of rows, so it also serves a replacement that has them in another layout.
+    let object = keys(&store, "messages").await.remove(0);
+    let layout = WriterProperties::builder().set_max_row_group_row_count(Some(50_001)).set_dictionary_enabled(false);
+    put_as(&*store.inner, &object, &rows, layout.build()).await;
+    let size = store.inner.head(&Path::from(object)).await.unwrap().size;
+    assert!(size > 8 << 20, "{size} bytes are too few for the sections to fall into different pieces");
+    let plan = ask(&store.engine(Config::default(), None), &format!("explain analyze {}", sql[0])).await.unwrap();
+    assert!(plan.to_string().contains("search_indexes=1"), "{plan}");
+    compare(&store, rows, &sql, "sections across row groups").await;
 }
 
 #[tokio::test]
