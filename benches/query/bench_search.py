@@ -1,10 +1,13 @@
 #!/usr/bin/env python3
 """Six searches among a day of log messages, before and after merging, beside ClickHouse and optionally VictoriaLogs.
 
-    python3 bench_search.py --binary target/release/metlog [--million 5] [--victoria-logs FILE]
+    python3 bench_search.py --binary target/release/metlog [--million 5] [--batch 1000] [--victoria-logs FILE]
 
 Each time is the median of five queries with different constants, so that no cached result helps. The systems take
 turns, and must agree on every count. ClickHouse runs in this process, on a MergeTree table without an index.
+
+Above 10 million messages, only merged objects are searched and ClickHouse is left out, to bound disk and memory. The
+data lies in TMPDIR.
 """
 
 import argparse
@@ -14,6 +17,7 @@ import json
 import pathlib
 import random
 import re
+import shutil
 import statistics
 import subprocess
 import sys
@@ -28,7 +32,9 @@ import chdb.session
 from metlog_process import Metlog, all_stored, free_port, until
 from otlp_bench import cpu
 
-BATCH_ROWS = 1_000
+COMPARED_ROWS_MAX = 10_000_000
+# Room for originals, copies and indexes; as much again for each other system.
+DISK_BYTES_PER_ROW = 150
 DAY_SECONDS = 86_400
 WORDS = ["error", "timeout", "lock", "onnect", "user"]
 # By logger. A word is one of `NOUNS`, and each number is drawn anew.
@@ -104,11 +110,11 @@ def message(at: float, needle: dict[str, str]) -> Row:
     }
 
 
-def batches(rows: int) -> Iterator[tuple[bytes, dict[str, str]]]:
+def batches(rows: int, batch_rows: int) -> Iterator[tuple[bytes, dict[str, str]]]:
     """Lines of JSON, and the IDs of one of them."""
     start = time.time() - DAY_SECONDS
-    for first in range(0, rows, BATCH_ROWS):
-        places = range(first, min(rows, first + BATCH_ROWS))
+    for first in range(0, rows, batch_rows):
+        places = range(first, min(rows, first + batch_rows))
         needles = [{"request": random.randbytes(8).hex(), "trace": random.randbytes(16).hex()} for _ in places]
         lines = (
             json.dumps(message(start + at * DAY_SECONDS / rows, it)) + "\n"
@@ -133,11 +139,28 @@ def size(directory: pathlib.Path) -> int:
 
 
 def peak_mib(pid: int) -> int:
-    """Of a process or its largest child."""
-    process = pathlib.Path(f"/proc/{pid}")
-    children = [int(child) for task in process.glob("task/*/children") for child in task.read_text().split()]
-    own = int((process / "status").read_text().split("VmHWM:")[1].split()[0]) >> 10
-    return max([own, *map(peak_mib, children)])
+    return int(pathlib.Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]) >> 10
+
+
+def descendants(pid: int) -> Iterator[int]:
+    for task in pathlib.Path(f"/proc/{pid}").glob("task/*/children"):
+        for child in map(int, task.read_text().split()):
+            yield child
+            yield from descendants(child)
+
+
+def compact(metlog: Metlog) -> None:
+    """Runs a complete pass, and prints what it took."""
+    command, start, peak = [metlog.binary, "compact", "--config", metlog.config], time.perf_counter(), 0
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
+        # Its `ru_maxrss` would include the memory of this process, from which it is forked.
+        while process.poll() is None:
+            with contextlib.suppress(OSError, IndexError):
+                peak = peak_mib(process.pid)
+            time.sleep(0.05)
+    if process.returncode:
+        sys.exit("`metlog compact` failed")
+    print(f"\nmetlog compact: {time.perf_counter() - start:.0f} s, peak {peak} MiB")
 
 
 @contextlib.contextmanager
@@ -193,9 +216,14 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", required=True)
     parser.add_argument("--million", type=float, default=5)
+    parser.add_argument("--batch", type=int, default=1_000, help="messages per request")
     parser.add_argument("--victoria-logs", metavar="FILE")
     options = parser.parse_args()
     rows, port, needles = int(options.million * 1e6), free_port(), []
+    has_clickhouse = rows <= COMPARED_ROWS_MAX
+    needed = rows * DISK_BYTES_PER_ROW * (1 + has_clickhouse + bool(options.victoria_logs)) + (1 << 30)
+    if shutil.disk_usage(tempfile.gettempdir()).free < needed:
+        sys.exit(f"{tempfile.gettempdir()} needs {needed / (1 << 30):.1f} GiB free; set TMPDIR to another directory")
     random.seed(1)
     with contextlib.ExitStack() as stack:
         directory = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
@@ -216,7 +244,7 @@ def main() -> None:
                 return json_lines(post(f"{url}/select/logsql/query", form, "application/x-www-form-urlencoded"))
 
             systems["VictoriaLogs"] = logsql
-        for body, needle in batches(rows):
+        for body, needle in batches(rows, options.batch):
             needles.append(needle)
             for intake, _ in intakes.values():
                 post(intake, body)
@@ -226,9 +254,10 @@ def main() -> None:
             print(f"VictoriaLogs: {size(directory / 'victoria') / rows:.1f} bytes per message")
         for name, (_, pid) in intakes.items():
             print(f"{name}: {rows / cpu(pid):,.0f} messages per CPU second, peak {peak_mib(pid)} MiB")
-        systems["ClickHouse"] = clickhouse(directory / "clickhouse", warehouse)
-        compare("unmerged", systems, needles)
-        subprocess.run([options.binary, "compact", "--config", metlog.config], check=True, stdout=subprocess.DEVNULL)
+        if has_clickhouse:
+            systems["ClickHouse"] = clickhouse(directory / "clickhouse", warehouse)
+            compare("unmerged", systems, needles)
+        compact(metlog)
         # Workers keep their listings for some seconds.
         until(
             "queries use the indexes", lambda: "search_indexes" in str(metlog.sql("explain select pid from messages"))
@@ -239,7 +268,8 @@ def main() -> None:
             "\nbytes per message: "
             + ", ".join(f"{name} {size(warehouse / it) / rows:.1f}" for name, it in parts.items())
         )
-        print(f"peak of the server or a query worker: {peak_mib(metlog.process.pid)} MiB")
+        workers = ", ".join(str(peak_mib(pid)) for pid in descendants(metlog.process.pid))
+        print(f"peak MiB: the server {peak_mib(metlog.process.pid)}; its query workers {workers}")
 
 
 if __name__ == "__main__":
