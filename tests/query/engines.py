@@ -98,7 +98,7 @@ def duckdb(metlog):
 
 def spark_session(metlog, name, **options):
     from pyspark.sql import SparkSession
-    os.environ["SPARK_SUBMIT_OPTS"] = f"-Dderby.stream.error.file={metlog.folder}/derby.log"
+    os.environ["SPARK_SUBMIT_OPTS"] = f"-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dderby.stream.error.file={metlog.folder}/derby.log"
     builder = SparkSession.builder.master("local[1]").appName(name).enableHiveSupport()
     settings = {"spark.ui.enabled": "false", "spark.sql.shuffle.partitions": "1", "spark.sql.session.timeZone": "UTC",
                 "spark.sql.warehouse.dir": f"{metlog.folder}/{name}-warehouse",

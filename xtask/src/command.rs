@@ -21,6 +21,8 @@ pub fn run(command: &mut Command) -> Result<(), String> {
     let line = words.join(OsStr::new(" ")).to_string_lossy().into_owned();
     eprintln!("+ {line}");
     command.current_dir(crate::paths::root());
+    // Packages are installed without bytecode. Unless it is kept, each Python process compiles all that it imports.
+    command.env_remove("PYTHONDONTWRITEBYTECODE").env("PYTHONPYCACHEPREFIX", crate::paths::cache().join("bytecode"));
     let ended = if std::io::stdout().is_terminal() {
         command.status().map(|status| (status, Vec::new()))
     } else {

@@ -104,7 +104,7 @@ fn python(client: &Path, cache: &Path, binary: &Path) -> Result<(), String> {
     tools::virtual_environment(&venv, &client.join("requirements-test.txt"))?;
     let inside = |mut command: Command| {
         // Import from this folder, not from what an earlier clone installed.
-        command.env("PYTHONPATH", client.join("src")).env("PYTHONDONTWRITEBYTECODE", "1");
+        command.env("PYTHONPATH", client.join("src"));
         run(&mut command)
     };
     let with = |name: &str, arguments: &[&str]| {
