@@ -59,6 +59,13 @@ pub fn wrap<'a>(script: &'a mut Command, inner: &Command) -> &'a mut Command {
     script.arg(inner.get_program()).args(inner.get_args())
 }
 
+/// The same command, getting only the processor time that others leave.
+pub fn at_low_priority(inner: &Command) -> Command {
+    let mut nice = Command::new("nice");
+    wrap(nice.args(["-n", "19"]), inner);
+    nice
+}
+
 /// Copies the command's output to `to`, and returns its lines.
 fn tee(command: &mut Command, mut to: impl Write + Send + 'static) -> std::io::Result<(ExitStatus, Vec<String>)> {
     let ((reader, writer), (sender, lines)) = (std::io::pipe()?, mpsc::channel());
@@ -98,5 +105,12 @@ mod tests {
             tee(Command::new("sh").args(["-c", "echo FAIL early >&2; seq 20; exit 3"]), std::io::sink()).unwrap();
         assert_eq!(status.code(), Some(3));
         assert_eq!(quote(&output).replace("\n  |", ""), " FAIL early 1 2 3 4 5 6 7 13 14 15 16 17 18 19 20");
+    }
+
+    #[test]
+    fn low_priority_keeps_arguments_and_environment() {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", "echo $WORD $(nice)"]).env("WORD", "kept");
+        assert_eq!(output(&mut at_low_priority(&shell)).unwrap(), "kept 19\n");
     }
 }

@@ -1,7 +1,8 @@
 //! `cargo xtask test`: selects stages, installs what they need, and runs them.
 use crate::arguments::Arguments;
+use crate::command::run;
 use crate::stages::{Context, Lane, STAGES, Stage, Tier};
-use crate::workspace::{development_binary, release_binary};
+use crate::workspace::{cargo_test, development_binary, release_binary};
 use crate::{Outcome, tools};
 use std::path::PathBuf;
 use std::time::Instant;
@@ -12,8 +13,18 @@ use std::time::Instant;
 /// The stages that failed or could not run, or a name that no stage has.
 pub fn test(arguments: &Arguments) -> Outcome {
     let stages = select(arguments)?;
-    let needs_binary = stages.iter().any(|stage| stage.lane != Lane::Source);
-    let build = || if needs_binary { binary_for(&stages, arguments) } else { Ok(PathBuf::new()) };
+    let build = || {
+        if stages.iter().any(|stage| stage.name == "rust") {
+            // This builds the development binary too, whose chain of crates alone leaves cores idle. If it fails, so
+            // does the stage.
+            _ = run(&mut cargo_test(&["--no-run"]));
+        }
+        if stages.iter().any(|stage| stage.needs_binary()) {
+            binary_for(&stages, arguments)
+        } else {
+            Ok(PathBuf::new())
+        }
+    };
     // Installing mostly waits for the network, so it runs while the compiler does.
     let (installed, binary) =
         both(|| stages.iter().map(|stage| tools::install(stage.needs)).collect::<Vec<_>>(), build);
@@ -26,9 +37,9 @@ pub fn test(arguments: &Arguments) -> Outcome {
             })
             .collect()
     };
-    let source = failures_in(Lane::Source);
+    let (source, lint) = both(|| failures_in(Lane::Source), || failures_in(Lane::Lint));
     let (first, second) = both(|| failures_in(Lane::First), || failures_in(Lane::Second));
-    let failures = [source, first, second, failures_in(Lane::Alone)].concat();
+    let failures = [source, lint, first, second, failures_in(Lane::Alone)].concat();
     println!("stages: {} passed, {} failed", stages.len() - failures.len(), failures.len());
     if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
 }
@@ -61,7 +72,7 @@ fn select(arguments: &Arguments) -> Result<Vec<&'static Stage>, String> {
 /// The full tier tests the binary that users get; the other reuses the build of the Rust tests.
 fn binary_for(stages: &[&Stage], arguments: &Arguments) -> Result<PathBuf, String> {
     let is_full =
-        arguments.has("--full") || stages.iter().any(|stage| stage.tier == Tier::Full && stage.lane != Lane::Source);
+        arguments.has("--full") || stages.iter().any(|stage| stage.tier == Tier::Full && stage.needs_binary());
     arguments.binary_or(if is_full { release_binary } else { development_binary })
 }
 

@@ -1,11 +1,12 @@
 //! Linters and type checkers for Rust, Python and JavaScript, and the policy for dependencies.
 use super::page;
 use crate::Outcome;
-use crate::command::{output_of_any_status, run};
+use crate::command::{self, at_low_priority, output_of_any_status};
 use crate::paths::read;
 use crate::tools::Tool;
 use crate::workspace::{cargo, files};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 const PYTHON: Tool = Tool::Python("lint");
 const NODE: Tool = Tool::Node("lint");
@@ -23,7 +24,8 @@ pub fn check() -> Outcome {
     let fuzz_targets = "metlog-schemas-fuzz/targets,metlog-listener-fuzz/targets";
     let clippy =
         ["clippy", "--workspace", "--locked", "--all-targets", "--features", fuzz_targets, "--", "-D", "warnings"];
-    let outcomes = [python(&scripts), javascript(&scripts), web_ui(), run(&mut cargo(&clippy))];
+    // Clippy is last: while it runs, the Rust tests could not begin, since it holds Cargo's lock.
+    let outcomes = [python(&scripts), javascript(&scripts), web_ui(), run(&cargo(&clippy))];
     let failures: Vec<String> = outcomes.into_iter().filter_map(Result::err).collect();
     if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
 }
@@ -32,6 +34,11 @@ pub fn check() -> Outcome {
 pub fn dependencies() -> Outcome {
     let check = ["--workspace", "--locked", "check", "--config", "xtask/lint/deny.toml", "--hide-inclusion-graph"];
     run(CARGO_DENY.command("cargo-deny").args(check).args(["bans", "licenses", "sources"]))
+}
+
+/// Linters run beside the Rust tests, and must not slow them down.
+fn run(linter: &Command) -> Outcome {
+    command::run(&mut at_low_priority(linter))
 }
 
 fn python(scripts: &[PathBuf]) -> Outcome {
@@ -68,7 +75,7 @@ fn javascript(scripts: &[PathBuf]) -> Outcome {
     let mut tsc = NODE.command("tsc");
     tsc.args(["--noEmit", "--strict", "--allowJs", "--checkJs", "--pretty", "false", "--module", "nodenext"]);
     tsc.args(["--target", "es2022", "--types", "node", "--typeRoots"]).arg(NODE.path().join("@types"));
-    let (is_clean, report) = output_of_any_status(tsc.args(&source))?;
+    let (is_clean, report) = output_of_any_status(&mut at_low_priority(tsc.args(&source)))?;
     if !is_clean && !report.contains("error TS") {
         return Err(format!("tsc failed:\n{report}"));
     }

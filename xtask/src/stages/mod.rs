@@ -18,7 +18,7 @@ use crate::paths::{cache, root};
 use crate::tools::Tool::{Conda, Jars, Node, Python, Root};
 use crate::tools::{CHROMIUM, IP, JAVA, NFTABLES, PYTHON, Tool, ZOOKEEPER};
 use crate::workspace::{cargo, cargo_test};
-use Lane::{Alone, First, Second, Source};
+use Lane::{Alone, First, Lint, Second, Source};
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -43,12 +43,21 @@ pub enum Tier {
 pub enum Lane {
     /// Before the others; needs no binary.
     Source,
+    /// Beside `Source`, in the time that the Rust tests spend waiting; needs no binary.
+    Lint,
     /// Beside `Second`: system tests mostly wait. Stages that use default ports must all be in `Second`.
     First,
-    /// Beside `First`.
+    /// Beside `First`. The two should take about equally long.
     Second,
     /// Last, with the machine to itself.
     Alone,
+}
+
+impl Stage {
+    /// Whether it tests the binary rather than the source.
+    pub fn needs_binary(&self) -> bool {
+        !matches!(self.lane, Source | Lint)
+    }
 }
 
 /// What a running stage is given.
@@ -97,7 +106,7 @@ const fn full(name: &'static str, lane: Lane, needs: &'static [Tool], run: fn(&C
 #[rustfmt::skip]
 pub const STAGES: &[Stage] = &[
     ci("tidy", Source, &[], |_| crate::tidy::check().and_then(|()| run(&mut cargo(&["fmt", "--all", "--check"])))),
-    ci("lint", Source, lint::NEEDS, |_| lint::check()),
+    ci("lint", Lint, lint::NEEDS, |_| lint::check()),
     ci("dependencies", Source, &[lint::CARGO_DENY], |_| lint::dependencies()),
     ci("rust", Source, &[], |_| run(&mut cargo_test(&["--no-fail-fast"]))),
     full("toy", Source, &[], |_| toy()),
@@ -114,14 +123,14 @@ pub const STAGES: &[Stage] = &[
     ci("pytest", First, &[PYTEST, Node("otlp"), page::BROWSER, CHROMIUM, Tool::System("logrotate", "logrotate"), LOGGER, RSYSLOG, RSYSLOG_TLS], |it| pytest(it, "not full")),
     ci("statsd", First, &[GRAPHITE, Node("statsd")], statsd),
     ci("graphite", First, &[GRAPHITE], |it| run(&mut it.script(GRAPHITE, "tests/graphite/graphite_oracle.py"))),
+    ci("kafka", First, kafka::NEEDS, kafka::test),
+    ci("mesh", First, &[mesh::PYTHON, JAVA, ZOOKEEPER], mesh::test),
 
     ci("page", Second, &[page::BROWSER, CHROMIUM], page::test),
     ci("carbon", Second, &[GRAPHITE], |_| carbon()),
-    ci("kafka", Second, kafka::NEEDS, kafka::test),
     ci("otlp", Second, tracing::OTLP_NEEDS, tracing::otlp),
     ci("tracers", Second, tracing::TRACERS_NEED, tracing::tracers),
     ci("clients", Second, clients::NEEDS, clients::test),
-    ci("mesh", Second, &[mesh::PYTHON, JAVA, ZOOKEEPER], mesh::test),
 
     full("pytest-full", Alone, &[PYTEST, SEAWEEDFS], |it| pytest(it, "full")),
     full("hive", Alone, engines::HIVE_NEEDS, engines::hive),
