@@ -4,7 +4,11 @@
 //!
 //! Its buckets are the folders in FOLDER; `key` and `secret` are its credentials. It prints its address, then a line for
 //! each request, and ends when its standard input does.
+//!
+//! s3s-fs walks the whole bucket for a listing, which is slow with many objects. After `OPTIONS /freeze`, each listing is
+//! therefore made once and then repeated, until the next such request.
 use hyper::Response;
+use hyper::body::Bytes;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
@@ -12,10 +16,20 @@ use s3s::Body;
 use s3s::auth::SimpleAuth;
 use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s_fs::FileSystem;
+use std::collections::HashMap;
 use std::convert::Infallible;
 use std::error::Error;
 use std::io::{Read, Write};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::net::{TcpListener, TcpStream};
+
+/// Responses by their request's target; `None` until the first `OPTIONS /freeze`.
+type Listings = Option<HashMap<String, Bytes>>;
+
+fn frozen() -> MutexGuard<'static, Listings> {
+    static LISTINGS: Mutex<Listings> = Mutex::new(None);
+    LISTINGS.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -38,12 +52,26 @@ async fn main() -> Result<(), Box<dyn Error>> {
 async fn serve(stream: TcpStream, service: S3Service) {
     let answer = service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
         let service = service.clone();
+        if request.uri().path() == "/freeze" {
+            *frozen() = Some(HashMap::new());
+        }
         // The parent process may not be reading.
         let _ = writeln!(std::io::stdout(), "{} {}", request.method(), request.uri());
-        async move {
-            let answered = service.call(request.map(Body::from)).await;
-            Ok::<_, Infallible>(answered.unwrap_or_else(|_| Response::new(Body::empty())))
-        }
+        async move { Ok::<_, Infallible>(respond(service, request.map(Body::from)).await) }
     });
     let _ = Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), answer).await;
+}
+
+async fn respond(service: S3Service, request: hyper::Request<Body>) -> Response<Body> {
+    let target = request.uri().to_string();
+    let repeated = frozen().as_ref().and_then(|listings| listings.get(&target).cloned());
+    if let Some(listing) = repeated {
+        return Response::new(Body::from(listing));
+    }
+    let response = service.call(request).await.unwrap_or_else(|_| Response::new(Body::empty()));
+    let is_listing = target.contains("list-type=") && response.status().is_success();
+    if let (true, Some(listings), Some(body)) = (is_listing, frozen().as_mut(), response.body().bytes()) {
+        listings.insert(target, body);
+    }
+    response
 }

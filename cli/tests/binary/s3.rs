@@ -45,12 +45,18 @@ impl Server {
         Server { process, address, root, requests }
     }
 
+    /// Sends a request that only this server understands, and waits until it is printed.
+    fn tell(&self, path: &str) {
+        let request = format!("OPTIONS {path}");
+        let mut stream = TcpStream::connect(&self.address).unwrap();
+        stream.write_all(format!("{request} HTTP/1.1\r\nhost: localhost\r\n\r\n").as_bytes()).unwrap();
+        until("the request is printed", || self.requests.lock().unwrap().contains(&request));
+    }
+
     /// The requests since the last call, excluding writes and the periodic listing of saved alert rules.
     fn reads(&self) -> Vec<String> {
         // Requests are printed in order, so all earlier ones are there once this one is.
-        let mut stream = TcpStream::connect(&self.address).unwrap();
-        stream.write_all(b"OPTIONS /mark HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
-        until("the mark is printed", || self.requests.lock().unwrap().iter().any(|line| line == "OPTIONS /mark"));
+        self.tell("/mark");
         let seen = std::mem::take(&mut *self.requests.lock().unwrap());
         let is_read = |line: &String| line.starts_with("GET ") || line.starts_with("HEAD ");
         seen.into_iter().filter(|line| is_read(line) && !line.contains("saved")).collect()
@@ -134,7 +140,7 @@ fn the_last_hour_costs_a_handful_of_requests() {
     let mut counts: Vec<usize> = Vec::new();
     for objects in [100, 20_000] {
         for n in 0..objects {
-            // One hour a day: this server walks every directory for each listing, and thousands outlast the cache.
+            // One hour a day: this server walks every directory for a new listing.
             let folder = table.join(format!("dt=2025-{:02}-{:02}/hour=00", 1 + n / 28 % 12, 1 + n % 28));
             let object = folder.join(format!("other-{n:012}.parquet"));
             std::fs::create_dir_all(&folder).unwrap();
@@ -142,6 +148,8 @@ fn the_last_hour_costs_a_handful_of_requests() {
                 std::fs::hard_link(&stored, object).unwrap();
             }
         }
+        // On a busy machine, listings that the server has to make anew expire in metlog's cache before their query ends.
+        server.tell("/freeze");
         let requests_of_query = || {
             server.reads();
             assert_eq!(metlog.ask(last_hour), serde_json::json!([{"n": 1}]));
