@@ -42,6 +42,14 @@ struct Known {
     running: Option<Instant>,
 }
 
+/// What a request does about the last listing, by its age.
+struct AgeLimits {
+    /// From this age on, it starts a new listing.
+    refresh_after: Duration,
+    /// From this age on, it also waits for that listing. `None` means never.
+    wait_after: Option<Duration>,
+}
+
 impl Directory {
     pub(crate) fn new(store: Store, own: Option<String>, dialer: Dialer) -> Arc<Directory> {
         Arc::new(Directory { store, own, dialer, known: Mutex::default(), refreshing: tokio::sync::Mutex::default() })
@@ -51,37 +59,48 @@ impl Directory {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// True for a listener without peers.
+    fn is_alone(&self, known: &Known) -> bool {
+        self.own.is_some() && known.peers.is_empty()
+    }
+
+    fn age_limits(&self, known: &Known) -> AgeLimits {
+        let usable_for = |time: Duration| AgeLimits { refresh_after: time, wait_after: Some(time) };
+        let is_large = known.peers.len() > CHEAP_LISTING_MAX;
+        if self.store.folder.is_some() && !is_large {
+            usable_for(Duration::ZERO)
+        } else if self.is_alone(known) {
+            let is_stuck = known.running.is_some_and(|started| started.elapsed() > self.dialer.config.timeout);
+            // A single host does not wait for a store that has just failed it.
+            let has_failed = is_stuck || known.error.is_some();
+            AgeLimits { refresh_after: USABLE_TIME_ALONE, wait_after: (!has_failed).then_some(USABLE_TIME_ALONE) }
+        } else if known.error.is_some() {
+            usable_for(Duration::ZERO)
+        } else if is_large {
+            AgeLimits { refresh_after: USABLE_TIME_LARGE / 2, wait_after: Some(USABLE_TIME_LARGE) }
+        } else {
+            usable_for(USABLE_TIME)
+        }
+    }
+
     /// The peers, and why there may be others.
     pub(crate) async fn peers(self: &Arc<Self>) -> (Vec<Arc<Peer>>, Option<String>) {
-        let is_alone = |known: &Known| self.own.is_some() && known.peers.is_empty();
         let (mut late, limit) = (None, self.dialer.config.timeout);
-        let (age, (fresh_time, usable_time)) = {
+        let (age, AgeLimits { refresh_after, wait_after }) = {
             let known = self.known();
-            let is_stuck = known.running.is_some_and(|started| started.elapsed() > limit);
-            let times = match is_alone(&known) {
-                _ if self.store.folder.is_some() && known.peers.len() <= CHEAP_LISTING_MAX => {
-                    (Duration::ZERO, Some(Duration::ZERO))
-                }
-                // A single host does not wait for a store that has just failed it.
-                true if is_stuck || known.error.is_some() => (USABLE_TIME_ALONE, None),
-                true => (USABLE_TIME_ALONE, Some(USABLE_TIME_ALONE)),
-                false if known.error.is_some() => (Duration::ZERO, Some(Duration::ZERO)),
-                false if known.peers.len() > CHEAP_LISTING_MAX => (USABLE_TIME_LARGE / 2, Some(USABLE_TIME_LARGE)),
-                false => (USABLE_TIME, Some(USABLE_TIME)),
-            };
-            (known.listed.map(|listed| listed.elapsed()), times)
+            (known.listed.map(|listed| listed.elapsed()), self.age_limits(&known))
         };
-        if age.is_none_or(|age| age >= fresh_time) {
+        let has_reached = |threshold: Duration| age.is_none_or(|age| age >= threshold);
+        if has_reached(refresh_after) {
             // A listing that is already running will do if it began recently enough.
-            let refresh = tokio::spawn(Arc::clone(self).refresh(Instant::now().checked_sub(fresh_time)));
-            let must_wait = usable_time.is_some_and(|usable| age.is_none_or(|age| age >= usable));
-            if must_wait && timeout(limit, refresh).await.is_err() {
+            let refresh = tokio::spawn(Arc::clone(self).refresh(Instant::now().checked_sub(refresh_after)));
+            if wait_after.is_some_and(has_reached) && timeout(limit, refresh).await.is_err() {
                 late = Some(no_response(limit));
             }
         }
         let known = self.known();
         // A single host need not be allowed to list the directory, and an outage of its store is reported by the scan.
-        let error = late.or_else(|| known.error.clone()).filter(|_| !is_alone(&known));
+        let error = late.or_else(|| known.error.clone()).filter(|_| !self.is_alone(&known));
         let error = error.map(|why| format!("the listeners of the warehouse cannot be listed: {why}"));
         (known.peers.values().cloned().collect(), error)
     }
