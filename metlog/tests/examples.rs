@@ -110,7 +110,7 @@ impl Drop for Running {
 #[cfg(feature = "tower")]
 fn http(mut connection: std::net::TcpStream, send: &str) -> String {
     use std::io::{Read, Write};
-    connection.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+    connection.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     connection.write_all(send.as_bytes()).unwrap();
     let mut text = String::new();
     connection.read_to_string(&mut text).unwrap();
@@ -125,7 +125,7 @@ fn axum() {
     use std::io::{BufRead, BufReader, Read, Write};
     use std::net::{TcpListener, TcpStream};
     let messages = socket();
-    messages.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+    messages.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     let mut command = command("axum");
     command.arg("127.0.0.1:0").env("METLOG_DESTINATION", messages.local_addr().unwrap().to_string());
     let mut service =

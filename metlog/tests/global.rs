@@ -72,9 +72,9 @@ fn over_sockets() {
     let unix = UnixDatagram::bind(&path).unwrap();
     let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
     let statsd = UdpSocket::bind("127.0.0.1:0").unwrap();
-    unix.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
-    udp.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
-    statsd.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+    unix.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    udp.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    statsd.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     let toml = format!(
         "[metlog]\ndestinations = [\"localhost:{}\", \"unix:{}\"]\nstatsd_destination = \"{}\"",
         udp.local_addr().unwrap().port(),

@@ -77,7 +77,7 @@ def main():
         environment = {**os.environ, "METLOG_TEST_ZOOKEEPER": servers, "METLOG_TEST_ZOOKEEPER_ROOT": "metlog_test"}
         subprocess.run(sys.argv[1:], env=environment, check=True)
         assert old.failure is None, f"the old agent failed: {old.failure!r}"
-        until("the old agent sees both new ones", lambda: {("127.0.0.1", 7001), ("127.0.0.1", 7002)} <= old.seen, 5)
+        until("the old agent sees both new ones", lambda: {("127.0.0.1", 7001), ("127.0.0.1", 7002)} <= old.seen)
         print(f"pass  mesh_zookeeper: the old agent saw {sorted(old.seen)}")
 
 

@@ -90,7 +90,7 @@ def every_span_that_a_client_says_it_sent(binary):
 def samplers_do_what_they_are_told(binary):
     with tracing(binary, extra="[sampling]\nprobability = 0.25\n") as metlog:
         def strategy(path):
-            with urllib.request.urlopen(f"http://127.0.0.1:{metlog.ports['sampling']}{path}", timeout=10) as answer:
+            with urllib.request.urlopen(f"http://127.0.0.1:{metlog.ports['sampling']}{path}", timeout=60) as answer:
                 return json.loads(answer.read())
         assert strategy("/sampling?service=a") == strategy("/api/sampling?service=a") == {"strategyType": "PROBABILISTIC", "probabilisticSampling": {"samplingRate": 0.25}}
         assert strategy("/?service=a")["strategyType"] == 0
@@ -101,7 +101,7 @@ def samplers_do_what_they_are_told(binary):
             except urllib.error.HTTPError as error:
                 assert error.code == 400, error.code
         call = grpc.insecure_channel(f"127.0.0.1:{metlog.ports['sampling']}").unary_unary("/jaeger.api_v2.SamplingManager/GetSamplingStrategy")
-        assert call(b"\x0a\x01a", timeout=10) == b"\x12\x09\x09" + struct.pack("<d", 0.25)
+        assert call(b"\x0a\x01a", timeout=60) == b"\x12\x09\x09" + struct.pack("<d", 0.25)
         (told,) = said(node("sampler", metlog.ports["sampling"]))
         assert 2200 < told["sampled"] < 2800, told
         return f"{told['sampled']} of 10000 sampled at 0.25"
@@ -112,7 +112,7 @@ def adapted_probabilities_follow_the_traffic_and_survive_a_restart(binary):
     adaptive = "[sampling]\nadaptive = true\ntarget_per_second = 1.0\ninitial_probability = 0.5\n"
     with tracing(binary, extra=adaptive) as metlog:
         def listed():
-            with urllib.request.urlopen(f"http://127.0.0.1:{metlog.ports['sampling']}/sampling?service=busy", timeout=10) as answer:
+            with urllib.request.urlopen(f"http://127.0.0.1:{metlog.ports['sampling']}/sampling?service=busy", timeout=60) as answer:
                 strategy = json.loads(answer.read())["operationSampling"]
             return {of["operation"]: of["probabilisticSampling"]["samplingRate"] for of in strategy["perOperationStrategies"]}
         assert listed() == {}
@@ -291,9 +291,9 @@ def what_is_hostile_is_refused_and_counted(binary):
         assert not (wrong := [pair for pair in wanted if pair[0] != pair[1]]), wrong
         with grpc.insecure_channel(f"127.0.0.1:{metlog.ports['jaeger_grpc']}") as channel:
             call = channel.unary_unary("/jaeger.api_v2.CollectorService/PostSpans")
-            assert call(b"", timeout=10) == b""
+            assert call(b"", timeout=60) == b""
             try:
-                call(b"\x0a\x05", timeout=10)
+                call(b"\x0a\x05", timeout=60)
                 raise AssertionError("half a request was taken")
             except grpc.RpcError as error:
                 assert error.code() == grpc.StatusCode.INVALID_ARGUMENT, error

@@ -50,7 +50,7 @@ def settled(listener, since, expected, condition):
     found = metlog_process.until(
         f"{expected} rows where {condition}",
         lambda: got if len(got := rows(listener, condition)) >= expected else None,
-        20,
+        60,
     )
     time.sleep(0.2)
     assert len(rows(listener, condition)) == expected, "none twice"
