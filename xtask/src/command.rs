@@ -59,10 +59,10 @@ pub fn wrap<'a>(script: &'a mut Command, inner: &Command) -> &'a mut Command {
     script.arg(inner.get_program()).args(inner.get_args())
 }
 
-/// The same command, getting only the processor time that others leave.
+/// The same command, yielding the processor to others. The lowest priority would starve it on a busy machine.
 pub fn at_low_priority(inner: &Command) -> Command {
     let mut nice = Command::new("nice");
-    wrap(nice.args(["-n", "19"]), inner);
+    wrap(nice.args(["-n", "10"]), inner);
     nice
 }
 
@@ -111,6 +111,7 @@ mod tests {
     fn low_priority_keeps_arguments_and_environment() {
         let mut shell = Command::new("sh");
         shell.args(["-c", "echo $WORD $(nice)"]).env("WORD", "kept");
-        assert_eq!(output(&mut at_low_priority(&shell)).unwrap(), "kept 19\n");
+        let own: i32 = output(&mut Command::new("nice")).unwrap().trim().parse().unwrap();
+        assert_eq!(output(&mut at_low_priority(&shell)).unwrap(), format!("kept {}\n", (own + 10).min(19)));
     }
 }

@@ -33,7 +33,7 @@ pub fn check() -> Outcome {
 /// Licences, sources and duplicate versions.
 pub fn dependencies() -> Outcome {
     let check = ["--workspace", "--locked", "check", "--config", "xtask/lint/deny.toml", "--hide-inclusion-graph"];
-    run(CARGO_DENY.command("cargo-deny").args(check).args(["bans", "licenses", "sources"]))
+    command::run(CARGO_DENY.command("cargo-deny").args(check).args(["bans", "licenses", "sources"]))
 }
 
 /// Linters run beside the Rust tests, and must not slow them down.
