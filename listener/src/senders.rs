@@ -27,6 +27,9 @@ const SENDERS_MAX: usize = 10_000;
 /// How many of the longest-silent senders are forgotten when there is no room for another.
 const SENDERS_FORGOTTEN: usize = SENDERS_MAX / 16;
 
+/// How much a sender's lost datagrams and dropped messages grew. A datagram that arrives late takes one back.
+pub(crate) type LossChange = [f64; 2];
+
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Sender {
     pub id: u64,
@@ -78,6 +81,18 @@ impl Senders {
         replay_window: Option<i64>,
         must_be_plausible: bool,
     ) -> Verdict {
+        self.enter_observed(header, received_at, replay_window, must_be_plausible, |_, _| ())
+    }
+
+    /// [`Senders::enter`], which tells `observe` the sender's logger and the change if its losses change.
+    pub(crate) fn enter_observed(
+        &mut self,
+        header: &Header<'_>,
+        received_at: i64,
+        replay_window: Option<i64>,
+        must_be_plausible: bool,
+        observe: impl FnOnce(&str, LossChange),
+    ) -> Verdict {
         if !self.senders.contains_key(&header.sender) {
             if replay_window.is_some_and(|window| header.opened_at < received_at.saturating_sub(window)) {
                 return Verdict::Stale;
@@ -94,11 +109,13 @@ impl Senders {
             return Verdict::Implausible;
         }
         sender.last_seen = received_at;
+        let before = sender.losses();
         let verdict = sender.enter(header.sequence);
         if verdict != Verdict::Duplicate {
             sender.datagrams += 1;
             sender.dropped = sender.dropped.max(header.dropped);
         }
+        sender.report_change(before, observe);
         verdict
     }
 
@@ -110,6 +127,18 @@ impl Senders {
         heartbeat: &Heartbeat,
         received_at: i64,
         replay_window: Option<i64>,
+    ) {
+        self.heartbeat_observed(header, heartbeat, received_at, replay_window, |_, _| ());
+    }
+
+    /// [`Senders::heartbeat`], with `observe` as for [`Senders::enter_observed`].
+    pub(crate) fn heartbeat_observed(
+        &mut self,
+        header: &Header<'_>,
+        heartbeat: &Heartbeat,
+        received_at: i64,
+        replay_window: Option<i64>,
+        observe: impl FnOnce(&str, LossChange),
     ) {
         let Heartbeat { sender: id, next, dropped } = *heartbeat;
         if !self.senders.contains_key(&id) {
@@ -124,11 +153,13 @@ impl Senders {
         }
         let Some(sender) = self.senders.get_mut(&id) else { return };
         if sender.may_be_at(next, received_at) {
+            let before = sender.losses();
             sender.last_seen = received_at;
             sender.dropped = sender.dropped.max(dropped.min(SEQUENCE_END));
             if next > sender.next {
                 sender.skip_to(next);
             }
+            sender.report_change(before, observe);
         }
     }
 
@@ -198,6 +229,17 @@ impl Sender {
             first_seen: received_at,
             last_seen: received_at,
             implausible: 0,
+        }
+    }
+
+    fn losses(&self) -> [u64; 2] {
+        [self.lost, self.dropped]
+    }
+
+    fn report_change(&self, before: [u64; 2], observe: impl FnOnce(&str, LossChange)) {
+        let now = self.losses();
+        if now != before {
+            observe(&self.logger, [0, 1].map(|at| (i128::from(now[at]) - i128::from(before[at])) as f64));
         }
     }
 

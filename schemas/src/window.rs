@@ -3,6 +3,11 @@
 //! Field names follow etsy's statsd; `table` defines how a window becomes rows of `metrics`.
 use std::sync::Arc;
 
+/// The counters in which a listener records what a logger's clients lost: datagrams that never arrived, and messages
+/// and values that were never sent. The tag `logger` says whose they are. The names have no dot, so that they belong to
+/// no service by their prefix.
+pub const LOSS_COUNTERS: [&str; 2] = ["metlog_lost_datagrams", "metlog_dropped_by_clients"];
+
 /// What a value does to its series.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[repr(u8)]

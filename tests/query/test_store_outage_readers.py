@@ -61,10 +61,10 @@ def test_readers_fail_or_mark_their_response(start_metlog, unavailable_store):
     assert "missing" in json.loads(body)["errors"][0]["msg"]
     status, _, page = request(metlog.http, f"/traces/{TRACE}")
     assert (status, page.count("Partial result"), "checkout" in page) == (200, 1, True)
-    # Cards that share a query each say that it is partial. Only alerts and losses need no stored rows.
+    # Cards that share a query each say that it is partial. Only alerts need no stored rows.
     cards = request(metlog.http, "/services?service=shop")[2].split('<section class="card" id="')[1:]
     unmarked = [card.split('"')[0] for card in cards if "Partial result" not in card]
-    assert (len(cards), unmarked) == (12, ["alerts", "lost-on-the-way"])
+    assert (len(cards), unmarked) == (12, ["alerts"])
     for path in ["/services", "/messages"]:
         page = request(metlog.http, path)[2]
         assert "Partial result" in page and 'class="fault"' not in page, path

@@ -142,16 +142,18 @@ impl Index {
         name: &str,
         tags: Vec<(String, String)>,
     ) -> Result<u32, Refused> {
-        let identity = Identity { kind, name: name.into(), tags: tags.into() };
-        let at = match self.place_of(&identity) {
-            Some(at) => at,
-            None => {
-                self.check_new(&identity)?;
-                self.insert(Arc::new(identity))
-            }
-        };
+        let at = self.find_or_create(Identity { kind, name: name.into(), tags: tags.into() })?;
         self.remember(kind, raw_name, raw_tags, at);
         Ok(at)
+    }
+
+    /// Like [`Index::admit`], for a series that no line spells.
+    pub fn find_or_create(&mut self, identity: Identity) -> Result<u32, Refused> {
+        if let Some(at) = self.place_of(&identity) {
+            return Ok(at);
+        }
+        self.check_new(&identity)?;
+        Ok(self.insert(Arc::new(identity)))
     }
 
     /// Puts back a series of a [`super::State`], whatever the limits are by now.

@@ -7,6 +7,7 @@ mod census;
 mod closer;
 pub(crate) mod cumulative;
 mod index;
+mod losses;
 mod part;
 mod state;
 mod timer;

@@ -4,6 +4,8 @@
 //!
 //! Two faults can be injected to check that they are detected: an acknowledgement before the sync, and a receipt before
 //! the store has the rows.
+mod losses;
+
 use super::*;
 use crate::clock::Now;
 use crate::config::{JournalConfig, WindowConfig};

@@ -8,7 +8,7 @@ use metlog_schemas::carbon::{self, Naming, Number, TIMERS, number, percentile_na
 use metlog_schemas::format::statsd::timestamped::Timestamped;
 use metlog_schemas::statsd::MetricKind;
 use metlog_schemas::time::SECOND;
-use metlog_schemas::window::{Metric, MetricData, Percentile, Timer, Window};
+use metlog_schemas::window::{LOSS_COUNTERS, Metric, MetricData, Percentile, Timer, Window};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -44,11 +44,13 @@ pub fn points(window: &Window, last: &Flush, config: &Config) -> Vec<Point> {
     points.counter("statsd.bad_lines_seen", "", window.bad_lines as f64);
     points.counter("statsd.packets_received", "", window.packets as f64);
     points.counter("statsd.metrics_received", "", window.lines as f64);
-    for row in &window.rows {
+    // Graphite gets what statsd would send, and statsd knows no losses.
+    let rows = || window.rows.iter().filter(|row| !LOSS_COUNTERS.contains(&&*row.name));
+    for row in rows() {
         points.metric(row);
     }
     let own_counters = 3;
-    let series = (window.rows.len() + own_counters) as f64;
+    let series = (rows().count() + own_counters) as f64;
     points.add(if config.legacy_namespace { "" } else { "stats." }, "statsd", ".numStats", "", series);
     for (name, value) in [
         (".graphiteStats.calculationtime", last.calculation_ms),

@@ -25,6 +25,17 @@ fn lines(window: &Window, config: &Config) -> Vec<String> {
     text.lines().map(str::to_owned).collect()
 }
 
+#[test]
+fn counters_of_losses_are_not_sent() {
+    let mut window = (*sample_window()).clone();
+    for name in metlog_schemas::window::LOSS_COUNTERS {
+        let data = MetricData::Counter { count: 3.0 };
+        window.rows.push(Metric { name: name.into(), tags: Arc::default(), fresh: true, data });
+    }
+    let config = Config::new("carbon:2003");
+    assert_eq!(lines(&window, &config), lines(&sample_window(), &config));
+}
+
 const OWN: [&str; 5] = [
     "stats.statsd.graphiteStats.calculationtime 1",
     "stats.statsd.graphiteStats.last_exception 5",

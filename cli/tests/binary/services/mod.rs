@@ -278,9 +278,15 @@ fn service_page_shows_users_losses_and_alerts() {
     assert_eq!(alerts(&page)[1], "normal|sync-only");
     assert!(alerts(&shop.open_as("/", &shop.server.ann)).is_empty());
 
-    let losses = rows(card(&page, "lost-on-the-way"));
-    assert_eq!(losses[..2], ["lost datagrams|0|0 % of those sent", "dropped by the client|0|messages and values"]);
-    assert!(losses[2].starts_with("senders|1|"), "{losses:?}");
+    let losses = card(&page, "lost-on-the-way");
+    assert_eq!(
+        rows(losses),
+        [
+            "lost datagrams|0|±0 %, was 0|sent, but never received",
+            "dropped by the client|0|±0 %, was 0|messages and values"
+        ]
+    );
+    assert!(link(losses, "0 % of 1").starts_with("/reports/loss-by-sender?"));
 
     let users = card(&page, "unique-users-per-day");
     let day = |days_ago| chrono::DateTime::from_timestamp(noon(days_ago), 0).unwrap().format("%F");

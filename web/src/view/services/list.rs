@@ -10,6 +10,7 @@ use crate::view::page::Page;
 use futures::try_join;
 use maud::{Markup, html};
 use metlog_query::OWNER_TAGS;
+use metlog_schemas::window::LOSS_COUNTERS;
 use std::collections::BTreeMap;
 
 /// Maximum services listed.
@@ -72,7 +73,9 @@ fn series_sql(time: &str) -> String {
 
 /// Adds the services that only series name, and a timer to each service without request spans.
 fn add_series(services: &mut BTreeMap<String, Summary>, series: &ResultSet) {
-    let rows: Vec<_> = series.iter().map(|row| (Totals::read(&row), [0, 1, 2, 3].map(|at| row[SUBJECT + at].text()))).collect();
+    let mut rows: Vec<_> = series.iter().map(|row| (Totals::read(&row), [0, 1, 2, 3].map(|at| row[SUBJECT + at].text()))).collect();
+    // The listener writes these, not a service.
+    rows.retain(|(_, [name, ..])| !LOSS_COUNTERS.contains(&name.as_str()));
     for (_, [_, _, owner, _]) in rows.iter().filter(|(_, [_, _, owner, _])| !owner.is_empty()) {
         services.entry(owner.clone()).or_default();
     }

@@ -1,35 +1,50 @@
 //! What a service's clients lost before the listener received it.
 use super::service::Service;
+use super::totals::Rows;
 use crate::number::{grouped, rounded};
 use crate::part::block;
+use crate::part::measure::{Measure, Unit};
 use crate::query::ViewError;
+use futures::try_join;
 use maud::{Markup, html};
 use metlog_schemas::sql::string;
+use metlog_schemas::window::LOSS_COUNTERS;
+
+/// The title and the note of each of [`LOSS_COUNTERS`].
+const TILES: [(&str, &str); 2] = [("lost datagrams", "sent, but never received"), ("dropped by the client", "messages and values")];
 
 pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {
+    let [lost, dropped] = LOSS_COUNTERS.map(|name| service.metric("counter", name));
+    let rows = Rows::Counters(format!("(({lost}) or ({dropped}))"));
+    let (totals, senders) = try_join!(rows.totals(&service.request, &service.periods, "name"), known_senders(&service))?;
+    let totals = totals.by_name();
+    if totals.is_empty() && senders.is_none() {
+        let scope = "Losses are counted for metlog's client libraries, but not for plain statsd or JSON.";
+        return Ok(block::empty("No losses were recorded in this time range.", scope));
+    }
+    let measures = LOSS_COUNTERS.map(|name| {
+        // A period may have only the late arrival of a datagram that the one before counted as lost.
+        let values = totals.get(name).copied().unwrap_or_default().map(|period| Some(period.count.max(0.0)));
+        Measure { unit: Unit::Count, values, links: service.metric_links("counter", name) }
+    });
+    Ok(html! {
+        div.tiles { @for (measure, (title, note)) in measures.iter().zip(TILES) { (measure.tile(title, html! { (note) })) } }
+        (senders.unwrap_or_default())
+    })
+}
+
+/// The share that was lost by the service's senders, if a running listener knows any.
+async fn known_senders(service: &Service) -> Result<Option<Markup>, ViewError> {
     let request = &service.request;
-    let sql = format!("select count(*), sum(datagrams), sum(lost), sum(dropped) from senders where logger = {}", string(&service.name));
+    let sql = format!("select count(*), sum(datagrams), sum(lost) from senders where logger = {}", string(&service.name));
     let rows = match request.query(&sql).await {
-        Err(error) if request.site.live.is_none() && !error.is_temporary => {
-            return Ok(block::empty("Losses are not known here.", "They are counted by the servers that receive messages."));
-        }
+        Err(error) if request.site.live.is_none() && !error.is_temporary => return Ok(None),
         rows => rows?,
     };
     let row = rows.iter().next().unwrap_or_default();
-    let [senders, received, lost, dropped] = [0, 1, 2, 3].map(|at| row.get(at).and_then(|cell| cell.number()).unwrap_or_default());
-    if senders == 0.0 {
-        return Ok(block::empty("No senders with sequence numbers.", "Losses are counted for metlog's client libraries, but not for plain statsd or JSON."));
-    }
-    let report = request.link("/reports/loss-by-sender", &[("service", &service.name)]);
-    let tiles = [
-        ("lost datagrams", lost, format!("{} % of those sent", rounded(100.0 * lost / (lost + received).max(1.0)))),
-        ("dropped by the client", dropped, "messages and values".to_owned()),
-        ("senders", senders, format!("{} datagrams received", grouped(received as u64))),
-    ];
-    Ok(html! {
-        div.tiles { @for (title, count, note) in tiles {
-            div.measure { span.note { (title) } strong { a href=(report) { (grouped(count as u64)) } } span.note { (note) } }
-        } }
-        p.note { "Counted since each sender started, whatever the time range." }
-    })
+    let [senders, received, lost] = [0, 1, 2].map(|at| row.get(at).and_then(|cell| cell.number()).unwrap_or_default());
+    let (sent, report) = (received + lost, request.link("/reports/loss-by-sender", &[("service", &service.name)]));
+    let share = format!("{} % of {}", rounded(100.0 * lost / sent.max(1.0)), grouped(sent as u64));
+    let note = html! { p.note { "Datagrams lost since each sender started: " a href=(report) { (share) } "." } };
+    Ok((senders > 0.0).then_some(note))
 }

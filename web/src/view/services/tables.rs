@@ -9,6 +9,8 @@ use crate::query::ViewError;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_query::filter::term;
+use metlog_schemas::sql::string;
+use metlog_schemas::window::LOSS_COUNTERS;
 
 /// Maximum operations listed.
 const OPERATIONS_MAX: usize = 10;
@@ -42,7 +44,9 @@ pub(super) async fn operations(data: Data) -> Result<Markup, ViewError> {
 }
 
 pub(super) async fn counters(service: Service) -> Result<Markup, ViewError> {
-    let counters = Rows::Counters(service.series("counter")).totals(&service.request, &service.periods, "name").await?;
+    let [lost, dropped] = LOSS_COUNTERS.map(string);
+    let own = format!("{} and name not in ({lost}, {dropped})", service.series("counter"));
+    let counters = Rows::Counters(own).totals(&service.request, &service.periods, "name").await?;
     let row = |name: &str, totals| html! { (metric(&service, name)) (count(totals, service.metric_links("counter", name))) };
     let table = table(&counters, "counter", &["total"], &[], |of| Some(of.count), METRICS_MAX, row);
     Ok(table.unwrap_or_else(|| no_metrics(&service, "No counters in this time range.")))
