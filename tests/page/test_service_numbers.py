@@ -81,6 +81,11 @@ def test_histograms_are_times_only_in_one_unit_of_time(metlog):
     assert slowest == [("shop.duration", 2000), ("shop.mixed", 2), ("shop.mixed", 2000)]
     for unit, expected in [("ms", (2, 30)), ("s", (2000, 35))]:
         assert [(hour["mean"], hour["requests"]) for hour in report(f"request-time?unit={unit}")] == [expected]
+    [mixed] = report("request-time")
+    assert [mixed["mean"], mixed["requests"]] == pytest.approx([(30 * 2 + 35 * 2000) / 65, 65])
+    assert [mixed["p50"], mixed["p99"]] == pytest.approx([2000, 2000], rel=0.021)
+    [seconds] = report("request-time?name=shop.duration")
+    assert [seconds["mean"], seconds["p50"], seconds["requests"]] == pytest.approx([2000, 2000, 5], rel=0.011)
 
 
 def test_chart_draws_the_previous_period_over_the_range(metlog):

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// Name, syntax, and what it returns.
-const OWN: [(&str, &str, &str); 23] = [
+const OWN: [(&str, &str, &str); 25] = [
     ("arg_max", "arg_max(x, y)", "The x of the row with the largest y."),
     ("arg_min", "arg_min(x, y)", "The x of the row with the smallest y."),
     ("array_regexp_like", "array_regexp_like(list, pattern)", "True if the pattern matches any string in the list."),
@@ -32,6 +32,7 @@ const OWN: [(&str, &str, &str); 23] = [
     ),
     ("sketch_merge", "sketch_merge(sketch)", "Merges sketches into one."),
     ("sketch_quantile", "sketch_quantile(sketch, q)", "The q-quantile of the samples, for q from 0 to 1."),
+    ("sketch_scale", "sketch_scale(sketch, factor)", "A sketch of the samples multiplied by the factor."),
     (
         "time_bucket",
         "time_bucket(interval, timestamp[, origin])",
@@ -48,6 +49,7 @@ const OWN: [(&str, &str, &str); 23] = [
         "trace_tree(span_id, parent_span_id, start_unix_nanos, duration_nanos)",
         "The tree of a trace: for each span its position, depth, children, descendants, self_nanos and critical_nanos.",
     ),
+    ("unit_ms", "unit_ms(unit)", "The length of a timer's unit in ms: 1 without a unit, null if it measures no time."),
 ];
 
 static DOCUMENTS: LazyLock<HashMap<&str, Documentation>> = LazyLock::new(|| {

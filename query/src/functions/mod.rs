@@ -15,10 +15,12 @@ mod pattern;
 mod regex;
 mod regex_list;
 mod sketch;
+mod sketch_scale;
 mod time;
 pub(crate) mod trace_calls;
 mod trace_tree;
 mod types;
+mod unit;
 
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::logical_expr::planner::ExprPlanner;
@@ -34,7 +36,9 @@ fn own_scalar() -> Vec<Arc<ScalarUDF>> {
         Arc::new(pattern::function()),
         Arc::new(regex_list::like()),
         Arc::new(sketch::quantile()),
+        Arc::new(sketch_scale::function()),
         Arc::new(time::bucket()),
+        Arc::new(unit::function()),
         Arc::new(attributes::values()),
         Arc::new(attributes::names()),
     ];

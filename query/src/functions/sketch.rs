@@ -152,6 +152,6 @@ fn quantile_of(sketch: Option<&[u8]>, q: Option<f64>) -> Result<Option<f64>> {
     decode(sketch)?.quantile(q).map_err(|_| no_quantile(q))
 }
 
-fn decode(bytes: &[u8]) -> Result<DDSketch> {
+pub(super) fn decode(bytes: &[u8]) -> Result<DDSketch> {
     DDSketch::from_java_bytes(bytes).map_err(|error| exec_datafusion_err!("not a sketch: {error}"))
 }

@@ -62,6 +62,25 @@ async fn percentiles_over_hours_are_those_of_all_values() {
     check(ask(&engine, by_name).await, json!([{"name": "other", "p": 5.0}, {"name": "t", "p": 0.1}]));
 }
 
+/// Guarantees: seconds and milliseconds merge into percentiles within 2% of the exact ones, with the exact extremes.
+#[tokio::test]
+async fn sketches_in_different_units_merge_once_they_are_scaled() {
+    let seconds = sketch((501..=1_000).map(|n| f64::from(n) / 1e3));
+    let rows = [("ms", Some(sketch((1..=500).map(f64::from)))), ("s", Some(seconds)), ("By", Some(sketch([1e9])))];
+    let hot = FakeHot::new(0, Vec::new());
+    hot.metrics.lock().unwrap().extend([timers(HOUR, &rows), timers(HOUR, &[("us", None), ("ns", Some(sketch([])))])]);
+    let engine = engine(&Arc::new(InMemory::new()), Some(hot));
+    for (q, exact, error) in [("0", 1.0, 0.0), ("0.25", 250.0, 0.0101), ("0.75", 750.0, 0.0203), ("1", 1e3, 0.0)] {
+        let sql =
+            format!("select sketch_quantile(sketch_merge(sketch_scale(sketch, unit_ms(name))), {q}) as p from metrics");
+        let found = ask(&engine, &sql).await.unwrap()[0]["p"].as_f64().unwrap();
+        assert!((found / exact - 1.0).abs() <= error, "{q}: {found} for {exact}");
+    }
+    let units =
+        "select unit_ms(null) as a, unit_ms('') as b, unit_ms('seconds') as c, unit_ms('us') as d, unit_ms('By') as e";
+    check(ask(&engine, units).await, json!([{"a": 1.0, "b": 1.0, "c": 1e3, "d": 1e-3, "e": null}]));
+}
+
 #[tokio::test]
 async fn nothing_has_no_percentile() {
     let hot = FakeHot::new(0, Vec::new());

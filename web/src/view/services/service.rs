@@ -23,15 +23,6 @@ pub(super) fn filter(table: Table, text: &str) -> Result<Filter, ViewError> {
     Filter::parse(table, text).map_err(|error| ViewError::new(format!("invalid name: {error}")))
 }
 
-/// The SQL for the length of a timer's unit in ms. OpenTelemetry's histograms are often in seconds. Null for those that
-/// measure no time, such as sizes.
-pub(super) fn milliseconds(unit: &str) -> String {
-    format!(
-        "case coalesce({unit}, '') when '' then 1.0 when 'ms' then 1.0 when 'milliseconds' then 1.0 \
-         when 's' then 1e3 when 'seconds' then 1e3 when 'us' then 1e-3 when 'ns' then 1e-6 end"
-    )
-}
-
 /// True if a series of this name belongs to the service whatever its tags.
 pub(super) fn is_under(name: &str, service: &str) -> bool {
     name.strip_prefix(service).is_some_and(|rest| !service.is_empty() && (rest.is_empty() || rest.starts_with('.')))
@@ -102,9 +93,9 @@ impl Service {
         let (more, rows) = match kind {
             "timer" => (
                 ", samples, sketch_quantile(sketch, 0.95) * ms as p95_ms, max * ms as max_ms",
-                format!("(select *, {} as ms from metrics)", milliseconds("tags['unit']")),
+                "(select *, unit_ms(tags['unit']) as ms from metrics)",
             ),
-            _ => ("", "metrics".to_owned()),
+            _ => ("", "metrics"),
         };
         let sql = format!(
             "select timestamp, hostname, tags, count{more}\nfrom {rows}\n\

@@ -1,5 +1,5 @@
 //! Counts, errors and durations of messages, spans and metrics, in one shape for all of them.
-use super::service::{ERRORS, filter, milliseconds};
+use super::service::{ERRORS, filter};
 use crate::cell::Cell;
 use crate::part::measure::{Periods, over};
 use crate::query::{ResultSet, ViewError};
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 /// The totals of rows with the columns `count`, `sketch` and `unit`. They get percentiles only if all have the same unit
 /// of time.
 pub(super) fn of_sketches() -> String {
-    let each = format!("coalesce({}, 0.0)", milliseconds("unit"));
+    let each = "coalesce(unit_ms(unit), 0.0)";
     let ms = format!("case when min({each}) = max({each}) then nullif(max({each}), 0.0) end");
     format!(
         "sum(count) as n, 0.0 as errors, 0.0 as stored, sketch_quantile(sketch_merge(sketch), 0.5) * {ms} as p50, \

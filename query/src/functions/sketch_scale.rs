@@ -1,0 +1,84 @@
+//! `sketch_scale(sketch, factor)`: a sketch in another unit, so that it can be merged with those in that unit.
+use super::documents;
+use super::sketch::decode;
+use arrow::array::BinaryArray;
+use arrow::datatypes::DataType;
+use datafusion::common::cast::{as_binary_array, as_float64_array};
+use datafusion::common::exec_datafusion_err;
+use datafusion::error::Result;
+use datafusion::logical_expr::{
+    ColumnarValue, Documentation, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+};
+use sketches_ddsketch::{Config, DDSketch};
+use std::sync::Arc;
+
+pub(super) fn function() -> ScalarUDF {
+    let arguments = vec![DataType::Binary, DataType::Float64];
+    ScalarUDF::new_from_impl(Scale { signature: Signature::exact(arguments, Volatility::Immutable) })
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Scale {
+    signature: Signature,
+}
+
+impl ScalarUDFImpl for Scale {
+    fn name(&self) -> &str {
+        "sketch_scale"
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn documentation(&self) -> Option<&Documentation> {
+        documents::of(self.name())
+    }
+
+    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
+        Ok(DataType::Binary)
+    }
+
+    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let (sketches, factors) = (call.args[0].to_array(call.number_rows)?, call.args[1].to_array(call.number_rows)?);
+        let mut found: Vec<Option<Vec<u8>>> = Vec::with_capacity(call.number_rows);
+        for (sketch, factor) in as_binary_array(&sketches)?.iter().zip(as_float64_array(&factors)?) {
+            found.push(sketch.zip(factor).map(|(sketch, factor)| scaled(sketch, factor)).transpose()?);
+        }
+        Ok(ColumnarValue::Array(Arc::new(BinaryArray::from_iter(found))))
+    }
+}
+
+/// A sketch does not show its bins, so the end of each is found by bisecting the ranks.
+fn scaled(bytes: &[u8], factor: f64) -> Result<Vec<u8>> {
+    if factor == 1.0 {
+        return Ok(bytes.to_vec());
+    }
+    let sketch = decode(bytes)?;
+    let count = sketch.count();
+    let value_at = |rank: usize| {
+        // The middle of a rank is safe from rounding. The first and the last give the exact extremes.
+        let q = if rank == 0 { 0.0 } else { ((rank as f64 + 0.5) / (count - 1) as f64).min(1.0) };
+        sketch.quantile(q).ok().flatten().unwrap_or(f64::NAN)
+    };
+    let mut result = DDSketch::new(Config::defaults());
+    let mut first = 0;
+    while first < count {
+        let value = value_at(first);
+        if !(value * factor).is_finite() {
+            return Err(exec_datafusion_err!("sketch_scale: {value} times {factor} is not a finite number"));
+        }
+        let (mut last, mut end) = (first, count);
+        while end - last > 1 {
+            let middle = last + (end - last) / 2;
+            if value_at(middle) == value {
+                last = middle;
+            } else {
+                end = middle;
+            }
+        }
+        result.add_with_count(value * factor, (end - first) as u64);
+        first = end;
+    }
+    Ok(result.to_java_bytes())
+}
