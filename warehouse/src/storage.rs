@@ -1,7 +1,7 @@
 //! Requests to the store, by keys relative to the warehouse.
 //!
-//! In a directory, files are written here rather than by `object_store`, which does not sync them: originals are deleted
-//! on the strength of these writes.
+//! In a directory, files are written by [`files`] rather than by `object_store`, which does not sync them: originals
+//! are deleted on the strength of these writes.
 use crate::error::{Error, Result};
 use crate::layout::{self, COPIES, Day};
 use bytes::Bytes;
@@ -10,11 +10,12 @@ use metlog_schemas::object_path::ObjectPath;
 use metlog_schemas::table::Table;
 use metlog_schemas::time::Hour;
 use metlog_sink::store::Store;
+use metlog_sink::store::files::{self, TEMPORARY};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, UpdateVersion};
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::fs;
+use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -23,8 +24,6 @@ use std::time::{Duration, UNIX_EPOCH};
 pub(crate) const CONCURRENT_REQUESTS: usize = 32;
 /// Larger objects are uploaded in parts of this size, so that no request runs into the client's timeout.
 const PART_BYTES: usize = 16 << 20;
-/// Where files are written before they get their names.
-const TEMPORARY: &str = "catalog/tmp";
 
 /// An object in a table's directory.
 #[derive(Debug, Clone)]
@@ -130,7 +129,7 @@ impl Storage {
     /// Stores an object, replacing any that has its key.
     pub(crate) async fn put(&self, key: &str, bytes: Bytes) -> Result<()> {
         if let Some(root) = &self.directory {
-            return write_file(root, key, bytes, |from, to| fs::rename(from, to)).await.map_err(file_error);
+            return files::put(root, key, bytes).await.map_err(file_error);
         }
         if bytes.len() <= PART_BYTES {
             return Ok(self.store.put(&self.path(key), bytes.into()).await.map(drop)?);
@@ -154,10 +153,7 @@ impl Storage {
     pub(crate) async fn create(&self, key: &str, bytes: Bytes) -> Result<bool> {
         use object_store::Error::{AlreadyExists, NotImplemented, NotSupported, Precondition};
         if let Some(root) = &self.directory {
-            return match write_file(root, key, bytes, |from, to| fs::hard_link(from, to)).await {
-                Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
-                other => other.map(|()| true).map_err(file_error),
-            };
+            return files::create(root, key, bytes).await.map_err(file_error);
         }
         match self.store.put_opts(&self.path(key), bytes.into(), PutMode::Create.into()).await {
             Ok(_) => Ok(true),
@@ -188,11 +184,10 @@ impl Storage {
 
     /// Copies an immutable object within the store.
     pub(crate) async fn copy(&self, from: &str, to: &str) -> Result<()> {
-        let Some(root) = self.directory.clone() else {
+        let Some(root) = &self.directory else {
             return optional(self.store.copy(&self.path(from), &self.path(to)).await)?.ok_or(Error::Conflict);
         };
-        let (from, to) = (root.join(from), root.join(to));
-        match blocking(move || publish(&root, &from, &to, |from, to| fs::hard_link(from, to))).await {
+        match files::link(root, from, to).await {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
             Err(error) if error.kind() == ErrorKind::NotFound => Err(Error::Conflict),
             other => other.map_err(file_error),
@@ -249,33 +244,4 @@ fn optional<T>(result: object_store::Result<T>) -> Result<Option<T>> {
 
 fn file_error(error: io::Error) -> Error {
     object_store::Error::Generic { store: "warehouse directory", source: error.into() }.into()
-}
-
-async fn blocking(work: impl FnOnce() -> io::Result<()> + Send + 'static) -> io::Result<()> {
-    tokio::task::spawn_blocking(work).await?
-}
-
-/// Gives a file its final name: by renaming, which overwrites, or by linking, which does not.
-type Link = fn(&std::path::Path, &std::path::Path) -> io::Result<()>;
-
-async fn write_file(root: &std::path::Path, key: &str, bytes: Bytes, link: Link) -> io::Result<()> {
-    let (root, target) = (root.to_owned(), root.join(key));
-    blocking(move || {
-        fs::create_dir_all(root.join(TEMPORARY))?;
-        let temporary = root.join(TEMPORARY).join(format!("{:016x}", rand::random::<u64>()));
-        let written =
-            File::create(&temporary).and_then(|mut file| file.write_all(&bytes).and_then(|()| file.sync_all()));
-        let result = written.and_then(|()| publish(&root, &temporary, &target, link));
-        let _ = fs::remove_file(&temporary);
-        result
-    })
-    .await
-}
-
-/// Links a file, and syncs the directories above it even if it exists: its creator may have been killed before syncing.
-fn publish(root: &std::path::Path, from: &std::path::Path, to: &std::path::Path, link: Link) -> io::Result<()> {
-    fs::create_dir_all(to.parent().unwrap_or(root))?;
-    let linked = link(from, to);
-    let mut directories = to.ancestors().skip(1).take_while(|directory| directory.starts_with(root));
-    directories.try_for_each(|directory| File::open(directory)?.sync_all()).and(linked)
 }

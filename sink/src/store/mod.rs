@@ -1,6 +1,7 @@
 //! The object store for a URL, where the writer puts objects and the reader finds them.
 //!
 //! The binary opens it once and hands it to both, since neither may know the other.
+pub mod files;
 mod settings;
 
 use metlog_schemas::error::with_causes;

@@ -5,11 +5,10 @@ use super::{Error, TEXT_BYTES_MAX};
 use chrono::{TimeDelta, Utc};
 use futures::{StreamExt, TryStreamExt, stream};
 use metlog_schemas::error::with_causes;
+use metlog_sink::store::files;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
 use std::collections::{BTreeMap, HashMap};
-use std::fs::{self, File};
-use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -134,15 +133,14 @@ impl Versions {
     /// Stores an object unless it exists. Returns true if it did.
     async fn put_new(&self, path: Path, file: String) -> object_store::Result<bool> {
         use object_store::Error::{AlreadyExists, Generic, Precondition};
-        let Some(root) = self.directory.clone() else {
+        let Some(root) = &self.directory else {
             return match self.store.put_opts(&path, file.into(), PutMode::Create.into()).await {
                 Ok(_) => Ok(true),
                 Err(AlreadyExists { .. } | Precondition { .. }) => Ok(false),
                 Err(error) => Err(error),
             };
         };
-        let written = tokio::task::spawn_blocking(move || create_file(&root, path.as_ref(), &file)).await;
-        let written = written.unwrap_or_else(|error| Err(io::Error::other(error)));
+        let written = files::create(root, path.as_ref(), file.into()).await;
         written.map_err(|error| Generic { store: "warehouse directory", source: error.into() })
     }
 
@@ -159,25 +157,6 @@ impl Versions {
         }
         Ok(())
     }
-}
-
-/// Syncs a file before it gets its name, which `object_store` does not: after a power cut, an empty version would hide
-/// the one before it. False if the name is taken.
-fn create_file(root: &std::path::Path, key: &str, text: &str) -> io::Result<bool> {
-    // `object_store` does not list names that end in `#` and digits.
-    let (target, temporary) = (root.join(key), root.join(format!("{key}#{}", rand::random::<u64>())));
-    fs::create_dir_all(target.parent().unwrap_or(root))?;
-    let mut file = File::create_new(&temporary)?;
-    let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
-    let linked = written.and_then(|()| fs::hard_link(&temporary, &target));
-    let _ = fs::remove_file(&temporary);
-    match linked {
-        Ok(()) => {}
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(false),
-        Err(error) => return Err(error),
-    }
-    let mut directories = target.ancestors().skip(1).take_while(|directory| directory.starts_with(root));
-    directories.try_for_each(|directory| File::open(directory)?.sync_all()).map(|()| true)
 }
 
 async fn in_time<T>(request: impl Future<Output = object_store::Result<T>>) -> object_store::Result<T> {

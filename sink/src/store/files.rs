@@ -1,0 +1,68 @@
+//! Durable writes to a warehouse that is a directory.
+//!
+//! A file is synced before it gets its name, which `object_store` does not do: after a power cut, that could leave an
+//! empty object in the place of what it replaced.
+use bytes::Bytes;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::path::Path;
+
+/// Where files are written before they get their names.
+pub const TEMPORARY: &str = "catalog/tmp";
+
+/// Gives a file its final name: by renaming, which overwrites, or by linking, which does not.
+type Link = fn(&Path, &Path) -> io::Result<()>;
+
+/// Stores a file unless its key exists. Returns true if it did.
+///
+/// # Errors
+/// On a disk error.
+pub async fn create(root: &Path, key: &str, bytes: Bytes) -> io::Result<bool> {
+    match write(root, key, bytes, |from, to| fs::hard_link(from, to)).await {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
+        other => other.map(|()| true),
+    }
+}
+
+/// Stores a file, replacing any that has its key.
+///
+/// # Errors
+/// On a disk error.
+pub async fn put(root: &Path, key: &str, bytes: Bytes) -> io::Result<()> {
+    write(root, key, bytes, |from, to| fs::rename(from, to)).await
+}
+
+/// Gives a file a second key.
+///
+/// # Errors
+/// If `from` is missing or `to` exists, or on a disk error.
+pub async fn link(root: &Path, from: &str, to: &str) -> io::Result<()> {
+    let (root, from, to) = (root.to_owned(), root.join(from), root.join(to));
+    blocking(move || publish(&root, &from, &to, |from, to| fs::hard_link(from, to))).await
+}
+
+async fn blocking(work: impl FnOnce() -> io::Result<()> + Send + 'static) -> io::Result<()> {
+    tokio::task::spawn_blocking(work).await?
+}
+
+async fn write(root: &Path, key: &str, bytes: Bytes, link: Link) -> io::Result<()> {
+    let (root, target) = (root.to_owned(), root.join(key));
+    blocking(move || {
+        fs::create_dir_all(root.join(TEMPORARY))?;
+        let temporary = root.join(TEMPORARY).join(format!("{:016x}", rand::random::<u64>()));
+        let written =
+            File::create(&temporary).and_then(|mut file| file.write_all(&bytes).and_then(|()| file.sync_all()));
+        let result = written.and_then(|()| publish(&root, &temporary, &target, link));
+        let _ = fs::remove_file(&temporary);
+        result
+    })
+    .await
+}
+
+/// Links a file, and syncs the directories above it even if it exists: its creator may have been killed before syncing.
+fn publish(root: &Path, from: &Path, to: &Path, link: Link) -> io::Result<()> {
+    fs::create_dir_all(to.parent().unwrap_or(root))?;
+    let linked = link(from, to);
+    let mut directories = to.ancestors().skip(1).take_while(|directory| directory.starts_with(root));
+    directories.try_for_each(|directory| File::open(directory)?.sync_all()).and(linked)
+}
