@@ -48,7 +48,7 @@ async fn blocking(work: impl FnOnce() -> io::Result<()> + Send + 'static) -> io:
 async fn write(root: &Path, key: &str, bytes: Bytes, link: Link) -> io::Result<()> {
     let (root, target) = (root.to_owned(), root.join(key));
     blocking(move || {
-        fs::create_dir_all(root.join(TEMPORARY))?;
+        create_directory(&root.join(TEMPORARY))?;
         let temporary = root.join(TEMPORARY).join(format!("{:016x}", rand::random::<u64>()));
         let written =
             File::create(&temporary).and_then(|mut file| file.write_all(&bytes).and_then(|()| file.sync_all()));
@@ -59,9 +59,17 @@ async fn write(root: &Path, key: &str, bytes: Bytes, link: Link) -> io::Result<(
     .await
 }
 
+/// A file in the directory's place must not be taken for an object that is already stored.
+fn create_directory(directory: &Path) -> io::Result<()> {
+    fs::create_dir_all(directory).map_err(|error| match error.kind() {
+        ErrorKind::AlreadyExists => io::Error::from(ErrorKind::NotADirectory),
+        _ => error,
+    })
+}
+
 /// Links a file, and syncs the directories above it even if it exists: its creator may have been killed before syncing.
 fn publish(root: &Path, from: &Path, to: &Path, link: Link) -> io::Result<()> {
-    fs::create_dir_all(to.parent().unwrap_or(root))?;
+    create_directory(to.parent().unwrap_or(root))?;
     let linked = link(from, to);
     let mut directories = to.ancestors().skip(1).take_while(|directory| directory.starts_with(root));
     directories.try_for_each(|directory| File::open(directory)?.sync_all()).and(linked)
