@@ -25,11 +25,13 @@ pub struct Ordered {
 
 impl InOrder for Ordered {
     fn sender(&mut self, header: &Header<'_>, received_at: i64) -> Verdict {
-        self.senders.enter(header, received_at, self.context.replay_window, !self.is_v1)
+        let record = |logger: &str, change| self.aggregator.add_losses(self.revision, logger, change);
+        self.senders.enter_observed(header, received_at, self.context.replay_window, !self.is_v1, record)
     }
 
     fn heartbeat(&mut self, header: &Header<'_>, heartbeat: &Heartbeat, received_at: i64) {
-        self.senders.heartbeat(header, heartbeat, received_at, self.context.replay_window);
+        let record = |logger: &str, change| self.aggregator.add_losses(self.revision, logger, change);
+        self.senders.heartbeat_observed(header, heartbeat, received_at, self.context.replay_window, record);
     }
 
     #[inline(always)]

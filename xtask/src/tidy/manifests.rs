@@ -16,7 +16,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("metlog-warehouse", &["metlog-schemas", "metlog-sink"]),
     ("metlog-query", &["metlog-schemas", "metlog-warehouse"]),
     ("metlog-fleet", &["metlog-query", "metlog-schemas", "metlog-sink"]),
-    ("metlog-web", &["metlog-query", "metlog-schemas"]),
+    ("metlog-web", &["metlog-query", "metlog-schemas", "metlog-sink"]),
     (
         "metlog-server",
         &["metlog-fleet", "metlog-listener", "metlog-query", "metlog-schemas", "metlog-sink", "metlog-web"],
