@@ -54,6 +54,11 @@ use axum::Router;
 
 /// All of the page's routes, to merge into the server's router.
 pub fn router(site: Site) -> Router {
-    let views = view::ALL.iter().fold(Router::new(), |router, view| router.merge((view.routes)()));
+    let views = view::routes().into_iter().fold(Router::new(), |router, route| route.add_to(router));
     views.merge(assets::router()).layer(axum::middleware::map_response(headers::of_page)).with_state(site)
+}
+
+/// The method and path of every view's route in [`router`].
+pub fn view_routes() -> Vec<(&'static str, &'static str)> {
+    view::routes().iter().map(|route| (route.method, route.path)).collect()
 }

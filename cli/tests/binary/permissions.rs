@@ -256,36 +256,6 @@ fn reports() -> Vec<String> {
     names.map(|path| path.file_stem().unwrap().to_string_lossy().into_owned()).collect()
 }
 
-/// The page's routes as written in its sources: `METHOD path`.
-fn routes_of_views() -> BTreeSet<String> {
-    let route = Regex::new(r#"\.route\(\s*([A-Z_]+|"[^"]+"),\s*(get|post)\("#).unwrap();
-    let mut found = BTreeSet::new();
-    for file in files("web/src/view", "mod.rs") {
-        let text = std::fs::read_to_string(&file).unwrap();
-        for line in route.captures_iter(&text) {
-            let path = match line[1].strip_prefix('"') {
-                Some(path) => path.trim_end_matches('"').to_owned(),
-                None => {
-                    let constant = Regex::new(&format!(r#"const {}: &str = "([^"]+)""#, &line[1])).unwrap();
-                    let others = files(
-                        &file
-                            .parent()
-                            .unwrap()
-                            .strip_prefix(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))
-                            .unwrap()
-                            .to_string_lossy(),
-                        ".rs",
-                    );
-                    let texts = others.iter().map(|file| std::fs::read_to_string(file).unwrap());
-                    texts.into_iter().find_map(|text| Some(constant.captures(&text)?[1].to_owned())).unwrap()
-                }
-            };
-            found.insert(format!("{} {path}", line[2].to_uppercase()));
-        }
-    }
-    found
-}
-
 /// The operations in the API description that this server serves at its own address: `METHOD path`.
 fn described(server: &Server) -> BTreeSet<String> {
     let description = server.get("/api", &server.root).json();
@@ -381,7 +351,8 @@ fn no_address_and_no_view_shows_what_others_sent() {
     let filled = second();
     let lines = lines();
     let listed: BTreeSet<String> = lines.iter().map(|(of, ..)| of.clone()).collect();
-    let there: BTreeSet<String> = described(&server).into_iter().chain(routes_of_views()).collect();
+    let views = metlog_web::view_routes().into_iter().map(|(method, path)| format!("{method} {path}"));
+    let there: BTreeSet<String> = described(&server).into_iter().chain(views).collect();
     assert_eq!(listed, there, "each address has a line here, and each line an address");
     assert!(reports().len() >= 9);
     let row = row(&server);

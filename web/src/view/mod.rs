@@ -2,9 +2,9 @@
 mod layout;
 pub(crate) mod login;
 pub(crate) mod page;
+pub(crate) mod route;
 
-use crate::site::Site;
-use axum::Router;
+use route::Route;
 
 /// A view, as the frame knows it.
 pub(crate) struct View {
@@ -13,7 +13,12 @@ pub(crate) struct View {
     /// Its path, which is also the prefix for its parts.
     pub(crate) path: &'static str,
     /// All its routes.
-    pub(crate) routes: fn() -> Router<Site>,
+    pub(crate) routes: fn() -> Vec<Route>,
+}
+
+/// The routes of all views.
+pub(crate) fn routes() -> Vec<Route> {
+    ALL.iter().flat_map(|view| (view.routes)()).collect()
 }
 
 macro_rules! views {

@@ -6,12 +6,10 @@ use crate::cell::time;
 use crate::number::{rounded, span};
 use crate::part::block;
 use crate::request::RequestContext;
-use crate::site::Site;
 use crate::text::visible;
 use crate::view::page::Page;
+use crate::view::route::Route;
 use active::{badge, labels, report_link};
-use axum::Router;
-use axum::routing::get;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 
@@ -22,8 +20,8 @@ const HISTORY_MAX: usize = 100;
 /// A rule's name and state, and its definition if its file is valid.
 type Row = (String, RuleState, Option<Rule>);
 
-pub(crate) fn routes() -> Router<Site> {
-    Router::new().route("/alerts", get(show))
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::get("/alerts", show)]
 }
 
 async fn show(request: RequestContext) -> Page {

@@ -12,25 +12,24 @@ use crate::part::block;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::saved::{Item, Kind, Library};
-use crate::site::Site;
 use crate::text::{visible, visible_plain};
 use crate::view::page::Page;
-use axum::Router;
+use crate::view::route::Route;
 use axum::extract::Path;
-use axum::routing::{get, post};
 use file::{Dashboard, Panel};
 use maud::{Markup, html};
 
 const NEW: &str = "/dashboards/-/new";
 
-pub(crate) fn routes() -> Router<Site> {
-    Router::new()
-        .route("/dashboards", get(list))
-        .route("/dashboards/{name}", get(show))
-        .route(NEW, get(edit::open))
-        .route(NEW, post(edit::submit))
-        .route("/dashboards/{name}/edit", get(edit::open))
-        .route("/dashboards/{name}/edit", post(edit::submit))
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/dashboards", list),
+        Route::get("/dashboards/{name}", show),
+        Route::get(NEW, edit::open),
+        Route::post(NEW, edit::submit),
+        Route::get("/dashboards/{name}/edit", edit::open),
+        Route::post("/dashboards/{name}/edit", edit::submit),
+    ]
 }
 
 /// All dashboards; with `add`, those that the user can add that report to.

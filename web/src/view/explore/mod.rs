@@ -8,10 +8,8 @@ mod result;
 mod schema;
 
 use crate::view::page::Page;
-use crate::site::Site;
+use crate::view::route::Route;
 use crate::request::RequestContext;
-use axum::Router;
-use axum::routing::get;
 use maud::{Markup, html};
 
 /// The default query if the URL has none.
@@ -21,12 +19,13 @@ where timestamp >= :from and timestamp < :to
 group by 1, 2
 order by 1";
 
-pub(crate) fn routes() -> Router<Site> {
-    Router::new()
-        .route("/explore", get(show))
-        .route("/explore/result", get(result::alone))
-        .route("/explore/schema", get(schema::as_json))
-        .route("/explore/export", get(export::download))
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/explore", show),
+        Route::get("/explore/result", result::alone),
+        Route::get("/explore/schema", schema::as_json),
+        Route::get("/explore/export", export::download),
+    ]
 }
 
 async fn show(request: RequestContext) -> Page {

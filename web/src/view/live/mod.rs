@@ -2,12 +2,10 @@
 //!
 //! The page is only a frame; its script reads `/api/tail` and keeps at most [`ROWS`] rows.
 use crate::view::page::Page;
+use crate::view::route::Route;
 use crate::part::block;
 use crate::part::search::Search;
-use crate::site::Site;
 use crate::request::RequestContext;
-use axum::Router;
-use axum::routing::get;
 use maud::{Markup, html};
 
 const PATH: &str = "/live";
@@ -17,8 +15,8 @@ const DEFAULT_RATE: u32 = 20;
 /// Rows that the browser keeps.
 const ROWS: u32 = 500;
 
-pub(crate) fn routes() -> Router<Site> {
-    Router::new().route(PATH, get(show))
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::get(PATH, show)]
 }
 
 async fn show(request: RequestContext) -> Page {

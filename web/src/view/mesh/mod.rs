@@ -11,17 +11,15 @@ mod pattern;
 mod verdicts;
 
 use crate::view::page::Page;
-use crate::site::Site;
+use crate::view::route::Route;
 use crate::request::RequestContext;
-use axum::Router;
-use axum::routing::get;
 use maud::html;
 
 const PATH: &str = "/mesh";
 const PAIR: &str = "/mesh/pair";
 
-pub(crate) fn routes() -> Router<Site> {
-    Router::new().route(PATH, get(show)).route(PAIR, get(pair::show))
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::get(PATH, show), Route::get(PAIR, pair::show)]
 }
 
 async fn show(request: RequestContext) -> Page {

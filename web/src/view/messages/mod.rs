@@ -10,22 +10,21 @@ mod row;
 mod rows;
 
 use crate::view::page::Page;
-use crate::site::Site;
+use crate::view::route::Route;
 use crate::request::RequestContext;
-use axum::Router;
-use axum::routing::get;
 use crate::part::search::Search;
 
 const PATH: &str = "/messages";
 const PATTERNS: &str = "/messages/patterns";
 const ROW: &str = "/messages/row";
 
-pub(crate) fn routes() -> Router<Site> {
-    Router::new()
-        .route(PATH, get(show))
-        .route(PATTERNS, get(show))
-        .route(ROW, get(row::show))
-        .route("/messages/row/fields", get(row::alone))
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get(PATH, show),
+        Route::get(PATTERNS, show),
+        Route::get(ROW, row::show),
+        Route::get("/messages/row/fields", row::alone),
+    ]
 }
 
 async fn show(request: RequestContext) -> Page {

@@ -13,13 +13,11 @@ mod warehouse;
 
 use crate::cell::time;
 use crate::view::page::Page;
+use crate::view::route::Route;
 use crate::part::block;
-use crate::site::Site;
 use crate::text::visible;
 use crate::request::RequestContext;
-use axum::Router;
 use axum::http::HeaderMap;
-use axum::routing::get;
 use maud::html;
 
 /// Its path for users who land on their service instead.
@@ -31,8 +29,8 @@ const REJECTED: &str = "/overview/rejected";
 /// The view's refresh interval.
 const REFRESH_SECONDS: u32 = 5;
 
-pub(crate) fn routes() -> Router<Site> {
-    Router::new().route("/", get(home)).route(PATH, get(show)).route(REJECTED, get(rejected))
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::get("/", home), Route::get(PATH, show), Route::get(REJECTED, rejected)]
 }
 
 async fn home(request: RequestContext, headers: HeaderMap) -> Page {

@@ -19,26 +19,25 @@ use crate::part::{block, save};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::saved::{Kind, Library};
-use crate::site::Site;
 use crate::text::{visible, visible_lines};
 use crate::view::page::Page;
-use axum::Router;
+use crate::view::route::Route;
 use axum::extract::Path;
-use axum::routing::{get, post};
 use catalog::{Broken, ReportCatalog};
 use file::Report;
 use maud::{Markup, html};
 
-pub(crate) fn routes() -> Router<Site> {
-    Router::new()
-        .route("/reports", get(list))
-        .route("/reports/{name}", get(show))
-        .route("/reports/-/new", get(edit::new))
-        .route("/reports/-/new", post(edit::submit))
-        .route("/reports/{name}/copy", get(edit::copy))
-        .route("/reports/{name}/copy", post(edit::submit))
-        .route("/reports/{name}/edit", get(edit::edit))
-        .route("/reports/{name}/edit", post(edit::submit))
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/reports", list),
+        Route::get("/reports/{name}", show),
+        Route::get("/reports/-/new", edit::new),
+        Route::post("/reports/-/new", edit::submit),
+        Route::get("/reports/{name}/copy", edit::copy),
+        Route::post("/reports/{name}/copy", edit::submit),
+        Route::get("/reports/{name}/edit", edit::edit),
+        Route::post("/reports/{name}/edit", edit::submit),
+    ]
 }
 
 async fn list(library: Library, request: RequestContext) -> Page {

@@ -9,18 +9,16 @@ mod finder;
 mod statistic;
 
 use crate::view::page::Page;
-use crate::site::Site;
+use crate::view::route::Route;
 use crate::request::RequestContext;
-use axum::Router;
-use axum::routing::get;
 use choice::Choice;
 use maud::html;
 
 const PATH: &str = "/series";
 const CARDINALITY: &str = "/series/cardinality";
 
-pub(crate) fn routes() -> Router<Site> {
-    Router::new().route(PATH, get(show)).route(CARDINALITY, get(cardinality::show))
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::get(PATH, show), Route::get(CARDINALITY, cardinality::show)]
 }
 
 async fn show(request: RequestContext) -> Page {

@@ -15,17 +15,15 @@ mod trends;
 mod users;
 
 use crate::request::RequestContext;
-use crate::site::Site;
 use crate::view::page::Page;
-use axum::Router;
-use axum::routing::get;
+use crate::view::route::Route;
 use maud::{Markup, html};
 use service::Service;
 
 const PATH: &str = "/services";
 
-pub(crate) fn routes() -> Router<Site> {
-    Router::new().route(PATH, get(show))
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::get(PATH, show)]
 }
 
 /// The name is a parameter, since browsers rewrite path segments such as `..`.

@@ -19,26 +19,24 @@ mod waterfall;
 
 use crate::query::ViewError;
 use crate::partial;
-use crate::site::Site;
 use crate::request::RequestContext;
-use axum::Router;
-use axum::extract::DefaultBodyLimit;
-use axum::routing::{get, post};
+use crate::view::route::Route;
 use maud::{Markup, html};
 use metlog_query::trace::find::Traces;
 use std::sync::Arc;
 
-pub(crate) fn routes() -> Router<Site> {
-    Router::new()
-        .route("/traces", get(search::show))
-        .route("/traces/map", get(map::show))
-        .route("/traces/services", get(red::show))
-        .route("/traces/compare", get(compare::show))
-        .route("/traces/live", get(live::show))
-        .route("/traces/export", get(export::found))
-        .route("/traces/upload", post(upload::show).layer(DefaultBodyLimit::max(upload::BODY_BYTES_MAX)))
-        .route("/traces/{id}", get(one::show))
-        .route("/traces/{id}/export", get(export::one))
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/traces", search::show),
+        Route::get("/traces/map", map::show),
+        Route::get("/traces/services", red::show),
+        Route::get("/traces/compare", compare::show),
+        Route::get("/traces/live", live::show),
+        Route::get("/traces/export", export::found),
+        Route::post("/traces/upload", upload::show).with_body_limit(upload::BODY_BYTES_MAX),
+        Route::get("/traces/{id}", one::show),
+        Route::get("/traces/{id}/export", export::one),
+    ]
 }
 
 /// The traces that the visitor sees.

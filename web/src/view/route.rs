@@ -1,0 +1,32 @@
+//! A view's routes as data: the router is built from the same list that the test of restricted readers must cover.
+use crate::site::Site;
+use axum::Router;
+use axum::extract::DefaultBodyLimit;
+use axum::handler::Handler;
+use axum::routing::{MethodRouter, get, post};
+
+/// The handler of one method at one path.
+pub(crate) struct Route {
+    pub(crate) method: &'static str,
+    pub(crate) path: &'static str,
+    handler: MethodRouter<Site>,
+}
+
+impl Route {
+    pub(crate) fn get<H: Handler<T, Site>, T: 'static>(path: &'static str, handler: H) -> Route {
+        Route { method: "GET", path, handler: get(handler) }
+    }
+
+    pub(crate) fn post<H: Handler<T, Site>, T: 'static>(path: &'static str, handler: H) -> Route {
+        Route { method: "POST", path, handler: post(handler) }
+    }
+
+    /// Replaces the default limit of a request's body.
+    pub(crate) fn with_body_limit(self, bytes: usize) -> Route {
+        Route { method: self.method, path: self.path, handler: self.handler.layer(DefaultBodyLimit::max(bytes)) }
+    }
+
+    pub(crate) fn add_to(self, router: Router<Site>) -> Router<Site> {
+        router.route(self.path, self.handler)
+    }
+}
