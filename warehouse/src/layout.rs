@@ -58,7 +58,7 @@ pub enum Side {
     Summary,
     /// Metrics, combined by series and interval.
     Rollup(Resolution),
-    /// The search index of messages or spans.
+    /// The search index of messages, spans or metrics.
     Search,
 }
 
@@ -88,6 +88,7 @@ impl Side {
             Side::Summary => has_traces(table).then_some(trace_summary::NAME).or(has_series.then_some("metric_series")),
             Side::Rollup(_) => has_series.then_some(self.name()),
             Side::Search if has_traces(table) => Some("span_search"),
+            Side::Search if table == Table::Metrics => Some("metric_search"),
             Side::Search => (table == Table::Messages).then_some("message_search"),
         }
     }

@@ -169,7 +169,7 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     let sinks = sinks::read(&mut sink, &data, context.environment.as_deref());
     sink.finish();
     let (listener, intake) = listener::read(document, &mut root, data, &sinks.parquet, context);
-    let warehouse = warehouse::read(&mut root, sinks.parquet.objects.compression_level);
+    let warehouse = warehouse::read(&mut root, sinks.parquet.merged_compression_level);
     let query = query::read(&mut root, &context.addresses);
     let web = web::read(&mut root, &context.folder);
     let alert = alert::read(&mut root, &query.listen);

@@ -46,6 +46,8 @@ pub struct ParquetConfig {
     pub roll_bytes: u64,
     /// How objects are written.
     pub objects: parquet::Config,
+    /// The `compression_level` of merged objects.
+    pub merged_compression_level: i32,
 }
 
 /// Reads all sinks. The warehouse is in `data` unless a URL is set. `environment` holds the variables for opening a
@@ -90,10 +92,13 @@ fn parquet(mut section: Section<'_>, data: &Path, environment: Option<&[(String,
     let roll_bounds = Duration::from_millis(100)..=Duration::from_secs(86_400);
     let mut objects = parquet::Config::default();
     let level = section.read("compression_level", values::integer(1..=22));
-    objects.compression_level = level.map_or(objects.compression_level, |level| level as i32);
-    if section.read("compression", values::choice(&[("zstd", false), ("snappy", true)])) == Some(true) {
-        objects.compression_level = parquet::Config::SNAPPY;
-    }
+    let zstd = level.map_or(objects.compression_level, |level| level as i32);
+    let (snappy, lz4) = (parquet::Config::SNAPPY, parquet::Config::LZ4);
+    // Merged objects are kept for long and searched by their indexes, so LZ4 would only make them larger.
+    let codecs = [("zstd", (zstd, zstd)), ("snappy", (snappy, snappy)), ("lz4", (lz4, zstd))];
+    let (level, merged_compression_level) =
+        section.read("compression", values::choice(&codecs)).unwrap_or((zstd, zstd));
+    objects.compression_level = level;
     let url = section.read("url", store_url).unwrap_or_else(|| file_url(&data.join("warehouse")));
     let option = |key: &str, text: &str| {
         check_option(&url, key).map_err(|error| {
@@ -108,6 +113,7 @@ fn parquet(mut section: Section<'_>, data: &Path, environment: Option<&[(String,
         roll_bytes: section.read("roll_bytes", values::size(64 * KIB..=GIB)).unwrap_or(64 << 20),
         options: section.texts("options", option),
         objects,
+        merged_compression_level,
         url,
     };
     // Problems that only the store's client can detect: unparsable and missing values.

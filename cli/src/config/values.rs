@@ -90,7 +90,7 @@ pub fn size(bounds: RangeInclusive<u64>) -> impl Fn(&DeValue<'_>) -> Result<u64,
 }
 
 /// One of a fixed set of words.
-pub fn choice<T: Copy>(words: &'static [(&'static str, T)]) -> impl Fn(&DeValue<'_>) -> Result<T, String> {
+pub fn choice<T: Copy>(words: &[(&str, T)]) -> impl Fn(&DeValue<'_>) -> Result<T, String> {
     move |value| {
         if let Some((_, chosen)) = words.iter().find(|(word, _)| value.as_str() == Some(word)) {
             return Ok(*chosen);

@@ -6,8 +6,8 @@ use std::time::Duration;
 /// How objects are written. Where they go is a [`crate::store::Store`].
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// zstd level, 1 to 22, or [`Config::SNAPPY`]. Level 1 compresses text to within a few percent of level 3, at about
-    /// twice the speed.
+    /// zstd level, 1 to 22, or [`Config::SNAPPY`] or [`Config::LZ4`]. Level 1 compresses text to within a few percent of
+    /// level 3, at about twice the speed.
     pub compression_level: i32,
     /// Rows per row group, the unit that a reader skips or reads.
     pub row_group_rows: usize,
@@ -18,6 +18,8 @@ pub struct Config {
 impl Config {
     /// The `compression_level` that selects Snappy, for engines that cannot read zstd.
     pub const SNAPPY: i32 = i32::MIN;
+    /// The one that selects LZ4, which is faster to write and to search, and takes about twice the space.
+    pub const LZ4: i32 = i32::MIN + 1;
 
     /// The codec of objects.
     ///
@@ -26,6 +28,7 @@ impl Config {
     pub fn compression(&self) -> Result<Compression, ParquetError> {
         match self.compression_level {
             Config::SNAPPY => Ok(Compression::SNAPPY),
+            Config::LZ4 => Ok(Compression::LZ4_RAW),
             level => ZstdLevel::try_new(level).map(Compression::ZSTD),
         }
     }

@@ -146,14 +146,16 @@ fn an_object_has_what_readers_skip_by() {
 }
 
 #[test]
-fn snappy_applies_to_every_column_and_keeps_the_rows() {
+fn other_codecs_apply_to_every_column_and_keep_the_rows() {
     let batch = batch_of(vec![messages(&(0..1_000).collect::<Vec<_>>())]);
-    let config = Config { compression_level: Config::SNAPPY, ..Config::default() };
     let ordered = OrderedRows::new(Table::Messages, batch.rows[Table::Messages].clone()).unwrap();
-    let (_, bytes) = ordered.encode(0, &batch, &config).unwrap().unwrap();
-    assert!(metadata(&bytes).row_group(0).columns().iter().all(|it| it.compression() == Compression::SNAPPY));
-    let mut rows = ::parquet::arrow::arrow_reader::ParquetRecordBatchReader::try_new(bytes, 1_000).unwrap();
-    assert_eq!(rows.next().unwrap().unwrap().columns(), batch.rows[Table::Messages][0].columns());
+    for (compression_level, codec) in [(Config::SNAPPY, Compression::SNAPPY), (Config::LZ4, Compression::LZ4_RAW)] {
+        let (_, bytes) =
+            ordered.encode(0, &batch, &Config { compression_level, ..Config::default() }).unwrap().unwrap();
+        assert!(metadata(&bytes).row_group(0).columns().iter().all(|it| it.compression() == codec));
+        let mut rows = ::parquet::arrow::arrow_reader::ParquetRecordBatchReader::try_new(bytes, 1_000).unwrap();
+        assert_eq!(rows.next().unwrap().unwrap().columns(), batch.rows[Table::Messages][0].columns());
+    }
 }
 
 proptest! {

@@ -20,7 +20,7 @@ const SLICED_ROWS: usize = 256;
 /// A Parquet file with the rows of `runs`.
 ///
 /// # Errors
-/// If `layout` uses neither zstd nor Snappy, or Parquet refuses a column. Both would be bugs.
+/// If `layout` has a codec that objects do not use, or Parquet refuses a column. Both would be bugs.
 pub fn object(
     schema: &SchemaRef,
     batches: &[RecordBatch],

@@ -10,7 +10,6 @@ use super::day::DayJob;
 use super::{Mode, download};
 use crate::catalog::{self, HourState, Merged, State};
 use crate::codec::Merger;
-use crate::codec::search::BLOCK_ROWS;
 use crate::error::{Error, Result};
 use crate::layout::{self, Kind, MergedId, Side};
 use crate::read::Resolver;
@@ -24,8 +23,6 @@ use rand::RngExt;
 /// Originals and copies of at least these sizes gain nothing from being merged with others.
 pub(super) const ORIGINAL_BYTES_MAX: u64 = 32 << 20;
 const COPY_BYTES_MAX: u64 = 16 << 20;
-/// A copy with fewer rows gets no search index.
-pub(super) const INDEXED_ROWS_MIN: i64 = 2 * BLOCK_ROWS as i64;
 /// Copies up to this total size are always merged: a request costs more than rewriting them.
 const TINY_BYTES: u64 = 1 << 20;
 /// An open hour is merged when this many originals wait, or one has waited this many µs.

@@ -110,7 +110,7 @@ impl Compactor {
             export_url: None,
             free_bytes_min: FREE_BYTES_MIN,
             original_bytes_max: merge::ORIGINAL_BYTES_MAX,
-            indexed_rows_min: merge::INDEXED_ROWS_MIN,
+            indexed_rows_min: codec::search::ROWS_MIN as i64,
         }
     }
 

@@ -8,6 +8,8 @@ use crate::trace::tests::{rows::batch, span};
 use crate::trace::{Attribute, Event, Span};
 use crate::{Condition, Permissions, Scanned};
 use arrow::array::BooleanArray;
+use metlog_schemas::window::{Metric, MetricData};
+use metlog_schemas::wire::message::Severity;
 use metlog_warehouse::search::{BLOCK_ROWS, Directory};
 use metlog_warehouse::{Compactor, RowFilter, Settings};
 use proptest::prelude::Rng;
@@ -42,6 +44,7 @@ fn message(row: usize) -> Message {
         ("trace", Some(id(row + ROWS))),
         ("status", (row % 9 > 0).then(|| ["200", "500", "", "Ünknown"][row % 13 % 4].to_owned())),
         ("ms", (row % 5 > 0).then(|| (row % 400).to_string())),
+        ("took", (row % 7 > 0).then(|| (row as f64 / 7.0 - 100.0).to_string())),
         ("rare", (row % 997 == 0).then(|| "yes".to_owned())),
         ("status#2", (row % 50 == 1).then(|| "404".to_owned())),
     ];
@@ -49,6 +52,7 @@ fn message(row: usize) -> Message {
     Message {
         timestamp: HOUR.start() + row as i64 * 500_000,
         logger: ["app", "sync"][row % 3 % 2].into(),
+        severity: [Severity::INFORMATIONAL, Severity::ERROR, Severity::DEBUG][row / 4 % 3],
         pid: row as _,
         payload: payload(row),
         tokens: vec![format!("t{}", row / 700)],
@@ -106,7 +110,7 @@ impl Queries {
 
     fn term(&mut self) -> String {
         let escaped = |text: String| text.replace('\\', r"\\").replace('%', r"\%").replace('_', r"\_");
-        match self.below(9) {
+        match self.below(11) {
             0 => format!("contains(payload, '{}')", self.substring()),
             1 => format!("payload like '%{}%'", escaped(self.substring())),
             2 => format!("payload like '%{}%{}%'", self.substring(), self.substring()),
@@ -118,6 +122,10 @@ impl Queries {
             5 => format!("try_cast(fields['ms'] as double) > {}", self.below(400)),
             6 => format!("array_has(tokens, 't{}')", self.below(8)),
             7 => self.pick(&["logger = 'app'", "timestamp > '2026-03-04T05:20:00Z'", "pid % 2 = 0", "hour = 5"]),
+            8 => {
+                self.pick(&["severity <= 3", "logger like 's%'", "logger in ('sync', 'x', 'y', 'z')", "type = 'none'"])
+            }
+            9 => format!("cast(fields['took'] as double) {} {}", self.pick(&["<", ">=", "="]), self.below(700)),
             _ => self.pick(&FIXED),
         }
     }
@@ -138,13 +146,14 @@ impl Queries {
             "select pid, fields['status'] as s, fields['trace'] as t, dt from messages where ? order by pid",
             "select fields['status'] as s, count(*) as n, count(fields['ms']) as m from messages where ? group by 1 order by 1",
             "select pid, payload, fields['ms'] as m from messages where ? order by timestamp desc limit 7",
+            "select payload, severity, pid, fields['took'] as t, fields['ms'] as m from messages where ? order by pid",
             "select count(*) as n from (select fields from messages where ? limit 1500)",
         ]);
         form.replace('?', condition)
     }
 }
 
-const FIXED: [&str; 16] = [
+const FIXED: [&str; 21] = [
     "payload like '%error%'",
     "payload like '%dead%' or payload like '%face added%'",
     "payload like 'Failed%user%' or payload like '%request=_0%'",
@@ -161,6 +170,11 @@ const FIXED: [&str; 16] = [
     "array_has(attribute_values(fields, 'status'), '404')",
     "cast(fields['ms'] as int) between 10 and 20",
     "fields['ms'] < fields['status']",
+    "logger = 'sync' and severity <= 3 and payload like '%error%'",
+    "not (try_cast(fields['took'] as double) > 0 or logger = 'app')",
+    "cast(fields['ms'] as double) >= 399 or cast(fields['took'] as double) < -99.8",
+    "cast(fields['ms'] as double) > 399",
+    "cast(fields['took'] as double) <= -99.85714285714286",
 ];
 
 struct Erased(Condition);
@@ -325,6 +339,7 @@ async fn index_answers_without_reading_the_object() {
         ("select 1 from messages where payload ilike '%ERROR%'", errors),
         ("select fields['status'], count(*) from messages where cast(fields['ms'] as double) > 9 group by 1", 5),
         ("select fields['status'], count(*) from messages group by 1", 5),
+        ("select 1 from messages where cast(fields['took'] as double) < -99.5", 3),
     ] {
         assert_eq!(scan(&engine, sql).await.0, count, "{sql}");
     }
@@ -348,6 +363,61 @@ async fn few_rows_in_many_blocks_take_their_fields_from_the_index() {
     store.reading_of.lock().unwrap().insert(object, super::fake_store::Behavior::Failing);
     let sql = "select count(fields['path']) as n from messages where fields['status'] = '500'";
     check(ask(&store.engine(Config::default(), None), sql).await, json!([{"n": 30}]));
+}
+
+#[tokio::test]
+async fn field_is_read_from_the_pages_of_its_rows_only() {
+    let store = FakeStore::new(Arc::default());
+    let layout = WriterProperties::builder()
+        .set_dictionary_page_size_limit(1_000)
+        .set_write_batch_size(100)
+        .set_data_page_row_count_limit(100);
+    put_as(&*store.inner, &key(Table::Messages, HOUR, "b", 1), &rows(0..ROWS), layout.build()).await;
+    let engine = store.engine(Config::default(), None);
+    let bytes = async |condition: &str| {
+        let (count, scanned) = scan(&engine, &format!("select fields['ms'] from messages where {condition}")).await;
+        assert_eq!(count, 1, "{condition}");
+        scanned.bytes
+    };
+    let trace = id(ROWS + 3_001);
+    let (of_all, of_one) = (
+        bytes(&format!("upper(fields['trace']) = upper('{trace}')")).await,
+        bytes(&format!("fields['trace'] = '{trace}'")).await,
+    );
+    // The values are searched once in either case.
+    assert!(of_one < of_all * 11 / 10, "{of_one} bytes against {of_all}");
+}
+
+#[tokio::test]
+async fn bounds_of_a_field_spare_reading_its_column() {
+    let store = stored().await;
+    compact(&store, 0, None).await;
+    let engine = store.engine(Config::default(), None);
+    let above = async |ms: u32| {
+        scan(&engine, &format!("select 1 from messages where cast(fields['ms'] as double) > {ms}")).await
+    };
+    assert_eq!(above(398).await.0, 10);
+    let (count, scanned) = above(399).await;
+    assert_eq!((count, scanned.bytes), (0, 0));
+}
+
+#[tokio::test]
+async fn index_of_metrics_answers_for_tags() {
+    let store = FakeStore::new(Arc::default());
+    let series = |n: usize| {
+        let tags = [("pod".to_owned(), format!("p{}", n % 500))].into_iter().collect();
+        Metric { name: format!("hits.{n}").into(), tags, fresh: true, data: MetricData::Counter { count: n as f64 } }
+    };
+    let (end, rows) = (HOUR.start() + 10_000_000, (0..3_000).map(series).collect());
+    let window =
+        Window { end, length: 10_000_000, hostname: "b".into(), values: 0, bad_lines: 0, packets: 0, lines: 0, rows };
+    store_segment(&store, "b", 0, vec![(Table::Metrics, metrics_rows([&window]).unwrap())]).await;
+    compact(&store, 0, None).await;
+    let (engine, sql) =
+        (store.engine(Config::default(), None), "select count from metrics where tags['pod'] = 'p7' order by 1");
+    check(ask(&engine, sql).await, (0..6).map(|n| json!({"count": f64::from(500 * n + 7)})).collect());
+    let plan = ask(&engine, &format!("explain analyze {sql}")).await.unwrap().to_string();
+    assert!(plan.contains("search_indexes=1"), "{plan}");
 }
 
 #[tokio::test]

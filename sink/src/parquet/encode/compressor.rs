@@ -5,6 +5,7 @@ use parquet::errors::ParquetError;
 pub enum Compressor {
     Zstd(zstd::bulk::Compressor<'static>),
     Snappy(Box<snap::raw::Encoder>),
+    Lz4,
 }
 
 impl Compressor {
@@ -14,6 +15,7 @@ impl Compressor {
         match compression {
             Compression::ZSTD(level) => Ok(Compressor::Zstd(zstd::bulk::Compressor::new(level.compression_level())?)),
             Compression::SNAPPY => Ok(Compressor::Snappy(Box::new(snap::raw::Encoder::new()))),
+            Compression::LZ4_RAW => Ok(Compressor::Lz4),
             other => Err(ParquetError::General(format!("objects cannot be compressed with {other}"))),
         }
     }
@@ -30,6 +32,11 @@ impl Compressor {
                 compressed.resize(snap::raw::max_compress_len(bytes.len()), 0);
                 let length = snappy.compress(bytes, compressed)?;
                 compressed.truncate(length);
+            }
+            Compressor::Lz4 => {
+                compressed.resize(lz4_flex::block::get_maximum_output_size(bytes.len()), 0);
+                let length = lz4_flex::block::compress_into(bytes, compressed);
+                compressed.truncate(length.map_err(|error| ParquetError::External(Box::new(error)))?);
             }
         }
         Ok(())

@@ -13,7 +13,7 @@ mod tests;
 mod write;
 
 pub use column::Column;
-pub(crate) use write::Writer;
+pub(crate) use write::{ROWS_MIN, Writer};
 
 use serde::{Deserialize, Serialize};
 use std::ops::Range;

@@ -17,7 +17,7 @@ fn id(row: usize) -> String {
 }
 
 fn seconds(row: usize) -> Option<f64> {
-    (row % 5 > 0).then(|| (row as f64 - 3_000.5) / 7.0)
+    (!row.is_multiple_of(5)).then(|| (row as f64 - 3_000.5) / 7.0)
 }
 
 /// Sections of two blocks.

@@ -14,7 +14,7 @@ use hashbrown::HashMap;
 /// The column whose substrings are indexed.
 const TEXT: &str = "payload";
 /// Fewer rows are scanned as fast as an index is read.
-const ROWS_MIN: usize = 2 * BLOCK_ROWS;
+pub(crate) const ROWS_MIN: usize = 2 * BLOCK_ROWS;
 /// A section ends at this many rows, or when building it takes this much memory.
 const SECTION_ROWS_MAX: usize = 256 * BLOCK_ROWS;
 const SECTION_BYTES_MAX: usize = 48 << 20;
