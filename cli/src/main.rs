@@ -11,13 +11,14 @@ mod startup;
 use arguments::{Arguments, Command};
 use failure::Failure;
 use output::logs;
-use startup::{allocator, footprint};
+use startup::{allocator, footprint, heaps};
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
     let arguments = Arguments::of_this_process();
     if let Command::Up(_) | Command::Listen(_) = arguments.command {
         footprint::allow_huge_pages(false);
+        heaps::share_medium_blocks();
         if let Err(error) = allocator::purge_in_background() {
             return Failure::failed(format!("cannot start a thread: {error}")).report();
         }

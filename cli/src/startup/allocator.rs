@@ -1,17 +1,19 @@
-//! The allocator, and when it returns free memory to the kernel.
-//!
-//! It is mimalloc, because glibc keeps returning the pages of large row buffers to the kernel and faulting them in
-//! again.
+//! When the allocators in `heaps` return free memory to the kernel.
+use super::heaps;
 use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t};
 use std::time::Duration;
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// `mi_option_purge_delay` of `mimalloc.h`, in ms. The bindings do not name it.
 const PURGE_DELAY: mi_option_t = 15;
 /// Under load this spans several segments, so most of them reuse the pages of the one before.
 const PURGE_INTERVAL: Duration = Duration::from_secs(5);
+/// How often resident memory is checked between two purges.
+const CHECKS: u32 = 50;
+/// Above this much resident memory, free pages are not kept until the next purge. It is about what a flood needs
+/// with the default configuration.
+const HIGH_BYTES: u64 = 384 << 20;
+/// If that much is really in use, the process may grow by this fraction before the next early purge.
+const GROWTH_FRACTION: u64 = 16;
 /// Far longer than [`PURGE_INTERVAL`], so that it never expires.
 const NEVER_MS: std::ffi::c_long = 3_600_000;
 
@@ -45,11 +47,31 @@ pub fn purge_in_background() -> std::io::Result<()> {
     }
     let repeat = || {
         loop {
-            std::thread::sleep(PURGE_INTERVAL);
+            let mut left = resident_bytes();
+            for _ in 0..CHECKS {
+                std::thread::sleep(PURGE_INTERVAL / CHECKS);
+                if is_high(resident_bytes(), left) {
+                    purge();
+                    left = resident_bytes();
+                }
+            }
             purge();
+            heaps::trim_if_quiet();
         }
     };
     std::thread::Builder::new().name("purge".into()).spawn(repeat).map(drop)
+}
+
+/// Whether to purge early; `left` is what was resident after the last purge.
+fn is_high(resident: u64, left: u64) -> bool {
+    resident > HIGH_BYTES.max(left + left / GROWTH_FRACTION)
+}
+
+/// 0 if the kernel does not tell.
+fn resident_bytes() -> u64 {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let value = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next());
+    value.and_then(|kib| kib.parse::<u64>().ok()).unwrap_or(0) << 10
 }
 
 fn purge() {
@@ -80,10 +102,21 @@ mod tests {
     }
 
     #[test]
+    fn only_a_large_process_that_grows_is_purged_early() {
+        for (resident, left, expected) in
+            [(300, 0, false), (400, 300, true), (1_050, 1_000, false), (1_100, 1_000, true)]
+        {
+            assert_eq!(is_high(resident << 20, left << 20), expected, "{resident} MiB after {left}");
+        }
+        assert!(resident_bytes() > 1 << 20);
+    }
+
+    #[test]
     fn purging_leaves_live_memory_alone() {
         let mut blocks = vec![vec![7_u8; 1 << 20]; 8];
         blocks.truncate(4);
         purge();
+        heaps::trim_if_quiet();
         assert_eq!(blocks.concat(), vec![7; 4 << 20]);
     }
 }

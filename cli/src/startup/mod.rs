@@ -3,6 +3,7 @@ pub mod allocator;
 pub mod compactor;
 pub mod fleet;
 pub mod footprint;
+pub mod heaps;
 pub mod mesh;
 mod mesh_kafka;
 pub mod port_owner;
