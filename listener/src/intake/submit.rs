@@ -25,6 +25,9 @@ const ITEM_BYTES_MAX: usize = 65_536;
 pub(super) const TOO_LONG: &str = "message_too_long";
 /// Pipeline workers that serve requests in parallel.
 pub const WORKERS: usize = 2;
+/// Requests are journaled on at most two threads per core, or this many if that is more. Each thread keeps memory of its
+/// own, and more would only wait for the workers.
+const THREADS_MIN: usize = 8;
 /// Retry delay if there are too many concurrent requests.
 pub(super) const BUSY_WAIT: Duration = Duration::from_secs(1);
 /// The journal is full or the disk refuses writes.
@@ -41,8 +44,8 @@ pub struct Submitted {
 
 /// An outcome that may be reported once the journal is synced up to `position`.
 #[derive(Debug)]
-pub(super) struct Unsynced {
-    submitted: Submitted,
+pub(super) struct Unsynced<T> {
+    outcome: T,
     position: u64,
 }
 
@@ -100,6 +103,7 @@ pub struct Submit {
     first_worker: usize,
     next_worker: Arc<AtomicUsize>,
     memory: Arc<Semaphore>,
+    threads: Arc<Semaphore>,
     pub(super) uploads: Arc<Uploads>,
     end: Arc<AtomicBool>,
     sampling: Arc<Sampling>,
@@ -118,12 +122,14 @@ impl Submit {
         cors_origins: Origins,
     ) -> Submit {
         let memory = Arc::new(Semaphore::new(BYTES_MAX));
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Submit {
             ingest: pipeline.ingest.clone(),
             syncer: pipeline.syncer.clone(),
             first_worker,
             next_worker: Arc::default(),
             memory,
+            threads: Arc::new(Semaphore::new((2 * cores).max(THREADS_MIN))),
             uploads: Arc::default(),
             end,
             sampling,
@@ -183,7 +189,7 @@ impl Submit {
             let is_too_long = |item: &Vec<u8>| item.len() > ITEM_BYTES_MAX;
             let (too_long, fitting): (Vec<_>, Vec<_>) = (0..items.len()).partition(|at| is_too_long(&items[*at]));
             let mut unsynced = this.journal(code, fitting.iter().map(|at| items[*at].as_slice()), source, trust)?;
-            let rejected = &mut unsynced.submitted.rejected;
+            let rejected = &mut unsynced.outcome.rejected;
             rejected.iter_mut().for_each(|(at, _)| *at = fitting[*at]);
             for at in too_long {
                 this.refuse(TOO_LONG, source, &items[at]);
@@ -195,22 +201,31 @@ impl Submit {
         self.submit_with(room, journal).await
     }
 
-    /// Runs `journal`, which ends with [`Submit::journal`], on a thread that may block, and returns once its items are
-    /// on disk.
-    pub(super) async fn submit_with<E: From<Unavailable> + Send + 'static>(
+    /// Runs `journal`, which ends with an append such as [`Submit::journal`], on a thread that may block, and returns
+    /// once that is on disk.
+    pub(super) async fn submit_with<T: Send + 'static, E: From<Unavailable> + Send + 'static>(
         &self,
         mut room: Room,
-        journal: impl FnOnce(&Submit, &mut Room) -> Result<Unsynced, E> + Send + 'static,
-    ) -> Result<Submitted, E> {
+        journal: impl FnOnce(&Submit, &mut Room) -> Result<Unsynced<T>, E> + Send + 'static,
+    ) -> Result<T, E> {
         let this = self.clone();
-        // Keep the reservation while journaling, even if the client disconnects.
-        let journaled = tokio::task::spawn_blocking(move || (journal(&this, &mut room), room)).await;
-        let (journaled, _room) = journaled.map_err(|_| Unavailable::Stopping)?;
-        let Unsynced { submitted, position } = journaled?;
+        let thread = self.threads.clone().acquire_owned().await.map_err(|_| Unavailable::Stopping)?;
+        let work = move || {
+            let journaled = journal(&this, &mut room);
+            drop(thread);
+            if let Ok(unsynced) = &journaled {
+                this.syncer.sync_if_idle(unsynced.position);
+            }
+            // Keep the reservation until it is on disk, and while journaling even if the client disconnects: shutdown
+            // waits for it.
+            (journaled, room)
+        };
+        let (journaled, _room) = tokio::task::spawn_blocking(work).await.map_err(|_| Unavailable::Stopping)?;
+        let Unsynced { outcome, position } = journaled?;
         if !self.syncer.synced(position).wait().await {
             return Err(FULL.into());
         }
-        Ok(submitted)
+        Ok(outcome)
     }
 
     /// Journals a request as a whole, all or nothing, and returns once it is on disk. Rejected parts are counted and
@@ -239,7 +254,7 @@ impl Submit {
         &self,
         code: u8,
         source: Source,
-        mut room: Room,
+        room: Room,
         is_unique: impl FnOnce(&[u8]) -> bool + Send + 'static,
         make: impl FnOnce(&mut Room) -> Result<B, E> + Send + 'static,
     ) -> Result<Whole, E>
@@ -247,22 +262,17 @@ impl Submit {
         B: AsRef<[u8]>,
         E: From<Unavailable> + Send + 'static,
     {
-        let this = self.clone();
-        let journal = move || {
-            let request = make(&mut room)?;
+        let journal = move |this: &Submit, room: &mut Room| {
+            let request = make(room)?;
             let (request, worker) = (request.as_ref(), this.worker());
             let journaled = match is_unique(request) {
                 true => this.ingest.offer_unique(worker, code, request, source),
                 false => this.ingest.offer(worker, code, std::iter::once((request, source)), Trust::Signature),
             };
-            Ok::<_, E>((journaled.ok_or(FULL)?, room))
+            let Journaled { position, counts, .. } = journaled.ok_or(FULL)?;
+            Ok::<_, E>(Unsynced { outcome: counts, position })
         };
-        let journaled = tokio::task::spawn_blocking(journal).await;
-        // Keep the reservation until then: shutdown waits for it.
-        let (Journaled { position, mut counts, .. }, _room) = journaled.map_err(|_| Unavailable::Stopping)??;
-        if !self.syncer.synced(position).wait().await {
-            return Err(FULL.into());
-        }
+        let mut counts = self.submit_with(room, journal).await?;
         // To the sender of a retry, its items are accepted.
         let accepted = counts.facts + counts.rejected.remove(DUPLICATE).unwrap_or_default();
         Ok(Whole { accepted, rejected: counts.rejected.into_iter().collect() })
@@ -320,10 +330,10 @@ impl Submit {
         items: impl ExactSizeIterator<Item = &'i [u8]>,
         source: Source,
         trust: Trust,
-    ) -> Result<Unsynced, Unavailable> {
+    ) -> Result<Unsynced<Submitted>, Unavailable> {
         let count = items.len();
         let journaled = self.ingest.offer_items(self.worker(), code, items.map(|item| (item, source)), trust);
         let Journaled { position, rejected, .. } = journaled.ok_or(FULL)?;
-        Ok(Unsynced { submitted: Submitted { accepted: (count - rejected.len()) as u64, rejected }, position })
+        Ok(Unsynced { outcome: Submitted { accepted: (count - rejected.len()) as u64, rejected }, position })
     }
 }

@@ -1,7 +1,7 @@
 //! Durability. One sync serves all waiters: they are woken together once their appends are on disk.
 use super::failure::Failure;
 use super::writer::Writer;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -12,7 +12,7 @@ pub struct Syncer {
     pub(super) failure: Failure,
     /// Someone is waiting.
     wanted: (Mutex<bool>, Condvar),
-    /// Held during a sync; intake never takes it.
+    /// Held during a sync; intake never waits for it.
     one: Mutex<()>,
     reached: watch::Sender<Reached>,
 }
@@ -86,8 +86,20 @@ impl Syncer {
     /// The kernel reports a failed write only once, so nothing appended before a failure is ever considered durable,
     /// and its waiters are told so.
     pub fn sync(&self) -> bool {
-        // A concurrent sync may have taken files with bytes before our position.
-        let _one = self.one.lock().unwrap_or_else(PoisonError::into_inner);
+        self.sync_alone(self.one.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Syncs on the calling thread, unless `position` is on disk or another sync is running. For a small request, handing
+    /// over to the sync thread and back costs more than decoding. [`Syncer::synced`] tells the outcome either way.
+    pub fn sync_if_idle(&self, position: u64) {
+        let is_synced = self.reached.borrow().synced >= position;
+        if !is_synced && let Ok(one) = self.one.try_lock() {
+            self.sync_alone(one);
+        }
+    }
+
+    /// Needs the lock: a concurrent sync may have taken files with bytes before our position.
+    fn sync_alone(&self, _one: MutexGuard<'_, ()>) -> bool {
         let (files, position) = self.writer.journal.lock().take_unsynced();
         let mut all = true;
         for file in files {
