@@ -55,7 +55,7 @@ pub struct Config {
     /// Rules for what must not reach the disk, applied in order.
     pub privacy: Vec<Rule>,
     /// Bytes of decoded rows kept in memory for segments that are sealed but not yet stored everywhere; beyond this,
-    /// the oldest are read back from the journal on demand.
+    /// the oldest are read back from the journal on demand. It includes the segment that the store is writing.
     pub memory_bytes: usize,
     /// The shared memory budget.
     pub budget: Budget,

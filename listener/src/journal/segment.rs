@@ -21,6 +21,8 @@ pub struct Content {
     pub facts: u64,
     /// Approximate total memory use.
     pub memory_bytes: usize,
+    /// The memory that evicted content took, and will take again when it is read back.
+    evicted_bytes: usize,
 }
 
 impl Content {
@@ -66,6 +68,7 @@ impl Content {
 
     /// Keeps only the counts.
     pub fn evict(&mut self) {
+        self.evicted_bytes += self.memory_bytes;
         (self.rows, self.windows, self.memory_bytes) = (None, None, 0);
     }
 }
@@ -160,6 +163,14 @@ impl Segment {
         Ok(())
     }
 
+    /// The memory that its content takes while a sink writes it. If it was never decoded, its size on disk stands in.
+    fn decoded_bytes(&self) -> usize {
+        match self.content.is_resident() {
+            true => self.content.memory_bytes,
+            false => self.content.evicted_bytes.max(self.bytes as usize),
+        }
+    }
+
     fn held(&self) -> u64 {
         self.content.facts + self.closing_values
     }
@@ -217,10 +228,20 @@ impl Segments {
         self.list.iter().filter(|segment| segment.sealed.is_some()).map(|segment| segment.content.memory_bytes).sum()
     }
 
-    /// Keeps sealed segments' rows in memory only up to `memory_bytes`, preferring the newest.
+    /// Keeps sealed segments' rows in memory only up to `memory_bytes`, preferring the newest. The segment that the store
+    /// is writing counts first, evicted or not: the store holds its rows either way.
     pub fn evict(&mut self, memory_bytes: usize) {
+        let writing = self.unstored().next().filter(|segment| segment.is_whole()).map(|segment| segment.number);
         let mut used = 0;
-        for segment in self.list.iter_mut().rev().filter(|segment| segment.is_whole()) {
+        if let Some(segment) = writing.and_then(|number| self.get(number)) {
+            used = segment.decoded_bytes();
+            if used > memory_bytes {
+                segment.content.evict();
+            }
+        }
+        for segment in
+            self.list.iter_mut().rev().filter(|segment| segment.is_whole() && Some(segment.number) != writing)
+        {
             if segment.content.is_resident() {
                 used += segment.content.memory_bytes;
                 if used > memory_bytes {

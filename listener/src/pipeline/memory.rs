@@ -7,12 +7,11 @@ use metlog_schemas::budget::{Budget, Use};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-/// The active segment is sealed when its rows take this percentage of `roll_bytes`: rows are larger than datagrams.
-const MEMORY_PERCENT: u64 = 150;
-/// The lower bound of that limit.
+/// The active segment is sealed when its rows take `roll_bytes`, or this much if that is more. The memory for writing a
+/// segment and for merging its trace index grows with it.
 const MEMORY_BYTES_MIN: u64 = 64 << 20;
 /// If the segment cannot be sealed, messages are dropped at this multiple of the limit.
-const OVER_FACTOR: u64 = 8;
+const OVER_FACTOR: u64 = 12;
 /// Rows may always take this much, even beyond the budget: queries and connections must not be able to stop intake.
 const GUARANTEED_BYTES: u64 = 48 << 20;
 /// The active segment is sealed when it takes this fraction of the memory that is left for rows.
@@ -65,7 +64,7 @@ impl Memory {
         budget.measured(Use::Series, series);
         budget.measured(Use::Senders, senders);
         let for_rows = budget.bytes_max().saturating_sub(budget.committed().saturating_sub(rows));
-        let usual = (self.config.journal.roll_bytes / 100 * MEMORY_PERCENT).max(MEMORY_BYTES_MIN);
+        let usual = self.config.journal.roll_bytes.max(MEMORY_BYTES_MIN);
         let limit =
             usual.min(budget.share(Use::Rows)).min(for_rows / SEAL_FRACTION).max(GUARANTEED_BYTES / SEAL_FRACTION);
         if budget.used() > budget.bytes_max() {

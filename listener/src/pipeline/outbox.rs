@@ -177,7 +177,10 @@ impl Outbox {
 
     fn write_receipts(&self, receipts: Receipts) -> io::Result<()> {
         self.writer.reserve.with(|| write_receipts(&self.config.data, &receipts))?;
-        self.segments.lock().receipts = receipts;
+        let mut segments = self.segments.lock();
+        segments.receipts = receipts;
+        // The store's next segment may have to be read back, and needs room.
+        segments.evict(self.config.memory_bytes);
         Ok(())
     }
 

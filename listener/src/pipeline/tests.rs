@@ -47,10 +47,14 @@ pub(super) fn config(data: &Path) -> Config {
 }
 
 fn pipeline(data: &Path) -> Pipeline {
+    pipeline_with(config(data))
+}
+
+fn pipeline_with(config: Config) -> Pipeline {
     // This also creates the folders.
-    drop(crate::recovery::lock(data).unwrap());
-    let (found, _) = crate::recovery::open(&config(data), &["store"], "store", crate::clock::wall()).unwrap();
-    Pipeline::new(config(data), 1, found, Arc::new(SystemClock::default()))
+    drop(crate::recovery::lock(&config.data).unwrap());
+    let (found, _) = crate::recovery::open(&config, &["store"], "store", crate::clock::wall()).unwrap();
+    Pipeline::new(config, 1, found, Arc::new(SystemClock::default()))
 }
 
 fn take(pipeline: &Pipeline) -> u64 {
@@ -105,6 +109,21 @@ fn a_sync_that_fails_is_owed_again_and_wakes_nobody() {
     assert_eq!(unsynced(&pipeline), 1);
 }
 
+#[test]
+fn a_request_that_syncs_for_itself_learns_the_outcome() {
+    let folder = tempfile::tempdir().unwrap();
+    let pipeline = pipeline(folder.path());
+    let position = take(&pipeline);
+    pipeline.syncer.sync_if_idle(position);
+    assert!(pipeline.syncer.synced(position).is_done());
+    let next = take(&pipeline);
+    owe_what_cannot_be_synced(&pipeline);
+    pipeline.syncer.sync_if_idle(position);
+    assert!(!pipeline.syncer.has_failed(next), "what is on disk needs no sync");
+    pipeline.syncer.sync_if_idle(next);
+    assert!(pipeline.syncer.has_failed(next));
+}
+
 struct Nowhere;
 
 impl Sink for Nowhere {
@@ -145,6 +164,49 @@ fn messages_are_dropped_and_counted_while_unsealed_rows_take_too_much_memory() {
     assert!(!pipeline.problems().is_empty());
     assert!(!pipeline.memory.measure(0));
     take(&pipeline);
+}
+
+#[test]
+fn rows_are_sealed_at_roll_bytes() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut config = config(folder.path());
+    (config.journal.roll_bytes, config.budget) = (80 << 20, metlog_schemas::budget::Budget::new(4 << 30));
+    let pipeline = pipeline_with(config);
+    assert!(!pipeline.memory.measure(79 << 20));
+    assert!(pipeline.memory.measure(80 << 20));
+}
+
+/// Scenario: the store is many segments behind, and memory has room for two of them.
+/// Guarantees: the rows that it writes, read back or not, and those that wait stay within the limit together.
+#[test]
+fn the_segment_in_the_store_counts_against_the_memory_for_waiting_rows() {
+    let folder = tempfile::tempdir().unwrap();
+    let pipeline = pipeline(folder.path());
+    let datagram = format!(r#"{{"type":"t","payload":"{}"}}"#, "x".repeat(55_000));
+    let mut numbers = Vec::new();
+    for _ in 0..6 {
+        numbers.push(pipeline.writer.journal.lock().segment());
+        for _ in 0..7 {
+            pipeline.ingest.take(0, 2, std::iter::once((datagram.as_bytes(), None))).unwrap();
+        }
+        seal(&pipeline);
+    }
+    // A window may have closed at the last seal, and the segment is not whole without it.
+    seal(&pipeline);
+    assert_eq!(pipeline.hot().cold.len(), 4, "the first and the newest stay in memory");
+    for number in numbers {
+        let batch = pipeline.outbox.batch(number, false).unwrap();
+        assert_eq!(batch.fact_rows(), 7);
+        let writing: usize =
+            batch.rows.iter().flat_map(|(_, rows)| rows).map(|rows| rows.get_array_memory_size()).sum();
+        let segments = pipeline.outbox.segments.lock();
+        let later = segments.list.iter().filter(|segment| segment.number > number);
+        let waiting: usize = later.map(|segment| segment.content.memory_bytes).sum();
+        drop(segments);
+        assert!(writing + waiting <= pipeline.config.memory_bytes, "{writing} + {waiting} at segment {number}");
+        pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
+    }
+    assert_eq!(pipeline.ledger().stored, 42);
 }
 
 #[test]

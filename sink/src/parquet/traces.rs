@@ -79,18 +79,19 @@ pub(super) fn of_batch(
         })?;
         found.sort_unstable();
         found.dedup();
-        object(found.into_iter().map(|(id, hour)| Ok((id, segment, hour))), 0, config)
+        object(found.into_iter().map(|(id, hour)| Ok((id, segment, hour))), 0, Vec::new(), config)
     };
     Ok(Some((path, written().map_err(SinkError::set_aside)?)))
 }
 
-/// An index object with these sorted entries.
+/// An index object with these sorted entries, written into `buffer`.
 fn object(
     mut entries: impl Iterator<Item = Result<Entry, ParquetError>>,
     level: u32,
+    buffer: Vec<u8>,
     config: &Config,
 ) -> Result<Bytes, ParquetError> {
-    let mut writer = writer(level, config)?;
+    let mut writer = writer(level, buffer, config)?;
     loop {
         let some: Vec<_> = entries.by_ref().take(WRITTEN_ROWS).collect::<Result<_, _>>()?;
         if some.is_empty() {
@@ -111,7 +112,7 @@ fn batch_of(entries: &[Entry]) -> Result<RecordBatch, ArrowError> {
     RecordBatch::try_new(schema().clone(), columns)
 }
 
-fn writer(level: u32, config: &Config) -> Result<ArrowWriter<Vec<u8>>, ParquetError> {
+fn writer(level: u32, buffer: Vec<u8>, config: &Config) -> Result<ArrowWriter<Vec<u8>>, ParquetError> {
     let page_rows = YOUNG_PAGE_ROWS.get(level as usize).copied().unwrap_or(PAGE_ROWS);
     let id = ColumnPath::from(TRACE_ID);
     let properties = WriterProperties::builder()
@@ -124,7 +125,7 @@ fn writer(level: u32, config: &Config) -> Result<ArrowWriter<Vec<u8>>, ParquetEr
         .set_column_dictionary_enabled(id.clone(), false)
         .set_column_encoding(id, Encoding::DELTA_BYTE_ARRAY)
         .set_created_by(concat!("metlog ", env!("CARGO_PKG_VERSION")).to_owned());
-    ArrowWriter::try_new(Vec::new(), schema().clone(), Some(properties.build()))
+    ArrowWriter::try_new(buffer, schema().clone(), Some(properties.build()))
 }
 
 /// Keeps the number of a listener's index objects low.
@@ -244,6 +245,9 @@ fn entries_of(rows: &RecordBatch) -> Option<Vec<Entry>> {
 
 /// Merges objects by trace, holding one page of each in memory.
 fn merged_bytes(objects: Vec<Bytes>, level: u32, config: &Config) -> Result<Bytes, ParquetError> {
+    // The result is about as large as the inputs. A buffer that doubles on the way there would touch twice as much.
+    let bytes: usize = objects.iter().map(Bytes::len).sum();
+    let buffer = Vec::with_capacity(bytes + bytes / 8);
     let mut inputs = objects.into_iter().map(Input::new).collect::<Result<Vec<_>, _>>()?;
     let mut heads = BinaryHeap::new();
     for (at, input) in inputs.iter_mut().enumerate() {
@@ -254,5 +258,5 @@ fn merged_bytes(objects: Vec<Bytes>, level: u32, config: &Config) -> Result<Byte
         heads.extend(inputs[at].next()?.map(|next| Reverse((next, at))));
         Ok(Some(entry))
     };
-    object(std::iter::from_fn(|| least().transpose()), level, config)
+    object(std::iter::from_fn(|| least().transpose()), level, buffer, config)
 }
