@@ -1,8 +1,19 @@
-//! The view registry: one folder and one line per view, and the frame that they share.
+//! The view registry: one folder and one entry per view, and the frame that they share.
+mod alerts;
+mod dashboards;
+mod explore;
 mod layout;
+mod live;
 pub(crate) mod login;
+mod mesh;
+mod messages;
+mod overview;
 pub(crate) mod page;
+mod reports;
 pub(crate) mod route;
+mod series;
+mod services;
+mod traces;
 
 use route::Route;
 
@@ -21,9 +32,9 @@ pub(crate) fn routes() -> Vec<Route> {
     ALL.iter().flat_map(|view| (view.routes)()).collect()
 }
 
+// It does not declare the modules, since `cargo fmt` would not find them.
 macro_rules! views {
     ($($name:ident $title:literal $path:literal)*) => {
-        $(mod $name;)*
         /// All views, in navigation order.
         pub(crate) const ALL: [View; [$($path),*].len()] =
             [$(View { title: $title, path: $path, routes: $name::routes }),*];

@@ -39,8 +39,10 @@ pub(crate) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
     let seen = alerts.snapshot_for(&request.rights);
     let webhook_error = alerts.webhook_error().filter(|_| !request.rights.is_restricted());
     let sharing_error = alerts.sharing_error().filter(|_| !request.rights.is_restricted());
-    let mut all: Vec<(&String, &Alert)> =
-        seen.iter().flat_map(|(rule, state, _)| state.alerts.values().map(move |tracked| (rule, &tracked.alert))).collect();
+    let mut all: Vec<(&String, &Alert)> = seen
+        .iter()
+        .flat_map(|(rule, state, _)| state.alerts.values().map(move |tracked| (rule, &tracked.alert)))
+        .collect();
     all.sort_by_key(|(_, alert)| (order(alert.phase), alert.since));
     let firing = all.iter().filter(|(_, alert)| alert.phase == Phase::Firing).count();
     let more = all.len().saturating_sub(ALERTS_MAX);

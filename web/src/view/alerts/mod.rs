@@ -37,7 +37,10 @@ async fn show(request: RequestContext) -> Page {
         page.now(html! { p.note { "Rules that may read other loggers than yours are not shown." } });
     }
     if rows.is_empty() {
-        page.now(block::empty("No alert rules.", "Save a report with a threshold, or add an [alert] table to a report's file."));
+        page.now(block::empty(
+            "No alert rules.",
+            "Save a report with a threshold, or add an [alert] table to a report's file.",
+        ));
         return page;
     }
     rows.sort_by_key(|(_, state, _)| Reverse([Phase::Firing, Phase::Pending].map(|phase| count(state, phase) > 0)));
@@ -93,8 +96,10 @@ fn state_badge(state: &RuleState, is_defined: bool) -> Markup {
 }
 
 fn history(request: &RequestContext, rows: &[Row]) -> Markup {
-    let mut transitions: Vec<_> =
-        rows.iter().flat_map(|(name, state, _)| state.history.iter().map(move |transition| (name, transition))).collect();
+    let mut transitions: Vec<_> = rows
+        .iter()
+        .flat_map(|(name, state, _)| state.history.iter().map(move |transition| (name, transition)))
+        .collect();
     transitions.sort_by_key(|(_, transition)| Reverse(transition.at));
     transitions.truncate(HISTORY_MAX);
     html! {

@@ -31,7 +31,12 @@ pub(super) async fn open(name: Option<Path<String>>, library: Library, request: 
     show(&request, &ReportCatalog::all(&request, &library).await, &draft, &dashboard, None)
 }
 
-pub(super) async fn submit(name: Option<Path<String>>, library: Library, request: RequestContext, body: String) -> Response {
+pub(super) async fn submit(
+    name: Option<Path<String>>,
+    library: Library,
+    request: RequestContext,
+    body: String,
+) -> Response {
     if !request.rights.can_edit() {
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
@@ -45,7 +50,9 @@ pub(super) async fn submit(name: Option<Path<String>>, library: Library, request
         let own = Dashboard { panels: dashboard.panels.clone(), ..Dashboard::default() }.parameters(&catalog);
         // A report that is invalid for now may have the parameter.
         let is_any_missing = dashboard.panels.iter().any(|panel| catalog.find(&panel.report).is_none());
-        dashboard.defaults.retain(|name, value| own.iter().find(|own| own.name == *name).map_or(is_any_missing, |own| own.default != *value));
+        dashboard.defaults.retain(|name, value| {
+            own.iter().find(|own| own.name == *name).map_or(is_any_missing, |own| own.default != *value)
+        });
     }
     let focus = rearrange(&mut dashboard.panels, draft.action());
     let next = match draft.action() {
@@ -100,7 +107,8 @@ fn dashboard_of(fields: &Fields) -> Dashboard {
         let report = fields.find(&format!("panels.{at}.report"))?.to_owned();
         Some(Panel { report, wide: fields.get(&format!("panels.{at}.wide")) == "true" })
     };
-    let defaults = fields.0.iter().filter_map(|(name, value)| Some((name.strip_prefix(DEFAULT)?.to_owned(), value.clone())));
+    let defaults =
+        fields.0.iter().filter_map(|(name, value)| Some((name.strip_prefix(DEFAULT)?.to_owned(), value.clone())));
     Dashboard {
         title: fields.text("title").unwrap_or_default(),
         answers: fields.text("answers").unwrap_or_default(),
@@ -111,7 +119,13 @@ fn dashboard_of(fields: &Fields) -> Dashboard {
     }
 }
 
-fn show(request: &RequestContext, catalog: &ReportCatalog, draft: &Draft, dashboard: &Dashboard, focus: Option<&str>) -> Response {
+fn show(
+    request: &RequestContext,
+    catalog: &ReportCatalog,
+    draft: &Draft,
+    dashboard: &Dashboard,
+    focus: Option<&str>,
+) -> Response {
     let parameters = dashboard.parameters(catalog);
     // Those of reports that cannot be read now have no field, and must survive the edit.
     let unknown = dashboard.defaults.iter().filter(|(name, _)| parameters.iter().all(|known| known.name != **name));

@@ -99,7 +99,8 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
         (fields::form(&parameters, &request, &typed))
         @if dashboard.panels.is_empty() { (block::empty("This dashboard has no reports yet.", "")) }
     });
-    let values: Vec<(String, String)> = parameters.into_iter().map(|parameter| parameter.name).zip(typed.texts).collect();
+    let values: Vec<(String, String)> =
+        parameters.into_iter().map(|parameter| parameter.name).zip(typed.texts).collect();
     page.begin("panels");
     for panel in &dashboard.panels {
         page.begin(if panel.wide { "panel wide" } else { "panel" });
@@ -110,13 +111,27 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
     page
 }
 
-fn add_panel(page: &mut Page, request: &RequestContext, catalog: &ReportCatalog, panel: &Panel, values: &[(String, String)]) {
+fn add_panel(
+    page: &mut Page,
+    request: &RequestContext,
+    catalog: &ReportCatalog,
+    panel: &Panel,
+    values: &[(String, String)],
+) {
     let Some(report) = catalog.find(&panel.report).cloned() else {
-        let why = catalog.error.as_ref().map_or_else(|| "The report was deleted, or is invalid.".to_owned(), ToString::to_string);
+        let why = catalog
+            .error
+            .as_ref()
+            .map_or_else(|| "The report was deleted, or is invalid.".to_owned(), ToString::to_string);
         return page.later(&visible_plain(&panel.report), std::future::ready(Err(ViewError::new(why))));
     };
     let typed = fields::read(&report.parameters, values);
-    let own: Vec<(&str, &str)> = report.parameters.iter().map(|parameter| &*parameter.name).zip(typed.texts.iter().map(String::as_str)).collect();
+    let own: Vec<(&str, &str)> = report
+        .parameters
+        .iter()
+        .map(|parameter| &*parameter.name)
+        .zip(typed.texts.iter().map(String::as_str))
+        .collect();
     let title = visible_plain(&report.title);
     let open = html! { a.note.open href=(request.link_with_range(&path(Kind::Report, &report.name), &own)) { "Open" span.sr { " " (title) } } };
     let (sql, request) = (typed.fill(&report.sql), request.clone());

@@ -1,6 +1,6 @@
 //! Exports results as files. The CSV variant opens in a spreadsheet without executing any cell.
-use crate::query::ViewError;
 use crate::parameter::{fill, of_range};
+use crate::query::ViewError;
 use crate::request::RequestContext;
 use axum::body::{Body, Bytes};
 use axum::http::{StatusCode, header};
@@ -43,7 +43,8 @@ async fn file(request: &RequestContext, name: &str, format: Format) -> Result<Re
     // A file has no place to say that rows are missing.
     let streamed = streamed.await?.complete()?;
     let out = Shared::default();
-    let writer = Writer::new(format, &streamed.schema, out.clone()).map_err(|error| ViewError::new(error.to_string()))?;
+    let writer =
+        Writer::new(format, &streamed.schema, out.clone()).map_err(|error| ViewError::new(error.to_string()))?;
     let state = Some(State { streamed, writer, out, format });
     let chunks = futures::stream::unfold(state, |state| async {
         let mut state = state?;
@@ -80,7 +81,8 @@ impl State {
                 Ok((self.out.take(), false))
             }
             None => {
-                let empty = Writer::new(self.format, &self.streamed.schema, Shared::default()).map_err(io::Error::other)?;
+                let empty =
+                    Writer::new(self.format, &self.streamed.schema, Shared::default()).map_err(io::Error::other)?;
                 std::mem::replace(&mut self.writer, empty).finish().map_err(io::Error::other)?;
                 Ok((self.out.take(), true))
             }

@@ -7,9 +7,9 @@ mod export;
 mod result;
 mod schema;
 
+use crate::request::RequestContext;
 use crate::view::page::Page;
 use crate::view::route::Route;
-use crate::request::RequestContext;
 use maud::{Markup, html};
 
 /// The default query if the URL has none.

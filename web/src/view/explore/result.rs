@@ -2,15 +2,15 @@
 //!
 //! These are sent as they become known but displayed in a different order: the style sheet puts the summary and chart
 //! above the rows.
-use crate::query::{ViewError, ResultSet};
 use crate::cell::Cell;
 use crate::number::{bytes, grouped, span};
 use crate::parameter::{Filled, fill, of_range};
-use crate::part::{block, save};
 use crate::part::suggest::suggest;
 use crate::part::table::kind;
-use crate::text::visible;
+use crate::part::{block, save};
+use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
+use crate::text::visible;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use axum::body::{Body, Bytes};
@@ -72,7 +72,13 @@ async fn say_text(pieces: &Pieces, text: String) {
     let _ = pieces.send(text).await;
 }
 
-async fn try_run(request: &RequestContext, sql: &str, filled: &Filled, began: Instant, pieces: &Pieces) -> Result<(), ViewError> {
+async fn try_run(
+    request: &RequestContext,
+    sql: &str,
+    filled: &Filled,
+    began: Instant,
+    pieces: &Pieces,
+) -> Result<(), ViewError> {
     let Some(pool) = &request.site.pool else {
         return Err(ViewError::new("SQL is not available: this server was started with `metlog listen`"));
     };
@@ -151,7 +157,10 @@ fn head(schema: &SchemaRef) -> String {
             th scope="col" class=[field.data_type().is_numeric().then_some("n")] { (visible(field.name())) span.kind { (kind(field.data_type())) } }
         } } }
     };
-    format!("<div class=\"scroll rows\" tabindex=\"0\" role=\"region\" aria-label=\"Rows\"><table class=\"data\">{}<tbody>", head.into_string())
+    format!(
+        "<div class=\"scroll rows\" tabindex=\"0\" role=\"region\" aria-label=\"Rows\"><table class=\"data\">{}<tbody>",
+        head.into_string()
+    )
 }
 
 const FOOT: &str = "</tbody></table></div>";
@@ -165,7 +174,14 @@ fn body(batch: &RecordBatch) -> Markup {
     } } }
 }
 
-fn done(request: &RequestContext, sql: &str, kept: &ResultSet, count: usize, took: Duration, scanned: Scanned) -> Markup {
+fn done(
+    request: &RequestContext,
+    sql: &str,
+    kept: &ResultSet,
+    count: usize,
+    took: Duration,
+    scanned: Scanned,
+) -> Markup {
     let file = |format: &str| request.link("/explore/export", &[("format", format), ("sql", sql)]);
     html! {
         div.sum role="status" data-rows=(count) data-ms=(took.as_millis()) {

@@ -1,8 +1,8 @@
 //! The schema browser: tables with their columns, types and descriptions, and functions.
-use crate::query::{ViewError, ResultSet};
 use crate::part::table::kind;
-use crate::text::visible;
+use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
+use crate::text::visible;
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
@@ -41,15 +41,29 @@ fn listed(request: &RequestContext) -> Vec<Listed> {
     let mut all: Vec<Listed> = seen
         .map(|table| {
             let definition = table.definition();
-            let own = definition.columns.iter().map(|column| (column.field.name().clone(), kind(column.field.data_type()), plain(column.meaning)));
-            let of_path = PARTITION_COLUMNS.iter().map(|(name, of)| ((*name).to_owned(), kind(of), "from the object's path, in UTC".to_owned()));
-            let sample = format!("select * from {}\nwhere {time} >= :from and {time} < :to\norder by {time} desc\nlimit 20", table.name(), time = definition.time);
+            let own = definition
+                .columns
+                .iter()
+                .map(|column| (column.field.name().clone(), kind(column.field.data_type()), plain(column.meaning)));
+            let of_path = PARTITION_COLUMNS
+                .iter()
+                .map(|(name, of)| ((*name).to_owned(), kind(of), "from the object's path, in UTC".to_owned()));
+            let sample = format!(
+                "select * from {}\nwhere {time} >= :from and {time} < :to\norder by {time} desc\nlimit 20",
+                table.name(),
+                time = definition.time
+            );
             Listed { name: table.name(), row: definition.row, sample, columns: own.chain(of_path).collect() }
         })
         .collect();
     if request.site.sees_listeners() {
         let columns = SENDERS.map(|(name, kind, meaning)| (name.to_owned(), kind.to_owned(), meaning.to_owned()));
-        all.push(Listed { name: "senders", row: "One row per sender known to a running listener; not stored.", sample: "select * from senders order by lost desc limit 20".to_owned(), columns: columns.into() });
+        all.push(Listed {
+            name: "senders",
+            row: "One row per sender known to a running listener; not stored.",
+            sample: "select * from senders order by lost desc limit 20".to_owned(),
+            columns: columns.into(),
+        });
     }
     all
 }
@@ -98,7 +112,11 @@ pub(super) async fn as_json(request: RequestContext) -> Response {
     let tables: Vec<_> = listed(&request)
         .into_iter()
         .map(|table| {
-            let columns: Vec<_> = table.columns.iter().map(|(name, kind, meaning)| json!({"name": name, "type": kind, "meaning": meaning})).collect();
+            let columns: Vec<_> = table
+                .columns
+                .iter()
+                .map(|(name, kind, meaning)| json!({"name": name, "type": kind, "meaning": meaning}))
+                .collect();
             json!({"name": table.name, "columns": columns})
         })
         .collect();

@@ -1,11 +1,11 @@
 //! Live: messages as they arrive, filtered on the server and limited to a readable rate.
 //!
 //! The page is only a frame; its script reads `/api/tail` and keeps at most [`ROWS`] rows.
-use crate::view::page::Page;
-use crate::view::route::Route;
 use crate::part::block;
 use crate::part::search::Search;
 use crate::request::RequestContext;
+use crate::view::page::Page;
+use crate::view::route::Route;
 use maud::{Markup, html};
 
 const PATH: &str = "/live";
@@ -38,7 +38,11 @@ async fn show(request: RequestContext) -> Page {
 }
 
 fn stream(request: &RequestContext, search: &Search) -> Markup {
-    let rate = request.get("rate").and_then(|rate| rate.parse().ok()).filter(|rate| RATES.contains(rate)).unwrap_or(DEFAULT_RATE);
+    let rate = request
+        .get("rate")
+        .and_then(|rate| rate.parse().ok())
+        .filter(|rate| RATES.contains(rate))
+        .unwrap_or(DEFAULT_RATE);
     html! {
         section.card.live #live data-filter=(search.text) data-rate=(rate) data-rows=(ROWS) {
             div.live-head {

@@ -1,7 +1,7 @@
 //! Agent overhead: CPU, memory, packets, bytes and rows of each, and how often a host was too busy to measure.
-use crate::query::ViewError;
 use crate::part::block;
 use crate::part::table::Table;
+use crate::query::ViewError;
 use crate::request::RequestContext;
 use maud::{Markup, html};
 
@@ -34,8 +34,8 @@ pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> 
 
 /// Sums the reports that agents send about themselves.
 fn usage_sql(request: &RequestContext) -> String {
-    let [cpu, seconds, probes, resident] =
-        ["cpu_micros", "seconds", "probes", "resident_bytes"].map(|name| format!("try_cast(fields['{name}'] as double)"));
+    let [cpu, seconds, probes, resident] = ["cpu_micros", "seconds", "probes", "resident_bytes"]
+        .map(|name| format!("try_cast(fields['{name}'] as double)"));
     format!(
         "select hostname as agent, sum({cpu}) / nullif(sum({seconds}), 0) / 1e4 as \"CPU (%)\", \
            sum({cpu}) / nullif(sum({probes}), 0) as \"CPU per probe (µs)\", max({resident}) / 1e6 as \"resident memory (MB)\" \

@@ -2,11 +2,11 @@
 use super::matrix::{Cell, Grade, Matrix, Measure, Measured};
 use super::pattern::patterns;
 use super::{PAIR, PATH};
-use crate::query::ViewError;
 use crate::number::short;
 use crate::part::block;
-use crate::text::visible;
+use crate::query::ViewError;
 use crate::request::RequestContext;
+use crate::text::visible;
 use maud::{Markup, html};
 use metlog_schemas::sql;
 
@@ -107,7 +107,13 @@ fn table(request: &RequestContext, matrix: &Matrix, measure: Measure, by: &str, 
     }
 }
 
-fn drawn(request: &RequestContext, (source, target): (&String, &String), cell: Cell, measure: Measure, by: &str) -> Markup {
+fn drawn(
+    request: &RequestContext,
+    (source, target): (&String, &String),
+    cell: Cell,
+    measure: Measure,
+    by: &str,
+) -> Markup {
     let (_, title, unit) = measure.named();
     let link = match by {
         "node" => request.link(PAIR, &[("source", source), ("target", target)]),

@@ -1,7 +1,7 @@
 //! Changes of membership: which nodes joined, left or were lost, when, and how many agents saw it.
-use crate::query::ViewError;
 use crate::part::block;
 use crate::part::table::Table;
+use crate::query::ViewError;
 use crate::request::RequestContext;
 use maud::Markup;
 

@@ -10,9 +10,9 @@ mod pair;
 mod pattern;
 mod verdicts;
 
+use crate::request::RequestContext;
 use crate::view::page::Page;
 use crate::view::route::Route;
-use crate::request::RequestContext;
 use maud::html;
 
 const PATH: &str = "/mesh";
@@ -32,10 +32,15 @@ async fn show(request: RequestContext) -> Page {
     let asking = request.clone();
     page.later("Membership", async move { members::part(&asking).await });
     page.later("Agent overhead", async move { cost::part(&request).await });
-    page.now(html! { p.note { "Query the raw " code { "pings" } " table in " a href=(explore_link()) { "Explore" } "." } });
+    page.now(
+        html! { p.note { "Query the raw " code { "pings" } " table in " a href=(explore_link()) { "Explore" } "." } },
+    );
     page
 }
 
 fn explore_link() -> String {
-    crate::request::address("/explore", [("sql", "select * from pings where timestamp >= :from order by timestamp desc limit 100")].into_iter())
+    crate::request::address(
+        "/explore",
+        [("sql", "select * from pings where timestamp >= :from order by timestamp desc limit 100")].into_iter(),
+    )
 }

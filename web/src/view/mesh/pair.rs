@@ -1,16 +1,16 @@
 //! A node pair: probes over time in both directions, individual probes, and what both hosts logged and did meanwhile.
 use super::{PATH, verdicts};
-use crate::query::ViewError;
-use crate::view::page::Page;
 use crate::part::block;
 use crate::part::pivot::{Missing, Pivot};
 use crate::part::table::Table;
-use crate::text::visible;
+use crate::query::ViewError;
 use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::page::Page;
 use axum::http::StatusCode;
 use maud::{Markup, html};
-use metlog_schemas::sql;
 use metlog_query::filter::term;
+use metlog_schemas::sql;
 
 /// Points per chart.
 const BUCKETS: i64 = 100;
@@ -29,7 +29,11 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page.now(links(&request, &source, &target));
     page.begin("grid");
     for (title, value, unit) in [
-        ("Packet loss", "100.0 * sum(lost_forward + lost_reverse + lost_unknown + refused) / nullif(sum(sent), 0)", "%"),
+        (
+            "Packet loss",
+            "100.0 * sum(lost_forward + lost_reverse + lost_unknown + refused) / nullif(sum(sent), 0)",
+            "%",
+        ),
         ("p99 RTT", "sketch_quantile(sketch_merge(sketch), 0.99) / 1000", "ms"),
     ] {
         let (asking, pair) = (request.clone(), both(&source, &target));
@@ -49,7 +53,11 @@ pub(super) async fn show(request: RequestContext) -> Page {
         let sql = "select timestamp, hostname, severity, type, logger, payload from messages";
         list(&asking, sql, &of, "Messages of both hosts").await
     });
-    let of = format!("coalesce(resource_attributes['host.name'], '') in ({}, {})", sql::string(&source), sql::string(&target));
+    let of = format!(
+        "coalesce(resource_attributes['host.name'], '') in ({}, {})",
+        sql::string(&source),
+        sql::string(&target)
+    );
     page.later("Spans of both hosts", async move {
         let sql = "select timestamp, service, name, duration_nanos / 1000000.0 as \"duration (ms)\", status, trace_id from spans";
         list(&request, sql, &of, "Spans of both hosts").await
@@ -75,7 +83,13 @@ fn links(request: &RequestContext, source: &str, target: &str) -> Markup {
     }
 }
 
-async fn course(request: &RequestContext, pair: &str, title: &str, value: &str, unit: &str) -> Result<Markup, ViewError> {
+async fn course(
+    request: &RequestContext,
+    pair: &str,
+    title: &str,
+    value: &str,
+    unit: &str,
+) -> Result<Markup, ViewError> {
     let condition = format!("{} and {pair}", request.range.condition("timestamp"));
     let interval = request.query(&format!("select max(interval_seconds) from pings where {condition}")).await?;
     let interval = interval.iter().next().and_then(|row| row.first()?.number()).unwrap_or_default();
@@ -87,7 +101,8 @@ async fn course(request: &RequestContext, pair: &str, title: &str, value: &str, 
     );
     let rows = request.query(&sql).await?;
     // Leave gaps where nothing was measured: an outage must not look like a straight line.
-    let pivot = Pivot { time: "at", name: Some("what"), values: vec!["value"], bucket_seconds: bucket, missing: Missing::Gap };
+    let pivot =
+        Pivot { time: "at", name: Some("what"), values: vec!["value"], bucket_seconds: bucket, missing: Missing::Gap };
     let mut chart = pivot.chart(&rows, &request.range)?;
     (chart.caption, chart.unit) = (title.to_owned(), unit.to_owned());
     Ok(html! { (block::partial(rows.partial.as_deref())) (chart.show()) })
@@ -121,6 +136,9 @@ async fn probes(request: &RequestContext, pair: &str) -> Result<Markup, ViewErro
 }
 
 async fn list(request: &RequestContext, sql: &str, of: &str, caption: &str) -> Result<Markup, ViewError> {
-    let sql = format!("{sql} where {} and {of} order by timestamp desc limit {ROWS_MAX}", request.range.condition("timestamp"));
+    let sql = format!(
+        "{sql} where {} and {of} order by timestamp desc limit {ROWS_MAX}",
+        request.range.condition("timestamp")
+    );
     Ok(Table::new(&request.query(&sql).await?, caption).show())
 }

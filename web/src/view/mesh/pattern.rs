@@ -33,7 +33,9 @@ pub(super) fn patterns(matrix: &Matrix, measure: Measure, level: &str) -> Vec<St
         } else if share(&row, is_white) >= MOST && !row.is_empty() {
             found.push(format!("White row: {level} {name} is not reporting."));
         } else if share(&row, is_bad) >= MOST && share(&column, is_bad) >= MOST {
-            found.push(format!("Red cross: {symptom} in both directions at {level} {name}. Check its switches and uplinks."));
+            found.push(format!(
+                "Red cross: {symptom} in both directions at {level} {name}. Check its switches and uplinks."
+            ));
         } else if share(&row, is_bad) >= MOST {
             found.push(format!("Red row: {outbound} from {level} {name}."));
         } else if share(&column, is_bad) >= MOST {
@@ -50,11 +52,14 @@ pub(super) fn patterns(matrix: &Matrix, measure: Measure, level: &str) -> Vec<St
     if share(&other, is_bad) >= MOST {
         // Every group also forms a red cross, but a single sentence is clearer than one per group.
         found = match share(&own, is_good) >= MOST {
-            true => vec![format!("Green diagonal, red elsewhere: {symptom} between {level}s but not within them. Check the spine.")],
+            true => vec![format!(
+                "Green diagonal, red elsewhere: {symptom} between {level}s but not within them. Check the spine."
+            )],
             false => vec!["Red everywhere.".to_owned()],
         };
     }
-    let known: Vec<Cell> = matrix.cells.iter().flatten().copied().filter(|cell| matches!(cell, Cell::Value(_))).collect();
+    let known: Vec<Cell> =
+        matrix.cells.iter().flatten().copied().filter(|cell| matches!(cell, Cell::Value(_))).collect();
     if found.is_empty() && !known.is_empty() && known.iter().all(|cell| is_good(*cell)) {
         found.push("All green.".to_owned());
     }
@@ -94,14 +99,28 @@ mod tests {
             found[0].split(':').next().unwrap_or_default().to_owned()
         };
         assert_eq!(one(named(|_, _| 0.0)), "All green.");
-        let down = |row, column| if row == 2 { f64::NAN } else if column == 2 { 100.0 } else { 0.0 };
+        let down = |row, column| {
+            if row == 2 {
+                f64::NAN
+            } else if column == 2 {
+                100.0
+            } else {
+                0.0
+            }
+        };
         assert_eq!(one(named(down)), "White row and red column");
-        assert_eq!(one(named(|row, column| if row != column && (row == 2 || column == 2) { 20.0 } else { 0.0 })), "Red cross");
+        assert_eq!(
+            one(named(|row, column| if row != column && (row == 2 || column == 2) { 20.0 } else { 0.0 })),
+            "Red cross"
+        );
         assert_eq!(one(named(|row, column| if row == 2 && column != 2 { 20.0 } else { 0.0 })), "Red row");
         assert_eq!(one(named(|row, column| if column == 2 && row != 2 { 20.0 } else { 0.0 })), "Red column");
         assert_eq!(one(named(|row, column| if row == column { 0.0 } else { 2.0 })), "Green diagonal, red elsewhere");
         assert_eq!(one(named(|_, _| 2.0)), "Red everywhere.");
-        assert!(named(|row, column| if (row, column) == (1, 2) { 20.0 } else { 0.0 }).is_empty(), "one bad pair is no pattern");
+        assert!(
+            named(|row, column| if (row, column) == (1, 2) { 20.0 } else { 0.0 }).is_empty(),
+            "one bad pair is no pattern"
+        );
         let unknown = matrix(|row, column| if row == column { Cell::Value(0.0) } else { Cell::NotProbed });
         assert_eq!(patterns(&unknown, Measure::Loss, "zone"), ["All green."]);
     }

@@ -1,12 +1,12 @@
 //! The verdict timeline: the built-in report, with each subject shown from its first window to its last.
 use crate::alert::Rule;
-use crate::query::ViewError;
 use crate::cell::time;
 use crate::number::rounded;
 use crate::parameter::{Value, fill, of_range};
 use crate::part::block;
-use crate::text::visible;
+use crate::query::ViewError;
 use crate::request::RequestContext;
+use crate::text::visible;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 
@@ -52,7 +52,12 @@ pub(super) async fn part(request: &RequestContext, pair: Option<(&str, &str)>) -
 }
 
 /// The verdicts from `start` (µs since 1970 UTC) to the end of the time range, in windows of so many seconds.
-async fn timeline(request: &RequestContext, pair: Option<(&str, &str)>, start: i64, window: i64) -> Result<Markup, ViewError> {
+async fn timeline(
+    request: &RequestContext,
+    pair: Option<(&str, &str)>,
+    start: i64,
+    window: i64,
+) -> Result<Markup, ViewError> {
     let rows = request.query(&sql(request, start, window)?).await?;
     let mut blamed: BTreeMap<(String, String, String), Blamed> = BTreeMap::new();
     for row in rows.iter() {
@@ -119,7 +124,8 @@ fn describe(verdict: &str) -> String {
 
 /// The time range as a bar, filled in the windows that have the verdict.
 fn course(request: &RequestContext, found: &Blamed, window: i64) -> Markup {
-    let percent = |micros: i64| format!("{:.2}", 100.0 * micros as f64 / (request.range.end - request.range.start).max(1) as f64);
+    let percent =
+        |micros: i64| format!("{:.2}", 100.0 * micros as f64 / (request.range.end - request.range.start).max(1) as f64);
     html! {
         svg.track viewBox="0 0 100 8" preserveAspectRatio="none" shape-rendering="crispEdges" aria-hidden="true" {
             @for at in &found.windows { rect.fill x=(percent(at - request.range.start)) y="0" width=(percent(window * 1_000_000)) height="8" {} }
@@ -140,7 +146,8 @@ fn concerns(level: &str, subject: &str, source: &str, target: &str) -> bool {
 
 fn sql(request: &RequestContext, start: i64, window: i64) -> Result<String, ViewError> {
     let broken = || ViewError::new("the built-in verdicts report has no [alert] table");
-    let rule = Rule::read("mesh-verdicts", REPORT).map_err(|error| ViewError::new(error.message))?.ok_or_else(broken)?;
+    let rule =
+        Rule::read("mesh-verdicts", REPORT).map_err(|error| ViewError::new(error.message))?.ok_or_else(broken)?;
     let mut range = request.range.clone();
     range.start = start;
     let mut values = of_range(&range);
@@ -155,7 +162,13 @@ mod tests {
 
     #[test]
     fn a_pair_has_the_verdicts_about_it_and_about_what_it_is_part_of() {
-        assert!(concerns("pair", "b -> a", "a", "b") && concerns("pair", "a - b", "a", "b") && concerns("rack", "x", "a", "b"));
-        assert!(!concerns("pair", "a - c", "a", "b") && !concerns("node", "c", "a", "b") && concerns("node", "b", "a", "b"));
+        assert!(
+            concerns("pair", "b -> a", "a", "b")
+                && concerns("pair", "a - b", "a", "b")
+                && concerns("rack", "x", "a", "b")
+        );
+        assert!(
+            !concerns("pair", "a - c", "a", "b") && !concerns("node", "c", "a", "b") && concerns("node", "b", "a", "b")
+        );
     }
 }

@@ -2,15 +2,15 @@
 //!
 //! Three concurrent queries: columns and tokens are counted exactly, and fields from a sample of the newest messages,
 //! since a field may have as many values as there are messages.
-use crate::part::search::Search;
 use super::rows::toggled;
-use crate::query::{ViewError, ResultSet};
 use crate::number::grouped;
-use crate::view::page::Page;
 use crate::part::bars::track;
 use crate::part::block;
-use crate::text::{visible, visible_plain};
+use crate::part::search::Search;
+use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
+use crate::text::{visible, visible_plain};
+use crate::view::page::Page;
 use futures::join;
 use maud::{Markup, html};
 use metlog_schemas::wire::Severity;
@@ -31,7 +31,8 @@ const COLUMNS: [&str; 4] = ["type", "logger", "severity", "hostname"];
 pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
     let (asking, searching) = (request.clone(), search.clone());
     page.later("Fields", async move {
-        let (columns, tokens, fields) = join!(columns(&asking, &searching), tokens(&asking, &searching), fields(&asking, &searching));
+        let (columns, tokens, fields) =
+            join!(columns(&asking, &searching), tokens(&asking, &searching), fields(&asking, &searching));
         Ok(html! { @for part in [columns, tokens, fields] { (part.unwrap_or_else(|error| block::error(&error))) } })
     });
 }
@@ -71,7 +72,11 @@ async fn tokens(request: &RequestContext, search: &Search) -> Result<Markup, Vie
     );
     let rows = request.query(&sql).await?;
     let values = counted(&rows, 0, 1);
-    Ok(if values.is_empty() { html! {} } else { list_of(request, search, "token", &values, values.len()) })
+    Ok(if values.is_empty() {
+        html! {}
+    } else {
+        list_of(request, search, "token", &values, values.len())
+    })
 }
 
 async fn fields(request: &RequestContext, search: &Search) -> Result<Markup, ViewError> {
@@ -100,7 +105,13 @@ async fn fields(request: &RequestContext, search: &Search) -> Result<Markup, Vie
 }
 
 /// One column: expanded if it has few values, collapsed if it has many.
-fn list_of(request: &RequestContext, search: &Search, column: &str, values: &[(String, u64)], distinct: usize) -> Markup {
+fn list_of(
+    request: &RequestContext,
+    search: &Search,
+    column: &str,
+    values: &[(String, u64)],
+    distinct: usize,
+) -> Markup {
     let most = values.first().map_or(1, |(_, n)| *n).max(1) as f64;
     let shown = column.strip_prefix("fields.").unwrap_or(column);
     let listed = if column == "token" { "tokens" } else { column };

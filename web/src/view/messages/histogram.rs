@@ -1,12 +1,12 @@
 //! Message counts over time, by type or severity. Dragging selects a range.
-use crate::part::search::Search;
-use crate::query::{ViewError, ResultSet};
 use crate::number::grouped;
-use crate::view::page::Page;
 use crate::part::block;
 use crate::part::chart::{Chart, Series, Shape};
 use crate::part::pivot::{Missing, Pivot};
+use crate::part::search::Search;
+use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
+use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_schemas::wire::Severity;
 
@@ -53,7 +53,8 @@ fn chart(request: &RequestContext, rows: &ResultSet, bucket: i64, by: &'static s
             chart.series.sort_by(|one, two| one.name.cmp(&two.name));
             for series in &mut chart.series {
                 let severity = Severity::find(&series.name);
-                series.name = severity.map_or_else(|| series.name.clone(), |found| format!("{} {}", found.number(), found.name()));
+                series.name = severity
+                    .map_or_else(|| series.name.clone(), |found| format!("{} {}", found.number(), found.name()));
             }
         }
         _ => chart.series = summed_up(std::mem::take(&mut chart.series)),
@@ -71,7 +72,10 @@ fn summed_up(mut series: Vec<Series>) -> Vec<Series> {
     let others = series.split_off(SERIES_MAX);
     let times = others.first().map_or(0, |series| series.values.len());
     let sum = |at: usize| others.iter().filter_map(|series| series.values.get(at).copied().flatten()).sum();
-    series.push(Series { name: format!("{} others", others.len()), values: (0..times).map(|at| Some(sum(at))).collect() });
+    series.push(Series {
+        name: format!("{} others", others.len()),
+        values: (0..times).map(|at| Some(sum(at))).collect(),
+    });
     series
 }
 

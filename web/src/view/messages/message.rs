@@ -1,6 +1,6 @@
 //! A message as the page reads it from a result, and how its columns are shown.
-use crate::query::{ViewError, ResultSet};
 use crate::cell::{Cell, time};
+use crate::query::{ResultSet, ViewError};
 use crate::text::{cell, visible};
 use arrow::array::{AsArray, RecordBatch};
 use maud::{Markup, html};
@@ -78,7 +78,9 @@ impl Message {
 
     /// The trace it belongs to, if it names one.
     pub(super) fn trace(&self) -> Option<&str> {
-        let id = ["trace_id", "traceId", "traceid", "trace.id", "otel.trace_id"].into_iter().find_map(|key| self.field(key))?;
+        let id = ["trace_id", "traceId", "traceid", "trace.id", "otel.trace_id"]
+            .into_iter()
+            .find_map(|key| self.field(key))?;
         // Only a valid id may become part of a URL.
         (matches!(id.len(), 16 | 32) && id.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(id)
     }
@@ -90,7 +92,9 @@ impl Message {
             "severity" => severity(&self.text(column)),
             "payload" => found(&self.text(column), filter),
             "tokens" => html! { @for token in &self.tokens { span.token { (visible(token)) } " " } },
-            "fields" => html! { @for (key, value) in &self.fields { span.pair { (visible(key)) "=" b { (visible(value)) } } " " } },
+            "fields" => {
+                html! { @for (key, value) in &self.fields { span.pair { (visible(key)) "=" b { (visible(value)) } } " " } }
+            }
             _ => match column.strip_prefix("fields.") {
                 Some(key) => match self.field(key) {
                     Some(value) => cell(value),
@@ -155,7 +159,9 @@ mod tests {
         let long = format!("{}needle{}", "ä".repeat(5_000), "ö".repeat(5_000));
         let shown = marked(&long, "needle");
         assert!(shown.contains("<mark>needle</mark>") && shown.len() < 1_000, "{shown}");
-        assert!(shown.starts_with("<span class=\"note\">… </span>ä") && shown.ends_with("ö<span class=\"note\"> …</span>"));
+        assert!(
+            shown.starts_with("<span class=\"note\">… </span>ä") && shown.ends_with("ö<span class=\"note\"> …</span>")
+        );
         assert!(marked(&long, "").ends_with("ä<span class=\"note\"> …</span>"));
     }
 

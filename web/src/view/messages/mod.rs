@@ -9,10 +9,10 @@ mod patterns;
 mod row;
 mod rows;
 
+use crate::part::search::Search;
+use crate::request::RequestContext;
 use crate::view::page::Page;
 use crate::view::route::Route;
-use crate::request::RequestContext;
-use crate::part::search::Search;
 
 const PATH: &str = "/messages";
 const PATTERNS: &str = "/messages/patterns";

@@ -1,14 +1,14 @@
 //! One message: its full contents, a filter for each value, its trace, and the surrounding messages.
-use crate::part::search::Search;
 use super::message::{self, Message, SELECTED};
 use super::{PATH, rows};
-use crate::query::ViewError;
 use crate::cell::time;
-use crate::view::page::Page;
 use crate::part::block;
+use crate::part::search::Search;
+use crate::query::ViewError;
 use crate::range::timestamp;
-use crate::text::visible;
 use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::page::Page;
 use axum::response::{Html, IntoResponse, Response};
 use maud::{Markup, html};
 use metlog_query::filter::Filter;
@@ -22,8 +22,7 @@ const AROUND: usize = 10;
 const AROUND_MICROS: i64 = 3_600 * 1_000_000;
 
 /// The scopes for context messages.
-const OF: [(&str, &str); 3] =
-    [("process", "same process"), ("logger", "same logger"), ("all", "all messages")];
+const OF: [(&str, &str); 3] = [("process", "same process"), ("logger", "same logger"), ("all", "all messages")];
 
 pub(super) async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Message");
@@ -62,20 +61,29 @@ fn chosen(request: &RequestContext) -> &'static str {
 }
 
 async fn find(request: &RequestContext) -> Result<Message, ViewError> {
-    let at: i64 = request.get("at").and_then(|at| at.parse().ok()).ok_or_else(|| ViewError::new("`at` must be a message timestamp in µs"))?;
+    let at: i64 = request
+        .get("at")
+        .and_then(|at| at.parse().ok())
+        .ok_or_else(|| ViewError::new("`at` must be a message timestamp in µs"))?;
     let sql = format!("select {SELECTED} from messages where timestamp = {} limit {SAME_TIME_MAX}", timestamp(at));
     let messages = message::of(&request.query(&sql).await?)?;
     let id = request.get("id").unwrap_or_default();
-    let gone = || ViewError::new("message not found: it may have been deleted from the warehouse, or belong to a logger you cannot access");
+    let gone = || {
+        ViewError::new(
+            "message not found: it may have been deleted from the warehouse, or belong to a logger you cannot access",
+        )
+    };
     messages.into_iter().find(|message| message.id() == id).ok_or_else(gone)
 }
 
 fn fields(request: &RequestContext, search: &Search, message: &Message) -> Markup {
-    let filters = |column: &str, value: &str| html! {
-        td.act {
-            a href=(search.with(request, column, "=", value)) title="Filter for this value" { "+" span.sr { " filter for this value" } }
-            " "
-            a href=(search.with(request, column, "!=", value)) title="Filter out this value" { "−" span.sr { " filter out this value" } }
+    let filters = |column: &str, value: &str| {
+        html! {
+            td.act {
+                a href=(search.with(request, column, "=", value)) title="Filter for this value" { "+" span.sr { " filter for this value" } }
+                " "
+                a href=(search.with(request, column, "!=", value)) title="Filter out this value" { "−" span.sr { " filter out this value" } }
+            }
         }
     };
     html! {
@@ -111,7 +119,10 @@ fn lines(payload: &str) -> Markup {
 }
 
 async fn around(request: &RequestContext, search: &Search, message: &Message) -> Result<Markup, ViewError> {
-    let equal = |column: &str| Filter::equal(Table::Messages, column, &message.text(column)).map_or("true".to_owned(), |filter| filter.to_sql());
+    let equal = |column: &str| {
+        Filter::equal(Table::Messages, column, &message.text(column))
+            .map_or("true".to_owned(), |filter| filter.to_sql())
+    };
     let columns: &[&str] = match chosen(request) {
         "all" => &[],
         "logger" => &["logger"],

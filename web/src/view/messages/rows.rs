@@ -1,14 +1,14 @@
 //! The message list, newest first, with user-selected columns.
-use crate::part::search::Search;
 use super::message::{self, Message, SELECTED};
 use super::{PATH, ROW};
-use crate::query::ViewError;
 use crate::cell::time;
 use crate::number::iso;
-use crate::view::page::Page;
 use crate::part::block;
-use crate::text::visible;
+use crate::part::search::Search;
+use crate::query::ViewError;
 use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::page::Page;
 use maud::{Markup, html};
 
 /// Rows per page.
@@ -44,7 +44,9 @@ pub(super) fn toggled(request: &RequestContext, column: &str) -> String {
 
 pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
     let (asking, searching) = (request.clone(), search.clone());
-    page.card("Rows", html! { (choice(request)) (super::patterns::switch(request)) }, async move { rows(&asking, &searching).await });
+    page.card("Rows", html! { (choice(request)) (super::patterns::switch(request)) }, async move {
+        rows(&asking, &searching).await
+    });
 }
 
 fn choice(request: &RequestContext) -> Markup {
@@ -71,7 +73,8 @@ async fn rows(request: &RequestContext, search: &Search) -> Result<Markup, ViewE
         ROWS + 1
     );
     let (rows, scanned) = request.query_with_statistics(&sql).await?;
-    let scanned = html! { @if let Some(scanned) = scanned { p.note.scanned { "Rows: " (block::scanned(scanned)) "." } } };
+    let scanned =
+        html! { @if let Some(scanned) = scanned { p.note.scanned { "Rows: " (block::scanned(scanned)) "." } } };
     let mut messages = message::of(&rows)?;
     let has_more = messages.len() > ROWS;
     messages.truncate(ROWS);
@@ -88,8 +91,13 @@ async fn rows(request: &RequestContext, search: &Search) -> Result<Markup, ViewE
 
 fn nothing(skip: usize, search: &Search) -> Markup {
     match (skip, search.filter.is_all()) {
-        (0, true) => block::empty("No messages in this time range.", "Choose a longer range, or send something: metlog send \"hello\"."),
-        (0, false) => block::empty("No messages match.", "Remove a condition from the filter, or choose a longer range."),
+        (0, true) => block::empty(
+            "No messages in this time range.",
+            "Choose a longer range, or send something: metlog send \"hello\".",
+        ),
+        (0, false) => {
+            block::empty("No messages match.", "Remove a condition from the filter, or choose a longer range.")
+        }
         _ => block::empty("No more messages.", ""),
     }
 }

@@ -82,7 +82,12 @@ fn examples(status: &Snapshot, host: &str) -> Vec<Example> {
     let mut examples = joined("metlog").map(|to| of_clients(&to, joined("statsd").as_deref())).unwrap_or_default();
     if let Some((host, port)) = address(status, "statsd", host) {
         let code = format!("echo \"hello.hits:1|c\" > /dev/udp/{}/{port}", host.trim_matches(['[', ']']));
-        examples.push(Example { title: "statsd", install: None, code, note: "In bash. Any statsd client can use the same host and port." });
+        examples.push(Example {
+            title: "statsd",
+            install: None,
+            code,
+            note: "In bash. Any statsd client can use the same host and port.",
+        });
     }
     if let Some(to) = joined("otlp_http") {
         let scheme = if status.tls_keys.iter().any(|key| key == "otlp_http") { "https" } else { "http" };
@@ -105,7 +110,11 @@ curl "$OTEL_EXPORTER_OTLP_ENDPOINT/v1/logs" \
 /// Examples for metlog's own clients.
 fn of_clients(to: &str, statsd: Option<&str>) -> Vec<Example> {
     let [rust, python, javascript] = match statsd {
-        Some(to) => [format!(".statsd_destination(\"{to}\")"), format!("statsd_destination=\"{to}\""), format!("statsdDestination: '{to}'")],
+        Some(to) => [
+            format!(".statsd_destination(\"{to}\")"),
+            format!("statsd_destination=\"{to}\""),
+            format!("statsdDestination: '{to}'"),
+        ],
         None => [".statsd(false)", "statsd=False", "statsd: false"].map(str::to_owned),
     };
     let rust = format!(
@@ -157,13 +166,18 @@ mod tests {
 
     #[test]
     fn examples_use_reachable_addresses() {
-        let addresses = [("metlog", "/run/m.sock"), ("metlog", "0.0.0.0:1"), ("statsd", "[::1]:2"), ("otlp_http", "[::]:3")];
+        let addresses =
+            [("metlog", "/run/m.sock"), ("metlog", "0.0.0.0:1"), ("statsd", "[::1]:2"), ("otlp_http", "[::]:3")];
         let addresses = addresses.map(|(name, address)| (name.to_owned(), address.to_owned())).into();
         let status = Snapshot { addresses, tls_keys: vec!["otlp_http".to_owned()], ..Snapshot::default() };
-        for (header, expected) in [("logs.example:5580", "logs.example"), ("localhost:1", "127.0.0.1"), ("a;reboot", "127.0.0.1")] {
+        for (header, expected) in
+            [("logs.example:5580", "logs.example"), ("localhost:1", "127.0.0.1"), ("a;reboot", "127.0.0.1")]
+        {
             let host = host(&HeaderMap::from_iter([(header::HOST, header.parse().unwrap())]));
             let code: String = examples(&status, &host).into_iter().map(|example| example.code).collect();
-            for text in [&format!("--to {expected}:1 "), "/dev/udp/::1/2", "'[::1]:2'", &format!("=https://{expected}:3\n")] {
+            for text in
+                [&format!("--to {expected}:1 "), "/dev/udp/::1/2", "'[::1]:2'", &format!("=https://{expected}:3\n")]
+            {
                 assert!(code.contains(text), "{text}: {code}");
             }
         }

@@ -7,8 +7,7 @@ use crate::request::RequestContext;
 use maud::{Markup, html};
 
 /// Senders with losses, in SQL.
-pub(super) const SENDERS_WITH_LOSSES: &str =
-    "select hostname, logger, pid, datagrams, lost, dropped, late, duplicates, last_seen\nfrom senders\nwhere lost > 0 or dropped > 0\norder by lost + dropped desc";
+pub(super) const SENDERS_WITH_LOSSES: &str = "select hostname, logger, pid, datagrams, lost, dropped, late, duplicates, last_seen\nfrom senders\nwhere lost > 0 or dropped > 0\norder by lost + dropped desc";
 
 /// The flow.
 pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Markup {
@@ -20,12 +19,19 @@ pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Markup {
         Stage {
             name: "Created",
             // The number of messages in a datagram that never arrived is unknown.
-            count: (ledger.lost == 0 && ledger.dropped_by_kernel == 0).then_some(ledger.received + ledger.dropped_by_clients),
+            count: (ledger.lost == 0 && ledger.dropped_by_kernel == 0)
+                .then_some(ledger.received + ledger.dropped_by_clients),
             meaning: "as reported by clients",
             losses: vec![
                 loss("dropped by clients", ledger.dropped_by_clients, "messages", "their queue was full", senders()),
                 loss("lost in transit", ledger.lost, "datagrams", "gaps in the senders' sequence numbers", senders()),
-                loss("dropped by the kernel", ledger.dropped_by_kernel, "datagrams", "a receive buffer was full", "#ledger".to_owned()),
+                loss(
+                    "dropped by the kernel",
+                    ledger.dropped_by_kernel,
+                    "datagrams",
+                    "a receive buffer was full",
+                    "#ledger".to_owned(),
+                ),
             ],
         },
         Stage {
@@ -42,8 +48,17 @@ pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Markup {
             count: Some(accepted),
             meaning: "safe on disk, visible to SQL",
             losses: vec![
-                Loss { is_wait: true, ..loss("held", ledger.held, "messages", "waiting to be stored; not lost", "#sinks".to_owned()) },
-                loss("set aside", ledger.set_aside, "messages", "corrupt, or refused by the store: see `set_aside` in the data folder", "#sinks".to_owned()),
+                Loss {
+                    is_wait: true,
+                    ..loss("held", ledger.held, "messages", "waiting to be stored; not lost", "#sinks".to_owned())
+                },
+                loss(
+                    "set aside",
+                    ledger.set_aside,
+                    "messages",
+                    "corrupt, or refused by the store: see `set_aside` in the data folder",
+                    "#sinks".to_owned(),
+                ),
             ],
         },
         Stage {

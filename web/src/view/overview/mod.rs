@@ -12,11 +12,11 @@ mod state;
 mod warehouse;
 
 use crate::cell::time;
+use crate::part::block;
+use crate::request::RequestContext;
+use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::route::Route;
-use crate::part::block;
-use crate::text::visible;
-use crate::request::RequestContext;
 use axum::http::HeaderMap;
 use maud::html;
 
@@ -46,7 +46,11 @@ async fn show(request: RequestContext, headers: HeaderMap) -> Page {
     let live = request.site.live.clone().filter(|_| !request.rights.is_restricted());
     let status = live.as_ref().map(|live| live.snapshot());
     let is_empty = status.as_ref().is_some_and(first::is_needed);
-    if is_empty { page.script("first.js") } else { page.refresh(REFRESH_SECONDS) }
+    if is_empty {
+        page.script("first.js")
+    } else {
+        page.refresh(REFRESH_SECONDS)
+    }
     let listeners = fleet::status(&request);
     if let Some(status) = status {
         page.when_ready(state::banner(request.clone(), status.clone(), listeners.clone()));
@@ -92,7 +96,10 @@ async fn show(request: RequestContext, headers: HeaderMap) -> Page {
 async fn rejected(request: RequestContext) -> Page {
     let mut page = request.page("Rejected input");
     let Some(live) = request.site.live.as_ref().filter(|_| !request.rights.is_restricted()) else {
-        page.now(block::empty("Nothing to show here.", "Rejected input is only available on a server that receives messages, and requires access to all loggers."));
+        page.now(block::empty(
+            "Nothing to show here.",
+            "Rejected input is only available on a server that receives messages, and requires access to all loggers.",
+        ));
         return page;
     };
     let reasons = live.snapshot().ledger.rejected_by_reason;

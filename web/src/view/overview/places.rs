@@ -5,8 +5,8 @@ use crate::number::{bytes, counted, grouped, short, span};
 use crate::part::bars::track;
 use crate::part::block;
 use crate::part::spark::spark;
-use crate::text::visible;
 use crate::request::RequestContext;
+use crate::text::visible;
 use maud::{Markup, html};
 use metlog_schemas::status::SenderRow;
 

@@ -1,15 +1,15 @@
 //! Incoming data by table, type and logger.
-use crate::query::ViewError;
 use crate::cell::time;
 use crate::number::{grouped, short};
-use crate::view::page::Page;
 use crate::part::bars::track;
 use crate::part::block;
 use crate::part::chart::Shape;
 use crate::part::pivot::{Missing, Pivot};
 use crate::part::spark::spark;
-use crate::text::visible;
+use crate::query::ViewError;
 use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_query::filter::term;
 use metlog_schemas::table::Table;

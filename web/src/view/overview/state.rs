@@ -5,8 +5,8 @@ use crate::alert::{Alert, Phase, Seen};
 use crate::cell::time;
 use crate::live::Snapshot;
 use crate::number::counted;
-use crate::text::visible;
 use crate::request::{RequestContext, segment};
+use crate::text::visible;
 use maud::{Markup, html};
 use metlog_schemas::fleet::FleetStatus;
 use metlog_schemas::status::Ledger;
@@ -86,7 +86,13 @@ fn missing(fleet: &FleetStatus) -> Vec<Wrong> {
 /// Each kind of loss: its count, what is counted, what happened, and the place and title to read more.
 fn losses(ledger: &Ledger) -> [(u64, &'static str, &'static str, &'static str, &'static str); 5] {
     [
-        (ledger.dropped_by_kernel, "datagram", "overflowed a receive buffer since the server started", "#ledger", "Ledger"),
+        (
+            ledger.dropped_by_kernel,
+            "datagram",
+            "overflowed a receive buffer since the server started",
+            "#ledger",
+            "Ledger",
+        ),
         (ledger.lost, "datagram", "never arrived, according to sequence numbers", "#senders", "Senders"),
         (ledger.dropped, "message", "dropped for lack of journal space or memory", "#journal", "Journal"),
         (ledger.dropped_by_clients, "message", "dropped by clients before sending", "#senders", "Senders"),
@@ -99,10 +105,15 @@ fn judge(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> (S
     let mut wrong: Vec<Wrong> = status
         .problems
         .iter()
-        .map(|problem| Wrong { what: problem.clone(), since: watch.since(problem), read: place_of(request, status, problem) })
+        .map(|problem| Wrong {
+            what: problem.clone(),
+            since: watch.since(problem),
+            read: place_of(request, status, problem),
+        })
         .collect();
     wrong.extend(missing(fleet));
-    for ((count, noun, what, place, title), (total, ..)) in losses(&status.ledger).into_iter().zip(losses(&fleet.total)) {
+    for ((count, noun, what, place, title), (total, ..)) in losses(&status.ledger).into_iter().zip(losses(&fleet.total))
+    {
         if total > count && fleet.listeners.len() > 1 {
             wrong.push(in_fleet(format!("across all listeners, {} {what}", counted(total, noun))));
         } else if count > 0 {
@@ -165,11 +176,11 @@ pub(super) async fn banner(request: RequestContext, status: Snapshot, fleet: Pen
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::site::Site;
     use futures::FutureExt;
+    use metlog_query::Rights;
     use metlog_schemas::fleet::{ListenerRow, Report, State as Peer};
     use metlog_schemas::status::SinkRow;
-    use crate::site::Site;
-    use metlog_query::Rights;
 
     fn judged(status: &Snapshot) -> (State, Vec<Wrong>) {
         let site = Site::new(None, None, None, String::new());
@@ -180,7 +191,12 @@ mod tests {
     /// The banner of a healthy server whose peer is in this state.
     async fn with_peer(state: Peer, ledger: Ledger) -> String {
         let own = ListenerRow { name: "a".to_owned(), state: Peer::Up, ..ListenerRow::default() };
-        let peer = ListenerRow { name: "<b>".to_owned(), state, report: Report { ledger, ..Report::default() }, ..ListenerRow::default() };
+        let peer = ListenerRow {
+            name: "<b>".to_owned(),
+            state,
+            report: Report { ledger, ..Report::default() },
+            ..ListenerRow::default()
+        };
         let fleet = futures::future::ready(FleetStatus::new(vec![own, peer], None)).boxed().shared();
         let request = RequestContext::new(Site::new(None, None, None, String::new()), Rights::everything(), "/", "", 0);
         banner(request, Snapshot { ok: true, ..Snapshot::default() }, fleet).await.into_string()
@@ -206,7 +222,11 @@ mod tests {
         let good = Snapshot { ok: true, ..Snapshot::default() };
         assert_eq!(judged(&good), (State::Good, Vec::new()));
         let rejected = Ledger { rejected: 3, rejected_by_reason: [("json".to_owned(), 3)].into(), ..Ledger::default() };
-        assert_eq!(judged(&Snapshot { ledger: rejected, ..good.clone() }).0, State::Good, "bad input is no loss of ours");
+        assert_eq!(
+            judged(&Snapshot { ledger: rejected, ..good.clone() }).0,
+            State::Good,
+            "bad input is no loss of ours"
+        );
         for ledger in [
             Ledger { lost: 1, ..Ledger::default() },
             Ledger { dropped: 1, ..Ledger::default() },
@@ -225,13 +245,30 @@ mod tests {
 
     #[test]
     fn what_fires_is_wrong_since_when_and_leads_to_its_report() {
-        let rule = |name: &str, alerts| Seen { rule: name.to_owned(), title: "Errors".to_owned(), evaluated: None, error: None, alerts };
-        let request = RequestContext::new(Site::new(None, None, None, String::new()), Rights::everything(), "/", "zone=local", 0);
+        let rule = |name: &str, alerts| Seen {
+            rule: name.to_owned(),
+            title: "Errors".to_owned(),
+            evaluated: None,
+            error: None,
+            alerts,
+        };
+        let request =
+            RequestContext::new(Site::new(None, None, None, String::new()), Rights::everything(), "/", "zone=local", 0);
         let quiet = [rule("a", vec![alert("x", Phase::Pending, 1), alert("y", Phase::Resolved, 2)])];
         assert_eq!(firing(&request, &quiet, None), []);
-        let rules = [rule("b", vec![alert("late", Phase::Firing, 9)]), rule("a/<b>", vec![alert("Errors: 3", Phase::Firing, 5)])];
+        let rules = [
+            rule("b", vec![alert("late", Phase::Firing, 9)]),
+            rule("a/<b>", vec![alert("Errors: 3", Phase::Firing, 5)]),
+        ];
         let wrong = firing(&request, &rules, Some("503"));
-        assert_eq!(wrong[0], Wrong { what: "alert: Errors: 3".to_owned(), since: Some(5), read: ("/reports/a%2F%3Cb%3E?zone=local".to_owned(), "Report") });
+        assert_eq!(
+            wrong[0],
+            Wrong {
+                what: "alert: Errors: 3".to_owned(),
+                since: Some(5),
+                read: ("/reports/a%2F%3Cb%3E?zone=local".to_owned(), "Report")
+            }
+        );
         assert_eq!((wrong[1].since, wrong.len()), (Some(9), 3));
         assert!(wrong[2].what.contains("accepting alerts: 503") && wrong[2].read.0 == "#alerts");
         let many = [rule("a", (0..8).map(|at| alert("x", Phase::Firing, at)).collect())];
@@ -244,7 +281,8 @@ mod tests {
         let problems = vec!["graphite: connection refused".to_owned()];
         let (state, wrong) = judged(&Snapshot { ok: true, problems, sinks, ..Snapshot::default() });
         assert_eq!((state, wrong[0].since, wrong[0].read.0.as_str()), (State::Attention, Some(7), "#sinks"));
-        let (state, wrong) = judged(&Snapshot { ok: false, problems: vec!["the journal is full".to_owned()], ..Snapshot::default() });
+        let (state, wrong) =
+            judged(&Snapshot { ok: false, problems: vec!["the journal is full".to_owned()], ..Snapshot::default() });
         assert_eq!((state, wrong[0].read.0.as_str()), (State::Losing, "#journal"));
     }
 }

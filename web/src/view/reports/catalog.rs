@@ -136,12 +136,17 @@ impl ReportCatalog {
         files.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
         files.sort();
         if files.len() > FILES_MAX {
-            self.add_broken(shown, vec![Problem::of_file(format!("has more than {FILES_MAX} files: the rest are ignored"))]);
+            self.add_broken(
+                shown,
+                vec![Problem::of_file(format!("has more than {FILES_MAX} files: the rest are ignored"))],
+            );
         }
         for path in files.into_iter().take(FILES_MAX) {
             let file = path.display().to_string();
             let name = name_of(&file);
-            let read = text_of(&path).map_err(|why| vec![Problem::of_file(why)]).and_then(|text| read(&name, &file, true, &text));
+            let read = text_of(&path)
+                .map_err(|why| vec![Problem::of_file(why)])
+                .and_then(|text| read(&name, &file, true, &text));
             match read {
                 Ok(report) => self.reports.push(report),
                 Err(problems) => self.add_broken(file, problems),
@@ -182,7 +187,10 @@ mod tests {
         write("mine.toml", "title = \"Mine\"\nsql = \"select 1\"\n");
         write("notes.txt", "no report");
         let catalog = ReportCatalog::load(Some(folder.path()));
-        assert_eq!((catalog.reports[0].title.as_str(), catalog.reports[0].is_own, catalog.broken.len()), ("Mine", true, 0));
+        assert_eq!(
+            (catalog.reports[0].title.as_str(), catalog.reports[0].is_own, catalog.broken.len()),
+            ("Mine", true, 0)
+        );
         write("mine.toml", "title = \"Mine\"\n\nsqll = \"select 1\"\n");
         write("unique-users.toml", "title = \"Ours\"\nsql = \"select 2\"\n");
         let catalog = ReportCatalog::load(Some(folder.path()));
@@ -191,7 +199,15 @@ mod tests {
         let problems: Vec<String> = problems.iter().map(Problem::to_string).collect();
         assert_eq!(problems[0], "line 1, sql: is required");
         assert!(problems[1].starts_with("line 3, sqll: unknown key"), "{problems:?}");
-        assert_eq!(catalog.reports.iter().filter(|report| report.name == "unique-users").map(|report| report.title.as_str()).collect::<Vec<_>>(), ["Ours"]);
+        assert_eq!(
+            catalog
+                .reports
+                .iter()
+                .filter(|report| report.name == "unique-users")
+                .map(|report| report.title.as_str())
+                .collect::<Vec<_>>(),
+            ["Ours"]
+        );
         let catalog = ReportCatalog::load(Some(&folder.path().join("nowhere")));
         assert_eq!((catalog.broken.len(), catalog.reports.len()), (1, SHIPPED.len()), "the others are still there");
     }

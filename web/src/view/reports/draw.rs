@@ -1,14 +1,14 @@
 //! A report's result as the chart that its file asks for.
 use super::file::{Chart, ChartKind, Report};
-use crate::query::{ViewError, ResultSet};
 use crate::number::short;
 use crate::part::bars::{Bar, bars};
 use crate::part::chart::Shape;
 use crate::part::heat::heat;
 use crate::part::pivot::{Missing, Pivot};
 use crate::part::suggest::suggest;
-use crate::text::visible;
+use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
+use crate::text::visible;
 use maud::Markup;
 use std::collections::BTreeMap;
 
@@ -50,7 +50,8 @@ fn over_time(report: &Report, chart: &Chart, rows: &ResultSet, request: &Request
 }
 
 fn column(rows: &ResultSet, name: &str) -> Result<usize, ViewError> {
-    rows.column(name).ok_or_else(|| ViewError::new(format!("[chart] names the column `{name}`, which is not in the result")))
+    rows.column(name)
+        .ok_or_else(|| ViewError::new(format!("[chart] names the column `{name}`, which is not in the result")))
 }
 
 fn barred(chart: &Chart, rows: &ResultSet) -> Result<Markup, ViewError> {
@@ -73,7 +74,8 @@ fn barred(chart: &Chart, rows: &ResultSet) -> Result<Markup, ViewError> {
 
 fn grid(report: &Report, chart: &Chart, rows: &ResultSet) -> Result<Markup, ViewError> {
     let value = chart.values.first().map(String::as_str).unwrap_or_default();
-    let (row_at, column_at, value_at) = (column(rows, &chart.rows)?, column(rows, &chart.columns)?, column(rows, value)?);
+    let (row_at, column_at, value_at) =
+        (column(rows, &chart.rows)?, column(rows, &chart.columns)?, column(rows, value)?);
     let mut found: BTreeMap<String, BTreeMap<String, f64>> = BTreeMap::new();
     let mut columns: Vec<String> = Vec::new();
     for row in rows.iter() {

@@ -47,7 +47,12 @@ pub(super) async fn edit(Path(name): Path<String>, library: Library, request: Re
 }
 
 /// Handles the buttons of all three forms.
-pub(super) async fn submit(name: Option<Path<String>>, library: Library, request: RequestContext, body: String) -> Response {
+pub(super) async fn submit(
+    name: Option<Path<String>>,
+    library: Library,
+    request: RequestContext,
+    body: String,
+) -> Response {
     if !request.rights.can_edit() {
         return refusal(&request, &Error::NotAnEditor).into_response();
     }

@@ -2,8 +2,8 @@
 use super::file::{Parameter, ParameterType};
 use crate::parameter::{Value, fill};
 use crate::query::ViewError;
-use crate::text::visible;
 use crate::request::RequestContext;
+use crate::text::visible;
 use maud::{Markup, html};
 
 /// The user's input.
@@ -48,9 +48,12 @@ impl Parameter {
                 _ => Err(format!("`{typed}` is neither true nor false")),
             },
             ParameterType::Interval => {
-                let micros = crate::range::moment(&format!("-{}", typed.trim()), 0).ok().map(|micros| -micros / 1_000_000);
+                let micros =
+                    crate::range::moment(&format!("-{}", typed.trim()), 0).ok().map(|micros| -micros / 1_000_000);
                 let seconds = micros.filter(|seconds| *seconds > 0);
-                seconds.map(Value::Seconds).ok_or_else(|| format!("`{typed}` is not a duration such as 90s, 5m, 1h or 1d"))
+                seconds
+                    .map(Value::Seconds)
+                    .ok_or_else(|| format!("`{typed}` is not a duration such as 90s, 5m, 1h or 1d"))
             }
         }
     }
@@ -120,10 +123,24 @@ mod tests {
         let value = |kind, typed: &str| parameter(kind, &[]).value(typed).ok();
         assert_eq!(value(ParameterType::Text, "'; drop"), Some(Value::Text("'; drop".to_owned())));
         assert_eq!(value(ParameterType::Number, " 2.5 "), Some(Value::Number(2.5)));
-        assert_eq!([value(ParameterType::Number, "1; select"), value(ParameterType::Number, "inf"), value(ParameterType::Number, "")], [None, None, None]);
+        assert_eq!(
+            [
+                value(ParameterType::Number, "1; select"),
+                value(ParameterType::Number, "inf"),
+                value(ParameterType::Number, "")
+            ],
+            [None, None, None]
+        );
         assert_eq!(value(ParameterType::Boolean, "true"), Some(Value::Boolean(true)));
         assert_eq!(value(ParameterType::Interval, "1h30m"), Some(Value::Seconds(5_400)));
-        assert_eq!([value(ParameterType::Interval, "0s"), value(ParameterType::Interval, "x"), value(ParameterType::Interval, "")], [None, None, None]);
+        assert_eq!(
+            [
+                value(ParameterType::Interval, "0s"),
+                value(ParameterType::Interval, "x"),
+                value(ParameterType::Interval, "")
+            ],
+            [None, None, None]
+        );
         assert_eq!(parameter(ParameterType::Number, &["1", "2"]).value("3"), Err("`3` is not one of 1, 2".to_owned()));
     }
 }

@@ -184,7 +184,9 @@ impl<'t> Reader<'t> {
         };
         let mut table = self.table(&path, table, value.span().start);
         let name = table.text("name", true)?;
-        if !name.starts_with(|c: char| c.is_ascii_alphabetic()) || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
+        if !name.starts_with(|c: char| c.is_ascii_alphabetic())
+            || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+        {
             table.problem("name", "must be letters, digits and `_`".to_owned());
         }
         if TAKEN.contains(&name.as_str()) {
@@ -200,7 +202,9 @@ impl<'t> Reader<'t> {
             Some("boolean") => ParameterType::Boolean,
             Some("interval") => ParameterType::Interval,
             // Its type is inferred from its choices.
-            Some("choice") if !choices.is_empty() && choices.iter().all(|choice| choice.parse::<f64>().is_ok()) => ParameterType::Number,
+            Some("choice") if !choices.is_empty() && choices.iter().all(|choice| choice.parse::<f64>().is_ok()) => {
+                ParameterType::Number
+            }
             Some("choice") => ParameterType::Text,
             Some(_) => {
                 table.problem("type", "must be text, number, boolean, interval or choice".to_owned());
@@ -254,7 +258,8 @@ impl<'t> Reader<'t> {
 
     /// Reports parameters that the SQL uses without declaring, or that are declared but unused.
     fn unused(&mut self, sql: &str, parameters: &[Parameter], root: &DeTable<'_>) {
-        let at = |key: &str| root.iter().find(|(name, _)| name.get_ref() == key).map_or(0, |(name, _)| name.span().start);
+        let at =
+            |key: &str| root.iter().find(|(name, _)| name.get_ref() == key).map_or(0, |(name, _)| name.span().start);
         let (of_sql, of_parameters) = (at("sql"), at("parameters"));
         let used = crate::parameter::names(sql);
         for name in &used {
@@ -264,7 +269,11 @@ impl<'t> Reader<'t> {
         }
         for parameter in parameters {
             if !used.contains(&parameter.name.as_str()) {
-                self.problem(of_parameters, "parameters".to_owned(), format!("`{}` is not used in the SQL", parameter.name));
+                self.problem(
+                    of_parameters,
+                    "parameters".to_owned(),
+                    format!("`{}` is not used in the SQL", parameter.name),
+                );
             }
         }
     }
@@ -317,7 +326,10 @@ impl<'d> Open<'_, 'd, '_> {
 
     fn list(&mut self, key: &str) -> Vec<String> {
         let Some(value) = self.take(key) else { return Vec::new() };
-        let items = value.get_ref().as_array().map(|items| items.iter().map(|item| plain(item.get_ref())).collect::<Option<Vec<_>>>());
+        let items = value
+            .get_ref()
+            .as_array()
+            .map(|items| items.iter().map(|item| plain(item.get_ref())).collect::<Option<Vec<_>>>());
         match items.flatten() {
             Some(items) => items,
             None => {
@@ -382,12 +394,22 @@ mod tests {
         assert_eq!(problems("sql = 'select 1'"), ["line 1, title: is required"]);
         assert_eq!(problems("title = 'T'\nsql = 5"), ["line 2, sql: must be a string"]);
         assert_eq!(problems("title = 'T'\nsql = 'select :n'"), ["line 2, sql: `:n` is not declared in [[parameters]]"]);
-        assert_eq!(problems("title = 'T'\nsql = 'select 1'\n\ntitel = 'x'"), ["line 4, titel: unknown key, expected one of: title, answers, from, sql, parameters, chart, alert"]);
+        assert_eq!(
+            problems("title = 'T'\nsql = 'select 1'\n\ntitel = 'x'"),
+            ["line 4, titel: unknown key, expected one of: title, answers, from, sql, parameters, chart, alert"]
+        );
         assert_eq!(problems("title = 'T'\nfrom = 'soon'\nsql = 'select 1'").len(), 1);
-        let parameter = |lines: &str| problems(&format!("title = 'T'\nsql = 'select :n'\n[[parameters]]\nname = 'n'\n{lines}"));
-        assert_eq!(parameter("type = 'numbr'"), ["line 5, parameters[0].type: must be text, number, boolean, interval or choice"]);
+        let parameter =
+            |lines: &str| problems(&format!("title = 'T'\nsql = 'select :n'\n[[parameters]]\nname = 'n'\n{lines}"));
+        assert_eq!(
+            parameter("type = 'numbr'"),
+            ["line 5, parameters[0].type: must be text, number, boolean, interval or choice"]
+        );
         assert_eq!(parameter("type = 'number'\ndefault = 'x'"), ["line 6, parameters[0].default: `x` is not a number"]);
-        assert_eq!(parameter("[chart]\ntype = 'pie'"), ["line 6, chart.type: must be line, columns, bars, heat or none"]);
+        assert_eq!(
+            parameter("[chart]\ntype = 'pie'"),
+            ["line 6, chart.type: must be line, columns, bars, heat or none"]
+        );
         assert_eq!(parameter("[chart]\ntype = 'line'\nvalues = ['v']"), ["line 5, chart.time: is required"]);
         let taken = problems("title = 'T'\nsql = 'select :from'\n[[parameters]]\nname = 'from'");
         assert_eq!(taken, ["line 4, parameters[0].name: `from` is a built-in parameter"]);

@@ -13,8 +13,14 @@ use toml::{Table, Value};
 const WINDOW: &str = "5m";
 const CHART_KEYS: [&str; 5] = ["time", "name", "rows", "columns", "unit"];
 const ALERT_KEYS: [&str; 5] = ["column", "window", "for", "every", "severity"];
-const CHART_TYPES: [(&str, &str); 6] =
-    [("", "automatic"), ("line", "lines"), ("columns", "columns"), ("bars", "bars"), ("heat", "heat map"), ("none", "table only")];
+const CHART_TYPES: [(&str, &str); 6] = [
+    ("", "automatic"),
+    ("line", "lines"),
+    ("columns", "columns"),
+    ("bars", "bars"),
+    ("heat", "heat map"),
+    ("none", "table only"),
+];
 const PARAMETER_TYPES: [(&str, &str); 4] =
     [("text", "text"), ("number", "number"), ("boolean", "true or false"), ("interval", "duration")];
 const COMPARISONS: [(&str, &str); 6] =
@@ -112,7 +118,9 @@ pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
             ParameterType::Interval => "interval",
         };
         let choices = parameter.choices.join("\n");
-        for (key, value) in [("title", &*parameter.title), ("type", kind), ("default", &parameter.default), ("choices", &choices)] {
+        for (key, value) in
+            [("title", &*parameter.title), ("type", kind), ("default", &parameter.default), ("choices", &choices)]
+        {
             fields.set(&format!("parameters.{}.{key}", parameter.name), value);
         }
     }
@@ -126,7 +134,13 @@ pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
         };
         fields.set("chart.type", kind);
         fields.set("chart.values", chart.values.join("\n"));
-        for (key, value) in CHART_KEYS.into_iter().zip([chart.time, chart.name.unwrap_or_default(), chart.rows, chart.columns, chart.unit]) {
+        for (key, value) in CHART_KEYS.into_iter().zip([
+            chart.time,
+            chart.name.unwrap_or_default(),
+            chart.rows,
+            chart.columns,
+            chart.unit,
+        ]) {
             fields.set(&format!("chart.{key}"), value);
         }
     }
@@ -196,7 +210,8 @@ mod tests {
     #[test]
     fn built_in_reports_pass_through_the_form_unchanged() {
         for (name, text) in SHIPPED {
-            let alert = if text.contains("\n[alert]") { "" } else { "[alert]\nthreshold = \"<= 0.5\"\nfor = \"1h30m\"\n" };
+            let alert =
+                if text.contains("\n[alert]") { "" } else { "[alert]\nthreshold = \"<= 0.5\"\nfor = \"1h30m\"\n" };
             let text = format!("{text}\n{alert}");
             let (before, rule_before) = parse(&text).unwrap();
             let (after, rule_after) = read(&fields_of(&text).unwrap()).unwrap();
@@ -217,7 +232,8 @@ mod tests {
 
     #[test]
     fn alerts_use_the_defaults_of_new_parameters() {
-        let body = "title=T&sql=select+:a,+:b,+:from&parameters.b.type=boolean&parameters.b.default=true&alert.threshold=1";
+        let body =
+            "title=T&sql=select+:a,+:b,+:from&parameters.b.type=boolean&parameters.b.default=true&alert.threshold=1";
         let expected = [("b", parameter::Value::Boolean(true)), ("a", parameter::Value::Text(String::new()))];
         let rule = read(&Fields::posted(body)).unwrap().1.unwrap();
         assert_eq!(rule.parameters, expected.map(|(name, value)| (name.to_owned(), value)));
@@ -227,6 +243,8 @@ mod tests {
     fn errors_name_the_field() {
         let problems = |body: &str| read(&Fields::posted(body)).unwrap_err();
         assert_eq!(problems("title=+&sql="), ["title: must not be empty", "sql: must not be empty"]);
-        assert!(problems("title=T&sql=select+1&alert.threshold=many")[0].starts_with("alert.threshold: must be a number"));
+        assert!(
+            problems("title=T&sql=select+1&alert.threshold=many")[0].starts_with("alert.threshold: must be a number")
+        );
     }
 }

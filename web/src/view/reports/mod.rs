@@ -158,10 +158,17 @@ pub(super) enum Detail {
 }
 
 /// Runs a report's SQL, whose own parameters are filled in, with the reader's permissions.
-pub(super) async fn result(report: &Report, request: &RequestContext, sql: &str, detail: Detail) -> Result<Markup, ViewError> {
+pub(super) async fn result(
+    report: &Report,
+    request: &RequestContext,
+    sql: &str,
+    detail: Detail,
+) -> Result<Markup, ViewError> {
     let rows = request.query(&fill(sql, &of_range(&request.range)).sql).await?;
     if rows.is_empty() {
-        return Ok(html! { (block::partial(rows.partial.as_deref())) (block::empty("No data in this time range.", "Choose a longer time range, or change the parameters.")) });
+        return Ok(
+            html! { (block::partial(rows.partial.as_deref())) (block::empty("No data in this time range.", "Choose a longer time range, or change the parameters.")) },
+        );
     }
     let chart = draw::chart(report, &rows, request)?;
     let has_table = chart.is_none() || detail == Detail::ChartAndTable;

@@ -1,13 +1,13 @@
 //! Which names and tags have high or growing cardinality, to spot what is filling a metrics store before it is full.
 use super::PATH;
-use crate::query::ViewError;
 use crate::number::{grouped, span};
-use crate::view::page::Page;
 use crate::part::bars::track;
 use crate::part::block;
+use crate::query::ViewError;
 use crate::range::timestamp;
-use crate::text::visible;
 use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_query::filter::term;
 
@@ -67,7 +67,10 @@ async fn tags(request: &RequestContext) -> Result<Markup, ViewError> {
         let tag = row[0].text();
         let link = request.link(PATH, &[("find", &term(&format!("tags.{tag}"), "~", ""))]);
         let names = row[3].number().unwrap_or_default() as u64;
-        (html! { a href=(link) { (visible(&tag)) } " " span.note { "in " (crate::number::counted(names, "name")) } }, numbers(&row[1..]))
+        (
+            html! { a href=(link) { (visible(&tag)) } " " span.note { "in " (crate::number::counted(names, "name")) } },
+            numbers(&row[1..]),
+        )
     });
     Ok(html! { (block::partial(rows.partial.as_deref())) (table("tag", "values", found.collect())) })
 }

@@ -1,14 +1,14 @@
 //! Charts of the selected names, one per unit, since milliseconds and counts cannot share an axis.
 use super::choice::{By, Choice, EVERY_MIN};
 use super::statistic::Statistic;
-use crate::query::{ViewError, ResultSet};
 use crate::number::{short, span};
-use crate::view::page::Page;
-use crate::part::{block, save};
 use crate::part::chart::{Chart, Series};
 use crate::part::pivot::{Missing, Pivot};
-use crate::text::{visible, visible_plain};
+use crate::part::{block, save};
+use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
+use crate::text::{visible, visible_plain};
+use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_schemas::sql;
 use std::collections::BTreeMap;
@@ -32,16 +32,21 @@ async fn charts(request: &RequestContext, mut choice: Choice) -> Result<Markup, 
         choice.names = kinds.values().flatten().take(FIRST_NAMES).cloned().collect();
     }
     if kinds.values().all(Vec::is_empty) {
-        return Ok(html! { (choice.form(request, &[])) (block::empty("Nothing to plot.", "Choose names from the list.")) });
+        return Ok(
+            html! { (choice.form(request, &[])) (block::empty("Nothing to plot.", "Choose names from the list.")) },
+        );
     }
     let tags = tags(request, &choice).await.unwrap_or_default();
     let mut shown = Vec::new();
     for (kind, names) in &kinds {
-        let names: Vec<&str> = names.iter().map(String::as_str).filter(|name| choice.names.iter().any(|other| other == name)).collect();
+        let names: Vec<&str> =
+            names.iter().map(String::as_str).filter(|name| choice.names.iter().any(|other| other == name)).collect();
         let statistics = if choice.statistics.is_empty() { Statistic::usual(kind) } else { choice.statistics.clone() };
         if !names.is_empty() {
             // Show this kind even if another one fails.
-            shown.push(drawn(request, &choice, kind, &names, &statistics).await.unwrap_or_else(|error| block::error(&error)));
+            shown.push(
+                drawn(request, &choice, kind, &names, &statistics).await.unwrap_or_else(|error| block::error(&error)),
+            );
         }
     }
     Ok(html! {
@@ -55,10 +60,14 @@ async fn charts(request: &RequestContext, mut choice: Choice) -> Result<Markup, 
 async fn kinds(request: &RequestContext, choice: &Choice) -> Result<BTreeMap<String, Vec<String>>, ViewError> {
     let wanted = match choice.names.as_slice() {
         [] => choice.found(request),
-        names => format!("{} and name in ({})", request.range.condition("timestamp"), list(names.iter().map(String::as_str))),
+        names => {
+            format!("{} and name in ({})", request.range.condition("timestamp"), list(names.iter().map(String::as_str)))
+        }
     };
     let limit = if choice.names.is_empty() { FIRST_NAMES } else { 4 * choice.names.len() };
-    let sql = format!("select kind, name from metrics where {wanted} group by kind, name order by count(*) desc, name limit {limit}");
+    let sql = format!(
+        "select kind, name from metrics where {wanted} group by kind, name order by count(*) desc, name limit {limit}"
+    );
     let rows = request.query(&sql).await?;
     let mut kinds: BTreeMap<String, Vec<String>> = BTreeMap::new();
     rows.iter().for_each(|row| kinds.entry(row[0].text()).or_default().push(row[1].text()));
@@ -88,8 +97,16 @@ fn line_name(choice: &Choice) -> String {
 }
 
 /// A link that saves the chart as a report, whose query does by itself what [`chart`] does to the rows.
-fn save_link(request: &RequestContext, choice: &Choice, kind: &str, names: &[&str], statistics: &[Statistic], unit: &str) -> Markup {
-    let is_total = statistics.iter().any(|statistic| matches!(statistic, Statistic::Rate | Statistic::Count | Statistic::Sum));
+fn save_link(
+    request: &RequestContext,
+    choice: &Choice,
+    kind: &str,
+    names: &[&str],
+    statistics: &[Statistic],
+    unit: &str,
+) -> Markup {
+    let is_total =
+        statistics.iter().any(|statistic| matches!(statistic, Statistic::Rate | Statistic::Count | Statistic::Sum));
     // A total depends on the length of its bucket, so a threshold must see the one that the chart has.
     let is_fixed = is_total || request.get("every").is_some();
     let bucket = match is_fixed {
@@ -97,7 +114,8 @@ fn save_link(request: &RequestContext, choice: &Choice, kind: &str, names: &[&st
         false => format!("greatest(:bucket, interval '{EVERY_MIN} seconds')"),
     };
     let value = |statistic: &Statistic| {
-        let per_second = if *statistic == Statistic::Rate { format!(" / extract(epoch from {bucket})") } else { String::new() };
+        let per_second =
+            if *statistic == Statistic::Rate { format!(" / extract(epoch from {bucket})") } else { String::new() };
         format!("{}{per_second} as \"{}\"", statistic.sql(), statistic.name())
     };
     // Totals of the incomplete buckets at both ends are too low, which would raise false alerts.
@@ -143,7 +161,13 @@ fn sql(request: &RequestContext, choice: &Choice, kind: &str, names: &[&str], st
     )
 }
 
-async fn drawn(request: &RequestContext, choice: &Choice, kind: &str, names: &[&str], statistics: &[Statistic]) -> Result<Markup, ViewError> {
+async fn drawn(
+    request: &RequestContext,
+    choice: &Choice,
+    kind: &str,
+    names: &[&str],
+    statistics: &[Statistic],
+) -> Result<Markup, ViewError> {
     let sql = sql(request, choice, kind, names, statistics);
     let (rows, units) = futures::try_join!(request.query(&sql), units(request, choice, kind, names, statistics))?;
     let mut chart = chart(request, choice, &rows, statistics)?;
@@ -172,7 +196,13 @@ fn titles(statistics: &[Statistic]) -> String {
 }
 
 /// The units of a chart's values, up to two. A timer is in ms unless its tag `unit` names another, as OpenTelemetry's do.
-async fn units(request: &RequestContext, choice: &Choice, kind: &str, names: &[&str], statistics: &[Statistic]) -> Result<Vec<String>, ViewError> {
+async fn units(
+    request: &RequestContext,
+    choice: &Choice,
+    kind: &str,
+    names: &[&str],
+    statistics: &[Statistic],
+) -> Result<Vec<String>, ViewError> {
     if statistics.iter().all(|statistic| *statistic == Statistic::Rate) {
         return Ok(vec!["/s".to_owned()]);
     }
@@ -187,7 +217,12 @@ async fn units(request: &RequestContext, choice: &Choice, kind: &str, names: &[&
     Ok(request.query(&sql).await?.iter().map(|row| visible_plain(&row[0].text())).collect())
 }
 
-fn chart(request: &RequestContext, choice: &Choice, rows: &ResultSet, statistics: &[Statistic]) -> Result<Chart, ViewError> {
+fn chart(
+    request: &RequestContext,
+    choice: &Choice,
+    rows: &ResultSet,
+    statistics: &[Statistic],
+) -> Result<Chart, ViewError> {
     let values: Vec<String> = statistics.iter().map(Statistic::name).collect();
     let missing = if choice.is_filled { Missing::Zero } else { Missing::Gap };
     let pivot = Pivot {

@@ -1,8 +1,8 @@
 //! The selection in the view's URL: names, statistics, grouping and resolution.
 use super::PATH;
 use super::statistic::Statistic;
-use crate::text::{visible, visible_plain};
 use crate::request::{RequestContext, address};
+use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
 use metlog_query::filter::{Filter, FilterError};
 use metlog_schemas::table::Table;
@@ -64,7 +64,10 @@ impl Choice {
             None => By::Nothing,
         };
         let least = ((request.range.end - request.range.start) / 1_000_000 / BUCKETS_MAX).max(1);
-        let every = request.get("every").and_then(|every| every.parse().ok()).filter(|every| (least..=31_536_000).contains(every));
+        let every = request
+            .get("every")
+            .and_then(|every| every.parse().ok())
+            .filter(|every| (least..=31_536_000).contains(every));
         Choice {
             text,
             filter,
@@ -90,7 +93,11 @@ impl Choice {
             Some(at) => drop(names.remove(at)),
             None => names.push(name),
         }
-        let others = request.parameters.iter().filter(|(key, _)| key != "name").map(|(key, value)| (key.as_str(), value.as_str()));
+        let others = request
+            .parameters
+            .iter()
+            .filter(|(key, _)| key != "name")
+            .map(|(key, value)| (key.as_str(), value.as_str()));
         address(PATH, others.chain(names.into_iter().map(|name| ("name", name))))
     }
 
@@ -122,7 +129,8 @@ impl Choice {
         };
         let names: Vec<String> = self.statistics.iter().map(Statistic::name).collect();
         let is_offered = |name: &String| Statistic::OFFERED.iter().any(|(offered, _)| offered == name);
-        let typed = names.iter().find(|name| !is_offered(name)).map(|name| name.trim_start_matches('p')).unwrap_or_default();
+        let typed =
+            names.iter().find(|name| !is_offered(name)).map(|name| name.trim_start_matches('p')).unwrap_or_default();
         html! {
             form.drawing method="get" action=(PATH) {
                 @for (key, value) in &request.parameters {

@@ -1,11 +1,11 @@
 //! Series names, as a tree split at dots, or as a list if there are few or a search is active.
 use super::choice::{Choice, NAMES_MAX};
-use crate::query::ViewError;
 use crate::number::grouped;
-use crate::view::page::Page;
 use crate::part::block;
-use crate::text::visible;
+use crate::query::ViewError;
 use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::page::Page;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 
@@ -52,7 +52,10 @@ async fn names(request: &RequestContext, choice: &Choice) -> Result<Markup, View
     let level = level(&names, under, is_list);
     if names.is_empty() {
         return Ok(match choice.filter.is_all() {
-            true => block::empty("No metrics in this time range.", "Send one: echo 'api.time:12|ms' | nc -u -w0 127.0.0.1 8125"),
+            true => block::empty(
+                "No metrics in this time range.",
+                "Send one: echo 'api.time:12|ms' | nc -u -w0 127.0.0.1 8125",
+            ),
             false => block::empty("No names match.", "Broaden the search, or choose a longer range."),
         });
     }

@@ -8,9 +8,9 @@ mod choice;
 mod finder;
 mod statistic;
 
+use crate::request::RequestContext;
 use crate::view::page::Page;
 use crate::view::route::Route;
-use crate::request::RequestContext;
 use choice::Choice;
 use maud::html;
 

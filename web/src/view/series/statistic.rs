@@ -53,7 +53,8 @@ impl Statistic {
             "last" => Statistic::Last,
             _ => {
                 let digits = name.strip_prefix('p')?;
-                let is_plain = digits.len() <= DIGITS_MAX && digits.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+                let is_plain =
+                    digits.len() <= DIGITS_MAX && digits.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
                 let value: f64 = digits.parse().ok().filter(|_| is_plain)?;
                 return (0.0..=100.0).contains(&value).then(|| Statistic::Percentile(digits.to_owned()));
             }
@@ -115,7 +116,10 @@ mod tests {
         for (name, _) in Statistic::OFFERED {
             assert_eq!(Statistic::read(name).unwrap().name(), name);
         }
-        assert_eq!(Statistic::read("p99.9").unwrap().sql(), "sketch_quantile(sketch_merge(sketch), 0.9990000000000001)");
+        assert_eq!(
+            Statistic::read("p99.9").unwrap().sql(),
+            "sketch_quantile(sketch_merge(sketch), 0.9990000000000001)"
+        );
         for wrong in ["", "p", "p101", "p-1", "pNaN", "p1e1", "median", "p0.00000000001", "p5'"] {
             assert_eq!(Statistic::read(wrong), None, "{wrong}");
         }

@@ -27,14 +27,18 @@ pub(super) fn card(service: &Service) -> Markup {
         } }
     } };
     match rows.0.is_empty() {
-        true => block::empty("No alerts for this service.", "Only rules that you may see are shown. Set a threshold on a report to add one."),
+        true => block::empty(
+            "No alerts for this service.",
+            "Only rules that you may see are shown. Set a threshold on a report to add one.",
+        ),
         false => super::table("Alerts of this service", &["state", "alert"], &[], &[], rows),
     }
 }
 
 /// True if a parameter or a string in the SQL is the service, or the name of one of its metrics.
 fn rule_names(rule: &Rule, service: &str) -> bool {
-    let is_parameter = rule.parameters.iter().any(|(_, value)| matches!(value, Value::Text(text) if is_under(text, service)));
+    let is_parameter =
+        rule.parameters.iter().any(|(_, value)| matches!(value, Value::Text(text) if is_under(text, service)));
     let metric = string(&format!("{service}."));
     is_parameter || rule.sql.contains(&string(service)) || rule.sql.contains(metric.trim_end_matches('\''))
 }

@@ -18,8 +18,10 @@ pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
     if !data.has_spans().await? {
         return Ok(block::empty("No spans in this time range.", "Dependencies are found in traces."));
     }
-    let (traces, nanos) = (traces(request)?, |micros: i64| u64::try_from(micros).unwrap_or_default().saturating_mul(1_000));
-    let each = service.periods.iter().map(|range| traces.dependencies(nanos(range.start), nanos(range.end).saturating_sub(1)));
+    let (traces, nanos) =
+        (traces(request)?, |micros: i64| u64::try_from(micros).unwrap_or_default().saturating_mul(1_000));
+    let each =
+        service.periods.iter().map(|range| traces.dependencies(nanos(range.start), nanos(range.end).saturating_sub(1)));
     let mut peers: BTreeMap<(&str, String), Periods<Totals>> = BTreeMap::new();
     for (period, (calls, _)) in try_join_all(each).await?.into_iter().enumerate() {
         for call in calls {
@@ -28,7 +30,8 @@ pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
                 (false, true) => ("called by", call.parent),
                 _ => continue,
             };
-            peers.entry(peer).or_default()[period] = Totals { count: call.calls as f64, errors: call.errors as f64, ..Totals::default() };
+            peers.entry(peer).or_default()[period] =
+                Totals { count: call.calls as f64, errors: call.errors as f64, ..Totals::default() };
         }
     }
     let rows = html! { @for ((direction, peer), totals) in &peers { tr {

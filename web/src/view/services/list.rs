@@ -26,7 +26,8 @@ pub(super) fn page(request: RequestContext) -> Page {
             button.primary type="submit" { "Find" }
         }
     });
-    let note = html! { span.note { "Loggers, span services and metric prefixes. Changes are from the previous period." } };
+    let note =
+        html! { span.note { "Loggers, span services and metric prefixes. Changes are from the previous period." } };
     page.card("All services", note, async move { Ok(table(&request, summaries(&request).await?)) });
     page
 }
@@ -73,7 +74,8 @@ fn series_sql(time: &str) -> String {
 
 /// Adds the services that only series name, and a timer to each service without request spans.
 fn add_series(services: &mut BTreeMap<String, Summary>, series: &ResultSet) {
-    let mut rows: Vec<_> = series.iter().map(|row| (Totals::read(&row), [0, 1, 2, 3].map(|at| row[SUBJECT + at].text()))).collect();
+    let mut rows: Vec<_> =
+        series.iter().map(|row| (Totals::read(&row), [0, 1, 2, 3].map(|at| row[SUBJECT + at].text()))).collect();
     // The listener writes these, not a service.
     rows.retain(|(_, [name, ..])| !LOSS_COUNTERS.contains(&name.as_str()));
     for (_, [_, _, owner, _]) in rows.iter().filter(|(_, [_, _, owner, _])| !owner.is_empty()) {
@@ -111,10 +113,19 @@ fn table(request: &RequestContext, services: BTreeMap<String, Summary>) -> Marku
     let wanted = request.get("find").unwrap_or_default().to_lowercase();
     let mut services: Vec<_> = services.into_iter().filter(|(name, _)| name.to_lowercase().contains(&wanted)).collect();
     if services.is_empty() {
-        return block::empty("No services found in this time range.", "A service appears when it sends a message, a span or a metric.");
+        return block::empty(
+            "No services found in this time range.",
+            "A service appears when it sends a message, a span or a metric.",
+        );
     }
     let traffic = |summary: &Summary| {
-        summary.requests.iter().map(|requests| requests.totals).chain(summary.messages).map(|totals| totals[0].count).sum::<f64>()
+        summary
+            .requests
+            .iter()
+            .map(|requests| requests.totals)
+            .chain(summary.messages)
+            .map(|totals| totals[0].count)
+            .sum::<f64>()
     };
     services.sort_by(|(_, one), (_, two)| traffic(two).total_cmp(&traffic(one)));
     let rows = html! { @for (name, summary) in services.iter().take(SERVICES_MAX) {

@@ -11,12 +11,14 @@ use metlog_schemas::sql::string;
 use metlog_schemas::window::LOSS_COUNTERS;
 
 /// The title and the note of each of [`LOSS_COUNTERS`].
-const TILES: [(&str, &str); 2] = [("lost datagrams", "sent, but never received"), ("dropped by the client", "messages and values")];
+const TILES: [(&str, &str); 2] =
+    [("lost datagrams", "sent, but never received"), ("dropped by the client", "messages and values")];
 
 pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {
     let [lost, dropped] = LOSS_COUNTERS.map(|name| service.metric("counter", name));
     let rows = Rows::Counters(format!("(({lost}) or ({dropped}))"));
-    let (totals, senders) = try_join!(rows.totals(&service.request, &service.periods, "name"), known_senders(&service))?;
+    let (totals, senders) =
+        try_join!(rows.totals(&service.request, &service.periods, "name"), known_senders(&service))?;
     let totals = totals.by_name();
     if totals.is_empty() && senders.is_none() {
         let scope = "Losses are counted for metlog's client libraries, but not for plain statsd or JSON.";
@@ -36,7 +38,8 @@ pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {
 /// The share that was lost by the service's senders, if a running listener knows any.
 async fn known_senders(service: &Service) -> Result<Option<Markup>, ViewError> {
     let request = &service.request;
-    let sql = format!("select count(*), sum(datagrams), sum(lost) from senders where logger = {}", string(&service.name));
+    let sql =
+        format!("select count(*), sum(datagrams), sum(lost) from senders where logger = {}", string(&service.name));
     let rows = match request.query(&sql).await {
         Err(error) if request.site.live.is_none() && !error.is_temporary => return Ok(None),
         rows => rows?,

@@ -76,7 +76,11 @@ pub(super) fn page(service: Service) -> Page {
         request_spans: SharedQuery::new(&service, Rows::Spans(service.spans(REQUESTS)), "service"),
         service: service.clone(),
     };
-    page.card("Summary", html! { span.note { "Compared with the previous period of the same length." } }, summary(data.clone()));
+    page.card(
+        "Summary",
+        html! { span.note { "Compared with the previous period of the same length." } },
+        summary(data.clone()),
+    );
     trends::cards(&mut page, &data);
     let all_errors = service.request.link("/messages/patterns", &[("filter", &service.messages(ERRORS))]);
     page.card("Most frequent errors", html! { a href=(all_errors) { "All errors" } }, errors(service.clone()));
@@ -113,14 +117,19 @@ fn links(service: &Service) -> Markup {
 async fn summary(data: Data) -> Result<Markup, ViewError> {
     let (requests, buckets) = try_join!(data.requests(), data.messages.get())?;
     let add = |sum: Periods<Totals>, bucket: Periods<Totals>| {
-        [0, 1].map(|at| Totals { count: sum[at].count + bucket[at].count, errors: sum[at].errors + bucket[at].errors, ..sum[at] })
+        [0, 1].map(|at| Totals {
+            count: sum[at].count + bucket[at].count,
+            errors: sum[at].errors + bucket[at].errors,
+            ..sum[at]
+        })
     };
     let summary = Summary { requests, messages: buckets.by_time().into_values().reduce(add) };
     if summary.requests.is_none() && summary.messages.is_none() {
         return Ok(block::empty("No messages or requests in this time range.", "Choose a longer range."));
     }
     let requests = summary.requests.as_ref().map(Requests::source).unwrap_or_default();
-    let sources = [requests, html! {}, html! {}, html! {}, html! { "severity error or worse" }, html! { "of all messages" }];
+    let sources =
+        [requests, html! {}, html! {}, html! {}, html! { "severity error or worse" }, html! { "of all messages" }];
     Ok(html! {
         div.tiles { @for ((measure, title), source) in summary.measures(&data.service).iter().zip(TITLES).zip(sources) {
             @if let Some(measure) = measure { (measure.tile(title, source)) }

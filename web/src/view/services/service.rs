@@ -16,7 +16,8 @@ use metlog_schemas::table::Table;
 /// The filter for messages that are errors.
 pub(super) const ERRORS: &str = "severity<=error";
 /// The filter for spans that are requests: those that a service served, or that begin a trace with its own work.
-pub(super) const REQUESTS: &str = "(kind=server or kind=consumer or (parent_span_id=\"\" and kind!=client and kind!=producer))";
+pub(super) const REQUESTS: &str =
+    "(kind=server or kind=consumer or (parent_span_id=\"\" and kind!=client and kind!=producer))";
 
 /// Parses a filter that a link also carries, so that a number and its rows cannot differ.
 pub(super) fn filter(table: Table, text: &str) -> Result<Filter, ViewError> {

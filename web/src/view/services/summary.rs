@@ -8,8 +8,7 @@ use maud::{Markup, html};
 use std::collections::BTreeMap;
 
 /// The titles of [`Summary::measures`].
-pub(super) const TITLES: [&str; 6] =
-    ["request rate", "p95 time", "failure rate", "messages", "errors", "error rate"];
+pub(super) const TITLES: [&str; 6] = ["request rate", "p95 time", "failure rate", "messages", "errors", "error rate"];
 
 /// A service's requests: its request spans, or else the samples of one of its timers.
 #[derive(Debug, Clone)]

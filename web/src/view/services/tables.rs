@@ -22,7 +22,8 @@ pub(super) async fn operations(data: Data) -> Result<Markup, ViewError> {
     let service = &data.service;
     if !data.has_spans().await? {
         let row = |name: &str, totals| html! { (metric(service, name)) (durations(totals, &service.metric_links("timer", name))) };
-        let table = table(&data.timers.get().await?, "timer", &["median", "p95"], &[], |of| of.p95, OPERATIONS_MAX, row);
+        let table =
+            table(&data.timers.get().await?, "timer", &["median", "p95"], &[], |of| of.p95, OPERATIONS_MAX, row);
         return Ok(table.unwrap_or_else(|| block::empty("No spans or timers in this time range.", "")));
     }
     let row = |name: &str, totals: Periods<Totals>| {
@@ -47,7 +48,8 @@ pub(super) async fn counters(service: Service) -> Result<Markup, ViewError> {
     let [lost, dropped] = LOSS_COUNTERS.map(string);
     let own = format!("{} and name not in ({lost}, {dropped})", service.series("counter"));
     let counters = Rows::Counters(own).totals(&service.request, &service.periods, "name").await?;
-    let row = |name: &str, totals| html! { (metric(&service, name)) (count(totals, service.metric_links("counter", name))) };
+    let row =
+        |name: &str, totals| html! { (metric(&service, name)) (count(totals, service.metric_links("counter", name))) };
     let table = table(&counters, "counter", &["total"], &[], |of| Some(of.count), METRICS_MAX, row);
     Ok(table.unwrap_or_else(|| no_metrics(&service, "No counters in this time range.")))
 }
@@ -64,13 +66,17 @@ pub(super) async fn timers(data: Data) -> Result<Markup, ViewError> {
         }
     };
     let timers = data.timers.get().await?;
-    let table = table(&timers, "timer", &["count", "median", "p95"], &["for requests"], |of| Some(of.count), METRICS_MAX, row);
+    let table =
+        table(&timers, "timer", &["count", "median", "p95"], &["for requests"], |of| Some(of.count), METRICS_MAX, row);
     Ok(table.unwrap_or_else(|| no_metrics(service, "No timers in this time range.")))
 }
 
 fn no_metrics(service: &Service, what: &str) -> Markup {
     let name = crate::text::visible_plain(&service.name);
-    block::empty(what, &format!("A metric belongs here if its name starts with “{name}.” or it has the tag service:{name}."))
+    block::empty(
+        what,
+        &format!("A metric belongs here if its name starts with “{name}.” or it has the tag service:{name}."),
+    )
 }
 
 /// The `limit` names with the highest `rank` in the time range; `None` if there are none.
@@ -87,9 +93,11 @@ fn table(
     let rank = |totals: &Periods<Totals>| rank(totals[0]).unwrap_or(f64::NEG_INFINITY);
     names.sort_by(|(_, one), (_, two)| rank(two).total_cmp(&rank(one)));
     let rows = html! { @for (name, totals) in names.iter().take(limit) { tr { (row(name, *totals)) } } };
-    (!names.is_empty()).then(|| html! {
-        (super::table(&format!("By {subject}: {}", numbers.join(", ")), &[subject], numbers, last, rows))
-        @if names.len() > limit { p.note { "The top " (limit) " of " (grouped(names.len() as u64)) "." } }
+    (!names.is_empty()).then(|| {
+        html! {
+            (super::table(&format!("By {subject}: {}", numbers.join(", ")), &[subject], numbers, last, rows))
+            @if names.len() > limit { p.note { "The top " (limit) " of " (grouped(names.len() as u64)) "." } }
+        }
     })
 }
 

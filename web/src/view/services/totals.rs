@@ -61,33 +61,47 @@ pub(super) enum Rows {
 
 impl Rows {
     /// The totals in each range, grouped by an SQL expression.
-    pub(super) async fn totals(&self, request: &RequestContext, ranges: &[Range], by: &str) -> Result<Groups, ViewError> {
+    pub(super) async fn totals(
+        &self,
+        request: &RequestContext,
+        ranges: &[Range],
+        by: &str,
+    ) -> Result<Groups, ViewError> {
         const NO_DURATIONS: &str = "0.0 as stored, cast(null as double) as p50, cast(null as double) as p95";
         let sql = match self {
             Rows::Messages(text) => {
-                let (wanted, errors) = (filter(Table::Messages, text)?.to_sql(), filter(Table::Messages, ERRORS)?.to_sql());
-                over(ranges, |time| format!(
-                    "select count(*) as n, count(*) filter (where {errors}) as errors, {NO_DURATIONS}, {by} as subject \
+                let (wanted, errors) =
+                    (filter(Table::Messages, text)?.to_sql(), filter(Table::Messages, ERRORS)?.to_sql());
+                over(ranges, |time| {
+                    format!(
+                        "select count(*) as n, count(*) filter (where {errors}) as errors, {NO_DURATIONS}, {by} as subject \
                      from messages where {time} and ({wanted}) group by subject"
-                ))
+                    )
+                })
             }
             Rows::Spans(text) => {
                 let (wanted, weight) = (filter(Table::Spans, text)?.to_sql(), span_weight(true));
-                over(ranges, |time| format!(
-                    "select sum({weight}) as n, sum({weight}) filter (where status = 'error') as errors, count(*) as stored, \
+                over(ranges, |time| {
+                    format!(
+                        "select sum({weight}) as n, sum({weight}) filter (where status = 'error') as errors, count(*) as stored, \
                        approx_percentile_cont(cast(duration_nanos as double), 0.5) / 1e6 as p50, \
                        approx_percentile_cont(cast(duration_nanos as double), 0.95) / 1e6 as p95, {by} as subject \
                      from spans where {time} and ({wanted}) group by subject"
-                ))
+                    )
+                })
             }
-            Rows::Counters(wanted) => over(ranges, |time| format!(
-                "select sum(count) as n, 0.0 as errors, {NO_DURATIONS}, {by} as subject from metrics where {time} and {wanted} group by subject"
-            )),
-            Rows::Timers(wanted) => over(ranges, |time| format!(
-                "select {}, subject from (select {by} as subject, tags['unit'] as unit, sum(count) as count, \
+            Rows::Counters(wanted) => over(ranges, |time| {
+                format!(
+                    "select sum(count) as n, 0.0 as errors, {NO_DURATIONS}, {by} as subject from metrics where {time} and {wanted} group by subject"
+                )
+            }),
+            Rows::Timers(wanted) => over(ranges, |time| {
+                format!(
+                    "select {}, subject from (select {by} as subject, tags['unit'] as unit, sum(count) as count, \
                    sketch_merge(sketch) as sketch from metrics where {time} and {wanted} group by 1, 2) group by subject",
-                of_sketches()
-            )),
+                    of_sketches()
+                )
+            }),
         };
         request.query(&sql).await.map(Groups)
     }

@@ -33,15 +33,24 @@ struct Buckets {
 }
 
 /// A line: its name, its rows, and its value for a bucket's totals and the seconds that they cover.
-type Line = (&'static str, fn(&Buckets) -> Option<&BTreeMap<i64, Periods<Totals>>>, fn(Totals, Option<f64>) -> Option<f64>);
+type Line =
+    (&'static str, fn(&Buckets) -> Option<&BTreeMap<i64, Periods<Totals>>>, fn(Totals, Option<f64>) -> Option<f64>);
 
 const CHARTS: [(&str, &str, [Line; 2]); 3] = [
     ("Traffic", "/s", [("requests", |all| Some(&all.requests), rate), ("messages", |all| Some(&all.messages), rate)]),
-    ("Request time", "ms", [("median", |all| Some(&all.requests), |of, _| of.p50), ("p95", |all| Some(&all.requests), |of, _| of.p95)]),
-    ("Error rate", "%", [
-        ("requests", |all| all.has_status.then_some(&all.requests), |of, _| of.error_percent()),
-        ("messages", |all| Some(&all.messages), |of, _| of.error_percent()),
-    ]),
+    (
+        "Request time",
+        "ms",
+        [("median", |all| Some(&all.requests), |of, _| of.p50), ("p95", |all| Some(&all.requests), |of, _| of.p95)],
+    ),
+    (
+        "Error rate",
+        "%",
+        [
+            ("requests", |all| all.has_status.then_some(&all.requests), |of, _| of.error_percent()),
+            ("messages", |all| Some(&all.messages), |of, _| of.error_percent()),
+        ],
+    ),
 ];
 
 fn rate(totals: Totals, seconds: Option<f64>) -> Option<f64> {
@@ -91,13 +100,17 @@ fn chart(service: &Service, buckets: &Buckets, lines: &[Line]) -> (Chart, usize)
         let covered = (at + length).min(within.end).min(request.now) - at.max(within.start);
         (2 * covered >= length).then_some(covered as f64 / 1e6)
     };
-    let lines: Vec<_> = lines.iter().filter_map(|(name, rows, value)| Some((name, rows(buckets).filter(|rows| !rows.is_empty())?, value))).collect();
+    let lines: Vec<_> = lines
+        .iter()
+        .filter_map(|(name, rows, value)| Some((name, rows(buckets).filter(|rows| !rows.is_empty())?, value)))
+        .collect();
     let has_previous = lines.iter().any(|(_, rows, _)| rows.values().any(|totals| totals[1].count > 0.0));
     let mut series = Vec::new();
     for (period, suffix) in ["", ", previous period"].into_iter().enumerate().take(1 + usize::from(has_previous)) {
         for (name, rows, value) in &lines {
             let starts = times.iter().map(|at| at - shifts[period]);
-            let values = starts.map(|at| value(rows.get(&at).map(|totals| totals[period]).unwrap_or_default(), seconds(period, at)));
+            let values = starts
+                .map(|at| value(rows.get(&at).map(|totals| totals[period]).unwrap_or_default(), seconds(period, at)));
             series.push(Series { name: format!("{name}{suffix}"), values: values.collect() });
         }
     }

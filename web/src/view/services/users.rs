@@ -40,14 +40,16 @@ pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {
     );
     let number = |cell: &Cell| cell.number().unwrap_or_default();
     let rows = request.query(&sql).await?;
-    let counts: BTreeMap<i64, [f64; 2]> = rows.iter().filter_map(|row| Some((row[0].time()?, [number(&row[1]), number(&row[2])]))).collect();
+    let counts: BTreeMap<i64, [f64; 2]> =
+        rows.iter().filter_map(|row| Some((row[0].time()?, [number(&row[1]), number(&row[2])]))).collect();
     let Some(first) = counts.keys().next().copied() else {
         let advice = "Users are counted by a field of the messages. Name yours below.";
         return Ok(html! { (block::empty("No messages with a user ID.", advice)) (form(&service, field)) });
     };
     let times: Vec<i64> = (first.min(last_week)..end).step_by(DAY as usize).collect();
     let of_day = |day: i64| counts.get(&day).copied().unwrap_or_default();
-    let series = vec![Series { name: "users".to_owned(), values: times.iter().map(|day| Some(of_day(*day)[0])).collect() }];
+    let series =
+        vec![Series { name: "users".to_owned(), values: times.iter().map(|day| Some(of_day(*day)[0])).collect() }];
     let range = times.first().map(|first| (*first, midnight(end - 1) + DAY));
     let rows = html! { @for (&day, &[users, messages]) in counts.iter().rev() {
         @let ranges = [pinned(day, end.min(day + DAY)), pinned(day - DAY, day)];
@@ -76,7 +78,9 @@ pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {
 
 /// The first of [`FIELDS`] in the newest messages. Looking up all of them in every message would take several times as long.
 async fn find_field(service: &Service, messages: &str) -> Result<&'static str, ViewError> {
-    let sql = format!("select distinct unnest(map_keys(fields)) from (select fields from {messages} order by timestamp desc limit {SAMPLE})");
+    let sql = format!(
+        "select distinct unnest(map_keys(fields)) from (select fields from {messages} order by timestamp desc limit {SAMPLE})"
+    );
     let keys: Vec<String> = service.request.query(&sql).await?.iter().map(|row| row[0].text()).collect();
     Ok(FIELDS.into_iter().find(|field| keys.iter().any(|key| key == field)).unwrap_or(FIELDS[0]))
 }

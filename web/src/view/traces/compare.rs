@@ -1,13 +1,13 @@
 //! What sets a selection apart: each attribute and its value, ranked by how much more often the selected spans have it than
 //! the rest.
 use super::{format, search, tabs};
-use crate::query::ViewError;
 use crate::number::grouped;
-use crate::view::page::Page;
 use crate::part::bars::track;
 use crate::part::block;
-use crate::text::visible;
+use crate::query::ViewError;
 use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::page::Page;
 use maud::{Markup, html};
 
 /// Spans of each side that are looked at, about: of more, a random sample.
@@ -47,7 +47,8 @@ async fn differences(request: &RequestContext) -> Result<Markup, ViewError> {
     let selected = search::filter(selected, "filter")?.to_sql();
     let base = base.map_or_else(|| "true".to_owned(), |base| format!("({})", base.to_sql()));
     let within = request.range.condition("timestamp");
-    let count = format!("select count(*) filter (where {selected}) as a, count(*) as b from spans where {within} and {base}");
+    let count =
+        format!("select count(*) filter (where {selected}) as a, count(*) as b from spans where {within} and {base}");
     let number = |cell: &crate::cell::Cell| cell.number().unwrap_or_default().max(0.0) as u64;
     let counted = request.query(&count).await?;
     let (chosen, all) = counted.iter().next().map(|row| (number(&row[0]), number(&row[1]))).unwrap_or_default();

@@ -1,8 +1,8 @@
 //! Span details: times, attributes, events, links in both directions, warnings, and a link to its messages.
 use super::format;
 use super::waterfall::{ROWS, View};
-use crate::text::{cell, visible};
 use crate::request::RequestContext;
+use crate::text::{cell, visible};
 use maud::{Markup, html};
 use metlog_query::trace::tree::Node;
 use metlog_query::trace::{Attribute, Span, value_of};

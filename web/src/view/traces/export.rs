@@ -13,7 +13,9 @@ use metlog_schemas::span::json as otlp;
 use serde_json::json;
 
 pub(super) async fn one(Path(text): Path<String>, request: RequestContext) -> Response {
-    let Some(id) = TraceId::parse(&text) else { return refusal(&ViewError::new(format!("{text} is not a valid trace ID"))) };
+    let Some(id) = TraceId::parse(&text) else {
+        return refusal(&ViewError::new(format!("{text} is not a valid trace ID")));
+    };
     let name = format!("trace-{}", id.short());
     file(&request, &[id], &name).await.unwrap_or_else(|error| refusal(&error))
 }
@@ -51,10 +53,17 @@ async fn file(request: &RequestContext, ids: &[TraceId], name: &str) -> Result<R
     }
 }
 
-async fn rows(request: &RequestContext, ids: &[TraceId], format: Format, name: &str, kind: &'static str) -> Result<Response, ViewError> {
+async fn rows(
+    request: &RequestContext,
+    ids: &[TraceId],
+    format: Format,
+    name: &str,
+    kind: &'static str,
+) -> Result<Response, ViewError> {
     let ids: Vec<String> = ids.iter().map(|id| format!("'{id}'")).collect();
     let condition = if ids.is_empty() { "false".to_owned() } else { format!("trace_id in ({})", ids.join(", ")) };
-    let rows = request.query(&format!("select * from spans where {condition} order by trace_id, start_unix_nanos")).await?;
+    let rows =
+        request.query(&format!("select * from spans where {condition} order by trace_id, start_unix_nanos")).await?;
     let broken = |error: arrow::error::ArrowError| ViewError::new(format!("the rows cannot be written: {error}"));
     let mut writer = Writer::new(format, &rows.schema, Vec::new()).map_err(broken)?;
     for batch in &rows.batches {

@@ -3,8 +3,8 @@
 use super::waterfall::{View, number};
 use super::{colour, format};
 use crate::number::grouped;
-use crate::text::visible_plain;
 use crate::request::RequestContext;
+use crate::text::visible_plain;
 use maud::{Markup, html};
 use metlog_query::trace::find::Outline;
 use metlog_query::trace::tree::Node;
@@ -128,7 +128,8 @@ mod tests {
         };
         let spans = [(1, 0, "root", 100), (2, 1, "get", 90), (3, 1, "put", 90), (4, 1, "get", 10), (5, 3, "get", 5)];
         let trace = Trace { spans: spans.map(span).to_vec(), ..Trace::default() };
-        let found: Vec<_> = frames(&trace.spans, &tree::of(&trace)).iter().map(|of| (of.spans, of.left, of.total)).collect();
+        let found: Vec<_> =
+            frames(&trace.spans, &tree::of(&trace)).iter().map(|of| (of.spans, of.left, of.total)).collect();
         assert_eq!(found, [(1, 0.0, 200.0), (2, 0.0, 100.0), (1, 100.0, 90.0), (1, 100.0, 5.0)]);
     }
 }

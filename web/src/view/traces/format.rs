@@ -4,7 +4,13 @@ use metlog_query::trace::TraceId;
 /// Formats nanoseconds compactly: `850 ns`, `12.3 ms`, `2 min 5 s`.
 pub(super) fn nanos(nanos: u64) -> String {
     let number = |value: f64, unit: &str| {
-        let digits = if value >= 100.0 { 0 } else if value >= 10.0 { 1 } else { 2 };
+        let digits = if value >= 100.0 {
+            0
+        } else if value >= 10.0 {
+            1
+        } else {
+            2
+        };
         let text = format!("{value:.digits$}");
         let text = if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { &text };
         format!("{text} {unit}")

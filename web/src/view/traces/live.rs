@@ -1,11 +1,11 @@
 //! Live spans: the newest, reloaded periodically.
 use super::{colour, format, tabs};
-use crate::query::ViewError;
 use crate::cell::time;
-use crate::view::page::Page;
 use crate::part::block;
-use crate::text::visible;
+use crate::query::ViewError;
 use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::page::Page;
 use maud::{Markup, html};
 
 /// Seconds between reloads.

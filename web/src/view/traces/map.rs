@@ -1,12 +1,12 @@
 //! The service map: services as boxes in call order from left to right, and the calls between them.
 use super::waterfall::number;
 use super::{colour, format, tabs, traces};
-use crate::query::ViewError;
 use crate::number::grouped;
-use crate::view::page::Page;
 use crate::part::block;
-use crate::text::{visible, visible_plain};
+use crate::query::ViewError;
 use crate::request::RequestContext;
+use crate::text::{visible, visible_plain};
+use crate::view::page::Page;
 use maud::{Markup, html};
 use std::collections::{BTreeMap, HashMap};
 
@@ -60,9 +60,9 @@ pub(super) fn draw(request: &RequestContext, edges: &[Edge]) -> Markup {
     let rows = placed.values().map(|(_, row)| row + 1).max().unwrap_or(1) as f64;
     let (width, height) = (columns * (BOX.0 + GAP.0) - GAP.0 + 2.0 * MARGIN, rows * (BOX.1 + GAP.1) + 20.0);
     let corner = |name: &str| {
-        placed.get(name).map(|(column, row)| {
-            (MARGIN + *column as f64 * (BOX.0 + GAP.0), 10.0 + *row as f64 * (BOX.1 + GAP.1))
-        })
+        placed
+            .get(name)
+            .map(|(column, row)| (MARGIN + *column as f64 * (BOX.0 + GAP.0), 10.0 + *row as f64 * (BOX.1 + GAP.1)))
     };
     let search = |name: &str| request.link("/traces", &[("service", name)]);
     html! {
@@ -194,7 +194,8 @@ mod tests {
     #[test]
     fn no_edge_passes_behind_a_box() {
         let corner = |at: u8| (f64::from(at % 3) * (BOX.0 + GAP.0), f64::from(at / 3) * (BOX.1 + GAP.1));
-        let is_hidden = |(x, y): Point| (0..9).map(corner).any(|at| at.0 < x && x < at.0 + BOX.0 && at.1 < y && y < at.1 + BOX.1);
+        let is_hidden =
+            |(x, y): Point| (0..9).map(corner).any(|at| at.0 < x && x < at.0 + BOX.0 && at.1 < y && y < at.1 + BOX.1);
         for (from, to) in (0..81).map(|pair| (pair / 9, pair % 9)) {
             let curves = route(corner(from), corner(to));
             let lines = curves.windows(2).map(|two| [two[0][3], two[0][3], two[1][0], two[1][0]]);
@@ -204,7 +205,8 @@ mod tests {
 
     #[test]
     fn who_is_called_stands_to_the_right() {
-        let edges = [edge("front", "shop", 9), edge("shop", "bank", 5), edge("front", "bank", 1), edge("bank", "front", 1)];
+        let edges =
+            [edge("front", "shop", 9), edge("shop", "bank", 5), edge("front", "bank", 1), edge("bank", "front", 1)];
         let placed = place(&edges.iter().collect::<Vec<_>>());
         let columns: Vec<usize> = ["front", "shop", "bank"].iter().map(|name| placed[*name].0).collect();
         assert!(columns[0] < columns[1] && columns[1] < columns[2], "{placed:?}");

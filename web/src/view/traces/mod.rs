@@ -17,8 +17,8 @@ mod statistics;
 mod upload;
 mod waterfall;
 
-use crate::query::ViewError;
 use crate::partial;
+use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::route::Route;
 use maud::{Markup, html};
@@ -42,7 +42,8 @@ pub(crate) fn routes() -> Vec<Route> {
 /// The traces that the visitor sees.
 pub(super) fn traces(request: &RequestContext) -> Result<Traces, ViewError> {
     let pool = request.site.pool.clone();
-    let pool = pool.ok_or_else(|| ViewError::new("SQL is not available: this server was started with `metlog listen`"))?;
+    let pool =
+        pool.ok_or_else(|| ViewError::new("SQL is not available: this server was started with `metlog listen`"))?;
     let traces = Traces::complete(Arc::new(pool), request.rights.clone());
     Ok(if partial::can_be_shown() { traces.reporting(|reason| partial::note(Some(reason))) } else { traces })
 }
@@ -74,9 +75,9 @@ fn tabs(request: &RequestContext) -> Markup {
 
 /// A stable colour index for a string.
 fn colour(text: &str) -> String {
-    let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    });
+    let hash = text
+        .bytes()
+        .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
     // All but the red one, which means errors. The low bits alone are nearly the same for similar names.
     let places = [0, 1, 2, 3, 5, 6, 7];
     format!("s{}", places[((hash ^ (hash >> 29) ^ (hash >> 47)) % 7) as usize])

@@ -1,14 +1,14 @@
 //! One trace: its header, then the view selected in the URL: waterfall, flame graph, statistics or calls.
 use super::waterfall::View;
 use super::{calls, flame, format, minimap, statistics, tabs, traces, waterfall};
-use crate::partial;
-use crate::query::ViewError;
 use crate::cell::time;
 use crate::number::grouped;
-use crate::view::page::Page;
 use crate::part::block;
-use crate::text::visible;
+use crate::partial;
+use crate::query::ViewError;
 use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::page::Page;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use maud::{Markup, html};
@@ -31,7 +31,9 @@ pub(super) async fn show(Path(text): Path<String>, request: RequestContext) -> P
     page.now(tabs(&request));
     let Some(id) = TraceId::parse(&text) else {
         page.status(StatusCode::BAD_REQUEST);
-        page.now(block::error(&ViewError::new(format!("{text} is not a valid trace ID: expected up to 32 hexadecimal digits"))));
+        page.now(block::error(&ViewError::new(format!(
+            "{text} is not a valid trace ID: expected up to 32 hexadecimal digits"
+        ))));
         return page;
     };
     // The whole page is about one trace, so look it up first to determine the status code.
@@ -43,7 +45,10 @@ pub(super) async fn show(Path(text): Path<String>, request: RequestContext) -> P
         }
         (Ok(None), None) => {
             page.status(StatusCode::NOT_FOUND);
-            page.now(block::empty("There is no such trace.", "Its spans may not have arrived yet. Try reloading the page."));
+            page.now(block::empty(
+                "There is no such trace.",
+                "Its spans may not have arrived yet. Try reloading the page.",
+            ));
         }
         (Err(error), _) => page.now(block::error(&error)),
     }
@@ -55,7 +60,8 @@ async fn load(request: &RequestContext, id: TraceId) -> Result<Option<(Outline, 
     let is_moved = request.get("skew") == Some("on");
     // Skew is only reported, unless the user asks to correct it.
     let delta_max = if is_moved { SKEW_MAX } else { std::time::Duration::ZERO };
-    let adjustments = Adjustments { shared_ids: true, duplicates: true, clock_skew: Some(delta_max), ..Adjustments::NONE };
+    let adjustments =
+        Adjustments { shared_ids: true, duplicates: true, clock_skew: Some(delta_max), ..Adjustments::NONE };
     outline.adjust(if request.get("raw") == Some("on") { Adjustments::NONE } else { adjustments });
     let view = View::of(request, &outline);
     Ok(Some((outline, view)))
@@ -63,13 +69,17 @@ async fn load(request: &RequestContext, id: TraceId) -> Result<Option<(Outline, 
 
 async fn parts(page: &mut Page, request: &RequestContext, outline: Outline, view: View) {
     page.now(head(request, &outline, &view));
-    let shown = async { match request.get("way").unwrap_or_default() {
-        "flame" => Ok(flame::show(request, &outline, &view)),
-        "statistics" => statistics::show(request, &outline).await,
-        "calls" => Ok(calls::table(&outline, &view)),
-        "graph" => Ok(calls::graph(request, &outline)),
-        _ => waterfall::show(request, &outline, &view).await.map(|rows| html! { (minimap::show(request, &outline, &view)) (rows) }),
-    } };
+    let shown = async {
+        match request.get("way").unwrap_or_default() {
+            "flame" => Ok(flame::show(request, &outline, &view)),
+            "statistics" => statistics::show(request, &outline).await,
+            "calls" => Ok(calls::table(&outline, &view)),
+            "graph" => Ok(calls::graph(request, &outline)),
+            _ => waterfall::show(request, &outline, &view)
+                .await
+                .map(|rows| html! { (minimap::show(request, &outline, &view)) (rows) }),
+        }
+    };
     let (shown, reason) = partial::collect(shown).await;
     // The head may have said it already.
     let reason = reason.filter(|_| outline.partial.is_none());
@@ -87,10 +97,8 @@ fn head(request: &RequestContext, outline: &Outline, view: &View) -> Markup {
     let depth = view.nodes.iter().map(|node| node.depth + 1).max().unwrap_or_default();
     let is_moved = request.get("skew") == Some("on");
     let way = request.get("way").unwrap_or_default();
-    let messages = format!(
-        "select * from messages where fields['trace_id'] = '{}' order by timestamp limit 1000",
-        trace.id
-    );
+    let messages =
+        format!("select * from messages where fields['trace_id'] = '{}' order by timestamp limit 1000", trace.id);
     let path = format!("/traces/{}/export", trace.id.short());
     html! {
         section.card.trace-head {

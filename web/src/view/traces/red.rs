@@ -1,12 +1,12 @@
 //! Rate, errors and durations: one row per service, or per operation of a service, and their trends.
 use super::{colour, format, tabs};
-use crate::query::ViewError;
 use crate::number::{grouped, short};
-use crate::view::page::Page;
 use crate::part::block;
 use crate::part::pivot::{Missing, Pivot};
-use crate::text::visible;
+use crate::query::ViewError;
 use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_query::trace::find::span_weight;
 

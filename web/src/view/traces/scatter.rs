@@ -1,8 +1,8 @@
 //! Durations over time: one linked dot per result, on a logarithmic scale.
 use super::format;
 use crate::number::readable;
-use crate::text::visible_plain;
 use crate::request::RequestContext;
+use crate::text::visible_plain;
 use maud::{Markup, html};
 
 const WIDTH: f64 = 1_000.0;
@@ -35,7 +35,8 @@ pub(super) fn of(request: &RequestContext, dots: Vec<Dot>) -> Markup {
     let high = sizes.fold(0.0_f64, f64::max).ceil().max(low + 1.0);
     let x = |at: u64| LEFT + at.saturating_sub(first) as f64 / width * (WIDTH - LEFT - EDGE);
     let y = |size: f64| HEIGHT - EDGE - (size - low) / (high - low) * (HEIGHT - 2.0 * EDGE);
-    let lines = (low as i32..=high as i32).map(|power| (10_u64.saturating_pow(power.unsigned_abs()), y(f64::from(power))));
+    let lines =
+        (low as i32..=high as i32).map(|power| (10_u64.saturating_pow(power.unsigned_abs()), y(f64::from(power))));
     let _ = request;
     html! {
         figure.scatter {

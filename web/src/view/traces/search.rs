@@ -1,14 +1,14 @@
 //! Search: a form with its state in the URL, a scatter plot of the matches, and results as traces or spans, sorted
 //! across all matches.
 use super::{colour, format, scatter, tabs, traces, with};
-use crate::query::ViewError;
 use crate::cell::time;
 use crate::number::grouped;
-use crate::view::page::Page;
 use crate::part::bars::track;
 use crate::part::block;
-use crate::text::visible;
+use crate::query::ViewError;
 use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_query::filter::Filter;
 use metlog_query::trace::find::{Order, Search, Summary};
@@ -80,9 +80,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page.later("Search", async move { form(&asking).await });
     let asking = request.clone();
     let is_spans = request.get("results") == Some("spans");
-    page.later("Results", async move {
-        if is_spans { of_spans(&asking).await } else { of_traces(&asking).await }
-    });
+    page.later("Results", async move { if is_spans { of_spans(&asking).await } else { of_traces(&asking).await } });
     page.now(html! {
         details.card {
             summary { "Open a trace file" }
@@ -163,9 +161,11 @@ async fn of_traces(request: &RequestContext) -> Result<Markup, ViewError> {
         return Ok(html! { (block::partial(partial.as_deref())) (block::empty("No traces found.", advice)) });
     }
     let longest = found.iter().map(Summary::duration).max().unwrap_or_default().max(1);
-    let sorted = |order: Order, title: &str| html! {
-        th.n[order != Order::Newest] scope="col" aria-sort=[(search.order == order).then_some("descending")] {
-            a href=(request.here_with(&[("sort", order.name()), ("offset", "")])) { (title) }
+    let sorted = |order: Order, title: &str| {
+        html! {
+            th.n[order != Order::Newest] scope="col" aria-sort=[(search.order == order).then_some("descending")] {
+                a href=(request.here_with(&[("sort", order.name()), ("offset", "")])) { (title) }
+            }
         }
     };
     Ok(html! {

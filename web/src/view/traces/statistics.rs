@@ -1,9 +1,9 @@
 //! Times grouped by any attribute: span count, and total, self, mean, minimum and maximum time.
 use super::format;
-use crate::query::ViewError;
 use crate::number::grouped;
-use crate::text::visible;
+use crate::query::ViewError;
 use crate::request::RequestContext;
+use crate::text::visible;
 use maud::{Markup, html};
 use metlog_query::trace::find::Outline;
 use metlog_query::trace::{SpanId, tree};
@@ -79,7 +79,11 @@ fn heat(part: u64, of: u64) -> u64 {
 }
 
 /// Each span's value for an attribute, from the span or its resource.
-async fn attribute(request: &RequestContext, outline: &Outline, key: &str) -> Result<HashMap<SpanId, String>, ViewError> {
+async fn attribute(
+    request: &RequestContext,
+    outline: &Outline,
+    key: &str,
+) -> Result<HashMap<SpanId, String>, ViewError> {
     let key = metlog_schemas::sql::string(key);
     let rows = request
         .query(&format!(

@@ -1,11 +1,11 @@
 //! An uploaded trace: shown like any other, but not stored.
 use super::waterfall::{self, ROWS, View};
 use super::{calls, colour, flame, format, tabs};
-use crate::query::ViewError;
-use crate::view::page::Page;
 use crate::part::block;
-use crate::text::visible;
+use crate::query::ViewError;
 use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::page::Page;
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use maud::{Markup, html};

@@ -1,10 +1,10 @@
 //! The waterfall: a window of a trace's rows, each with a bar. The critical path is highlighted, and details expand in
 //! place. Collapsed spans and the window position are kept in the URL.
 use super::{colour, detail, format, traces};
-use crate::query::ViewError;
 use crate::number::grouped;
-use crate::text::{visible, visible_plain};
+use crate::query::ViewError;
 use crate::request::RequestContext;
+use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
 use metlog_query::trace::critical_path::{self, Section};
 use metlog_query::trace::find::Outline;
@@ -47,8 +47,13 @@ impl View {
     pub(super) fn of(request: &RequestContext, outline: &Outline) -> View {
         let trace = &outline.trace;
         let nodes = tree::of(trace);
-        let closed: HashSet<SpanId> =
-            request.get("closed").unwrap_or_default().split(',').filter_map(SpanId::parse).filter(|id| !id.is_none()).collect();
+        let closed: HashSet<SpanId> = request
+            .get("closed")
+            .unwrap_or_default()
+            .split(',')
+            .filter_map(SpanId::parse)
+            .filter(|id| !id.is_none())
+            .collect();
         let depth_max = request.get("depth").and_then(|depth| depth.parse::<usize>().ok());
         let mut rows = Vec::with_capacity(nodes.len());
         let mut at = 0;
@@ -61,7 +66,8 @@ impl View {
         let start = trace.start();
         let nanos = trace.end().saturating_sub(start).max(1);
         let zoom = request.get("zoom").and_then(|zoom| zoomed(zoom, nanos)).unwrap_or((0, nanos));
-        let mut view = View { nodes, rows, path: critical_path::of(trace), closed, first: 0, start, nanos, zoom, is_stored: true };
+        let mut view =
+            View { nodes, rows, path: critical_path::of(trace), closed, first: 0, start, nanos, zoom, is_stored: true };
         let asked = request.get("at").and_then(|at| at.parse::<usize>().ok());
         let of_span = request.get("span").and_then(SpanId::parse).and_then(|id| view.row_of(outline, id));
         let first = asked.unwrap_or_else(|| of_span.map_or(0, |row| row.saturating_sub(ROWS / 4)));
@@ -235,8 +241,7 @@ fn bar(view: &View, span: &Span, path: &[Section]) -> Markup {
 
 /// The URL with a span's collapsed state toggled.
 fn folded(request: &RequestContext, view: &View, id: SpanId) -> String {
-    let mut closed: Vec<String> =
-        view.closed.iter().filter(|other| **other != id).map(ToString::to_string).collect();
+    let mut closed: Vec<String> = view.closed.iter().filter(|other| **other != id).map(ToString::to_string).collect();
     if !view.closed.contains(&id) {
         closed.push(id.to_string());
     }
