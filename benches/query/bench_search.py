@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Six searches among a day of log messages, before and after merging, beside ClickHouse and optionally VictoriaLogs.
 
-    python3 bench_search.py --binary target/release/metlog [--million 5] [--batch 1000] [--victoria-logs FILE]
+    python3 bench_search.py --binary target/release/metlog [--million 5] [--batch 1000] [--lz4] [--victoria-logs FILE]
 
 Each time is the median of five queries with different constants, so that no cached result helps. The systems take
 turns, and must agree on every count. ClickHouse runs in this process, on a MergeTree table without an index.
@@ -217,6 +217,7 @@ def main() -> None:
     parser.add_argument("--binary", required=True)
     parser.add_argument("--million", type=float, default=5)
     parser.add_argument("--batch", type=int, default=1_000, help="messages per request")
+    parser.add_argument("--lz4", action="store_true", help="the codec of originals, instead of zstd")
     parser.add_argument("--victoria-logs", metavar="FILE")
     options = parser.parse_args()
     rows, port, needles = int(options.million * 1e6), free_port(), []
@@ -228,7 +229,8 @@ def main() -> None:
     with contextlib.ExitStack() as stack:
         directory = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
         warehouse, unmerged = directory / "warehouse", '[warehouse]\ncompactor = "none"\n'
-        metlog = Metlog(options.binary, directory, unmerged, roll="20s", listener=f'http = "127.0.0.1:{port}"\n')
+        listener, parquet = f'http = "127.0.0.1:{port}"\n', 'compression = "lz4"\n' if options.lz4 else ""
+        metlog = Metlog(options.binary, directory, unmerged, roll="20s", listener=listener, parquet=parquet)
         stack.callback(metlog.kill)
         systems: dict[str, System] = {"metlog": lambda query: metlog.sql(query.sql)}
         intakes = {"metlog": (f"http://127.0.0.1:{port}/api/messages", metlog.process.pid)}
