@@ -25,7 +25,7 @@ def examined(metlog, tool, name, url, examples, more):
     command = [
         tool, "run", str(folder / "openapi.json"), "--url", url, "--checks", CHECKS, "--phases", "examples,coverage,fuzzing",
         "--max-examples", str(examples), "--seed", "1", "--generation-database", "none", "--no-color",
-        "--suppress-health-check", "all", "--warnings", "off", "--request-timeout", "90", "--continue-on-failure", *more]
+        "--suppress-health-check", "all", "--warnings", "off", "--request-timeout", "30", "--continue-on-failure", *more]
     done = subprocess.run(command, capture_output=True, text=True, cwd=folder, env={**os.environ, "PYTHONHASHSEED": "0"})
     assert done.returncode == 0, f"{name}:\n{done.stdout[-12000:]}\n{done.stderr[-2000:]}"
     cases = [line.strip() for line in done.stdout.splitlines() if "generated" in line]
@@ -36,7 +36,7 @@ def every_address_is_as_described(binary):
     """All addresses of one process, with something in every table."""
     tool = sys.argv[2]
     listener = "".join(f'{key} = "127.0.0.1:{port}"\n' for key, port in PORTS.items())
-    extra = 'time_max = "60s"\n[listener.submit]\nloggers = ["*"]\n'
+    extra = 'time_max = "10s"\n[listener.submit]\nloggers = ["*"]\n'
     with running(binary, listener=listener, extra=extra) as metlog:
         description = json.loads(metlog.get("/api"))
         (metlog.folder / "openapi.json").write_text(json.dumps(description))

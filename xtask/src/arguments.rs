@@ -2,7 +2,7 @@
 use std::path::PathBuf;
 
 /// Options that take no value.
-const FLAGS: [&str; 2] = ["--check", "--full"];
+const FLAGS: [&str; 3] = ["--check", "--full", "--lz4"];
 
 #[derive(Clone, Default)]
 pub struct Arguments {

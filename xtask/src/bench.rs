@@ -26,7 +26,7 @@ pub fn measure(arguments: &Arguments) -> Outcome {
         tools::install(&[*python])?;
         let mut script = script(*python, file);
         script.args(*before).arg(arguments.binary_or(release_binary)?).args(arguments.forward("--million"));
-        script.args(arguments.forward("--batch"));
+        script.args(arguments.forward("--batch")).args(arguments.has("--lz4").then_some("--lz4"));
         if let Some(binary) = arguments.file("--victoria-logs")? {
             script.arg("--victoria-logs").arg(binary);
         }

@@ -45,7 +45,7 @@ cargo xtask bench [--binary FILE] reports    the shipped reports over 10 million
 cargo xtask bench [--binary FILE] fresh      how long after a send SQL sees the message, beside 100,000 messages a second
 cargo xtask bench [--binary FILE] fleet      the same on `serve` with 20 listeners, and what they add to a query
 cargo xtask bench [--binary FILE] stalls     delays of intake at 300,000 messages a second with 100,000 series
-cargo xtask bench [--binary FILE] [--million N] [--batch N] [--victoria-logs FILE] search
+cargo xtask bench [--binary FILE] [--million N] [--batch N] [--lz4] [--victoria-logs FILE] search
                                              six searches in a day of logs, beside ClickHouse and VictoriaLogs
 cargo xtask bench [--binary FILE] logs       a JSON log file into Parquet, beside the same messages by UDP
 cargo xtask bench [--binary FILE] syslog     syslog over TCP into Parquet, beside rsyslog writing a file; needs Debian's rsyslog
@@ -97,9 +97,15 @@ fn dispatch(command: &str, words: impl Iterator<Item = String>) -> Outcome {
             stages::deploy::package(&binary, &root().join("dist"), &arguments.names)
         }
         "vendor" => stages::page::vendor(parse(&["--check"])?.has("--check")),
-        "bench" => {
-            bench::measure(&parse(&["--binary", "--against", "--turns", "--million", "--batch", "--victoria-logs"])?)
-        }
+        "bench" => bench::measure(&parse(&[
+            "--binary",
+            "--against",
+            "--turns",
+            "--million",
+            "--batch",
+            "--lz4",
+            "--victoria-logs",
+        ])?),
         "fuzz" => stages::fuzz(&on_release(parse(&["--binary", "--seconds"])?)?),
         "instructions" => instructions::run(),
         "help" | "--help" => {

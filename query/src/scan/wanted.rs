@@ -3,6 +3,7 @@
 //! This only chooses what is read. Anything that is not understood requires nothing.
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::{BinaryExpr, Expr, Like, Operator};
+use metlog_warehouse::search::TEXT;
 use metlog_warehouse::search::keys::Keys;
 
 /// With more alternatives than this, looking up each costs as much as decoding.
@@ -88,12 +89,12 @@ fn entry(function: &str, call: &Expr, value: &str) -> Option<Term> {
 fn item(list: &Expr, value: &str) -> Option<Term> {
     let Expr::Column(column) = list else { return entry("attribute_values", list, value) };
     // A text can be cast to a list, but the index has no items for it.
-    let keys = (column.name != "payload").then(|| vec![Keys::of(&column.name).item(value)])?;
+    let keys = (column.name != TEXT).then(|| vec![Keys::of(&column.name).item(value)])?;
     Some(Term { column: column.name.clone(), map_value: None, keys })
 }
 
 fn substring(of: &Expr, part: &str) -> Option<Term> {
-    let (column, mut keys) = (of.try_as_col()?.name.clone(), Vec::new());
+    let (column, mut keys) = (of.try_as_col().filter(|column| column.name == TEXT)?.name.clone(), Vec::new());
     Keys::of(&column).text(part, |key| keys.push(key));
     let step = keys.len().div_ceil(TEXT_KEYS_MAX);
     (step > 0).then(|| Term { column, map_value: None, keys: keys.into_iter().step_by(step).collect() })

@@ -8,6 +8,7 @@ use crate::trace::tests::{rows::batch, span};
 use crate::trace::{Attribute, Event, Span};
 use crate::{Condition, Permissions, Scanned};
 use arrow::array::BooleanArray;
+use arrow::datatypes::{DataType, Schema, TimeUnit};
 use metlog_schemas::window::{Metric, MetricData};
 use metlog_schemas::wire::message::Severity;
 use metlog_warehouse::search::{BLOCK_ROWS, Directory};
@@ -399,6 +400,28 @@ async fn bounds_of_a_field_spare_reading_its_column() {
     assert_eq!(above(398).await.0, 10);
     let (count, scanned) = above(399).await;
     assert_eq!((count, scanned.bytes), (0, 0));
+}
+
+#[tokio::test]
+async fn bounds_of_a_label_spare_reading_its_column() {
+    let engine = stored().await.engine(Config::default(), None);
+    for (condition, count) in [("severity < 3", 0), ("type in ('a', 'b')", 0), ("severity < 4", 1_500)] {
+        let (found, scanned) = scan(&engine, &format!("select pid from messages where {condition}")).await;
+        assert_eq!((found, scanned.bytes > 0), (count, count > 0), "{condition}");
+    }
+}
+
+#[tokio::test]
+async fn times_in_another_unit_are_converted() {
+    let (store, rows) = (FakeStore::new(Arc::default()), rows(0..10));
+    let in_nanos = DataType::Timestamp(TimeUnit::Nanosecond, None);
+    let (mut fields, mut columns) = (rows.schema().fields().to_vec(), rows.columns().to_vec());
+    columns[0] = arrow::compute::cast(&columns[0], &in_nanos).unwrap();
+    fields[0] = Arc::new(fields[0].as_ref().clone().with_data_type(in_nanos));
+    let foreign = RecordBatch::try_new(Arc::new(Schema::new(fields)), columns).unwrap();
+    put(&*store.inner, &key(Table::Messages, HOUR, "b", 1), &foreign).await;
+    let sql = "select timestamp from messages where logger = 'app' order by 1";
+    compare(&store, rows, &[sql.to_owned()], "nanoseconds").await;
 }
 
 #[tokio::test]

@@ -20,6 +20,8 @@ use std::ops::Range;
 
 /// Names the format, which includes the hash functions of [`keys`] and the rules of [`shape`].
 const MAGIC: &[u8; 4] = b"MLS1";
+/// The column whose substrings are indexed.
+pub const TEXT: &str = "payload";
 /// The rows of a block, which is what a search can skip.
 pub const BLOCK_ROWS: usize = 1_024;
 

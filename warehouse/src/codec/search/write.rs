@@ -2,7 +2,7 @@
 use super::column::ColumnBuilder;
 use super::keys::Keys;
 use super::numbers::NumbersBuilder;
-use super::{BLOCK_ROWS, Directory, MAGIC, Section, StoredColumn, append_part, postings, shape};
+use super::{BLOCK_ROWS, Directory, MAGIC, Section, StoredColumn, TEXT, append_part, postings, shape};
 use crate::codec::side::SideWriter;
 use crate::error::Result;
 use arrow::array::{Array, AsArray, MapArray, RecordBatch, StringArray};
@@ -11,8 +11,6 @@ use arrow::error::ArrowError;
 use bytes::Bytes;
 use hashbrown::HashMap;
 
-/// The column whose substrings are indexed.
-const TEXT: &str = "payload";
 /// Fewer rows are scanned as fast as an index is read.
 pub(crate) const ROWS_MIN: usize = 2 * BLOCK_ROWS;
 /// A section ends at this many rows, or when building it takes this much memory.

@@ -150,14 +150,19 @@ impl Leaf {
         Some(outcomes.as_boolean_opt()?.iter().map(|outcome| outcome == Some(wanted)).collect())
     }
 
+    /// True if none of these values passes.
+    pub(super) fn rules_out(&self, values: ArrayRef) -> bool {
+        self.outcomes(values, true).is_some_and(|outcomes| !outcomes.contains(&true))
+    }
+
     /// True if it is a comparison that no number between these passes.
-    pub(super) fn rules_out(&self, bounds: [f64; 2]) -> bool {
+    pub(super) fn rules_out_between(&self, bounds: [f64; 2]) -> bool {
         let is_monotonic = self.expr.downcast_ref::<BinaryExpr>().is_some_and(|it| {
             matches!(it.op(), Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq)
                 && it.left().is::<ColumnExpr>()
                 && it.right().is::<Literal>()
         });
-        is_monotonic && self.outcomes(Arc::new(Float64Array::from(bounds.to_vec())), true) == Some(vec![false; 2])
+        is_monotonic && self.rules_out(Arc::new(Float64Array::from(bounds.to_vec())))
     }
 
     fn select(&self, columns: &Columns, selected: &BooleanBuffer, wanted: bool) -> Option<BooleanBuffer> {

@@ -1,11 +1,10 @@
-//! Decodes the selected rows of an object that has exactly the table's columns, once no condition is left for DataFusion.
+//! Decodes the selected rows of columns that are stored with the table's types, once no condition is left for DataFusion.
 //!
-//! DataFusion's reader adapts schemas, prunes and filters, and preparing that for an object takes as long as decoding
-//! some 20,000 rows.
+//! DataFusion's reader adapts schemas, prunes and filters. For a small object, preparing that costs more than decoding.
 use super::selection::{Selection, groups};
 use crate::scan::objects::metrics::Rows;
 use arrow::array::BooleanBufferBuilder;
-use arrow::datatypes::SchemaRef;
+use arrow::datatypes::FieldRef;
 use futures::StreamExt;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, RowSelectionPolicy};
 use parquet::arrow::async_reader::AsyncFileReader;
@@ -18,19 +17,19 @@ use std::sync::Arc;
 const NUMBER_RUN_ROWS: usize = 32;
 const TEXT_RUN_ROWS: usize = 4;
 
-/// These columns of the selected rows, in order; `None` if the object has another schema.
+/// These columns of the selected rows, in order; `None` if the object lacks one, or it would need a cast.
 pub(super) fn rows(
     file: Box<dyn AsyncFileReader>,
     footer: Arc<ParquetMetaData>,
-    (schema, columns): (&SchemaRef, Vec<usize>),
+    fields: &[&FieldRef],
     selection: &Selection,
     batch_rows: usize,
 ) -> Option<Rows> {
-    let leaves = footer.file_metadata().schema_descr();
-    let names = leaves.root_schema().get_fields().iter().map(|field| field.name());
-    let fields: Vec<_> = columns.iter().map(|at| schema.fields().get(*at)).collect::<Option<_>>()?;
-    names.eq(schema.fields().iter().map(|field| field.name())).then_some(())?;
-    let projection = ProjectionMask::roots(leaves, columns.iter().copied());
+    let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
+    let object = ArrowReaderMetadata::try_new(Arc::clone(&footer), options).ok()?;
+    let place = |wanted: &&FieldRef| object.schema().fields().iter().position(|stored| stored == *wanted);
+    let columns: Vec<usize> = fields.iter().map(place).collect::<Option<_>>()?;
+    let projection = ProjectionMask::roots(object.parquet_schema(), columns.iter().copied());
     let (mut wanted, mut bits) = (Vec::new(), BooleanBufferBuilder::new(selection.bits.len()));
     for (at, (_, rows)) in groups(&footer).enumerate().filter(|(_, (_, rows))| selection.has_any(rows)) {
         wanted.push(at);
@@ -38,16 +37,14 @@ pub(super) fn rows(
     }
     let has_only_numbers = fields.iter().all(|field| field.data_type().is_primitive());
     let threshold = if has_only_numbers { NUMBER_RUN_ROWS } else { TEXT_RUN_ROWS };
-    let options = ArrowReaderOptions::new().with_schema(Arc::clone(schema));
-    let batches =
-        ParquetRecordBatchStreamBuilder::new_with_metadata(file, ArrowReaderMetadata::try_new(footer, options).ok()?)
-            .with_projection(projection)
-            .with_row_groups(wanted)
-            .with_row_selection(bits.finish().into())
-            .with_row_selection_policy(RowSelectionPolicy::Auto { threshold })
-            .with_batch_size(batch_rows)
-            .build()
-            .ok()?;
+    let batches = ParquetRecordBatchStreamBuilder::new_with_metadata(file, object)
+        .with_projection(projection)
+        .with_row_groups(wanted)
+        .with_row_selection(bits.finish().into())
+        .with_row_selection_policy(RowSelectionPolicy::Auto { threshold })
+        .with_batch_size(batch_rows)
+        .build()
+        .ok()?;
     // Columns are decoded in the object's order.
     let order: Vec<usize> = columns.iter().map(|own| columns.iter().filter(|other| *other < own).count()).collect();
     Some(batches.map(move |batch| Ok(batch?.project(&order)?)).boxed())

@@ -1,17 +1,39 @@
 //! Chooses the cheapest source for each input of a search: a column of the index, the object's pages, or neither.
-use super::condition::{Columns, Input, Test};
-use super::pages;
+use super::condition::{Columns, Input, Leaf, Test};
 use super::rows::{Reader, Stretch};
 use super::selection::{Selection, groups};
+use super::{Condition, pages};
+use arrow::array::{ArrayRef, Int32Array, StringArray};
 use arrow::buffer::BooleanBuffer;
 use datafusion::error::Result;
 use metlog_warehouse::search::Column;
+use parquet::file::metadata::RowGroupMetaData;
+use parquet::file::statistics::Statistics;
+use std::sync::Arc;
 
 /// Reading any rows of a block means decompressing its pages, which costs about as much as reading this many bytes of an
 /// index's column.
 const COLUMN_BYTES_PER_BLOCK: usize = 32 << 10;
 /// Decoding a row costs about as much as reading the pages of this many rows.
 const PAGE_ROWS_PER_ROW: f64 = 4.0;
+/// The most values between a label's bounds that are tried.
+const LABELS_MAX: u32 = 64;
+
+/// All values that a column may have in a row group, if its bounds leave only a few, as for `hostname` in an original.
+fn possible_labels(group: &RowGroupMetaData, column: &str) -> Option<ArrayRef> {
+    let chunk = group.columns().iter().find(|chunk| chunk.column_path().parts() == [column])?;
+    match chunk.statistics().filter(|statistics| statistics.null_count_opt() == Some(0))? {
+        Statistics::Int32(bounds) => {
+            let (min, max) = (*bounds.min_opt()?, *bounds.max_opt()?);
+            (min <= max && max.abs_diff(min) < LABELS_MAX)
+                .then(|| Arc::new(Int32Array::from_iter_values(min..=max)) as _)
+        }
+        Statistics::ByteArray(bounds) if bounds.min_opt() == bounds.max_opt() => {
+            Some(Arc::new(StringArray::from(vec![bounds.min_opt()?.as_utf8().ok()?])))
+        }
+        _ => None,
+    }
+}
 
 impl Reader {
     /// The selected rows that pass a test; `None` if they have to be decoded for it.
@@ -23,9 +45,7 @@ impl Reader {
         columns: &mut Columns,
     ) -> Result<Option<BooleanBuffer>> {
         if let Test::Of(leaf) = test
-            && let Some(leaf) = &leaf.of_number
-            && let Some((section, key)) = stretch.section().zip(leaf.input.key())
-            && section.bounds(leaf.input.column(), key).is_some_and(|bounds| leaf.rules_out(bounds))
+            && self.bounds_rule_out(leaf, stretch, selection).await?
         {
             return Ok(Some(BooleanBuffer::new_unset(selection.bits.len())));
         }
@@ -40,6 +60,17 @@ impl Reader {
             }
         }
         Ok(test.select(columns, &selection.bits, true))
+    }
+
+    /// True if the index's bounds of a number, or the footer's bounds of a label, show that no selected row passes.
+    async fn bounds_rule_out(&self, leaf: &Leaf, stretch: &Stretch, selection: &Selection) -> Result<bool> {
+        if let Input::Label { column, .. } = &leaf.input {
+            let footer = self.footer(None).await?;
+            let mut wanted = groups(&footer).filter(|(_, rows)| selection.has_any(rows));
+            return Ok(wanted.all(|(group, _)| possible_labels(group, column).is_some_and(|all| leaf.rules_out(all))));
+        }
+        let bounds = |input: &Input| stretch.section()?.bounds(input.column(), input.key()?);
+        Ok(leaf.of_number.as_ref().is_some_and(|leaf| bounds(&leaf.input).is_some_and(|it| leaf.rules_out_between(it))))
     }
 
     /// Adds an input to `columns`, unless decoding the selected rows is cheaper. Returns true if it is there. It may be
@@ -95,7 +126,7 @@ impl Reader {
             return Ok(());
         }
         let mut inputs = vec![input];
-        let tested = self.search.conditions.iter().flat_map(|it| &it.test).flat_map(Test::leaves);
+        let tested = self.search.conditions.iter().flat_map(Condition::leaves);
         for other in tested.map(|leaf| &leaf.input).chain(&self.search.fields) {
             let is_of_same_map = input.key().and(other.key()).is_some() && other.column() == input.column();
             if is_of_same_map && !inputs.contains(&other) && !columns.contains_key(other) {

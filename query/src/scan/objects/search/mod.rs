@@ -19,9 +19,10 @@ use super::ObjectScan;
 use super::metrics::{BYTES_SCANNED, GROUPS_PRUNED, GROUPS_SEARCHED, ROWS_PRUNED_INDEX, ROWS_PRUNED_VALUES, Rows};
 use super::piece::{Partition, Piece};
 use arrow::datatypes::{Schema, SchemaRef};
-use condition::{Expression, Input, Test, relocate};
+use condition::{Expression, Input, Leaf, Test, relocate};
 use datafusion::error::Result;
 use datafusion::physical_expr::split_conjunction;
+use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr_common::physical_expr::{is_volatile, snapshot_generation};
 use datafusion::physical_plan::metrics::{Count, ExecutionPlanMetricsSet, MetricBuilder};
 use futures::{TryStreamExt, stream};
@@ -67,14 +68,18 @@ struct Condition {
 }
 
 impl Condition {
-    /// The rank of its most costly input.
+    fn leaves(&self) -> impl Iterator<Item = &Leaf> {
+        self.test.iter().flat_map(Test::leaves)
+    }
+
+    /// The rank of its most costly input, from 0 for labels. `None` if it has no test.
     fn cost(&self) -> Option<u8> {
-        let cost = |input: &Input| match input {
+        let cost = |leaf: &Leaf| match leaf.input {
             Input::Label { .. } => 0,
             Input::Field { .. } | Input::Number { .. } => 1,
             Input::Text { .. } => 2,
         };
-        self.test.as_ref()?.leaves().into_iter().map(|leaf| cost(&leaf.input)).max()
+        self.leaves().map(cost).max()
     }
 }
 
@@ -84,8 +89,9 @@ pub(super) struct Search {
     projection: Vec<Expression>,
     /// The fields that the projection needs.
     fields: Vec<Input>,
-    /// The schemas of objects, of what expressions refer to, and of the output.
-    file: SchemaRef,
+    /// False if an index would only cost requests.
+    uses_index: bool,
+    /// The schemas that expressions refer to, and of the output.
     table: SchemaRef,
     schema: SchemaRef,
 }
@@ -104,8 +110,8 @@ impl Search {
     pub(super) fn of(scan: &ObjectScan) -> Result<Option<Search>> {
         let source = &scan.config.file_source;
         let table = Arc::clone(source.table_schema().table_schema());
-        let is_of_messages = scan.objects().first().is_some_and(|object| object.path.table == Table::Messages);
-        let (filter, labels) = (source.filter(), if is_of_messages { &LABELS[..] } else { &[] });
+        let stored = scan.objects().first().map(|object| object.path.table);
+        let (filter, labels) = (source.filter(), if stored == Some(Table::Messages) { &LABELS[..] } else { &[] });
         let of_decoder = filter.iter().flat_map(split_conjunction).map(|expr| (expr, true));
         let condition = |(expr, is_of_decoder): (&Expression, bool)| {
             let test = depends_only_on_row(expr).then(|| Test::of(expr, &table, labels)).flatten();
@@ -116,18 +122,29 @@ impl Search {
         conditions.sort_by_key(|condition| condition.cost().unwrap_or(u8::MAX));
         let projection: Vec<_> = source.projection().into_iter().flat_map(|columns| columns.expr_iter()).collect();
         let fields = fields_of(&projection, &table)?;
-        let is_needed = conditions.iter().any(|condition| condition.test.is_some() || !condition.is_of_decoder)
-            || !scan.reading.wanted.is_empty()
-            || !fields.is_empty();
+        let is_helped = |condition: &Condition| condition.cost().is_some_and(|cost| cost > 0);
+        let is_searched = conditions.iter().any(is_helped) || !scan.reading.wanted.is_empty() || !fields.is_empty();
+        // Metrics are sorted by name, whose bounds rule out more than the index does.
+        let is_by_name = stored == Some(Table::Metrics)
+            && filter.iter().flat_map(collect_columns).any(|column| column.name() == "name");
+        let uses_index = is_searched && !is_by_name;
+        let is_needed = is_searched || conditions.iter().any(|it| it.test.is_some() || !it.is_of_decoder);
         let schema = scan.config.projected_schema()?;
         Ok((is_needed && scan.reading.rows.is_empty()).then_some(Search {
             conditions,
             projection,
             fields,
-            file: Arc::clone(source.table_schema().file_schema()),
+            uses_index,
             table,
             schema,
         }))
+    }
+
+    /// True if the projection, or a condition from this one on, needs an input.
+    fn needs(&self, input: &Input, first_condition: usize) -> bool {
+        let mut leaves = self.conditions[first_condition..].iter().flat_map(Condition::leaves);
+        self.fields.contains(input)
+            || leaves.any(|leaf| leaf.input == *input || leaf.of_number.as_ref().is_some_and(|it| it.input == *input))
     }
 
     /// True if a piece may hold whole columns while it waits for the store.

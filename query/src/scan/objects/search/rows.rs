@@ -26,6 +26,9 @@ use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use std::ops::Range;
 use std::sync::Arc;
 
+/// So few rows are not worth preparing DataFusion's reader for a sort's filter that may tighten in the meantime.
+const UNFILTERED_ROWS_MAX: usize = 256;
+
 /// Consecutive rows of an object: a section of its index, or else some row groups.
 pub(super) struct Stretch {
     rows: Range<usize>,
@@ -48,7 +51,7 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn new(search: Arc<Search>, partition: Arc<Partition>, piece: Piece, counters: Counters) -> Reader {
-        let index = piece.object.side(Side::Search).map(|meta| Index {
+        let index = piece.object.side(Side::Search).filter(|_| search.uses_index).map(|meta| Index {
             store: Arc::clone(&partition.scan.store),
             meta: meta.clone(),
             bytes_scanned: counters.bytes_scanned.clone(),
@@ -158,7 +161,7 @@ impl Reader {
             return Ok(stream::empty().boxed());
         }
         let (mut of_decoder, mut others) = (Vec::new(), Vec::new());
-        for condition in &self.search.conditions {
+        for (at, condition) in self.search.conditions.iter().enumerate() {
             let passed = match &condition.test {
                 Some(test) => self.apply(test, &stretch, &selection, &mut columns).await?,
                 None => None,
@@ -168,6 +171,7 @@ impl Reader {
                 None if condition.is_of_decoder => of_decoder.push(Arc::clone(&condition.expr)),
                 None => others.push(&condition.expr),
             }
+            columns.retain(|input, _| self.search.needs(input, at + 1));
             self.counters.rows_pruned_values.add(std::mem::replace(&mut count, selection.count()) - count);
             if count == 0 {
                 self.counters.groups_searched.add(1);
@@ -180,8 +184,7 @@ impl Reader {
                 self.load(field, &stretch, &selection, &mut columns).await?;
             }
         }
-        // A sort's filter tightens between batches, so it cannot spare any of a single one.
-        if count <= self.partition.batch_rows {
+        if count <= UNFILTERED_ROWS_MAX {
             of_decoder.retain(|condition| !passes_all(condition));
         }
         let output = Output::new(&self.search, &others, columns, stretch.rows.start)?;
@@ -196,8 +199,8 @@ impl Reader {
         conditions: Vec<Expression>,
         output: Output,
     ) -> Result<Rows> {
-        let (columns, batch_rows) = (output.decoded().collect::<Vec<_>>(), self.partition.batch_rows);
-        let mut left = selection.bits.clone();
+        let columns: Vec<_> = output.decoded().map(|at| &self.search.table.fields()[at]).collect();
+        let (mut left, batch_rows) = (selection.bits.clone(), self.partition.batch_rows);
         if conditions.is_empty() && columns.is_empty() {
             self.counters.groups_searched.add(1);
             let count = selection.count();
@@ -206,8 +209,7 @@ impl Reader {
         }
         let footer = self.footer(Some((stretch, &selection))).await?;
         if conditions.is_empty()
-            && let Some(rows) =
-                decode::rows(self.file(), Arc::clone(&footer), (&self.search.file, columns), &selection, batch_rows)
+            && let Some(rows) = decode::rows(self.file(), Arc::clone(&footer), &columns, &selection, batch_rows)
         {
             self.counters.groups_searched.add(1);
             let rows =

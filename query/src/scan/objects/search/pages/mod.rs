@@ -1,8 +1,8 @@
 //! Takes what a search needs straight from the pages that hold its selected rows: which texts have a substring, the
 //! values of some keys of a map, or a column's dictionary and codes. That costs little more than decompressing them.
 //!
-//! Only the encodings that metlog writes are understood. Anything else, and any damage, gives `None`: DataFusion then
-//! decodes the rows, or reports why it cannot.
+//! Only the encodings that metlog writes are understood. Anything else, and damage to what is parsed, gives `None`:
+//! DataFusion then decodes the rows, or reports why it cannot.
 mod chunks;
 mod fields;
 mod hybrid;
