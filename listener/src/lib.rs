@@ -327,7 +327,7 @@ impl Listener {
         self.inner.pipeline.outbox.waiting()
     }
 
-    /// Closes the intake, waits for the end of the open window if it holds values, seals the last segment
+    /// Closes the intake, waits for the end of the open window if it holds values or losses, seals the last segment
     /// and waits until every sink has everything. Once `hurry` is ready it stops waiting: what the sinks have
     /// not received stays in the journal. Either way, the receiving threads and the deliveries have ended on return.
     pub async fn stop(&self, hurry: impl Future<Output = ()> + Send) -> Stopped {
@@ -343,7 +343,7 @@ impl Listener {
         let submit = self.inner.submit.clone();
         let drained = async {
             submit.finished().await;
-            while pipeline.active.open_values() > 0 {
+            while pipeline.active.has_open_data() {
                 tokio::time::sleep(TICK).await;
             }
             while let Err(error) = pipeline.sealer.seal() {

@@ -210,7 +210,8 @@ impl Senders {
 
 impl Sender {
     /// A sender starts at the first sequence number seen, or at 0 if that is close: earlier datagrams are then taken to
-    /// be lost rather than to predate the listener.
+    /// be lost rather than to predate the listener. The same goes for the messages that it has dropped so far: if they
+    /// predate the listener, they are in the total but are not reported as a change.
     fn new(header: &Header<'_>, received_at: i64) -> Sender {
         let first = if header.sequence < SEEN { 0 } else { header.sequence };
         Sender {
@@ -225,7 +226,7 @@ impl Sender {
             lost: 0,
             late: 0,
             duplicates: 0,
-            dropped: 0,
+            dropped: if first == 0 { 0 } else { header.dropped },
             first_seen: received_at,
             last_seen: received_at,
             implausible: 0,

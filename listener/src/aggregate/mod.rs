@@ -130,7 +130,8 @@ impl Aggregator {
     pub fn new(config: WindowConfig, hostname: Arc<str>, state: State, now: i64) -> (Aggregator, Closer) {
         let length = (config.flush_interval.as_micros() as i64).max(1);
         let State { mut open, series, data, overflow } = state;
-        if open.values == 0 && (open.end <= now || open.length != length) {
+        // Losses are data, but not values.
+        if open.values == 0 && data.is_empty() && (open.end <= now || open.length != length) {
             open = Open { serial: open.serial + 1, ..Open::at(now, length, &hostname) };
         }
         let identities: Vec<_> = series.iter().map(|series| series.identity()).collect();
@@ -185,6 +186,11 @@ impl Aggregator {
     /// Values in the open window.
     pub fn open_values(&self) -> u64 {
         self.open.values
+    }
+
+    /// True if the open window holds values or losses.
+    pub(crate) fn has_open_data(&self) -> bool {
+        !self.part.slots.is_empty() || !self.cut.is_empty()
     }
 
     /// Number of live series.

@@ -201,10 +201,9 @@ impl Active {
         }
     }
 
-    /// Values in the open window and in those whose rows are being built.
-    pub fn open_values(&self) -> u64 {
+    /// True if the open window holds values or losses, or rows are being built from values.
+    pub fn has_open_data(&self) -> bool {
         let segments = self.outbox.segments.lock();
-        let closing: u64 = segments.list.iter().map(|segment| segment.closing_values).sum();
-        closing + self.ordered.lock().aggregator.open_values()
+        segments.list.iter().any(|segment| segment.closing_values > 0) || self.ordered.lock().aggregator.has_open_data()
     }
 }

@@ -6,6 +6,7 @@ mod damage;
 mod files;
 mod formats;
 mod http;
+mod losses;
 mod memory;
 mod options;
 mod otlp;

@@ -91,3 +91,48 @@ fn losses_are_counted_by_logger_and_window_across_a_kill() {
     assert!(ledger.is_balanced(), "{ledger:?}");
     assert_eq!((ledger.lost, ledger.dropped_by_clients, ledger.stored, ledger.held), (7, 6, 0, 0));
 }
+
+#[test]
+fn a_window_with_only_losses_keeps_its_time_across_restarts() {
+    let (folder, clock) = (tempfile::tempdir().unwrap(), Arc::new(SimulatedClock::default()));
+    clock.wall.store(1_000 * SECOND, Ordering::Relaxed);
+    let pipeline = open(folder.path(), &clock);
+    take(&pipeline, &[datagram([1, 3, 0], "a", &[])]);
+    drop(pipeline);
+    clock.wall.store(1_010 * SECOND, Ordering::Relaxed);
+    drop(open(folder.path(), &clock));
+
+    let pipeline = open(folder.path(), &clock);
+    (0..4).for_each(|_| pass(1, &clock, &pipeline));
+    assert_eq!(store(&pipeline), ["1001 metlog_lost_datagrams a 3"]);
+}
+
+#[test]
+fn drops_that_predate_the_listener_are_only_in_the_ledger() {
+    let (folder, clock) = (tempfile::tempdir().unwrap(), Arc::new(SimulatedClock::default()));
+    clock.wall.store(1_000 * SECOND, Ordering::Relaxed);
+    let pipeline = open(folder.path(), &clock);
+    take(
+        &pipeline,
+        &[
+            datagram([0, 0, 0], "old", &[1, 5_000, 700]),
+            datagram([1, 5_000, 700], "old", &[]),
+            datagram([1, 5_001, 702], "old", &[]),
+            // The first datagram of each of these two is lost.
+            datagram([2, 1, 4], "new", &[]),
+            datagram([0, 0, 0], "quiet", &[3, 1, 9]),
+        ],
+    );
+    (0..4).for_each(|_| pass(1, &clock, &pipeline));
+    assert_eq!(
+        store(&pipeline),
+        [
+            "1001 metlog_dropped_by_clients new 4",
+            "1001 metlog_dropped_by_clients old 2",
+            "1001 metlog_dropped_by_clients quiet 9",
+            "1001 metlog_lost_datagrams new 1",
+            "1001 metlog_lost_datagrams quiet 1",
+        ]
+    );
+    assert_eq!(pipeline.ledger().dropped_by_clients, 715);
+}

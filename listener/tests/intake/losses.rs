@@ -1,0 +1,14 @@
+//! Tests that the history of clients' losses reaches the store.
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clean_stop_stores_the_losses_of_the_last_window() {
+    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let mut config = config(&folder.path().join("data"));
+    config.statsd_windows.flush_interval = Duration::from_secs(3);
+    let listener = start(config, &store);
+    send(&address(&listener, "metlog"), [wire(1, 3, "p", None)]);
+    until("the gap is seen", || listener.ledger().lost == 3).await;
+    assert_eq!(stop(&listener).await, 0);
+    assert_eq!(store.count_of("metlog_lost_datagrams"), 3.0);
+}
