@@ -24,7 +24,7 @@ fn main() -> ExitCode {
         }
     } else {
         // A listener leaves reading objects to its child processes.
-        allocator::keep_c_memory();
+        heaps::keep_c_memory();
     }
     if let Command::QueryWorker = arguments.command {
         footprint::allow_huge_pages(true);

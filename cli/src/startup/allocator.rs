@@ -17,23 +17,6 @@ const GROWTH_FRACTION: u64 = 16;
 /// Far longer than [`PURGE_INTERVAL`], so that it never expires.
 const NEVER_MS: std::ffi::c_long = 3_600_000;
 
-/// Makes glibc keep some free memory. C code still allocates from it, and Parquet creates two zstd contexts for each column
-/// that it reads: faulting those in anew takes a quarter of the time of merging small objects.
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-pub fn keep_c_memory() -> bool {
-    use nix::libc::{M_MMAP_THRESHOLD, M_TRIM_THRESHOLD, mallopt};
-    // SAFETY: it stores an integer under the allocator's lock.
-    #[allow(unsafe_code)]
-    let set = |option, bytes| unsafe { mallopt(option, bytes) } == 1;
-    set(M_MMAP_THRESHOLD, 4 << 20) && set(M_TRIM_THRESHOLD, 8 << 20)
-}
-
-/// Other C libraries have no such setting.
-#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-pub fn keep_c_memory() -> bool {
-    true
-}
-
 /// Returns free memory from a thread of its own. Otherwise any thread that frees something may do it, and so stall intake
 /// for 20 ms while it holds a lock. Call it before starting any other thread.
 ///
@@ -47,12 +30,17 @@ pub fn purge_in_background() -> std::io::Result<()> {
     }
     let repeat = || {
         loop {
-            let mut left = resident_bytes();
+            let (mut left, mut is_trimmed) = (resident_bytes(), false);
             for _ in 0..CHECKS {
                 std::thread::sleep(PURGE_INTERVAL / CHECKS);
                 if is_high(resident_bytes(), left) {
                     purge();
                     left = resident_bytes();
+                    // Under sustained load the shared heap is never quiet, and would keep the memory of evicted rows.
+                    if left > HIGH_BYTES && !is_trimmed {
+                        is_trimmed = heaps::trim_if_much_is_free();
+                        left = resident_bytes();
+                    }
                 }
             }
             purge();
@@ -97,11 +85,6 @@ mod tests {
     }
 
     #[test]
-    fn the_c_library_accepts_the_thresholds() {
-        assert!(keep_c_memory());
-    }
-
-    #[test]
     fn only_a_large_process_that_grows_is_purged_early() {
         for (resident, left, expected) in
             [(300, 0, false), (400, 300, true), (1_050, 1_000, false), (1_100, 1_000, true)]
@@ -117,6 +100,7 @@ mod tests {
         blocks.truncate(4);
         purge();
         heaps::trim_if_quiet();
+        heaps::trim_if_much_is_free();
         assert_eq!(blocks.concat(), vec![7; 4 << 20]);
     }
 }

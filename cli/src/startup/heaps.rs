@@ -20,6 +20,8 @@ const MEDIUM_BYTES_MAX: usize = 512 << 10;
 const MEDIUM_ALIGN_MAX: usize = 16;
 /// The shared heap is quiet if less than this is allocated between two calls of [`trim_if_quiet`].
 const QUIET_BYTES: usize = 64 << 20;
+/// With this much free memory, even a busy shared heap is worth trimming.
+const MUCH_FREE_BYTES: u32 = 64 << 20;
 
 struct Heaps {
     /// Medium blocks come from the shared heap. Never cleared.
@@ -120,16 +122,46 @@ pub fn trim_if_quiet() {
     }
 }
 
+/// Returns the shared heap's free memory to the kernel if there is much of it, however busy it is. True if it did.
+pub fn trim_if_much_is_free() -> bool {
+    let is_much = c::free_bytes() >= MUCH_FREE_BYTES;
+    if is_much {
+        c::trim();
+    }
+    is_much
+}
+
+/// Makes glibc keep some free memory. C code still allocates from it, and Parquet creates two zstd contexts for each column
+/// that it reads: faulting those in anew takes a quarter of the time of merging small objects.
+pub fn keep_c_memory() -> bool {
+    c::keep_free(8 << 20)
+}
+
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code)]
 mod c {
-    use nix::libc::{M_ARENA_MAX, M_MMAP_THRESHOLD, M_TRIM_THRESHOLD, c_int, malloc_trim, mallopt};
+    use nix::libc::{M_ARENA_MAX, M_MMAP_THRESHOLD, M_TRIM_THRESHOLD, c_int, mallinfo, malloc_trim, mallopt};
+
+    fn set(option: c_int, value: c_int) -> bool {
+        // SAFETY: it stores an integer under the allocator's lock.
+        unsafe { mallopt(option, value) == 1 }
+    }
+
+    /// A heap shrinks by itself only if this many bytes are free at its end.
+    pub fn keep_free(bytes: c_int) -> bool {
+        set(M_MMAP_THRESHOLD, 4 << 20) && set(M_TRIM_THRESHOLD, bytes)
+    }
 
     /// One heap for all threads, which shrinks only in [`trim`].
     pub fn use_one_heap() -> bool {
-        // SAFETY: it stores an integer under the allocator's lock.
-        let set = |option, value| unsafe { mallopt(option, value) } == 1;
-        set(M_ARENA_MAX, 1) && set(M_MMAP_THRESHOLD, 4 << 20) && set(M_TRIM_THRESHOLD, c_int::MAX)
+        set(M_ARENA_MAX, 1) && keep_free(c_int::MAX)
+    }
+
+    /// Includes pages that were already returned. It wraps at 4 GiB, but `mallinfo2` would need glibc 2.33.
+    pub fn free_bytes() -> u32 {
+        // SAFETY: it reads the allocator's lists under its lock.
+        let info = unsafe { mallinfo() };
+        info.fordblks.cast_unsigned()
     }
 
     pub fn trim() {
@@ -145,12 +177,25 @@ mod c {
         false
     }
 
+    pub fn keep_free(_bytes: i32) -> bool {
+        true
+    }
+
+    pub fn free_bytes() -> u32 {
+        0
+    }
+
     pub fn trim() {}
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_c_library_accepts_the_thresholds() {
+        assert!(keep_c_memory());
+    }
 
     #[test]
     #[allow(unsafe_code)]
