@@ -5,7 +5,7 @@
 //! [`router`] exposes over HTTP. [`output`] serialises results.
 //!
 //! Each module imports only those after it: `api`, `worker`, `engine`, `plan`, `scan`, `functions`, `trace`, `filter`,
-//! `pattern`, `output`, `permissions`, `error`.
+//! `output`, `permissions`, `error`.
 //!
 //! **Invariants.** Read-only. Only the given object store is ever opened: no file, environment variable or URL named in
 //! a query. Each query is bounded in time, rows and memory.
@@ -17,7 +17,6 @@ mod error;
 pub mod filter;
 mod functions;
 pub mod output;
-mod pattern;
 mod permissions;
 mod plan;
 mod scan;

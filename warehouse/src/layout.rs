@@ -77,7 +77,7 @@ impl Side {
             Side::Summary => "summary",
             Side::Rollup(Resolution::Minute) => "metric_minutes",
             Side::Rollup(Resolution::Hour) => "metric_hours",
-            Side::Search => "search",
+            Side::Search => "search_2",
         }
     }
 

@@ -1,7 +1,6 @@
 //! Evaluates filters in memory, using the same Arrow comparisons as SQL.
 use super::column::{Column, ColumnType, PATTERN};
 use super::expression::{Expression, Literal, Order, Test};
-use crate::pattern::patterns;
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, Datum, Float64Array, Int64Array, RecordBatch, Scalar, StringArray,
     TimestampMicrosecondArray,
@@ -11,6 +10,7 @@ use arrow::compute::{and, cast, contains, not, or, prep_null_mask_filter};
 use arrow::datatypes::DataType;
 use arrow::error::ArrowError;
 use metlog_schemas::table::timestamp_type;
+use metlog_warehouse::search::pattern::patterns;
 use std::ops::Range;
 use std::sync::Arc;
 

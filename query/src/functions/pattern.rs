@@ -1,6 +1,5 @@
 //! `log_pattern(text)`: a message with its numbers, IDs and addresses masked, by which similar messages are grouped.
 use super::documents;
-use crate::pattern::patterns;
 use arrow::datatypes::DataType;
 use datafusion::common::cast::as_string_array;
 use datafusion::common::utils::take_function_args;
@@ -8,6 +7,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{
     ColumnarValue, Documentation, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
+use metlog_warehouse::search::pattern::patterns;
 use std::sync::Arc;
 
 pub(super) fn function() -> ScalarUDF {

@@ -1,4 +1,4 @@
-//! Moves `map['key']` down into the scans of objects, which may have the values without decoding the map.
+//! Moves `map['key']` and `log_pattern(text)` down into the scans of objects, which may have them without decoding anything.
 //!
 //! DataFusion moves a projection through a union only if it has fewer columns than its input.
 use crate::scan::objects::ObjectScan;

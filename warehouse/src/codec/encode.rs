@@ -18,6 +18,8 @@ pub(super) const GROUP_BYTES_MAX: usize = 32 << 20;
 const GROUP_ROWS_MAX: usize = 512 * 1024;
 /// A search decompresses a page of each column for each row that it finds, and reads a row group on one thread.
 const SEARCHED_PAGE_BYTES: usize = 256 << 10;
+/// It also reads the map's pages for each block that may match. Small ones compress as well as large ones.
+const MAP_PAGE_BYTES: [(&str, usize); 2] = [("key", 8 << 10), ("value", 64 << 10)];
 const SEARCHED_GROUP_ROWS: usize = 256 * 1024;
 /// Objects that are sorted by a key have about this many row groups, so that a query for one key reads a fixed share of
 /// the object, and the footer stays small.
@@ -65,7 +67,11 @@ pub(super) fn merged_properties(table: Table, rows: u64, compression_level: i32)
         return Ok(properties);
     }
     if order == [table.definition().time] {
-        let properties = properties.set_data_page_size_limit(SEARCHED_PAGE_BYTES);
+        let mut properties = properties.set_data_page_size_limit(SEARCHED_PAGE_BYTES);
+        for (leaf, bytes) in MAP_PAGE_BYTES {
+            let path = ["fields", "key_value", leaf].map(String::from);
+            properties = properties.set_column_data_page_size_limit(path.to_vec().into(), bytes);
+        }
         return Ok(properties.set_max_row_group_row_count(Some(SEARCHED_GROUP_ROWS)));
     }
     let group_rows = (rows as usize).div_ceil(KEYED_GROUPS).clamp(KEYED_GROUP_ROWS_MIN, GROUP_ROWS_MAX);

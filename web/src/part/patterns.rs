@@ -32,10 +32,12 @@ pub(crate) async fn table(
 ) -> Result<Option<Markup>, ViewError> {
     let periods = measure::periods(&request.range);
     let bucket = request.range.bucket_seconds(BUCKETS);
+    // Only as a column of a subquery is the pattern taken from the search index.
     let buckets = measure::over(&periods, |time| {
         format!(
-            "select log_pattern(payload) as pattern, time_bucket(interval '{bucket} seconds', timestamp) as at, count(*) as n, \
-               min(timestamp) as earliest, max(timestamp) as latest from messages where {time} and ({}) group by 1, 2",
+            "select pattern, time_bucket(interval '{bucket} seconds', timestamp) as at, count(*) as n, \
+               min(timestamp) as earliest, max(timestamp) as latest \
+             from (select log_pattern(payload) as pattern, timestamp from messages where {time} and ({})) group by 1, 2",
             filter.to_sql()
         )
     });

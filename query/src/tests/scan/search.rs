@@ -148,13 +148,14 @@ impl Queries {
             "select fields['status'] as s, count(*) as n, count(fields['ms']) as m from messages where ? group by 1 order by 1",
             "select pid, payload, fields['ms'] as m from messages where ? order by timestamp desc limit 7",
             "select payload, severity, pid, fields['took'] as t, fields['ms'] as m from messages where ? order by pid",
+            "select p, count(*) as n from (select log_pattern(payload) as p from messages where ?) group by 1 order by 1",
             "select count(*) as n from (select fields from messages where ? limit 1500)",
         ]);
         form.replace('?', condition)
     }
 }
 
-const FIXED: [&str; 21] = [
+const FIXED: [&str; 22] = [
     "payload like '%error%'",
     "payload like '%dead%' or payload like '%face added%'",
     "payload like 'Failed%user%' or payload like '%request=_0%'",
@@ -175,6 +176,7 @@ const FIXED: [&str; 21] = [
     "not (try_cast(fields['took'] as double) > 0 or logger = 'app')",
     "cast(fields['ms'] as double) >= 399 or cast(fields['took'] as double) < -99.8",
     "cast(fields['ms'] as double) > 399",
+    "log_pattern(payload) like 'Failed%<*>' or log_pattern(logger) = 'sync'",
     "cast(fields['took'] as double) <= -99.85714285714286",
 ];
 
@@ -326,9 +328,10 @@ async fn index_answers_without_reading_the_object() {
     let object = keys(&store, "merged/messages").await.remove(0);
     store.reading_of.lock().unwrap().insert(object, super::fake_store::Behavior::Failing);
     let engine = store.engine(Config::default(), Some(FakeHot::new(0, vec![messages(HOUR, &["hot"])])));
-    let errors = (0..ROWS).filter(|row| payload(*row).contains("error")).count();
+    let [errors, failures] =
+        ["error", "Failed"].map(|word| (0..ROWS).filter(|row| payload(*row).contains(word)).count());
     for condition in ["payload like '%0123456789abcde#%'", "fields['trace'] = '#' or array_has(tokens, '#')"] {
-        // Each key is a false positive once in eight lookups.
+        // Each key is a false positive once in 32 lookups.
         let mut skipped = 0;
         for absent in 0..8 {
             let sql = format!("select * from messages where {}", condition.replace('#', &absent.to_string()));
@@ -340,6 +343,7 @@ async fn index_answers_without_reading_the_object() {
         ("select 1 from messages where payload ilike '%ERROR%'", errors),
         ("select fields['status'], count(*) from messages where cast(fields['ms'] as double) > 9 group by 1", 5),
         ("select fields['status'], count(*) from messages group by 1", 5),
+        ("select log_pattern(payload) from messages where log_pattern(payload) like 'Failed%'", failures),
         ("select 1 from messages where cast(fields['took'] as double) < -99.5", 3),
     ] {
         assert_eq!(scan(&engine, sql).await.0, count, "{sql}");

@@ -6,6 +6,7 @@
 mod column;
 pub mod keys;
 mod numbers;
+pub mod pattern;
 mod postings;
 pub mod shape;
 #[cfg(test)]
@@ -18,8 +19,9 @@ pub(crate) use write::{ROWS_MIN, Writer};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
-/// Names the format, which includes the hash functions of [`keys`] and the rules of [`shape`].
-const MAGIC: &[u8; 4] = b"MLS1";
+/// Names the format, which includes the hash functions of [`keys`] and the rules of [`shape`] and [`pattern`]. A new one
+/// also needs a new name in manifests, so that the compactor rebuilds the indexes.
+const MAGIC: &[u8; 4] = b"MLS2";
 /// The column whose substrings are indexed.
 pub const TEXT: &str = "payload";
 /// The rows of a block, which is what a search can skip.
@@ -44,8 +46,6 @@ pub struct Section {
     /// Where each bucket of fingerprints starts, and where the last one ends.
     buckets: Vec<u64>,
     columns: Vec<StoredColumn>,
-    /// They are kept apart from `columns`, all of which a reader that does not know them takes for texts.
-    #[serde(default)]
     numbers: Vec<StoredColumn>,
 }
 
@@ -96,7 +96,8 @@ impl Section {
         postings::find(bucket, postings::fingerprint(key, self.fingerprints), self.blocks())
     }
 
-    /// The bytes of the column with a map's values for a key or, without one, with the [`shape`]s of a text.
+    /// The bytes of the column with a map's values for a key. A text has its [`shape`]s without a key, and its patterns
+    /// under [`pattern::KEY`].
     pub fn column(&self, name: &str, key: Option<&str>) -> Option<Range<u64>> {
         find(&self.columns, name, key).map(|it| it.bytes.clone())
     }

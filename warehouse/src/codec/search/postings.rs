@@ -5,10 +5,10 @@
 //! gap before each block.
 
 /// A key that no block has shares its fingerprint with another once in this many lookups.
-const FINGERPRINTS_PER_KEY: u64 = 8;
-const GAP_BITS: u32 = 2;
-const BUCKET_FINGERPRINTS: u64 = 16 * 1_024;
-const COUNT_BITS: u32 = 11;
+const FINGERPRINTS_PER_KEY: u64 = 32;
+const GAP_BITS: u32 = 4;
+const BUCKET_FINGERPRINTS: u64 = 32 * 1_024;
+const COUNT_BITS: u32 = 10;
 const BLOCK_MASK: u64 = 0xffff;
 
 /// A key and a block as one number, which sorts by the key's fingerprint.

@@ -60,6 +60,24 @@ fn keys_never_change() {
     assert_eq!(text_keys("3B67191E8eac21e4"), [14_603_802_182_203_598_673]);
 }
 
+/// If this fails, the index needs a new `MAGIC` and a new name in manifests.
+#[test]
+fn patterns_never_change() {
+    let words =
+        [" ", " ", "=", ":", "/", ".", "(", ")", "\"", "-", "7", "face", "user", "Jun", "Mon", "KB", "ms", "a@b", "é"];
+    let (mut state, mut all) = (1_u64, String::new());
+    for _ in 0..2_000 {
+        let word = |_| {
+            state = state.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
+            words[(state >> 40) as usize % words.len()]
+        };
+        let mut pattern = String::new();
+        pattern::write(&String::from_iter((0..12).map(word)), &mut pattern);
+        all.push_str(&pattern);
+    }
+    assert_eq!(crc32c::crc32c(all.as_bytes()), 0);
+}
+
 #[test]
 fn lookup_finds_the_block_of_a_key_and_few_others() {
     let (index, directory) = index();
@@ -92,6 +110,8 @@ fn frequent_keys_and_shapes_get_columns_but_ids_do_not() {
         let numbers = section.rows.clone().map(|row| (row % 3 > 0).then(|| (row % 700).to_string()));
         assert_eq!(texts("fields", Some("n")), numbers.collect::<Vec<_>>());
         assert_eq!(texts("payload", None), vec![Some("request 0 done".to_owned()); section.rows.len()]);
+        let patterns = vec![Some("request <*> done".to_owned()); section.rows.len()];
+        assert_eq!(texts("payload", Some(pattern::KEY)), patterns);
         assert_eq!(section.column("fields", Some("id")), None);
     }
 }

@@ -2,7 +2,7 @@
 use super::column::ColumnBuilder;
 use super::keys::Keys;
 use super::numbers::NumbersBuilder;
-use super::{BLOCK_ROWS, Directory, MAGIC, Section, StoredColumn, TEXT, append_part, postings, shape};
+use super::{BLOCK_ROWS, Directory, MAGIC, Section, StoredColumn, TEXT, append_part, pattern, postings, shape};
 use crate::codec::side::SideWriter;
 use crate::error::Result;
 use arrow::array::{Array, AsArray, MapArray, RecordBatch, StringArray};
@@ -23,7 +23,7 @@ const COLUMNS_MAX: usize = 64;
 const ROWS_PER_VALUE_MAX: usize = 128;
 /// A column must not repeat the object: its dictionary may have this many bytes for each value, which rules out IDs …
 const DICTIONARY_BYTES_PER_VALUE: usize = 8;
-/// … or, for shapes, this fraction of the texts.
+/// … or, for shapes and patterns, this fraction of the texts.
 const SHAPES_FRACTION: usize = 8;
 /// A dictionary's first values are all new, so it is given up early only at this much excess.
 const EXCESS_BYTES_MAX: usize = 1 << 20;
@@ -50,7 +50,7 @@ struct Postings {
 struct Input {
     at: usize,
     keys: Keys,
-    /// By key; the shapes of a text have the empty one.
+    /// By key; a text has one for its shapes, which is empty, and one for its patterns.
     columns: HashMap<String, Candidate>,
 }
 
@@ -161,7 +161,8 @@ impl Writer {
                     Candidate::Numbers(column) => (column.encode(rows)?, &mut numbers),
                     Candidate::GivenUp => continue,
                 };
-                let (key, bytes) = ((name != TEXT).then_some(key), append_part(&mut self.index, &content));
+                let (key, bytes) =
+                    ((name != TEXT || !key.is_empty()).then_some(key), append_part(&mut self.index, &content));
                 of_kind.push(StoredColumn { name: name.clone(), key, bytes, bounds });
             }
         }
@@ -248,13 +249,15 @@ fn entries(maps: &MapArray) -> impl Iterator<Item = (usize, &str, Option<&str>)>
 impl Input {
     fn add(&mut self, array: &dyn Array, first_row: u32, postings: &mut Postings) -> Result<()> {
         if let Some(texts) = array.as_string_opt::<i32>() {
-            let shapes = self.columns.entry_ref("").or_insert_with(Candidate::new);
-            let mut shape = String::new();
-            for (row, text) in (first_row..).zip(texts).filter_map(|(row, text)| Some((row, text?))) {
-                self.keys.text(text, |key| postings.add(key));
-                if let Candidate::Texts(shapes) = shapes {
-                    shape::write(text, &mut shape);
-                    shapes.add(row, Some(&shape))?;
+            let rows = || (first_row..).zip(texts).filter_map(|(row, text)| Some((row, text?)));
+            rows().for_each(|(_, text)| self.keys.text(text, |key| postings.add(key)));
+            let mut derived = String::new();
+            for (key, write) in [("", shape::write as fn(&str, &mut String)), (pattern::KEY, pattern::write)] {
+                if let Candidate::Texts(column) = self.columns.entry_ref(key).or_insert_with(Candidate::new) {
+                    for (row, text) in rows() {
+                        write(text, &mut derived);
+                        column.add(row, Some(&derived))?;
+                    }
                 }
             }
         }

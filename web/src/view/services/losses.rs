@@ -1,6 +1,6 @@
 //! What a service's clients lost before the listener received it.
+use super::one::Data;
 use super::service::Service;
-use super::totals::Rows;
 use crate::number::{grouped, rounded};
 use crate::part::block;
 use crate::part::measure::{Measure, Unit};
@@ -14,13 +14,10 @@ use metlog_schemas::window::LOSS_COUNTERS;
 const TILES: [(&str, &str); 2] =
     [("lost datagrams", "sent, but never received"), ("dropped by the client", "messages and values")];
 
-pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {
-    let [lost, dropped] = LOSS_COUNTERS.map(|name| service.metric("counter", name));
-    let rows = Rows::Counters(format!("(({lost}) or ({dropped}))"));
-    let (totals, senders) =
-        try_join!(rows.totals(&service.request, &service.periods, "name"), known_senders(&service))?;
-    let totals = totals.by_name();
-    if totals.is_empty() && senders.is_none() {
+pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
+    let service = &data.service;
+    let (totals, senders) = try_join!(data.metrics("counter"), known_senders(service))?;
+    if !LOSS_COUNTERS.iter().any(|name| totals.contains_key(*name)) && senders.is_none() {
         let scope = "Losses are counted for metlog's client libraries, but not for plain statsd or JSON.";
         return Ok(block::empty("No losses were recorded in this time range.", scope));
     }

@@ -1,7 +1,7 @@
 //! The page of one service: its cards, and the queries that several of them need.
 use super::service::{ERRORS, REQUESTS, Service, filter};
 use super::summary::{Requests, Summary, TITLES};
-use super::totals::{Groups, Rows, Totals};
+use super::totals::{ByName, Groups, Rows, Totals};
 use super::{alerts, dependencies, losses, tables, trends, users};
 use crate::part::measure::Periods;
 use crate::part::{block, patterns};
@@ -41,8 +41,8 @@ pub(super) struct Data {
     pub(super) messages: SharedQuery,
     /// All spans by operation.
     pub(super) operations: SharedQuery,
-    /// Timers by name.
-    pub(super) timers: SharedQuery,
+    /// Counters and timers by name.
+    metrics: SharedQuery,
     request_spans: SharedQuery,
 }
 
@@ -50,7 +50,7 @@ impl Data {
     /// The timer in the URL, or else the request spans, or else the likeliest timer.
     pub(super) async fn requests(&self) -> Result<Option<Requests>, ViewError> {
         if let Some(name) = self.service.request.get("timer") {
-            let totals = self.timers.get().await?.by_name().remove(name).unwrap_or_default();
+            let totals = self.metrics("timer").await?.remove(name).unwrap_or_default();
             return Ok(Some(Requests { timer: Some(name.to_owned()), totals }));
         }
         if self.has_spans().await?
@@ -58,7 +58,11 @@ impl Data {
         {
             return Ok(Some(Requests::of_spans(totals)));
         }
-        Ok(Requests::of_timers(&self.timers.get().await?.by_name()))
+        Ok(Requests::of_timers(&self.metrics("timer").await?))
+    }
+
+    pub(super) async fn metrics(&self, kind: &str) -> Result<ByName, ViewError> {
+        Ok(self.metrics.get().await?.of_kind(kind))
     }
 
     pub(super) async fn has_spans(&self) -> Result<bool, ViewError> {
@@ -72,7 +76,7 @@ pub(super) fn page(service: Service) -> Page {
     let data = Data {
         messages: SharedQuery::new(&service, Rows::Messages(service.messages("")), &trends::bucket(&service.request)),
         operations: SharedQuery::new(&service, Rows::Spans(service.spans("")), "name"),
-        timers: SharedQuery::new(&service, Rows::Timers(service.series("timer")), "name"),
+        metrics: SharedQuery::new(&service, Rows::Metrics(service.series()), "name"),
         request_spans: SharedQuery::new(&service, Rows::Spans(service.spans(REQUESTS)), "service"),
         service: service.clone(),
     };
@@ -87,10 +91,10 @@ pub(super) fn page(service: Service) -> Page {
     page.begin("grid pairs");
     page.later("Slowest operations", tables::operations(data.clone()));
     page.later("Dependencies", dependencies::card(data.clone()));
-    page.later("Counters", tables::counters(service.clone()));
-    page.later("Timers", tables::timers(data));
+    page.later("Counters", tables::counters(data.clone()));
+    page.later("Timers", tables::timers(data.clone()));
     page.later("Alerts", std::future::ready(Ok(alerts::card(&service))));
-    page.later("Lost on the way", losses::card(service.clone()));
+    page.later("Lost on the way", losses::card(data));
     page.end();
     // Last, since it reads a week of messages whatever the range, and cards are sent in order.
     page.later("Unique users per day", users::card(service));

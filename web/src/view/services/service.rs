@@ -60,11 +60,14 @@ impl Service {
         format!("{} {more}", term("service", "=", &self.name)).trim_end().to_owned()
     }
 
-    /// The SQL condition for its series of one kind.
-    pub(super) fn series(&self, kind: &str) -> String {
+    /// The SQL condition for its counters and timers.
+    pub(super) fn series(&self) -> String {
         // A range, unlike `like`, needs no escaping. `/` follows `.`.
         let [name, first, end] = ["", ".", "/"].map(|suffix| string(&format!("{}{suffix}", self.name)));
-        format!("kind = '{kind}' and (name = {name} or (name >= {first} and name < {end}) or {})", self.tagged())
+        format!(
+            "kind in ('counter', 'timer') and (name = {name} or (name >= {first} and name < {end}) or {})",
+            self.tagged()
+        )
     }
 
     /// The SQL condition for its series of one kind and name.

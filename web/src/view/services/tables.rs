@@ -1,7 +1,7 @@
 //! A service's operations, counters and timers: a row for each name.
 use super::one::Data;
 use super::service::Service;
-use super::totals::{Groups, Rows, Totals};
+use super::totals::{ByName, Totals};
 use crate::number::grouped;
 use crate::part::block;
 use crate::part::measure::{Measure, Periods, Unit};
@@ -9,7 +9,6 @@ use crate::query::ViewError;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_query::filter::term;
-use metlog_schemas::sql::string;
 use metlog_schemas::window::LOSS_COUNTERS;
 
 /// Maximum operations listed.
@@ -23,7 +22,7 @@ pub(super) async fn operations(data: Data) -> Result<Markup, ViewError> {
     if !data.has_spans().await? {
         let row = |name: &str, totals| html! { (metric(service, name)) (durations(totals, &service.metric_links("timer", name))) };
         let table =
-            table(&data.timers.get().await?, "timer", &["median", "p95"], &[], |of| of.p95, OPERATIONS_MAX, row);
+            table(data.metrics("timer").await?, "timer", &["median", "p95"], &[], |of| of.p95, OPERATIONS_MAX, row);
         return Ok(table.unwrap_or_else(|| block::empty("No spans or timers in this time range.", "")));
     }
     let row = |name: &str, totals: Periods<Totals>| {
@@ -36,21 +35,21 @@ pub(super) async fn operations(data: Data) -> Result<Markup, ViewError> {
             (durations(totals, &service.span_links(&named, "longest")))
         }
     };
-    let operations = data.operations.get().await?;
-    let is_scaled = operations.by_name().values().any(|[totals, _]| totals.count != totals.stored);
+    let operations = data.operations.get().await?.by_name();
+    let is_scaled = operations.values().any(|[totals, _]| totals.count != totals.stored);
     Ok(html! {
-        (table(&operations, "operation", &["calls", "failed", "median", "p95"], &[], |of| of.p95, OPERATIONS_MAX, row).unwrap_or_default())
+        (table(operations, "operation", &["calls", "failed", "median", "p95"], &[], |of| of.p95, OPERATIONS_MAX, row).unwrap_or_default())
         @if is_scaled { p.note { "Calls are estimates, scaled by sampling probability. Durations are those of the stored spans." } }
     })
 }
 
-pub(super) async fn counters(service: Service) -> Result<Markup, ViewError> {
-    let [lost, dropped] = LOSS_COUNTERS.map(string);
-    let own = format!("{} and name not in ({lost}, {dropped})", service.series("counter"));
-    let counters = Rows::Counters(own).totals(&service.request, &service.periods, "name").await?;
+pub(super) async fn counters(data: Data) -> Result<Markup, ViewError> {
+    let mut counters = data.metrics("counter").await?;
+    counters.retain(|name, _| !LOSS_COUNTERS.contains(&name.as_str()));
+    let service = data.service;
     let row =
         |name: &str, totals| html! { (metric(&service, name)) (count(totals, service.metric_links("counter", name))) };
-    let table = table(&counters, "counter", &["total"], &[], |of| Some(of.count), METRICS_MAX, row);
+    let table = table(counters, "counter", &["total"], &[], |of| Some(of.count), METRICS_MAX, row);
     Ok(table.unwrap_or_else(|| no_metrics(&service, "No counters in this time range.")))
 }
 
@@ -65,9 +64,9 @@ pub(super) async fn timers(data: Data) -> Result<Markup, ViewError> {
             } }
         }
     };
-    let timers = data.timers.get().await?;
+    let timers = data.metrics("timer").await?;
     let table =
-        table(&timers, "timer", &["count", "median", "p95"], &["for requests"], |of| Some(of.count), METRICS_MAX, row);
+        table(timers, "timer", &["count", "median", "p95"], &["for requests"], |of| Some(of.count), METRICS_MAX, row);
     Ok(table.unwrap_or_else(|| no_metrics(service, "No timers in this time range.")))
 }
 
@@ -81,7 +80,7 @@ fn no_metrics(service: &Service, what: &str) -> Markup {
 
 /// The `limit` names with the highest `rank` in the time range; `None` if there are none.
 fn table(
-    groups: &Groups,
+    groups: ByName,
     subject: &str,
     numbers: &[&str],
     last: &[&str],
@@ -89,7 +88,7 @@ fn table(
     limit: usize,
     row: impl Fn(&str, Periods<Totals>) -> Markup,
 ) -> Option<Markup> {
-    let mut names = Vec::from_iter(groups.by_name());
+    let mut names = Vec::from_iter(groups);
     let rank = |totals: &Periods<Totals>| rank(totals[0]).unwrap_or(f64::NEG_INFINITY);
     names.sort_by(|(_, one), (_, two)| rank(two).total_cmp(&rank(one)));
     let rows = html! { @for (name, totals) in names.iter().take(limit) { tr { (row(name, *totals)) } } };

@@ -54,9 +54,8 @@ pub(super) enum Rows {
     /// Those that match a filter.
     Messages(String),
     Spans(String),
-    /// Those that match an SQL condition.
-    Counters(String),
-    Timers(String),
+    /// Those that match an SQL condition. They are also grouped by kind.
+    Metrics(String),
 }
 
 impl Rows {
@@ -90,15 +89,10 @@ impl Rows {
                     )
                 })
             }
-            Rows::Counters(wanted) => over(ranges, |time| {
+            Rows::Metrics(wanted) => over(ranges, |time| {
                 format!(
-                    "select sum(count) as n, 0.0 as errors, {NO_DURATIONS}, {by} as subject from metrics where {time} and {wanted} group by subject"
-                )
-            }),
-            Rows::Timers(wanted) => over(ranges, |time| {
-                format!(
-                    "select {}, subject from (select {by} as subject, tags['unit'] as unit, sum(count) as count, \
-                   sketch_merge(sketch) as sketch from metrics where {time} and {wanted} group by 1, 2) group by subject",
+                    "select {}, subject, kind from (select {by} as subject, kind, tags['unit'] as unit, sum(count) as count, \
+                   sketch_merge(sketch) as sketch from metrics where {time} and {wanted} group by 1, 2, 3) group by subject, kind",
                     of_sketches()
                 )
             }),
@@ -107,22 +101,29 @@ impl Rows {
     }
 }
 
+pub(super) type ByName = BTreeMap<String, Periods<Totals>>;
+
 /// The result of [`Rows::totals`].
 #[derive(Debug, Clone)]
 pub(super) struct Groups(pub(super) ResultSet);
 
 impl Groups {
-    pub(super) fn by_name(&self) -> BTreeMap<String, Periods<Totals>> {
-        self.by(Cell::text)
+    pub(super) fn by_name(&self) -> ByName {
+        Groups::by(self.0.iter(), Cell::text)
+    }
+
+    /// The metrics of one kind.
+    pub(super) fn of_kind(&self, kind: &str) -> ByName {
+        Groups::by(self.0.iter().filter(|row| row[SUBJECT + 1].text() == kind), Cell::text)
     }
 
     pub(super) fn by_time(&self) -> BTreeMap<i64, Periods<Totals>> {
-        self.by(|subject| subject.time().unwrap_or_default())
+        Groups::by(self.0.iter(), |subject| subject.time().unwrap_or_default())
     }
 
-    fn by<K: Ord>(&self, key: impl Fn(&Cell) -> K) -> BTreeMap<K, Periods<Totals>> {
+    fn by<K: Ord>(rows: impl Iterator<Item = Vec<Cell>>, key: impl Fn(&Cell) -> K) -> BTreeMap<K, Periods<Totals>> {
         let mut groups: BTreeMap<K, Periods<Totals>> = BTreeMap::new();
-        for row in self.0.iter() {
+        for row in rows {
             let (period, totals) = Totals::read(&row);
             groups.entry(key(&row[SUBJECT])).or_default()[period] = totals;
         }

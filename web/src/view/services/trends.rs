@@ -78,7 +78,7 @@ async fn read(data: Data) -> Result<Buckets, ViewError> {
     let mut buckets = Buckets { messages: messages.by_time(), ..Buckets::default() };
     if let Some(requests) = requests {
         let rows = match &requests.timer {
-            Some(name) => Rows::Timers(service.metric("timer", name)),
+            Some(name) => Rows::Metrics(service.metric("timer", name)),
             None => Rows::Spans(service.spans(REQUESTS)),
         };
         buckets.requests = rows.totals(request, &service.periods, &bucket(request)).await?.by_time();

@@ -9,7 +9,7 @@ use datafusion::physical_expr::expressions::{
     BinaryExpr, CastExpr, Column as ColumnExpr, LikeExpr, Literal, NotExpr, TryCastExpr,
 };
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
-use metlog_warehouse::search::{Column, shape};
+use metlog_warehouse::search::{Column, pattern, shape};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub(super) type Expression = Arc<dyn PhysicalExpr>;
 /// Values that a condition is tested on.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Input {
-    /// `column['key']`
+    /// `column['key']`; or `log_pattern(column)`, which an index stores like a field.
     Field { column: String, key: String },
     /// The same as a number, which only an index has.
     Number { column: String, key: String },
@@ -36,8 +36,12 @@ fn text(expr: &Expression) -> Option<&str> {
     expr.downcast_ref::<Literal>()?.value().try_as_str().flatten()
 }
 
+fn arguments_of<'e>(function: &str, expr: &'e Expression) -> Option<&'e [Expression]> {
+    expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == function).map(ScalarFunctionExpr::args)
+}
+
 fn arguments<'e>(function: &str, expr: &'e Expression) -> Option<(&'e ColumnExpr, &'e str)> {
-    match expr.downcast_ref::<ScalarFunctionExpr>().filter(|call| call.name() == function)?.args() {
+    match arguments_of(function, expr)? {
         [column, constant] => column.downcast_ref().zip(text(constant)),
         _ => None,
     }
@@ -68,8 +72,12 @@ impl Input {
         labels.contains(&column.name()).then(|| Input::Label { column: column.name().to_owned(), is_text })
     }
 
-    /// The input that an expression is, if it takes a text from a map.
+    /// The input that an expression is, if it takes a text from a map, or the pattern from a text.
     pub(super) fn of_field(expr: &Expression, schema: &Schema) -> Option<Input> {
+        if let Some([text]) = arguments_of("log_pattern", expr) {
+            let column = text.downcast_ref::<ColumnExpr>()?.name().to_owned();
+            return Some(Input::Field { column, key: pattern::KEY.to_owned() });
+        }
         let (column, key) = arguments("get_field", expr)?;
         let is_map = matches!(schema.field(column.index()).data_type(), DataType::Map(..));
         (is_map && expr.data_type(schema).ok()? == DataType::Utf8)

@@ -1,12 +1,15 @@
 //! Turns a log message into its pattern, by masking the parts that vary between messages of the same statement.
 //!
 //! A pattern depends on its message alone, unlike the templates that Drain learns from a stream. It is therefore the same in
-//! every time range, on every server and for every reader, and it can be used in a filter.
+//! every time range, on every server and for every reader, and it can be used in a filter. Indexes store patterns, so a change of
+//! these rules is a new format of the index.
 #[cfg(test)]
 mod tests;
 
 use arrow::array::{Array, StringArray, StringBuilder};
 
+/// The key of the patterns among the columns of a text.
+pub const KEY: &str = "pattern";
 /// Stands for one or more variable parts.
 const MASK: &str = "<*>";
 /// A longer pattern keeps this many bytes of its start and of its end, where some stack traces name the error.
@@ -15,13 +18,13 @@ const END_BYTES: usize = 250;
 const SEPARATORS: &[u8] = b" ,:;|/.+-";
 
 /// The pattern of each text.
-pub(crate) fn patterns(texts: &StringArray) -> StringArray {
+pub fn patterns(texts: &StringArray) -> StringArray {
     let mut patterns = StringBuilder::with_capacity(texts.len(), 0);
     let (mut previous, mut pattern) = (None, String::new());
     for text in texts {
         // A failure often repeats the same message.
         if let Some(new) = text.filter(|_| text != previous) {
-            write_pattern(new, &mut pattern);
+            write(new, &mut pattern);
         }
         previous = text;
         patterns.append_option(text.map(|_| &pattern));
@@ -30,7 +33,7 @@ pub(crate) fn patterns(texts: &StringArray) -> StringArray {
 }
 
 /// Replaces the contents of `pattern` with the pattern of `text`.
-fn write_pattern(text: &str, pattern: &mut String) {
+pub(super) fn write(text: &str, pattern: &mut String) {
     pattern.clear();
     let text = text.trim_ascii();
     let bytes = text.as_bytes();
