@@ -43,13 +43,14 @@ fn payload(row: usize) -> String {
 fn message(row: usize) -> Message {
     let fields = [
         ("trace", Some(id(row + ROWS))),
-        ("status", (row % 9 > 0).then(|| ["200", "500", "", "Ünknown"][row % 13 % 4].to_owned())),
-        ("ms", (row % 5 > 0).then(|| (row % 400).to_string())),
-        ("took", (row % 7 > 0).then(|| (row as f64 / 7.0 - 100.0).to_string())),
-        ("rare", (row % 997 == 0).then(|| "yes".to_owned())),
+        ("status", (!row.is_multiple_of(9)).then(|| ["200", "500", "", "Ünknown"][row % 13 % 4].to_owned())),
+        ("ms", (!row.is_multiple_of(5)).then(|| (row % 400).to_string())),
+        ("took", (!row.is_multiple_of(7)).then(|| (row as f64 / 7.0 - 100.0).to_string())),
+        ("rare", row.is_multiple_of(997).then(|| "yes".to_owned())),
         ("status#2", (row % 50 == 1).then(|| "404".to_owned())),
     ];
-    let fields = fields.into_iter().filter(|_| row % 41 > 0).filter_map(|(key, value)| Some((key.into(), value?)));
+    let fields =
+        fields.into_iter().filter(|_| !row.is_multiple_of(41)).filter_map(|(key, value)| Some((key.into(), value?)));
     Message {
         timestamp: HOUR.start() + row as i64 * 500_000,
         logger: ["app", "sync"][row % 3 % 2].into(),
