@@ -13,6 +13,7 @@ data lies in TMPDIR.
 import argparse
 import contextlib
 import datetime
+import functools
 import json
 import pathlib
 import random
@@ -59,6 +60,12 @@ LINES = {
     ],
 }
 NOUNS = ["account", "basket", "comment", "device", "feed", "invoice", "order", "payment", "quota", "report", "session"]
+LOGGERS = list(LINES)
+CHOICES = {
+    "ip": [f"10.0.{net}.{host}" for net in range(4) for host in range(32)],
+    "noun": NOUNS,
+    "n": [str(number) for number in range(1_024)],
+}
 
 Row = dict[str, Any]
 
@@ -86,28 +93,29 @@ QUERIES = {
 System = Callable[[Query], list[Row]]
 
 
-def message(at: float, needle: dict[str, str]) -> Row:
-    bits = random.getrandbits
-    logger = random.choice(list(LINES))
-    draws = {
-        "ip": lambda: f"10.0.{bits(2)}.{bits(5)}",
-        "noun": lambda: random.choice(NOUNS),
-        "n": lambda: str(bits(10)),
-    }
-    line = re.sub(r"\{(\w+)\}", lambda name: draws[name[1]](), random.choice(LINES[logger]))
-    return {
-        "timestamp": datetime.datetime.fromtimestamp(at, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ"),
-        "type": "log",
-        "logger": logger,
-        "payload": f"{line} request={needle['request']}",
-        "fields": {
-            "trace_id": needle["trace"],
-            "user": f"u{bits(17)}",
-            "path": f"/api/p{bits(5)}",
-            "status": str(200 if bits(4) else 500 + bits(3)),
-            "ms": str(bits(10)),
-        },
-    }
+@functools.lru_cache(maxsize=1)
+def second(at: int) -> str:
+    return datetime.datetime.fromtimestamp(at, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S")
+
+
+@functools.cache
+def template(line: str) -> tuple[str, list[list[str]]]:
+    """A line as a format for the inside of a JSON string, and the choices for each of its places."""
+    place = re.compile(r"\{(\w+)\}")
+    return place.sub("%s", json.dumps(line)[1:-1]), [CHOICES[name] for name in place.findall(line)]
+
+
+def message(at: float, request: str, trace: str) -> str:
+    """A line of JSON. It is formatted by hand, since `json.dumps` would take longer than all systems together."""
+    bits, draw = random.getrandbits, random.random
+    logger = random.choice(LOGGERS)
+    text, places = template(random.choice(LINES[logger]))
+    text %= tuple([choices[int(draw() * len(choices))] for choices in places])
+    return (
+        f'{{"timestamp": "{second(int(at))}.{int(at % 1 * 1e6):06}Z", "type": "log", "logger": "{logger}", '
+        f'"payload": "{text} request={request}", "fields": {{"trace_id": "{trace}", "user": "u{bits(17)}", '
+        f'"path": "/api/p{bits(5)}", "status": "{200 if bits(4) else 500 + bits(3)}", "ms": "{bits(10)}"}}}}\n'
+    )
 
 
 def batches(rows: int, batch_rows: int) -> Iterator[tuple[bytes, dict[str, str]]]:
@@ -115,12 +123,10 @@ def batches(rows: int, batch_rows: int) -> Iterator[tuple[bytes, dict[str, str]]
     start = time.time() - DAY_SECONDS
     for first in range(0, rows, batch_rows):
         places = range(first, min(rows, first + batch_rows))
-        needles = [{"request": random.randbytes(8).hex(), "trace": random.randbytes(16).hex()} for _ in places]
-        lines = (
-            json.dumps(message(start + at * DAY_SECONDS / rows, it)) + "\n"
-            for at, it in zip(places, needles, strict=True)
-        )
-        yield "".join(lines).encode(), random.choice(needles)
+        ids = [(random.randbytes(8).hex(), random.randbytes(16).hex()) for _ in places]
+        lines = [message(start + at * DAY_SECONDS / rows, *it) for at, it in zip(places, ids, strict=True)]
+        request, trace = random.choice(ids)
+        yield "".join(lines).encode(), {"request": request, "trace": trace}
 
 
 def post(url: str, body: bytes, content_type: str = "application/x-ndjson") -> bytes:
