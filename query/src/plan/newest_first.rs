@@ -1,8 +1,8 @@
 //! `order by timestamp desc limit n` without reading, or even listing, the older hours.
 //!
 //! The sort's input is replaced by a node that runs the same sort over one [window](HourWindow) of stored hours after
-//! another, newest first and each about four times as long as the last. It stops once `n` rows are newer than all that
-//! is left. The windows cover all time, so where they are cut affects only the cost.
+//! another, newest first and each about four times as long as the last, or more if matches are rare. It stops once `n`
+//! rows are newer than all that is left. The windows cover all time, so where they are cut affects only the cost.
 use crate::scan::partition::{HourWindow, Hours, Pruning};
 use crate::scan::snapshot::Sources;
 use crate::scan::trace_index;
@@ -28,7 +28,6 @@ use datafusion::physical_plan::{
 use futures::future::try_join_all;
 use futures::{TryStreamExt, stream};
 use metlog_schemas::table::Table;
-use metlog_schemas::time::Hour;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -39,6 +38,9 @@ const LIMIT_MAX: usize = 100_000;
 
 /// The newest days, whose hours are listed so that the first windows are not empty.
 const DAYS_BY_HOUR: usize = 2;
+
+/// The most windows that are read together with the next, each of which makes it four times as long.
+const JOINED_MAX: u32 = 2;
 
 /// Rewrites the sorts of an optimised plan that want the newest rows of a table.
 ///
@@ -209,13 +211,16 @@ impl Progress {
                 self.times.extend(times.ok_or_else(|| internal_datafusion_err!("unexpected time type"))?.values());
                 return Ok(Some((batch, self)));
             }
-            let is_enough =
-                |from: Hour| self.times.iter().filter(|at| **at >= from.start()).count() >= self.node.rows.limit;
-            if self.node.windows[self.window].from.is_none_or(is_enough) {
+            let (windows, limit) = (&self.node.windows, self.node.rows.limit);
+            let Some(from) = windows[self.window].from else { return Ok(None) };
+            let found = self.times.iter().filter(|at| **at >= from.start()).count();
+            if found >= limit {
                 return Ok(None);
             }
-            self.window += 1;
-            let plan = self.node.rows.plan(self.node.windows[self.window]).await?;
+            // Windows that would not be enough at the rate so far are joined. The newest hour may just have begun.
+            let factor = limit.checked_div(found).filter(|_| self.window > 0).unwrap_or(1);
+            self.window = (self.window + 1 + factor.ilog(4).min(JOINED_MAX) as usize).min(windows.len() - 1);
+            let plan = self.node.rows.plan(HourWindow { from: windows[self.window].from, before: Some(from) }).await?;
             self.node.plans.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::clone(&plan));
             self.rows = execute_stream(plan, Arc::clone(&self.context))?;
         }

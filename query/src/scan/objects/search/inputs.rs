@@ -6,7 +6,7 @@ use super::{Condition, pages};
 use arrow::array::{ArrayRef, Int32Array, StringArray};
 use arrow::buffer::BooleanBuffer;
 use datafusion::error::Result;
-use metlog_warehouse::search::Column;
+use metlog_warehouse::search::{Column, TEXT};
 use parquet::file::metadata::RowGroupMetaData;
 use parquet::file::statistics::Statistics;
 use std::sync::Arc;
@@ -65,7 +65,7 @@ impl Reader {
     /// True if the index's bounds of a number, or the footer's bounds of a label, show that no selected row passes.
     async fn bounds_rule_out(&self, leaf: &Leaf, stretch: &Stretch, selection: &Selection) -> Result<bool> {
         if let Input::Label { column, .. } = &leaf.input {
-            let footer = self.footer(None).await?;
+            let footer = self.footer(Some((stretch, selection))).await?;
             let mut wanted = groups(&footer).filter(|(_, rows)| selection.has_any(rows));
             return Ok(wanted.all(|(group, _)| possible_labels(group, column).is_some_and(|all| leaf.rules_out(all))));
         }
@@ -116,7 +116,13 @@ impl Reader {
         selection: &Selection,
         columns: &mut Columns,
     ) -> Result<()> {
-        if matches!(input, Input::Number { .. } | Input::Text { substring: None, .. }) || !self.may_read_pages() {
+        let is_in_pages = match input {
+            Input::Field { column, .. } => column != TEXT,
+            Input::Text { substring, .. } => substring.is_some(),
+            Input::Label { .. } => true,
+            Input::Number { .. } => false,
+        };
+        if !is_in_pages || !self.may_read_pages() {
             return Ok(());
         }
         let footer = self.footer(Some((stretch, selection))).await?;
