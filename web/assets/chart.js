@@ -178,7 +178,8 @@ export function chart(figure, choose) {
     removed.abort();
     plot.destroy();
   }).observe(place);
-  const again = () => plot.redraw(false, false);
+  // Bars keep their colour with their paths, so those are built again.
+  const again = () => plot.redraw(true, false);
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", again, { signal: removed.signal });
   document.addEventListener("metlog:theme", again, { signal: removed.signal });
 }

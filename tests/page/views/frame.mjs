@@ -38,7 +38,15 @@ export default async function frame(browser, server) {
   check(await cells.nth(1).textContent() === "9223372036854775807", "64 bits are right");
   check(await cells.nth(2).locator(".null").count() === 1 && await cells.nth(3).locator(".empty-text").count() === 1, "null is not empty");
 
+  await page.goto(`${server.base}/reports/unique-users`);
+  await page.locator(".u-over").waitFor();
   await page.locator("button.theme").click();
+  // The bars take the colour of the dark theme.
+  await page.waitForFunction(() => {
+    const canvas = document.querySelector("figure canvas");
+    const line = canvas.getContext("2d").getImageData(0, canvas.height / 2, canvas.width, 1).data;
+    return line.join().includes("79,195,161,255");
+  });
   check(await page.evaluate(() => document.documentElement.dataset.theme) === "dark", "dark on demand");
   await page.evaluate(() => localStorage.removeItem("theme"));
   await server.until("something is stored", async () => (await (await fetch(`${server.base}/api/ledger`)).json()).stored > 0);
