@@ -17,7 +17,7 @@ REPORTS = {
         select time, mean, sketch_quantile(sketch, 0.5) as p50, sketch_quantile(sketch, 0.95) as p95,
                sketch_quantile(sketch, 0.99) as p99, requests
         from (select date_trunc('hour', window_start) as time, sum(sum) / sum(samples) as mean,
-                     sketch_merge(sketch) as sketch, sum(samples) as requests
+                     sketch_merge(sketch) as sketch, cast(round(sum(count)) as bigint) as requests
               from metrics
               where timestamp >= :start and timestamp < :end
                 and kind = 'timer' and name like :timer and window_start is not null

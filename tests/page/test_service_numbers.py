@@ -88,6 +88,15 @@ def test_histograms_are_times_only_in_one_unit_of_time(metlog):
     assert [seconds["mean"], seconds["p50"], seconds["requests"]] == pytest.approx([2000, 2000, 5], rel=0.011)
 
 
+def test_request_time_counts_sampled_requests_as_the_service_does(metlog):
+    metlog.send(metlog.statsd, ["shop.page:10|ms|@0.1\nshop.page:30|ms|@0.1"])
+    until("the timer", lambda: metlog.one("select count(*) from metrics where name = 'shop.page'") == 1)
+
+    assert links(row(card(metlog, "/services?service=shop", "timers"), "shop.page"))[1][0] == "20"
+    [hour] = json.loads(metlog.get(dict(links(metlog.get("/reports/request-time").decode()))["JSON"]))
+    assert (hour["mean"], hour["requests"]) == (20, 20)
+
+
 def test_chart_draws_the_previous_period_over_the_range(metlog):
     start = int(time.time()) // 3600 * 3600 - 3600
     times = [time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(start + at)) for at in [-575, -575, 35]]
