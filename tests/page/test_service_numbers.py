@@ -110,6 +110,19 @@ def test_chart_draws_the_previous_period_over_the_range(metlog):
     assert first["names"] == ["messages"]
 
 
+def test_chart_spreads_a_window_that_is_longer_than_its_buckets(metlog):
+    start = int(time.time()) // 3600 * 3600 - 3600
+    point = {"startTimeUnixNano": str((start + 5) * 10**9), "timeUnixNano": str((start + 35) * 10**9), "count": "60"}
+    point |= {"sum": 120, "explicitBounds": [1, 3], "bucketCounts": ["0", "60", "0"]}
+    metric = {"name": "shop.duration", "unit": "ms", "histogram": {"aggregationTemporality": 1, "dataPoints": [point]}}
+    send_otlp(metlog, "metrics", {"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]})
+    until("the metric", lambda: metlog.one("select count(*) from metrics") == 1)
+
+    traffic = chart(card(metlog, f"/services?service=shop&from={start}&to={start + 600}", "traffic"))
+    assert traffic["values"][0][:5] == [0, 2, 2, 2, 0]
+    assert ">p99 (ms)<" in metlog.get("/reports/request-time").decode()
+
+
 def test_dependency_links_to_exactly_its_calls(metlog):
     now = str(time.time_ns() - 60 * 10**9)
     server, client = 2, 3

@@ -12,6 +12,8 @@ pub struct Table<'r> {
     caption: String,
     rows_max: usize,
     link: Option<Box<Link<'r>>>,
+    /// A unit, and the columns that have it.
+    unit: (&'r str, &'r [String]),
 }
 
 /// A cell's link target, given its column name and row.
@@ -23,12 +25,18 @@ pub const ROWS_MAX: usize = 500;
 impl<'r> Table<'r> {
     /// A table of all columns. The caption is for users who cannot see it.
     pub fn new(rows: &'r ResultSet, caption: impl Into<String>) -> Table<'r> {
-        Table { rows, caption: caption.into(), rows_max: ROWS_MAX, link: None }
+        Table { rows, caption: caption.into(), rows_max: ROWS_MAX, link: None, unit: ("", &[]) }
     }
 
     /// Shows at most `rows_max` rows.
     pub fn rows_max(mut self, rows_max: usize) -> Table<'r> {
         self.rows_max = rows_max;
+        self
+    }
+
+    /// Adds a unit, unless it is empty, to the headings of these columns.
+    pub(crate) fn unit(mut self, unit: &'r str, columns: &'r [String]) -> Table<'r> {
+        self.unit = (unit, if unit.is_empty() { &[] } else { columns });
         self
     }
 
@@ -51,7 +59,9 @@ impl<'r> Table<'r> {
                 table.data {
                     caption.sr { (self.caption) }
                     thead { tr { @for field in fields {
-                        th scope="col" class=[field.data_type().is_numeric().then_some("n")] title=(kind(field.data_type())) { (visible(field.name())) }
+                        th scope="col" class=[field.data_type().is_numeric().then_some("n")] title=(kind(field.data_type())) {
+                            (visible(field.name())) @if self.unit.1.contains(field.name()) { " (" (visible(self.unit.0)) ")" }
+                        }
                     } } }
                     tbody { @for row in self.rows.iter().take(self.rows_max) { tr {
                         @for (field, cell) in fields.iter().zip(&row) { (self.cell(field, cell, &row)) }

@@ -172,8 +172,10 @@ pub(super) async fn result(
     }
     let chart = draw::chart(report, &rows, request)?;
     let has_table = chart.is_none() || detail == Detail::ChartAndTable;
+    let (unit, values) =
+        report.chart.as_ref().map(|chart| (chart.unit.as_str(), &chart.values[..])).unwrap_or_default();
     Ok(html! {
         @if let Some(chart) = chart { (chart) }
-        @if has_table { (Table::new(&rows, report.title.clone()).show()) }
+        @if has_table { (Table::new(&rows, report.title.clone()).unit(unit, values).show()) }
     })
 }

@@ -23,6 +23,9 @@ pub(super) fn of_sketches() -> String {
 /// The position of the first column that rows are grouped by: after the period and the totals.
 pub(super) const SUBJECT: usize = 6;
 
+/// More buckets than a chart has.
+const SPREAD_MAX: i64 = 200;
+
 /// A group of rows.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Totals {
@@ -54,7 +57,7 @@ pub(super) enum Rows {
     /// Those that match a filter.
     Messages(String),
     Spans(String),
-    /// Those that match an SQL condition. They are also grouped by kind.
+    /// Those that match an SQL condition. They are also grouped by kind, and come with their longest window.
     Metrics(String),
 }
 
@@ -91,7 +94,8 @@ impl Rows {
             }
             Rows::Metrics(wanted) => over(ranges, |time| {
                 format!(
-                    "select {}, subject, kind from (select {by} as subject, kind, tags['unit'] as unit, sum(count) as count, \
+                    "select {}, subject, kind, max(seconds) as seconds from (select {by} as subject, kind, \
+                   tags['unit'] as unit, max(window_seconds) as seconds, sum(count) as count, \
                    sketch_merge(sketch) as sketch from metrics where {time} and {wanted} group by 1, 2, 3) group by subject, kind",
                     of_sketches()
                 )
@@ -119,6 +123,22 @@ impl Groups {
 
     pub(super) fn by_time(&self) -> BTreeMap<i64, Periods<Totals>> {
         Groups::by(self.0.iter(), |subject| subject.time().unwrap_or_default())
+    }
+
+    /// Metrics by buckets of this length. A longer window is spread over the buckets up to its end.
+    pub(super) fn by_window(&self, bucket_seconds: i64) -> BTreeMap<i64, Periods<Totals>> {
+        let mut groups: BTreeMap<i64, Periods<Totals>> = BTreeMap::new();
+        for row in self.0.iter() {
+            let ((period, totals), end) = (Totals::read(&row), row[SUBJECT].time().unwrap_or_default());
+            let buckets = (row[SUBJECT + 2].number().unwrap_or_default() / bucket_seconds as f64).round().max(1.0);
+            for back in 0..(buckets as i64).min(SPREAD_MAX) {
+                let slot = &mut groups.entry(end - back * bucket_seconds * 1_000_000).or_default()[period];
+                let count = slot.count + totals.count / buckets;
+                // A bucket's own percentiles take precedence.
+                *slot = Totals { count, ..if back == 0 || slot.count == 0.0 { totals } else { *slot } };
+            }
+        }
+        groups
     }
 
     fn by<K: Ord>(rows: impl Iterator<Item = Vec<Cell>>, key: impl Fn(&Cell) -> K) -> BTreeMap<K, Periods<Totals>> {

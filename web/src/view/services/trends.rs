@@ -81,8 +81,10 @@ async fn read(data: Data) -> Result<Buckets, ViewError> {
             Some(name) => Rows::Metrics(service.metric("timer", name)),
             None => Rows::Spans(service.spans(REQUESTS)),
         };
-        buckets.requests = rows.totals(request, &service.periods, &bucket(request)).await?.by_time();
+        let groups = rows.totals(request, &service.periods, &bucket(request)).await?;
         buckets.has_status = requests.timer.is_none();
+        buckets.requests =
+            if buckets.has_status { groups.by_time() } else { groups.by_window(bucket_seconds(request)) };
     }
     Ok(buckets)
 }
