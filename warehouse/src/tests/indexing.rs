@@ -39,7 +39,8 @@ async fn single_original_is_copied_once_if_that_gives_it_an_index() {
         assert_eq!(warehouse.keys("merged").await, [""; 0]);
         assert_eq!(work(&warehouse, Mode::Background).await, (2, 2));
         assert_eq!(indexed(&warehouse, Table::Messages).await, [false, true]);
-        assert_eq!(indexed(&warehouse, Table::Spans).await, [true]);
+        // The first is the empty object that the sink writes for a table without rows.
+        assert_eq!(indexed(&warehouse, Table::Spans).await, [false, true]);
         assert_eq!(warehouse.payloads().await.len(), 2 * ROWS - 1);
         assert_eq!(work(&warehouse, Mode::Complete).await, (0, 0));
     }

@@ -75,7 +75,7 @@ fn patterns_never_change() {
         pattern::write(&String::from_iter((0..12).map(word)), &mut pattern);
         all.push_str(&pattern);
     }
-    assert_eq!(crc32c::crc32c(all.as_bytes()), 0);
+    assert_eq!(crc32c::crc32c(all.as_bytes()), 3_016_372_595);
 }
 
 #[test]
