@@ -3,7 +3,6 @@ use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::DataType;
 use arrow::error::ArrowError;
 use arrow::util::display::{ArrayFormatter, FormatOptions};
-use std::fmt::Write;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 /// How many bytes of a binary value are shown.
@@ -89,17 +88,10 @@ impl<'a> Cells<'a> {
 /// `<1234 bytes: 0a1b…>`
 fn binary(bytes: &[u8]) -> String {
     let unit = if bytes.len() == 1 { "byte" } else { "bytes" };
-    let mut text = format!("<{} {unit}", bytes.len());
-    let mut shown = bytes.iter().take(BINARY_BYTES_SHOWN).peekable();
-    if shown.peek().is_some() {
-        text.push_str(": ");
-    }
-    for byte in shown {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-    }
-    text.push_str(if bytes.len() > BINARY_BYTES_SHOWN { "…>" } else { ">" });
-    text
+    let shown = hex::encode(&bytes[..bytes.len().min(BINARY_BYTES_SHOWN)]);
+    let (colon, more) =
+        (if bytes.is_empty() { "" } else { ": " }, if bytes.len() > BINARY_BYTES_SHOWN { "…" } else { "" });
+    format!("<{} {unit}{colon}{shown}{more}>", bytes.len())
 }
 
 #[cfg(test)]

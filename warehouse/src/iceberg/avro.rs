@@ -46,10 +46,6 @@ pub(super) fn source<T: DeserializeOwned>(file: &[u8]) -> Option<T> {
     serde_json::from_slice(reader.avro_header().get(SOURCE_KEY)?).ok()
 }
 
-pub(super) fn hex(bytes: impl AsRef<[u8]>) -> String {
-    bytes.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Like the library's container format, but its header is the schema's whole metadata.
 #[derive(Debug)]
 struct Container {

@@ -1,5 +1,5 @@
 //! Iceberg's manifests, one for each day and one for the unknown partition, and the list of them.
-use super::avro::{self, hex};
+use super::avro;
 use super::data_file::DataFile;
 use super::schema::{TableSchema, partition_fields};
 use arrow::error::ArrowError;
@@ -33,7 +33,7 @@ pub(crate) struct ManifestFile {
 
 /// `url` is the warehouse's.
 pub(super) fn encode_manifest(url: &str, schema: &TableSchema, files: &[DataFile]) -> Result<Bytes, ArrowError> {
-    let bounds = |time: i64| json!([{"key": schema.time_id, "value": hex(time.to_le_bytes())}]);
+    let bounds = |time: i64| json!([{"key": schema.time_id, "value": hex::encode(time.to_le_bytes())}]);
     let entry = |file: &DataFile| {
         let hour = file.hour.map(Hour);
         json!({"status": ADDED, "data_file": {
@@ -84,7 +84,7 @@ pub(super) fn encode_list(url: &str, version: u64, manifests: &[ManifestFile]) -
             "added_rows_count": manifest.rows,
             "existing_rows_count": 0,
             "deleted_rows_count": 0,
-            "partitions": [summary(|hour| hex(hour.date())), summary(|hour| hex((hour.of_day() as i32).to_le_bytes()))],
+            "partitions": [summary(|hour| hex::encode(hour.date())), summary(|hour| hex::encode((hour.of_day() as i32).to_le_bytes()))],
         })
     };
     let header = [
