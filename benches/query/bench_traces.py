@@ -203,7 +203,7 @@ def serving(options):
     with tempfile.TemporaryDirectory() as temporary:
         folder, port = pathlib.Path(options.folder or temporary).resolve(), free_port()
         folder.mkdir(parents=True, exist_ok=True)
-        metlog = Metlog(options.binary, folder, listener=f'otlp_http = "127.0.0.1:{port}"\n', roll="30s", flush="10s")
+        metlog = Metlog(options.binary, folder, '[warehouse]\ncompactor = "none"\n', listener=f'otlp_http = "127.0.0.1:{port}"\n', roll="30s", flush="10s")
         try:
             yield metlog, port
         finally:
