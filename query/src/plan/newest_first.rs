@@ -1,10 +1,11 @@
 //! `order by timestamp desc limit n` without reading, or even listing, the older hours.
 //!
 //! The sort's input is replaced by a node that runs the same sort over one [window](HourWindow) of stored hours after
-//! another, newest first and each about four times as long as the last, or more if matches are rare. It stops once `n`
-//! rows are newer than all that is left. The windows cover all time, so where they are cut affects only the cost.
+//! another, newest first and each as long as the rate of matches so far suggests. It stops once `n` rows are newer than
+//! all that is left. The windows cover all time, so where they are cut affects only the cost.
 use crate::scan::partition::{HourWindow, Hours, Pruning};
 use crate::scan::snapshot::Sources;
+use crate::scan::time_range::Times;
 use crate::scan::trace_index;
 use crate::scan::unpartitioned::file_schema;
 use arrow::array::{AsArray, RecordBatch};
@@ -28,6 +29,7 @@ use datafusion::physical_plan::{
 use futures::future::try_join_all;
 use futures::{TryStreamExt, stream};
 use metlog_schemas::table::Table;
+use metlog_schemas::time::{HOUR, Hour};
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -39,8 +41,8 @@ const LIMIT_MAX: usize = 100_000;
 /// The newest days, whose hours are listed so that the first windows are not empty.
 const DAYS_BY_HOUR: usize = 2;
 
-/// The most windows that are read together with the next, each of which makes it four times as long.
-const JOINED_MAX: u32 = 2;
+/// A window has at most this many times the hours of all before it, since matches may come in bursts.
+const GROWTH_MAX: usize = 32;
 
 /// Rewrites the sorts of an optimised plan that want the newest rows of a table.
 ///
@@ -122,14 +124,16 @@ impl NewestRows {
         Some(NewestRows { sort: sort.clone(), limit, table, filters, time, state, sources })
     }
 
-    async fn windows(&self) -> Result<Vec<HourWindow>> {
+    async fn windows(&self) -> Result<Windows> {
         let (_, warehouse) = self.sources.get().await?;
         let pruning = Pruning::new(self.state.as_ref(), file_schema(self.table).table_schema(), &self.filters);
         let mut periods = warehouse.days(self.table, &pruning).await?;
         let newest = periods.split_off(periods.len().saturating_sub(DAYS_BY_HOUR));
         periods
             .extend(try_join_all(newest.iter().map(|day| warehouse.hours(self.table, *day, &pruning))).await?.concat());
-        Ok(windows(&periods))
+        let allowed = Times::of(self.table.definition().time, &self.filters).range();
+        let end = allowed.map_or(i64::MAX, |(_, last)| last).min(chrono::Utc::now().timestamp_micros());
+        Ok(Windows { unread: periods, hours_read: 0, from: None, end })
     }
 
     async fn plan(&self, window: HourWindow) -> Result<Plan> {
@@ -139,18 +143,41 @@ impl NewestRows {
     }
 }
 
-/// Cuts all time into windows, newest first, that hold one, one, four, sixteen and so on of these hours.
-fn windows(oldest_first: &[Hours]) -> Vec<HourWindow> {
-    let (mut windows, mut before, mut hours, mut wanted) = (Vec::new(), None, 0, 1);
-    for period in oldest_first.iter().skip(1).rev() {
-        hours += period.iter().count();
-        if hours >= wanted {
-            windows.push(HourWindow { from: Some(period.first), before });
-            (before, hours, wanted) = (Some(period.first), 0, if windows.len() == 1 { 1 } else { 4 * wanted });
+/// Cuts all time into windows, newest first.
+#[derive(Debug, Clone)]
+struct Windows {
+    /// The stored periods that no window has had, oldest first.
+    unread: Vec<Hours>,
+    hours_read: usize,
+    /// Where the last window starts.
+    from: Option<Hour>,
+    /// The latest time at which rows are expected.
+    end: i64,
+}
+
+impl Windows {
+    /// The next window, which has at least this many stored hours, or all that are left.
+    fn next(&mut self, hours: usize) -> HourWindow {
+        let (before, wanted) = (self.from, self.hours_read + hours);
+        while self.hours_read < wanted
+            && let Some(period) = self.unread.pop()
+        {
+            (self.from, self.hours_read) = (Some(period.first), self.hours_read + period.iter().count());
         }
+        self.from = self.from.filter(|_| !self.unread.is_empty());
+        HourWindow { from: self.from, before }
     }
-    windows.push(HourWindow { from: None, before });
-    windows
+
+    /// The next window, unless rows with these times are enough. Each window costs a plan and a round of requests.
+    fn after(&mut self, times: &[i64], limit: usize) -> Option<HourWindow> {
+        let start = self.from?.start();
+        let found = times.iter().filter(|at| **at >= start).count();
+        let missing = limit.checked_sub(found).filter(|missing| *missing > 0)?;
+        // The newest hour may just have begun.
+        let hours_seen = (self.end.saturating_sub(start) as f64 / HOUR as f64).min(self.hours_read as f64);
+        let hours = (hours_seen * missing as f64 / found.max(1) as f64).ceil() as usize;
+        Some(self.next(hours.clamp(self.hours_read, GROWTH_MAX * self.hours_read)))
+    }
 }
 
 #[async_trait]
@@ -164,9 +191,9 @@ impl TableProvider for NewestRows {
     }
 
     async fn scan(&self, _: &dyn Session, _: Option<&Vec<usize>>, _: &[Expr], _: Option<usize>) -> Result<Plan> {
-        let windows = self.windows().await?;
+        let mut windows = self.windows().await?;
         // Planned now, so that a mistake in the query or a failing store is known before the result starts.
-        let first = self.plan(windows[0]).await?;
+        let first = self.plan(windows.next(1)).await?;
         let properties = Arc::new(PlanProperties::new(
             EquivalenceProperties::new(first.schema()),
             Partitioning::UnknownPartitioning(1),
@@ -174,7 +201,7 @@ impl TableProvider for NewestRows {
             Boundedness::Bounded,
         ));
         let plans = Arc::new(Mutex::new(vec![first]));
-        Ok(Arc::new(NewestFirstExec { rows: Arc::new(self.clone()), windows: windows.into(), plans, properties }))
+        Ok(Arc::new(NewestFirstExec { rows: Arc::new(self.clone()), windows, plans, properties }))
     }
 }
 
@@ -182,7 +209,8 @@ impl TableProvider for NewestRows {
 #[derive(Debug, Clone)]
 pub(crate) struct NewestFirstExec {
     rows: Arc<NewestRows>,
-    windows: Arc<[HourWindow]>,
+    /// Those after the first.
+    windows: Windows,
     plans: Arc<Mutex<Vec<Plan>>>,
     properties: Arc<PlanProperties>,
 }
@@ -197,7 +225,6 @@ impl NewestFirstExec {
 struct Progress {
     node: NewestFirstExec,
     context: Arc<TaskContext>,
-    window: usize,
     rows: SendableRecordBatchStream,
     /// Those of the rows returned so far. Hot rows come with the first window, but may be of any age.
     times: Vec<i64>,
@@ -211,16 +238,8 @@ impl Progress {
                 self.times.extend(times.ok_or_else(|| internal_datafusion_err!("unexpected time type"))?.values());
                 return Ok(Some((batch, self)));
             }
-            let (windows, limit) = (&self.node.windows, self.node.rows.limit);
-            let Some(from) = windows[self.window].from else { return Ok(None) };
-            let found = self.times.iter().filter(|at| **at >= from.start()).count();
-            if found >= limit {
-                return Ok(None);
-            }
-            // Windows that would not be enough at the rate so far are joined. The newest hour may just have begun.
-            let factor = limit.checked_div(found).filter(|_| self.window > 0).unwrap_or(1);
-            self.window = (self.window + 1 + factor.ilog(4).min(JOINED_MAX) as usize).min(windows.len() - 1);
-            let plan = self.node.rows.plan(HourWindow { from: windows[self.window].from, before: Some(from) }).await?;
+            let Some(window) = self.node.windows.after(&self.times, self.node.rows.limit) else { return Ok(None) };
+            let plan = self.node.rows.plan(window).await?;
             self.node.plans.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::clone(&plan));
             self.rows = execute_stream(plan, Arc::clone(&self.context))?;
         }
@@ -229,7 +248,7 @@ impl Progress {
 
 impl DisplayAs for NewestFirstExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
-        write!(f, "{}: windows={}", self.name(), self.windows.len())
+        f.write_str(self.name())
     }
 }
 
@@ -263,7 +282,29 @@ impl ExecutionPlan for NewestFirstExec {
 
     fn execute(&self, _: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let rows = execute_stream(self.plans().swap_remove(0), Arc::clone(&context))?;
-        let progress = Progress { node: self.clone(), context, window: 0, rows, times: Vec::new() };
+        let progress = Progress { node: self.clone(), context, rows, times: Vec::new() };
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream::try_unfold(progress, Progress::advance))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The hours of the window after the first, given its minutes so far, and its rows for a limit of 100.
+    fn second_window(minutes: i64, found: usize) -> Option<i64> {
+        let (unread, start) = ((0..=1_000).map(|hour| Hours::of_object(Hour(hour))).collect(), Hour(1_000).start());
+        let mut windows = Windows { unread, hours_read: 0, from: None, end: start + minutes * HOUR / 60 };
+        assert_eq!(windows.next(1), HourWindow { from: Some(Hour(1_000)), before: None });
+        let window = windows.after(&vec![start; found], 100)?;
+        Some(window.before.unwrap().0 - window.from.unwrap().0)
+    }
+
+    #[test]
+    fn a_window_is_as_long_as_the_rate_of_matches_suggests() {
+        assert_eq!(second_window(30, 100), None);
+        assert_eq!([50, 10, 1, 0].map(|found| second_window(30, found).unwrap()), [1, 5, 32, 32]);
+        // The hour has just begun, lies in the future, or ended long ago.
+        assert_eq!([1, -600, 6_000].map(|minutes| second_window(minutes, 10).unwrap()), [1, 1, 9]);
     }
 }
