@@ -9,7 +9,7 @@ use datafusion::physical_expr::expressions::{
     BinaryExpr, CastExpr, Column as ColumnExpr, LikeExpr, Literal, NotExpr, TryCastExpr,
 };
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
-use metlog_warehouse::search::{Column, pattern, shape};
+use metlog_warehouse::search::{Column, shape};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -18,10 +18,12 @@ pub(super) type Expression = Arc<dyn PhysicalExpr>;
 /// Values that a condition is tested on.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Input {
-    /// `column['key']`; or `log_pattern(column)`, which an index stores like a field.
+    /// `column['key']`.
     Field { column: String, key: String },
     /// The same as a number, which only an index has.
     Number { column: String, key: String },
+    /// `log_pattern(column)`, which only an index has.
+    Pattern { column: String },
     /// A column with few distinct values, which are texts or 32-bit integers.
     Label { column: String, is_text: bool },
     /// A column that is searched for a pattern. Other texts with the same outcome may stand in for its own: their
@@ -51,16 +53,10 @@ impl Input {
     pub(super) fn column(&self) -> &str {
         let (Input::Field { column, .. }
         | Input::Number { column, .. }
+        | Input::Pattern { column }
         | Input::Label { column, .. }
         | Input::Text { column, .. }) = self;
         column
-    }
-
-    pub(super) fn key(&self) -> Option<&str> {
-        match self {
-            Input::Field { key, .. } | Input::Number { key, .. } => Some(key),
-            Input::Label { .. } | Input::Text { .. } => None,
-        }
     }
 
     fn of_label(column: &ColumnExpr, schema: &Schema, labels: &[&str]) -> Option<Input> {
@@ -75,8 +71,7 @@ impl Input {
     /// The input that an expression is, if it takes a text from a map, or the pattern from a text.
     pub(super) fn of_field(expr: &Expression, schema: &Schema) -> Option<Input> {
         if let Some([text]) = arguments_of("log_pattern", expr) {
-            let column = text.downcast_ref::<ColumnExpr>()?.name().to_owned();
-            return Some(Input::Field { column, key: pattern::KEY.to_owned() });
+            return Some(Input::Pattern { column: text.downcast_ref::<ColumnExpr>()?.name().to_owned() });
         }
         let (column, key) = arguments("get_field", expr)?;
         let is_map = matches!(schema.field(column.index()).data_type(), DataType::Map(..));
@@ -84,7 +79,7 @@ impl Input {
             .then(|| Input::Field { column: column.name().to_owned(), key: key.to_owned() })
     }
 
-    fn of_pattern(expr: &Expression, schema: &Schema) -> Option<Input> {
+    fn of_text(expr: &Expression, schema: &Schema) -> Option<Input> {
         let (column, parts, ignores_case) = match expr.downcast_ref::<LikeExpr>() {
             Some(like) => (like.expr().downcast_ref()?, pattern_parts(text(like.pattern())?), like.case_insensitive()),
             None => {
@@ -227,7 +222,7 @@ impl Test {
         });
         inputs.dedup();
         let only_input = inputs.pop().flatten().filter(|_| inputs.is_empty());
-        if let Some(input) = only_input.or_else(|| Input::of_pattern(expr, schema)) {
+        if let Some(input) = only_input.or_else(|| Input::of_text(expr, schema)) {
             return Some(Test::Of(Leaf::new(input, relocated.ok()?)));
         }
         let of = |expr| Test::of(expr, schema, labels);

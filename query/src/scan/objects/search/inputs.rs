@@ -6,7 +6,7 @@ use super::{Condition, pages};
 use arrow::array::{ArrayRef, Int32Array, StringArray};
 use arrow::buffer::BooleanBuffer;
 use datafusion::error::Result;
-use metlog_warehouse::search::{Column, TEXT};
+use metlog_warehouse::search::{Column, pattern};
 use parquet::file::metadata::RowGroupMetaData;
 use parquet::file::statistics::Statistics;
 use std::sync::Arc;
@@ -69,8 +69,9 @@ impl Reader {
             let mut wanted = groups(&footer).filter(|(_, rows)| selection.has_any(rows));
             return Ok(wanted.all(|(group, _)| possible_labels(group, column).is_some_and(|all| leaf.rules_out(all))));
         }
-        let bounds = |input: &Input| stretch.section()?.bounds(input.column(), input.key()?);
-        Ok(leaf.of_number.as_ref().is_some_and(|leaf| bounds(&leaf.input).is_some_and(|it| leaf.rules_out_between(it))))
+        let (Input::Field { column, key }, Some(of_number)) = (&leaf.input, &leaf.of_number) else { return Ok(false) };
+        let bounds = stretch.section().and_then(|section| section.bounds(column, key));
+        Ok(bounds.is_some_and(|bounds| of_number.rules_out_between(bounds)))
     }
 
     /// Adds an input to `columns`, unless decoding the selected rows is cheaper. Returns true if it is there. It may be
@@ -96,6 +97,7 @@ impl Reader {
         let bytes = match input {
             Input::Field { column, key } => section.column(column, Some(key))?,
             Input::Number { column, key } => section.numbers(column, key)?,
+            Input::Pattern { column } => section.column(column, Some(pattern::KEY))?,
             Input::Text { column, fits_shapes: true, .. } => section.column(column, None)?,
             Input::Text { .. } | Input::Label { .. } => return None,
         };
@@ -116,15 +118,7 @@ impl Reader {
         selection: &Selection,
         columns: &mut Columns,
     ) -> Result<()> {
-        let is_in_pages = match input {
-            Input::Field { column, .. } => column != TEXT,
-            Input::Text { substring, .. } => substring.is_some(),
-            Input::Label { .. } => true,
-            Input::Number { .. } => false,
-        };
-        if !is_in_pages || !self.may_read_pages() {
-            return Ok(());
-        }
+        let Some(mut request) = pages::Request::of(input).filter(|_| self.may_read_pages()) else { return Ok(()) };
         let footer = self.footer(Some((stretch, selection))).await?;
         let wanted = groups(&footer).filter(|(_, rows)| selection.has_any(rows));
         let shares: Vec<f64> = wanted.map(|(group, _)| self.share_in_time(group).unwrap_or_default()).collect();
@@ -134,12 +128,16 @@ impl Reader {
         let mut inputs = vec![input];
         let tested = self.search.conditions.iter().flat_map(Condition::leaves);
         for other in tested.map(|leaf| &leaf.input).chain(&self.search.fields) {
-            let is_of_same_map = input.key().and(other.key()).is_some() && other.column() == input.column();
-            if is_of_same_map && !inputs.contains(&other) && !columns.contains_key(other) {
+            if let (pages::Request::Fields(keys), Input::Field { column, key }) = (&mut request, other)
+                && column == input.column()
+                && !inputs.contains(&other)
+                && !columns.contains_key(other)
+            {
+                keys.push(key);
                 inputs.push(other);
             }
         }
-        let found = pages::load(&mut self.file(), &footer, &inputs, selection).await?;
+        let found = pages::load(&mut self.file(), &footer, input.column(), &request, selection).await?;
         columns.extend(inputs.into_iter().cloned().zip(found.unwrap_or_default()));
         Ok(())
     }

@@ -51,7 +51,7 @@ fn fields_of(expressions: &[Expression], schema: &Schema) -> Result<Vec<Input>> 
             Some(0)
         })?;
     }
-    fields.retain(|field| matches!(field, Input::Field { column, .. } if !whole.contains(column)));
+    fields.retain(|field| whole.iter().all(|column| column != field.column()));
     Ok(fields)
 }
 
@@ -76,7 +76,7 @@ impl Condition {
     fn cost(&self) -> Option<u8> {
         let cost = |leaf: &Leaf| match leaf.input {
             Input::Label { .. } => 0,
-            Input::Field { .. } | Input::Number { .. } => 1,
+            Input::Field { .. } | Input::Number { .. } | Input::Pattern { .. } => 1,
             Input::Text { .. } => 2,
         };
         self.leaves().map(cost).max()

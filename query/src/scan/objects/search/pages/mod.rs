@@ -24,46 +24,64 @@ use std::sync::Arc;
 /// Parts of one leaf column, with their bytes.
 type Fetched<'f> = Vec<(Part<'f>, Bytes)>;
 
-/// A column for each input. Several inputs must be fields of one map. Only the selected rows have their right values.
+/// What to take from the pages of a column.
+pub(super) enum Request<'i> {
+    /// The values of these keys of a map.
+    Fields(Vec<&'i str>),
+    /// Which texts have it.
+    Substring(&'i str),
+    /// All values, which are texts or else 32-bit integers.
+    Labels { is_text: bool },
+}
+
+impl Request<'_> {
+    /// `None` if pages do not have the input.
+    pub(super) fn of(input: &Input) -> Option<Request<'_>> {
+        match input {
+            Input::Field { key, .. } => Some(Request::Fields(vec![key])),
+            Input::Text { substring, .. } => substring.as_deref().map(Request::Substring),
+            Input::Label { is_text, .. } => Some(Request::Labels { is_text: *is_text }),
+            Input::Number { .. } | Input::Pattern { .. } => None,
+        }
+    }
+}
+
+/// One column, or one for each requested field. Only the selected rows have their right values.
 pub(super) async fn load(
     file: &mut impl AsyncFileReader,
     footer: &ParquetMetaData,
-    inputs: &[&Input],
+    column: &str,
+    request: &Request<'_>,
     selection: &Selection,
 ) -> Result<Option<Vec<Column>>> {
-    let Some(parts) = inputs.first().and_then(|input| parts(footer, input, selection)) else { return Ok(None) };
+    let Some(parts) = parts(footer, column, request, selection) else { return Ok(None) };
     let ranges = parts.iter().flatten().map(|part| part.bytes.clone()).collect();
     let mut bytes = file.get_byte_ranges(ranges).await?.into_iter();
     let mut leaves = parts.into_iter().map(|parts| parts.into_iter().zip(&mut bytes).collect::<Fetched<'_>>());
     let (first, second) = (leaves.next().unwrap_or_default(), leaves.next().unwrap_or_default());
-    Ok(match inputs[0] {
-        Input::Field { .. } => {
-            let keys: Vec<&str> = inputs.iter().filter_map(|input| input.key()).collect();
-            fields::find(first, second, &keys, selection)
-        }
-        Input::Text { substring: Some(substring), .. } => {
-            find_substring(first, substring, selection).map(|it| vec![it])
-        }
-        Input::Label { is_text, .. } => find_labels(first, *is_text, selection).map(|it| vec![it]),
-        Input::Text { .. } | Input::Number { .. } => None,
+    Ok(match request {
+        Request::Fields(keys) => fields::find(first, second, keys, selection),
+        Request::Substring(substring) => find_substring(first, substring, selection).map(|it| vec![it]),
+        Request::Labels { is_text } => find_labels(first, *is_text, selection).map(|it| vec![it]),
     })
 }
 
-/// What to fetch of an input's column, or of the keys and of the values of its map.
-fn parts<'f>(footer: &'f ParquetMetaData, input: &Input, selection: &Selection) -> Option<Vec<Vec<Part<'f>>>> {
-    let (is_map, physical) = match input {
-        Input::Field { .. } => (true, Type::BYTE_ARRAY),
-        Input::Text { substring: Some(_), .. } | Input::Label { is_text: true, .. } => (false, Type::BYTE_ARRAY),
-        Input::Label { .. } => (false, Type::INT32),
-        Input::Text { .. } | Input::Number { .. } => return None,
-    };
+/// What to fetch of a column, or of the keys and of the values of a map.
+fn parts<'f>(
+    footer: &'f ParquetMetaData,
+    column: &str,
+    request: &Request<'_>,
+    selection: &Selection,
+) -> Option<Vec<Vec<Part<'f>>>> {
+    let is_map = matches!(request, Request::Fields(_));
+    let physical = if let Request::Labels { is_text: false } = request { Type::INT32 } else { Type::BYTE_ARRAY };
     let is_understood = |leaf: &ColumnDescriptor| {
         leaf.physical_type() == physical
             && leaf.max_rep_level() == i16::from(is_map)
             && matches!(leaf.converted_type(), ConvertedType::NONE | ConvertedType::UTF8 | ConvertedType::INT_32)
     };
     let leaves = footer.file_metadata().schema_descr().columns().iter().enumerate();
-    let leaves = leaves.filter(|(_, leaf)| leaf.path().parts().first().is_some_and(|name| name == input.column()));
+    let leaves = leaves.filter(|(_, leaf)| leaf.path().parts().first().is_some_and(|name| name == column));
     let of_leaf = |(at, leaf): (usize, &Arc<ColumnDescriptor>)| {
         is_understood(leaf).then(|| chunks::parts(footer, at, selection)).flatten()
     };
@@ -71,7 +89,8 @@ fn parts<'f>(footer: &'f ParquetMetaData, input: &Input, selection: &Selection) 
     let may_be_coded = |chunk: &ColumnChunkMetaData| {
         chunk.page_encoding_stats_mask().is_none_or(|mask| mask.is_only(Encoding::RLE_DICTIONARY))
     };
-    let is_usable = !matches!(input, Input::Label { .. }) || parts.iter().flatten().all(|it| may_be_coded(it.chunk));
+    let is_usable =
+        !matches!(request, Request::Labels { .. }) || parts.iter().flatten().all(|it| may_be_coded(it.chunk));
     (is_usable && parts.len() == 1 + usize::from(is_map)).then_some(parts)
 }
 
