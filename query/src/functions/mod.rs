@@ -14,6 +14,7 @@ pub(crate) mod of_others;
 mod pattern;
 mod regex;
 mod regex_list;
+mod simple;
 mod sketch;
 mod sketch_scale;
 mod time;

@@ -1,52 +1,23 @@
 //! `sketch_scale(sketch, factor)`: a sketch in another unit, so that it can be merged with those in that unit.
-use super::documents;
+use super::simple;
 use super::sketch::decode;
 use arrow::array::BinaryArray;
 use arrow::datatypes::DataType;
 use datafusion::common::cast::{as_binary_array, as_float64_array};
 use datafusion::common::exec_datafusion_err;
 use datafusion::error::Result;
-use datafusion::logical_expr::{
-    ColumnarValue, Documentation, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
-};
+use datafusion::logical_expr::ScalarUDF;
 use sketches_ddsketch::{Config, DDSketch};
 use std::sync::Arc;
 
 pub(super) fn function() -> ScalarUDF {
-    let arguments = vec![DataType::Binary, DataType::Float64];
-    ScalarUDF::new_from_impl(Scale { signature: Signature::exact(arguments, Volatility::Immutable) })
-}
-
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct Scale {
-    signature: Signature,
-}
-
-impl ScalarUDFImpl for Scale {
-    fn name(&self) -> &str {
-        "sketch_scale"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn documentation(&self) -> Option<&Documentation> {
-        documents::of(self.name())
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(DataType::Binary)
-    }
-
-    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let (sketches, factors) = (call.args[0].to_array(call.number_rows)?, call.args[1].to_array(call.number_rows)?);
-        let mut found: Vec<Option<Vec<u8>>> = Vec::with_capacity(call.number_rows);
-        for (sketch, factor) in as_binary_array(&sketches)?.iter().zip(as_float64_array(&factors)?) {
+    simple::function("sketch_scale", vec![DataType::Binary, DataType::Float64], DataType::Binary, |arguments| {
+        let mut found: Vec<Option<Vec<u8>>> = Vec::new();
+        for (sketch, factor) in as_binary_array(&arguments[0])?.iter().zip(as_float64_array(&arguments[1])?) {
             found.push(sketch.zip(factor).map(|(sketch, factor)| scaled(sketch, factor)).transpose()?);
         }
-        Ok(ColumnarValue::Array(Arc::new(BinaryArray::from_iter(found))))
-    }
+        Ok(Arc::new(BinaryArray::from_iter(found)))
+    })
 }
 
 /// A sketch does not show its bins, so the end of each is found by bisecting the ranks.

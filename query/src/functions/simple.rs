@@ -1,0 +1,63 @@
+//! Scalar functions with fixed types and no state. Unlike those of DataFusion's `create_udf`, they have documentation.
+use super::documents;
+use arrow::array::ArrayRef;
+use arrow::datatypes::DataType;
+use datafusion::error::Result;
+use datafusion::logical_expr::{
+    ColumnarValue, Documentation, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+};
+use std::hash::{Hash, Hasher};
+
+/// Takes one array for each argument, with a value for each row.
+type Evaluate = fn(&[ArrayRef]) -> Result<ArrayRef>;
+
+pub(super) fn function(name: &'static str, takes: Vec<DataType>, returns: DataType, evaluate: Evaluate) -> ScalarUDF {
+    let signature = Signature::exact(takes, Volatility::Immutable);
+    ScalarUDF::new_from_impl(Simple { name, signature, returns, evaluate })
+}
+
+#[derive(Debug)]
+struct Simple {
+    name: &'static str,
+    signature: Signature,
+    returns: DataType,
+    evaluate: Evaluate,
+}
+
+/// By name, because a function's address need not be unique.
+impl PartialEq for Simple {
+    fn eq(&self, other: &Simple) -> bool {
+        self.name == other.name
+    }
+}
+
+impl Eq for Simple {}
+
+impl Hash for Simple {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.name.hash(state);
+    }
+}
+
+impl ScalarUDFImpl for Simple {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn documentation(&self) -> Option<&Documentation> {
+        documents::of(self.name)
+    }
+
+    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
+        Ok(self.returns.clone())
+    }
+
+    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        let arguments = call.args.iter().map(|it| it.to_array(call.number_rows)).collect::<Result<Vec<_>>>()?;
+        (self.evaluate)(&arguments).map(ColumnarValue::Array)
+    }
+}
