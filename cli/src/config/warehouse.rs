@@ -25,7 +25,7 @@ pub struct WarehouseConfig {
     pub compactor: Option<CompactorHost>,
     /// The time between passes.
     pub interval: Duration,
-    /// The memory limit of the background process.
+    /// The memory limit of the background process. It also decides which originals are too large to copy.
     pub memory_bytes: u64,
     /// What a pass does.
     pub settings: Settings,

@@ -4,7 +4,7 @@
 //! them, so a row is normally written three times: by its listener, while the hour is open, and after it.
 //!
 //! Only merged objects have a search index. So once its hour is over, an original that is too large to be merged with
-//! others, or has no others, gets a copy of its own.
+//! others, or has no others, gets a copy of its own, if memory allows.
 use super::crashes::Step;
 use super::day::DayJob;
 use super::{Mode, download};
@@ -23,6 +23,9 @@ use rand::RngExt;
 /// Originals and copies of at least these sizes gain nothing from being merged with others.
 pub(super) const ORIGINAL_BYTES_MAX: u64 = 32 << 20;
 const COPY_BYTES_MAX: u64 = 16 << 20;
+/// A copy is built in memory, which takes up to about this multiple of its original's size: first for the original and
+/// its sorted rows, then for those rows, the growing copy and its index.
+const MEMORY_FACTOR: u64 = 4;
 /// Copies up to this total size are always merged: a request costs more than rewriting them.
 const TINY_BYTES: u64 = 1 << 20;
 /// An open hour is merged when this many originals wait, or one has waited this many µs.
@@ -53,6 +56,7 @@ impl DayJob<'_> {
         if !wants_index {
             large.clear();
         }
+        large.retain(|original| self.admit(original));
         let joins_copies = is_over && self.compactor.crashes.piece_bytes(self.table, hour).is_none();
         let copies =
             if joins_copies { small_copies(state, small.iter().map(|it| it.meta.size).sum()) } else { Vec::new() };
@@ -113,6 +117,18 @@ impl DayJob<'_> {
 
     pub(super) fn is_low_on_disk(&self) -> bool {
         self.compactor.storage.free_bytes().is_some_and(|free| free < self.compactor.free_bytes_min)
+    }
+
+    /// True if there is memory to copy an original. If not, it is logged and left out from now on.
+    fn admit(&mut self, original: &Listed) -> bool {
+        let needed = original.meta.size.saturating_mul(MEMORY_FACTOR);
+        let fits = needed <= self.compactor.memory_bytes;
+        if !fits {
+            let (key, mib) = (original.path.key(), needed.div_ceil(1 << 20));
+            tracing::warn!("warehouse: skipping {key}: to index it, raise `warehouse.memory` to {mib}MiB");
+            self.compactor.unreadable.insert((key, original.meta.size));
+        }
+        fits
     }
 
     async fn would_get_index(&self, original: &Listed) -> Result<bool> {

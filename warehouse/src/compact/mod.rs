@@ -79,7 +79,7 @@ pub struct Compactor {
     /// Each listener's highest segment seen so far.
     last_segments: HashMap<String, u64>,
     crashes: crashes::Crashes,
-    /// The keys and sizes of objects that could not be decoded.
+    /// The keys and sizes of objects that could not be decoded, or are too large to copy.
     unreadable: BTreeSet<(String, u64)>,
     lease: lease::Lease,
     /// The warehouse's URL, if tables are exported.
@@ -88,6 +88,8 @@ pub struct Compactor {
     pub(crate) free_bytes_min: u64,
     /// An original of this size or more is not merged with others.
     pub(crate) original_bytes_max: u64,
+    /// In bytes. It decides which originals are too large to copy.
+    memory_bytes: u64,
     /// An hour's only original is copied if it has this many rows.
     pub(crate) indexed_rows_min: i64,
 }
@@ -110,6 +112,7 @@ impl Compactor {
             export_url: None,
             free_bytes_min: FREE_BYTES_MIN,
             original_bytes_max: merge::ORIGINAL_BYTES_MAX,
+            memory_bytes: u64::MAX,
             indexed_rows_min: codec::search::ROWS_MIN as i64,
         }
     }
@@ -118,6 +121,12 @@ impl Compactor {
     #[must_use]
     pub fn with_clock(self, clock: impl Fn() -> i64 + 'static) -> Compactor {
         Compactor { clock: Box::new(clock), ..self }
+    }
+
+    /// Skips the originals whose copies cannot be built in this many bytes of memory. By default, none is too large.
+    #[must_use]
+    pub fn with_memory(self, memory_bytes: u64) -> Compactor {
+        Compactor { memory_bytes, ..self }
     }
 
     /// Calls `on_progress` before each day.

@@ -3,6 +3,7 @@ use super::*;
 use crate::Side;
 use metlog_schemas::time::HOUR;
 use rand::distr::{Alphanumeric, SampleString};
+use std::rc::Rc;
 use std::time::Duration;
 
 /// The fewest rows that get an index.
@@ -72,6 +73,30 @@ async fn large_originals_are_copied_one_by_one() {
     }
     assert_eq!(indexed(&warehouse, Table::Messages).await, [true, true, false]);
     assert_eq!(warehouse.payloads().await.len(), 2 * ROWS + 501);
+}
+
+#[tokio::test]
+async fn original_that_is_too_large_for_the_memory_is_not_downloaded() {
+    let warehouse = Warehouse::remote();
+    // About 1.5 and 4.5 MiB.
+    store_long(&warehouse, ROWS).await;
+    store_long(&warehouse, 3 * ROWS).await;
+    for (memory_bytes, expected) in [(10 << 20, [true, false]), (32 << 20, [true, true])] {
+        let downloaded = Rc::new(Cell::new(0_u64));
+        let most = Rc::clone(&downloaded);
+        let compactor = warehouse.compactor(&Settings::default()).with_memory(memory_bytes);
+        let mut compactor = compactor.supervised(&[], move |step| {
+            let bytes = serde_json::to_value(step).unwrap()["input_bytes"].as_u64();
+            most.set(most.get().max(bytes.unwrap_or_default()));
+        });
+        compactor.original_bytes_max = 1 << 20;
+        let report = compactor.run(Mode::Complete).await.unwrap();
+        assert!(report.errors.is_empty() && report.unreadable.is_empty(), "{report:?}");
+        assert_eq!((report.merged, report.written), (1, 1));
+        assert!((1..=memory_bytes / 4).contains(&downloaded.get()), "{downloaded:?}");
+        assert_eq!(indexed(&warehouse, Table::Messages).await, expected);
+        assert_eq!(warehouse.payloads().await.len(), 4 * ROWS);
+    }
 }
 
 #[tokio::test]

@@ -44,7 +44,8 @@ fn open(options: &WarehouseOptions, writes: bool) -> Result<(Compactor, Progress
         shown.set_length(days as u64);
         shown.set_position(days_done as u64);
     };
-    Ok((Compactor::new(store, config.warehouse.settings).with_export(url).with_progress(show), bar))
+    let compactor = Compactor::new(store, config.warehouse.settings).with_memory(config.warehouse.memory_bytes);
+    Ok((compactor.with_export(url).with_progress(show), bar))
 }
 
 fn failed(error: metlog_warehouse::Error) -> Failure {

@@ -30,6 +30,7 @@ pub fn run() -> Result<(), Failure> {
     });
     let runtime = runtime()?;
     let compactor = Compactor::new(open_url(&job.url, &job.options)?, job.settings).with_export(&job.url);
+    let compactor = compactor.with_memory(job.memory_bytes);
     // If the server is gone, the end of the pass notices.
     let mut compactor = compactor.supervised(&job.crashes, |step| drop(send(&Event::Step(step))));
     loop {
