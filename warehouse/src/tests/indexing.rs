@@ -129,3 +129,37 @@ async fn erasure_deletes_the_index_of_a_single_original_and_the_next_pass_builds
     assert_eq!(indexed(&warehouse, Table::Messages).await, [true]);
     assert_eq!(warehouse.payloads().await, vec!["a"; ROWS]);
 }
+
+#[tokio::test]
+async fn index_under_an_unknown_name_is_ignored_rebuilt_and_deleted() {
+    const INDEXES: &str = "merged/message_search";
+    let cases = [(Mode::Background, None), (Mode::Complete, None), (Mode::Background, Some(Duration::ZERO))];
+    for (mode, replace_after) in cases {
+        let (warehouse, settings) = (Warehouse::remote(), Settings { replace_after, ..Settings::default() });
+        // After a week, even a listener's last segment may be replaced.
+        warehouse.ahead.set(8 * 24 * HOUR);
+        store_short(&warehouse, 3, ROWS).await;
+        let report = warehouse.compact(Mode::Background, &settings).await;
+        assert_eq!((report.merged, report.replaced), (1, u64::from(replace_after.is_some())));
+        for key in warehouse.keys("catalog/messages").await {
+            let path = warehouse.store.path(&key);
+            let bytes = warehouse.store.objects.get(&path).await.unwrap().bytes().await.unwrap();
+            let manifest = std::str::from_utf8(&bytes).unwrap().replace(Side::Search.name(), "search");
+            warehouse.store.objects.put(&path, manifest.into()).await.unwrap();
+        }
+        let old = warehouse.keys(INDEXES).await;
+        assert_eq!(indexed(&warehouse, Table::Messages).await, [false]);
+        assert_eq!(warehouse.payloads().await, vec!["a"; ROWS]);
+
+        // A background pass returns to a finished hour every 12 hours.
+        if mode == Mode::Background {
+            warehouse.ahead.set(warehouse.ahead.get() + 13 * HOUR);
+        }
+        assert_eq!(warehouse.compact(mode, &settings).await.merged, 0);
+        assert_eq!(indexed(&warehouse, Table::Messages).await, [true]);
+        assert_eq!(warehouse.payloads().await, vec!["a"; ROWS]);
+        let new = warehouse.keys(INDEXES).await;
+        assert_eq!((old.len(), new.len()), (1, 1));
+        assert_ne!(old, new);
+    }
+}
