@@ -3,6 +3,7 @@ use super::*;
 use crate::Side;
 use metlog_schemas::time::HOUR;
 use rand::distr::{Alphanumeric, SampleString};
+use std::rc::Rc;
 use std::time::Duration;
 
 /// The fewest rows that get an index.
@@ -75,6 +76,30 @@ async fn large_originals_are_copied_one_by_one() {
 }
 
 #[tokio::test]
+async fn original_that_is_too_large_for_the_memory_is_not_downloaded() {
+    let warehouse = Warehouse::remote();
+    // About 1.5 and 4.5 MiB.
+    store_long(&warehouse, ROWS).await;
+    store_long(&warehouse, 3 * ROWS).await;
+    for (memory_bytes, expected) in [(10 << 20, [true, false]), (32 << 20, [true, true])] {
+        let downloaded = Rc::new(Cell::new(0_u64));
+        let most = Rc::clone(&downloaded);
+        let compactor = warehouse.compactor(&Settings::default()).with_memory(memory_bytes);
+        let mut compactor = compactor.supervised(&[], move |step| {
+            let bytes = serde_json::to_value(step).unwrap()["input_bytes"].as_u64();
+            most.set(most.get().max(bytes.unwrap_or_default()));
+        });
+        compactor.original_bytes_max = 1 << 20;
+        let report = compactor.run(Mode::Complete).await.unwrap();
+        assert!(report.errors.is_empty() && report.unreadable.is_empty(), "{report:?}");
+        assert_eq!((report.merged, report.written), (1, 1));
+        assert!((1..=memory_bytes / 4).contains(&downloaded.get()), "{downloaded:?}");
+        assert_eq!(indexed(&warehouse, Table::Messages).await, expected);
+        assert_eq!(warehouse.payloads().await.len(), 4 * ROWS);
+    }
+}
+
+#[tokio::test]
 async fn late_rows_get_an_index_beside_a_copy_and_beside_a_replacement() {
     let replacing = Settings { replace_after: Some(Duration::ZERO), ..Settings::default() };
     for settings in [Settings::default(), replacing] {
@@ -103,4 +128,38 @@ async fn erasure_deletes_the_index_of_a_single_original_and_the_next_pass_builds
     assert_eq!(work(&warehouse, Mode::Background).await, (1, 1));
     assert_eq!(indexed(&warehouse, Table::Messages).await, [true]);
     assert_eq!(warehouse.payloads().await, vec!["a"; ROWS]);
+}
+
+#[tokio::test]
+async fn index_under_an_unknown_name_is_ignored_rebuilt_and_deleted() {
+    const INDEXES: &str = "merged/message_search";
+    let cases = [(Mode::Background, None), (Mode::Complete, None), (Mode::Background, Some(Duration::ZERO))];
+    for (mode, replace_after) in cases {
+        let (warehouse, settings) = (Warehouse::remote(), Settings { replace_after, ..Settings::default() });
+        // After a week, even a listener's last segment may be replaced.
+        warehouse.ahead.set(8 * 24 * HOUR);
+        store_short(&warehouse, 3, ROWS).await;
+        let report = warehouse.compact(Mode::Background, &settings).await;
+        assert_eq!((report.merged, report.replaced), (1, u64::from(replace_after.is_some())));
+        for key in warehouse.keys("catalog/messages").await {
+            let path = warehouse.store.path(&key);
+            let bytes = warehouse.store.objects.get(&path).await.unwrap().bytes().await.unwrap();
+            let manifest = std::str::from_utf8(&bytes).unwrap().replace(Side::Search.name(), "search");
+            warehouse.store.objects.put(&path, manifest.into()).await.unwrap();
+        }
+        let old = warehouse.keys(INDEXES).await;
+        assert_eq!(indexed(&warehouse, Table::Messages).await, [false]);
+        assert_eq!(warehouse.payloads().await, vec!["a"; ROWS]);
+
+        // A background pass returns to a finished hour every 12 hours.
+        if mode == Mode::Background {
+            warehouse.ahead.set(warehouse.ahead.get() + 13 * HOUR);
+        }
+        assert_eq!(warehouse.compact(mode, &settings).await.merged, 0);
+        assert_eq!(indexed(&warehouse, Table::Messages).await, [true]);
+        assert_eq!(warehouse.payloads().await, vec!["a"; ROWS]);
+        let new = warehouse.keys(INDEXES).await;
+        assert_eq!((old.len(), new.len()), (1, 1));
+        assert_ne!(old, new);
+    }
 }
