@@ -433,11 +433,8 @@ fn no_method_of_grpc_shows_what_others_sent() {
         ("GetOperations", bytes(1, OTHER.as_bytes()), false),
         ("GetDependencies", [bytes(1, &moment(now - 3_600)), bytes(2, &moment(now + 3_600))].concat(), false),
     ];
-    let source =
-        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../query/src/api/jaeger/grpc.rs")).unwrap();
-    let routed = Regex::new(r#"path\("([A-Za-z]+)"\)"#).unwrap();
-    let routed: BTreeSet<String> = routed.captures_iter(&source).map(|found| found[1].to_owned()).collect();
-    assert_eq!(calls.iter().map(|(method, ..)| (*method).to_owned()).collect::<BTreeSet<_>>(), routed);
+    let routed: BTreeSet<&str> = metlog_query::jaeger::grpc_methods().into_iter().collect();
+    assert_eq!(calls.iter().map(|(method, ..)| *method).collect::<BTreeSet<_>>(), routed);
     for (method, message, is_shared) in calls {
         let framed = [&[0], &(message.len() as u32).to_be_bytes()[..], &message].concat();
         let path = format!("/jaeger.api_v3.QueryService/{method}");

@@ -18,7 +18,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::Response;
-use axum::routing::post;
+use axum::routing::{MethodRouter, post};
 use futures::stream::{self, Iter};
 use metlog_schemas::span::proto::TracesData;
 use prost::Message;
@@ -35,15 +35,29 @@ const SUMMARIES_A_MESSAGE: usize = 500;
 
 type Streamed<T> = Iter<std::vec::IntoIter<Result<T, Status>>>;
 
+/// Every method of the service, with its handler.
+fn methods() -> [(&'static str, MethodRouter<Service>); 6] {
+    [
+        ("GetTrace", post(|state, request| streaming(state, request, get_trace))),
+        ("FindTraces", post(|state, request| streaming(state, request, find_traces))),
+        ("FindTraceSummaries", post(|state, request| streaming(state, request, find_summaries))),
+        ("GetServices", post(|state, request| unary(state, request, get_services))),
+        ("GetOperations", post(|state, request| unary(state, request, get_operations))),
+        ("GetDependencies", post(|state, request| unary(state, request, get_dependencies))),
+    ]
+}
+
+/// The names of the methods of `jaeger.api_v3.QueryService` that are served. The OpenAPI description omits them.
+pub fn grpc_methods() -> Vec<&'static str> {
+    methods().into_iter().map(|(name, _)| name).collect()
+}
+
 pub(super) fn paths() -> Router<Service> {
-    let path = |method: &str| format!("/jaeger.api_v3.QueryService/{method}");
-    Router::new()
-        .route(&path("GetTrace"), post(|state, request| streaming(state, request, get_trace)))
-        .route(&path("FindTraces"), post(|state, request| streaming(state, request, find_traces)))
-        .route(&path("FindTraceSummaries"), post(|state, request| streaming(state, request, find_summaries)))
-        .route(&path("GetServices"), post(|state, request| unary(state, request, get_services)))
-        .route(&path("GetOperations"), post(|state, request| unary(state, request, get_operations)))
-        .route(&path("GetDependencies"), post(|state, request| unary(state, request, get_dependencies)))
+    let mut router = Router::new();
+    for (name, handler) in methods() {
+        router = router.route(&format!("/jaeger.api_v3.QueryService/{name}"), handler);
+    }
+    router
 }
 
 /// The traces that the caller may see.

@@ -16,6 +16,7 @@ pub(crate) mod texts;
 mod v1;
 mod v3;
 
+pub use grpc::grpc_methods;
 pub use json::{TraceJson, trace as trace_json};
 pub use read::read_traces;
 pub use texts::duration;
