@@ -1,11 +1,10 @@
 //! Queries of a few hundred bytes that could crash the process: each fails with its own error.
 use super::*;
 use crate::ErrorKind;
-use std::time::Duration;
 
 fn refusal(sql: String) -> Error {
     let start: String = sql.chars().take(80).collect();
-    let config = Config { time_max: Duration::from_secs(20), ..Config::default() };
+    let config = Config { time_max: PATIENCE, ..Config::default() };
     let engine = engine_with(config, &Arc::new(InMemory::new()), Some(FakeHot::new(0, Vec::new())));
     on_a_workers_stack(async move { ask(&engine, &sql).await }).expect_err(&start)
 }

@@ -34,6 +34,7 @@ use parquet::arrow::ArrowWriter;
 use parquet::file::properties::WriterProperties;
 use serde_json::Value;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 /// 2026-03-04T05:00:00Z.
 const HOUR: Hour = Hour(492_389);
@@ -185,6 +186,9 @@ impl Hot for FakeHot {
 fn engine(store: &Arc<InMemory>, hot: Option<Arc<FakeHot>>) -> Engine {
     engine_with(Config::default(), store, hot)
 }
+
+/// A time limit that only a query that hangs reaches, even on a busy machine.
+const PATIENCE: Duration = Duration::from_secs(300);
 
 fn engine_with(config: Config, store: &Arc<InMemory>, hot: Option<Arc<FakeHot>>) -> Engine {
     let hot = hot.map(|hot| (hot as Arc<dyn Hot>, decoder()));

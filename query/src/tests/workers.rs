@@ -98,6 +98,11 @@ impl Server {
     }
 }
 
+/// For queries that must finish, or reach another limit, however slow the machine is.
+fn patient() -> Config {
+    Config { time_max: PATIENCE, ..Config::default() }
+}
+
 fn config(query: Config) -> PoolConfig {
     PoolConfig { query, ..PoolConfig::default() }
 }
@@ -173,7 +178,7 @@ async fn stored_hot_and_cold_rows_come_over_the_channel() {
 /// Guarantees: each kills only its own process and reports why, and the next query succeeds.
 #[tokio::test(flavor = "multi_thread")]
 async fn memory_beyond_its_limit_ends_only_the_query() {
-    let server = Server::empty(config(Config { memory_bytes: 64 << 20, ..Config::default() }));
+    let server = Server::empty(config(Config { memory_bytes: 64 << 20, ..patient() }));
     for sql in [
         "select count(a) from (select array_agg(value) a from range(1000000)) cross join range(8192)",
         "select count(u) from (select unnest(a) u from (select array_agg(value) a from range(1000000)) cross join range(8192))",
@@ -255,7 +260,7 @@ async fn read(mut body: BodyDataStream) -> Result<usize, axum::Error> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_answer_is_sent_as_it_is_made() {
-    let server = Server::empty(PoolConfig::default());
+    let server = Server::empty(config(patient()));
     let response = server.response(LONG).await;
     assert_eq!(response.status(), StatusCode::OK);
     assert!(response.headers().get("content-length").is_none());
@@ -267,7 +272,7 @@ async fn a_long_answer_is_sent_as_it_is_made() {
 /// Guarantees: a response that fails after its first byte is aborted, leaving an incomplete body.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_answer_that_fails_is_broken_off() {
-    let server = Server::empty(config(Config { rows_max: 100_000, ..Config::default() }));
+    let server = Server::empty(config(Config { rows_max: 100_000, ..patient() }));
     let response = server.response(LONG).await;
     assert_eq!(response.status(), StatusCode::OK);
     let cut = read(response.into_body().into_data_stream()).await.unwrap_err();
@@ -275,25 +280,40 @@ async fn a_long_answer_that_fails_is_broken_off() {
     assert_eq!(server.error("select 1 as n from range(150000)").await.0, "limit", "a short one has a status");
 }
 
-/// Scenario: more stalled readers than the concurrency limit.
-/// Guarantees: other queries are still served, and stalled readers are dropped.
+/// Scenario: more stalled readers than the concurrency limit, none of which times out.
+/// Guarantees: other queries are still served, and the surplus readers are dropped.
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_that_do_not_read_hold_nobody_up() {
-    let query = Config { concurrency: 2, ..Config::default() };
-    let server = Server::empty(PoolConfig { query, reader_wait: Duration::from_secs(4), ..PoolConfig::default() });
+    let query = Config { concurrency: 2, ..patient() };
+    let server = Server::empty(PoolConfig { query, reader_wait: 10 * PATIENCE, ..PoolConfig::default() });
     let mut unread = Vec::new();
     for _ in 0..6 {
-        unread.push(server.response(LONG).await);
+        let response = server.response(LONG).await;
+        assert_eq!(response.status(), StatusCode::OK);
+        unread.push(response);
     }
     server.check("select 1 as n", json!([{"n": 1}])).await;
     for response in unread {
-        // The last two or so have not been dropped yet, and are read in time.
+        // The last two or so have not been dropped.
         let outcome = read(response.into_body().into_data_stream()).await;
         assert!(outcome.is_err() || outcome.unwrap() > 40 << 20);
     }
     let text = server.pool.metrics_text();
     let dropped = text.lines().find_map(|line| line.strip_prefix("metlog_query_readers_dropped_total ")).unwrap();
     assert!(dropped.parse::<u32>().unwrap() >= 2, "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stalled_reader_is_dropped_after_its_wait() {
+    let server = Server::empty(PoolConfig { reader_wait: Duration::from_millis(100), ..config(patient()) });
+    let unread = server.response(LONG).await;
+    let dropped = async {
+        while !server.pool.metrics_text().contains("metlog_query_readers_dropped_total 1\n") {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, dropped).await.unwrap();
+    assert!(read(unread.into_body().into_data_stream()).await.is_err());
 }
 
 /// Scenario: after one worker has read an object, its bytes are wiped without a change of version.
