@@ -206,8 +206,13 @@ fn kills_neither_skip_nor_repeat() {
     std::fs::write(&file, numbered(0..LINES)).unwrap();
     let to = lossy(&metlog.address("metlog"), 5);
     for kill in 0..12u64 {
+        let before = metlog.ledger()["received"].as_u64();
         let mut shipper = Shipper::new(&metlog, &to, &[]).spawn(&file);
-        std::thread::sleep(Duration::from_millis(60 + 37 * kill));
+        until("the shipper sends, or has nothing left", || {
+            metlog.ledger()["received"].as_u64() != before || shipper.try_wait().unwrap().is_some()
+        });
+        // Varies where the kill lands; any moment must be safe.
+        std::thread::sleep(Duration::from_millis(37 * kill));
         if kill % 4 == 3 {
             metlog.kill_and_start("");
         }

@@ -2,32 +2,31 @@
 //! exactly once.
 use crate::running::{Running, stdout_of, until};
 use serde_json::json;
-use std::collections::BTreeSet;
 use std::net::UdpSocket;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
 
-/// How long to send for: dozens of segments.
-const SENDING: Duration = Duration::from_secs(4);
+/// How many times rows move to the store while queries run.
+const ROUNDS: usize = 20;
 const DATAGRAM_MESSAGES: u64 = 10;
 /// Maximum datagrams in flight, so that no socket buffer overflows.
 const IN_FLIGHT: u64 = 20;
 const COUNTS: &str = "select count(*) as n, count(distinct payload) as d from messages";
 
-/// Sends numbered messages; `sent` is incremented before sending.
-fn send_numbered(metlog: &Running, sent: &AtomicU64, states: &AtomicU64) {
+/// Sends numbered messages until another segment is stored; `sent` is incremented before sending.
+fn send_until_stored(metlog: &Running, sent: &AtomicU64) {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.connect(metlog.address("metlog")).unwrap();
-    let started = Instant::now();
-    // A slow machine gets more time to see several states of the store.
-    while started.elapsed() < SENDING * if states.load(Ordering::SeqCst) > 3 { 1 } else { 10 } {
+    let stored = || metlog.ledger()["stored"].as_u64().unwrap();
+    let before = stored();
+    until("another segment is stored", || {
         for _ in 0..IN_FLIGHT {
             let first = sent.fetch_add(DATAGRAM_MESSAGES, Ordering::SeqCst);
             let lines = (first..first + DATAGRAM_MESSAGES).map(|n| format!("{{\"type\":\"n\",\"payload\":\"{n}\"}}\n"));
             socket.send(lines.collect::<String>().as_bytes()).unwrap();
         }
         until("all that was sent is received", || metlog.ledger()["received"] == sent.load(Ordering::SeqCst));
-    }
+        stored() > before
+    });
 }
 
 /// Scenario: messages arrive continuously, and every 100 ms a segment is sealed, stored and forgotten.
@@ -35,23 +34,25 @@ fn send_numbered(metlog: &Running, sent: &AtomicU64, states: &AtomicU64) {
 #[test]
 fn every_message_is_seen_once_at_every_moment() {
     let mut metlog = Running::up("roll_after = \"100ms\"\n");
-    let (sent, mut seen, mut stored) = (AtomicU64::new(0), 0, BTreeSet::new());
-    let states = AtomicU64::new(0);
-    std::thread::scope(|scope| {
-        let sender = scope.spawn(|| send_numbered(&metlog, &sent, &states));
-        while !sender.is_finished() {
-            stored.insert(metlog.ledger()["stored"].as_u64());
-            states.store(stored.len() as u64, Ordering::SeqCst);
-            let counts = metlog.ask(COUNTS);
-            let most = sent.load(Ordering::SeqCst);
-            let [n, d] = ["n", "d"].map(|column| counts[0][column].as_u64().unwrap());
-            assert_eq!(n, d, "{} messages are there twice", n - d);
-            assert!((seen..=most).contains(&n), "{n} are seen, {seen} were before, {most} are sent");
-            seen = n;
-        }
-    });
+    let (sent, mut seen) = (AtomicU64::new(0), 0);
+    // In rounds, so that the sender cannot outrun slow queries and make them slower still.
+    for _ in 0..ROUNDS {
+        std::thread::scope(|scope| {
+            let sender = scope.spawn(|| send_until_stored(&metlog, &sent));
+            loop {
+                let counts = metlog.ask(COUNTS);
+                let most = sent.load(Ordering::SeqCst);
+                let [n, d] = ["n", "d"].map(|column| counts[0][column].as_u64().unwrap());
+                assert_eq!(n, d, "{} messages are there twice", n - d);
+                assert!((seen..=most).contains(&n), "{n} are seen, {seen} were before, {most} are sent");
+                seen = n;
+                if sender.is_finished() {
+                    break;
+                }
+            }
+        });
+    }
     let all = sent.load(Ordering::SeqCst);
-    assert!(stored.len() > 3, "too little was stored meanwhile to tell anything: {stored:?}");
     until("all are seen", || metlog.ask(COUNTS) == json!([{"n": all, "d": all}]));
     metlog.signal("TERM");
     assert_eq!(metlog.wait().code(), Some(0), "{}", metlog.stderr());

@@ -198,16 +198,19 @@ async fn cumulative_counters_are_counted_once() {
         let sum = json!({"aggregationTemporality": 2, "isMonotonic": true, "dataPoints": [point]});
         json!({"resourceMetrics": [{"scopeMetrics": [{"metrics": [{"name": "requests", "sum": sum}]}]}]}).to_string()
     };
+    let total = || store.rows(Table::Metrics).iter().map(|batch| count_of(batch, "requests")).sum::<f64>();
     let mut sent = 0;
     for round in 0..3 {
         let listener = start(with_otlp(&data), &store);
         let to = address(&listener, "otlp_http");
-        for _ in 0..4 {
+        for nth in 0..4 {
             sent += 1;
             let (status, _, body) = post(&to, "/v1/metrics", JSON, point(sent).as_bytes());
             assert_eq!((status, body.as_slice()), (200, &b"{}"[..]));
             // So that only some of it is in a sealed segment.
-            tokio::time::sleep(Duration::from_millis(120)).await;
+            if nth == 1 {
+                until("the first points are stored", || total() >= sent as f64 * 10.0).await;
+            }
         }
         // The same point in a different request: an identical one would be acknowledged as a retry.
         let repeated = point(sent).replace(r#""name":"#, r#""description":"again","name":"#);
@@ -224,6 +227,5 @@ async fn cumulative_counters_are_counted_once() {
     }
     let listener = start(with_otlp(&data), &store);
     assert_eq!(stop(&listener).await, 0);
-    let total: f64 = store.rows(Table::Metrics).iter().map(|batch| count_of(batch, "requests")).sum();
-    assert_eq!(total, sent as f64 * 10.0);
+    assert_eq!(total(), sent as f64 * 10.0);
 }

@@ -166,7 +166,7 @@ mod tests {
         Clock { read_at: 3_000_000, read_nanos: 5 * SECOND, rate: Rate::new(1_000_000, 3_000_000).unwrap() }
     }
 
-    /// Scenario: ten milliseconds of times by ticks, between times by the system's clock.
+    /// Scenario: enough times by ticks to span several readings, between times by the system's clock.
     /// Guarantees: where the counter tells the time, it tells the same, but for what a reading takes.
     #[test]
     fn it_tells_the_systems_time() {
@@ -178,8 +178,7 @@ mod tests {
         let rate = measure.rate();
         assert_eq!(rate.is_some(), ticks() != 0, "measured where the counter tells the time");
         clock.set_rate(rate.unwrap_or_default());
-        let end = Instant::now() + std::time::Duration::from_millis(10);
-        while Instant::now() < end {
+        for _ in 0..100_000 {
             let before = origin::now();
             let time = clock.micros(ticks());
             let after = origin::now();
