@@ -129,7 +129,7 @@ mod tests {
         (rows.len(), failures.into_iter().map(|piece| (piece.listener, piece.failure)).collect())
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn any_number_of_stalled_peers_is_named_and_waited_for_once() {
         let (calls, mut sources) = (Arc::new(AtomicUsize::new(0)), vec![healthy(3)]);
         for number in 0..1_000 {
@@ -146,7 +146,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn silent_peer_has_its_own_limit() {
         let silent = Source::new("silent".to_owned(), SHORT, |_| stream::pending().boxed());
         let (messages, failures) = outcome(read(vec![silent, healthy(3)], Selection::default(), LONG)).await;
@@ -154,7 +154,7 @@ mod tests {
         assert_eq!(failures["silent"], "no response within 50ms");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn peer_that_never_ends_is_named() {
         let trickling = Source::new("trickling".to_owned(), LONG, |_| {
             stream::repeat(SHORT / 10).then(sleep).map(|()| Ok(FlightData::new())).boxed()
@@ -163,7 +163,7 @@ mod tests {
         assert!(failures.contains_key("trickling"));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn query_that_pauses_loses_nothing() {
         let pieces = read(vec![healthy(4 * PIECES_MAX)], Selection::default(), SHORT);
         sleep(10 * SHORT).await;

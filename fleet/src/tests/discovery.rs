@@ -10,6 +10,13 @@ fn remote() -> Warehouse {
     Warehouse { store, ..Warehouse::new() }
 }
 
+/// Moves the clock forward. It cannot stay paused, because waiting for a socket would then time out at once.
+async fn skip(time: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
+}
+
 #[tokio::test]
 async fn restart_and_clean_stop_are_noticed_before_the_next_listing() {
     let warehouse = remote();
@@ -34,7 +41,7 @@ async fn new_and_restarted_listeners_are_in_the_first_query_after_a_second() {
     assert_eq!(complete(&server, ALL).await, [""; 0]);
     warehouse.listener("a", &["a1"]).await;
     warehouse.listener("b", &["b1"]).await;
-    tokio::time::sleep(USABLE_TIME).await;
+    skip(USABLE_TIME).await;
     assert_eq!(complete(&server, ALL).await, ["a1", "b1"]);
 }
 
@@ -46,7 +53,7 @@ async fn single_host_sees_its_first_peer_in_the_first_query_after_five_seconds()
     let server = warehouse.engine(fleet, Some(own));
     assert_eq!(complete(&server, ALL).await, ["o1"]);
     warehouse.listener("a", &["a1"]).await;
-    tokio::time::sleep(USABLE_TIME_ALONE).await;
+    skip(USABLE_TIME_ALONE).await;
     assert_eq!(complete(&server, ALL).await, ["a1", "o1"]);
 }
 

@@ -33,7 +33,7 @@ fn impatient() -> Config {
 
 /// Scenario: the store fails or hangs from the start.
 /// Guarantees: hot rows are returned and marked as partial; a strict query fails.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn hot_rows_are_there_without_a_store() {
     for behavior in [Behavior::Failing, Behavior::Silent] {
         let store = store().await;
@@ -54,7 +54,7 @@ async fn hot_rows_are_there_without_a_store() {
 
 /// Scenario: listing the store starts to fail, and then reading does too.
 /// Guarantees: listed objects that are readable are returned; all results are marked as partial.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_was_listed_is_still_read() {
     for behavior in [Behavior::Failing, Behavior::Silent] {
         let store = store().await;
@@ -77,7 +77,7 @@ async fn what_was_listed_is_still_read() {
 }
 
 /// Guarantees: a faulty query fails regardless of the store's state.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn other_errors_are_none_of_the_store() {
     let store = store().await;
     *store.listing.lock().unwrap() = Behavior::Failing;
