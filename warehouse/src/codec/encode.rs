@@ -17,9 +17,9 @@ use parquet::file::properties::WriterPropertiesBuilder;
 pub(super) const GROUP_BYTES_MAX: usize = 32 << 20;
 const GROUP_ROWS_MAX: usize = 512 * 1024;
 /// A search decompresses a page of each column for each row that it finds, and reads a row group on one thread.
-const SEARCHED_PAGE_BYTES: usize = 256 << 10;
+const SEARCHED_PAGE_BYTES: usize = 128 << 10;
 /// It also reads the map's pages for each block that may match. Small ones compress as well as large ones.
-const MAP_PAGE_BYTES: [(&str, usize); 2] = [("key", 8 << 10), ("value", 64 << 10)];
+const MAP_PAGE_BYTES: [(&str, usize); 2] = [("key", 8 << 10), ("value", 32 << 10)];
 const SEARCHED_GROUP_ROWS: usize = 256 * 1024;
 /// Objects that are sorted by a key have about this many row groups, so that a query for one key reads a fixed share of
 /// the object, and the footer stays small.
