@@ -23,6 +23,23 @@ PATIENT = '[fleet]\ntimeout = "30s"\n'
 SECRET = 'token = "0123456789abcdef"\nnetworks = ["127.0.0.1"]\n'
 
 
+def announced_instance(listener):
+    """The process that the warehouse names for it, if any."""
+    announcement = listener.folder.parent / "warehouse/listeners" / f"{listener.folder.name}.json"
+    return json.loads(announcement.read_text())["instance"] if announcement.exists() else None
+
+
+def wait_until_announced(listener, previous=None):
+    """A start waits only a second for its announcement, so a listener can be healthy before its peers know it."""
+    until("the listener is announced", lambda: announced_instance(listener) not in (None, previous))
+
+
+def start_again(listener):
+    previous = announced_instance(listener)
+    listener.start()
+    wait_until_announced(listener, previous)
+
+
 @pytest.fixture
 def start(binary, tmp_path):
     started = []
@@ -31,6 +48,8 @@ def start(binary, tmp_path):
         (tmp_path / name).mkdir()
         place = {"name": name, "command": command, "warehouse": tmp_path / "warehouse"}
         started.append(Metlog(binary, tmp_path / name, extra=extra, roll=roll, **place, **options))
+        if command != "serve":
+            wait_until_announced(started[-1])
         return started[-1]
 
     yield start
@@ -75,7 +94,7 @@ def test_each_row_is_seen_once_while_segments_are_stored_and_merged(start):
             send(listener, sent[-1])
         if turn == 12:
             listeners[1].kill()
-            listeners[1].start()
+            start_again(listeners[1])
         if compactor is None or compactor.poll() is not None:
             compactor = subprocess.Popen(
                 [servers[0].binary, "compact", "--config", servers[0].config], stdout=subprocess.DEVNULL
@@ -110,7 +129,7 @@ def test_killed_listener_is_named_and_stopped_one_is_not(start):
     states = [(row["name"], row["state"]) for row in json.loads(status(server, "--json").stdout)["listeners"]]
     assert states == [("killed", "down"), ("stopped", "stopped")]
 
-    killed.start()
+    start_again(killed)
     assert query(server, PAYLOADS) == (["k1", "k2", "s1"], None)
 
 

@@ -24,12 +24,13 @@ EXACT = (OBJECTS, OBJECTS * (OBJECTS - 1) // 2)
 TOTALS = "select count(*) as n, sum(pid) as pids from messages"
 
 
-def hours_ago(hours):
-    return datetime.datetime.now(datetime.UTC) - datetime.timedelta(hours=hours)
+def hours_ago(hours, now=None):
+    """Rows that must share a partition pass the same `now`, since an hour may end between two calls."""
+    return (now or datetime.datetime.now(datetime.UTC)) - datetime.timedelta(hours=hours)
 
 
-def message(payload, age, **others):
-    return json.dumps({"type": "log", "payload": payload, "timestamp": hours_ago(age).isoformat(), **others})
+def message(payload, age, now=None, **others):
+    return json.dumps({"type": "log", "payload": payload, "timestamp": hours_ago(age, now).isoformat(), **others})
 
 
 class Warehouse:
@@ -42,8 +43,9 @@ class Warehouse:
         places = (
             (age, host, segment) for age in reversed(HOURS) for host in range(HOSTS) for segment in range(SEGMENTS)
         )
+        now = hours_ago(0)
         for pid, (age, host, segment) in enumerate(places):
-            at, rows = hours_ago(age), template
+            at, rows = hours_ago(age, now), template
             for name, value in {"timestamp": at, "pid": pid, "logger": f"app{pid % 4}"}.items():
                 field = rows.schema.field(name)
                 rows = rows.set_column(rows.schema.get_field_index(name), field, pyarrow.array([value], field.type))
@@ -180,8 +182,9 @@ def test_delete_asks_and_resumes_after_a_kill(warehouse):
 
 def test_up_merges_and_expires_in_the_background(start_metlog, binary):
     metlog = start_metlog(roll="100ms", extra='[warehouse]\ninterval = "500ms"\nretention = { messages = "10d" }\n')
+    now = hours_ago(0)
     for sent, (payload, age) in enumerate([("a", 5), ("b", 5), ("old", 300), ("late", 5)], 1):
-        metlog.send(metlog.metlog, [message(payload, age)])
+        metlog.send(metlog.metlog, [message(payload, age, now)])
         until("the message arrives", lambda count=sent: metlog.ledger()["received"] == count)
         all_stored(metlog)
 
