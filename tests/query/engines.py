@@ -7,7 +7,7 @@ alone. For Hive 4, Spark stands in with that dialect's statements and its own re
 Hive DDL and that the declared types fit the files, not that Hive 4's reader takes them. The statements for
 DataFusion are run in `query/src/tests/ddl.rs`.
 """
-import json, os, subprocess, sys
+import json, os, subprocess, sys, types
 from metlog_process import balanced, running, until
 from wire import wire_datagram
 
@@ -137,7 +137,10 @@ def hive4(metlog):
 
 def main(binary):
     # Each engine asks the same folder, so it is filled once.
-    context, metlog = filled(binary)
+    if len(sys.argv) > 3:
+        context, metlog = None, types.SimpleNamespace(binary=binary, folder=sys.argv[3])
+    else:
+        context, metlog = filled(binary)
     engine = sys.argv[2] if len(sys.argv) > 2 else None
     passed = failed = 0
     for function in (datafusion, duckdb, spark, hive, hive4):
@@ -145,7 +148,7 @@ def main(binary):
             continue
         if function in (spark, hive, hive4) and engine is None:
             # A session keeps its catalogue for the life of the process: each gets its own.
-            done = subprocess.run([sys.executable, __file__, binary, function.__name__], capture_output=True, text=True)
+            done = subprocess.run([sys.executable, __file__, binary, function.__name__, metlog.folder], capture_output=True, text=True)
             said = [line for line in done.stdout.splitlines() if line[:4] in ("pass", "FAIL")]
             print(*said or [f"FAIL  {function.__name__}: {done.stderr[-1500:]}"], sep="\n", flush=True)
             passed, failed = passed + (done.returncode == 0), failed + (done.returncode != 0)
@@ -156,7 +159,8 @@ def main(binary):
         except Exception as error:  # what cannot run has failed
             print(f"FAIL  {function.__name__}: {type(error).__name__}: {str(error)[:1500]}", flush=True)
             failed += 1
-    context.__exit__(None, None, None)
+    if context:
+        context.__exit__(None, None, None)
     print(f"{passed} passed, {failed} failed")
     sys.exit(1 if failed else 0)
 
