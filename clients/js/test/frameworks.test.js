@@ -10,6 +10,7 @@ const metlog = require('../lib/index.js')
 const middleware = require('../lib/http.js')
 const dgram = require('node:dgram')
 const { sleep, until } = require('./metlog_process.js')
+const PATIENT = require('./patient.js')
 const { read } = require('./reader.js')
 
 function capturing() {
@@ -118,7 +119,7 @@ test('pino', async (t) => {
   t.after(() => socket.close())
   const pino = require('pino')
   const target = path.join(__dirname, '../lib/pino.js')
-  const options = { destinations: [`127.0.0.1:${socket.address().port}`], statsd: false, logger: 'shop' }
+  const options = { ...PATIENT, destinations: [`127.0.0.1:${socket.address().port}`], statsd: false, logger: 'shop' }
   const transport = pino.transport({ target, options })
   const log = pino({ name: 'cart' }, transport)
   log.warn({ userid: 25, nested: { a: [1] } }, 'nearly sold out')

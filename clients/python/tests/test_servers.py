@@ -158,6 +158,8 @@ def test_celery(listener, environment, tmp_path):
     send = "import tasks\nfor n in range(60): tasks.work.delay(n)"
     subprocess.run([sys.executable, "-c", send], env=environment, timeout=60, check=True)
     worker = [str(TOOLS / "celery"), "-A", "tasks", "worker", "-c", "2", "--without-gossip", "--without-mingle"]
+    # All 60 at once: with a broker of files, the worker sleeps for a second or two whenever its prefetch is full.
+    worker += ["--prefetch-multiplier", "30"]
     process = subprocess.Popen(
         worker, env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=tmp_path
     )
