@@ -4,6 +4,7 @@ use crate::running::{PATIENCE, Running, until};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::time::{Duration, Instant};
 
 /// Low limits, so that they are exceeded quickly.
 const BOUNDS: &str = "[query]\nmemory = \"64MiB\"\ntime_max = \"5s\"\nconcurrency = 2\n";
@@ -11,14 +12,18 @@ const BOUNDS: &str = "[query]\nmemory = \"64MiB\"\ntime_max = \"5s\"\nconcurrenc
 /// Bound on the server's own memory, whatever its workers run.
 const SERVER_BYTES_MAX: u64 = 400 << 20;
 
+/// How long a busy machine may need to start a worker and answer, which can exceed the `time_max` of [`BOUNDS`]. It is
+/// well below the 30 s after which a stalled reader is dropped anyway.
+const RECOVERY: Duration = Duration::from_secs(15);
+
 fn is_alive_and_small(metlog: &Running, received: &mut u64, what: &str) {
     metlog.send("metlog", r#"{"type":"x","payload":"y"}"#);
     *received += 1;
     until("the message is taken", || metlog.ledger()["received"] == *received);
+    let started = Instant::now();
     until("it is seen", || {
         let (status, body) = metlog.post_sql("select count(*) as n from messages");
-        // A busy machine may need more than `time_max` to start a worker and answer.
-        assert!(status == 200 || status == 504, "{what}: {status} {body}");
+        assert!(status == 200 || (status == 504 && started.elapsed() < RECOVERY), "{what}: {status} {body}");
         serde_json::from_str::<Value>(&body).unwrap() == json!([{"n": *received}])
     });
     let peak = metlog.peak_memory();
