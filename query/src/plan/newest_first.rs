@@ -6,8 +6,8 @@
 use crate::scan::partition::{HourWindow, Hours, Pruning};
 use crate::scan::snapshot::Sources;
 use crate::scan::time_range::Times;
-use crate::scan::trace_index;
 use crate::scan::unpartitioned::file_schema;
+use crate::scan::{trace_index, wanted};
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::{SchemaRef, TimestampMicrosecondType};
 use async_trait::async_trait;
@@ -41,8 +41,10 @@ const LIMIT_MAX: usize = 100_000;
 /// The newest days, whose hours are listed so that the first windows are not empty.
 const DAYS_BY_HOUR: usize = 2;
 
-/// A window has at most this many times the hours of all before it, since matches may come in bursts.
-const GROWTH_MAX: usize = 32;
+/// Since matches may come in bursts, a window has at most this many times the hours of all before it, or else
+/// [`SHORT_HOURS`].
+const GROWTH_MAX: usize = 4;
+const SHORT_HOURS: usize = 32;
 
 /// Rewrites the sorts of an optimised plan that want the newest rows of a table.
 ///
@@ -133,7 +135,8 @@ impl NewestRows {
             .extend(try_join_all(newest.iter().map(|day| warehouse.hours(self.table, *day, &pruning))).await?.concat());
         let allowed = Times::of(self.table.definition().time, &self.filters).range();
         let end = allowed.map_or(i64::MAX, |(_, last)| last).min(chrono::Utc::now().timestamp_micros());
-        Ok(Windows { unread: periods, hours_read: 0, from: None, end })
+        let is_search = !wanted::clauses(&self.filters).is_empty();
+        Ok(Windows { unread: periods, hours_read: 0, from: None, end, is_search })
     }
 
     async fn plan(&self, window: HourWindow) -> Result<Plan> {
@@ -153,6 +156,8 @@ struct Windows {
     from: Option<Hour>,
     /// The latest time at which rows are expected.
     end: i64,
+    /// True if rows must have some value, which indexes can look up.
+    is_search: bool,
 }
 
 impl Windows {
@@ -175,8 +180,12 @@ impl Windows {
         let missing = limit.checked_sub(found).filter(|missing| *missing > 0)?;
         // The newest hour may just have begun.
         let hours_seen = (self.end.saturating_sub(start) as f64 / HOUR as f64).min(self.hours_read as f64);
-        let hours = (hours_seen * missing as f64 / found.max(1) as f64).ceil() as usize;
-        Some(self.next(hours.clamp(self.hours_read, GROWTH_MAX * self.hours_read)))
+        let hours = match found {
+            // A value that was not found is probably rare. Other rows, such as a logger's, may have ended recently.
+            0 if !self.is_search => GROWTH_MAX * (self.hours_read - 1),
+            _ => (hours_seen * missing as f64 / found.max(1) as f64).ceil() as usize,
+        };
+        Some(self.next(hours.clamp(self.hours_read, SHORT_HOURS.max(GROWTH_MAX * self.hours_read))))
     }
 }
 
@@ -291,20 +300,27 @@ impl ExecutionPlan for NewestFirstExec {
 mod tests {
     use super::*;
 
-    /// The hours of the window after the first, given its minutes so far, and its rows for a limit of 100.
-    fn second_window(minutes: i64, found: usize) -> Option<i64> {
+    /// The hours of the windows after the first, given its minutes so far, and its rows for a limit of 100. No other
+    /// window has any.
+    fn lengths(minutes: i64, found: usize, is_search: bool) -> Vec<i64> {
         let (unread, start) = ((0..=1_000).map(|hour| Hours::of_object(Hour(hour))).collect(), Hour(1_000).start());
-        let mut windows = Windows { unread, hours_read: 0, from: None, end: start + minutes * HOUR / 60 };
+        let mut windows = Windows { unread, hours_read: 0, from: None, end: start + minutes * HOUR / 60, is_search };
         assert_eq!(windows.next(1), HourWindow { from: Some(Hour(1_000)), before: None });
-        let window = windows.after(&vec![start; found], 100)?;
-        Some(window.before.unwrap().0 - window.from.unwrap().0)
+        let length = |window: HourWindow| window.before.unwrap().0 - window.from.map_or(0, |from| from.0);
+        std::iter::from_fn(|| windows.after(&vec![start; found], 100)).map(length).collect()
     }
 
     #[test]
     fn a_window_is_as_long_as_the_rate_of_matches_suggests() {
-        assert_eq!(second_window(30, 100), None);
-        assert_eq!([50, 10, 1, 0].map(|found| second_window(30, found).unwrap()), [1, 5, 32, 32]);
+        assert_eq!(lengths(30, 100, false), [0; 0]);
+        assert_eq!([50, 10, 1].map(|found| lengths(30, found, false)[0]), [1, 5, 32]);
         // The hour has just begun, lies in the future, or ended long ago.
-        assert_eq!([1, -600, 6_000].map(|minutes| second_window(minutes, 10).unwrap()), [1, 1, 9]);
+        assert_eq!([1, -600, 6_000].map(|minutes| lengths(minutes, 10, false)[0]), [1, 1, 9]);
+    }
+
+    #[test]
+    fn without_matches_windows_grow_in_bounded_steps() {
+        assert_eq!(lengths(30, 0, false), [1, 4, 20, 100, 500, 375]);
+        assert_eq!(lengths(30, 0, true), [32, 132, 660, 176]);
     }
 }
