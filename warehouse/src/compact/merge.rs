@@ -56,7 +56,8 @@ impl DayJob<'_> {
         if !wants_index {
             large.clear();
         }
-        large.retain(|original| self.admit(original));
+        // An erasure copies nothing, and skips nothing.
+        large.retain(|original| self.task.erase.is_some() || self.admit(original));
         let joins_copies = is_over && self.compactor.crashes.piece_bytes(self.table, hour).is_none();
         let copies =
             if joins_copies { small_copies(state, small.iter().map(|it| it.meta.size).sum()) } else { Vec::new() };
@@ -127,6 +128,7 @@ impl DayJob<'_> {
             let (key, mib) = (original.path.key(), needed.div_ceil(1 << 20));
             tracing::warn!("warehouse: skipping {key}: to index it, raise `warehouse.memory` to {mib}MiB");
             self.compactor.unreadable.insert((key, original.meta.size));
+            self.report.is_low_on_memory = true;
         }
         fits
     }

@@ -23,6 +23,8 @@ pub struct Report {
     pub unreadable: BTreeSet<String>,
     /// True if objects were left unmerged because the disk is nearly full.
     pub is_low_on_disk: bool,
+    /// True if an original was found too large to copy.
+    pub is_low_on_memory: bool,
     /// The days that could not be finished.
     pub errors: Vec<(Table, Day, Error)>,
     /// The warehouse afterwards; empty for a dry run or an erasure.

@@ -92,7 +92,7 @@ async fn original_that_is_too_large_for_the_memory_is_not_downloaded() {
         compactor.original_bytes_max = 1 << 20;
         let report = compactor.run(Mode::Complete).await.unwrap();
         assert!(report.errors.is_empty() && report.unreadable.is_empty(), "{report:?}");
-        assert_eq!((report.merged, report.written), (1, 1));
+        assert_eq!((report.merged, report.written, report.is_low_on_memory), (1, 1, expected.contains(&false)));
         assert!((1..=memory_bytes / 4).contains(&downloaded.get()), "{downloaded:?}");
         assert_eq!(indexed(&warehouse, Table::Messages).await, expected);
         assert_eq!(warehouse.payloads().await.len(), 4 * ROWS);

@@ -58,7 +58,9 @@ fn check(report: &Report) -> Result<(), Failure> {
         logs::say_failure(&format!("{} on {}: {}", table.name(), day.date(), with_causes(error)));
     }
     match (report.errors.len() as u64, report.unreadable.len() as u64) {
-        (0, 0) if report.is_low_on_disk => Err(Failure::failed("some objects were not merged")),
+        (0, 0) if report.is_low_on_disk || report.is_low_on_memory => {
+            Err(Failure::failed("some objects were not merged"))
+        }
         (0, 0) => Ok(()),
         (0, objects) => Err(Failure::failed(format!("skipped {}; see above", counted(objects, "unreadable object")))),
         (days, _) => {
