@@ -31,7 +31,7 @@ pub(super) enum Input {
     Text { column: String, fits_shapes: bool, substring: Option<String> },
 }
 
-/// The inputs that are at hand for some rows.
+/// The inputs that are at hand, for the rows in a selection's range.
 pub(super) type Columns = HashMap<Input, Column>;
 
 fn text(expr: &Expression) -> Option<&str> {

@@ -1,13 +1,12 @@
 //! Reads an object's search index. Whatever is missing or damaged is left out, so that the object itself is read.
+use super::selection::Selection;
 use crate::scan::objects::reader::spawned;
 use crate::scan::store::QueryStore;
 use crate::scan::wanted::{Clause, Term};
-use arrow::array::BooleanBufferBuilder;
-use arrow::buffer::BooleanBuffer;
 use bytes::Bytes;
 use datafusion::execution::cache::cache_manager::{CachedFileMetadataEntry, FileMetadata};
 use datafusion::physical_plan::metrics::Count;
-use metlog_warehouse::search::{BLOCK_ROWS, Column, Directory, Section};
+use metlog_warehouse::search::{Column, Directory, Section};
 use object_store::ObjectMeta;
 use std::any::Any;
 use std::collections::HashMap;
@@ -76,7 +75,7 @@ impl Index {
         indexed: &[String],
         section: &Section,
         wanted: &[Clause],
-    ) -> Option<BooleanBuffer> {
+    ) -> Option<Selection> {
         let is_indexed = |terms: &&Clause| terms.iter().all(|term| indexed.contains(&term.column));
         let clauses: Vec<&Clause> = wanted.iter().filter(is_indexed).collect();
         let keys: Vec<u64> = clauses.iter().copied().flatten().flat_map(|term| term.keys.clone()).collect();
@@ -87,12 +86,11 @@ impl Index {
         let buckets = self.read(ranges).await?;
         let found = keys.iter().zip(buckets).map(|(key, bucket)| Some((*key, section.blocks_with(*key, &bucket)?)));
         let found: HashMap<u64, Vec<usize>> = found.collect::<Option<_>>()?;
-        let mut rows = BooleanBufferBuilder::new(section.blocks() * BLOCK_ROWS);
-        for block in 0..section.blocks() {
+        let may_match = |block: usize| {
             let is_there = |term: &Term| term.keys.iter().all(|key| found[key].binary_search(&block).is_ok());
-            rows.append_n(BLOCK_ROWS, clauses.iter().all(|terms| terms.iter().any(is_there)));
-        }
-        Some(rows.finish().slice(0, section.rows.len()))
+            clauses.iter().all(|terms| terms.iter().any(is_there))
+        };
+        Some(Selection::of_blocks(&section.rows, &Vec::from_iter((0..section.blocks()).map(may_match))))
     }
 
     pub(super) async fn column(&self, section: &Section, bytes: Range<u64>) -> Option<Column> {

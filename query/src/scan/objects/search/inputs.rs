@@ -104,10 +104,13 @@ impl Reader {
         if (bytes.end - bytes.start) as usize > (selection.blocks() + 1) * COLUMN_BYTES_PER_BLOCK {
             return None;
         }
-        match input {
-            Input::Number { .. } => index.numbers(section, bytes).await,
-            _ => index.column(section, bytes).await,
-        }
+        let mut column = match input {
+            Input::Number { .. } => index.numbers(section, bytes).await?,
+            _ => index.column(section, bytes).await?,
+        };
+        column.codes.drain(..selection.first - section.rows.start);
+        column.codes.truncate(selection.bits.len());
+        Some(column)
     }
 
     /// Adds an input and, since they are in the same pages, the other fields of its map that the search needs.
@@ -118,24 +121,20 @@ impl Reader {
         selection: &Selection,
         columns: &mut Columns,
     ) -> Result<()> {
-        let Some(mut request) = pages::Request::of(input).filter(|_| self.may_read_pages()) else { return Ok(()) };
+        let is_of_map = |it: &Input| matches!(it, Input::Field { column, .. } if column == input.column());
+        let mut inputs = vec![input];
+        let tested = self.search.conditions.iter().flat_map(Condition::leaves);
+        for other in tested.map(|leaf| &leaf.input).chain(&self.search.fields) {
+            if is_of_map(input) && is_of_map(other) && !inputs.contains(&other) && !columns.contains_key(other) {
+                inputs.push(other);
+            }
+        }
+        let Some(request) = pages::Request::of(&inputs).filter(|_| self.may_read_pages()) else { return Ok(()) };
         let footer = self.footer(Some((stretch, selection))).await?;
         let wanted = groups(&footer).filter(|(_, rows)| selection.has_any(rows));
         let shares: Vec<f64> = wanted.map(|(group, _)| self.share_in_time(group).unwrap_or_default()).collect();
         if shares.iter().sum::<f64>() * PAGE_ROWS_PER_ROW < shares.len() as f64 {
             return Ok(());
-        }
-        let mut inputs = vec![input];
-        let tested = self.search.conditions.iter().flat_map(Condition::leaves);
-        for other in tested.map(|leaf| &leaf.input).chain(&self.search.fields) {
-            if let (pages::Request::Fields(keys), Input::Field { column, key }) = (&mut request, other)
-                && column == input.column()
-                && !inputs.contains(&other)
-                && !columns.contains_key(other)
-            {
-                keys.push(key);
-                inputs.push(other);
-            }
         }
         let found = pages::load(&mut self.file(), &footer, input.column(), &request, selection).await?;
         columns.extend(inputs.into_iter().cloned().zip(found.unwrap_or_default()));

@@ -66,9 +66,9 @@ impl Reader {
     /// The footer for reading some rows of a stretch, or for choosing them. Only skipping pages needs the page index.
     pub(super) async fn footer(&self, wanted: Option<(&Stretch, &Selection)>) -> Result<Arc<ParquetMetaData>> {
         let directory = wanted.and_then(|(stretch, _)| stretch.section.as_ref()).map(|(directory, _)| directory);
-        let is_whole =
-            |selection: &Selection| !selection.has_gaps() && directory.is_none_or(|it| it.sections.len() == 1);
-        let without_page_index = wanted.is_none_or(|(_, selection)| is_whole(selection)).then(ArrowReaderOptions::new);
+        let skips_pages = wanted.is_some_and(|(stretch, selection)| selection.has_gaps_in(&stretch.rows))
+            || directory.is_some_and(|directory| directory.sections.len() != 1);
+        let without_page_index = (!skips_pages).then(ArrowReaderOptions::new);
         let footer = self.file().get_metadata(without_page_index.as_ref()).await?;
         let indexed_rows = directory.and_then(|directory| directory.sections.last()).map(|last| last.rows.end as i64);
         if indexed_rows.is_some_and(|rows| rows != footer.file_metadata().num_rows()) {
@@ -129,13 +129,13 @@ impl Reader {
     }
 
     /// The rows that may match.
-    async fn candidates(&self, stretch: &Stretch) -> Result<BooleanBuffer> {
-        let (wanted, rows) = (&self.partition.scan.reading.wanted, stretch.rows.len());
+    async fn candidates(&self, stretch: &Stretch) -> Result<Selection> {
+        let (wanted, first, rows) = (&self.partition.scan.reading.wanted, stretch.rows.start, stretch.rows.len());
         if let Some((index, (directory, at))) = self.index.as_ref().zip(stretch.section.as_ref()) {
             let found = index.candidates(&directory.indexed, &directory.sections[*at], wanted).await;
-            let found = found.unwrap_or_else(|| BooleanBuffer::new_set(rows));
-            self.counters.rows_pruned_index.add(rows - found.count_set_bits());
-            self.counters.groups_pruned.add(usize::from(found.count_set_bits() == 0));
+            let found = found.unwrap_or_else(|| Selection { first, bits: BooleanBuffer::new_set(rows) });
+            self.counters.rows_pruned_index.add(rows - found.count());
+            self.counters.groups_pruned.add(usize::from(found.bits.is_empty()));
             return Ok(found);
         }
         let (footer, mut file, mut found) = (self.footer(None).await?, self.file(), BooleanBufferBuilder::new(rows));
@@ -150,12 +150,12 @@ impl Reader {
             self.counters.groups_pruned.add(usize::from(may_match.count_set_bits() == 0));
             found.append_buffer(&may_match);
         }
-        Ok(found.finish())
+        Ok(Selection { first, bits: found.finish() })
     }
 
     /// The matching rows of a stretch.
     pub(super) async fn read(self: Arc<Self>, stretch: Stretch) -> Result<Rows> {
-        let mut selection = Selection { first: stretch.rows.start, bits: self.candidates(&stretch).await? };
+        let mut selection = self.candidates(&stretch).await?;
         let (mut count, mut columns) = (selection.count(), Columns::new());
         if count == 0 {
             return Ok(stream::empty().boxed());
@@ -187,7 +187,7 @@ impl Reader {
         if count <= UNFILTERED_ROWS_MAX {
             of_decoder.retain(|condition| !passes_all(condition));
         }
-        let output = Output::new(&self.search, &others, columns, stretch.rows.start)?;
+        let output = Output::new(&self.search, &others, columns, selection.first)?;
         self.decode(&stretch, selection, of_decoder, output).await
     }
 

@@ -21,6 +21,20 @@ pub(super) fn groups(footer: &ParquetMetaData) -> impl Iterator<Item = (&RowGrou
 }
 
 impl Selection {
+    /// The rows of some blocks of a section. The range ends where they do, since much of a search's work grows with it.
+    pub(super) fn of_blocks(section: &Range<usize>, is_selected: &[bool]) -> Selection {
+        let start = is_selected.iter().position(|it| *it).unwrap_or(0);
+        let end = is_selected.iter().rposition(|it| *it).map_or(0, |last| last + 1);
+        let (first, mut bits) = (section.start + start * BLOCK_ROWS, BooleanBufferBuilder::new(0));
+        is_selected[start..end].iter().for_each(|is_selected| bits.append_n(BLOCK_ROWS, *is_selected));
+        bits.truncate(section.end - first);
+        Selection { first, bits: bits.finish() }
+    }
+
+    pub(super) fn range(&self) -> Range<usize> {
+        self.first..self.first + self.bits.len()
+    }
+
     pub(super) fn count(&self) -> usize {
         self.bits.count_set_bits()
     }
@@ -38,7 +52,7 @@ impl Selection {
     }
 
     pub(super) fn has_any(&self, rows: &Range<usize>) -> bool {
-        self.slice(rows).set_indices().next().is_some()
+        !self.clip(rows).is_empty() && self.slice(rows).has_true()
     }
 
     /// Appends a bit for each of these rows, some of which are in the range.
@@ -51,12 +65,11 @@ impl Selection {
 
     /// The number of blocks that have a selected row.
     pub(super) fn blocks(&self) -> usize {
-        let starts = (self.first..self.first + self.bits.len()).step_by(BLOCK_ROWS);
-        starts.filter(|start| self.has_any(&(*start..start + BLOCK_ROWS))).count()
+        self.range().step_by(BLOCK_ROWS).filter(|start| self.has_any(&(*start..start + BLOCK_ROWS))).count()
     }
 
-    /// True if it leaves out enough consecutive rows to skip a page.
-    pub(super) fn has_gaps(&self) -> bool {
-        self.blocks() < self.bits.len().div_ceil(BLOCK_ROWS)
+    /// True if it leaves out enough consecutive ones of these rows, which include its range, to skip a page.
+    pub(super) fn has_gaps_in(&self, rows: &Range<usize>) -> bool {
+        self.blocks() < rows.len().div_ceil(BLOCK_ROWS)
     }
 }

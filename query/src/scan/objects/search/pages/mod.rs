@@ -34,14 +34,14 @@ pub(super) enum Request<'i> {
     Labels { is_text: bool },
 }
 
-impl Request<'_> {
-    /// `None` if pages do not have the input.
-    pub(super) fn of(input: &Input) -> Option<Request<'_>> {
-        match input {
-            Input::Field { key, .. } => Some(Request::Fields(vec![key])),
-            Input::Text { substring, .. } => substring.as_deref().map(Request::Substring),
-            Input::Label { is_text, .. } => Some(Request::Labels { is_text: *is_text }),
-            Input::Number { .. } | Input::Pattern { .. } => None,
+impl<'i> Request<'i> {
+    /// For one input, or several fields of a map. `None` if pages do not have them.
+    pub(super) fn of(inputs: &[&'i Input]) -> Option<Request<'i>> {
+        let key = |input: &&'i Input| if let Input::Field { key, .. } = input { Some(key.as_str()) } else { None };
+        match inputs {
+            [Input::Text { substring, .. }] => substring.as_deref().map(Request::Substring),
+            [Input::Label { is_text, .. }] => Some(Request::Labels { is_text: *is_text }),
+            _ => inputs.iter().map(key).collect::<Option<_>>().map(Request::Fields),
         }
     }
 }
