@@ -18,6 +18,7 @@ use datafusion::execution::{RecordBatchStream, TaskContext};
 use futures::stream::{FuturesUnordered, StreamFuture};
 use futures::{Stream, StreamExt, ready};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
@@ -30,15 +31,24 @@ const READ_AHEAD_FRACTION: usize = 8;
 /// Pieces that a scan with a limit opens at first. Each one that ends without reaching the limit allows one more.
 const LIMITED_WIDTH: usize = 2;
 
+/// In a directory, decoding takes longer than waiting. So that partitions finish together, each opens at most this
+/// fraction of its share of the remaining pieces, or else [`LOCAL_WIDTH_MIN`].
+const LOCAL_SHARE_FRACTION: usize = 4;
+const LOCAL_WIDTH_MIN: usize = 2;
+
 pub(super) fn count_pieces(objects: &[Object]) -> usize {
     objects.iter().map(|object| object.meta.size.div_ceil(PIECE_BYTES) as usize).sum()
 }
 
 /// The pieces that no partition of a scan has taken yet.
-pub(super) struct Queue(Mutex<Box<dyn Iterator<Item = Piece> + Send>>);
+pub(super) struct Queue {
+    pieces: Mutex<Box<dyn Iterator<Item = Piece> + Send>>,
+    count: AtomicUsize,
+}
 
 impl Queue {
     pub(super) fn new(scan: &ObjectScan) -> Queue {
+        let count = AtomicUsize::new(count_pieces(scan.objects()));
         let (scan, is_reversed) = (scan.clone(), scan.reading.newest_first_by.is_some());
         let pieces = (0..scan.objects().len()).flat_map(move |at| {
             let (object, index) = (Arc::clone(&scan.objects()[at]), Arc::default());
@@ -50,11 +60,13 @@ impl Queue {
                 bytes: piece * PIECE_BYTES..size.min((piece + 1) * PIECE_BYTES),
             })
         });
-        Queue(Mutex::new(if is_reversed { Box::new(pieces.rev()) } else { Box::new(pieces) }))
+        Queue { pieces: Mutex::new(if is_reversed { Box::new(pieces.rev()) } else { Box::new(pieces) }), count }
     }
 
     fn pop(&self) -> Option<Piece> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).next()
+        let piece = self.pieces.lock().unwrap_or_else(PoisonError::into_inner).next()?;
+        self.count.fetch_sub(1, Ordering::Relaxed);
+        Some(piece)
     }
 }
 
@@ -119,12 +131,22 @@ impl ObjectStream {
         })
     }
 
+    /// How many pieces may wait now.
+    fn waiting_max(&self) -> usize {
+        let scan = &self.partition.scan;
+        if !scan.store.shared.is_local {
+            return self.width;
+        }
+        let share = self.queue.count.load(Ordering::Relaxed) / scan.partitions;
+        self.width.min(LOCAL_WIDTH_MIN.max(share / LOCAL_SHARE_FRACTION))
+    }
+
     /// The piece to poll next, unless it is one that waits: the one being decoded, or a new one if there is room.
     fn next_piece(&mut self) -> Result<Option<OpenPiece>> {
         if self.decoding.is_some() {
             return Ok(self.decoding.take());
         }
-        let has_room = self.waiting.len() < self.width && self.open_bytes <= self.open_bytes_max;
+        let has_room = self.waiting.len() < self.waiting_max() && self.open_bytes <= self.open_bytes_max;
         let Some(piece) = has_room.then(|| self.queue.pop()).flatten() else { return Ok(None) };
         let piece = self.open(piece)?;
         self.open_bytes += piece.bytes;

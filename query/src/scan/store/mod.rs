@@ -52,7 +52,7 @@ pub(crate) struct SharedStore {
     pub(crate) footers: Arc<FileMetadataCache>,
     pub(crate) ranges: Option<Arc<dyn RangeCache>>,
     /// True for a directory: the kernel caches its files, and a read costs no round trip.
-    is_local: bool,
+    pub(crate) is_local: bool,
 }
 
 impl SharedStore {
