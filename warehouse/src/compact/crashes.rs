@@ -91,7 +91,7 @@ impl Compactor {
             hour.crashes += 1;
             match &step.input {
                 Some(input) if crashes.iter().filter(|other| other.input == step.input).count() > 1 => {
-                    self.unreadable.insert(input.clone());
+                    self.skipped.insert(input.clone());
                 }
                 _ if step.input_bytes > 0 => {
                     let half = (step.input_bytes / 2).max(PIECE_BYTES_MIN);
@@ -100,7 +100,7 @@ impl Compactor {
                 _ => (),
             }
         }
-        for (key, _) in &self.unreadable {
+        for (key, _) in &self.skipped {
             tracing::warn!("warehouse: skipping {key}: merging it needs more than `warehouse.memory`");
         }
         self

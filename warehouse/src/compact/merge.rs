@@ -127,7 +127,7 @@ impl DayJob<'_> {
         if !fits {
             let (key, mib) = (original.path.key(), needed.div_ceil(1 << 20));
             tracing::warn!("warehouse: skipping {key}: to index it, raise `warehouse.memory` to {mib}MiB");
-            self.compactor.unreadable.insert((key, original.meta.size));
+            self.compactor.skipped.insert((key, original.meta.size));
             self.report.is_low_on_memory = true;
         }
         fits
@@ -140,12 +140,12 @@ impl DayJob<'_> {
 
     /// The originals that can be merged.
     fn pending<'l>(&self, state: &HourState, hour: Hour, listing: &'l [Listed]) -> Vec<&'l Listed> {
-        let (is_replace_due, unreadable) = (self.is_replace_due(hour), &self.compactor.unreadable);
+        let (is_replace_due, skipped) = (self.is_replace_due(hour), &self.compactor.skipped);
         let is_pending = |object: &&Listed| {
             Kind::from(&object.path) == Kind::Original
                 && !state.merged.iter().any(|merged| merged.cover.contains(&object.path))
                 && (!is_replace_due || self.is_settled(object))
-                && (unreadable.is_empty() || !unreadable.contains(&(object.path.key(), object.meta.size)))
+                && (skipped.is_empty() || !skipped.contains(&(object.path.key(), object.meta.size)))
         };
         listing.iter().filter(is_pending).collect()
     }
@@ -185,7 +185,7 @@ impl DayJob<'_> {
             match (self.compactor.skip_unreadable(&meta, outcome, self.report)?, input) {
                 (Some(()), _) => added.push(*input),
                 (None, Input::Original(original)) => {
-                    self.compactor.unreadable.insert((original.path.key(), meta.size));
+                    self.compactor.skipped.insert((original.path.key(), meta.size));
                 }
                 // Its inputs are still there, and the next round merges them again.
                 (None, Input::Copy(_)) => return storage.delete(vec![meta.location]).await.and(Err(Error::Conflict)),

@@ -80,7 +80,7 @@ pub struct Compactor {
     last_segments: HashMap<String, u64>,
     crashes: crashes::Crashes,
     /// The keys and sizes of objects that could not be decoded, or are too large to copy.
-    unreadable: BTreeSet<(String, u64)>,
+    skipped: BTreeSet<(String, u64)>,
     lease: lease::Lease,
     /// The warehouse's URL, if tables are exported.
     export_url: Option<String>,
@@ -107,7 +107,7 @@ impl Compactor {
             outlines: BTreeMap::new(),
             last_segments: HashMap::new(),
             crashes: crashes::Crashes::none(),
-            unreadable: BTreeSet::new(),
+            skipped: BTreeSet::new(),
             lease: lease::Lease::default(),
             export_url: None,
             free_bytes_min: FREE_BYTES_MIN,

@@ -74,14 +74,14 @@ impl DayJob<'_> {
                 _ => continue,
             };
             let version_key = (storage.key(&meta.location).to_owned(), meta.size);
-            if self.compactor.unreadable.contains(&version_key) {
+            if self.compactor.skipped.contains(&version_key) {
                 continue;
             }
             let (meta, bytes) =
                 std::pin::pin!(download(&storage, vec![meta])).next().await.unwrap_or(Err(Error::Conflict))?;
             let built = self.compactor.codec.sides(self.table, bytes, &missing);
             let Some(sides) = self.compactor.skip_unreadable(&meta, built, self.report)? else {
-                self.compactor.unreadable.insert(version_key);
+                self.compactor.skipped.insert(version_key);
                 continue;
             };
             let id = MergedId::new(version, self.compactor.random.random());
