@@ -171,12 +171,12 @@ mod tests {
 
     #[test]
     fn each_has_its_line_in_the_manual() {
-        let manual = std::fs::read_to_string("../docs/operating.md").unwrap();
+        let manual = std::fs::read_to_string("../docs/monitoring.md").unwrap();
         for metric in Metric::ALL {
             let name = metric.name();
             // Match the whole name, with or without labels: some names are prefixes of others.
             let told = manual.contains(&format!("`{name}`")) || manual.contains(&format!("`{name}{{"));
-            assert!(told, "{name} is not in docs/operating.md");
+            assert!(told, "{name} is not in docs/monitoring.md");
         }
     }
 }
