@@ -5,6 +5,7 @@ use crate::stages::{Context, Lane, STAGES, Stage, Tier};
 use crate::workspace::{cargo_test, development_binary, release_binary};
 use crate::{Outcome, tools};
 use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 /// Runs the named stages, or all of the tier.
@@ -31,15 +32,13 @@ pub fn test(arguments: &Arguments) -> Outcome {
     let context = Context { binary: binary?, arguments: Arguments::default() };
     let failures_in = |lane: Lane| -> Vec<String> {
         let selected = stages.iter().zip(&installed).filter(|(stage, _)| stage.lane == lane);
-        selected
-            .filter_map(|(stage, installed)| {
-                timed(stage, || installed.clone().and_then(|()| (stage.run)(&context))).err()
-            })
-            .collect()
+        let outcomes = in_parallel(lane.width(), selected, |(stage, installed)| {
+            timed(stage, || installed.clone().and_then(|()| (stage.run)(&context)))
+        });
+        outcomes.into_iter().filter_map(Result::err).collect()
     };
     let (source, lint) = both(|| failures_in(Lane::Source), || failures_in(Lane::Lint));
-    let (first, second) = both(|| failures_in(Lane::First), || failures_in(Lane::Second));
-    let failures = [source, lint, first, second, failures_in(Lane::Alone)].concat();
+    let failures = [source, lint, failures_in(Lane::System), failures_in(Lane::Alone)].concat();
     println!("stages: {} passed, {} failed", stages.len() - failures.len(), failures.len());
     if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
 }
@@ -90,6 +89,21 @@ fn both<A: Send, B>(first: impl FnOnce() -> A + Send, second: impl FnOnce() -> B
     })
 }
 
+/// Does the work for each item, for at most `width` at a time. The results are in no particular order.
+fn in_parallel<I, R: Send>(
+    width: usize,
+    items: impl Iterator<Item = I> + Send,
+    work: impl Fn(I) -> R + Sync,
+) -> Vec<R> {
+    let items = Mutex::new(items);
+    let next = || items.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let worker = || std::iter::from_fn(next).map(&work).collect::<Vec<_>>();
+    std::thread::scope(|scope| {
+        let workers: Vec<_> = (0..width).map(|_| scope.spawn(worker)).collect();
+        workers.into_iter().flat_map(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -113,6 +127,22 @@ mod tests {
     fn rust_tests_install_nothing_and_only_the_full_tier_needs_root() {
         assert!(find("rust").unwrap().needs.is_empty());
         assert!(STAGES.iter().all(|stage| stage.tier == Tier::Full || !stage.needs.contains(&Tool::Root)));
+    }
+
+    #[test]
+    fn a_long_item_holds_up_no_others() {
+        let (done, waiting) = std::sync::mpsc::channel();
+        let waiting = Mutex::new(waiting);
+        let mut results = in_parallel(2, 0..5, |item| {
+            match item {
+                0 => waiting.lock().unwrap().recv_timeout(std::time::Duration::from_secs(60)).unwrap(),
+                4 => done.send(()).unwrap(),
+                _ => (),
+            }
+            item
+        });
+        results.sort_unstable();
+        assert_eq!(results, [0, 1, 2, 3, 4]);
     }
 
     #[test]

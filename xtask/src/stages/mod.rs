@@ -18,7 +18,7 @@ use crate::paths::{cache, root};
 use crate::tools::Tool::{Conda, Jars, Node, Python, Root};
 use crate::tools::{CHROMIUM, IP, JAVA, NFTABLES, PYTHON, Tool, ZOOKEEPER};
 use crate::workspace::{cargo, cargo_test};
-use Lane::{Alone, First, Lint, Second, Source};
+use Lane::{Alone, Lint, Source, System};
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -38,19 +38,24 @@ pub enum Tier {
     Full,
 }
 
-/// When a stage runs. The stages of a lane run one after another.
+/// When a stage runs. The stages of a lane start in the order of [`STAGES`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
     /// Before the others; needs no binary.
     Source,
     /// Beside `Source`, in the time that the Rust tests spend waiting; needs no binary.
     Lint,
-    /// Beside `Second`: system tests mostly wait. Stages that use default ports must all be in `Second`.
-    First,
-    /// Beside `First`. The two should take about equally long.
-    Second,
+    /// Several at a time, so they must share no port or directory.
+    System,
     /// Last, with the machine to itself.
     Alone,
+}
+
+impl Lane {
+    /// How many of its stages run at a time. A system test waits, or uses one core, for much of its time.
+    pub fn width(self) -> usize {
+        if self == System { 3 } else { 1 }
+    }
 }
 
 impl Stage {
@@ -113,24 +118,24 @@ pub const STAGES: &[Stage] = &[
     full("crates", Source, &[], |_| packages::check()),
     full("targets", Source, &[], |_| packages::check_targets()),
 
-    ci("kills", First, &[PYTHON], |it| run(&mut it.script(PYTHON, "tests/pipeline/kills.py"))),
-    ci("alerts", First, &[PYTHON], |it| run(&mut it.script(PYTHON, "tests/query/alerts.py"))),
-    ci("flight", First, &[NOTEBOOK, Jars("jdbc")], flight),
-    ci("openapi", First, &[Python("schemathesis")], openapi),
-    ci("engines", First, &[Python("engines"), JAVA], |it| run(&mut it.script(Python("engines"), "tests/query/engines.py"))),
-    ci("iceberg", First, engines::ICEBERG_NEEDS, engines::iceberg),
-    ci("notebook", First, &[NOTEBOOK], |it| run(&mut it.script(NOTEBOOK, "tests/query/notebook.py"))),
-    ci("pytest", First, &[PYTEST, Node("otlp"), page::BROWSER, CHROMIUM, Tool::System("logrotate", "logrotate"), LOGGER, RSYSLOG, RSYSLOG_TLS], |it| pytest(it, "not full")),
-    ci("statsd", First, &[GRAPHITE, Node("statsd")], statsd),
-    ci("graphite", First, &[GRAPHITE], |it| run(&mut it.script(GRAPHITE, "tests/graphite/graphite_oracle.py"))),
-    ci("kafka", First, kafka::NEEDS, kafka::test),
-    ci("mesh", First, &[mesh::PYTHON, JAVA, ZOOKEEPER], mesh::test),
-
-    ci("page", Second, &[page::BROWSER, CHROMIUM], page::test),
-    ci("carbon", Second, &[GRAPHITE], |_| carbon()),
-    ci("otlp", Second, tracing::OTLP_NEEDS, tracing::otlp),
-    ci("tracers", Second, tracing::TRACERS_NEED, tracing::tracers),
-    ci("clients", Second, clients::NEEDS, clients::test),
+    // The longest first, so that none is left to run by itself at the end.
+    ci("page", System, &[page::BROWSER, CHROMIUM], page::test),
+    ci("clients", System, clients::NEEDS, clients::test),
+    ci("pytest", System, &[PYTEST, Node("otlp"), page::BROWSER, CHROMIUM, Tool::System("logrotate", "logrotate"), LOGGER, RSYSLOG, RSYSLOG_TLS], |it| pytest(it, "not full")),
+    ci("openapi", System, &[Python("schemathesis")], openapi),
+    ci("engines", System, &[Python("engines"), JAVA], |it| run(&mut it.script(Python("engines"), "tests/query/engines.py"))),
+    ci("mesh", System, &[mesh::PYTHON, JAVA, ZOOKEEPER], mesh::test),
+    ci("kafka", System, kafka::NEEDS, kafka::test),
+    ci("graphite", System, &[GRAPHITE], |it| run(&mut it.script(GRAPHITE, "tests/graphite/graphite_oracle.py"))),
+    ci("kills", System, &[PYTHON], |it| run(&mut it.script(PYTHON, "tests/pipeline/kills.py"))),
+    ci("tracers", System, tracing::TRACERS_NEED, tracing::tracers),
+    ci("flight", System, &[NOTEBOOK, Jars("jdbc")], flight),
+    ci("iceberg", System, engines::ICEBERG_NEEDS, engines::iceberg),
+    ci("otlp", System, tracing::OTLP_NEEDS, tracing::otlp),
+    ci("carbon", System, &[GRAPHITE], |_| carbon()),
+    ci("alerts", System, &[PYTHON], |it| run(&mut it.script(PYTHON, "tests/query/alerts.py"))),
+    ci("statsd", System, &[GRAPHITE, Node("statsd")], statsd),
+    ci("notebook", System, &[NOTEBOOK], |it| run(&mut it.script(NOTEBOOK, "tests/query/notebook.py"))),
 
     full("pytest-full", Alone, &[PYTEST, SEAWEEDFS], |it| pytest(it, "full")),
     full("hive", Alone, engines::HIVE_NEEDS, engines::hive),
