@@ -16,7 +16,6 @@ pub mod openapi;
 mod otlp;
 mod permissions;
 mod receive;
-mod roster;
 pub mod sampling;
 pub mod server;
 mod split;

@@ -1,6 +1,6 @@
 //! Serves strategies to clients: over HTTP like Jaeger's agent and collector, and over gRPC like its sampling manager.
+use crate::intake::connections::service::{Server, Service};
 use crate::intake::grpc::{Call, Status, receive, respond, unimplemented};
-use crate::intake::server::{Server, Service};
 use crate::intake::submit::Submit;
 use crate::sampling::strategy::{Pick, Strategy};
 use axum::extract::{Request, State};

@@ -1,19 +1,25 @@
-//! The rule that the top-level modules of a crate import each other in one direction only.
+//! The rule that the top-level modules of a crate, and sibling directories at any depth, import each other in one
+//! direction only.
 //!
 //! It reads paths from the text, which is enough for formatted code: `crate::a`, `crate::{a, b}`, a chain of `super` that
-//! reaches the root, and names that the root re-exports. Tests may import anything.
+//! reaches the common parent, and names that the parent re-exports. Tests may import anything.
 use super::{is_test, without_tests};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+
+type Source = (PathBuf, String);
 
 /// For each module, the modules that it imports, with one file that does.
 type Graph<'a> = BTreeMap<&'a str, BTreeMap<&'a str, &'a Path>>;
 
 /// Reports the shortest cycle through each module of each crate, once.
-pub fn check(sources: &[(PathBuf, String)], breaches: &mut Vec<String>) {
-    let is_root = |file: &Path| file.ends_with("src/lib.rs") || file.ends_with("src/main.rs");
-    for (root, text) in sources.iter().filter(|(file, _)| is_root(file)) {
-        let graph = graph(root, text, sources);
+pub fn check(sources: &[Source], breaches: &mut Vec<String>) {
+    let test_modules: Vec<PathBuf> = sources.iter().flat_map(|(file, text)| test_modules(file, text)).collect();
+    let is_of_test =
+        |file: &Path| is_test(file) || test_modules.iter().any(|it| file.with_extension("").starts_with(it));
+    let sources: Vec<&Source> = sources.iter().filter(|(file, _)| !is_of_test(file)).collect();
+    for (parent, text) in &sources {
+        let Some(graph) = graph(parent, text, &sources) else { continue };
         let mut seen = BTreeSet::new();
         for cycle in graph.keys().filter_map(|module| shortest_cycle(&graph, module)) {
             if seen.insert(cycle.iter().copied().collect::<BTreeSet<_>>()) {
@@ -25,32 +31,39 @@ pub fn check(sources: &[(PathBuf, String)], breaches: &mut Vec<String>) {
     }
 }
 
-fn graph<'a>(root: &Path, root_text: &'a str, sources: &'a [(PathBuf, String)]) -> Graph<'a> {
-    let directory = root.parent().unwrap_or(root);
-    let test_modules: Vec<PathBuf> = sources.iter().flat_map(|(file, text)| test_modules(file, text)).collect();
-    let exported = reexports(without_tests(root_text));
-    let mut graph = Graph::new();
-    for (file, text) in sources.iter().filter(|(file, _)| file != root && !is_test(file)) {
-        let Ok(inside) = file.strip_prefix(directory) else { continue };
-        if test_modules.iter().any(|module| file.with_extension("").starts_with(module)) {
+/// The imports between the modules inside a module; `None` if it is not in a crate's `src`.
+fn graph<'a>(parent: &Path, parent_text: &'a str, sources: &[&'a Source]) -> Option<Graph<'a>> {
+    let directory = directory_of(parent);
+    let path = directory.strip_prefix(directory.ancestors().find(|it| it.ends_with("src"))?).ok()?;
+    let from_root = path.iter().fold("crate::".to_owned(), |prefix, name| prefix + &name.to_string_lossy() + "::");
+    let (exported, mut graph) = (reexports(without_tests(parent_text)), Graph::new());
+    for (file, text) in sources.iter().filter(|(file, _)| file != parent) {
+        let Ok(inside) = file.strip_prefix(&directory) else { continue };
+        // Below the top level, single files may depend on each other.
+        if path.iter().count() > 0 && inside.iter().count() == 1 {
             continue;
         }
         let module = inside.iter().next().and_then(|first| first.to_str()).unwrap_or_default().trim_end_matches(".rs");
-        let to_root = "super::".repeat(inside.iter().count() - usize::from(inside.ends_with("mod.rs")));
-        for name in ["crate::", &to_root].iter().flat_map(|prefix| names_after(without_tests(text), prefix)) {
+        let to_parent = "super::".repeat(inside.iter().count() - usize::from(inside.ends_with("mod.rs")));
+        for name in [&from_root, &to_parent].iter().flat_map(|prefix| names_after(without_tests(text), prefix)) {
             let imported = exported.get(name).copied().unwrap_or(name);
             if imported != module {
                 graph.entry(module).or_default().entry(imported).or_insert(file);
             }
         }
     }
-    graph
+    Some(graph)
+}
+
+/// Where the modules that a file declares are.
+fn directory_of(file: &Path) -> PathBuf {
+    let owns_directory = ["mod.rs", "lib.rs", "main.rs"].iter().any(|name| file.ends_with(name));
+    if owns_directory { file.with_file_name("") } else { file.with_extension("") }
 }
 
 /// The paths, without extension, of the modules that a file declares for tests only.
 fn test_modules<'a>(file: &'a Path, text: &'a str) -> impl Iterator<Item = PathBuf> + 'a {
-    let owns_directory = ["mod.rs", "lib.rs", "main.rs"].iter().any(|name| file.ends_with(name));
-    let directory = if owns_directory { file.with_file_name("") } else { file.with_extension("") };
+    let directory = directory_of(file);
     let declarations = text.split("#[cfg(test)]\n").skip(1).filter_map(|rest| rest.lines().next());
     declarations.filter_map(move |line| Some(directory.join(line.split_once("mod ")?.1.strip_suffix(';')?)))
 }
@@ -145,6 +158,23 @@ mod tests {
             let expected = "import cycle: x/src/a.rs imports b, x/src/b/c.rs imports a";
             assert_eq!(breaches("x/src/b/c.rs", import), [expected], "{import}");
         }
+    }
+
+    #[test]
+    fn finds_a_cycle_between_nested_directories_but_not_between_files() {
+        let breaches = |files: [&str; 2]| {
+            let sources = [
+                ("x/src/a/mod.rs", "mod b;\nmod c;"),
+                (files[0], "use super::c::C;"),
+                (files[1], "use crate::a::b::B;"),
+            ];
+            let mut breaches = Vec::new();
+            check(&sources.map(|(file, text)| (file.into(), text.to_owned())), &mut breaches);
+            breaches
+        };
+        let expected = "import cycle: x/src/a/b/mod.rs imports c, x/src/a/c/d.rs imports b";
+        assert_eq!(breaches(["x/src/a/b/mod.rs", "x/src/a/c/d.rs"]), [expected]);
+        assert_eq!(breaches(["x/src/a/b.rs", "x/src/a/c.rs"]), [""; 0]);
     }
 
     #[test]

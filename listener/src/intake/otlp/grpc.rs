@@ -1,7 +1,7 @@
 //! OTLP over gRPC: the three services' `Export`.
 use super::{Failed, Form, REQUEST_BYTES_MAX, Received, export, response};
+use crate::intake::connections::service::{Server, Service};
 use crate::intake::grpc::{Call, Code, Status, receive, respond, unimplemented};
-use crate::intake::server::{Server, Service};
 use crate::intake::submit::Submit;
 use axum::extract::connect_info::ConnectInfo;
 use axum::extract::{Request, State};

@@ -3,10 +3,10 @@
 //! A response uses the request's format. 429 and 503 say when to retry; other errors are final.
 use super::{Failed, Form, REQUEST_BYTES_MAX, Received, export, partial, rejected_name, response};
 use crate::intake::body::{self, Unread};
+use crate::intake::connections::service::{Server, Service};
 use crate::intake::cors;
 use crate::intake::grpc::{Code, Status};
 use crate::intake::inflate::{Encoding, UNSUPPORTED};
-use crate::intake::server::{Server, Service};
 use crate::intake::submit::{Submit, Unavailable};
 use axum::extract::connect_info::ConnectInfo;
 use axum::extract::{Request, State};

@@ -2,69 +2,11 @@
 //! is one file here and one line in [`SERVERS`]; datagrams use the format registry instead.
 mod bind;
 
+pub use super::connections::service::{Connection, ServeStream, Server, Service, Stream};
 pub use bind::{BoundServer, bind_all, in_use};
 
-use super::connections::{self, Limits, accept_each, http1};
-use super::otlp;
-use super::roster::Peer;
-use super::submit::Submit;
-use super::tls::Tls;
-use super::traces;
-use crate::intake::sampling::SAMPLING;
-use axum::Router;
-use futures::future::BoxFuture;
-use metlog_schemas::budget::Budget;
-use std::net::SocketAddr;
-use std::sync::Arc;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpListener;
-
-/// A server's registry entry.
-#[derive(Debug)]
-pub struct Server {
-    /// Its key in the configuration's `[listener]`.
-    pub key: &'static str,
-    /// Its name in logs.
-    pub name: &'static str,
-    /// Its default loopback port, used unless another program has it.
-    pub default_port: u16,
-    /// Builds its service.
-    pub service: fn(Submit) -> Service,
-}
-
-/// What a server serves. Connections are counted and timed the same way for all kinds.
-pub enum Service {
-    /// Requests over HTTP/1.1.
-    Http(Router),
-    /// Requests over HTTP/2 from the first byte, as in gRPC.
-    Grpc(Router),
-    /// Either, detected from a connection's first bytes.
-    HttpOrGrpc(Router),
-    /// Any other protocol; a future serves one connection and enforces its own deadlines.
-    Stream(ServeStream),
-}
-
-/// Serves one connection until it ends.
-pub type ServeStream = Arc<dyn Fn(Stream, SocketAddr) -> BoxFuture<'static, ()> + Send + Sync>;
-
-/// A connection, with or without TLS.
-pub type Stream = Box<dyn Connection>;
-
-/// The trait bounds of a connection.
-pub trait Connection: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Connection for S {}
-
-impl std::fmt::Debug for Service {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Service::Http(_) => "Http",
-            Service::Grpc(_) => "Grpc",
-            Service::HttpOrGrpc(_) => "HttpOrGrpc",
-            Service::Stream(_) => "Stream",
-        })
-    }
-}
+use super::sampling::SAMPLING;
+use super::{otlp, traces};
 
 /// All servers, in listing order.
 pub static SERVERS: &[&Server] = &[
@@ -81,47 +23,4 @@ pub static SERVERS: &[&Server] = &[
 /// The server with this key.
 pub fn of_key(key: &str) -> Option<&'static Server> {
     SERVERS.iter().copied().find(|server| server.key == key)
-}
-
-impl Server {
-    /// Serves a bound address until the task ends, over TLS if configured.
-    pub(crate) async fn serve(
-        &'static self,
-        listener: TcpListener,
-        submit: Submit,
-        limits: Limits,
-        budget: Budget,
-        tls: Option<Tls>,
-    ) {
-        match ((self.service)(submit), tls) {
-            (Service::Http(router), None) => {
-                accept_each(listener, self.name, limits, budget, move |stream, peer| {
-                    let router = router.clone();
-                    async move { http1(stream, &peer, router, limits).await }
-                })
-                .await;
-            }
-            (Service::Grpc(router), tls) => {
-                connections::serve_grpc(listener, router, self.name, limits, budget, tls).await;
-            }
-            (Service::Http(router) | Service::HttpOrGrpc(router), tls) => {
-                connections::serve(listener, router, self.name, limits, budget, tls).await;
-            }
-            (Service::Stream(serve), tls) => {
-                let name = self.name;
-                let served = move |stream, peer: Arc<Peer>| {
-                    let (serve, tls) = (Arc::clone(&serve), tls.clone());
-                    async move {
-                        // Calls are not visible from here, so the connection never counts as idle.
-                        let _busy = peer.busy();
-                        let Some(tls) = tls else { return serve(Box::new(stream), peer.address).await };
-                        if let Some(stream) = connections::handshake(&tls, stream, &peer, name, limits).await {
-                            serve(Box::new(stream), peer.address).await;
-                        }
-                    }
-                };
-                accept_each(listener, name, limits, budget, served).await;
-            }
-        }
-    }
 }

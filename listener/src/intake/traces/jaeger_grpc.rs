@@ -1,7 +1,7 @@
 //! Jaeger's collector over gRPC: `PostSpans`, and the strategies of its sampling manager.
 use super::{Failed, REQUEST_BYTES_MAX, RequestFormat, refused, source_of, take};
+use crate::intake::connections::service::{Server, Service};
 use crate::intake::grpc::{Call, Code, Status, receive, respond, unimplemented};
-use crate::intake::server::{Server, Service};
 use crate::intake::submit::Submit;
 use axum::Router;
 use axum::extract::{Request, State};

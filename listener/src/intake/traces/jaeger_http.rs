@@ -1,6 +1,6 @@
 //! Jaeger's collector over HTTP: `POST /api/traces` with a Thrift `Batch` in the binary protocol.
 use super::{RequestFormat, content_type, take_http};
-use crate::intake::server::{Server, Service};
+use crate::intake::connections::service::{Server, Service};
 use crate::intake::submit::Submit;
 use axum::Router;
 use axum::extract::{Request, State};

@@ -1,7 +1,7 @@
 //! Scribe: `Log` over framed Thrift in the binary protocol. OK when all entries are on disk, TRY_LATER when none is.
 use super::{Failed, REQUEST_BYTES_MAX, RequestFormat, take};
+use crate::intake::connections::service::{Server, Service, Stream};
 use crate::intake::inflate::Encoding;
-use crate::intake::server::{Server, Service, Stream};
 use crate::intake::submit::Submit;
 use futures::FutureExt;
 use metlog_schemas::format::scribe;

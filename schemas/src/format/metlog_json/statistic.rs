@@ -1,7 +1,7 @@
 //! Messages of type `counter` and `timer`, which are aggregated like statsd lines.
 use super::Refusal;
 use crate::rows::{Row, Text};
-use crate::format::statsd::MetricKind;
+use crate::window::MetricKind;
 
 /// What aggregation needs from a message.
 #[derive(Debug, Clone, PartialEq)]

@@ -2,7 +2,9 @@
 //!
 //! File descriptors are reserved for the journal: [`raise_descriptor_limit`] requests as many as the system allows, and
 //! connections use only a share of them.
-use super::roster::{Entry, Peer, Roster};
+mod roster;
+pub(super) mod service;
+
 use super::tls::{HTTP2_ALPN, Tls};
 use axum::Router;
 use axum::body::Body;
@@ -14,6 +16,7 @@ use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use metlog_schemas::budget::Budget;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use roster::{Entry, Peer, Roster};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
