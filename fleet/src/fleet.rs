@@ -81,7 +81,8 @@ impl Fleet {
     async fn take_snapshot(&self, latest: i64, permissions: Permissions) -> PeerSnapshot {
         let (peers, discovery_error) = self.directory.peers().await;
         let (wanted, mut others): (Vec<_>, Vec<_>) = peers.into_iter().partition(|peer| peer.may_hold(latest));
-        let (mut coverage, mut held, mut open) = (Coverage { discovery_error, ..Coverage::default() }, vec![], vec![]);
+        let (mut coverage, mut of_peers, mut open) =
+            (Coverage { discovery_error, ..Coverage::default() }, vec![], vec![]);
         for (peer, reply) in self.call(wanted, Call::Snapshot, &permissions).await {
             let Some(Reply { summary, rest }) = reply else {
                 coverage.missing.extend(self.problem(&peer).map(|why| (peer.name.clone(), why)));
@@ -90,14 +91,14 @@ impl Fleet {
             };
             coverage.first_segments.insert(peer.name.clone(), summary.first_segment);
             coverage.tables.extend(summary.tables.iter().cloned());
-            held.push(Held::new(peer, summary, permissions.clone(), self.config().timeout));
+            of_peers.push(Snapshot::new(peer, summary, permissions.clone(), self.config().timeout));
             open.push(rest);
         }
         let mut hasher = DefaultHasher::new();
         others.iter().for_each(|peer| (&peer.name, peer.stored_segment()).hash(&mut hasher));
         coverage.others = hasher.finish();
         let patience = self.config().timeout * SCAN_TIMEOUTS;
-        PeerSnapshot { coverage, rows: Arc::new(Snapshots { held, patience, _open: open.into() }) }
+        PeerSnapshot { coverage, rows: Arc::new(Snapshots { of_peers, patience, _open: open.into() }) }
     }
 
     async fn collect_status(&self) -> Result<FleetStatus, ArrowError> {
@@ -124,35 +125,35 @@ impl Peers for Fleet {
 }
 
 struct Snapshots {
-    held: Vec<Held>,
+    of_peers: Vec<Snapshot>,
     patience: Duration,
     /// Dropping these responses releases the snapshots. The mutex only makes them `Sync`.
     _open: std::sync::Mutex<Vec<Streaming<FlightData>>>,
 }
 
 /// One peer's snapshot.
-struct Held {
+struct Snapshot {
     tables: Vec<String>,
     source: Arc<Source>,
 }
 
 impl PeerRows for Snapshots {
     fn read(&self, selection: Selection) -> BoxStream<'static, Result<Piece, ArrowError>> {
-        let wanted = self.held.iter().filter(|held| held.tables.contains(&selection.table));
-        let sources: Vec<_> = wanted.map(|held| Arc::clone(&held.source)).collect();
+        let wanted = self.of_peers.iter().filter(|peer| peer.tables.contains(&selection.table));
+        let sources: Vec<_> = wanted.map(|peer| Arc::clone(&peer.source)).collect();
         scan::read(sources, selection, self.patience).map(Ok).boxed()
     }
 }
 
-impl Held {
-    fn new(peer: Arc<Peer>, summary: Summary, permissions: Permissions, timeout: Duration) -> Held {
+impl Snapshot {
+    fn new(peer: Arc<Peer>, summary: Summary, permissions: Permissions, timeout: Duration) -> Snapshot {
         let (name, snapshot) = (peer.name.clone(), summary.snapshot);
         let limit = timeout * (1 + summary.cold_segments.min(COLD_TIMEOUTS_MAX));
         let source = Source::new(name, limit, move |selection| {
             let response = request(Arc::clone(&peer), Call::Rows { snapshot, selection }, permissions.clone());
             stream::once(response).try_flatten().boxed()
         });
-        Held { tables: summary.tables, source }
+        Snapshot { tables: summary.tables, source }
     }
 }
 

@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use metlog_listener::Listener;
-use metlog_query::{Pool, Rights};
+use metlog_query::{Permissions, Pool};
 use metlog_schemas::openapi::Description;
 use metlog_schemas::warehouse_status::WarehouseStatus;
 use serde_json::json;
@@ -35,25 +35,28 @@ pub fn routes(
 }
 
 /// Anyone may check health; only users who may see everything get the details.
-async fn health(rights: Option<Extension<Rights>>, State(monitored): State<Monitored>) -> Response {
+async fn health(permissions: Option<Extension<Permissions>>, State(monitored): State<Monitored>) -> Response {
     let Some(listener) = monitored.listener else {
         return Json(json!({"ok": true, "problems": []})).into_response();
     };
     let mut health = listener.health();
     let status = if health.ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    if rights.is_none_or(|rights| rights.is_restricted()) {
+    if permissions.is_none_or(|permissions| permissions.is_restricted()) {
         health.problems.clear();
         health.warnings.clear();
     }
     (status, Json(health)).into_response()
 }
 
-async fn warehouse_status(permissions: Rights, State(monitored): State<Monitored>) -> Response {
+async fn warehouse_status(permissions: Permissions, State(monitored): State<Monitored>) -> Response {
     reject_restricted(&permissions).unwrap_or_else(|| Json(monitored.warehouse.borrow().clone()).into_response())
 }
 
-async fn metrics(rights: Rights, State(Monitored { listener, pool, warehouse }): State<Monitored>) -> Response {
-    if let Some(response) = reject_restricted(&rights) {
+async fn metrics(
+    permissions: Permissions,
+    State(Monitored { listener, pool, warehouse }): State<Monitored>,
+) -> Response {
+    if let Some(response) = reject_restricted(&permissions) {
         return response;
     }
     let texts = [listener.map(|listener| listener.metrics_text()), pool.map(|pool| pool.metrics_text())];

@@ -4,7 +4,7 @@ use crate::range::{Micros, Range, Zone};
 use crate::site::Site;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use metlog_query::{Batches, Error, ErrorKind, Query, Rights, Scanned};
+use metlog_query::{Batches, Error, ErrorKind, Permissions, Query, Scanned};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Defines which characters stay unescaped in a query string.
@@ -21,7 +21,7 @@ pub struct RequestContext {
     /// The page's data sources.
     pub site: Site,
     /// The user's rights, which govern everything shown: queries, live rows, senders, counts.
-    pub rights: Rights,
+    pub rights: Permissions,
     /// The URL path.
     pub path: String,
     /// The decoded URL parameters, in order. Names may repeat.
@@ -39,10 +39,10 @@ pub struct RequestContext {
 }
 
 impl FromRequestParts<Site> for RequestContext {
-    type Rejection = <Rights as FromRequestParts<Site>>::Rejection;
+    type Rejection = <Permissions as FromRequestParts<Site>>::Rejection;
 
     async fn from_request_parts(parts: &mut Parts, site: &Site) -> Result<RequestContext, Self::Rejection> {
-        let rights = Rights::from_request_parts(parts, site).await?;
+        let rights = Permissions::from_request_parts(parts, site).await?;
         let now = chrono::Utc::now().timestamp_micros();
         let request =
             RequestContext::new(site.clone(), rights, parts.uri.path(), parts.uri.query().unwrap_or_default(), now);
@@ -52,7 +52,7 @@ impl FromRequestParts<Site> for RequestContext {
 
 impl RequestContext {
     /// A request for a URL at a given time.
-    pub fn new(site: Site, rights: Rights, path: &str, query: &str, now: Micros) -> RequestContext {
+    pub fn new(site: Site, rights: Permissions, path: &str, query: &str, now: Micros) -> RequestContext {
         let parameters = pairs(query);
         let find = |name: &str| {
             let found = parameters.iter().find(|(key, value)| key == name && !value.is_empty());
@@ -202,7 +202,7 @@ mod tests {
 
     fn request(query: &str) -> RequestContext {
         let site = Site::new(None, None, None, String::new());
-        RequestContext::new(site, Rights::everything(), "/messages", query, 1_767_323_045_000_000)
+        RequestContext::new(site, Permissions::everything(), "/messages", query, 1_767_323_045_000_000)
     }
 
     #[test]

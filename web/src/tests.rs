@@ -5,7 +5,7 @@ use axum::Extension;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
 use futures::stream::{self, BoxStream, StreamExt};
-use metlog_query::Rights;
+use metlog_query::Permissions;
 use std::sync::Arc;
 use tower::ServiceExt;
 
@@ -49,7 +49,7 @@ fn busy() -> Status {
 }
 
 /// The response to a user's request.
-async fn get(status: Status, rights: Option<Rights>, path: &str) -> (StatusCode, String, String) {
+async fn get(status: Status, rights: Option<Permissions>, path: &str) -> (StatusCode, String, String) {
     let live = Arc::new(Fake(status)) as Arc<dyn Live>;
     let site = Site::new(None, Some(live), None, "file:///warehouse".to_owned());
     let router = router(site);
@@ -66,13 +66,13 @@ async fn get(status: Status, rights: Option<Rights>, path: &str) -> (StatusCode,
 
 #[tokio::test]
 async fn the_overview_says_where_every_message_is() {
-    let (status, policy, page) = get(busy(), Some(Rights::everything()), "/").await;
+    let (status, policy, page) = get(busy(), Some(Permissions::everything()), "/").await;
     assert_eq!((status, policy.as_str()), (StatusCode::OK, crate::headers::PAGE_POLICY));
     for text in ["Good", "1,234,567", "1,234,560", "1,234,000", "560", "parquet", "host-of-browserid"] {
         assert!(page.contains(text), "{text}: {page}");
     }
     assert!(!page.contains("Nothing has arrived yet") && page.ends_with("</main></body></html>"));
-    let (_, _, page) = get(busy(), Some(Rights::everything()), "/overview/rejected").await;
+    let (_, _, page) = get(busy(), Some(Permissions::everything()), "/overview/rejected").await;
     assert!(page.contains("not_json") && page.contains("{secret"));
 }
 
@@ -80,7 +80,8 @@ async fn the_overview_says_where_every_message_is() {
 async fn an_empty_installation_shows_commands_for_its_addresses() {
     let addresses = [("metlog", "127.0.0.1:5565"), ("statsd", "127.0.0.1:8125")];
     let addresses = addresses.map(|(name, address)| (name.to_owned(), address.to_owned())).into();
-    let (_, _, page) = get(Status { ok: true, addresses, ..Status::default() }, Some(Rights::everything()), "/").await;
+    let (_, _, page) =
+        get(Status { ok: true, addresses, ..Status::default() }, Some(Permissions::everything()), "/").await;
     for text in ["metlog send --to 127.0.0.1:5565", "&gt; /dev/udp/127.0.0.1/8125", "metlog::init", "metlog replay"] {
         assert!(page.contains(text), "{text}: {page}");
     }
@@ -89,7 +90,7 @@ async fn an_empty_installation_shows_commands_for_its_addresses() {
 /// Attack: a reader of one logger looks for what others sent.
 #[tokio::test]
 async fn a_reader_of_one_logger_sees_no_counts_of_others() {
-    let sync = || Some(Rights::reader("jo", Some(vec!["sync".to_owned()])));
+    let sync = || Some(Permissions::reader("jo", Some(vec!["sync".to_owned()])));
     let (_, _, page) = get(busy(), sync(), "/").await;
     assert!(page.contains("host-of-sync"));
     for text in ["browserid", "1,234,567", "1,234,000", "not_json", "parquet"] {
@@ -116,10 +117,10 @@ async fn a_request_that_nobody_vouches_for_is_refused() {
 
 #[tokio::test]
 async fn without_sql_what_needs_it_says_so() {
-    let (status, _, page) = get(busy(), Some(Rights::everything()), "/explore?sql=select+1").await;
+    let (status, _, page) = get(busy(), Some(Permissions::everything()), "/explore?sql=select+1").await;
     assert_eq!(status, StatusCode::OK);
     assert!(page.contains("SQL is not available"), "{page}");
-    let (status, _, page) = get(busy(), Some(Rights::everything()), "/reports/nothing").await;
+    let (status, _, page) = get(busy(), Some(Permissions::everything()), "/reports/nothing").await;
     assert!(status == StatusCode::NOT_FOUND && page.contains("There is no such report"));
 }
 
@@ -141,7 +142,7 @@ async fn assets_are_compressed_and_kept() {
 
 #[tokio::test]
 async fn only_admins_see_rejected_bytes() {
-    let (_, _, page) = get(busy(), Some(Rights::reader("jo", None)), "/overview/rejected").await;
+    let (_, _, page) = get(busy(), Some(Permissions::reader("jo", None)), "/overview/rejected").await;
     assert!(page.contains("not_json") && !page.contains("secret"), "{page}");
 }
 

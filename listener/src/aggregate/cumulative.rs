@@ -2,7 +2,7 @@
 //!
 //! Processes with equal resources write the same series, and so do a process and its successor while they overlap. Each
 //! counts from its own start time, so a total is kept for each series and start time: for each *writer*.
-use metlog_schemas::format::{Buckets, Grown, SeriesId, Total};
+use metlog_schemas::format::{Buckets, Delta, SeriesId, Total};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
@@ -56,7 +56,7 @@ impl Totals {
         total: Total,
         received_at: i64,
         writers_max: usize,
-    ) -> Result<Grown, &'static str> {
+    ) -> Result<Delta, &'static str> {
         // The zero is no field of an identity, so this key is never one of the first revision's.
         let key = key(&[series.bytes, &[0], &total.start.to_le_bytes()]);
         if !self.writers.contains_key(&key) {
@@ -87,7 +87,7 @@ impl Totals {
         total: Total,
         received_at: i64,
         series_max: usize,
-    ) -> Result<Grown, &'static str> {
+    ) -> Result<Delta, &'static str> {
         let key = key(&[series]);
         let increase = match self.writers.get(&key) {
             Some(last) if total.time <= last.time && total.start <= last.start => return Err(NOT_NEWER),
@@ -117,7 +117,7 @@ impl Totals {
     }
 
     /// Keeps a total, and returns its increase: all of it if there is no other.
-    fn record(&mut self, key: Key, total: Total, increase: Option<Grown>, received_at: i64) -> Grown {
+    fn record(&mut self, key: Key, total: Total, increase: Option<Delta>, received_at: i64) -> Delta {
         let writers = Arc::make_mut(&mut self.writers);
         let Total { start, time, mut numbers, scale, buckets, .. } = total.clone();
         // A missing number leaves what has been counted of it unchanged, so that the next increase includes the gap.
@@ -129,7 +129,7 @@ impl Totals {
         }
         writers.insert(key, Last { start, time, numbers, scale, buckets, received_at });
         self.next_idle_at = self.next_idle_at.min(received_at + IDLE_MICROS);
-        increase.unwrap_or(Grown { since: start, by: total, is_whole: true })
+        increase.unwrap_or(Delta { since: start, by: total, is_whole: true })
     }
 }
 
@@ -139,14 +139,14 @@ fn key(parts: &[&[u8]]) -> Key {
 }
 
 /// No increase: the total was reached at an unknown earlier time.
-fn baseline(total: &Total) -> Grown {
+fn baseline(total: &Total) -> Delta {
     let by = Total { numbers: vec![0.0; total.numbers.len()], buckets: Buckets::new(), ..total.clone() };
-    Grown { since: total.time, by, is_whole: false }
+    Delta { since: total.time, by, is_whole: false }
 }
 
 impl Last {
     /// The increase up to a later total; `None` if anything decreased, which implies a reset.
-    fn increase(&self, total: &Total) -> Option<Grown> {
+    fn increase(&self, total: &Total) -> Option<Delta> {
         let pairs = || total.numbers.iter().zip(&self.numbers);
         if self.numbers.len() != total.numbers.len() || pairs().take(total.growing).any(|(now, then)| now < then) {
             return None;
@@ -160,7 +160,7 @@ impl Last {
         }
         let buckets = buckets.into_iter().filter(|(_, count)| *count > 0).collect();
         let numbers = pairs().map(|(now, then)| now - then).collect();
-        Some(Grown { since: self.time, by: Total { numbers, scale, buckets, ..*total }, is_whole: false })
+        Some(Delta { since: self.time, by: Total { numbers, scale, buckets, ..*total }, is_whole: false })
     }
 }
 

@@ -5,7 +5,7 @@ use crate::journal::begin::Context;
 use crate::journal::record::Record;
 use crate::senders::Senders;
 use metlog_schemas::format::statsd::Sample;
-use metlog_schemas::format::{self, Decoded, Entry, Grown, InOrder, Revision, Scratch, SeriesId, Total, Verdict};
+use metlog_schemas::format::{self, Decoded, Delta, Entry, InOrder, Revision, Scratch, SeriesId, Total, Verdict};
 use metlog_schemas::wire::v1::{Header, Heartbeat};
 
 /// See the module documentation.
@@ -39,11 +39,11 @@ impl InOrder for Ordered {
         self.aggregator.add_in(self.revision, sample).map_err(|refused| refused.reason())
     }
 
-    fn grown(&mut self, series: &[u8], total: Total, received_at: i64) -> Result<Grown, &'static str> {
+    fn grown(&mut self, series: &[u8], total: Total, received_at: i64) -> Result<Delta, &'static str> {
         self.senders.totals.first_revision_increase(series, total, received_at, self.context.windows.series_max)
     }
 
-    fn increase(&mut self, series: SeriesId<'_>, total: Total, received_at: i64) -> Result<Grown, &'static str> {
+    fn increase(&mut self, series: SeriesId<'_>, total: Total, received_at: i64) -> Result<Delta, &'static str> {
         self.senders.totals.increase(series, total, received_at, self.context.windows.series_max)
     }
 

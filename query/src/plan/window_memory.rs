@@ -19,8 +19,9 @@ pub(crate) fn count_windows(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn Exec
         if !keeps {
             return Ok(Transformed::no(plan));
         }
-        let held = |input: &Arc<dyn ExecutionPlan>| PassThrough::over("Held", Arc::clone(input), Arc::new(hold));
-        let inputs = plan.children().into_iter().map(held).collect();
+        let reserving =
+            |input: &Arc<dyn ExecutionPlan>| PassThrough::over("ReserveMemory", Arc::clone(input), Arc::new(reserve));
+        let inputs = plan.children().into_iter().map(reserving).collect();
         let options = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
         plan.replace_children(inputs, options).map(Transformed::yes)
     });
@@ -28,7 +29,7 @@ pub(crate) fn count_windows(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn Exec
 }
 
 /// Passes batches on, and reserves their memory until the query ends.
-fn hold(input: SendableRecordBatchStream, context: &TaskContext) -> SendableRecordBatchStream {
+fn reserve(input: SendableRecordBatchStream, context: &TaskContext) -> SendableRecordBatchStream {
     let reserved = MemoryConsumer::new("window function").register(context.memory_pool());
     let schema = input.schema();
     let counted = input.map(move |batch| {

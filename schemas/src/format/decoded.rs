@@ -64,7 +64,7 @@ pub struct SeriesId<'a> {
 
 /// The increase of a series.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Grown {
+pub struct Delta {
     /// Start of the interval, ns since 1970 UTC.
     pub since: u64,
     /// The increase.
@@ -72,6 +72,9 @@ pub struct Grown {
     /// True if it covers everything since the series started.
     pub is_whole: bool,
 }
+
+/// Another name for [`Delta`].
+pub type Grown = Delta;
 
 /// State that depends on journal order.
 pub trait InOrder {
@@ -91,9 +94,9 @@ pub trait InOrder {
     ///
     /// # Errors
     /// The refusal reason: the total is not newer than the previous one, or there are too many series.
-    fn grown(&mut self, series: &[u8], total: Total, received_at: i64) -> Result<Grown, &'static str> {
+    fn grown(&mut self, series: &[u8], total: Total, received_at: i64) -> Result<Delta, &'static str> {
         let (_, _) = (series, received_at);
-        Ok(Grown { since: total.start, by: total, is_whole: true })
+        Ok(Delta { since: total.start, by: total, is_whole: true })
     }
 
     /// Records the total of one writer of a cumulative series, and returns its increase since that writer's previous
@@ -101,7 +104,7 @@ pub trait InOrder {
     ///
     /// # Errors
     /// The refusal reason: the total is not newer than the previous one, or there are too many series.
-    fn increase(&mut self, series: SeriesId<'_>, total: Total, received_at: i64) -> Result<Grown, &'static str> {
+    fn increase(&mut self, series: SeriesId<'_>, total: Total, received_at: i64) -> Result<Delta, &'static str> {
         self.grown(series.bytes, total, received_at)
     }
 

@@ -12,8 +12,8 @@ pub mod thrift;
 pub use crate::privacy::{DROPPED, Redacted, Redactor, UNREADABLE};
 pub use arrival::Arrival;
 pub use decoded::{
-    AcceptAll, Buckets, Counts, Decoded, Entry, Grown, InOrder, OwnedSample, REJECT_BYTES_MAX, REJECTS_MAX, Reject,
-    SeriesId, Total, Verdict,
+    AcceptAll, Buckets, Counts, Decoded, Delta, Entry, Grown, InOrder, OwnedSample, REJECT_BYTES_MAX, REJECTS_MAX,
+    Reject, SeriesId, Total, Verdict,
 };
 
 use crate::wire::v1::SigningKey;

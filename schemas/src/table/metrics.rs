@@ -1,6 +1,6 @@
 //! The `metrics` table: one row per series and window, and the conversion from closed windows to rows.
 use crate::column::map_of;
-use super::{Column, Definition, Lay, Owner, RowBuilder, Table, TableRows, map_type, timestamp_type};
+use super::{Column, Definition, ColumnEncoding, Owner, RowBuilder, Table, TableRows, map_type, timestamp_type};
 use crate::carbon::percentile_names;
 use crate::window::{Metric, MetricData, Window};
 use arrow::array::{
@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// See [`super::Table::definition`].
 pub(super) fn definition() -> Definition {
-    let number = &[Lay::Number];
+    let number = &[ColumnEncoding::Number];
     Definition::new(
         "One row per series and window in which it received a value. A series is identified by name, kind and tags.",
         &["timestamp"],
@@ -22,24 +22,24 @@ pub(super) fn definition() -> Definition {
             Column::new(
                 "timestamp",
                 timestamp_type(),
-                &[Lay::Time],
+                &[ColumnEncoding::Time],
                 "end of the window, exclusive: an hour's last window has the next hour's `timestamp`, `dt` and `hour`",
             ),
             Column::new("window_seconds", Float64, number, "length of the window"),
             Column::new(
                 "name",
                 Utf8,
-                &[Lay::Label],
+                &[ColumnEncoding::Label],
                 "metric name, sanitised for Graphite as in Etsy's statsd",
             ),
             Column::new(
                 "kind",
                 Utf8,
-                &[Lay::Word],
+                &[ColumnEncoding::Word],
                 "`counter`, `gauge`, `set` or `timer`; histograms and distributions are timers",
             ),
-            Column::new("tags", map_type(), &[Lay::Word, Lay::Word], "tags; may be empty"),
-            Column::new("hostname", Utf8, &[Lay::Word], "the listener's host name"),
+            Column::new("tags", map_type(), &[ColumnEncoding::Word, ColumnEncoding::Word], "tags; may be empty"),
+            Column::new("hostname", Utf8, &[ColumnEncoding::Word], "the listener's host name"),
             Column::new(
                 "count",
                 Float64,
@@ -61,7 +61,7 @@ pub(super) fn definition() -> Definition {
             Column::new(
                 "sketch",
                 Binary,
-                &[Lay::Text],
+                &[ColumnEncoding::Text],
                 "timer: a DDSketch of the samples, weighted by the sample rate. Otherwise null",
             )
             .or_null(),
@@ -77,7 +77,7 @@ pub(super) fn definition() -> Definition {
             Column::new(
                 "window_start",
                 timestamp_type(),
-                &[Lay::Time],
+                &[ColumnEncoding::Time],
                 "start of the window: `date_trunc('hour', window_start)` is the hour in which the values arrived. Null \
                  in rows stored by 0.1",
             )
@@ -90,7 +90,7 @@ pub(super) fn definition() -> Definition {
             Column::new(
                 "percentiles",
                 map_of(Float64),
-                &[Lay::Word, Lay::Text],
+                &[ColumnEncoding::Word, ColumnEncoding::Text],
                 "timer: exact statistics of the samples within each of `statsd.percentiles`, by their names in Graphite: \
                  `percentiles['upper_90']`, and `mean_90`, `sum_90`, `sum_squares_90`, `count_90`. Otherwise null",
             )

@@ -22,7 +22,7 @@ fn histogram(start: u64, time: u64, sum: f64, scale: i32, buckets: &[(i32, u64)]
 fn counts_each_writers_increase_once() {
     let mut totals = Totals::default();
     let mut add =
-        |total| totals.increase(id(b"s"), total, 0, 10).map(|grown| (grown.since, grown.by.numbers[0], grown.is_whole));
+        |total| totals.increase(id(b"s"), total, 0, 10).map(|delta| (delta.since, delta.by.numbers[0], delta.is_whole));
     assert_eq!(add(sum(5, 10, 3.0)), Ok((5, 3.0, true)));
     assert_eq!(add(sum(5, 20, 7.0)), Ok((10, 4.0, false)));
     assert_eq!(add(sum(5, 20, 7.0)), Err(NOT_NEWER));
@@ -52,7 +52,7 @@ fn compares_buckets_across_scales() {
 fn evicts_idle_writers_only_at_the_limit() {
     let mut totals = Totals::default();
     let mut add =
-        |series: &[u8], time, at| totals.increase(id(series), sum(0, time, 1.0), at, 2).map(|grown| grown.is_whole);
+        |series: &[u8], time, at| totals.increase(id(series), sum(0, time, 1.0), at, 2).map(|delta| delta.is_whole);
     assert_eq!(add(b"a", 1, 0), Ok(true));
     assert_eq!(add(b"b", 1, IDLE_MICROS), Ok(true));
     assert_eq!(add(b"c", 1, IDLE_MICROS - 1), Err("too_many_series"));

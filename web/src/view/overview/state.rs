@@ -178,14 +178,14 @@ mod tests {
     use super::*;
     use crate::site::Site;
     use futures::FutureExt;
-    use metlog_query::Rights;
+    use metlog_query::Permissions;
     use metlog_schemas::fleet::{ListenerRow, Report, State as Peer};
     use metlog_schemas::status::SinkRow;
 
     fn judged(status: &Snapshot) -> (State, Vec<Wrong>) {
         let site = Site::new(None, None, None, String::new());
         site.watch.record(status, 7);
-        judge(&RequestContext::new(site, Rights::everything(), "/", "", 0), status, &FleetStatus::default())
+        judge(&RequestContext::new(site, Permissions::everything(), "/", "", 0), status, &FleetStatus::default())
     }
 
     /// The banner of a healthy server whose peer is in this state.
@@ -198,7 +198,8 @@ mod tests {
             ..ListenerRow::default()
         };
         let fleet = futures::future::ready(FleetStatus::new(vec![own, peer], None)).boxed().shared();
-        let request = RequestContext::new(Site::new(None, None, None, String::new()), Rights::everything(), "/", "", 0);
+        let request =
+            RequestContext::new(Site::new(None, None, None, String::new()), Permissions::everything(), "/", "", 0);
         banner(request, Snapshot { ok: true, ..Snapshot::default() }, fleet).await.into_string()
     }
 
@@ -252,8 +253,13 @@ mod tests {
             error: None,
             alerts,
         };
-        let request =
-            RequestContext::new(Site::new(None, None, None, String::new()), Rights::everything(), "/", "zone=local", 0);
+        let request = RequestContext::new(
+            Site::new(None, None, None, String::new()),
+            Permissions::everything(),
+            "/",
+            "zone=local",
+            0,
+        );
         let quiet = [rule("a", vec![alert("x", Phase::Pending, 1), alert("y", Phase::Resolved, 2)])];
         assert_eq!(firing(&request, &quiet, None), []);
         let rules = [
