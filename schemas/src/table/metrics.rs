@@ -1,7 +1,7 @@
 //! The `metrics` table: one row per series and window, and the conversion from closed windows to rows.
-use crate::column::map_of;
-use super::{Column, Definition, ColumnEncoding, Owner, RowBuilder, Table, TableRows, map_type, timestamp_type};
+use super::{Column, ColumnEncoding, Definition, Owner, RowBuilder, Table, TableRows, map_type, timestamp_type};
 use crate::carbon::percentile_names;
+use crate::column::map_of;
 use crate::window::{Metric, MetricData, Window};
 use arrow::array::{
     ArrayRef, BinaryBuilder, Float64Builder, Int64Builder, MapBuilder, MapFieldNames, RecordBatch, StringBuilder,

@@ -13,11 +13,11 @@ mod tracing;
 
 use crate::Outcome;
 use crate::arguments::Arguments;
-use crate::command::run;
+use crate::command::{output, run};
 use crate::paths::{cache, root};
 use crate::tools::Tool::{Conda, Jars, Node, Python, Root};
 use crate::tools::{CHROMIUM, IP, JAVA, NFTABLES, PYTHON, Tool, ZOOKEEPER};
-use crate::workspace::{cargo, cargo_test};
+use crate::workspace::{cargo, cargo_test, files};
 use Lane::{Alone, Lint, Source, System};
 use std::path::PathBuf;
 use std::process::Command;
@@ -110,7 +110,7 @@ const fn full(name: &'static str, lane: Lane, needs: &'static [Tool], run: fn(&C
 
 #[rustfmt::skip]
 pub const STAGES: &[Stage] = &[
-    ci("tidy", Source, &[], |_| crate::tidy::check().and_then(|()| run(&mut cargo(&["fmt", "--all", "--check"])))),
+    ci("tidy", Source, &[], |_| crate::tidy::check().and_then(|()| formatting())),
     ci("lint", Lint, lint::NEEDS, |_| lint::check()),
     ci("dependencies", Source, &[lint::CARGO_DENY], |_| lint::dependencies()),
     ci("rust", Source, &[], |_| run(&mut cargo_test(&["--no-fail-fast"]))),
@@ -152,6 +152,12 @@ pub const STAGES: &[Stage] = &[
 pub fn fuzz(context: &Context) -> Outcome {
     crate::tools::install(tracing::TRACERS_NEED)?;
     fuzz::run_targets(context, context.arguments.option("--seconds").unwrap_or("60"))
+}
+
+/// Names the files, since `cargo fmt` does not find the modules that the registries' macros declare.
+fn formatting() -> Outcome {
+    let sources = files()?.into_iter().filter(|file| file.extension().is_some_and(|extension| extension == "rs"));
+    output(Command::new("rustfmt").arg("--check").args(sources)).map(drop)
 }
 
 /// The tests with one more table and format than users get; see `xtask/src/tidy/registries.rs`.

@@ -23,4 +23,3 @@ pub struct Scratch;
 impl Scratch {
     pub(in crate::format) fn begin(&mut self) {}
 }
-

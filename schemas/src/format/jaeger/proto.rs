@@ -207,8 +207,7 @@ fn read_log(log: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
 fn read_tag(tag: &[u8]) -> Result<(Cow<'_, str>, Value<'_>), Malformed> {
     let (mut key, mut r#type) = (Cow::Borrowed(""), 0);
     // Omitted fields default to their zero value.
-    let mut values =
-        [Value::Str(""), Value::Bool(false), Value::Int(0), Value::Double(0.0), Value::Bytes(&[])];
+    let mut values = [Value::Str(""), Value::Bool(false), Value::Int(0), Value::Double(0.0), Value::Bytes(&[])];
     let mut cursor = Cursor::new(tag);
     while let Some((field, value)) = cursor.next()? {
         match field {

@@ -41,10 +41,10 @@ mod surrogates;
 pub(super) mod timestamp;
 
 pub(super) use format::CODE;
-pub(super) use surrogates::replace_surrogates;
 pub use format::{MetlogJson, Scratch};
 pub use redact::as_json;
 pub use statistic::{Statistic, kind_of, statistic};
+pub(super) use surrogates::replace_surrogates;
 
 use crate::rows::{MessageRows, Row};
 use jiter::Jiter;
@@ -218,7 +218,8 @@ impl Decoder {
         let lexer = Lexer::new(text);
         let budget = EXPANSION_BYTES + EXPANSION_FACTOR * text.len();
         let (path, open, rest) = (&mut self.path, &mut self.open, &mut self.rest);
-        let mut reading = Reading { text, lexer, path, open, row: &mut row, rest, budget, bytes_max: 0, is_over: false };
+        let mut reading =
+            Reading { text, lexer, path, open, row: &mut row, rest, budget, bytes_max: 0, is_over: false };
         reading.message().map(|()| row)
     }
 }

@@ -209,7 +209,10 @@ mod tests {
 
     #[test]
     fn what_is_covered_is_replaced_or_left_out() {
-        check(r#"{"a": 1, "email": "jo", "b": [true, null, -1.5e3]}"#, Some(r#"{"a":1,"email":"<2>","b":[true,null,-1.5e3]}"#));
+        check(
+            r#"{"a": 1, "email": "jo", "b": [true, null, -1.5e3]}"#,
+            Some(r#"{"a":1,"email":"<2>","b":[true,null,-1.5e3]}"#),
+        );
         check(r#"{"em\u0061il": "g\u006fne", "b": "\u0041\n\""}"#, Some(r#"{"b":"A\n\""}"#));
         check(r#"{"a": 1, "email": "gone"}"#, Some(r#"{"a":1}"#));
         check(r#"[{"x": {"email": {"of": ["jo"]}}}]"#, Some(r#"[{"x":{"email":"<14>"}}]"#));

@@ -1,7 +1,7 @@
 //! Parses one Metlog JSON message into a row, value by value.
+use super::lexer::Lexer;
 use super::{DEPTH_MAX, FIELDS_MAX, PATH_BYTES_MAX, REST, Refusal, timestamp};
 use crate::rows::{Row, Text};
-use super::lexer::Lexer;
 use jiter::Peek;
 use metlog_wire::Severity;
 use std::fmt::Write;

@@ -78,7 +78,10 @@ mod tests {
         check(incr, Some(Ok((MetricKind::Counter, "incr", 1.0, 1.0))));
         let timer = r#"{"type":"timer","logger":"sync","payload":12.5,"fields":{"name":"a::b:c|@","rate":0.1}}"#;
         check(timer, Some(Ok((MetricKind::Timer, "sync.a.b_c__", 12.5, 0.1))));
-        check(r#"{"type":"counter","payload":"-3","fields":{"name":"x"}}"#, Some(Ok((MetricKind::Counter, "x", -3.0, 1.0))));
+        check(
+            r#"{"type":"counter","payload":"-3","fields":{"name":"x"}}"#,
+            Some(Ok((MetricKind::Counter, "x", -3.0, 1.0))),
+        );
         check(r#"{"type":"wsgi","payload":"1","fields":{"name":"x"}}"#, None);
     }
 

@@ -30,10 +30,20 @@ fn what_the_real_client_sends_is_read() {
     let of = |name: &str| all.iter().filter(|(_, series, _)| series.starts_with(name)).collect::<Vec<_>>();
     let starts = of("oslo_messaging.rpc_client_invocation_start_total;");
     assert_eq!((starts.len(), starts[0].0, starts[0].2), (3, MetricKind::Counter, 1.0));
-    assert_eq!(starts[0].1, "oslo_messaging.rpc_client_invocation_start_total;call_type=call;method=ping;process=nova-api;topic=t;version=1.0");
+    assert_eq!(
+        starts[0].1,
+        "oslo_messaging.rpc_client_invocation_start_total;call_type=call;method=ping;process=nova-api;topic=t;version=1.0"
+    );
     let seconds = of("oslo_messaging.rpc_client_processing_seconds;");
-    assert!(seconds.iter().all(|(kind, _, value)| *kind == MetricKind::Timer && (0.0..5.0).contains(value)), "{seconds:?}");
-    assert!(of("oslo_messaging.rpc_client_exception_total;").iter().all(|(_, series, _)| series.contains(";exception=ValueError;")));
+    assert!(
+        seconds.iter().all(|(kind, _, value)| *kind == MetricKind::Timer && (0.0..5.0).contains(value)),
+        "{seconds:?}"
+    );
+    assert!(
+        of("oslo_messaging.rpc_client_exception_total;")
+            .iter()
+            .all(|(_, series, _)| series.contains(";exception=ValueError;"))
+    );
 }
 
 #[test]

@@ -50,8 +50,12 @@ impl Shared {
         each(message, field, |pair| {
             let (key, value) = value::attribute(pair)?;
             match (prefix, key, value) {
-                ("resource.", "service.name", Value::Str(name)) if self.logger.is_empty() => self.logger = name.to_owned(),
-                ("resource.", "host.name", Value::Str(name)) if self.hostname.is_empty() => self.hostname = name.to_owned(),
+                ("resource.", "service.name", Value::Str(name)) if self.logger.is_empty() => {
+                    self.logger = name.to_owned()
+                }
+                ("resource.", "host.name", Value::Str(name)) if self.hostname.is_empty() => {
+                    self.hostname = name.to_owned()
+                }
                 ("resource.", "process.pid", Value::Int(pid)) if self.pid == 0 => self.pid = pid,
                 _ => self.fields.push((format!("{prefix}{key}"), text(value)?)),
             }
@@ -67,12 +71,7 @@ fn text(value: Value<'_>) -> Result<String, Malformed> {
     String::from_utf8(bytes).map_err(|_| Malformed)
 }
 
-fn resource(
-    resource_logs: &[u8],
-    at: Entry,
-    out: &mut Decoded,
-    shared_bytes: &mut usize,
-) -> Result<(), Malformed> {
+fn resource(resource_logs: &[u8], at: Entry, out: &mut Decoded, shared_bytes: &mut usize) -> Result<(), Malformed> {
     let mut shared = Shared::default();
     each(resource_logs, 1, |resource| shared.add("resource.", resource, 1))?;
     each(resource_logs, 2, |scope_logs| {

@@ -133,7 +133,9 @@ pub(super) fn enter(request: &[u8], at: Entry, revision: Revision, state: &mut i
     let walked = walk(
         request,
         revision,
-        &mut |reason, count, bytes| refused.push((reason, count, bytes[..bytes.len().min(super::super::REJECT_BYTES_MAX)].to_vec())),
+        &mut |reason, count, bytes| {
+            refused.push((reason, count, bytes[..bytes.len().min(super::super::REJECT_BYTES_MAX)].to_vec()))
+        },
         &mut |metric, shared, bytes| {
             shared_bytes += shared.bytes;
             if shared_bytes > SHARED_BYTES_MAX {
@@ -234,16 +236,21 @@ fn push(
 pub(super) fn describe(request: &[u8]) -> Result<Vec<Json>, String> {
     let mut values = Vec::new();
     let mut unread = Vec::new();
-    let walked = walk(request, Revision::default(), &mut |reason, _, bytes| unread.push(super::super::describe::refused(reason, bytes)), &mut |metric, shared, bytes| {
-        let (point, series) = metric.point(shared, bytes)?;
-        let tags: serde_json::Map<_, _> = series.tags.into_iter().map(|(key, value)| (key, value.into())).collect();
-        values.push(json!({
+    let walked = walk(
+        request,
+        Revision::default(),
+        &mut |reason, _, bytes| unread.push(super::super::describe::refused(reason, bytes)),
+        &mut |metric, shared, bytes| {
+            let (point, series) = metric.point(shared, bytes)?;
+            let tags: serde_json::Map<_, _> = series.tags.into_iter().map(|(key, value)| (key, value.into())).collect();
+            values.push(json!({
             "name": metric.name, "kind": format!("{:?}", metric.kind).to_lowercase(), "temporality": format!("{:?}", metric.temporality).to_lowercase(),
             "is_monotonic": metric.is_monotonic, "start_unix_nanos": point.start, "time_unix_nanos": point.time, "value": point.value,
             "count": point.count, "sum": point.sum, "min": point.min, "max": point.max, "tags": tags, "hostname": shared.hostname,
         }));
-        Ok(())
-    });
+            Ok(())
+        },
+    );
     values.extend(unread);
     walked.map(|()| values).map_err(|Malformed| MALFORMED.to_owned())
 }

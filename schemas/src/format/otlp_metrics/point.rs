@@ -177,7 +177,8 @@ impl<'a> Point<'a> {
     pub fn check(&mut self, kind: PointKind) -> Result<(), Malformed> {
         let total = self.buckets.iter().try_fold(self.zeros, |sum, (_, count)| sum.checked_add(*count));
         let is_sorted = self.bounds.is_sorted_by(|a, b| a < b) && self.bounds.iter().all(|bound| !bound.is_nan());
-        let fits = kind != PointKind::Histogram || self.buckets.is_empty() || self.buckets.len() == self.bounds.len() + 1;
+        let fits =
+            kind != PointKind::Histogram || self.buckets.is_empty() || self.buckets.len() == self.bounds.len() + 1;
         let agrees = (self.buckets.is_empty() && self.zeros == 0) || total == Some(self.count);
         if !is_sorted || !fits || !agrees || self.count > COUNT_MAX {
             return Err(Malformed);

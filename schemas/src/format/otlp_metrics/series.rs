@@ -116,7 +116,13 @@ pub(super) struct Series {
 
 impl Series {
     /// The point's own tags come first, so that they keep their names.
-    pub fn new(name: &str, unit: &str, kind: PointKind, shared: &Shared, point: &Point<'_>) -> Result<Series, Malformed> {
+    pub fn new(
+        name: &str,
+        unit: &str,
+        kind: PointKind,
+        shared: &Shared,
+        point: &Point<'_>,
+    ) -> Result<Series, Malformed> {
         let (mut tags, mut own_details) = (Tags::new(), Vec::new());
         for pair in &point.attributes {
             let (key, value) = value::attribute(pair)?;

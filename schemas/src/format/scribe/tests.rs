@@ -47,7 +47,9 @@ fn both_sides_of_a_call_of_milo() {
     let spans = Spans::new(&out.rows.of::<SpanRows>().finish().unwrap()).unwrap();
     let rows: Vec<_> = spans
         .iter()
-        .map(|of| (of.kind().word(), of.start_unix_nanos(), of.duration_nanos(), of.resource_attributes().text("host.name")))
+        .map(|of| {
+            (of.kind().word(), of.start_unix_nanos(), of.duration_nanos(), of.resource_attributes().text("host.name"))
+        })
         .collect();
     assert_eq!(
         rows,

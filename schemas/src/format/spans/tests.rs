@@ -85,7 +85,8 @@ fn spans_and_messages_that_a_rule_drops_are_counted() {
     let rules = Rules(&[], Some("apm"));
     let redacted = format::redact(zipkin::CODE, ZIPKIN, &rules);
     assert_eq!((redacted.rejected.as_slice(), redacted.moved.len()), (&[(format::DROPPED, 1)][..], 1));
-    let entries = scribe::entries([(&b"web"[..], &b"the secret"[..]), (b"apm", b"x"), (b"Milo-Trace", b"junk")].into_iter());
+    let entries =
+        scribe::entries([(&b"web"[..], &b"the secret"[..]), (b"apm", b"x"), (b"Milo-Trace", b"junk")].into_iter());
     let redacted = format::redact(scribe::CODE, &entries, &rules);
     let mut rejected = redacted.rejected.clone();
     rejected.sort_unstable();
@@ -104,5 +105,9 @@ fn losses_of_a_client_are_noted_also_where_there_are_rules() {
     assert_eq!((out.counts.received, rows(&mut out).num_rows()), (0, 0), "and no span");
     assert_eq!(decode(redacted.moved[0].0, &redacted.moved[0].1).counts.facts, 2);
     assert_eq!(jaeger::noted(&stub), jaeger::noted(&datagram));
-    assert!(format::redact(jaeger::CODE, &crate::span::unhex(jaeger::COMPACT).unwrap(), &Rules(&[], None)).datagram.is_none());
+    assert!(
+        format::redact(jaeger::CODE, &crate::span::unhex(jaeger::COMPACT).unwrap(), &Rules(&[], None))
+            .datagram
+            .is_none()
+    );
 }

@@ -1,5 +1,5 @@
 //! statsd intake: values go into the open window, unless they have their own time; events and checks become messages.
-use super::{Annotation, GaugeDeltas, Lines, Reason, Sample, Value, MetricKind, canonical, parse, parse_in, redact};
+use super::{Annotation, GaugeDeltas, Lines, MetricKind, Reason, Sample, Value, canonical, parse, parse_in, redact};
 use crate::format::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, Transport, decoded, describe};
 use crate::rows::MessageRows;
 use crate::table::metrics::{MetricRows, Row};
@@ -88,7 +88,8 @@ impl Format for Statsd {
         state: &mut impl InOrder,
         out: &mut Decoded,
     ) {
-        let count = parse_in(scratch.revision, datagram, &mut Taken { state, out, at, deltas: scratch.options.gauge_deltas });
+        let count =
+            parse_in(scratch.revision, datagram, &mut Taken { state, out, at, deltas: scratch.options.gauge_deltas });
         state.packet(count);
         if count == 0 {
             out.reject(at, "empty", 1, datagram);

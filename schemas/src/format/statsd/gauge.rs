@@ -84,7 +84,8 @@ mod tests {
 
     fn check(line: &str, auto: f64) {
         let three = [line; 3].join("\n");
-        for (deltas, expected) in [(GaugeDeltas::Auto, auto), (GaugeDeltas::Etsy, -15.0), (GaugeDeltas::Dogstatsd, -5.0)]
+        for (deltas, expected) in
+            [(GaugeDeltas::Auto, auto), (GaugeDeltas::Etsy, -15.0), (GaugeDeltas::Dogstatsd, -5.0)]
         {
             let mut gauge = Played(deltas, 0.0);
             parse(three.as_bytes(), &mut gauge);

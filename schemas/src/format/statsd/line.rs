@@ -2,8 +2,8 @@
 use super::{Annotation, Lines, MetricKind, Reason, Sample, Value, annotation, gauge, number, series};
 use crate::format::Revision;
 use crate::time::SECOND;
-use std::net::Ipv6Addr;
 use memchr::{memchr, memchr2};
+use std::net::Ipv6Addr;
 
 /// A line without its `\r`, and without the NUL that ends a C string.
 pub(super) fn trimmed(revision: Revision, line: &[u8]) -> &[u8] {
@@ -31,7 +31,10 @@ pub(super) fn read(revision: Revision, text: &[u8], lines: &mut impl Lines) {
     let Some(first) = groups.next() else { return };
     // A single value needs no second pass to be read whole.
     let has_several = first.values.contains(&b':') || groups.peek().is_some();
-    if is_strict && has_several && let Err(reason) = line.check() {
+    if is_strict
+        && has_several
+        && let Err(reason) = line.check()
+    {
         return lines.bad(text, reason);
     }
     std::iter::once(first).chain(groups).for_each(|group| line.report(&group, lines));
@@ -185,7 +188,14 @@ impl<'a> Line<'a> {
         for text in group.values.split(|byte| *byte == b':' && !is_set) {
             let sample = named.and_then(|r#type| {
                 let (name, tags, is_dogstatsd) = (self.name, self.tags.unwrap_or_default(), group.is_dogstatsd);
-                Ok(Sample { name, tags, kind: r#type.kind, rate: group.rate?, value: value(r#type, text)?, is_dogstatsd })
+                Ok(Sample {
+                    name,
+                    tags,
+                    kind: r#type.kind,
+                    rate: group.rate?,
+                    value: value(r#type, text)?,
+                    is_dogstatsd,
+                })
             });
             match (sample, group.own_time()) {
                 (Ok(sample), Some(timestamp)) => lines.sample_at(sample, timestamp),
@@ -223,7 +233,9 @@ fn value(r#type: Type, text: &[u8]) -> Result<Value<'_>, Reason> {
         return Ok(Value::Member(if text.is_empty() { b"0" } else { text }));
     }
     match number::number(text) {
-        Some(number) if r#type.kind == MetricKind::Gauge && matches!(text, [b'+' | b'-', ..]) => Ok(Value::Delta(number)),
+        Some(number) if r#type.kind == MetricKind::Gauge && matches!(text, [b'+' | b'-', ..]) => {
+            Ok(Value::Delta(number))
+        }
         Some(number) if number >= 0.0 || r#type.negative => Ok(Value::Number(number)),
         None if text.is_empty() => Err(Reason::NoValue),
         _ => Err(Reason::BadValue),

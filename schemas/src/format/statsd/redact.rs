@@ -4,7 +4,7 @@
 //! another syntax's separators. Tags therefore go in the name (`;key=value`, or `[key=value]` where a colon could
 //! be misread) when necessary, and after `|#` otherwise. Of the other sections, only the rate and the timestamp are kept.
 use super::series::{Parts, parts};
-use super::{Annotation, MetricKind, Lines, Reason, Sample, Value, canonical, parse};
+use super::{Annotation, Lines, MetricKind, Reason, Sample, Value, canonical, parse};
 use crate::format::{Revision, metlog_json};
 use crate::privacy::{Redacted, Redactor, UNREADABLE};
 use crate::rows::MessageRows;

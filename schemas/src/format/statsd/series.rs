@@ -245,7 +245,8 @@ mod tests {
 
     #[test]
     fn keeps_names_in_other_scripts_apart() {
-        for name in ["shop.заказы.count", "shop.ошибки.count", "注文", "ข้าว", "ขาว", "vote.👍"] {
+        for name in ["shop.заказы.count", "shop.ошибки.count", "注文", "ข้าว", "ขาว", "vote.👍"]
+        {
             check(name, "", Ok(name));
         }
         let first = |name: &str| canonical_in(Revision::First, name.as_bytes(), b"").map(|(name, _)| name);
@@ -254,7 +255,9 @@ mod tests {
 
     #[test]
     fn reads_signalfx_tags_anywhere_in_the_name() {
-        for name in ["api.hits[b=2,a=1]", "[b=2,a=1]api.hits", "api.[a=1, b=2]hits", "api[a=1].hits[b=2]", "api.hits[a=1];b=2"] {
+        for name in
+            ["api.hits[b=2,a=1]", "[b=2,a=1]api.hits", "api.[a=1, b=2]hits", "api[a=1].hits[b=2]", "api.hits[a=1];b=2"]
+        {
             check(name, "", Ok("api.hits;a=1;b=2"));
         }
         check("disk[0].io[at=db:80,ssd]", "z:1", Ok("disk0.io;at=db:80;ssd=true;z=1"));

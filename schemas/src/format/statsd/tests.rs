@@ -177,7 +177,9 @@ fn rejects_a_line_whole_if_a_colon_may_belong_to_its_name() {
 
 #[test]
 fn damaged_types_never_become_counters() {
-    for r#type in ["g@0.5", "g#env:a", "g;", "g x", "gg", "G", "gauge", "ms\0x", "ms1", "msec", "MS", "us", "timer", "hist"] {
+    for r#type in
+        ["g@0.5", "g#env:a", "g;", "g x", "gg", "G", "gauge", "ms\0x", "ms1", "msec", "MS", "us", "timer", "hist"]
+    {
         check(&format!("a:1|{type}"), &["no_type"]);
     }
     for r#type in ["millis", "micros", "nanos", "kv"] {

@@ -154,7 +154,11 @@ fn tag(text: &str, follows_time: bool) -> Option<(&str, &str, &str)> {
     let (process, rest) = match rest.strip_prefix('[') {
         Some(rest) if !application.is_empty() => {
             let (process, rest) = rest.split_at(rest.bytes().take_while(is_allowed).count());
-            (process, rest.strip_prefix("]:").or_else(|| rest.strip_prefix(']').filter(|rest| follows_time && rest.starts_with(' ')))?)
+            (
+                process,
+                rest.strip_prefix("]:")
+                    .or_else(|| rest.strip_prefix(']').filter(|rest| follows_time && rest.starts_with(' ')))?,
+            )
         }
         _ => ("", rest.strip_prefix(':').filter(|rest| word(rest).0.is_empty() && is_name(application))?),
     };

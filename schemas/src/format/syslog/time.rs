@@ -20,7 +20,11 @@ enum Kind {
     /// µs since 1970 UTC.
     Utc(i64),
     Local(NaiveDateTime),
-    WithoutYear { month: u32, day: u32, time: NaiveTime },
+    WithoutYear {
+        month: u32,
+        day: u32,
+        time: NaiveTime,
+    },
 }
 
 impl Time {
@@ -51,7 +55,8 @@ impl Time {
             return Some(timestamp);
         }
         let local = self.local(near.checked_add(AHEAD_MAX)?)?;
-        let with = |offset: Z::Offset| local.and_utc().timestamp_micros() - i64::from(offset.fix().local_minus_utc()) * SECOND;
+        let with =
+            |offset: Z::Offset| local.and_utc().timestamp_micros() - i64::from(offset.fix().local_minus_utc()) * SECOND;
         let timestamp = match zone.offset_from_local_datetime(&local) {
             MappedLocalTime::Single(offset) => with(offset),
             MappedLocalTime::Ambiguous(first, second) => {

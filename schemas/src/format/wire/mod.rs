@@ -123,10 +123,12 @@ impl Format for Wire {
                     Ok(()) => out.counts.fact(),
                     Err(reason) => out.reject(at, reason, 1, bytes),
                 },
-                Ok(Frame::Probe(view)) => match ping::push_probe(&view, at.received_at, out.rows.of::<probes::Rows>()) {
-                    Ok(()) => out.counts.fact(),
-                    Err(reason) => out.reject(at, reason, 1, bytes),
-                },
+                Ok(Frame::Probe(view)) => {
+                    match ping::push_probe(&view, at.received_at, out.rows.of::<probes::Rows>()) {
+                        Ok(()) => out.counts.fact(),
+                        Err(reason) => out.reject(at, reason, 1, bytes),
+                    }
+                }
                 Ok(Frame::Message(_)) => out.reject(at, "timestamp_out_of_range", 1, bytes),
                 Err(refusal) => out.reject(at, refusal.reason(), 1, bytes),
             }

@@ -1,6 +1,6 @@
 //! Privacy rules for wire datagrams, which are rewritten under their original sequence number.
-use crate::privacy::{Redacted, Redactor};
 use super::span::Rewritten;
+use crate::privacy::{Redacted, Redactor};
 use crate::span::redact::SpanRules;
 use crate::wire::v1::{Datagram, Draft, Encoder, Frame, Header};
 

@@ -48,8 +48,11 @@ fn write(span: JsonSpan<'_>, at: Entry, out: &mut Decoded, item: &[u8]) -> Resul
     if !span.binary_annotations.is_empty() || span.annotations.iter().any(|of| of.endpoint.is_some()) {
         let mut old = V1Span { trace_id, id, parent_id, name: span.name.0, ..V1Span::default() };
         (old.timestamp, old.duration, old.debug) = (span.timestamp, span.duration, span.debug);
-        old.annotations =
-            span.annotations.into_iter().map(|of| (of.timestamp, of.value.0, of.endpoint.map(JsonEndpoint::endpoint))).collect();
+        old.annotations = span
+            .annotations
+            .into_iter()
+            .map(|of| (of.timestamp, of.value.0, of.endpoint.map(JsonEndpoint::endpoint)))
+            .collect();
         old.binary = span
             .binary_annotations
             .into_iter()

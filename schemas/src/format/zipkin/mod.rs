@@ -9,10 +9,10 @@ mod json;
 mod proto;
 pub mod request;
 mod span;
-pub mod thrift;
-mod v1;
 #[cfg(test)]
 mod tests;
+pub mod thrift;
+mod v1;
 
 pub use format::{CODE, Zipkin};
 

@@ -1,6 +1,6 @@
 //! A Zipkin v2 span, borrowed from the input, and how it is written to columns.
 use crate::format::{Decoded, Entry};
-use crate::span::{SpanKind, Refusal, SpanRow, SpanRows, Status, Value};
+use crate::span::{Refusal, SpanKind, SpanRow, SpanRows, Status, Value};
 use serde_json::json;
 use std::borrow::Cow;
 

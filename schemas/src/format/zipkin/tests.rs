@@ -20,7 +20,8 @@ fn spans(out: &mut Decoded) -> Spans {
 
 #[test]
 fn v2_in_json() {
-    let list = br#"[{"traceId":"5982fe77008310cc80f1da5e10147517","parentId":"90394f6bcffb5d13","id":"67fae42571535f60",
+    let list =
+        br#"[{"traceId":"5982fe77008310cc80f1da5e10147517","parentId":"90394f6bcffb5d13","id":"67fae42571535f60",
         "kind":"SERVER","name":"/m/n/2.6.1","timestamp":1516781775726000,"duration":26000,
         "localEndpoint":{"serviceName":"apm","ipv4":"10.0.0.1","port":80},
         "remoteEndpoint":{"serviceName":"front","ipv6":"2001:db8::c001"},
@@ -49,7 +50,10 @@ fn v2_in_json() {
             ("zipkin.local", r#"{"ipv4":"10.0.0.1","port":80,"serviceName":"apm"}"#),
         ]
     );
-    assert_eq!(span.events().map(|event| (event.name, event.unix_nanos)).collect::<Vec<_>>(), [("wait", 1_516_781_775_727_000_000)]);
+    assert_eq!(
+        span.events().map(|event| (event.name, event.unix_nanos)).collect::<Vec<_>>(),
+        [("wait", 1_516_781_775_727_000_000)]
+    );
 }
 
 #[test]
@@ -86,10 +90,14 @@ fn both_sides_of_a_v1_span_are_two_spans() {
     let mut out = decode(V1);
     assert_eq!(out.counts.facts, 2);
     let spans = spans(&mut out);
-    let rows: Vec<_> = spans.iter().map(|of| (of.service(), of.kind().word(), of.start_unix_nanos(), of.duration_nanos())).collect();
+    let rows: Vec<_> =
+        spans.iter().map(|of| (of.service(), of.kind().word(), of.start_unix_nanos(), of.duration_nanos())).collect();
     assert_eq!(rows, [("front", "client", 100_000, Some(30_000)), ("back", "server", 110_000, Some(10_000))]);
     let [client, server] = [0, 1].map(|at| spans.get(at));
-    assert_eq!((client.attributes().text("http.path"), client.attributes().text("peer.service")), (Some("/x"), Some("back")));
+    assert_eq!(
+        (client.attributes().text("http.path"), client.attributes().text("peer.service")),
+        (Some("/x"), Some("back"))
+    );
     assert_eq!((server.extra("zipkin.shared"), client.extra("zipkin.shared")), (Some("true"), None));
     assert_eq!(server.events().map(|event| event.name).collect::<Vec<_>>(), ["cache"]);
 }
@@ -155,7 +163,10 @@ fn v2_in_protobuf() {
     assert_eq!(out.counts.facts, 1_000);
     let spans = spans(&mut out);
     let span = spans.get(0);
-    assert_eq!((span.trace_id(), span.service(), span.kind().word()), ("00000000000000000000000000000005", "front", "client"));
+    assert_eq!(
+        (span.trace_id(), span.service(), span.kind().word()),
+        ("00000000000000000000000000000005", "front", "client")
+    );
     assert_eq!((span.start_unix_nanos(), span.duration_nanos()), (1_000_000, Some(20_000)));
     assert_eq!((span.attributes().text("k"), span.extra("zipkin.shared")), (Some("v"), Some("true")));
     assert_eq!(decode(&field(1, &field(1, &[0; 17]))).counts.rejected, [("zipkin_bad_protobuf", 1)]);
