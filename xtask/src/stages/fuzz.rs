@@ -2,8 +2,11 @@
 use super::Context;
 use crate::command::run;
 use crate::paths::target;
-use crate::tools::Tool::{Node, Python};
+use crate::tools::Tool::{self, Node, Python, System};
 use crate::workspace::cargo;
+
+/// libFuzzer is compiled from C++.
+pub const NEEDS: &[Tool] = &[System("c++", "g++"), Python("tracers"), Node("tracers")];
 
 /// The coverage that guides libFuzzer. There is no sanitizer: the decoders' few `unsafe` helpers have their own tests, and
 /// debug assertions check their preconditions.

@@ -145,12 +145,12 @@ pub const STAGES: &[Stage] = &[
     full("directions", Alone, &[Root, PYTHON, IP, NFTABLES], |it| run(&mut it.script(PYTHON, "tests/mesh/mesh_directions.py"))),
     full("fabric", Alone, &[Root, mesh::PYTHON, IP, NFTABLES], |it| run(it.script(mesh::PYTHON, mesh::FABRIC).arg("--short"))),
     full("deploy", Alone, deploy::NEEDS, deploy::test),
-    full("fuzz", Alone, tracing::TRACERS_NEED, |it| fuzz::run_targets(it, "10")),
+    full("fuzz", Alone, fuzz::NEEDS, |it| fuzz::run_targets(it, "10")),
 ];
 
 /// `cargo xtask fuzz`: longer than the stage.
 pub fn fuzz(context: &Context) -> Outcome {
-    crate::tools::install(tracing::TRACERS_NEED)?;
+    crate::tools::install(fuzz::NEEDS)?;
     fuzz::run_targets(context, context.arguments.option("--seconds").unwrap_or("60"))
 }
 
