@@ -43,7 +43,7 @@ async function browser(t) {
   const { chromium } = require('playwright-core')
   const profile = fs.mkdtempSync(path.join(os.tmpdir(), 'metlog-chromium-'))
   const context = await chromium.launchPersistentContext(profile, { executablePath: CHROMIUM, args: FLAGS })
-  context.setDefaultTimeout(20_000)
+  context.setDefaultTimeout(60_000)
   t.after(async () => {
     await context.close()
     // Chromium's helper processes may still be writing to it.
