@@ -2,7 +2,7 @@
 //! is one file here and one line in [`SERVERS`]; datagrams use the format registry instead.
 mod bind;
 
-pub use super::connections::service::{Connection, ServeStream, Server, Service, Stream};
+pub use super::connections::service::Server;
 pub use bind::{BoundServer, bind_all, in_use};
 
 use super::sampling::SAMPLING;

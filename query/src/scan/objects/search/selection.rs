@@ -31,7 +31,7 @@ impl Selection {
         Selection { first, bits: bits.finish() }
     }
 
-    pub(super) fn range(&self) -> Range<usize> {
+    fn range(&self) -> Range<usize> {
         self.first..self.first + self.bits.len()
     }
 
