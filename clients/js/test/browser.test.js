@@ -8,7 +8,7 @@ const http = require('node:http')
 const os = require('node:os')
 const path = require('node:path')
 const test = require('node:test')
-const { Metlog, WITH_BINARY, isBalanced, sleep, until } = require('./metlog_process.js')
+const { Metlog, WITH_BINARY, isBalanced, until } = require('./metlog_process.js')
 
 const CHROMIUM = ['/usr/bin/chromium', '/usr/bin/chromium-browser', '/usr/bin/google-chrome'].find((file) => fs.existsSync(file))
 const FLAGS = ['--headless', '--disable-gpu', '--no-first-run', '--disable-background-networking', '--disable-component-update', '--disable-sync']
@@ -72,9 +72,10 @@ test('in Chromium', WITH_BINARY, async (t) => {
     return page
   }
   const rows = (type) => listener.one(`select count(*) from messages where type = '${type}'`)
+  const expected = new Map()
   const arrived = async (type, count) => {
     await until(`${count} of ${type}`, async () => (await rows(type)) >= count)
-    await sleep(100)
+    expected.set(type, count)
     assert.equal(await rows(type), count, 'none twice')
   }
 
@@ -193,6 +194,10 @@ test('in Chromium', WITH_BINARY, async (t) => {
     await page.close()
   })
 
+  // Requests have no order that a sentinel could follow, so late duplicates are counted once the browser has ended.
+  await context.close()
+  await until('all is stored', async () => (await listener.ledger()).held === 0)
+  for (const [type, count] of expected) assert.equal(await rows(type), count, `none twice of ${type}`)
   const ledger = await listener.ledger()
   assert.ok(isBalanced(ledger) && ledger.lost === 0, JSON.stringify(ledger))
 })

@@ -244,7 +244,8 @@ test('a listener that is gone shows in the sequence', async (t) => {
   for (let n = 0; n < 3; n += 1) {
     client.send(['a'], String(n))
     await client.flush()
-    await sleep(5)
+    // This copy follows the refused one over loopback, so the kernel has refused that by then.
+    await until('the other listener', () => server.messages().length > n)
   }
   // Deno does not say what the kernel said; the gap does.
   assert.ok(client.stats().sendErrors > 0 || globalThis.Deno)

@@ -9,7 +9,7 @@ const test = require('node:test')
 const metlog = require('../lib/index.js')
 const middleware = require('../lib/http.js')
 const dgram = require('node:dgram')
-const { sleep, until } = require('./metlog_process.js')
+const { until } = require('./metlog_process.js')
 const PATIENT = require('./patient.js')
 const { read } = require('./reader.js')
 
@@ -28,11 +28,13 @@ function get(port, where, method = 'GET') {
 }
 
 /** Asks for the three paths that each application has, and compares what was measured. */
-async function check(port, { client, lines }) {
+async function check(server, { client, lines }) {
+  const { port } = server.address()
   const codes = [await get(port, '/'), await get(port, '/nothing'), await get(port, '/fails', 'POST')]
   assert.deepEqual(codes, [200, 404, 500])
   await until('three requests', () => client.stats().statsdQueued >= 6)
-  await sleep(50) // for any that is counted twice
+  // A response has had all its events once its connection is gone, so any that is counted twice shows.
+  await until('no connection', () => new Promise((resolve) => server.getConnections((_error, count) => resolve(count === 0))))
   await client.close()
   const names = lines.datagrams.map(String).join('\n').split('\n').map((line) => line.split(':')[0])
   const expected = ['http.response.get.200', 'http.response.get.404', 'http.response.post.500']
@@ -42,7 +44,7 @@ async function check(port, { client, lines }) {
 async function listening(t, server) {
   await once(server, 'listening')
   t.after(() => server.close())
-  return server.address().port
+  return server
 }
 
 test('express', async (t) => {
@@ -64,7 +66,7 @@ test('fastify', async (t) => {
   app.post('/fails', async () => assert.fail('x'))
   await app.listen({ port: 0 })
   t.after(() => app.close())
-  await check(app.server.address().port, measured)
+  await check(app.server, measured)
 })
 
 test('koa', async (t) => {
@@ -101,7 +103,7 @@ test('a response that nobody waits for is counted', async (t) => {
     watch(request, response)
     response.write('begun')
   })
-  const port = await listening(t, server.listen(0))
+  const { port } = (await listening(t, server.listen(0))).address()
   const request = http.get({ port, agent: false }, (response) => response.destroy())
   request.on('error', () => {})
   await once(request, 'close')

@@ -7,7 +7,7 @@ const { once } = require('node:events')
 const path = require('node:path')
 const test = require('node:test')
 const metlog = require('../lib/index.js')
-const { Metlog, WITH_BINARY, isBalanced, sleep, until } = require('./metlog_process.js')
+const { Metlog, WITH_BINARY, isBalanced, until } = require('./metlog_process.js')
 const PATIENT = require('./patient.js')
 
 const PROGRAM = path.join(__dirname, 'ledger_program.js')
@@ -41,7 +41,11 @@ const check = async (before, logger, { stored, lost = 0, dropped = 0 }) => {
     return now.lost - before.lost === lost && now.dropped_by_clients - before.dropped_by_clients === dropped
   }
   await until(`${lost} lost and ${dropped} dropped of ${logger}`, told)
-  await sleep(100)
+  // The senders are done and one thread reads the socket in order, so a duplicate is there before the sentinel.
+  const sentinel = new metlog.Client({ ...PATIENT, destinations: [listener.destination], statsd: false, logger: `after_${logger}` })
+  sentinel.send(['sentinel'])
+  await sentinel.close()
+  await until(`the sentinel after ${logger}`, () => rows(`after_${logger}`))
   assert.equal(await rows(logger), stored, 'none twice')
   assert.ok(await told())
   const ledger = await listener.ledger()
@@ -109,6 +113,6 @@ test('a listener that is killed and started again', WITH_BINARY, async () => {
     const found = (await listener.ledger()).lost - before.lost
     return found >= 60 && found
   })
-  await check(before, 'killed_listener', { stored: 150 - lost, lost })
   await client.close()
+  await check(before, 'killed_listener', { stored: 150 - lost, lost })
 })

@@ -5,6 +5,7 @@ const assert = require('node:assert/strict')
 const fs = require('node:fs')
 const path = require('node:path')
 const test = require('node:test')
+const { setImmediate } = require('node:timers/promises')
 const http = require('node:http')
 const { once } = require('node:events')
 const metlog = require('../lib/index.js')
@@ -61,7 +62,7 @@ test('promises, errors and rejections', async () => {
   })
   assert.throws(() => client.trace('failing', () => { throw new TypeError('x') }), TypeError)
   await assert.rejects(client.trace('rejecting', () => Promise.reject(new Error('y'))))
-  await sleep(1)
+  await setImmediate() // all promise callbacks have run, so a span that ends twice shows
   await client.close()
   const { all, named } = spans(sent)
   for (const n of [1, 2, 3]) {

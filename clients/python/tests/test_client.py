@@ -234,7 +234,6 @@ def test_listener_gone(sink):
     for _ in range(3):
         client.send(("a",), "lost")
         client.flush()
-        time.sleep(0.01)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as again:
         again.bind(("127.0.0.1", port))
         again.settimeout(30)
@@ -260,7 +259,8 @@ def test_unix_socket_that_comes_later(tmp_path):
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as server:
         server.bind(path)
         server.settimeout(30)
-        time.sleep(0.15)
+        with client._pipe._draining:
+            client._pipe._outlets[0]._opened_at -= 0.15  # a Unix socket is opened again after 100 ms
         client.send(("a",), "here")
         client.flush()
         found = [read(server.recv(65_536))]

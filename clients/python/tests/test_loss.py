@@ -5,7 +5,6 @@ import pathlib
 import signal
 import subprocess
 import sys
-import time
 
 import metlog_process
 import pytest
@@ -62,7 +61,8 @@ def test_a_listener_that_is_killed_and_started_again(socket_kind, tmp_path):
         listener.kill()
         put(ours, 60)
         listener.start()
-        time.sleep(0.15)  # a Unix socket is opened again after 100 ms
+        with ours._pipe._draining:
+            ours._pipe._outlets[0]._opened_at -= 0.15  # a Unix socket is opened again after 100 ms
         put(ours, 100)
         received, lost, dropped = settled(listener, lambda received, lost, _: received + lost == 360)
         assert dropped == 0 and 60 <= lost <= 61, "one more where the kernel told of the one before"

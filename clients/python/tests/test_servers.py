@@ -13,9 +13,11 @@ import subprocess
 import sys
 import time
 import urllib.request
+import uuid
 
 import metlog_process
 import pytest
+from apps import patient
 
 HERE = pathlib.Path(__file__).resolve().parent
 
@@ -52,12 +54,17 @@ def settled(listener, since, expected, condition):
         lambda: got if len(got := rows(listener, condition)) >= expected else None,
         60,
     )
-    time.sleep(0.2)
+    assert since <= listener.ledger()["received"]
+    # The senders have ended and one thread reads the socket in order, so a duplicate is there before the sentinel.
+    sentinel = uuid.uuid4().hex
+    client = patient.Client(destinations=f"127.0.0.1:{listener.metlog}", statsd=False, hostname="sentinel")
+    client.send(("sentinel",), sentinel)
+    client.close()
+    metlog_process.until("the sentinel", lambda: rows(listener, f"payload = '{sentinel}'"), 60)
     assert len(rows(listener, condition)) == expected, "none twice"
     ledger = listener.ledger()
     metlog_process.balanced(ledger)
     assert ledger["lost"] == 0 and ledger["rejected"] == 0 and ledger["dropped_by_clients"] == 0, ledger
-    assert since <= ledger["received"]
     return found
 
 
