@@ -23,7 +23,7 @@ pub enum Tool {
     Root,
 }
 
-pub const PYTHON: Tool = Tool::System("python3", "python3-venv");
+pub const PYTHON: Tool = Tool::System("python3", "python3");
 pub const NODE: Tool = Tool::System("node", "nodejs");
 pub const NPM: Tool = Tool::System("npm", "npm");
 pub const JAVA: Tool = Tool::System("javac", "default-jdk-headless");
@@ -102,6 +102,10 @@ impl Tool {
 pub fn virtual_environment(directory: &Path, requirements: &Path) -> Outcome {
     PYTHON.install()?;
     once(directory, &read(requirements)?, || {
+        // Debian's `python3` lacks this part of the standard library.
+        if output(Command::new("python3").args(["-c", "import ensurepip"])).is_err() {
+            apt("python3-venv")?;
+        }
         run(Command::new("python3").args(["-m", "venv"]).arg(directory))?;
         // Most modules of these packages are never imported, so compiling all of them would only cost time.
         let options = ["install", "--quiet", "--no-compile", "--disable-pip-version-check", "-r"];
