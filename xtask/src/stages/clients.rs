@@ -115,8 +115,8 @@ fn python(client: &Path, cache: &Path, binary: &Path) -> Result<(), String> {
     let folder = client.to_string_lossy();
     inside(with("ruff", &["check", "--no-cache", &folder]))?;
     inside(with("ruff", &["format", "--no-cache", "--check", &folder]))?;
-    let mut mypy = with("mypy", &["--cache-dir=/dev/null", "--config-file"]);
-    mypy.arg(client.join("pyproject.toml")).arg(client.join("src"));
+    let mut mypy = with("mypy", &["--cache-dir"]);
+    mypy.arg(cache.join("mypy/client")).arg("--config-file").arg(client.join("pyproject.toml")).arg(client.join("src"));
     inside(mypy)?;
     let mut pytest = with("python", &["-m", "pytest", "-q", "-p", "no:cacheprovider"]);
     pytest.arg(client).env("METLOG_BINARY", binary);

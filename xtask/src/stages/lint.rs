@@ -2,7 +2,7 @@
 use super::page;
 use crate::Outcome;
 use crate::command::{self, at_low_priority, output_of_any_status};
-use crate::paths::read;
+use crate::paths::{cache, read};
 use crate::tools::Tool;
 use crate::workspace::{cargo, files};
 use std::path::{Path, PathBuf};
@@ -56,8 +56,9 @@ fn python(scripts: &[PathBuf]) -> Outcome {
     let source = outside(with_extension(scripts, &["py", "pyi"]), &TYPE_CHECKED_WITH_CLIENT);
     // One at a time, since scripts in different directories may have the same module name.
     source.into_iter().filter(|file| !is_test(file)).try_for_each(|file| {
-        let options = ["--strict", "--cache-dir=/dev/null", "--ignore-missing-imports", "--follow-imports=skip"];
-        run(PYTHON.command("mypy").args(options).arg(file))
+        let options = ["--strict", "--ignore-missing-imports", "--follow-imports=skip", "--cache-dir"];
+        // A cache for each file: mypy trusts an entry whose module has the same name, size and time.
+        run(PYTHON.command("mypy").args(options).arg(cache().join("mypy").join(file)).arg(file))
     })
 }
 
