@@ -18,7 +18,8 @@ pub fn check(sources: &[Source], breaches: &mut Vec<String>) {
     let is_of_test =
         |file: &Path| is_test(file) || test_modules.iter().any(|it| file.with_extension("").starts_with(it));
     let sources: Vec<&Source> = sources.iter().filter(|(file, _)| !is_of_test(file)).collect();
-    for (parent, text) in &sources {
+    let directories: BTreeSet<&Path> = sources.iter().flat_map(|(file, _)| file.ancestors().skip(1)).collect();
+    for (parent, text) in sources.iter().filter(|(file, _)| directories.contains(&*directory_of(file))) {
         let Some(graph) = graph(parent, text, &sources) else { continue };
         let mut seen = BTreeSet::new();
         for cycle in graph.keys().filter_map(|module| shortest_cycle(&graph, module)) {
