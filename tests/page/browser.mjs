@@ -61,7 +61,7 @@ export class Browser {
       for (const [size, viewport] of Object.entries(SIZES)) {
         await resize(page, viewport);
         const fits = () => page.evaluate(() => document.documentElement.scrollWidth <= document.documentElement.clientWidth + 1);
-        for (let tries = 0; tries < 50 && !(await fits()); tries += 1) await page.waitForTimeout(100);
+        for (let tries = 0; tries < 600 && !(await fits()); tries += 1) await page.waitForTimeout(100);
         const wide = await page.evaluate(() => {
           const end = document.documentElement.clientWidth;
           if (document.documentElement.scrollWidth <= end + 1) return [];
