@@ -144,7 +144,7 @@ pub async fn serve_grpc(
 }
 
 /// Performs the TLS handshake; `None` if it does not succeed in time.
-pub(super) async fn handshake(
+async fn handshake(
     tls: &Tls,
     stream: TcpStream,
     peer: &Arc<Peer>,
@@ -156,7 +156,7 @@ pub(super) async fn handshake(
 }
 
 /// Accepts connections within the limits, each served by a task of its own.
-pub(super) async fn accept_each<F>(
+async fn accept_each<F>(
     listener: TcpListener,
     name: &'static str,
     limits: Limits,
@@ -227,7 +227,7 @@ fn service(
 }
 
 /// Serves one connection that speaks HTTP/1.1.
-pub(super) async fn http1<S>(stream: S, peer: &Arc<Peer>, router: Router, limits: Limits)
+async fn http1<S>(stream: S, peer: &Arc<Peer>, router: Router, limits: Limits)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
@@ -244,7 +244,7 @@ where
 
 /// Serves one connection in either protocol, detected from its first bytes: no HTTP/1.1 method starts like the HTTP/2
 /// preface.
-pub(super) async fn http1_or_2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits: Limits) {
+async fn http1_or_2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits: Limits) {
     let mut first = [0u8; 3];
     let begins = async {
         while stream.peek(&mut first).await? < first.len() {
@@ -264,7 +264,7 @@ pub(super) async fn http1_or_2(stream: TcpStream, peer: &Arc<Peer>, router: Rout
 
 /// Serves one connection that speaks HTTP/2 from its first byte. It must start in time; after that, a peer may idle as
 /// long as it answers pings, and is disconnected otherwise.
-pub(super) async fn http2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits: Limits) {
+async fn http2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits: Limits) {
     let mut first = [0u8; HTTP2_PREFACE_BYTES];
     let begins = async {
         // A peer that trickles bytes wakes `readable` each time; `peek` does not consume them.
