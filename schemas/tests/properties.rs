@@ -169,10 +169,12 @@ proptest! {
         more in pieces(&["|@0.5", "|@2", "|#t:1", "|#t", "|@0.1|#a:b"]),
     ) {
         let line = [format!("{name}:{value}|{kind}").as_bytes(), &more].concat();
-        prop_assume!(!line.contains(&b'\n') && !line.ends_with(b"|"));
+        // A final `\r` or NUL ends the line, so the section goes before it.
+        let (text, end) = line.split_at(line.iter().rposition(|byte| !b"\r\0".contains(byte)).unwrap() + 1);
+        prop_assume!(!line.contains(&b'\n') && !text.ends_with(b"|"));
         // A colon after the last section would start another value for the same name.
         prop_assume!(line.iter().rposition(|byte| *byte == b':').is_some_and(|colon| line[colon..].contains(&b'|')));
-        prop_assert_eq!(told(&line).samples, told(&[&line[..], b"|x"].concat()).samples);
+        prop_assert_eq!(told(&line).samples, told(&[text, b"|x", end].concat()).samples);
     }
 
     #[test]
