@@ -3,7 +3,6 @@ use super::*;
 use crate::format;
 use crate::time::rfc3339;
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 
 /// 2026-01-01T00:00:30Z.
 const NOW: i64 = 1_767_225_630_000_000;
@@ -147,7 +146,7 @@ impl Redactor for NoRules {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2_000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
     fn any_damaged_message_is_one_row_with_and_without_privacy_rules(

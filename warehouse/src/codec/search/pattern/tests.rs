@@ -67,8 +67,6 @@ fn repeated_and_null_rows_get_their_own_pattern() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(7), ..ProptestConfig::default() })]
-
     #[test]
     fn any_text_gives_one_line_without_digits(text in "([ \n:/.()=\"a1-]|ä|://|user|Jun|KB){0,60}") {
         let pattern = pattern(&text);
