@@ -2,7 +2,7 @@
 #
 #     docker compose -f docker/compose.yaml up --build
 #
-# The page is at http://127.0.0.1:5580 and Grafana at http://127.0.0.1:3000. See docs/deploying.md.
+# The web UI is at http://127.0.0.1:5580 and Grafana at http://127.0.0.1:3000. See docs/deploying.md.
 name: metlog
 
 x-metlog: &metlog

@@ -16,7 +16,7 @@ pub struct HealthOptions {
 /// `metlog man`.
 #[derive(Debug, Args)]
 pub struct ManOptions {
-    /// Folder for the pages; it is created if necessary.
+    /// Directory for the pages; it is created if necessary.
     #[arg(value_name = "DIR")]
     pub folder: PathBuf,
 }

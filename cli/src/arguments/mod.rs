@@ -68,7 +68,7 @@ pub enum Command {
         after_help = "Examples:\n  metlog mesh --config metlog.toml\n  metlog mesh --name web-1 --peer 10.0.0.7:5571 --to 10.0.0.1:5565\n\nPeer discovery is configured in [mesh]. See docs/mesh.md."
     )]
     Mesh(MeshOptions),
-    /// Serve the page and SQL over a warehouse written by other processes, without receiving messages.
+    /// Serve the web UI and SQL over a warehouse written by other processes, without receiving messages.
     #[command(
         after_help = "Examples:\n  metlog serve --config metlog.toml\n  metlog serve --warehouse s3://logs/metlog --http 127.0.0.1:8080"
     )]
@@ -139,7 +139,7 @@ pub enum Command {
         after_help = "Examples:\n  source <(metlog completions bash)\n  metlog completions zsh > ~/.zfunc/_metlog\n  metlog completions fish > ~/.config/fish/completions/metlog.fish"
     )]
     Completions(CompletionsOptions),
-    /// Write manual pages for all commands into a folder.
+    /// Write manual pages for all commands into a directory.
     #[command(after_help = "Example:\n  metlog man ~/.local/share/man/man1")]
     Man(ManOptions),
 }
@@ -152,9 +152,9 @@ const QUERY_HELP: &str = "Examples:
   metlog query -f report.sql
   metlog query                    (a prompt, with history and completion)
 
-Tables: messages, metrics, spans, trace_summaries, pings, probes, senders.";
+Tables: messages, metrics, spans, trace_summaries, pings, probes, senders, listeners.";
 
-const TAIL_HELP: &str = "The filter language is the same here, in the page and in the API:
+const TAIL_HELP: &str = "The filter language is the same here, in the web UI and in the API:
   type=login          equal; also logger, hostname, payload, env_version, token, pattern, fields.<key>
   logger!=web         not equal; also true if the value is missing
   payload~time.?out   matches a regular expression; !~ does not match
@@ -184,7 +184,7 @@ pub struct ConfigOptions {
     /// Configuration file; if omitted, the defaults apply.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Folder for the journal and the warehouse; overrides the file's `data`.
+    /// Directory for the journal and the warehouse; overrides the file's `data`.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
 }
@@ -269,7 +269,7 @@ pub struct ServeOptions {
     pub config: ConfigOptions,
     #[command(flatten)]
     pub addresses: AddressOptions,
-    /// Warehouse to read, instead of `[sink.parquet] url`: a folder, s3://bucket/prefix, gs:// or az://.
+    /// Warehouse to read, instead of `[sink.parquet] url`: a directory, s3://bucket/prefix, gs:// or az://.
     #[arg(long, value_name = "URL", value_parser = warehouse)]
     pub warehouse: Option<String>,
 }
@@ -298,7 +298,7 @@ pub struct ServerOptions {
 pub struct QueryOptions {
     #[command(flatten)]
     pub server: ServerOptions,
-    /// Read this warehouse directly: a folder, s3://bucket/prefix, gs:// or az://. Only stored rows are visible.
+    /// Read this warehouse directly: a directory, s3://bucket/prefix, gs:// or az://. Only stored rows are visible.
     #[arg(long, value_name = "URL", conflicts_with = "server", value_parser = warehouse)]
     pub warehouse: Option<String>,
     /// Output format: table, json, csv, spreadsheet (CSV with formulas escaped), ndjson or parquet.
@@ -404,7 +404,7 @@ fn warehouse(text: &str) -> Result<String, String> {
         return Ok(text.to_owned());
     }
     let folder = std::fs::canonicalize(text).map_err(|error| error.to_string())?;
-    reqwest::Url::from_file_path(folder).map(String::from).map_err(|()| "expected a folder or a URL".to_owned())
+    reqwest::Url::from_file_path(folder).map(String::from).map_err(|()| "expected a directory or a URL".to_owned())
 }
 
 fn dialect(name: &str) -> Result<Engine, String> {

@@ -1,4 +1,4 @@
-# Loads the dashboards in this folder.
+# Loads the dashboards in this directory.
 apiVersion: 1
 providers:
   - name: metlog

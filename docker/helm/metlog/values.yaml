@@ -15,7 +15,7 @@ listener:
   kind: Deployment
   # For a DaemonSet: collect the logs of the node's containers, with namespace, pod and container as fields.
   containerLogs: false
-  # The page and SQL are reachable only through `kubectl port-forward` until config.access has users, tokens or insecure.
+  # The web UI and SQL are reachable only through `kubectl port-forward` until config.access has users, tokens or insecure.
   config: {}
   # Environment variables, kept in a Secret. Refer to them in `config` as "${env:NAME}".
   secrets: {}

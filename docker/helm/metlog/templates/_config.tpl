@@ -18,7 +18,7 @@
 {{- end -}}
 {{- end -}}
 
-{{/* Not empty if the page and SQL are served beyond the pod's loopback. */}}
+{{/* Not empty if the web UI and SQL are served beyond the pod's loopback. */}}
 {{- define "metlog.exposed" -}}
 {{- with .Values.listener.config.access }}{{ if or .users .tokens .insecure }}true{{ end }}{{ end -}}
 {{- end -}}
