@@ -89,7 +89,7 @@ def check_reporting(metlog, names):
     assert ledger["lost"] == ledger["rejected"] == ledger["dropped"] == 0, json.dumps(ledger)
     page = metlog.get("/mesh").decode()
     assert "CPU and memory of each agent" in page, "the page lacks the agents' usage"
-    assert "leave" not in names or "changes of membership" in page, "the page lacks the node that left"
+    assert "leave" not in names or "Recent membership changes" in page, "the page lacks the node that left"
 
 
 def run(options, folder):
