@@ -51,6 +51,11 @@ fn aggregate(criterion: &mut Criterion) {
         let mut aggregator = aggregator();
         group.bench_function(name, |bencher| bencher.iter(|| parse(&lines, &mut Into(&mut aggregator))));
     }
+    let distinct: String = (0..LINES).map(|n| format!("svc.req{n}:1|ms\n")).collect();
+    group.bench_function("new series", |bencher| {
+        let fill = |aggregator: &mut Windows| parse(distinct.as_bytes(), &mut Into(aggregator));
+        bencher.iter_batched_ref(aggregator, fill, BatchSize::LargeInput);
+    });
     group.bench_function("close a window of timers", |bencher| {
         let filled = || {
             let mut aggregator = aggregator();

@@ -142,30 +142,33 @@ impl Index {
         name: &str,
         tags: Vec<(String, String)>,
     ) -> Result<u32, Refused> {
-        let at = self.find_or_create(Identity { kind, name: name.into(), tags: tags.into() })?;
+        // The default allocates nothing.
+        let tags = if tags.is_empty() { Arc::default() } else { tags.into() };
+        let at = self.find_or_create(Identity { kind, name: name.into(), tags })?;
         self.remember(kind, raw_name, raw_tags, at);
         Ok(at)
     }
 
     /// Like [`Index::admit`], for a series that no line spells.
     pub fn find_or_create(&mut self, identity: Identity) -> Result<u32, Refused> {
-        if let Some(at) = self.place_of(&identity) {
+        let hash = self.clean_hash(&identity);
+        if let Some(at) = self.place_of(&identity, hash) {
             return Ok(at);
         }
         self.check_new(&identity)?;
-        Ok(self.insert(Arc::new(identity)))
+        Ok(self.insert(Arc::new(identity), hash))
     }
 
     /// Puts back a series of a [`super::State`], whatever the limits are by now.
     pub fn restore(&mut self, identity: Arc<Identity>, last_value: i64, gauge: f64) {
         self.alive.add(last_value, Load::of(&identity));
-        let at = self.insert(identity);
+        let hash = self.clean_hash(&identity);
+        let at = self.insert(identity, hash);
         let series = self.at(at);
         (series.last_value, series.gauge) = (last_value, gauge);
     }
 
-    fn place_of(&self, identity: &Identity) -> Option<u32> {
-        let hash = self.clean_hash(identity);
+    fn place_of(&self, identity: &Identity, hash: u32) -> Option<u32> {
         self.clean.find(widened(hash), |(at, _)| *self.series[*at as usize].identity == *identity).map(|(at, _)| *at)
     }
 
@@ -181,10 +184,9 @@ impl Index {
         if self.alive.has_room(load, self.limit) { Ok(()) } else { Err(Refused::TooManySeries) }
     }
 
-    fn insert(&mut self, identity: Arc<Identity>) -> u32 {
+    fn insert(&mut self, identity: Arc<Identity>, hash: u32) -> u32 {
         // Dead series must not accumulate, however high the churn.
         self.forget_some(SWEPT_PER_NEW);
-        let hash = self.clean_hash(&identity);
         let at = match self.free.pop() {
             Some(at) => {
                 let series = &mut self.series[at as usize];

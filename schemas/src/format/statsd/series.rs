@@ -28,15 +28,25 @@ pub fn canonical(name: &[u8], tags: &[u8]) -> Result<(String, Vec<(String, Strin
 /// # Errors
 /// Same as [`canonical`].
 pub fn canonical_in(revision: Revision, name: &[u8], tags: &[u8]) -> Result<(String, Vec<(String, String)>), Reason> {
-    let Parts { name, tags } = parts(revision, name, tags)?;
-    let mut name = sanitise(&name);
-    if revision == Revision::First {
-        name.retain(|c| c.is_ascii());
-    }
+    // Intake waits for this at every new series, and most names have nothing to split off or remove.
+    let (name, tags) = if name.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.')) {
+        (utf8(name)?.to_owned(), tag_list(utf8(tags)?).collect())
+    } else {
+        let Parts { name, tags } = parts(revision, name, tags)?;
+        let mut name = sanitise(&name);
+        if revision == Revision::First {
+            name.retain(|c| c.is_ascii());
+        }
+        (name, tags)
+    };
     if name.is_empty() {
         return Err(Reason::NoName);
     }
     Ok((name, numbered(tags.into_iter().filter_map(|(key, value)| tag(key, value)).collect())))
+}
+
+fn utf8(bytes: &[u8]) -> Result<&str, Reason> {
+    std::str::from_utf8(bytes).map_err(|_| Reason::NotUtf8)
 }
 
 /// A series' bare name and its tags, as received.
@@ -46,8 +56,7 @@ pub(super) struct Parts<'a> {
 }
 
 pub(super) fn parts<'a>(revision: Revision, name: &'a [u8], tags: &'a [u8]) -> Result<Parts<'a>, Reason> {
-    let mut rest = std::str::from_utf8(name).map_err(|_| Reason::NotUtf8)?;
-    let tags = std::str::from_utf8(tags).map_err(|_| Reason::NotUtf8)?;
+    let (mut rest, tags) = (utf8(name)?, utf8(tags)?);
     let pair = |tag: &'a str| tag.split_once('=').unwrap_or((tag, ""));
     let mut parts = Parts { name: String::new(), tags: Vec::new() };
     while let Some((before, inside, after)) = bracket_tags(rest).filter(|_| revision != Revision::First) {
@@ -208,6 +217,20 @@ mod tests {
             ("api.hits;zone=b", "host:a,zone:b,zone:b"),
         ] {
             check(name, tags, Ok("api.hits;host=a;zone=b"));
+        }
+    }
+
+    #[test]
+    fn plain_names_give_the_same_series_as_names_that_need_sanitising() {
+        for name in (0..=u8::MAX).map(|byte| vec![b'a', byte, b'b']).chain([Vec::new()]) {
+            // Sanitising removes the control character.
+            let dirty = [b"\x01", &name[..]].concat();
+            for tags in [&b""[..], b"z:1,a, a = ~x,:y", b"\xff"] {
+                for revision in [Revision::First, Revision::default()] {
+                    let expected = canonical_in(revision, &dirty, tags);
+                    assert_eq!(canonical_in(revision, &name, tags), expected, "{name:?} {tags:?}");
+                }
+            }
         }
     }
 
