@@ -71,7 +71,7 @@ pub(super) fn definition() -> Definition {
                 Int64,
                 number,
                 "timer: number of samples as received, not scaled, so that `sum / samples` is their mean. 1 for a statsd \
-                 value with a timestamp. Otherwise null, and in rows stored by 0.1",
+                 value with a timestamp. Otherwise null, and in rows older than this column",
             )
             .or_null(),
             Column::new(
@@ -79,7 +79,7 @@ pub(super) fn definition() -> Definition {
                 timestamp_type(),
                 &[ColumnEncoding::Time],
                 "start of the window: `date_trunc('hour', window_start)` is the hour in which the values arrived. Null \
-                 in rows stored by 0.1",
+                 in rows older than this column",
             )
             .or_null(),
             Column::new("sum_squares", Float64, number, "timer: sum of the squares of the samples. Otherwise null").or_null(),
