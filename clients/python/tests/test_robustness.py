@@ -140,7 +140,6 @@ def test_look_up_neither_blocks_the_caller_nor_loses_messages(thread, monkeypatc
         return real("127.0.0.1", *rest)
 
     monkeypatch.setattr(_outlet._socket, "getaddrinfo", slow)
-    monkeypatch.setattr("metlog._pipe.FIRST_LOOK_UP_WAIT", 60.0)
     with socket.socket(type=socket.SOCK_DGRAM) as server:
         server.bind(("127.0.0.1", 0))
         server.settimeout(30)

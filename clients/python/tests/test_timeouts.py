@@ -3,6 +3,7 @@
 import socket
 import subprocess
 import sys
+import threading
 import time
 
 import pytest
@@ -13,16 +14,16 @@ from metlog import _config, _outlet, _stream
 
 
 def timeouts(settings):
-    return settings.flush_timeout, settings.exit_timeout, settings.sampling_timeout, settings.send_timeout
+    return tuple(getattr(settings, f"{name}_timeout") for name in ("flush", "exit", "sampling", "dns", "send"))
 
 
 def test_defaults():
-    assert timeouts(_config.settings({})) == (1.0, 0.25, 2.0, None)
+    assert timeouts(_config.settings({})) == (1.0, 0.25, 2.0, 1.0, None)
     assert (_outlet.CONGESTION_WAIT, _stream.STREAM_WAIT) == (0.02, 1.0)
 
 
 def test_variables_set_them():
-    assert timeouts(_config.settings(_config.from_environment(patient.ENVIRONMENT))) == (30.0,) * 4
+    assert timeouts(_config.settings(_config.from_environment(patient.ENVIRONMENT))) == (30.0,) * 5
 
 
 @pytest.mark.parametrize("key", patient.OPTIONS)
@@ -52,6 +53,25 @@ def test_the_sender_gives_up_on_a_full_socket(options, seconds, tmp_path):
             client.send(("a",), "x" * 1_000)
         assert time.monotonic() - started >= seconds
         client.close()
+
+
+@pytest.mark.parametrize(("options", "seconds"), [({}, 1.0), ({"dns_timeout_ms": 1_200}, 1.2)])
+def test_the_sender_gives_up_on_a_stalled_dns_lookup(options, seconds, monkeypatch):
+    released = threading.Event()
+
+    def stalled(*_):
+        released.wait(60)
+        raise socket.gaierror
+
+    monkeypatch.setattr(_outlet._socket, "getaddrinfo", stalled)
+    started = time.monotonic()
+    client = metlog.Client(destinations="stalled.invalid:5565", statsd=False, thread="none", **options)
+    client.send(("a",), "early")
+    client.flush(30)
+    assert time.monotonic() - started >= seconds
+    assert client.stats().send_errors == 1
+    released.set()
+    client.close()
 
 
 def run_with_defaults(inbox, program):

@@ -60,6 +60,7 @@ def init(
         exit_timeout_ms = 250                 # how long an exiting process waits
         send_timeout_ms = 20                  # how long the sender waits for a full socket
         sampling_timeout_ms = 2000            # how long a sampling server may take to respond
+        dns_timeout_ms = 1000                 # how long messages stay queued for the first DNS lookup
 
     Raises:
         ConfigError: if an option is invalid. The old configuration stays in effect.

@@ -18,7 +18,7 @@ from ._outlet import Captured, Destination
 #: Default capacity of the message queue, and of the statsd queue.
 QUEUE_MESSAGES_DEFAULT = 10_000
 #: The options that set timeouts.
-TIMEOUTS = ("flush_timeout_ms", "exit_timeout_ms", "send_timeout_ms", "sampling_timeout_ms")
+TIMEOUTS = ("flush_timeout_ms", "exit_timeout_ms", "send_timeout_ms", "sampling_timeout_ms", "dns_timeout_ms")
 PORT_METLOG = 5565
 PORT_STATSD = 8125
 #: Bytes of a datagram that header and signature must leave for messages.
@@ -75,6 +75,7 @@ class Settings(NamedTuple):
     flush_timeout: float
     exit_timeout: float
     sampling_timeout: float
+    dns_timeout: float
     #: ``None``: the default for the kind of socket.
     send_timeout: Optional[float]
 
@@ -125,6 +126,7 @@ def settings(given: Mapping[str, Any]) -> Settings:
         flush_timeout=_seconds("flush_timeout_ms", get("flush_timeout_ms", 1_000)),
         exit_timeout=_seconds("exit_timeout_ms", get("exit_timeout_ms", 250)),
         sampling_timeout=_seconds("sampling_timeout_ms", get("sampling_timeout_ms", 2_000)),
+        dns_timeout=_seconds("dns_timeout_ms", get("dns_timeout_ms", 1_000)),
         send_timeout=_seconds("send_timeout_ms", given["send_timeout_ms"]) if "send_timeout_ms" in given else None,
     )
     room = _wire.Datagrams(result.datagram_bytes, 0, 0, result.hostname, result.logger, result.key).body_bytes_max

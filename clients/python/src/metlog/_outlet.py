@@ -19,8 +19,6 @@ REOPEN_UDP_AFTER = 5.0
 REOPEN_UNIX_AFTER = 0.1
 #: Seconds between DNS lookups. The last good address stays in use until a new one is found.
 LOOK_UP_AGAIN_AFTER = 60.0
-#: How long messages stay queued for the first DNS lookup, in seconds.
-FIRST_LOOK_UP_WAIT = 1.0
 #: How long to wait for a full socket by default, once per episode of congestion, in seconds.
 CONGESTION_WAIT = 0.02
 

@@ -19,7 +19,7 @@ from . import _messages, _native, _process, _wire, _workers
 from ._config import Filters, Settings
 from ._frames import FRAME_OVERHEAD, Frames
 from ._jaeger import Agent
-from ._outlet import FIRST_LOOK_UP_WAIT, Outlet, is_numeric_udp
+from ._outlet import Outlet, is_numeric_udp
 from ._statsd import Lines
 from ._stderr import complain
 from ._values import as_text
@@ -176,7 +176,9 @@ class Pipe:
             return  # another caller is draining, or a signal handler interrupted this one
         try:
             # uWSGI's master serves no requests, and must not fork while a lookup thread runs.
-            if self._resolve_until != 0 and not self._resolve(FIRST_LOOK_UP_WAIT if _native.forks_later() else 0.0):
+            if self._resolve_until != 0 and not self._resolve(
+                self.settings.dns_timeout if _native.forks_later() else 0.0
+            ):
                 return
             self._take()
             now = time.monotonic_ns()
@@ -289,7 +291,7 @@ class Pipe:
         """Waits up to ``seconds`` for the first DNS lookups. Returns False while the queue should be held for them."""
         now = time.monotonic()
         if self._resolve_until is None:
-            self._resolve_until = now + FIRST_LOOK_UP_WAIT
+            self._resolve_until = now + self.settings.dns_timeout
         until = min(now + seconds, self._resolve_until)
         pending = [outlet for outlet in self._all_outlets() if not outlet.resolve(now)]
         if all(outlet.resolve(until) for outlet in pending) or until == self._resolve_until:

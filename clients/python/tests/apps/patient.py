@@ -7,7 +7,7 @@ import functools
 
 import metlog
 
-OPTIONS = dict.fromkeys(("flush_timeout_ms", "exit_timeout_ms", "send_timeout_ms", "sampling_timeout_ms"), 30_000)
+OPTIONS = {f"{name}_timeout_ms": 30_000 for name in ("flush", "exit", "send", "sampling", "dns")}
 #: The same for ``metlog.init`` and the facades, in this process and its children.
 ENVIRONMENT = {f"METLOG_{key.upper()}": str(value) for key, value in OPTIONS.items()}
 Client = functools.partial(metlog.Client, **OPTIONS)
