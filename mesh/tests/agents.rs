@@ -57,6 +57,8 @@ struct Row {
     kind: String,
     sent: u64,
     received: u64,
+    lost_forward: u64,
+    lost_reverse: u64,
     lost_unknown: u64,
     refused: u64,
     timeouts: u64,
@@ -76,6 +78,8 @@ impl Row {
             kind: ping.pair.kind.into(),
             sent: ping.sent,
             received: ping.received,
+            lost_forward: ping.lost_forward,
+            lost_reverse: ping.lost_reverse,
             lost_unknown: ping.lost_unknown,
             refused: ping.refused,
             timeouts: ping.timeouts,
@@ -87,11 +91,12 @@ impl Row {
     }
 }
 
-/// Listens until there are enough rows, or the test itself times out.
+/// Listens until there are enough rows, for at most a minute.
 async fn heard(listener: &tokio::net::UdpSocket, rows: &mut Vec<Row>, is_enough: impl Fn(&[Row]) -> bool) {
     let mut bytes = vec![0; 65_536];
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
     while !is_enough(rows) {
-        let length = tokio::time::timeout(Duration::from_secs(30), listener.recv(&mut bytes)).await.unwrap().unwrap();
+        let length = tokio::time::timeout_at(deadline, listener.recv(&mut bytes)).await.unwrap().unwrap();
         let datagram = Datagram::decode(&bytes[..length]).unwrap();
         rows.extend(datagram.frames().filter_map(|frame| match frame.unwrap() {
             Frame::Ping(ping) => Some(Row::of(&ping)),
@@ -114,7 +119,7 @@ fn of<'a>(rows: &'a [Row], source: &str, target: &str, kind: &str) -> Vec<&'a Ro
 /// The kinds that need no privileges.
 const KINDS: [ProbeKind; 4] = [ProbeKind::Udp, ProbeKind::Tcp, ProbeKind::Http, ProbeKind::Grpc];
 
-/// Guarantees: every agent probes every other with every kind, and no false losses are reported.
+/// Guarantees: every agent probes every other with every kind, and no loss is blamed on the network.
 #[tokio::test]
 async fn three_agents_probe_each_other_with_every_kind() {
     let (socket, hears) = listener();
@@ -145,6 +150,8 @@ async fn three_agents_probe_each_other_with_every_kind() {
         assert_eq!(row.sent, if row.kind == "udp" { 5 } else { 1 }, "{row:?}");
         assert_eq!((row.rtt_count > 0, row.rtt_count > 0), (row.sketch > 0, row.rtt_max > 0), "{row:?}");
         assert!(row.rtt_count <= row.received, "{row:?}");
+        // A busy host can make a probe time out, but such a loss has no direction.
+        assert_eq!((row.lost_forward, row.lost_reverse, row.refused), (0, 0, 0), "{row:?}");
     }
     let ports: std::collections::BTreeSet<u64> =
         rows.iter().filter(|row| row.kind == "tcp").map(|row| row.source_port).collect();
