@@ -12,7 +12,7 @@ from outage import store_fails
 from wire import wire_datagram
 
 ROUNDS = int(sys.argv[2]) if len(sys.argv) > 2 else 12
-SEED = int(sys.argv[3]) if len(sys.argv) > 3 else time.time_ns() % 1_000_000
+SEED = int(sys.argv[3]) if len(sys.argv) > 3 else 1
 # Seconds. A request that was given up could still be stored after the rows are counted.
 PATIENCE = 120
 

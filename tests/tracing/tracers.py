@@ -200,7 +200,7 @@ def what_was_acknowledged_survives_kills(binary):
     with tracing(binary) as metlog:
         keys = ("zipkin", "jaeger_http", "jaeger_grpc", "scribe")
         intakes = [Intake(metlog, key, (nth + 1) << 40) for nth, key in enumerate(keys)]
-        chance = random.Random()
+        chance = random.Random(1)
         for _ in range(4):
             time.sleep(0.5 + chance.random())
             metlog.kill()

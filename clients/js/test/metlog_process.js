@@ -33,6 +33,8 @@ async function freePort(kind) {
   else socket.listen(port, '127.0.0.1')
   try {
     await once(socket, 'listening')
+    // An abstract socket named after the port keeps other tests away until this process ends.
+    await once(net.createServer().listen(`\0metlog-test-port-${port}`).unref(), 'listening')
   } catch (error) {
     if (error.code !== 'EADDRINUSE') throw error
     socket.close()
