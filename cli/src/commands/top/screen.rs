@@ -23,9 +23,9 @@ const CHART_ROWS: u16 = 5;
 
 /// Styles, with or without colour.
 #[derive(Debug, Clone, Copy)]
-struct Look(bool);
+struct Theme(bool);
 
-impl Look {
+impl Theme {
     fn plain(self, colour: Color) -> Style {
         if self.0 { Style::new().fg(colour) } else { Style::new() }
     }
@@ -65,28 +65,28 @@ pub fn draw(frame: &mut Frame, model: &mut Model) {
     let columns = [Constraint::Max(LEDGER_COLUMNS), Constraint::Min(20)];
     let [ledger_area, right] = Layout::horizontal(columns).areas(middle);
     let [chart_area, sinks_area] = Layout::vertical([Constraint::Length(CHART_ROWS), Constraint::Min(3)]).areas(right);
-    let look = Look(model.has_colour);
-    frame.render_widget(header(model, look, head.width), head);
-    ledger(frame, ledger_area, model, look);
-    chart(frame, chart_area, model, look);
-    sinks(frame, sinks_area, model, look);
-    rows_of(frame, table, model, look);
-    frame.render_widget(footer(model, look), foot);
+    let theme = Theme(model.has_colour);
+    frame.render_widget(header(model, theme, head.width), head);
+    ledger(frame, ledger_area, model, theme);
+    chart(frame, chart_area, model, theme);
+    sinks(frame, sinks_area, model, theme);
+    rows_of(frame, table, model, theme);
+    frame.render_widget(footer(model, theme), foot);
     if model.shows_help {
         help(frame, area);
     }
 }
 
-fn header(model: &Model, look: Look, columns: u16) -> Line<'static> {
+fn header(model: &Model, theme: Theme, columns: u16) -> Line<'static> {
     let wrongs = model.wrongs();
     let (state, style) = match (&model.away, model.latest()) {
-        (Some(why), _) => (format!("! disconnected, retrying: {why}"), look.bad()),
-        (None, None) => ("connecting …".to_owned(), look.quiet()),
+        (Some(why), _) => (format!("! disconnected, retrying: {why}"), theme.bad()),
+        (None, None) => ("connecting …".to_owned(), theme.quiet()),
         (None, Some(sample)) if !sample.health.ok => {
-            (format!("! NOT accepting messages: {}", wrongs.join("; ")), look.bad())
+            (format!("! NOT accepting messages: {}", wrongs.join("; ")), theme.bad())
         }
-        (None, Some(_)) if !wrongs.is_empty() => (format!("! {}", wrongs.join("; ")), look.warning()),
-        (None, Some(_)) => ("accepting messages, no problems".to_owned(), look.good()),
+        (None, Some(_)) if !wrongs.is_empty() => (format!("! {}", wrongs.join("; ")), theme.warning()),
+        (None, Some(_)) => ("accepting messages, no problems".to_owned(), theme.good()),
     };
     let paused = if model.is_paused { " PAUSED " } else { "" };
     let clock = model.latest().map(|sample| sample.clock.clone()).unwrap_or_default();
@@ -96,15 +96,15 @@ fn header(model: &Model, look: Look, columns: u16) -> Line<'static> {
     let mut state: String = state.chars().take(room).collect();
     state.extend(std::iter::repeat_n(' ', room.saturating_sub(state.chars().count())));
     Line::from(vec![
-        Span::styled(left, look.strong()),
+        Span::styled(left, theme.strong()),
         Span::styled(state, style),
         Span::raw(" "),
         Span::styled(paused, Style::new().add_modifier(Modifier::REVERSED)),
-        Span::styled(clock, look.quiet()),
+        Span::styled(clock, theme.quiet()),
     ])
 }
 
-fn ledger(frame: &mut Frame, area: Rect, model: &Model, look: Look) {
+fn ledger(frame: &mut Frame, area: Rect, model: &Model, theme: Theme) {
     let lines = LINES.iter().map(|line| {
         let count = model.latest().map(|sample| (line.count)(&sample.ledger));
         let rate = model.rate(line.count).filter(|_| line.has_rate);
@@ -112,14 +112,14 @@ fn ledger(frame: &mut Frame, area: Rect, model: &Model, look: Look) {
         let sign = if is_loss { "!" } else { " " };
         let count = count.map_or("-".to_owned(), grouped);
         let rate = rate.map_or(String::new(), |rate| format!("{}/s", short(rate)));
-        let style = if is_loss { look.bad() } else { Style::new() };
+        let style = if is_loss { theme.bad() } else { Style::new() };
         Line::styled(format!("{sign}{:<19}{count:>13} {rate:>8}", line.name), style)
     });
     let block = Block::bordered().title(" Ledger: messages ");
     frame.render_widget(Paragraph::new(lines.collect::<Vec<_>>()).block(block), area);
 }
 
-fn chart(frame: &mut Frame, area: Rect, model: &Model, look: Look) {
+fn chart(frame: &mut Frame, area: Rect, model: &Model, theme: Theme) {
     let rate = model.rate(|ledger| ledger.received);
     let rate = rate.map_or("-".to_owned(), |rate| grouped(rate.round() as u64));
     let block = Block::bordered().title(format!(" Received: {rate}/s "));
@@ -127,41 +127,41 @@ fn chart(frame: &mut Frame, area: Rect, model: &Model, look: Look) {
     let history: Vec<u64> = model.history.iter().rev().take(columns).rev().copied().collect();
     let most = history.iter().max().copied().unwrap_or_default();
     let block = block.title_bottom(Line::from(format!(" peak {} ", short(most as f64))).right_aligned());
-    frame.render_widget(Sparkline::default().block(block).data(history).style(look.good()), area);
+    frame.render_widget(Sparkline::default().block(block).data(history).style(theme.good()), area);
 }
 
-fn sinks(frame: &mut Frame, area: Rect, model: &Model, look: Look) {
+fn sinks(frame: &mut Frame, area: Rect, model: &Model, theme: Theme) {
     let block = Block::bordered().title(" Sinks ");
     let inner = block.inner(area);
     let mut lines = model.latest().map_or_else(Vec::new, |sample| {
-        let journal = std::iter::once(journal(sample, look));
-        journal.chain(sample.sinks.sinks.iter().map(|row| sink(row, look))).collect()
+        let journal = std::iter::once(journal(sample, theme));
+        journal.chain(sample.sinks.sinks.iter().map(|row| sink(row, theme))).collect()
     });
     let room = usize::from(inner.height);
     if lines.len() > room && room > 0 {
         let left = lines.len() - room + 1;
         lines.truncate(room - 1);
-        lines.push(Line::styled(format!(" … and {left} more"), look.quiet()));
+        lines.push(Line::styled(format!(" … and {left} more"), theme.quiet()));
     }
     frame.render_widget(Paragraph::new(lines).block(block), area);
 }
 
-fn journal(sample: &Sample, look: Look) -> Line<'static> {
+fn journal(sample: &Sample, theme: Theme) -> Line<'static> {
     let journal = sample.sinks.journal;
     if journal.budget_bytes == 0 {
-        return Line::styled(" journal   (not reported by this server)", look.quiet());
+        return Line::styled(" journal   (not reported by this server)", theme.quiet());
     }
     let share = journal.bytes as f64 / journal.budget_bytes as f64;
-    let (style, sign) = if share > 0.5 { (look.bad(), "!") } else { (Style::new(), " ") };
+    let (style, sign) = if share > 0.5 { (theme.bad(), "!") } else { (Style::new(), " ") };
     let mib = |bytes: u64| short(bytes as f64 / f64::from(1 << 20));
     let text = format!("{sign}journal   {} of {} MiB", mib(journal.bytes), mib(journal.budget_bytes));
     Line::styled(text, style)
 }
 
-fn sink(sink: &SinkRow, look: Look) -> Line<'static> {
+fn sink(sink: &SinkRow, theme: Theme) -> Line<'static> {
     match &sink.failing {
         Some(why) => {
-            Line::styled(format!("!{:<9} failing, {} behind: {why}", sink.sink, span(sink.lag_seconds)), look.bad())
+            Line::styled(format!("!{:<9} failing, {} behind: {why}", sink.sink, span(sink.lag_seconds)), theme.bad())
         }
         None if sink.segments_waiting > 0 => {
             Line::raw(format!(" {:<9} ok, {} behind", sink.sink, span(sink.lag_seconds)))
@@ -170,13 +170,13 @@ fn sink(sink: &SinkRow, look: Look) -> Line<'static> {
     }
 }
 
-fn rows_of(frame: &mut Frame, area: Rect, model: &mut Model, look: Look) {
+fn rows_of(frame: &mut Frame, area: Rect, model: &mut Model, theme: Theme) {
     let pane = model.pane;
     let sort = model.table(pane).sort;
     let found = model.rows(pane);
     let tabs = Pane::ALL.map(|other| match other == pane {
-        true => Span::styled(format!("[{}]", other.title()), look.strong()),
-        false => Span::styled(format!(" {} ", other.title()), look.quiet()),
+        true => Span::styled(format!("[{}]", other.title()), theme.strong()),
+        false => Span::styled(format!(" {} ", other.title()), theme.quiet()),
     });
     let heads = pane.heads();
     let arrow = if sort.is_descending { "↓" } else { "↑" };
@@ -190,11 +190,11 @@ fn rows_of(frame: &mut Frame, area: Rect, model: &mut Model, look: Look) {
         Ok(rows) if !rows.is_empty() => rows,
         Ok(_) => {
             let none = if model.wanted.is_empty() { "nothing yet" } else { "no matching rows; Esc clears the filter" };
-            frame.render_widget(Paragraph::new(Line::styled(none, look.quiet())).block(block), area);
+            frame.render_widget(Paragraph::new(Line::styled(none, theme.quiet())).block(block), area);
             return;
         }
         Err(why) => {
-            let why = Paragraph::new(Line::styled(why, look.quiet())).wrap(ratatui::widgets::Wrap { trim: true });
+            let why = Paragraph::new(Line::styled(why, theme.quiet())).wrap(ratatui::widgets::Wrap { trim: true });
             frame.render_widget(why.block(block), area);
             return;
         }
@@ -211,7 +211,7 @@ fn rows_of(frame: &mut Frame, area: Rect, model: &mut Model, look: Look) {
                 loss_columns(head.title) && matches!(cell, super::grid::Cell::Number(number) if *number > 0.0);
             let text = if is_loss { format!("!{}", cell.shown()) } else { cell.shown() };
             let alignment = if head.is_number { Alignment::Right } else { Alignment::Left };
-            Line::styled(text, if is_loss { look.bad() } else { Style::new() }).alignment(alignment)
+            Line::styled(text, if is_loss { theme.bad() } else { Style::new() }).alignment(alignment)
         }))
     });
     let header = Row::new(heads.iter().enumerate().map(|(at, head)| {
@@ -220,7 +220,7 @@ fn rows_of(frame: &mut Frame, area: Rect, model: &mut Model, look: Look) {
     }));
     let widths = heads.iter().map(|head| head.width.map_or(Constraint::Fill(1), Constraint::Length));
     let table = Table::new(drawn, widths)
-        .header(header.style(look.strong()))
+        .header(header.style(theme.strong()))
         .block(block)
         .row_highlight_style(Style::new().add_modifier(Modifier::REVERSED));
     frame.render_stateful_widget(table, area, state);
@@ -233,15 +233,15 @@ fn rows_of(frame: &mut Frame, area: Rect, model: &mut Model, look: Look) {
     frame.render_widget(seen, Rect { x: place.right().saturating_sub(columns), width: columns, ..place });
 }
 
-fn footer(model: &Model, look: Look) -> Line<'static> {
+fn footer(model: &Model, theme: Theme) -> Line<'static> {
     if model.is_typing {
         return Line::from(vec![
-            Span::styled(format!("/{}", metlog_query::format::harmless(&model.wanted)), look.strong()),
+            Span::styled(format!("/{}", metlog_query::format::harmless(&model.wanted)), theme.strong()),
             Span::raw("▏"),
-            Span::styled("  Enter: done  Esc: clear", look.quiet()),
+            Span::styled("  Enter: done  Esc: clear", theme.quiet()),
         ]);
     }
-    Line::styled("q quit  ? help  Tab table  s sort  r reverse  / filter  p pause  ↑↓ scroll", look.quiet())
+    Line::styled("q quit  ? help  Tab table  s sort  r reverse  / filter  p pause  ↑↓ scroll", theme.quiet())
 }
 
 fn help(frame: &mut Frame, area: Rect) {

@@ -23,9 +23,9 @@ enum Format {
     Raw,
 }
 
-/// A request.
+/// The parsed parameters of `/render`.
 #[derive(Debug)]
-pub(super) struct Asked {
+pub(super) struct RenderRequest {
     pub(super) context: Context,
     targets: Vec<String>,
     format: Format,
@@ -34,9 +34,9 @@ pub(super) struct Asked {
     is_pretty: bool,
 }
 
-impl Asked {
+impl RenderRequest {
     /// Parses the parameters; `now` is the server's time.
-    pub(super) fn read(parameters: &Parameters, now: i64) -> Result<Asked, ApiError> {
+    pub(super) fn read(parameters: &Parameters, now: i64) -> Result<RenderRequest, ApiError> {
         let format = match parameters.get("format").unwrap_or("png") {
             "json" => Format::Json,
             "csv" => Format::Csv,
@@ -75,7 +75,7 @@ impl Asked {
         }
         let is_digits = |text: &&str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
         let points_max = parameters.get("maxDataPoints").filter(is_digits).and_then(|text| text.parse().ok());
-        Ok(Asked {
+        Ok(RenderRequest {
             context,
             targets,
             format,
@@ -206,10 +206,10 @@ pub(super) async fn render(
     permissions: Permissions,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let asked = Asked::read(&parameters, seconds_now())?;
+    let request = RenderRequest::read(&parameters, seconds_now())?;
     let rows = graphite.rows(permissions);
     let evaluator = Evaluator::new(&rows, &graphite.names, graphite.idle_after, parameters.templates());
-    let series = evaluator.targets(&asked.context, asked.targets()).await?;
-    let (media_type, text) = asked.write(series);
+    let series = evaluator.targets(&request.context, request.targets()).await?;
+    let (media_type, text) = request.write(series);
     Ok(with_type(media_type, text))
 }

@@ -61,11 +61,11 @@ async fn names_stay_text() {
     assert_eq!(found[0]["target"], "<script>alert(1)</script>\u{202e}=cmd");
     parameters[0].1 = "alias(constantLine(1),'=cmd(\"x\")')";
     parameters[3].1 = "csv";
-    let asked = Asked::read(&Parameters::of(&parameters), 1_772_600_400).unwrap();
+    let request = RenderRequest::read(&Parameters::of(&parameters), 1_772_600_400).unwrap();
     let fixture = Fixture::new(&[], Naming::default(), 0);
     let evaluator = Evaluator::new(&fixture, &fixture.names, 0, Vec::new());
-    let series = evaluator.targets(&asked.context, asked.targets()).await.unwrap();
-    let (kind, text) = asked.write(series);
+    let series = evaluator.targets(&request.context, request.targets()).await.unwrap();
+    let (kind, text) = request.write(series);
     assert_eq!(kind, "text/csv; charset=utf-8");
     assert!(text.starts_with("\"'=cmd(\"\"x\"\")\",2026-03-04 04:55:00,1.0\r\n"), "{text}");
 }

@@ -7,7 +7,7 @@ mod vectors;
 
 use super::evaluate::Evaluator;
 use super::names::Names;
-use super::render::Asked;
+use super::render::RenderRequest;
 use super::request::{ApiError, Parameters};
 use super::rows::MetricSource;
 use crate::output::MaybePartial;
@@ -70,10 +70,10 @@ impl Fixture {
 
     async fn render(&self, parameters: &[(&str, &str)], now: i64) -> Result<Value, String> {
         let parameters = Parameters::of(parameters);
-        let asked = Asked::read(&parameters, now).map_err(|ApiError(_, why)| why)?;
+        let request = RenderRequest::read(&parameters, now).map_err(|ApiError(_, why)| why)?;
         let evaluator = Evaluator::new(self, &self.names, self.idle_after, parameters.templates());
-        let series = evaluator.targets(&asked.context, asked.targets()).await.map_err(|error| error.message)?;
-        Ok(serde_json::from_str(&asked.write(series).1).unwrap())
+        let series = evaluator.targets(&request.context, request.targets()).await.map_err(|error| error.message)?;
+        Ok(serde_json::from_str(&request.write(series).1).unwrap())
     }
 }
 
