@@ -72,7 +72,7 @@ impl Service {
 
     /// The SQL condition for its series of one kind and name.
     pub(super) fn metric(&self, kind: &str, name: &str) -> String {
-        let named = format!("kind = '{kind}' and name = {}", string(name));
+        let named = format!("kind = {} and name = {}", string(kind), string(name));
         if is_under(name, &self.name) { named } else { format!("{named} and ({})", self.tagged()) }
     }
 
