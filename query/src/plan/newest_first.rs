@@ -3,6 +3,7 @@
 //! The sort's input is replaced by a node that runs the same sort over one [window](HourWindow) of stored hours after
 //! another, newest first and each as long as the rate of matches so far suggests. It stops once `n` rows are newer than
 //! all that is left. The windows cover all time, so where they are cut affects only the cost.
+use crate::scan::forward::forward_scan;
 use crate::scan::partition::{HourWindow, Hours, Pruning};
 use crate::scan::snapshot::Sources;
 use crate::scan::time_range::Times;
@@ -10,7 +11,6 @@ use crate::scan::unpartitioned::file_schema;
 use crate::scan::{trace_index, wanted};
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::{SchemaRef, TimestampMicrosecondType};
-use async_trait::async_trait;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, internal_datafusion_err};
@@ -189,7 +189,6 @@ impl Windows {
     }
 }
 
-#[async_trait]
 impl TableProvider for NewestRows {
     fn schema(&self) -> SchemaRef {
         Arc::clone(self.sort.input.schema().inner())
@@ -199,7 +198,11 @@ impl TableProvider for NewestRows {
         TableType::Temporary
     }
 
-    async fn scan(&self, _: &dyn Session, _: Option<&Vec<usize>>, _: &[Expr], _: Option<usize>) -> Result<Plan> {
+    forward_scan!(NewestRows::plan_scan);
+}
+
+impl NewestRows {
+    async fn plan_scan(&self, _: &dyn Session, _: Option<&Vec<usize>>, _: &[Expr], _: Option<usize>) -> Result<Plan> {
         let mut windows = self.windows().await?;
         // Planned now, so that a mistake in the query or a failing store is known before the result starts.
         let first = self.plan(windows.next(1)).await?;

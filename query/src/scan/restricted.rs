@@ -5,12 +5,12 @@
 //! row of somebody else. Only comparisons of times and trace ids with constants choose below it what is read: they
 //! cannot fail.
 use crate::permissions::{Permissions, columns_of};
+use crate::scan::forward::forward_scan;
 use crate::scan::pass_through::PassThrough;
 use crate::scan::time_range::compares_with_constants;
 use arrow::array::RecordBatch;
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::SchemaRef;
-use async_trait::async_trait;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::DFSchema;
 use datafusion::error::Result;
@@ -57,7 +57,6 @@ impl fmt::Debug for Filtered {
     }
 }
 
-#[async_trait]
 impl TableProvider for Filtered {
     fn schema(&self) -> SchemaRef {
         self.inner.schema()
@@ -75,7 +74,11 @@ impl TableProvider for Filtered {
         Ok(filters.iter().map(of).collect())
     }
 
-    async fn scan(
+    forward_scan!(Filtered::plan_scan);
+}
+
+impl Filtered {
+    async fn plan_scan(
         &self,
         state: &dyn Session,
         projection: Option<&Vec<usize>>,

@@ -2,6 +2,7 @@
 //!
 //! **Invariant.** It covers exactly the rows that the same query sees in `metrics`. A rollup is only ever read in place
 //! of its merged object, and only if the time range holds that object's whole hour.
+use crate::scan::forward::forward_scan;
 use crate::scan::objects::{Object, Reading, summary_of};
 use crate::scan::partition::Pruning;
 use crate::scan::restricted::is_of_times;
@@ -10,7 +11,6 @@ use crate::scan::table::FactTable;
 use crate::scan::time_range::Times;
 use crate::scan::unpartitioned::file_schema;
 use arrow::datatypes::{DataType, SchemaRef};
-use async_trait::async_trait;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::DFSchema;
 use datafusion::datasource::table_schema::TableSchema;
@@ -45,7 +45,6 @@ impl Rollups {
     }
 }
 
-#[async_trait]
 impl TableProvider for Rollups {
     fn schema(&self) -> SchemaRef {
         Arc::clone(self.schema.table_schema())
@@ -59,7 +58,11 @@ impl TableProvider for Rollups {
         self.rows().supports_filters_pushdown(filters)
     }
 
-    async fn scan(
+    forward_scan!(Rollups::plan_scan);
+}
+
+impl Rollups {
+    async fn plan_scan(
         &self,
         state: &dyn Session,
         projection: Option<&Vec<usize>>,

@@ -2,12 +2,12 @@
 //! not when its columns are looked up.
 use crate::error::HotError;
 use crate::permissions::Permissions;
+use crate::scan::forward::forward_scan;
 use crate::scan::peers::{Peers, SENDERS, Selection};
 use crate::scan::restricted;
 use crate::scan::snapshot::Sources;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
-use async_trait::async_trait;
 use datafusion::catalog::{MemTable, Session, TableProvider};
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, TableType};
@@ -69,7 +69,6 @@ impl fmt::Debug for StatusTable {
     }
 }
 
-#[async_trait]
 impl TableProvider for StatusTable {
     fn schema(&self) -> SchemaRef {
         self.own.schema()
@@ -79,7 +78,11 @@ impl TableProvider for StatusTable {
         TableType::Base
     }
 
-    async fn scan(
+    forward_scan!(StatusTable::plan_scan);
+}
+
+impl StatusTable {
+    async fn plan_scan(
         &self,
         state: &dyn Session,
         projection: Option<&Vec<usize>>,

@@ -2,6 +2,7 @@
 //!
 //! This relies on taking the hot rows first and listing the store second. A segment stored in between appears in both,
 //! and its objects are hidden; one stored earlier is in the listing, whatever the listener releases afterwards.
+use crate::scan::forward::forward_scan;
 use crate::scan::hot;
 use crate::scan::objects::{Object, Reading, summary_of};
 use crate::scan::partition::{Hours, Pruning};
@@ -12,7 +13,6 @@ use crate::scan::trace_index;
 use crate::scan::unpartitioned::file_schema;
 use crate::scan::wanted;
 use arrow::datatypes::SchemaRef;
-use async_trait::async_trait;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
@@ -61,7 +61,6 @@ impl fmt::Debug for FactTable {
     }
 }
 
-#[async_trait]
 impl TableProvider for FactTable {
     fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)
@@ -82,7 +81,11 @@ impl TableProvider for FactTable {
         Ok(filters.iter().map(of).collect())
     }
 
-    async fn scan(
+    forward_scan!(FactTable::plan_scan);
+}
+
+impl FactTable {
+    async fn plan_scan(
         &self,
         state: &dyn Session,
         projection: Option<&Vec<usize>>,

@@ -3,6 +3,7 @@
 //! **Invariant.** It covers exactly the spans that the same query sees in `spans`. A stored summary is only ever read in
 //! place of its object of `spans`, and only if the query wants all of that object. Hot rows, objects without a summary,
 //! objects that the time range cuts through, and everything that a restricted reader sees are summarised on the way.
+use crate::scan::forward::forward_scan;
 use crate::scan::objects::{Object, Reading, summary_of};
 use crate::scan::partition::Pruning;
 use crate::scan::pass_through::PassThrough;
@@ -14,7 +15,6 @@ use crate::scan::warehouse::Warehouse;
 use crate::scan::{footers, trace_index};
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
-use async_trait::async_trait;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::datasource::provider_as_source;
 use datafusion::error::Result;
@@ -51,7 +51,6 @@ impl fmt::Debug for Summaries {
     }
 }
 
-#[async_trait]
 impl TableProvider for Summaries {
     fn schema(&self) -> SchemaRef {
         Arc::clone(trace_summary::schema())
@@ -72,7 +71,11 @@ impl TableProvider for Summaries {
         Ok(filters.iter().map(of).collect())
     }
 
-    async fn scan(
+    forward_scan!(Summaries::plan_scan);
+}
+
+impl Summaries {
+    async fn plan_scan(
         &self,
         state: &dyn Session,
         projection: Option<&Vec<usize>>,
