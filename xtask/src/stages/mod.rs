@@ -119,7 +119,7 @@ pub const STAGES: &[Stage] = &[
     full("targets", Source, &[], |_| packages::check_targets()),
 
     // The longest first, so that none is left to run by itself at the end.
-    ci("page", System, &[page::BROWSER, CHROMIUM], page::test),
+    ci("page", System, page::NEEDS, page::test),
     ci("clients", System, clients::NEEDS, clients::test),
     ci("pytest", System, &[PYTEST, Node("otlp"), page::BROWSER, CHROMIUM, Tool::System("logrotate", "logrotate"), LOGGER, RSYSLOG, RSYSLOG_TLS], |it| pytest(it, "not full")),
     ci("openapi", System, &[Python("schemathesis")], openapi),

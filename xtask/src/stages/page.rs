@@ -6,6 +6,9 @@ use crate::tools::Tool;
 use std::process::Command;
 
 pub const BROWSER: Tool = Tool::Node("browser");
+/// Chromium without the browser's own interface, which would be drawn again for every tab and window size.
+const HEADLESS_SHELL: Tool = Tool::System("chromium-headless-shell", "chromium-headless-shell");
+pub const NEEDS: &[Tool] = &[BROWSER, HEADLESS_SHELL];
 
 /// Regenerates or verifies `web/assets/vendor` and its table.
 pub fn vendor(is_check: bool) -> Outcome {
