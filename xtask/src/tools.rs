@@ -13,6 +13,10 @@ pub enum Tool {
     System(&'static str, &'static str),
     /// A virtual environment with the packages of `tests/environments/python/NAME.txt`.
     Python(&'static str),
+    /// A virtual environment for the Python client's tests, which pin their own packages.
+    PythonClient,
+    /// The unpacked source distribution of a package on PyPI, by name and version.
+    PythonSource(&'static str, &'static str),
     /// The packages of `tests/environments/node/NAME/package.json`.
     Node(&'static str),
     /// The jars that `tests/environments/java/NAME/pom.xml` depends on.
@@ -43,6 +47,8 @@ impl Tool {
         match self {
             Tool::System(program, _) => program.into(),
             Tool::Python(name) => cache().join("python").join(name),
+            Tool::PythonClient => cache().join("python/client"),
+            Tool::PythonSource(name, _) => cache().join("sources").join(name),
             Tool::Node(name) => cache().join("node").join(name).join("node_modules"),
             Tool::Jars(name) => cache().join("java").join(name),
             Tool::Conda(name, _) => cache().join("conda").join(name),
@@ -67,6 +73,20 @@ impl Tool {
             Tool::Python(name) => {
                 virtual_environment(&path, &root().join(format!("tests/environments/python/{name}.txt")))
             }
+            Tool::PythonClient => virtual_environment(&path, &root().join("clients/python/requirements-test.txt")),
+            Tool::PythonSource(name, version) => once(&path, version, || {
+                Tool::PythonClient.install()?;
+                // With `--no-binary :all:`, pip would also build the package's build tools from their sources.
+                let download = ["download", "--quiet", "--disable-pip-version-check", "--no-deps", "--no-binary", name];
+                run(Tool::PythonClient
+                    .command("pip")
+                    .args(download)
+                    .arg(format!("{name}=={version}"))
+                    .arg("-d")
+                    .arg(&path))?;
+                let archive = path.join(format!("{name}-{version}.tar.gz"));
+                run(Command::new("tar").args(["--strip-components=1", "-xzf"]).arg(archive).arg("-C").arg(&path))
+            }),
             Tool::Node(name) => {
                 install(&[NODE, NPM])?;
                 let (source, directory) =
@@ -99,7 +119,7 @@ impl Tool {
 }
 
 /// Creates a Python environment with the packages of a requirements file.
-pub fn virtual_environment(directory: &Path, requirements: &Path) -> Outcome {
+fn virtual_environment(directory: &Path, requirements: &Path) -> Outcome {
     PYTHON.install()?;
     once(directory, &read(requirements)?, || {
         // Debian's `python3` lacks this part of the standard library.

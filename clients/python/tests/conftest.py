@@ -18,3 +18,16 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[3] / "tests" / "
 def inbox():
     with Inbox() as opened:
         yield opened
+
+
+@pytest.fixture
+def sources():
+    """Finds the source distribution of another library, which has its tests."""
+    cache = pathlib.Path(os.environ.get("METLOG_CACHE") or pathlib.Path.home() / ".cache" / "metlog")
+
+    def find(name):
+        directory = cache / "sources" / name
+        assert directory.is_dir(), f"the source of {name} is missing; install it with: cargo xtask setup clients"
+        return directory
+
+    return find

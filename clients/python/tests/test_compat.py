@@ -15,7 +15,6 @@ import metlog
 from metlog.compat.client import MetlogClient
 from metlog.compat.senders import DebugCaptureSender, MetlogSender, UdpSender
 
-CACHE = pathlib.Path(os.environ.get("METLOG_CACHE") or pathlib.Path.home() / ".cache" / "metlog") / "metlog-py-0.10.0"
 #: ZeroMQ is not part of this library; `_local` and mocked sockets are inside of the old one; `print >>` is Python 2.
 NOT_OURS = (
     "zmq", "Zmq", "handshake", "test_oldstyle_exc_info", "TestUDPUnicode", "TestStdOutSender", "TestLoggingSender",
@@ -39,17 +38,6 @@ def raises(kind):
 """
 
 
-def sources():
-    """The folder of the old library's tests, from its source distribution on PyPI."""
-    if not (CACHE / "metlog" / "tests").is_dir():
-        CACHE.parent.mkdir(parents=True, exist_ok=True)
-        command = [sys.executable, "-m", "pip", "download", "--quiet", "--no-deps", "--no-binary", ":all:"]
-        command += ["metlog-py==0.10.0", "-d", str(CACHE.parent)]
-        subprocess.run(command, check=True, timeout=120)
-        subprocess.run(["tar", "-xzf", str(CACHE) + ".tar.gz", "-C", str(CACHE.parent)], check=True)
-    return CACHE / "metlog" / "tests"
-
-
 def converted(text):
     """Imports of the new names; nose's and Python 2's words as pytest's and Python 3's."""
     text = re.sub(r"\bmetlog\.(?!compat|tests)(\w)", r"metlog.compat.\1", text)
@@ -63,13 +51,14 @@ def converted(text):
     return re.sub(r"\b(severity_max|type_whitelist)\.func_name", r"\1.__name__", text)
 
 
-def test_metlog_pys_own_tests(tmp_path):
+def test_metlog_pys_own_tests(tmp_path, sources):
+    theirs = sources("metlog-py") / "metlog" / "tests"
     shutil.copy(pathlib.Path(__file__).with_name("repeatable.py"), tmp_path / "conftest.py")
     (tmp_path / "nose_words.py").write_text(NOSE)
     for name in ("test_client", "test_config", "test_decorators", "test_filters", "test_logging", "test_timer"):
-        (tmp_path / f"{name}.py").write_text(converted((sources() / f"{name}.py").read_text()))
+        (tmp_path / f"{name}.py").write_text(converted((theirs / f"{name}.py").read_text()))
     for name in ("plugin", "plugin_exception"):
-        (tmp_path / f"{name}.py").write_text(converted((sources() / f"{name}.py").read_text()))
+        (tmp_path / f"{name}.py").write_text(converted((theirs / f"{name}.py").read_text()))
     command = [
         sys.executable,
         "-m",

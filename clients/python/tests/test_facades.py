@@ -21,7 +21,6 @@ from metlog.compat.statsd import StatsClient, TCPStatsClient, UnixSocketStatsCli
 
 HERE = pathlib.Path(__file__).resolve().parent
 BINARY = os.environ.get("METLOG_BINARY")
-CACHE = pathlib.Path(os.environ.get("METLOG_CACHE") or pathlib.Path.home() / ".cache" / "metlog") / "datadog-0.56.0"
 #: Datadog's own telemetry, aggregation, sender thread and its retries, texts of its log, sockets' buffers: all that
 #: takes place behind the calls, where metlog has its own.
 NOT_OURS = (
@@ -55,17 +54,6 @@ def test_statsds_own_tests_pass_whole(tmp_path):
     assert run_their_tests(tmp_path) == 84, "the 85th skips itself"
 
 
-def sources():
-    """The folder of datadogpy's source distribution, which has its tests."""
-    if not (CACHE / "tests").is_dir():
-        CACHE.parent.mkdir(parents=True, exist_ok=True)
-        command = [sys.executable, "-m", "pip", "download", "--quiet", "--no-deps", "--no-binary", ":all:"]
-        command += ["datadog==0.56.0", "-d", str(CACHE.parent)]
-        subprocess.run(command, check=True, timeout=120)
-        subprocess.run(["tar", "-xzf", str(CACHE) + ".tar.gz", "-C", str(CACHE.parent)], check=True)
-    return CACHE
-
-
 def converted(text):
     """Imports of the new names, and no telemetry in what is expected."""
     names = "DEFAULT_BUFFERING_FLUSH_INTERVAL, DEFAULT_HOST, DEFAULT_PORT, DogStatsd, UDP_OPTIMAL_PAYLOAD_LENGTH, "
@@ -86,20 +74,20 @@ def converted(text):
     return text.replace("time.sleep(self._flush_interval+self.FLUSH_GRACE_PERIOD)", "pass").replace("recv(2", "recv(1")
 
 
-def test_datadogs_own_tests_of_what_is_sent(tmp_path):
-    theirs = sources() / "tests" / "unit" / "dogstatsd" / "test_statsd.py"
+def test_datadogs_own_tests_of_what_is_sent(tmp_path, sources):
+    theirs = sources("datadog") / "tests" / "unit" / "dogstatsd" / "test_statsd.py"
     (tmp_path / "test_theirs.py").write_text(converted(theirs.read_text()))
-    assert run_their_tests(tmp_path, words=NOT_OURS, path=[sources()]) >= 85
+    assert run_their_tests(tmp_path, words=NOT_OURS, path=[sources("datadog")]) >= 85
 
 
-def test_datadogs_own_tests_of_forks(tmp_path):
-    theirs = (sources() / "tests" / "integration" / "dogstatsd" / "test_statsd_fork.py").read_text()
+def test_datadogs_own_tests_of_forks(tmp_path, sources):
+    theirs = (sources("datadog") / "tests" / "integration" / "dogstatsd" / "test_statsd_fork.py").read_text()
     ours = "from metlog.compat.datadog.dogstatsd import DogStatsd\nSUPPORTS_FORKING = True"
     text, count = re.subn(r"^from datadog\.dogstatsd\.base import .*$", ours, theirs, flags=re.MULTILINE)
     assert count == 1
     (tmp_path / "test_theirs.py").write_text(text)
     # The others are about its hooks around forks, of which there are none here, and about its log.
-    assert run_their_tests(tmp_path, words=("register_at_fork", "does_not_log"), path=[sources()]) == 8
+    assert run_their_tests(tmp_path, words=("register_at_fork", "does_not_log"), path=[sources("datadog")]) == 8
 
 
 def lines(capture):

@@ -7,7 +7,15 @@ use std::path::Path;
 use std::process::Command;
 
 const RUNTIMES: Tool = Tool::Node("runtimes");
-pub const NEEDS: &[Tool] = &[tools::PYTHON, RUNTIMES, tools::CHROMIUM, Tool::System("memcached", "memcached")];
+pub const NEEDS: &[Tool] = &[
+    Tool::PythonClient,
+    // Their own tests run against our facades.
+    Tool::PythonSource("datadog", "0.56.0"),
+    Tool::PythonSource("metlog-py", "0.10.0"),
+    RUNTIMES,
+    tools::CHROMIUM,
+    Tool::System("memcached", "memcached"),
+];
 
 /// Runs the tests for all clients, or for the named ones: `python`, `js`.
 pub fn test(context: &Context) -> Result<(), String> {
@@ -99,16 +107,13 @@ fn tests(folder: &Path) -> Result<Vec<std::path::PathBuf>, String> {
 }
 
 fn python(client: &Path, cache: &Path, binary: &Path) -> Result<(), String> {
-    let venv = cache.join("python/client");
-    let tool = |name: &str| venv.join("bin").join(name);
-    tools::virtual_environment(&venv, &client.join("requirements-test.txt"))?;
     let inside = |mut command: Command| {
         // Import from this folder, not from what an earlier clone installed.
         command.env("PYTHONPATH", client.join("src"));
         run(&mut command)
     };
     let with = |name: &str, arguments: &[&str]| {
-        let mut command = Command::new(tool(name));
+        let mut command = Tool::PythonClient.command(name);
         command.args(arguments);
         command
     };
@@ -119,7 +124,7 @@ fn python(client: &Path, cache: &Path, binary: &Path) -> Result<(), String> {
     mypy.arg(cache.join("mypy/client")).arg("--config-file").arg(client.join("pyproject.toml")).arg(client.join("src"));
     inside(mypy)?;
     let mut pytest = with("python", &["-m", "pytest", "-q", "-p", "no:cacheprovider"]);
-    pytest.arg(client).env("METLOG_BINARY", binary);
+    pytest.arg(client).env("METLOG_BINARY", binary).env("METLOG_CACHE", cache);
     inside(pytest)?;
     let packed = cache.join("python-client-dist");
     let _ = std::fs::remove_dir_all(&packed);
@@ -131,7 +136,7 @@ fn python(client: &Path, cache: &Path, binary: &Path) -> Result<(), String> {
     let mut check = with("twine", &["check", "--strict"]);
     check.args(&files);
     inside(check)?;
-    python_wheel(client, cache, &tool("mypy"), &files)
+    python_wheel(client, cache, &Tool::PythonClient.path().join("bin/mypy"), &files)
 }
 
 /// Checks what a user gets from the wheel: a typed package that works without dependencies.
