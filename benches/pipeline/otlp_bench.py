@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""OTLP/HTTP protobuf in batches of 512 spans with ten attributes, 365 bytes a span: spans for each CPU second of the process.
+"""OTLP/HTTP protobuf in batches of 512 spans with ten attributes, 370 bytes a span: spans for each CPU second of the process.
 
     python3 otlp_bench.py --binary target/release/metlog [--rotel ROTEL] [--batches N] [--rate SPANS_A_SECOND] [--turns N]
 
