@@ -23,7 +23,8 @@ def inbox():
 @pytest.fixture
 def sources():
     """Finds the source distribution of another library, which has its tests."""
-    cache = pathlib.Path(os.environ.get("METLOG_CACHE") or pathlib.Path.home() / ".cache" / "metlog")
+    user_cache = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache")
+    cache = pathlib.Path(os.environ.get("METLOG_CACHE") or user_cache / "metlog")
 
     def find(name):
         directory = cache / "sources" / name
