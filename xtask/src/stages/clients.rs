@@ -149,7 +149,7 @@ fn python_wheel(client: &Path, cache: &Path, mypy: &Path, files: &[std::path::Pa
     let program = client.join("tests/apps/typed.py");
     // Run from another directory, since a repository folder has the same name as the package.
     let mut types = Command::new("env");
-    types.arg("--chdir").arg(cache).arg(mypy).args(["--strict", "--cache-dir=/dev/null", "--python-executable"]);
+    types.arg("--chdir").arg(cache).arg(mypy).args(["--strict", "--cache-dir=mypy/wheel", "--python-executable"]);
     run(types.arg(venv.join("bin/python")).arg(&program))?;
     run(Command::new(venv.join("bin/python")).arg("-I").arg(&program))
 }
