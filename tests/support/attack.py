@@ -35,7 +35,8 @@ def status_kib(process, key, file="status"):
 class Bound:
     """Ends the process above KILLED_AT_MIB: by a cgroup where we may make one, otherwise by watching it."""
 
-    def __init__(self):
+    def __init__(self, limit_mib):
+        self.limit_mib = limit_mib
         self.group, self.metlog, self.ended, self.peak = None, None, False, 0
         for root, limit in (("/sys/fs/cgroup", "memory.max"), ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")):
             group = pathlib.Path(root, f"metlog-attack-{os.getpid()}")
@@ -59,8 +60,11 @@ class Bound:
         """Most memory that its processes had at once: of the first as Linux tells it, together as it was looked at."""
         if self.metlog and hasattr(self.metlog, "process") and self.metlog.process.poll() is None:
             tree = family(self.metlog.process.pid)
-            # What processes share, such as the program's file, or everything just after a fork, counts once.
-            together = sum(status_kib(p, "Pss:", "smaps_rollup") for p in tree)
+            # RSS is a cheap upper bound. Reading PSS walks every page, with CPU time that a flooded server needs.
+            together = sum(status_kib(p, "VmRSS:") for p in tree)
+            if together // 1024 >= self.limit_mib:
+                # What processes share, such as the program's file, or everything just after a fork, counts once.
+                together = sum(status_kib(p, "Pss:", "smaps_rollup") for p in tree)
             self.peak = max(self.peak, status_kib(tree[0], "VmHWM:") // 1024, together // 1024)
         return self.peak
 
@@ -81,8 +85,8 @@ class Bound:
 @contextlib.contextmanager
 def attacked(binary, **options):
     """A running metlog to be attacked; afterwards it must be alive, its ledger balanced and its memory within bounds."""
-    folder, bound = tempfile.mkdtemp(prefix="metlog-attack-"), Bound()
     limit = options.pop("limit_mib", MEMORY_MIB + BEYOND_MIB)
+    folder, bound = tempfile.mkdtemp(prefix="metlog-attack-"), Bound(limit)
     options["listener"] = f'memory = "{MEMORY_MIB}MiB"\n' + options.get("listener", "")
     # Its keys of [query] come first, and then sections.
     options["extra"] = options.get("extra", "") + f'[limits]\nmemory = "{limit - BEYOND_MIB}MiB"\n'
