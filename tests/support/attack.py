@@ -32,6 +32,11 @@ def status_kib(process, key, file="status"):
     return 0
 
 
+def stolen_seconds():
+    """CPU time since boot during which a hypervisor ran something else, summed over all cores."""
+    return int(pathlib.Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK")
+
+
 class Bound:
     """Ends the process above KILLED_AT_MIB: by a cgroup where we may make one, otherwise by watching it."""
 
@@ -92,6 +97,7 @@ def attacked(binary, **options):
     options["extra"] = options.get("extra", "") + f'[limits]\nmemory = "{limit - BEYOND_MIB}MiB"\n'
     metlog = Metlog.__new__(Metlog)
     bound.metlog = metlog
+    stolen_before = stolen_seconds()
     try:
         metlog.__init__(binary, folder, before_exec=bound.before_exec, **options)
         metlog.peak_mib = bound.peak_mib
@@ -100,7 +106,8 @@ def attacked(binary, **options):
         balanced(metlog.ledger())
         assert (peak := bound.peak_mib()) <= limit, f"{peak} MiB at the most, where {limit} were to be enough"
     except AssertionError as error:
-        raise AssertionError(f"{error} [peak {bound.peak_mib()} MiB{ended(metlog)}]") from None
+        stolen = stolen_seconds() - stolen_before
+        raise AssertionError(f"{error} [peak {bound.peak_mib()} MiB, {stolen:.1f} s of steal time{ended(metlog)}]") from None
     finally:
         if hasattr(metlog, "process") and metlog.process.poll() is None:
             metlog.kill()
