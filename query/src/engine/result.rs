@@ -1,12 +1,15 @@
 //! Streams a result's rows within the query's limits.
+use super::Config;
 use crate::error::{Error, ErrorKind, too_late};
 use crate::output::batch_bytes;
 use crate::scan::store::Gaps;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use datafusion::execution::SendableRecordBatchStream;
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool};
+use datafusion::execution::memory_pool::{GreedyMemoryPool, MemoryConsumer, MemoryPool};
 use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::empty::EmptyExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::StreamExt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +41,14 @@ impl ResultRows {
         plan: Arc<dyn ExecutionPlan>,
     ) -> ResultRows {
         ResultRows { stream, bounds, rows: 0, gaps, plan }
+    }
+
+    /// A result that was computed without a plan.
+    pub(crate) fn of_batch(batch: RecordBatch, config: &Config, until: Instant) -> ResultRows {
+        let (schema, pool) = (batch.schema(), Arc::new(GreedyMemoryPool::new(config.memory_bytes)));
+        let bounds = Bounds { rows_max: config.rows_max, until, time_max: config.time_max, pool };
+        let stream = RecordBatchStreamAdapter::new(Arc::clone(&schema), futures::stream::iter([Ok(batch)]));
+        ResultRows::new(Box::pin(stream), bounds, Gaps::new(true), Arc::new(EmptyExec::new(schema)))
     }
 
     /// The plan, whose metrics show how much has been read.

@@ -85,6 +85,8 @@ pub struct Query {
     pub(crate) is_live: bool,
     /// True if only the columns are needed: the query is planned but not run.
     pub(crate) is_only_planned: bool,
+    /// True if `sql` is not SQL, but a request for the worker's [`super::Evaluator`].
+    pub(crate) is_for_evaluator: bool,
     /// The user's permissions.
     pub(crate) permissions: Permissions,
     /// Its remaining time.
@@ -102,6 +104,7 @@ impl Query {
             is_whole,
             is_live: false,
             is_only_planned: false,
+            is_for_evaluator: false,
             time: Duration::ZERO,
         }
     }
@@ -119,6 +122,11 @@ impl Query {
     /// For [`super::Pool::query`]: unreadable parts of the store are skipped and reported.
     pub fn batches(sql: impl Into<String>, permissions: &Permissions) -> Query {
         Query::new(sql.into(), permissions.clone(), Format::Arrow, false, true)
+    }
+
+    /// The same query, whose text is a request for the workers' [`super::Evaluator`] rather than SQL.
+    pub fn for_evaluator(self) -> Query {
+        Query { is_for_evaluator: true, ..self }
     }
 
     pub(crate) fn format(&self) -> Format {

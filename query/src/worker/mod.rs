@@ -11,6 +11,7 @@
 mod affinity;
 mod batches;
 mod confine;
+mod evaluator;
 mod exchange;
 mod frame;
 mod messages;
@@ -23,7 +24,8 @@ mod scheduler;
 mod text;
 
 pub use batches::Streamed;
+pub use evaluator::{Evaluator, Task};
 pub(crate) use exchange::Reply;
 pub use messages::Query;
 pub use pool::{Launch, Pool, PoolConfig, StoreOptions, memory_within};
-pub use run::{Opened, run_worker};
+pub use run::{Opened, run_worker, run_worker_with};

@@ -1,4 +1,5 @@
 //! The worker process, from start-up to its last query.
+use super::evaluator::{Evaluator, evaluate};
 use super::frame::{self, BYTES_MAX_TO_WORKER, Frame, FrameKind};
 use super::messages::{Done, Failed, Query, Setup};
 use super::peers::RemotePeers;
@@ -49,6 +50,18 @@ pub struct Opened {
 /// # Errors
 /// If the process was not started by a server, or cannot be confined.
 pub fn run_worker(open: impl FnOnce(&Value) -> Result<Opened, String>, decoder: Decoder) -> io::Result<()> {
+    run_worker_with(open, decoder, None)
+}
+
+/// The same, with an evaluator for queries that are not SQL.
+///
+/// # Errors
+/// Same as [`run_worker`].
+pub fn run_worker_with(
+    open: impl FnOnce(&Value) -> Result<Opened, String>,
+    decoder: Decoder,
+    evaluator: Option<Evaluator>,
+) -> io::Result<()> {
     confine::begin()?;
     let channel = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let mut input = BufReader::new(channel.try_clone()?);
@@ -73,7 +86,7 @@ pub fn run_worker(open: impl FnOnce(&Value) -> Result<Opened, String>, decoder: 
     let (queries, received) = mpsc::unbounded_channel();
     let settled = Arc::clone(&line);
     spawn("channel-in", move || end(read_frames(input, &settled, &queries)))?;
-    runtime.block_on(serve(engine.map(Arc::new), received, &line, little))
+    runtime.block_on(serve(engine.map(Arc::new), evaluator, received, &line, little))
 }
 
 fn runtime() -> io::Result<Runtime> {
@@ -119,6 +132,7 @@ fn read_frames(mut input: impl io::Read, line: &Channel, queries: &mpsc::Unbound
 
 async fn serve(
     engine: Result<Arc<Engine>, Error>,
+    evaluator: Option<Evaluator>,
     mut received: mpsc::UnboundedReceiver<Query>,
     line: &Arc<Channel>,
     little: u64,
@@ -133,7 +147,7 @@ async fn serve(
     };
     line.send(Frame::new(FrameKind::Ready, 0, Vec::new())).await?;
     while let Some(query) = received.recv().await {
-        let (outcome, has_run) = run(&engine, query, line).await;
+        let (outcome, has_run) = run(&engine, evaluator, query, line).await;
         // Exiting the process cleans up anything that is still running, holds a lot of memory or is broken.
         let is_broken = outcome.as_ref().is_err_and(|error| error.kind == ErrorKind::Internal);
         let is_calm = !has_run || (is_quiet() && confine::data_bytes()? <= little);
@@ -148,18 +162,27 @@ async fn serve(
 }
 
 /// Runs a query in its own task, so that a panic becomes an error. Also returns whether it may have left work running.
-async fn run(engine: &Arc<Engine>, query: Query, line: &Arc<Channel>) -> (Result<(), Error>, bool) {
+async fn run(
+    engine: &Arc<Engine>,
+    evaluator: Option<Evaluator>,
+    query: Query,
+    line: &Arc<Channel>,
+) -> (Result<(), Error>, bool) {
     let (engine, line) = (Arc::clone(engine), Arc::clone(line));
     let mut task = JoinSet::new();
     task.spawn(async move {
-        match engine.query_within(&query.sql, &query.permissions, query.time, query.is_strict).await {
+        let rows = match query.is_for_evaluator {
+            true => evaluate(evaluator, &engine, &query).await,
+            false => engine.query_within(&query.sql, &query.permissions, query.time, query.is_strict).await,
+        };
+        match rows {
             Ok(mut rows) if query.is_only_planned => {
                 rows.leave_out_rows();
                 (write(rows, &query, engine.config().memory_bytes, &line).await, true)
             }
             Ok(rows) => (write(rows, &query, engine.config().memory_bytes, &line).await, true),
             Err(error) => {
-                let has_run = error.kind == ErrorKind::Timeout;
+                let has_run = query.is_for_evaluator || error.kind == ErrorKind::Timeout;
                 (Err(error), has_run)
             }
         }

@@ -16,6 +16,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("metlog-listener", &["metlog-logs", "metlog-schemas", "metlog-sink"]),
     ("metlog-warehouse", &["metlog-schemas", "metlog-store"]),
     ("metlog-query", &["metlog-schemas", "metlog-warehouse"]),
+    ("metlog-promql", &["metlog-query", "metlog-schemas"]),
     ("metlog-fleet", &["metlog-query", "metlog-schemas", "metlog-store"]),
     ("metlog-reports", &["metlog-query", "metlog-schemas", "metlog-store"]),
     ("metlog-web", &["metlog-query", "metlog-reports", "metlog-schemas"]),

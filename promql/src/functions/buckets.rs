@@ -1,0 +1,74 @@
+//! Estimates from a classic histogram, on the assumption that observations are spread evenly within each bucket.
+use super::statistics::invalid_quantile;
+
+/// A relative difference between counts that is taken for a rounding error.
+const NOISE: f64 = 1e-12;
+
+/// The number of observations up to a bound. A histogram's buckets have increasing bounds.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Bucket {
+    pub(crate) bound: f64,
+    pub(crate) count: f64,
+}
+
+/// Raises counts that are lower than the one before. True if that took more than undoing rounding errors.
+pub(crate) fn make_monotonic(buckets: &mut [Bucket]) -> bool {
+    let mut was_wrong = false;
+    for at in 1..buckets.len() {
+        let (before, count) = (buckets[at - 1].count, buckets[at].count);
+        let is_noise = (count - before).abs() < NOISE * (count.abs() + before.abs());
+        if is_noise || count < before {
+            buckets[at].count = before;
+            was_wrong |= !is_noise;
+        }
+    }
+    was_wrong
+}
+
+/// The number of observations, if there are any and the last bucket holds them all.
+fn total(buckets: &[Bucket]) -> Option<f64> {
+    buckets.last().filter(|last| last.bound == f64::INFINITY && last.count != 0.0).map(|last| last.count)
+}
+
+/// Where a bucket begins. The first begins at 0, unless it ends there or below.
+fn floor(buckets: &[Bucket], at: usize) -> Bucket {
+    let first = Bucket { bound: if buckets[0].bound > 0.0 { 0.0 } else { f64::NEG_INFINITY }, count: 0.0 };
+    at.checked_sub(1).map_or(first, |before| buckets[before])
+}
+
+pub(crate) fn quantile(quantile: f64, buckets: &[Bucket]) -> f64 {
+    if let Some(result) = invalid_quantile(quantile) {
+        return result;
+    }
+    let Some(total) = total(buckets).filter(|_| buckets.len() > 1) else { return f64::NAN };
+    let rank = quantile * total;
+    let at = buckets.iter().position(|bucket| bucket.count >= rank).unwrap_or(buckets.len() - 1);
+    let (low, high) = (floor(buckets, at), buckets[at]);
+    if high.bound == f64::INFINITY {
+        low.bound
+    } else if at == 0 && high.bound <= 0.0 {
+        high.bound
+    } else {
+        low.bound + (high.bound - low.bound) * ((rank - low.count) / (high.count - low.count))
+    }
+}
+
+pub(crate) fn fraction(lower: f64, upper: f64, buckets: &[Bucket]) -> f64 {
+    let Some(total) = total(buckets).filter(|_| !lower.is_nan() && !upper.is_nan()) else { return f64::NAN };
+    if lower >= upper {
+        return 0.0;
+    }
+    let rank = |value: f64| {
+        let Some(at) = buckets.iter().position(|bucket| bucket.bound > value) else { return total };
+        let (low, high) = (floor(buckets, at), buckets[at]);
+        let rank = if value <= low.bound {
+            low.count
+        } else if low.bound == f64::NEG_INFINITY {
+            high.count
+        } else {
+            low.count + (high.count - low.count) * (value - low.bound) / (high.bound - low.bound)
+        };
+        if rank > total { total } else { rank }
+    };
+    (rank(upper) - rank(lower)) / total
+}

@@ -1,0 +1,5 @@
+//! The arithmetic of PromQL's functions, on plain numbers. Nothing here knows of labels or steps.
+pub(crate) mod buckets;
+pub(crate) mod pointwise;
+pub(crate) mod statistics;
+pub(crate) mod window;

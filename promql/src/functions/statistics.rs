@@ -1,0 +1,138 @@
+//! Statistics that are taken both across series and over time.
+
+/// A statistic that takes its values one at a time.
+pub(crate) trait Accumulator: Default + Clone {
+    fn add(&mut self, value: f64);
+
+    /// The result after `count` values, at least one.
+    fn result(&self, count: f64) -> f64;
+
+    fn of(values: &[f64]) -> f64 {
+        let mut accumulator = Self::default();
+        values.iter().for_each(|value| accumulator.add(*value));
+        accumulator.result(values.len() as f64)
+    }
+}
+
+/// Neumaier's compensated sum, which hardly depends on the order of the values.
+#[derive(Default, Clone)]
+pub(crate) struct Sum {
+    rounded: f64,
+    lost: f64,
+}
+
+impl Sum {
+    pub(crate) fn total(&self) -> f64 {
+        if self.rounded.is_finite() { self.rounded + self.lost } else { self.rounded }
+    }
+}
+
+impl Accumulator for Sum {
+    fn add(&mut self, value: f64) {
+        let (large, small) =
+            if self.rounded.abs() >= value.abs() { (self.rounded, value) } else { (value, self.rounded) };
+        self.rounded = large + small;
+        self.lost += (large - self.rounded) + small;
+    }
+
+    fn result(&self, _: f64) -> f64 {
+        self.total()
+    }
+}
+
+/// The arithmetic mean, also of values whose sum overflows.
+#[derive(Default, Clone)]
+pub(crate) struct Mean {
+    sum: Sum,
+    scaled: Sum,
+}
+
+/// A power of two, so that scaling is exact.
+const SCALE: f64 = (1_u64 << 40) as f64;
+
+impl Accumulator for Mean {
+    fn add(&mut self, value: f64) {
+        self.sum.add(value);
+        self.scaled.add(value / SCALE);
+    }
+
+    fn result(&self, count: f64) -> f64 {
+        let sum = self.sum.total();
+        if sum.is_finite() { sum / count } else { self.scaled.total() / count * SCALE }
+    }
+}
+
+/// The population's variance, by Welford's method.
+#[derive(Default, Clone)]
+pub(crate) struct Variance {
+    count: f64,
+    mean: Sum,
+    squares: Sum,
+}
+
+impl Accumulator for Variance {
+    fn add(&mut self, value: f64) {
+        self.count += 1.0;
+        let distance = value - self.mean.total();
+        self.mean.add(distance / self.count);
+        self.squares.add(distance * (value - self.mean.total()));
+    }
+
+    fn result(&self, count: f64) -> f64 {
+        self.squares.total() / count
+    }
+}
+
+/// The greatest or least value; NaN only if all are.
+#[derive(Clone)]
+pub(crate) struct Extreme<const IS_MAX: bool>(f64);
+
+pub(crate) type Max = Extreme<true>;
+pub(crate) type Min = Extreme<false>;
+
+impl<const IS_MAX: bool> Default for Extreme<IS_MAX> {
+    fn default() -> Self {
+        Extreme(f64::NAN)
+    }
+}
+
+impl<const IS_MAX: bool> Accumulator for Extreme<IS_MAX> {
+    fn add(&mut self, value: f64) {
+        let is_beyond = if IS_MAX { value > self.0 } else { value < self.0 };
+        if is_beyond || self.0.is_nan() {
+            self.0 = value;
+        }
+    }
+
+    fn result(&self, _: f64) -> f64 {
+        self.0
+    }
+}
+
+#[derive(Default, Clone)]
+pub(crate) struct Count;
+
+impl Accumulator for Count {
+    fn add(&mut self, _: f64) {}
+
+    fn result(&self, count: f64) -> f64 {
+        count
+    }
+}
+
+/// The result for a quantile that is not between 0 and 1, whatever the values.
+pub(crate) fn invalid_quantile(quantile: f64) -> Option<f64> {
+    (!(0.0..=1.0).contains(&quantile)).then_some(quantile * f64::INFINITY)
+}
+
+/// Interpolates between the two nearest of at least one value, which it reorders. NaN counts as the least.
+pub(crate) fn quantile(quantile: f64, values: &mut [f64]) -> f64 {
+    if let Some(result) = invalid_quantile(quantile) {
+        return result;
+    }
+    let order = |a: &f64, b: &f64| a.partial_cmp(b).unwrap_or_else(|| b.is_nan().cmp(&a.is_nan()));
+    let rank = quantile * (values.len() - 1) as f64;
+    let (_, lower, rest) = values.select_nth_unstable_by(rank as usize, order);
+    let upper = rest.iter().copied().min_by(order).unwrap_or(*lower);
+    *lower * (1.0 - rank.fract()) + upper * rank.fract()
+}

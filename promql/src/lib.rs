@@ -1,0 +1,32 @@
+//! PromQL: its parser, its evaluator, and Prometheus's HTTP API.
+//!
+//! The server (`api`) turns parameters into a `request` for a query worker. There, `respond` has `syntax` parse it into
+//! a `tree`, has `eval` evaluate that over `storage`, and returns the result as `json` or `rows`.
+//!
+//! **Invariants.** Only workers parse or evaluate what a user wrote. Whatever is unsupported fails with an error that
+//! names it, and so does partial data.
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+// Until a source connects the evaluator to the engine.
+#![allow(dead_code)]
+
+mod api;
+mod eval;
+mod functions;
+mod json;
+mod labels;
+mod number;
+mod pattern;
+mod request;
+mod respond;
+mod rows;
+mod storage;
+mod syntax;
+#[cfg(test)]
+mod tests;
+mod timing;
+mod tree;
+
+pub use api::{OPENAPI, router};
+pub use request::rows_request;
+pub use rows::notes;
+pub use timing::{Timing, duration};

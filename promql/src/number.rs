@@ -1,0 +1,54 @@
+//! Numbers and times as Prometheus writes them. Writing to a `String` cannot fail.
+use std::fmt::Write;
+
+/// Without an exponent, as in a label.
+pub(crate) fn plain(value: f64) -> String {
+    match value {
+        f64::INFINITY => "+Inf".to_owned(),
+        f64::NEG_INFINITY => "-Inf".to_owned(),
+        _ => value.to_string(),
+    }
+}
+
+/// A sample's value, with the fewest digits that identify it.
+pub(crate) fn write_value(out: &mut String, value: f64) {
+    let size = value.abs();
+    if (1.0..1e15).contains(&size) && (value as i64) as f64 == value {
+        // Several times as fast.
+        _ = write!(out, "{}", value as i64);
+    } else if size == 0.0 || (1e-6..1e21).contains(&size) {
+        _ = write!(out, "{value}");
+    } else if let Some((digits, exponent)) = format!("{value:e}").split_once('e') {
+        _ = write!(out, "{digits}e{:+03}", exponent.parse::<i32>().unwrap_or_default());
+    } else {
+        out.push_str(&plain(value));
+    }
+}
+
+/// Milliseconds as seconds.
+pub(crate) fn write_time(out: &mut String, time: i64) {
+    let (sign, size) = (if time < 0 { "-" } else { "" }, time.unsigned_abs());
+    _ = match size % 1_000 {
+        0 => write!(out, "{}", time / 1_000),
+        fraction => write!(out, "{sign}{}.{fraction:03}", size / 1_000),
+    };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_written_as_prometheus_writes_them() {
+        for written in ["0", "-0", "-12", "0.1", "1e-09", "1.5e+21", "100000000000000000000", "+Inf", "-Inf", "NaN"] {
+            let mut out = String::new();
+            write_value(&mut out, written.parse().unwrap());
+            assert_eq!(out, written);
+        }
+        for (time, written) in [(0, "0"), (1_050, "1.050"), (-5, "-0.005"), (-2_000, "-2")] {
+            let mut out = String::new();
+            write_time(&mut out, time);
+            assert_eq!(out, written);
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Languages besides SQL. Their evaluator lives in a crate above this one, and runs in the same confined workers.
+use super::messages::Query;
+use crate::engine::Engine;
+use crate::engine::result::ResultRows;
+use crate::error::{Error, ErrorKind};
+use crate::permissions::Permissions;
+use arrow::array::RecordBatch;
+use std::time::Instant;
+
+/// Computes the whole result of a [`Query::for_evaluator`] query. It runs on a thread where it may block.
+pub type Evaluator = fn(Engine, Task) -> Result<RecordBatch, Error>;
+
+/// What an [`Evaluator`] is asked to do.
+#[derive(Debug, Clone)]
+pub struct Task {
+    /// The text of the query.
+    pub request: String,
+    /// What it may read.
+    pub permissions: Permissions,
+    /// When it must stop. Its worker is killed soon after.
+    pub deadline: Instant,
+}
+
+/// # Errors
+/// Those of the evaluator.
+pub(super) async fn evaluate(
+    evaluator: Option<Evaluator>,
+    engine: &Engine,
+    query: &Query,
+) -> Result<ResultRows, Error> {
+    let evaluator = evaluator.ok_or_else(|| Error::new(ErrorKind::Request, "this server only runs SQL"))?;
+    let deadline = Instant::now() + query.time;
+    let task = Task { request: query.sql.clone(), permissions: query.permissions.clone(), deadline };
+    let own = engine.clone();
+    let rows = tokio::task::spawn_blocking(move || evaluator(own, task)).await;
+    let rows =
+        rows.map_err(|_| Error::new(ErrorKind::Internal, "the query failed inside the server; see its log"))??;
+    Ok(ResultRows::of_batch(rows, engine.config(), deadline.into()))
+}
