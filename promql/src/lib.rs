@@ -10,6 +10,7 @@
 #![allow(dead_code)]
 
 mod api;
+mod catalog;
 mod eval;
 mod functions;
 mod json;
@@ -27,6 +28,7 @@ mod timing;
 mod tree;
 
 pub use api::{OPENAPI, router};
+pub use catalog::FUNCTIONS;
 pub use request::rows_request;
 pub use rows::notes;
 pub use timing::{Timing, duration};

@@ -65,7 +65,7 @@ static FUNCTIONS: [WindowFunction; 20] = [
     of_counter("resets", |window| Some(resets(window).len() as f64), None),
     plain("delta", |window| extrapolated(window, false, 1.0)),
     plain("irate", instant_rate),
-    plain("idelta", |window| window.values.last_chunk().map(|[before, last]| last - before)),
+    plain("idelta", |window| window.values.last_chunk::<2>().map(|[before, last]| last - before)),
     plain("changes", changes),
     plain("deriv", |window| regression(window, window.times[0]).map(|(slope, _)| slope)),
     WindowFunction { scalar_at: Some(1), ..plain("predict_linear", predict) },

@@ -56,7 +56,7 @@ impl Storage for Memory {
     fn select(&self, selection: &Selection<'_>, visit: Visit<'_>) -> Result<(), Error> {
         let is_selected = |labels, time| (selection.start..=selection.end).contains(time) && selection.accepts(labels);
         if let Some((.., why)) = self.unsupported.iter().find(|(labels, time, _)| is_selected(labels, time)) {
-            self.missed.set(Some(why));
+            self.missed.set(Some(*why));
         }
         visit_selected(&self.floats, selection, visit)
     }
