@@ -242,7 +242,7 @@ impl Listener {
         }
         inner.addresses.extend(servers.iter().map(|bound| (bound.server.key.to_owned(), bound.address.to_string())));
         let listener = Listener { inner: Arc::new(inner) };
-        listener.serve_http(http, &tls, runtime).map_err(StartError::Bind)?;
+        listener.serve_http(http, options.remote_write_series_max, &tls, runtime).map_err(StartError::Bind)?;
         listener.serve_servers(servers, &tls, runtime).map_err(StartError::Bind)?;
         Ok(listener)
     }
@@ -250,6 +250,7 @@ impl Listener {
     fn serve_http(
         &self,
         bound: Vec<(SocketAddr, std::net::TcpListener)>,
+        series_max: Option<usize>,
         tls: &PortTls,
         runtime: &Handle,
     ) -> std::io::Result<()> {
@@ -258,10 +259,11 @@ impl Listener {
         if submit.is_on() && bound.is_empty() {
             tracing::warn!("/submit is not served: `http` in [listener] has no address");
         }
+        let series = Arc::new(intake::remote_write::ActiveSeries::new(series_max));
         for (_, listener) in bound {
             listener.set_nonblocking(true)?;
             let listener = tokio::net::TcpListener::from_std(listener)?;
-            let router = intake::http::router(self.submit(), Arc::clone(&submit));
+            let router = intake::http::router(self.submit(), Arc::clone(&submit), Arc::clone(&series));
             let budget = self.inner.pipeline.config.budget.clone();
             runtime.spawn(serve(listener, router, "listener.http", Limits::default(), budget, tls.of("http")));
         }

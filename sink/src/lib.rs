@@ -48,7 +48,7 @@ impl Batch {
     /// Number of rows that are facts in the ledger: all but those built from its windows, whose values are the facts.
     /// A metric point with its own time is one, although it shares their table.
     pub fn fact_rows(&self) -> u64 {
-        let rows: u64 = Table::ALL.into_iter().map(|table| self.row_count(table)).sum();
+        let rows: u64 = Table::ALL.into_iter().map(|table| table.definition().counted(self.row_count(table))).sum();
         let of_windows = self.windows.iter().flat_map(|window| &window.rows).filter(|row| row.fresh).count() as u64;
         // A sink that takes windows is not given their rows.
         rows - of_windows.min(self.row_count(Table::Metrics))

@@ -54,7 +54,7 @@ impl From<Hour> for Day {
 /// A kind of *side object*: derived from one merged object and deleted with it. Queries only get faster by them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
-    /// The trace summaries of spans, or the series of metrics.
+    /// The trace summaries of spans, or the series of metrics or samples.
     Summary,
     /// Metrics, combined by series and interval.
     Rollup(Resolution),
@@ -85,6 +85,7 @@ impl Side {
     fn root(self, table: Table) -> Option<&'static str> {
         let has_series = table.definition().owner == Some(Owner::Series);
         match self {
+            Side::Summary if table.definition().series().is_some() => Some("sample_series"),
             Side::Summary => has_traces(table).then_some(trace_summary::NAME).or(has_series.then_some("metric_series")),
             Side::Rollup(_) => has_series.then_some(self.name()),
             Side::Search if has_traces(table) => Some("span_search"),

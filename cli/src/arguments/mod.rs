@@ -153,7 +153,7 @@ const QUERY_HELP: &str = "Examples:
   metlog query -f report.sql
   metlog query                    (a prompt, with history and completion)
 
-Tables: messages, metrics, spans, trace_summaries, pings, probes, senders, listeners.";
+Tables: messages, metrics, samples, sample_metadata, spans, trace_summaries, pings, probes, senders, listeners.";
 
 const TAIL_HELP: &str = "The filter language is the same here, in the web UI and in the API:
   type=login          equal; also logger, hostname, payload, env_version, token, pattern, fields.<key>

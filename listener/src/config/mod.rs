@@ -97,6 +97,8 @@ pub struct Options {
     pub unix: UnixPermissions,
     /// The zone of syslog times that name none, such as `Europe/Berlin` or `+02:00`. The default is UTC.
     pub syslog_time_zone: Option<String>,
+    /// Maximum number of active series of remote write; samples of further ones are rejected. The default is a million.
+    pub remote_write_series_max: Option<usize>,
 }
 
 /// The permissions of Unix socket files. Sending needs write permission.

@@ -1,5 +1,6 @@
 //! Who may post to which logger, based on the logger, a token and, for browsers, the page's origin.
 use axum::http::{HeaderMap, HeaderValue, header};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use sha2::{Digest, Sha256};
 
 /// Who may post. Without loggers and tokens nothing is served.
@@ -80,7 +81,7 @@ impl Denied {
     pub fn message(self) -> &'static str {
         match self {
             Denied::UnknownLogger => "no such logger: it is not listed in [listener.submit]",
-            Denied::NoToken => "a token is required: Authorization: Bearer TOKEN",
+            Denied::NoToken => "a token is required: Authorization: Bearer TOKEN, or as the password of Basic",
             Denied::WrongToken => "this token is not valid here",
             Denied::Expired => "this token has expired",
             Denied::Origin => "this origin is not allowed: see `origins` in [listener.submit]",
@@ -143,10 +144,8 @@ impl SubmitConfig {
         without: impl Fn() -> Denied,
     ) -> Result<(), Denied> {
         let Some(authorization) = headers.get(header::AUTHORIZATION) else { return Err(without()) };
-        let token = authorization.to_str().ok().and_then(|value| value.trim().split_once(' '));
-        let token = token.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, token)| token.trim());
         // Comparing hashes leaks nothing about the secret through timing.
-        let hash: [u8; 32] = Sha256::digest(token.ok_or(Denied::WrongToken)?.as_bytes()).into();
+        let hash: [u8; 32] = Sha256::digest(token(authorization).ok_or(Denied::WrongToken)?).into();
         let known = self.tokens.iter().find(|known| known.sha256 == hash).ok_or(Denied::WrongToken)?;
         match grants(&known.loggers) {
             false => Err(Denied::WrongToken),
@@ -154,6 +153,17 @@ impl SubmitConfig {
             true => Ok(()),
         }
     }
+}
+
+/// A bearer token, or the password of Basic authentication with any user name.
+fn token(authorization: &HeaderValue) -> Option<Vec<u8>> {
+    let (scheme, credentials) = authorization.to_str().ok()?.trim().split_once(' ')?;
+    if scheme.eq_ignore_ascii_case("basic") {
+        let mut decoded = BASE64_STANDARD.decode(credentials.trim()).ok()?;
+        let colon = memchr::memchr(b':', &decoded)?;
+        return Some(decoded.split_off(colon + 1));
+    }
+    scheme.eq_ignore_ascii_case("bearer").then(|| credentials.trim().into())
 }
 
 #[cfg(test)]
@@ -181,6 +191,8 @@ mod tests {
             tokens: vec![token("s", None, &["sync"]), token("old", Some(10), &["sync"]), token("all", None, &["*"])],
         };
         let bearer = |secret: &str| headers(&[(header::AUTHORIZATION, &format!("Bearer {secret}"))]);
+        let basic =
+            |pair| headers(&[(header::AUTHORIZATION, &format!("Basic {}", BASE64_STANDARD.encode::<&str>(pair)))]);
         let none = HeaderMap::new();
         for (logger, headers, expected) in [
             ("web_shop", &none, Ok(())),
@@ -193,6 +205,10 @@ mod tests {
             ("sync", &bearer("old"), Err(Denied::Expired)),
             ("anything", &bearer("all"), Ok(())),
             ("sync", &headers(&[(header::AUTHORIZATION, "Basic cw==")]), Err(Denied::WrongToken)),
+            ("sync", &basic("anyone:s"), Ok(())),
+            ("sync", &basic(":s"), Ok(())),
+            ("sync", &basic("s:wrong"), Err(Denied::WrongToken)),
+            ("sync", &basic("anyone:old"), Err(Denied::Expired)),
             ("demo", &headers(&[(header::ORIGIN, "https://a.example")]), Ok(())),
             ("demo", &headers(&[(header::ORIGIN, "https://a.example.evil")]), Err(Denied::Origin)),
             ("demo", &headers(&[(header::ORIGIN, "null")]), Err(Denied::Origin)),

@@ -7,6 +7,7 @@ use super::bagheera;
 use super::body::{self, Unread};
 use super::convert::{self, Unconverted};
 use super::inflate::{Encoding, Refused, UNSUPPORTED, inflate};
+use super::remote_write::{self, ActiveSeries};
 use super::split::{self, Unsplit};
 use super::submit::{Room, Submit, Submitted, Unavailable};
 use crate::config::submit::SubmitConfig;
@@ -39,17 +40,18 @@ const NO_MESSAGEPACK: &str = "MessagePack is not supported: send JSON or lines o
 const LISTED_MAX: usize = 100;
 
 /// This intake's routes.
-pub fn router(submit: Submit, config: Arc<SubmitConfig>) -> Router {
+pub fn router(submit: Submit, config: Arc<SubmitConfig>, series: Arc<ActiveSeries>) -> Router {
     let methods = post(messages).fallback(|| async {
         let answer = refusal(StatusCode::METHOD_NOT_ALLOWED, "POST Metlog JSON: one message, an array, or lines");
         ([(header::ALLOW, "POST")], answer).into_response()
     });
     let paths = match config.is_on() {
-        true => "not found: the paths are /api/messages and /submit/{logger}",
-        false => "not found: the only path is /api/messages",
+        true => "not found: the paths are /api/messages, /api/v1/write and /submit/{logger}",
+        false => "not found: the paths are /api/messages and /api/v1/write",
     };
+    let samples = remote_write::methods(submit.clone(), Arc::clone(&config), series);
     super::openapi::MESSAGES
-        .register(Router::new(), Router::route, [("/api/messages", methods)])
+        .register(Router::new(), Router::route, [("/api/messages", methods), ("/api/v1/write", samples)])
         .with_state((submit.clone(), Arc::clone(&config)))
         .merge(bagheera::router(submit, config))
         .fallback(move || async move { refusal(StatusCode::NOT_FOUND, paths) })
@@ -175,7 +177,7 @@ impl Body {
     }
 
     /// Decompresses it, and reserves the memory to journal it.
-    pub(super) fn into_text(self, room: &mut Room) -> Result<Vec<u8>, Failed> {
+    pub(super) fn into_bytes(self, room: &mut Room) -> Result<Vec<u8>, Failed> {
         let body = inflate(self.encoding, self.bytes, self.bytes_max, room).map_err(|refused| match refused {
             Refused::TooLong => Failed::too_long(self.bytes_max),
             Refused::Unavailable(unavailable) => unavailable.into(),
@@ -184,7 +186,12 @@ impl Body {
             }
         })?;
         room.reach(COPIES * body.len())?;
-        Ok(split::to_utf8(body))
+        Ok(body)
+    }
+
+    /// The same, as UTF-8.
+    pub(super) fn into_text(self, room: &mut Room) -> Result<Vec<u8>, Failed> {
+        self.into_bytes(room).map(split::to_utf8)
     }
 }
 

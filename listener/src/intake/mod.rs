@@ -16,6 +16,7 @@ pub mod openapi;
 mod otlp;
 mod permissions;
 mod receive;
+pub mod remote_write;
 pub mod sampling;
 pub mod server;
 mod split;

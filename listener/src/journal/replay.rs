@@ -351,7 +351,7 @@ impl<'k> Reading<'k> {
     fn cut(&mut self) -> io::Result<()> {
         for (table, batch) in self.decoded.rows.batches().map_err(defect)? {
             if let Some(batch) = batch {
-                self.replayed.facts += batch.num_rows() as u64;
+                self.replayed.facts += table.definition().counted(batch.num_rows() as u64);
                 self.keep.rows(table, batch);
             }
         }

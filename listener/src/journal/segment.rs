@@ -36,9 +36,9 @@ impl Content {
         Content { facts, ..Content::default() }
     }
 
-    /// Adds rows, each a fact.
+    /// Adds decoded rows.
     pub fn add_rows(&mut self, table: Table, batch: RecordBatch) {
-        self.facts += batch.num_rows() as u64;
+        self.facts += table.definition().counted(batch.num_rows() as u64);
         self.put(table, batch);
     }
 

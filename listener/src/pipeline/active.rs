@@ -13,7 +13,6 @@ use crate::journal::record::Builder;
 use crate::journal::segment::Segments;
 use crate::live::{Broadcast, Live};
 use metlog_schemas::format::{self, Decoded, Scratch};
-use metlog_schemas::table::Table;
 use std::sync::Arc;
 
 /// Rows stay in their slot until there are this many, or until they are requested. Few enough that they are still in
@@ -167,8 +166,9 @@ impl Active {
         if let Some(active) = self.outbox.segments.lock().active() {
             memory += active.content.memory_bytes;
             has_content |= active.content.facts + active.closing_values > 0;
-            // Rows of losses are not facts, and a heartbeat may be all that arrived.
-            has_content |= active.content.rows.as_ref().is_some_and(|rows| !rows[Table::Metrics].is_empty());
+            // Rows of losses and of metadata are not facts, and may be all that arrived.
+            has_content |=
+                active.content.rows.as_ref().is_some_and(|rows| rows.iter().any(|(_, rows)| !rows.is_empty()));
         }
         (memory as u64, has_content)
     }

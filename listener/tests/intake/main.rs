@@ -14,6 +14,7 @@ mod privacy;
 mod probe;
 mod redeliver;
 mod registry;
+mod remote_write;
 mod retries;
 mod set_aside;
 mod submit;

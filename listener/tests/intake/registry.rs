@@ -78,6 +78,7 @@ fn examples(name: &str) -> Vec<Vec<u8>> {
             format::Arrival { time: now(), zone: "UTC", host: "h" }.write(b"<13>text", &mut datagram);
             vec![datagram]
         }
+        "remote_write" => vec![super::remote_write::series(&[("__name__", "up")], &[(1, 1.0), (2, 0.0)])],
         "toy" => vec![b"a=1".into()],
         _ => panic!("the format `{name}` needs an example here"),
     }

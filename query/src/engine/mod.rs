@@ -175,6 +175,15 @@ impl Engine {
         let bounds = Bounds { rows_max: self.config.rows_max, until, time_max, pool };
         Ok(ResultRows::new(Box::pin(RecordBatchStreamAdapter::new(schema, rows)), bounds, gaps, plan))
     }
+
+    /// Runs a strict query without the limit on rows, for a caller that reduces them as they come.
+    ///
+    /// # Errors
+    /// Same as [`Engine::query`].
+    pub async fn scan(&self, sql: &str, permissions: &Permissions, time: Duration) -> Result<ResultRows, Error> {
+        let unlimited = Engine { config: Config { rows_max: usize::MAX, ..self.config.clone() }, ..self.clone() };
+        unlimited.query_within(sql, permissions, time, true).await
+    }
 }
 
 /// One query, with all that it takes to start it again.

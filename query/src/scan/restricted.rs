@@ -2,8 +2,8 @@
 //!
 //! Rows are filtered in a node of the plan that lets nothing through: no statistics (which would say how many rows
 //! others have, and between which values), no limit, and none of the user's conditions, which may fail or take long on a
-//! row of somebody else. Only comparisons of times and trace ids with constants choose below it what is read: they
-//! cannot fail.
+//! row of somebody else. Only comparisons of times, trace ids and the series of samples with constants choose below it
+//! what is read: they cannot fail.
 use crate::permissions::{Permissions, columns_of};
 use crate::scan::forward::forward_scan;
 use crate::scan::pass_through::PassThrough;
@@ -127,7 +127,20 @@ fn filter(rows: SendableRecordBatchStream, table: Table, permissions: Arc<Permis
 
 /// True for a condition that may choose what is read. Without trace ids among them, opening a trace would read all spans.
 fn is_harmless(table: Table, filter: &Expr) -> bool {
-    is_of_times(table, filter) || crate::scan::trace_index::is_only_ids(filter)
+    is_of_times(table, filter) || crate::scan::trace_index::is_only_ids(filter) || is_of_series(table, filter)
+}
+
+/// True for a comparison of constants with the sort columns of a table of series. Without those, each PromQL selector
+/// would read all samples.
+fn is_of_series(table: Table, filter: &Expr) -> bool {
+    let definition = table.definition();
+    let is_sorted = |expr: &Expr| expr.try_as_col().is_some_and(|it| definition.order.contains(&it.name.as_str()));
+    match filter {
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::And | Operator::Or, right }) => {
+            is_of_series(table, left) && is_of_series(table, right)
+        }
+        comparison => definition.series().is_some() && compares_with_constants(comparison, is_sorted),
+    }
 }
 
 /// True for a comparison of a row's time or partition with constants: it reveals nothing about a row but its time, and

@@ -34,6 +34,8 @@ pub(crate) const CATALOG: &str = "metlog";
 pub(crate) const SCHEMA: &str = "public";
 /// What Graphite's names are looked up in: see [`FactTable::of_series`]. It is not listed among the tables.
 pub(crate) const SERIES: &str = "metric_series";
+/// Such unlisted names, each with its table.
+const SERIES_OF: [(&str, &str); 2] = [(SERIES, "metrics"), ("sample_series", "samples")];
 
 /// Where all tables of a query get their rows, at the point in time at which the first of them is scanned.
 pub(crate) struct Sources {
@@ -169,9 +171,10 @@ impl SchemaProvider for Snapshot {
         if let Some((_, table)) = self.tables.iter().find(|(table, _)| *table == name) {
             return Ok(Some(Arc::clone(table)));
         }
-        if name == SERIES {
-            let rows = Arc::new(FactTable::of_series(Arc::clone(&self.sources)));
-            return Ok(Filtered::of(Table::Metrics, rows, &self.permissions));
+        if let Some(table) = SERIES_OF.iter().find(|(series, _)| *series == name).and_then(|it| Table::from_name(it.1))
+        {
+            let rows = Arc::new(FactTable::of_series(table, Arc::clone(&self.sources)));
+            return Ok(Filtered::of(table, rows, &self.permissions));
         }
         let sources = Arc::clone(&self.sources);
         let table = match (name, &self.sources.listener, &self.sources.peers) {

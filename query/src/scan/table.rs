@@ -43,10 +43,10 @@ impl FactTable {
         FactTable { table, schema, sources, left_out: BTreeSet::new(), takes_summaries: false }
     }
 
-    /// Rows of `metrics`, at least one for each series and hour: a merged object that is wanted whole is represented by
+    /// Rows of `metrics` or `samples`, at least one for each series and hour: a merged object that is wanted whole is represented by
     /// its summary.
-    pub(crate) fn of_series(sources: Arc<Sources>) -> FactTable {
-        FactTable { takes_summaries: true, ..FactTable::new(Table::Metrics, sources) }
+    pub(crate) fn of_series(table: Table, sources: Arc<Sources>) -> FactTable {
+        FactTable { takes_summaries: true, ..FactTable::new(table, sources) }
     }
 
     /// The same without the rows of these objects.
@@ -109,7 +109,8 @@ impl FactTable {
         let reading = Reading {
             // Most rows in the remaining objects fall within the requested time range.
             filters_first: !filters.iter().all(|filter| is_of_times(self.table, filter)),
-            is_selective: self.table == Table::Spans && !filters.is_empty(),
+            is_selective: (self.table == Table::Spans || self.table.definition().series().is_some())
+                && !filters.is_empty(),
             wanted: wanted::clauses(filters).into(),
             times: times.range().map(|range| (time, range)),
             newest_first_by: pruning.has_window().then_some(time),

@@ -53,7 +53,7 @@ async fn names_that_are_nearly_right() {
         (
             "select * from logs",
             (1, 15),
-            &["no table `logs`", "messages, metrics, spans, pings, probes, trace_summaries, senders"],
+            &["no table `logs`", "messages, metrics, spans, pings, probes, ", ", trace_summaries, senders"],
         ),
         ("select cuont(*) from messages", (1, 8), &["no function `cuont`", "did you mean `count`?"]),
         ("select payload from messages where type = \"wsgi\"", (1, 43), &["no column `wsgi`", "single quotes: 'wsgi'"]),

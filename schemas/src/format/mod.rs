@@ -7,6 +7,7 @@ mod arrival;
 mod decoded;
 mod describe;
 pub mod otlp;
+pub mod prometheus;
 pub mod thrift;
 
 pub use crate::privacy::{DROPPED, Redacted, Redactor, UNREADABLE};
@@ -253,6 +254,7 @@ formats! {
     otlp_metrics: OtlpMetrics,
     oslo_metrics: OsloMetrics,
     syslog: Syslog,
+    #[cfg(feature = "samples")] remote_write: RemoteWrite,
     #[cfg(feature = "toy")] toy: ToyLines,
 }
 

@@ -80,6 +80,8 @@ pub struct Definition {
     pub rows_are_facts: bool,
     /// Who owns each row. If unknown, the table is visible only to unrestricted users.
     pub owner: Option<Owner>,
+    series: Option<&'static [&'static str]>,
+    is_counted: bool,
     schema: SchemaRef,
 }
 
@@ -97,6 +99,8 @@ impl Definition {
             time,
             rows_are_facts: true,
             owner: None,
+            series: None,
+            is_counted: true,
             schema: Arc::new(schema),
         }
     }
@@ -127,6 +131,31 @@ impl Definition {
     pub fn owned_by(mut self, owner: Owner) -> Definition {
         self.owner = Some(owner);
         self
+    }
+
+    /// Sets [`Definition::series`].
+    #[must_use]
+    pub fn with_series(mut self, columns: &'static [&'static str]) -> Definition {
+        self.series = Some(columns);
+        self
+    }
+
+    /// Marks its rows as descriptions of other rows, which the ledger does not count.
+    #[must_use]
+    pub fn uncounted(mut self) -> Definition {
+        (self.is_counted, self.rows_are_facts) = (false, false);
+        self
+    }
+
+    /// The columns that identify a series, if the table's order keeps the rows of each together. A merged object of such
+    /// a table has a summary with one row of each series.
+    pub fn series(&self) -> Option<&'static [&'static str]> {
+        self.series
+    }
+
+    /// How many of this many decoded rows the ledger counts.
+    pub fn counted(&self, rows: u64) -> u64 {
+        if self.is_counted { rows } else { 0 }
     }
 
     /// Its Arrow schema.

@@ -66,6 +66,8 @@ tables! {
     spans: Spans,
     pings: Pings,
     probes: Probes,
+    #[cfg(feature = "samples")] samples: Samples,
+    #[cfg(feature = "samples")] sample_metadata: SampleMetadata,
     #[cfg(feature = "toy")] toy: Toy,
 }
 

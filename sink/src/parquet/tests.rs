@@ -84,7 +84,8 @@ async fn a_batch_becomes_one_object_for_each_table_and_hour() {
     let (objects, store) = in_memory("ware/house");
     let batch = sample_batch().unwrap();
     let receipt = Parquet::new(Config::default(), store).write(&batch).await.unwrap();
-    assert_eq!(receipt, Receipt { written: 6 + 2 * 24 + 2 * OTHER_TABLES as u64, set_aside: 0 });
+    let of_others: u64 = Table::ALL[2..].iter().map(|table| table.definition().counted(2)).sum();
+    assert_eq!(receipt, Receipt { written: 6 + 2 * 24 + of_others, set_aside: 0 });
     let objects = objects_in(objects.as_ref()).await;
     let keys: Vec<&str> = objects.iter().map(|(key, _)| key.as_str()).collect();
     assert_eq!(keys.len(), 3 + 2 * OTHER_TABLES + INDEX_OBJECTS);

@@ -26,6 +26,10 @@ const SEARCHED_GROUP_ROWS: usize = 256 * 1024;
 const KEYED_GROUPS: usize = 16;
 const KEYED_GROUP_ROWS_MIN: usize = 8 * 1024;
 const KEYED_GROUP_PAGES: usize = 4;
+/// A query for one host's series reads about a page, however many hosts the object has.
+const SERIES_PAGE_ROWS: usize = 8 * 1024;
+/// Room for the labels of all series in a row group.
+const SERIES_DICTIONARY_BYTES: usize = 2 << 20;
 
 /// The order in which [`Encoder::merged`] takes rows.
 pub(super) fn merged_order(table: Table) -> &'static [&'static str] {
@@ -78,6 +82,15 @@ pub(super) fn merged_properties(table: Table, rows: u64, compression_level: i32)
     let properties = properties
         .set_max_row_group_row_count(Some(group_rows))
         .set_data_page_row_count_limit(group_rows / KEYED_GROUP_PAGES);
+    if table.definition().series().is_some() {
+        // The sort columns' bounds rule out as much as their Bloom filters, which would each cost a request.
+        let without_filter =
+            |it: WriterPropertiesBuilder, name: &&str| it.set_column_bloom_filter_enabled((*name).into(), false);
+        let properties = order.iter().fold(properties, without_filter);
+        return Ok(properties
+            .set_data_page_row_count_limit(SERIES_PAGE_ROWS)
+            .set_dictionary_page_size_limit(SERIES_DICTIONARY_BYTES));
+    }
     Ok(if order == table.definition().order { properties } else { properties.set_sorting_columns(None) })
 }
 

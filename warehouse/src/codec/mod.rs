@@ -1,6 +1,7 @@
 //! Everything that looks inside objects. The protocol sees only [`Codec`], so its simulation can use a cheaper one.
 mod decode;
 mod encode;
+mod first_rows;
 mod index;
 mod rollup;
 pub mod search;

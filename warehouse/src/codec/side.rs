@@ -1,5 +1,6 @@
 //! Builds side objects from the rows of a merged object.
 use super::encode::{GROUP_BYTES_MAX, config};
+use super::first_rows::FirstRows;
 use super::rollup::RollupWriter;
 use super::search;
 use super::series::SeriesSummary;
@@ -43,7 +44,10 @@ impl Sides {
             Ok(match side {
                 Side::Summary if layout::has_traces(table) => Box::new(TraceSummaries::new(compression_level)?),
                 Side::Search => Box::new(search::Writer::new(&table.schema())),
-                Side::Summary => Box::new(SeriesSummary::new(table.schema(), properties.clone())?),
+                Side::Summary => match table.definition().series() {
+                    Some(series) => Box::new(FirstRows::new(table.schema(), series, properties.clone())?),
+                    None => Box::new(SeriesSummary::new(table.schema(), properties.clone())?),
+                },
                 Side::Rollup(resolution) => Box::new(RollupWriter::new(resolution, properties.clone())?),
             })
         };

@@ -67,6 +67,22 @@ fn merged_metrics_have_each_name_in_few_row_groups() {
 }
 
 #[test]
+fn merged_samples_have_small_pages_and_a_summary_with_each_series_once() {
+    let sample = sample_rows(Table::Samples).unwrap();
+    let mut columns = take_record_batch(&sample, &Int64Array::from(vec![0; 40_000])).unwrap().columns().to_vec();
+    columns[0] = Arc::new(TimestampMicrosecondArray::from_iter_values(0..40_000).with_timezone("UTC"));
+    columns[1] = Arc::new(StringArray::from_iter_values((0..40_000).map(|nth| format!("m{}", nth % 2))));
+    columns[4] = Arc::new(StringArray::from_iter_values((0..40_000).map(|nth| format!("l{}", nth % 3))));
+    let output = merge(Table::Samples, 1 << 20, &[RecordBatch::try_new(sample.schema(), columns).unwrap()]);
+    let summary = read(output.sides[0].1.clone());
+    assert_eq!(strings(&summary, "name"), ["m0", "m0", "m0", "m1", "m1", "m1"]);
+    assert_eq!(strings(&summary, "labels"), ["l0", "l1", "l2", "l0", "l1", "l2"]);
+    let properties = encode::merged_properties(Table::Samples, 10_000_000, 1).unwrap().build();
+    assert_eq!(properties.data_page_row_count_limit(), 8_192);
+    assert!(properties.bloom_filter_properties(&"instance".into()).is_none());
+}
+
+#[test]
 fn merged_spans_are_sorted_like_originals_and_summarised() {
     let inputs = [spans(0, &[(1, "b"), (2, "a")]), spans(0, &[(1, "a"), (1, "c")])];
     let output = merge(Table::Spans, 1 << 20, &inputs);

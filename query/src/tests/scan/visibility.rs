@@ -146,15 +146,14 @@ async fn metrics_and_senders_are_tables_too() {
     check(ask(&running, "select count(*) as n from metrics").await, json!([{"n": 0}]));
     check(ask(&running, "select hostname from senders where lost > 2").await, json!([{"hostname": "h1"}]));
     let tables = "select table_name as t from information_schema.tables where table_schema = 'public' order by 1";
-    check(
-        ask(&running, tables).await,
-        json!([{"t": "messages"}, {"t": "metrics"}, {"t": "pings"}, {"t": "probes"}, {"t": "senders"}, {"t": "spans"}, {"t": "trace_summaries"}]),
-    );
+    let stored_and = |others: &[&'static str]| {
+        let mut names = [&Table::ALL.map(Table::name)[..], others].concat();
+        names.sort_unstable();
+        names.into_iter().map(|name| json!({ "t": name })).collect::<serde_json::Value>()
+    };
+    check(ask(&running, tables).await, stored_and(&["senders", "trace_summaries"]));
     let offline = engine(&Arc::new(InMemory::new()), None);
-    check(
-        ask(&offline, tables).await,
-        json!([{"t": "messages"}, {"t": "metrics"}, {"t": "pings"}, {"t": "probes"}, {"t": "spans"}, {"t": "trace_summaries"}]),
-    );
+    check(ask(&offline, tables).await, stored_and(&["trace_summaries"]));
     let error = ask(&offline, "select * from senders").await.unwrap_err();
     assert!(error.message.contains("running listener"), "{error}");
 }

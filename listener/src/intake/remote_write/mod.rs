@@ -1,0 +1,157 @@
+//! `POST /api/v1/write`: Prometheus's remote write 1.0 and 2.0.
+//!
+//! 204 means that every sample is on disk. After 400 the valid samples are, and the `…-Written` headers count them.
+//! Senders must retry 5xx, but Prometheus by default drops a request after 429, so all back-pressure is 503.
+mod active;
+
+pub use active::ActiveSeries;
+
+use super::bagheera;
+use super::http::{Body, Failed, peer_of, refusal};
+use super::submit::{Room, Submit};
+use crate::config::submit::SubmitConfig;
+use crate::pipeline::{Source, Trust};
+use active::ACTIVE_MINUTES;
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodRouter, post};
+use metlog_schemas::format::prometheus::{self, CODE, Invalid, Prepared, ROW_BYTES_MAX, Version};
+use metlog_schemas::format::prometheus::{EXEMPLAR, LABEL_BYTES_MAX, NATIVE_HISTOGRAM, TOO_MANY_SERIES};
+use std::sync::{Arc, OnceLock};
+
+/// Maximum body size after decompression.
+const BODY_BYTES_MAX: usize = 20 << 20;
+const CONTENT_TYPES: &str = "the content type must be application/x-protobuf, \
+    optionally with proto=prometheus.WriteRequest or proto=io.prometheus.write.v2.Request";
+
+/// The handlers of the path.
+pub fn methods<S>(submit: Submit, config: Arc<SubmitConfig>, active: Arc<ActiveSeries>) -> MethodRouter<S>
+where
+    S: Clone + Send + Sync + 'static,
+{
+    let handle = move |request: Request| async move {
+        if let Err(denied) = config.allow_any(request.headers(), bagheera::now_seconds()) {
+            return bagheera::refused(denied);
+        }
+        let (samples, mut response) =
+            write(&submit, active, request).await.unwrap_or_else(|failed| (0, failed.into_response()));
+        if response.status() == StatusCode::TOO_MANY_REQUESTS {
+            *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+        }
+        let written = [
+            ("x-prometheus-remote-write-samples-written", samples),
+            ("x-prometheus-remote-write-histograms-written", 0),
+            ("x-prometheus-remote-write-exemplars-written", 0),
+        ];
+        (written.map(|(name, count)| (name, HeaderValue::from(count))), response).into_response()
+    };
+    post(handle).fallback(|| async {
+        ([(header::ALLOW, "POST")], refusal(StatusCode::METHOD_NOT_ALLOWED, "POST a remote write request"))
+    })
+}
+
+/// The declared version. Senders of 1.0 may leave out the content type.
+fn version(headers: &HeaderMap) -> Option<Version> {
+    let Some(declared) = headers.get(header::CONTENT_TYPE) else { return Some(Version::First) };
+    let mut parts = declared.to_str().ok()?.split(';').map(str::trim);
+    parts.next().filter(|kind| kind.eq_ignore_ascii_case("application/x-protobuf"))?;
+    let proto = parts.filter_map(|part| part.split_once('=')).find(|(name, _)| name.eq_ignore_ascii_case("proto"));
+    match proto.map(|(_, message)| message.trim_matches('"')) {
+        None | Some("prometheus.WriteRequest") => Some(Version::First),
+        Some("io.prometheus.write.v2.Request") => Some(Version::Second),
+        Some(_) => None,
+    }
+}
+
+/// Returns the number of samples on disk, and the response.
+async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request) -> Result<(u64, Response), Failed> {
+    let unsupported = |why: &str| Failed::Permanent(StatusCode::UNSUPPORTED_MEDIA_TYPE, why.to_owned());
+    if metlog_schemas::format::name(CODE).is_none() {
+        let why = "this program was built without the feature `samples` of metlog-schemas";
+        return Err(Failed::Permanent(StatusCode::NOT_FOUND, why.to_owned()));
+    }
+    let version = version(request.headers()).ok_or_else(|| unsupported(CONTENT_TYPES))?;
+    // vmagent prefers zstd.
+    let encoding = request.headers_mut().entry(header::CONTENT_ENCODING).or_insert(HeaderValue::from_static("snappy"));
+    if !["snappy", "zstd"].iter().any(|name| encoding.as_bytes().eq_ignore_ascii_case(name.as_bytes())) {
+        return Err(unsupported("the content encoding must be snappy or zstd"));
+    }
+    let (source, series_max, outcome) = (peer_of(&request), active.series_max, Arc::new(OnceLock::new()));
+    let journaled = async {
+        let (body, room) = Body::read(submit, request, BODY_BYTES_MAX).await?;
+        let (this, outcome) = (submit.clone(), Arc::clone(&outcome));
+        let make = move |room: &mut Room| {
+            let (record, prepared) = prepare(&this, &active, version, body, source, room)?;
+            outcome.get_or_init(|| prepared);
+            Ok::<_, Failed>(record)
+        };
+        submit.submit_request(CODE, source, room, |samples| !samples.is_empty(), make).await
+    };
+    let whole = journaled.await.inspect_err(|failed| match failed {
+        Failed::Permanent(StatusCode::PAYLOAD_TOO_LARGE, _) => submit.refuse("remote_write_too_long", source, b""),
+        Failed::Permanent(..) => submit.refuse("remote_write_unreadable", source, b""),
+        Failed::Unavailable(_) => (),
+    })?;
+    let mut problems = Vec::new();
+    if let Some(prepared) = outcome.get() {
+        for ((reason, count), (_, name)) in prepared.counts.rejected.iter().zip(&prepared.examples) {
+            submit.ingest.reject(reason, *count, source, name.as_bytes());
+            // 1.0 does not specify exemplars, and its senders cannot tell a partial write from a failed one.
+            if *reason != EXEMPLAR || version != Version::First {
+                problems.push(format!("{count} {reason}, first in `{name}`: {}", explain(reason, series_max)));
+            }
+        }
+    }
+    let response = match problems.is_empty() {
+        true => StatusCode::NO_CONTENT.into_response(),
+        false => {
+            let message = format!("{} samples were stored; rejected: {}", whole.accepted, problems.join("; "));
+            refusal(StatusCode::BAD_REQUEST, &message)
+        }
+    };
+    Ok((whole.accepted, response))
+}
+
+/// Returns the record to journal, and what was left out of it. Metadata is journaled first, in a record of its own.
+fn prepare(
+    submit: &Submit,
+    active: &ActiveSeries,
+    version: Version,
+    body: Body,
+    source: Source,
+    room: &mut Room,
+) -> Result<(Vec<u8>, Prepared), Failed> {
+    let (body, mut admission) = (body.into_bytes(room)?, active.begin());
+    let mut prepared = prometheus::prepare(version, &body, &mut admission).map_err(|invalid| match invalid {
+        Invalid::TooLarge => {
+            let why = format!("its samples and their labels exceed {ROW_BYTES_MAX} bytes: send fewer at a time");
+            Failed::Permanent(StatusCode::PAYLOAD_TOO_LARGE, why)
+        }
+        _ => {
+            let why = "the body is not the protobuf message that its content type declares";
+            Failed::Permanent(StatusCode::BAD_REQUEST, why.to_owned())
+        }
+    })?;
+    room.reach(body.len() + 2 * prepared.samples.len() + prepared.row_bytes)?;
+    if !prepared.metadata.is_empty() {
+        submit.journal(CODE, std::iter::once(prepared.metadata.as_slice()), source, Trust::Authorised)?;
+        admission.commit_metadata();
+    }
+    Ok((std::mem::take(&mut prepared.samples), prepared))
+}
+
+fn explain(reason: &str, series_max: usize) -> String {
+    match reason {
+        TOO_MANY_SERIES => format!(
+            "this listener has reached its limit of {series_max} series with samples in the last {ACTIVE_MINUTES} \
+             minutes: drop the label that makes so many, or raise `listener.remote_write_series_max`"
+        ),
+        NATIVE_HISTOGRAM => "native histograms are not supported: send classic ones".to_owned(),
+        EXEMPLAR => "exemplars are not stored: set `send_exemplars: false`".to_owned(),
+        _ => format!(
+            "a series needs `__name__`, unique label names, at most {LABEL_BYTES_MAX} bytes of labels in UTF-8, and \
+             times from 1970 to 9999"
+        ),
+    }
+}

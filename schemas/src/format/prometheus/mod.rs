@@ -1,0 +1,191 @@
+//! Requests of Prometheus's remote write 1.0 and 2.0: what is kept of one, and why the rest is not.
+//!
+//! What is kept becomes a request of 1.0 with only valid series, so the journal has one format, and a replay needs to
+//! know nothing of the limits.
+// Without the feature, nothing decodes what this writes.
+#![cfg_attr(not(feature = "samples"), allow(dead_code))]
+pub(super) mod messages;
+#[cfg(all(test, feature = "samples"))]
+mod tests;
+
+use super::Counts;
+use super::otlp::each;
+use super::otlp::proto::Malformed;
+use messages::{METADATA, Metadata, NAME, SERIES, Series};
+use std::collections::HashSet;
+
+/// The journal record code of the format `remote_write`.
+pub const CODE: u8 = 50;
+/// Maximum size of a series' labels.
+pub const LABEL_BYTES_MAX: usize = 16 << 10;
+/// Maximum size of a request's rows, in which each sample has a copy of its labels.
+pub const ROW_BYTES_MAX: usize = 64 << 20;
+/// What a row takes besides its labels.
+const ROW_BYTES: usize = 32;
+
+/// The rejection reason for samples of series beyond the limit.
+pub const TOO_MANY_SERIES: &str = "too_many_series";
+/// The rejection reason for exemplars.
+pub const EXEMPLAR: &str = "exemplar";
+/// The rejection reason for native histograms.
+pub const NATIVE_HISTOGRAM: &str = "native_histogram";
+pub(super) const OUT_OF_RANGE: &str = "timestamp_out_of_range";
+
+/// The protobuf message of a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Version {
+    /// `prometheus.WriteRequest`
+    First,
+    /// `io.prometheus.write.v2.Request`
+    Second,
+}
+
+/// Why nothing of a request can be kept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Invalid {
+    /// It is not the declared message.
+    Malformed,
+    /// Its rows would exceed [`ROW_BYTES_MAX`].
+    TooLarge,
+}
+
+impl From<Malformed> for Invalid {
+    fn from(_: Malformed) -> Invalid {
+        Invalid::Malformed
+    }
+}
+
+/// What a receiver remembers from one request to the next.
+pub trait Receiver {
+    /// False if the series with these sorted labels is beyond the limit. `ends`: its last sample is a staleness marker.
+    fn admits(&mut self, labels: &[(&str, &str)], ends: bool) -> bool;
+
+    /// False if this name, type, help text and unit were stored recently.
+    fn wants_metadata(&mut self, metadata: [&str; 4]) -> bool;
+}
+
+/// What is kept of a request, and what is not.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Prepared {
+    /// A request of the format [`CODE`] with the samples; empty if there are none.
+    pub samples: Vec<u8>,
+    /// Another with the metadata, which is apart so that a retry's samples equal the first attempt's.
+    pub metadata: Vec<u8>,
+    /// About the size of their rows.
+    pub row_bytes: usize,
+    /// Samples, histograms and exemplars that are not kept.
+    pub counts: Counts,
+    /// For each reason, the name of the first metric that it applies to.
+    pub examples: Vec<(&'static str, String)>,
+}
+
+/// Reads an uncompressed request.
+///
+/// # Errors
+/// [`Invalid`].
+pub fn prepare(version: Version, request: &[u8], receiver: &mut impl Receiver) -> Result<Prepared, Invalid> {
+    let samples = Vec::with_capacity(request.len());
+    let mut reader = Reader { prepared: Prepared { samples, ..Prepared::default() }, seen: HashSet::new(), receiver };
+    let (field, symbols) = match version {
+        Version::First => (SERIES, None),
+        Version::Second => (5, Some(symbols(request)?)),
+    };
+    let (mut series, mut fields) = (Series::default(), super::otlp::proto::Cursor::new(request));
+    while let Some((number, value)) = fields.next()? {
+        match (number, version) {
+            _ if number == field => {
+                series.read(value.bytes()?, symbols.as_deref())?;
+                reader.add_series(&mut series)?;
+            }
+            (METADATA, Version::First) => reader.add_metadata(Metadata::read(value.bytes()?)?)?,
+            // The other version, which would otherwise pass for an empty request.
+            (SERIES, Version::Second) | (4 | 5, Version::First) => return Err(Invalid::Malformed),
+            _ => (),
+        }
+    }
+    Ok(reader.prepared)
+}
+
+/// `None` for a symbol that is not UTF-8.
+fn symbols(request: &[u8]) -> Result<Vec<Option<&str>>, Invalid> {
+    let (mut symbols, mut is_complete) = (Vec::new(), true);
+    each(request, 4, |symbol| {
+        is_complete = symbols.len() < ROW_BYTES_MAX / ROW_BYTES;
+        symbols.extend(is_complete.then(|| std::str::from_utf8(symbol).ok()));
+        Ok(())
+    })?;
+    if is_complete { Ok(symbols) } else { Err(Invalid::TooLarge) }
+}
+
+struct Reader<'a, 'r, R> {
+    prepared: Prepared,
+    seen: HashSet<Metadata<'a>>,
+    receiver: &'r mut R,
+}
+
+impl<'a, R: Receiver> Reader<'a, '_, R> {
+    fn add_series(&mut self, series: &mut Series<'a>) -> Result<(), Invalid> {
+        self.spend((series.label_bytes.min(LABEL_BYTES_MAX) + ROW_BYTES) * series.samples.max(1) as usize)?;
+        let (mut valid, mut ends) = (0, false);
+        series.each_sample(|sample| {
+            valid += u64::from(sample.time().is_some());
+            ends = sample.value().is_none();
+        })?;
+        let name = series.label(NAME);
+        self.reject(NATIVE_HISTOGRAM, series.histograms, name);
+        self.reject(EXEMPLAR, series.exemplars, name);
+        self.reject(OUT_OF_RANGE, series.samples - valid, name);
+        let admitted = check_labels(series).and_then(|()| {
+            (valid == 0 || self.receiver.admits(&series.labels, ends)).then_some(()).ok_or(TOO_MANY_SERIES)
+        });
+        if let Err(reason) = admitted {
+            self.reject(reason, valid, name);
+            return Ok(());
+        }
+        if valid > 0 {
+            series.write(&series.labels, &mut self.prepared.samples)?;
+        }
+        self.add_metadata(series.metadata.map(|metadata| metadata.for_series(name)))
+    }
+
+    fn add_metadata(&mut self, metadata: Option<Metadata<'a>>) -> Result<(), Invalid> {
+        let Some(metadata) = metadata else { return Ok(()) };
+        let texts = [metadata.name, metadata.kind(), metadata.help, metadata.unit];
+        self.spend(texts.iter().map(|text| text.len()).sum::<usize>() + ROW_BYTES)?;
+        if self.seen.insert(metadata) && self.receiver.wants_metadata(texts) {
+            metadata.write(&mut self.prepared.metadata);
+        }
+        Ok(())
+    }
+
+    fn spend(&mut self, bytes: usize) -> Result<(), Invalid> {
+        self.prepared.row_bytes += bytes;
+        if self.prepared.row_bytes > ROW_BYTES_MAX { Err(Invalid::TooLarge) } else { Ok(()) }
+    }
+
+    fn reject(&mut self, reason: &'static str, count: u64, name: &str) {
+        if count > 0 && self.prepared.examples.iter().all(|(known, _)| *known != reason) {
+            self.prepared.examples.push((reason, name.chars().take(super::REJECT_BYTES_MAX).collect()));
+        }
+        self.prepared.counts.reject(reason, count);
+    }
+}
+
+/// Sorts the labels, which not every sender does, and returns the rejection reason if they are invalid.
+fn check_labels(series: &mut Series<'_>) -> Result<(), &'static str> {
+    if series.label_bytes > LABEL_BYTES_MAX {
+        return Err("labels_too_long");
+    }
+    let is_ordered = |labels: &[(&str, &str)]| labels.is_sorted_by(|a, b| a.0 < b.0);
+    let has_repeats = !is_ordered(&series.labels) && {
+        series.labels.sort_unstable();
+        !is_ordered(&series.labels)
+    };
+    if !series.is_readable || has_repeats || series.labels.first().is_some_and(|(name, _)| name.is_empty()) {
+        return Err("bad_labels");
+    }
+    if series.label(NAME).is_empty() { Err("no_metric_name") } else { Ok(()) }
+}

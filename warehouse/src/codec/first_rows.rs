@@ -1,0 +1,46 @@
+//! The summary of merged samples: the first row of each series. Real rows keep the table's columns and permissions.
+use super::side::SideWriter;
+use crate::error::Result;
+use arrow::array::{BooleanArray, BooleanBufferBuilder, RecordBatch};
+use arrow::compute::kernels::cmp::distinct;
+use arrow::compute::{filter_record_batch, or};
+use arrow::datatypes::SchemaRef;
+use bytes::Bytes;
+use parquet::arrow::ArrowWriter;
+use parquet::file::properties::WriterProperties;
+
+pub(super) struct FirstRows {
+    writer: ArrowWriter<Vec<u8>>,
+    /// The columns that identify a series. Its rows are adjacent.
+    series: Vec<usize>,
+    last: Option<RecordBatch>,
+}
+
+impl FirstRows {
+    pub(super) fn new(schema: SchemaRef, series: &[&str], properties: WriterProperties) -> Result<FirstRows> {
+        let series = series.iter().map(|name| schema.index_of(name)).collect::<std::result::Result<_, _>>()?;
+        Ok(FirstRows { writer: ArrowWriter::try_new(Vec::new(), schema, Some(properties))?, series, last: None })
+    }
+
+    /// For each row of `rows`, true if its series is not that of the same row of `others`.
+    fn differ(&self, rows: &RecordBatch, others: &RecordBatch) -> Result<BooleanArray> {
+        let none = BooleanArray::from(vec![false; rows.num_rows()]);
+        self.series.iter().try_fold(none, |any, at| Ok(or(&any, &distinct(rows.column(*at), others.column(*at))?)?))
+    }
+}
+
+impl SideWriter for FirstRows {
+    fn add(&mut self, rows: &RecordBatch) -> Result<()> {
+        let Some(others) = rows.num_rows().checked_sub(1) else { return Ok(()) };
+        let (last, rest) = (self.last.replace(rows.slice(others, 1)), rows.slice(1, others));
+        let rest = self.differ(&rest, &rows.slice(0, others))?;
+        let mut is_first = BooleanBufferBuilder::new(rest.len() + 1);
+        is_first.append(last.map_or(Ok(true), |last| self.differ(&rows.slice(0, 1), &last).map(|it| it.value(0)))?);
+        is_first.append_buffer(rest.values());
+        Ok(self.writer.write(&filter_record_batch(rows, &BooleanArray::new(is_first.finish(), None))?)?)
+    }
+
+    fn finish(self: Box<Self>) -> Result<Bytes> {
+        Ok(self.writer.into_inner()?.into())
+    }
+}
