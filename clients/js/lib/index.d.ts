@@ -166,6 +166,8 @@ export declare const span: Client['span']
 export declare const trace: Client['trace']
 /** Returns the current span's context, for injecting into a request. */
 export declare function currentContext(): Context | undefined
+/** Returns the current span's IDs as the fields of a log record, such as for pino's `mixin`. */
+export declare function traceFields(): { trace_id?: string; span_id?: string }
 export declare const flush: Client['flush']
 export declare const close: Client['close']
 export declare const stats: Client['stats']

@@ -9,7 +9,7 @@
 
 const { Client, Outcome } = require('./client.js')
 const { Captured, ConfigError, fromEnvironment } = require('./config.js')
-const { Span, currentContext } = require('./spans.js')
+const { Span, currentContext, traceFields } = require('./spans.js')
 
 /** The default client, one per process or worker thread. */
 const client = new Client()
@@ -25,5 +25,5 @@ const calls = [
   'span', 'trace', 'flush', 'close', 'stats',
 ] // prettier-ignore
 
-module.exports = { Captured, Client, ConfigError, Outcome, Span, client, currentContext, init }
+module.exports = { Captured, Client, ConfigError, Outcome, Span, client, currentContext, init, traceFields }
 for (const call of calls) module.exports[call] = client[call].bind(client)

@@ -3,7 +3,7 @@ import metlog from './index.js'
 
 export const {
   Captured, Client, ConfigError, Outcome, Span, client, currentContext, init, send, message, incr, decr, count, gauge, gaugeDelta, timing,
-  histogram, set, timer, time, span, trace, flush, close, stats,
+  histogram, set, timer, time, span, trace, flush, close, stats, traceFields,
 } = metlog // prettier-ignore
 
 export default metlog

@@ -28,6 +28,12 @@ const NANOS = 1_000_000
 /** One per process: an instance per request would leak. */
 const current = new AsyncLocalStorage()
 
+/** Returns the current span's IDs as the fields of a log record, such as for pino's `mixin`. */
+function traceFields() {
+  const context = currentContext()
+  return context === undefined ? {} : { trace_id: context.traceId, span_id: context.spanId }
+}
+
 /** Returns the current span's context, for injecting into a request. */
 function currentContext() {
   const held = current.getStore()
@@ -313,4 +319,4 @@ function anyValue(value, depth) {
   return value === null || value === undefined ? Buffer.alloc(0) : field(1, Buffer.from(asText(value)))
 }
 
-module.exports = { Span, current, currentContext }
+module.exports = { Span, current, currentContext, traceFields }

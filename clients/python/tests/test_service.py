@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import socket
 import subprocess
 import sys
 
@@ -146,6 +147,50 @@ def test_fastapi_spans_have_route_and_exception(start, route):
     paths = [f"{start}/notes/7", f"{start}/notes/13", "/nothing"]
     assert [browser.get(path).status_code for path in paths] == [200, 500, 404]
     assert app.requests() == expected(route)
+
+
+def test_fastapi_span_has_an_exception_that_a_handler_answered():
+    import fastapi.testclient
+
+    app, server = App(), fastapi.FastAPI()
+
+    @server.get("/{status}")
+    def fail(status: int):
+        raise fastapi.HTTPException(status, "upstream down")
+
+    server.add_middleware(metlog.asgi.Middleware, client=app.client)
+    browser = fastapi.testclient.TestClient(server)
+    assert [browser.get(path).status_code for path in ["/503", "/404"]] == [503, 404]
+    assert [span[2:] for span in app.requests()] == [
+        ("503: upstream down", ("fastapi.exceptions.HTTPException", "fail")),
+        ("",),
+    ]
+
+
+def test_uvicorn_without_its_log_config_reports_exceptions_to_the_root_logger():
+    import fastapi
+    import httpx
+    import uvicorn
+
+    app, api = App(), fastapi.FastAPI()
+    api.get("/")(lambda: note(13))
+
+    async def request(listening):
+        server = uvicorn.Server(uvicorn.Config(api, log_config=None))
+        serving = asyncio.create_task(server.serve([listening]))
+        async with httpx.AsyncClient(trust_env=False, timeout=60) as browser:
+            await browser.get(f"http://127.0.0.1:{listening.getsockname()[1]}/")
+        server.should_exit = True
+        await serving
+
+    logging.getLogger().addHandler(handler := metlog.handler.Handler(app.client))
+    try:
+        asyncio.run(request(socket.create_server(("127.0.0.1", 0))))
+    finally:
+        logging.getLogger().removeHandler(handler)
+    app.client.close()
+    [fields] = [dict(message["fields"]) for message in messages(app.sent) if message["severity"] == 3]
+    assert (fields["service.name"], fields["exception.type"]) == ("notes", "RuntimeError")
 
 
 @pytest.mark.parametrize(

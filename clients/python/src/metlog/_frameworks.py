@@ -1,7 +1,7 @@
 """What only a web framework knows about a request: its route's template, and an exception that it turned into a 500.
 
 Flask and Django pass neither on to a middleware, so a few of their methods are wrapped, once. The wrappers do nothing
-outside a request. Starlette and FastAPI leave the route in the ASGI scope.
+outside a request. Starlette and FastAPI leave the route in the ASGI scope, but keep an exception that has a handler.
 """
 
 from __future__ import annotations
@@ -36,6 +36,7 @@ def watch() -> None:
     _wrap(flask, "handle_exception", _exception)
     _wrap(getattr(sys.modules.get("django.core.handlers.base"), "BaseHandler", None), "resolve_request", _django_route)
     _wrap(sys.modules.get("django.core.handlers.exception"), "handle_uncaught_exception", _exception)
+    _wrap(sys.modules.get("starlette._exception_handler"), "_lookup_exception_handler", _exception)
 
 
 def _wrap(owner: Any, name: str, note: Callable[[Findings, Any], None]) -> None:
