@@ -42,7 +42,8 @@ fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
         "level" | "lvl" | "severity" | "Level" | "LogLevel" | "log_level" => (Column::Severity, 1),
         "msg" | "@m" | "RenderedMessage" | "MESSAGE" => (Column::Message, 0),
         "message" => (Column::Message, 1),
-        "Message" | "event" | "fields.message" | "log" | "payload" => (Column::Message, AMBIGUOUS),
+        "Message" | "event" | "fields.message" | "log" => (Column::Message, AMBIGUOUS),
+        "payload" => (Column::Message, AMBIGUOUS + 1),
         "service.name" | "SYSLOG_IDENTIFIER" => (Column::Logger, 0),
         "logger" | "log.logger" => (Column::Logger, 1),
         // Only bunyan, which also writes `v`, reserves the name.
@@ -60,6 +61,13 @@ fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
         "Properties.SpanId" => (Column::SpanId, 2),
         _ => return None,
     })
+}
+
+/// True for a key with which other loggers state a time, severity or message, and Metlog JSON does not.
+pub fn is_foreign(key: &str) -> bool {
+    let found = column_of(key, &Fields::default()).filter(|(_, rank)| *rank < AMBIGUOUS);
+    matches!(found, Some((Column::Time | Column::Severity | Column::Message, _)))
+        && !matches!(key, "timestamp" | "severity")
 }
 
 /// What was found, apart from the columns that are set in the record.
@@ -115,7 +123,7 @@ pub fn extract(
         if is_rendered {
             taken[Column::Message as usize] = usize::MAX;
         }
-        is_rendered || ranks[Column::Message as usize] == AMBIGUOUS
+        is_rendered || ranks[Column::Message as usize] <= AMBIGUOUS + 1
     };
     record.fields.remove(&taken);
     for (key, id) in ["trace_id", "span_id"].into_iter().zip(ids) {

@@ -30,7 +30,8 @@ pub fn read<'l>(line: &'l str, value: &mut String, record: &mut Record) -> Optio
         return None;
     }
     origin(hosts, &mut add)?;
-    add("ident", ident);
+    // Nobody runs identd any more, so a virtual host often has its place.
+    add(if ident.contains('.') { "vhost" } else { "ident" }, ident);
     add("user", user);
     // Flask's development server colours the request.
     if let Cow::Owned(request) = without_colours(&record.payload) {

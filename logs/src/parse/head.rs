@@ -19,6 +19,8 @@ const ESCAPE: char = '\x1b';
 const COMMON: [&str; 13] = [
     "TRACE", "DEBUG", "INFO", "NOTICE", "WARN", "WARNING", "ERROR", "SEVERE", "CRITICAL", "FATAL", "INF", "WRN", "ERR",
 ];
+/// Those that no logger is named after.
+const USUAL: [&str; 5] = ["debug", "info", "warn", "warning", "error"];
 /// Those that winston and .NET write before a colon.
 const LOWER_CASE: [&str; 12] =
     ["silly", "verbose", "debug", "info", "warn", "warning", "error", "fatal", "trce", "dbug", "fail", "crit"];
@@ -32,7 +34,7 @@ static TIME: LazyLock<Option<Regex>> = LazyLock::new(|| {
           | (?:\d{4}|\d\d)?[01]\d[0-3]\d\x20\x20? )
         \d?\d:\d\d:\d\d (?:[.,]\d+)? (?:(?:\x20|(?u:\x{202f}))[AP]M\b)?
         (?: Z | [+-]\d\d(?::?\d\d)?\b | \x20[+-]\d\d:?\d\d\b
-          | \x20[+-][01]\d\x20\[ | \x20(?:UTC|GMT)[+-]\d\d?(?::?\d\d)?\b | \x20(?:ZONES)\b
+          | \x20(?:UTC|GMT)[+-]\d\d?(?::?\d\d)?\b | \x20(?:ZONES)\b
           | \x20(?:Africa|America|Asia|Atlantic|Australia|Etc|Europe|Indian|Pacific)/[\w/+-]+ )?
       | [A-Z][a-z]{2}\x20[A-Z][a-z]{2}\x20[\x20\d]\d\x20\d\d:\d\d:\d\d(?:\.\d+)?(?:\x20(?:ZONES))?\x20\d{4}
       | \d\d[01]\d[0-3]\d\x20[0-2]\d[0-5]\d[0-5]\d\b
@@ -68,6 +70,8 @@ pub enum Shown {
     Nothing,
     /// That of a syslog daemon.
     Syslog,
+    /// Perhaps that, if the next line is from the same host. This is its checksum.
+    Host(u32),
     /// A time, and a severity after this many names.
     Names(u8),
     /// A time and the message.
@@ -88,8 +92,9 @@ impl Shown {
         match (severity, *self) {
             _ if !head.has_time() => (),
             (Some(_), _) => *self = Shown::Names(head.names),
-            // The file of a syslog daemon has lines such as `-- MARK --`.
-            (None, Shown::Syslog) => (),
+            // The file of a syslog daemon has lines such as `-- MARK --`, and any other may have a second writer.
+            (None, Shown::Syslog | Shown::Host(_)) => (),
+            (None, Shown::Names(_)) if !head.is_like_go => (),
             (None, _) => *self = Shown::Prose,
         }
         severity
@@ -175,12 +180,18 @@ impl Head {
                 let at = if text[length..].starts_with(end) { Some(length) } else { text[..length].rfind(end) };
                 return at.filter(|at| *at > 0).map(|at| &text[at + 1..]);
             }
+            Part::ClassName => {
+                let rest = skip(text, |byte| !byte.is_ascii_whitespace());
+                let name = text[..text.len() - rest.len()].strip_suffix(':')?;
+                return name.contains(|c: char| c.is_ascii_uppercase()).then_some(rest);
+            }
             Part::Time => return None,
             Part::TimeLike(shape) => return is_like(text, shape).then(|| self.take_time(text, at, (0, shape.len()))),
             Part::Capitals => in_capitals(text)?,
             Part::OneOf(names) => names.iter().find_map(|(name, level)| Some((*level, text.strip_prefix(name)?)))?,
             Part::Level => level_after_brackets(text)?,
             Part::LevelAfterColumns(words_max) => self.level_after_columns(text, words_max)?,
+            Part::CsvLevel => (csv_level(text)?, ""),
             Part::PostgresLevel => {
                 let (_, label, rest) = postgres_label(text)?;
                 let sequel = POSTGRES_SEQUELS.contains(&label).then_some(Severity::INFORMATIONAL);
@@ -194,15 +205,9 @@ impl Head {
     fn level_after_columns<'t>(&mut self, mut text: &'t str, words_max: u8) -> Option<(Severity, &'t str)> {
         for _ in 0..COLUMNS_MAX {
             text = skip(text, is_separator);
-            if let Some(found) = in_brackets(text) {
-                // Brackets are enough to tell it from the word before.
-                self.words = if self.words == 1 { 0 } else { self.words };
-                return Some(found);
-            }
-            if let Some((severity, rest)) = bare_level(text) {
-                let name = text[..text.len() - rest.len()].trim_start_matches("level=");
-                let is_it = |common: &&str| *common == name || (self.words == 0 && common.eq_ignore_ascii_case(name));
-                return (self.names == 0 || COMMON.iter().any(is_it)).then_some((severity, rest));
+            if let Some((severity, rest)) = in_brackets(text).or_else(|| bare_level(text)) {
+                let column = &text[..text.len() - rest.len()];
+                return level_after_namesake(column, rest).or_else(|| self.believe(column).then_some((severity, rest)));
             }
             if let Some(rest) = after_brackets(text) {
                 text = rest;
@@ -213,8 +218,9 @@ impl Head {
             let is_delimited = ["- ", "|", "\t"].iter().any(|it| rest.trim_start_matches(' ').starts_with(it))
                 || rest.starts_with('[')
                 || (rest.starts_with(':') && !rest.starts_with(": "));
-            let is_qualified = word.trim_end_matches('.').contains(['.', '_', '/', '@', '=', '-', '#']);
-            self.words += u8::from(!is_delimited && !is_qualified);
+            let is_qualified = word.trim_end_matches('.').contains(['.', '_', '/', '@', '=', '-', '#'])
+                || word.as_bytes().windows(2).any(|pair| pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase());
+            self.words += u8::from(!is_delimited && (!is_qualified || self.is_like_go));
             if word.is_empty() || self.words > words_max {
                 return None;
             }
@@ -224,6 +230,35 @@ impl Head {
         }
         None
     }
+
+    /// False if a column that names a severity cannot be meant as one here. Otherwise notes how doubtful it is.
+    fn believe(&mut self, column: &str) -> bool {
+        let name = column.trim_start_matches("level=").trim_matches(|c: char| !c.is_ascii_alphabetic());
+        let (is_common, is_bracketed) = (COMMON.contains(&name), column.starts_with(['[', '<']));
+        match (self.names, self.words) {
+            // Brackets are enough to tell it from the word before.
+            (_, 1) if is_common && is_bracketed => self.words = 0,
+            // `ALERT sent`
+            (0, _) if self.is_like_go && !is_common && column == name => self.words = 1,
+            _ => (),
+        }
+        let is_marked = is_bracketed || (self.words == 0 && !column.starts_with(['(', '{']));
+        let last = name.rsplit([':', '/']).next().unwrap_or(name);
+        self.names == 0
+            || is_common
+            || (is_bracketed && self.words == 0)
+            || (is_marked && COMMON.iter().any(|common| common.eq_ignore_ascii_case(last)))
+    }
+}
+
+/// The severity after a column that is rather a logger with the name of one, as in `[alert] INFO`.
+fn level_after_namesake<'t>(column: &str, rest: &'t str) -> Option<(Severity, &'t str)> {
+    let name = column.trim_matches(|c: char| !c.is_ascii_alphabetic());
+    if !name.contains(|c: char| c.is_ascii_lowercase()) || USUAL.iter().any(|usual| usual.eq_ignore_ascii_case(name)) {
+        return None;
+    }
+    let next = skip(rest, is_separator);
+    in_capitals(next).filter(|(_, after)| COMMON.contains(&&next[..next.len() - after.len()]))
 }
 
 /// The start of a message, without padding and colours.
@@ -274,12 +309,20 @@ fn time_at(text: &str, times: &TimeReader) -> Option<(usize, usize)> {
     let start = usize::from(text.starts_with('['));
     let own = |start: usize| Some((start, start + times.length_of_own(&text[start..])?));
     own(0).or_else(|| own(start)).or_else(|| {
-        // An offset of whole hours could be any number, so it is matched together with the bracket that PostgreSQL
-        // puts next.
         let pattern = TIME.as_ref().filter(|_| text[start..].starts_with(|c: char| matches!(c, '0'..='9' | 'A'..='Z')));
-        let time = pattern?.find(&text[start..])?.as_str().trim_end_matches([' ', '[']);
-        Some((start, start + time.len()))
+        let time = pattern?.find(&text[start..])?.as_str();
+        let offset = time.rsplit_once(' ').filter(|(_, zone)| zone.starts_with(['+', '-']));
+        let clock_end = start + offset.map_or(time.len(), |(clock, _)| clock.len());
+        Some((start, if has_postgres_offset(&text[clock_end..]) { clock_end + 4 } else { start + time.len() }))
     })
+}
+
+/// ` -03` after a time could be any number, or the start of `-03:30`, so the rest must look like PostgreSQL's prefix.
+fn has_postgres_offset(text: &str) -> bool {
+    (is_like(text, " +99") || is_like(text, " -99")) && {
+        let rest = &text[4..];
+        rest.starts_with(" [") || (!is_like(rest, "9") && !is_like(rest, ":99 ") && postgres_label(rest).is_some())
+    }
 }
 
 fn after_gap(mut text: &str) -> &str {
@@ -346,7 +389,8 @@ fn bare_level(text: &str) -> Option<(Severity, &str)> {
 fn in_brackets(text: &str) -> Option<(Severity, &str)> {
     let rest = after_brackets(text)?;
     let inside = text[1..text.len() - rest.len() - 1].trim_ascii();
-    let last = inside.rsplit([':', '/']).next().filter(|name| name.len() >= 3 && split_letters(name).1.is_empty());
+    let last = inside.rsplit([':', '/']).next().filter(|_| !inside.starts_with('/') && !inside.contains("//"));
+    let last = last.filter(|name| name.len() >= 3 && split_letters(name).1.is_empty());
     // A thread or a logger may have such a name.
     let last = last.filter(|name| !matches!(*name, "config" | "exception")).and_then(severity::read);
     let first = || in_capitals(inside).filter(|(_, more)| more.starts_with([' ', '/'])).map(|(severity, _)| severity);
@@ -360,4 +404,13 @@ fn postgres_label(text: &str) -> Option<(&str, &str, &str)> {
     let prefix = text[..colon].trim_end_matches(|c: char| c.is_ascii_uppercase());
     let label = &text[prefix.len()..colon];
     (label.len() >= 3 && !prefix.contains('\n')).then_some((prefix, label, &text[colon..]))
+}
+
+/// PostgreSQL's CSV has the severity before the five characters of an SQLSTATE, and the message after them.
+fn csv_level(text: &str) -> Option<Severity> {
+    let columns = Vec::from_iter(text.strip_prefix(',')?.split(','));
+    let is_state = |state: &str| state.len() == 5 && state.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    let is_label = |label: &str| label.starts_with(|c: char| c.is_ascii_uppercase());
+    let found = columns.windows(3).find(|it| is_label(it[0]) && is_state(it[1]) && it[2].starts_with('"'))?;
+    severity::of_field(found[0])
 }

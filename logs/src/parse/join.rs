@@ -53,8 +53,13 @@ struct Held<P> {
     first_end: u64,
     end: u64,
     /// Where in the text a traceback follows a harmless message, and its envelope: it may turn out to be uncaught.
-    traceback: Option<(usize, Option<Envelope>)>,
+    traceback: Option<Cut>,
+    /// The same for each line that is a message of its own unless frames follow.
+    doubtful: Vec<Cut>,
 }
+
+/// The line break before a line, and that line's envelope.
+type Cut = (usize, Option<Envelope>);
 
 impl<P: Copy> Joiner<P> {
     /// For the log at this path.
@@ -90,7 +95,7 @@ impl<P: Copy> Joiner<P> {
         }
         let (stream, Line { text, invalid, is_truncated, .. }) = (&mut self.streams[at], line);
         let text = Text { lines: text, head: None, envelope, is_truncated, is_lossy: invalid.is_some() };
-        let held = Held { text, start, first_end: end, end, traceback: None };
+        let held = Held { text, start, first_end: end, end, traceback: None, doubtful: Vec::new() };
         stream.overtaken = 0;
         if !is_partial && stream.partial.is_none() {
             return stream.push(held, &self.source, output);
@@ -169,6 +174,11 @@ impl<P> Stream<P> {
             if matches!(multiline, Multiline::Auto) && trace::starts_traceback(text) && held.opening().is_harmless() {
                 held.traceback.get_or_insert_with(|| (held.text.lines.len(), line.text.envelope.clone()));
             }
+            if !next.awaits_frames() {
+                held.doubtful.clear();
+            } else if matches!(multiline, Multiline::Auto) && text.starts_with(char::is_alphanumeric) {
+                held.doubtful.push((held.text.lines.len(), line.text.envelope.clone()));
+            }
             held.text.lines.extend(["\n", text]);
             held.text.is_lossy |= line.text.is_lossy;
             (held.end, *trace) = (line.end, next);
@@ -222,8 +232,10 @@ impl<P> Stream<P> {
     fn pass_record(&mut self, source: &Source, output: &mut Output<'_>) {
         let Some((mut held, _)) = self.record.take() else { return };
         let uncaught = held.traceback.take().filter(|(at, _)| trace::is_uncaught(&held.text.lines[*at..]));
-        if let Some((at, envelope)) = uncaught {
-            let lines = held.text.lines.split_off(at)[1..].to_owned();
+        let mut passed = 0;
+        for (at, envelope) in uncaught.map_or(std::mem::take(&mut held.doubtful), |cut| vec![cut]) {
+            let lines = held.text.lines.split_off(at - passed)[1..].to_owned();
+            passed = at + 1;
             held.trim_blank_lines();
             held.pass(source, output);
             held.text = Text { lines, head: None, envelope, is_truncated: false, is_lossy: false };

@@ -37,6 +37,8 @@ pub enum Part {
     Word,
     /// Letters, digits, `_`, `-` and `.`, up to the last place where this follows.
     NameBefore(char),
+    /// A word with a capital in it, and `:` at its end.
+    ClassName,
     /// A time, with or without a date, perhaps after `[`.
     Time,
     /// A time of this shape, in which `9` stands for a digit.
@@ -51,6 +53,8 @@ pub enum Part {
     LevelAfterColumns(u8),
     /// Any prefix, and the severity with which PostgreSQL ends it.
     PostgresLevel,
+    /// The columns of PostgreSQL's CSV, one of which is the severity.
+    CsvLevel,
 }
 
 const CRITICAL: Severity = Severity::CRITICAL;
@@ -79,13 +83,14 @@ const fn layout(name: &'static str, sequel: Sequel, parts: &'static [Part]) -> L
 
 /// The first that matches wins.
 #[rustfmt::skip]
-pub static LAYOUTS: [Layout; 22] = [
+pub static LAYOUTS: [Layout; 24] = [
     layout("Monolog",           Sequel::Joined,  &[Time, Text("] "), NameBefore('.'), Capitals, Text(":")]),
     layout("Celery",            Sequel::Joined,  &[Time, Text(": "), Capitals, Text("/")]),
     layout("PHP's log",         Sequel::Joined,  &[Time, Text("] PHP "), PHP]),
     layout("MySQL",             Sequel::Joined,  &[Time, Space, Number, Space, MYSQL]),
     layout("MongoDB before 4.4", Sequel::Joined, &[Time, Space, LETTER, Space, Word, Space, Text("[")]),
     layout("java.util.logging", Sequel::Joined,  &[Time, Space, Word, Space, Word, Text("\n"), Capitals, Text(":")]),
+    layout("PostgreSQL's CSV",  Sequel::Joined,  &[Time, CsvLevel]),
     layout("time and severity", Sequel::Unknown, &[Time, LevelAfterColumns(0)]),
     layout("syslog",            Sequel::Unknown, &[Time, Space, Word, Space, NameBefore('['), Number, Text("]:")]),
     layout("PostgreSQL",        Sequel::Joined,  &[Time, PostgresLevel]),
@@ -94,7 +99,8 @@ pub static LAYOUTS: [Layout; 22] = [
     layout("glog",              Sequel::Unknown, &[LETTER, Time]),
     layout("Ruby",              Sequel::Joined,  &[LETTER, Text(", "), Time]),
     layout("Redis",             Sequel::Joined,  &[Number, Text(":"), Word, Space, Time, Space, REDIS]),
-    layout("Spark",             Sequel::Unknown, &[TimeLike("99/99/99 99:99:99"), Space, Capitals, Space]),
+    layout("Redis on a signal", Sequel::Joined,  &[Number, Text(":signal-handler ("), TimeLike("9999999999")]),
+    layout("Spark",             Sequel::Unknown, &[TimeLike("99/99/99 99:99:99"), Space, Capitals, Space, ClassName]),
     layout("severity and time", Sequel::Unknown, &[Level, Gap, Time]),
     layout("Python",            Sequel::Unknown, &[Capitals, Text(":"), NameBefore(':')]),
     layout(".NET",              Sequel::Unknown, &[Level, Text(": "), NameBefore('['), Number, Text("]")]),

@@ -114,6 +114,16 @@ fn a_file_that_has_shown_syslog_keeps_it() {
 }
 
 #[test]
+fn one_doubtful_line_does_not_make_a_file_syslog() {
+    let loggers = |second: &str| {
+        let text = format!("Mar  4 05:06:07 nas backup: a\nMar  4 05:06:07 {second}\nMar  4 05:06:07 vm mail: c");
+        Vec::from_iter(auto(text).0.into_iter().map(|record| record.logger))
+    };
+    assert_eq!(loggers("nas backup: b"), ["backup", "backup", "mail"]);
+    assert_eq!(loggers("Connection refused: db"), ["backup", "app.log", "app.log"]);
+}
+
+#[test]
 fn access_logs_may_start_with_a_virtual_host_and_forwarded_addresses() {
     for (start, expected) in [
         ("10.0.0.1, 10.0.0.2 - -", "client=10.0.0.1 forwarded_for=10.0.0.1, 10.0.0.2"),
@@ -123,6 +133,7 @@ fn access_logs_may_start_with_a_virtual_host_and_forwarded_addresses() {
         ("10.0.0.1 (10.0.0.2) - -", "addresses=10.0.0.1 (10.0.0.2)"),
         ("- 10.0.0.1 - -", "client=10.0.0.1"),
         ("10.0.0.1 - Jo Doe", "client=10.0.0.1 user=Jo Doe"),
+        ("10.0.0.1 shop.example -", "client=10.0.0.1 vhost=shop.example"),
         ("web id jo", "client=web ident=id user=jo"),
     ] {
         let record = auto(format!(r#"{start} [04/Mar/2025:05:06:07 +0000] "-" 408 -"#)).0.remove(0);
@@ -141,6 +152,9 @@ fn json_of_known_programs_gets_its_columns() {
 {"@t":"2025-03-04T05:06:07Z","@l":"Error","@m":"a","type":"order","payload":"x"} -> 3 a
 {"@timestamp":"2025-03-04T05:06:07Z","log.level":"warn","@message":"a","type":"order","fields":{}} -> 4 a
 {"asctime":"2025-03-04 05:06:07,000","levelname":"ERROR","event":"a","type":"order","fields":[1]} -> 3 a
+{"type":"order","payload":"x","Timestamp":"2025-03-04T05:06:07Z","LogLevel":"Error","Message":"a"} -> 3 a
+{"type":"order","payload":"x","date":"2025-03-04T05:06:07Z","lvl":"warn","log":"a"} -> 4 a
+{"type":"order","payload":"x","timestamp":"2025-03-04T05:06:07Z","log_level":"warn","event":"a"} -> 4 a
 {"level":50,"time":1741064767000,"msg":"a \ud83d \udce9"} -> 3 a � �
 {"log":"ERROR \ud83d\n","stream":"stdout","time":"2025-03-04T05:06:07Z"} -> 3 ERROR �
 {"timestamp":"2025-03-04 05:06:07.000 UTC","error_severity":"LOG","message":"a"} -> 6 a

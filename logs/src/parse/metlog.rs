@@ -1,12 +1,12 @@
 //! Tells Metlog JSON from the JSON of other loggers, and reads it as a listener would.
+use super::columns;
 use crate::record::Record;
+use jiter::{Jiter, JiterError, Peek};
 use memchr::memmem::Finder;
 use metlog_schemas::metlog_json::{Decoder, statistic};
 use metlog_schemas::rows::MessageRows;
 use metlog_schemas::wire::limits::{DATAGRAM_BYTES_MAX, NAME_BYTES_MAX};
 use metlog_schemas::wire::message::ENV_VERSION_WIRE;
-use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 /// What a line of Metlog JSON is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,35 +85,23 @@ impl Reader {
 }
 
 fn has_envelope(text: &str, expects_others: bool) -> bool {
-    #[derive(Deserialize)]
-    struct Envelope {
-        #[serde(rename = "type")]
-        _type: String,
-        payload: Option<IgnoredAny>,
-        fields: Option<IgnoredAny>,
-        env_version: Option<IgnoredAny>,
-        msg: Option<IgnoredAny>,
-        message: Option<IgnoredAny>,
-        level: Option<IgnoredAny>,
-        levelname: Option<IgnoredAny>,
-        asctime: Option<IgnoredAny>,
-        time: Option<IgnoredAny>,
-        ts: Option<IgnoredAny>,
-        #[serde(rename = "@t")]
-        serilog_time: Option<IgnoredAny>,
-        #[serde(rename = "@timestamp")]
-        ecs_time: Option<IgnoredAny>,
-        #[serde(rename = "Timestamp")]
-        dotnet_time: Option<IgnoredAny>,
-        #[serde(rename = "log.level")]
-        ecs_level: Option<IgnoredAny>,
-        #[serde(rename = "@message")]
-        logstash_message: Option<IgnoredAny>,
-    }
-    serde_json::from_str::<Envelope>(text).is_ok_and(|it| {
-        let times = [it.asctime, it.time, it.ts, it.serilog_time, it.ecs_time, it.dotnet_time];
-        let others = [it.msg, it.message, it.logstash_message, it.level, it.levelname, it.ecs_level];
-        let is_other = expects_others && it.env_version.is_none() && times.iter().chain(&others).any(Option::is_some);
-        it.payload.or(it.fields).or(it.env_version).is_some() && !is_other
-    })
+    let (mut json, [mut has_type, mut has_ours, mut has_version, mut is_other]) =
+        (Jiter::new(text.as_bytes()), [false; 4]);
+    let mut read = || -> Result<(), JiterError> {
+        let mut next = json.next_object()?;
+        while let Some(key) = next {
+            let (is_type, is_version) = (key == "type", key == "env_version");
+            let (is_ours, is_foreign) = (matches!(key, "payload" | "fields"), columns::is_foreign(key));
+            let value = json.peek()?;
+            has_type |= is_type && value == Peek::String;
+            if value != Peek::Null {
+                (has_ours, has_version, is_other) =
+                    (has_ours | is_ours, has_version | is_version, is_other | is_foreign);
+            }
+            json.known_skip(value)?;
+            next = json.next_key()?;
+        }
+        json.finish()
+    };
+    read().is_ok() && has_type && (has_version || (has_ours && !(expects_others && is_other)))
 }

@@ -288,11 +288,8 @@ impl Parser {
         (record.hostname, record.pid, record.env_version) = (None, None, None);
         record.tokens.clear();
         let format = if is_in_container { Format::Auto } else { self.format };
-        let stated = self.read_pattern(&text.lines, context).or_else(|| {
-            let (format, stated) = self.read_as(format, &text.lines, context)?;
-            previous.shown = if format == Format::Syslog { Shown::Syslog } else { previous.shown };
-            Some(stated)
-        });
+        let stated = (self.read_pattern(&text.lines, context))
+            .or_else(|| Some(self.read_as(format, &text.lines, context, &mut previous.shown)?.1));
         let (time, severity) = stated.unwrap_or_else(|| self.read_plain(text, previous, context));
         if stated.is_some() {
             *previous = Previous { timestamp: time, severity, in_stack_trace: false, ..*previous };
@@ -307,7 +304,7 @@ impl Parser {
             return Some(if line.starts_with('{') { Format::Docker } else { Format::Cri });
         }
         let counts = self.counts;
-        let found = self.read_as(Format::Auto, line, context);
+        let found = self.read_as(Format::Auto, line, context, &mut Shown::Nothing);
         self.counts = counts;
         found.map(|(format, _)| format)
     }
@@ -348,7 +345,13 @@ impl Parser {
     }
 
     /// Reads lines in a format that `format` allows, and says which it was.
-    fn read_as(&mut self, format: Format, lines: &str, context: Context) -> Option<(Format, Stated)> {
+    fn read_as(
+        &mut self,
+        format: Format,
+        lines: &str,
+        context: Context,
+        shown: &mut Shown,
+    ) -> Option<(Format, Stated)> {
         let Parser { record, scratch, times, counts, .. } = self;
         // A runtime's time is better than one without a zone.
         let runtime = context.is_in_container.then_some(context.now);
@@ -376,8 +379,9 @@ impl Parser {
             counts.without_time += u64::from(time.is_none());
             (Format::Combined, (time, None))
         } else if format.allows(Format::Syslog)
-            && let Some(stated) = syslog::read(first, format == Format::Syslog, context, times.zone(), record)
+            && let Some((stated, layout)) = syslog::read(first, format == Format::Syslog, context, times.zone(), record)
         {
+            *shown = layout;
             (Format::Syslog, stated)
         } else {
             record.fields.clear();
@@ -417,8 +421,9 @@ impl Parser {
         self.counts.without_time += u64::from(time == Some(None));
         if is_message {
             (previous.timestamp, previous.severity) = (time.flatten(), severity.map(Severity::number));
-        } else if self.format != Format::Lines && trace::is_failure(first, has_more_lines) {
+        } else if self.format != Format::Lines && trace::is_failure(first, split_first(&text.lines).1) {
             previous.severity = Some(previous.severity.unwrap_or(u8::MAX).min(Severity::ERROR.number()));
+            previous.in_stack_trace = true;
         } else if !has_pattern && !previous.in_stack_trace {
             // In a log without times, the time of some earlier line is of no use.
             previous.severity = None;

@@ -9,12 +9,16 @@ use metlog_schemas::wire::Severity;
 /// Programs that log without their process ID.
 const TAGS: [&str; 7] = ["kernel", "rsyslogd", "syslogd", "sudo", "su", "root", "systemd"];
 
-/// Without `is_certain`, only a line that can hardly be anything else is taken.
-pub fn read(line: &str, is_certain: bool, context: Context, zone: Zone, record: &mut Record) -> Option<Stated> {
-    let found = syslog::parse(line);
-    if !found.has_header() || !(is_certain || found.priority.is_some() || is_of_daemon(line, &found, context)) {
-        return None;
-    }
+/// Without `is_certain`, only a line that can hardly be anything else is taken. Also says what the file has now shown.
+pub fn read(
+    line: &str,
+    is_certain: bool,
+    context: Context,
+    zone: Zone,
+    record: &mut Record,
+) -> Option<(Stated, Shown)> {
+    let found = Some(syslog::parse(line)).filter(Line::has_header)?;
+    let shown = if is_certain || found.priority.is_some() { Shown::Syslog } else { of_daemon(line, &found, context)? };
     found.text.clone_into(&mut record.payload);
     if !found.application.is_empty() {
         short(found.application).clone_into(&mut record.logger);
@@ -24,14 +28,14 @@ pub fn read(line: &str, is_certain: bool, context: Context, zone: Zone, record: 
     found.fields(|key, value| record.fields.push(key, value));
     let stated = found.time.filter(|time| !context.is_in_container || time.utc().is_some());
     let time = stated.and_then(|stated| time::of_syslog(stated, zone, context.now, context.before));
-    Some((time.and_then(time::storable), found.severity().map(Severity::number)))
+    Some(((time.and_then(time::storable), found.severity().map(Severity::number)), shown))
 }
 
 /// `TIME host tag: text` has the shape of `TIME cache miss: user 7`, so it takes more evidence.
-fn is_of_daemon(line: &str, found: &Line<'_>, context: Context) -> bool {
+fn of_daemon(line: &str, found: &Line<'_>, context: Context) -> Option<Shown> {
     let has_tag = line.strip_suffix(found.text).is_some_and(|header| header.trim_ascii_end().ends_with(':'));
     if !has_tag || context.is_in_container || !found.hostname.starts_with(|c: char| c.is_ascii_alphanumeric()) {
-        return false;
+        return None;
     }
     let is_traditional = !found.timestamp.starts_with(|c: char| c.is_ascii_digit());
     // rsyslog writes microseconds and a zone.
@@ -39,13 +43,17 @@ fn is_of_daemon(line: &str, found: &Line<'_>, context: Context) -> bool {
     let is_precise = fraction == Some(6) && found.time.is_some_and(|time| time.utc().is_some());
     let has_pid = found.pid().is_some();
     let is_like_host = found.hostname.contains(|c: char| !c.is_ascii_alphabetic());
-    let is_evident = match context.shown {
-        Shown::Syslog => true,
-        _ if has_pid && (is_traditional || is_precise) => true,
-        Shown::Nothing => {
-            is_traditional || has_pid || TAGS.contains(&found.application) || (is_precise && is_like_host)
-        }
-        _ => false,
+    let is_known = TAGS.contains(&found.application);
+    // Applications write milliseconds, and daemons do not.
+    let has_daemons_time = is_precise || (is_traditional && fraction.is_none_or(|digits| digits == 6));
+    let host = || Shown::Host(crc32c::crc32c(found.hostname.to_ascii_lowercase().as_bytes()));
+    let shown = match context.shown {
+        Shown::Syslog => Shown::Syslog,
+        same if same == host() => Shown::Syslog,
+        _ if has_pid && (is_traditional || is_precise) => Shown::Syslog,
+        Shown::Nothing | Shown::Host(_) if is_known || (is_like_host && (has_daemons_time || has_pid)) => Shown::Syslog,
+        Shown::Nothing if has_pid || (is_traditional && has_daemons_time) => host(),
+        _ => return None,
     };
-    is_evident && severity::read(found.hostname).is_none() && severity::read(found.application).is_none()
+    (severity::read(found.hostname).is_none() && severity::read(found.application).is_none()).then_some(shown)
 }

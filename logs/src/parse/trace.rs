@@ -152,7 +152,7 @@ impl Trace {
             return (!is_dated).then(|| to(self.state))?;
         }
         let is_text = match guess {
-            _ if self.state == State::Thrown => true,
+            _ if matches!(self.state, State::Thrown | State::Named) => true,
             _ if !first.has_time() || first.sequel() == Sequel::Apart => false,
             Guess::Never => false,
             _ if first.is_at_least(Severity::ERROR) => true,
@@ -160,6 +160,11 @@ impl Trace {
             Guess::Always => !self.follows_blank,
         };
         (is_text && !has_clock(line)).then(|| self.guessed(first))?
+    }
+
+    /// True after a line such as `Error: …`, until its frames show that the lines since then were more of its text.
+    pub fn awaits_frames(self) -> bool {
+        self.state == State::Named
     }
 
     fn guessed(self, first: Opening<'_>) -> Option<Trace> {
@@ -179,7 +184,11 @@ impl Trace {
         };
         let is_frame = matches!(self.state, State::Thrown | State::Named)
             && ["at ", "from ", "... "].iter().any(|start| text.starts_with(start));
-        (!starts_message).then_some(if is_frame { State::Frames } else { self.state })
+        (!starts_message).then_some(match self.state {
+            _ if is_frame => State::Frames,
+            State::None if is_syntax_error(next.line) => State::Python,
+            state => state,
+        })
     }
 
     /// True if a line that starts with a mere severity, such as `ERROR: no such table`, is text of this message.
@@ -201,10 +210,12 @@ fn is_java_logging(first: Opening<'_>) -> bool {
     first.head.is_some_and(|head| head.has_time() && head.severity.is_none()) && first.line.get(6..8) == Some(", ")
 }
 
-/// True if a record without a layout reports a failure. `first` is its first line.
-pub fn is_failure(first: &str, has_more_lines: bool) -> bool {
-    let has_trace = has_more_lines && matches!(first_state(first), State::Python | State::Thrown | State::Named);
-    has_trace || crash(first).is_some() || is_rails_error(first)
+/// True if a record without a layout reports a failure. `first` is its first line, and `more` the others.
+pub fn is_failure(first: &str, more: &str) -> bool {
+    let has_trace = !more.is_empty() && matches!(first_state(first), State::Python | State::Thrown | State::Named);
+    let is_frame =
+        |line: &str| line.starts_with("    at ") && line.trim_end_matches([')', ' ', '{']).ends_with(char::is_numeric);
+    has_trace || more.lines().any(is_frame) || crash(first).is_some() || is_rails_error(first)
 }
 
 /// True for an indented line, and for the first line of a stack trace.
@@ -214,14 +225,21 @@ pub fn is_part(line: &str) -> bool {
 
 /// True for the line with which a Python traceback begins.
 pub fn starts_traceback(line: &str) -> bool {
-    line.starts_with(TRACEBACK)
+    line.strip_prefix("  + Exception Group ").unwrap_or(line).starts_with(TRACEBACK) || is_syntax_error(line)
+}
+
+/// `  File "cart.py", line 3`: a script that cannot be compiled has no function to name, and no traceback.
+fn is_syntax_error(line: &str) -> bool {
+    line.starts_with("  File \"") && line.trim_ascii_end().trim_end_matches(char::is_numeric).ends_with("\", line ")
 }
 
 /// True if a traceback in these lines starts at the outermost frame, as that of an uncaught exception does. A logged
 /// one starts at the function that caught it.
 pub fn is_uncaught(lines: &str) -> bool {
     let mut frames = lines.split(TRACEBACK).skip(1).filter_map(|traceback| traceback.lines().nth(1));
-    frames.any(|frame| ["in <module>", "in _run_module_as_main"].iter().any(|end| frame.trim_end().ends_with(end)))
+    lines.lines().nth(1).is_some_and(is_syntax_error)
+        || frames
+            .any(|frame| ["in <module>", "in _run_module_as_main"].iter().any(|end| frame.trim_end().ends_with(end)))
 }
 
 fn first_state(line: &str) -> State {
