@@ -43,6 +43,16 @@ pub struct MessageRows {
     fields_end: Vec<i32>,
     /// A row was begun and not committed, so the columns may hold parts of it.
     has_open_row: bool,
+    /// Set while the rows come from a journal record.
+    order: Option<Order>,
+}
+
+/// Many logs have only seconds or milliseconds, and a record has one time of receipt. So that `timestamp, received_at`
+/// still sorts its messages as they were written, one that is no later than all before it arrives a microsecond later.
+#[derive(Debug)]
+struct Order {
+    latest: i64,
+    delay: i64,
 }
 
 impl MessageRows {
@@ -60,6 +70,10 @@ impl MessageRows {
     pub fn text_bytes(&self) -> usize {
         let texts: usize = self.texts.iter().map(|column| column.bytes.len()).sum();
         texts + self.tokens.bytes.len() + self.keys.bytes.len() + self.values.bytes.len()
+    }
+
+    pub(crate) fn keep_order_of_record(&mut self) {
+        self.order = Some(Order { latest: i64::MIN, delay: 0 });
     }
 
     /// Starts a row, discarding any uncommitted one.
@@ -266,8 +280,13 @@ impl Row<'_> {
 
     /// Commits the row. `received_at` is in µs since 1970 UTC.
     #[inline(always)]
-    pub fn commit(self, received_at: i64) {
+    pub fn commit(self, mut received_at: i64) {
         let rows = self.rows;
+        if let Some(Order { latest, delay }) = &mut rows.order {
+            let stated = self.timestamp.unwrap_or(received_at);
+            *delay += i64::from(stated <= *latest);
+            (*latest, received_at) = (stated.max(*latest), received_at.saturating_add(*delay));
+        }
         let committed = rows.timestamp.len() + 1;
         for column in &mut rows.texts {
             if column.len() < committed {
@@ -294,6 +313,21 @@ mod tests {
         writer.write(&rows.finish().unwrap()).unwrap();
         writer.finish().unwrap();
         serde_json::from_slice(&writer.into_inner()).unwrap()
+    }
+
+    #[test]
+    fn messages_of_a_record_with_the_same_time_keep_their_order() {
+        let mut rows = MessageRows::default();
+        for record in [&[Some(5), Some(6), Some(6), Some(4), Some(6), Some(7)][..], &[None, None]] {
+            rows.keep_order_of_record();
+            for timestamp in record {
+                let mut row = rows.begin();
+                row.timestamp = *timestamp;
+                row.commit(100);
+            }
+        }
+        assert_eq!(rows.received_at, [100, 100, 101, 102, 103, 103, 100, 101]);
+        assert_eq!(rows.timestamp, [5, 6, 6, 4, 6, 7, 100, 101]);
     }
 
     #[test]

@@ -67,6 +67,10 @@ impl Rows {
 }
 
 impl RowBuilder for Rows {
+    fn begin_record(&mut self) {
+        self.keep_order_of_record();
+    }
+
     fn len(&self) -> usize {
         Rows::len(self)
     }

@@ -55,11 +55,12 @@ impl Logs {
         let mut logs = Logs::none(trace);
         let ids = format!("('{}', '{}')", trace.id, trace.id.short());
         let sql = format!(
-            "select {SELECTED} from messages where {} and ({}) order by severity, timestamp limit {MESSAGES_MAX}",
+            "select {SELECTED} from messages where {} and ({}) order by severity, timestamp, received_at limit {MESSAGES_MAX}",
             logs.range.condition("timestamp"),
             TRACE_KEYS.map(|key| format!("fields['{key}'] in {ids}")).join(" or ")
         );
-        let messages = message::of(&request.query(&sql).await?)?;
+        let mut messages = message::of(&request.query(&sql).await?)?;
+        messages.sort_by_cached_key(|message| (message.timestamp, message.text("received_at")));
         for message in &messages {
             logs.of_trace
                 .extend(message.first_of(&TRACE_KEYS).map(|(key, id)| term(&format!("fields.{key}"), "=", id)));

@@ -46,14 +46,16 @@ pub(super) fn failures(span: &Span) -> Vec<Line> {
 }
 
 /// The lines in order of time, which is counted from `start`. `indent` is the class of their span's depth.
-pub(super) fn show(request: &RequestContext, logs: &Logs, mut lines: Vec<&Line>, start: u64, indent: &str) -> Markup {
+pub(super) fn show(request: &RequestContext, logs: &Logs, lines: Vec<&Line>, start: u64, indent: &str) -> Markup {
     let has_more = lines.len() > LINES_MAX;
-    lines.sort_by_key(|line| (line.severity, line.at));
+    // Lines of the same time keep their order.
+    let mut lines = Vec::from_iter(lines.into_iter().enumerate());
+    lines.sort_by_key(|(_, line)| (line.severity, line.at));
     lines.truncate(LINES_MAX);
-    lines.sort_by_key(|line| line.at);
+    lines.sort_by_key(|(place, line)| (line.at, *place));
     html! { @if !lines.is_empty() {
         ul class={ "lines " (indent) } {
-            @for line in lines { li { details {
+            @for (_, line) in lines { li { details {
                 summary {
                     span.after { (if line.at < start { "−" } else { "+" }) (format::nanos(line.at.abs_diff(start))) }
                     (line.summary)
