@@ -5,6 +5,7 @@ use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, ExprWithAlias};
 use datafusion::sql::sqlparser::dialect::{Dialect, GenericDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
+use datafusion::sql::sqlparser::tokenizer::Token;
 use std::any::TypeId;
 
 /// Parses exactly one statement.
@@ -64,6 +65,9 @@ impl Dialect for Metlog {
             let message = "|| after ->> is ambiguous: write (a ->> 'b') || c, or a ->> ('b' || c)";
             return Some(Err(ParserError::ParserError(format!("{message}{at}"))));
         }
+        if starts_any_of_list(parser) {
+            return Some(any_of_list(parser, left));
+        }
         let test = match parser.parse_keywords(&[Keyword::IS, Keyword::DISTINCT, Keyword::FROM]) {
             true => Expr::IsDistinctFrom,
             false if parser.parse_keywords(&[Keyword::IS, Keyword::NOT, Keyword::DISTINCT, Keyword::FROM]) => {
@@ -111,6 +115,27 @@ impl Dialect for Metlog {
         supports_window_clause_named_window_reference supports_window_function_null_treatment_arg supports_with_fill
         supports_xml_expressions
     }
+}
+
+/// True before `= ANY ([` and `= ANY (ARRAY`.
+fn starts_any_of_list(parser: &Parser) -> bool {
+    let token = |nth: usize| &parser.peek_nth_token_ref(nth).token;
+    let is = |nth: usize, keyword: Keyword| matches!(token(nth), Token::Word(word) if word.keyword == keyword);
+    *token(0) == Token::Eq
+        && (is(1, Keyword::ANY) || is(1, Keyword::SOME))
+        && *token(2) == Token::LParen
+        && (*token(3) == Token::LBracket || is(3, Keyword::ARRAY))
+}
+
+/// Reads that as `IN`. DataFusion would make it false, and not null, if the list has a null and not the value.
+fn any_of_list(parser: &mut Parser, left: &Expr) -> Result<Expr, ParserError> {
+    (0..3).for_each(|_| parser.advance_token());
+    let (left, right) = (Box::new(left.clone()), parser.parse_expr()?);
+    parser.expect_token(&Token::RParen)?;
+    Ok(match right {
+        Expr::Array(list) if !list.elem.is_empty() => Expr::InList { expr: left, list: list.elem, negated: false },
+        other => Expr::AnyOp { left, compare_op: BinaryOperator::Eq, right: Box::new(other), is_some: false },
+    })
 }
 
 /// True for `a ->> 'b' || c`. Here `||` makes the key, while PostgreSQL appends to the value.

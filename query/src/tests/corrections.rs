@@ -5,6 +5,8 @@ use crate::Condition;
 /// The tables that the cases use.
 const TABLES: &str = "with t (id, z) as (values (1, 10), (2, 20), (null, 30), (4, 40)), \
     u (id, z) as (values (1, 5), (null, 50)), \
+    ages (d) as (select timestamp '2026-03-01' - t::timestamp from \
+        (values ('2026-02-28 21:00:00'), ('2026-02-26'), ('2026-01-10'), (null)) v (t)), \
     words (s) as (values ('ping'), ('shipping'), ('a\\b'), (null)), \
     docs (d) as (values ('{\"user\": \"ann\", \"n\": {\"a\": 5}}'), ('{\"user\": \"bo\"}'), ('{}'))";
 
@@ -53,6 +55,8 @@ fn a_condition_of_delete_has_the_same_corrections() {
         ("payload ->> 'user' = 'ann'", vec![2]),
         ("payload = 'ping' is distinct from true and payload = 'login'", vec![3]),
         ("try_cast(length(payload) * 10 as tinyint) > 45", vec![3]),
+        ("payload = 'ping' and (timestamp + interval '3 days') - timestamp > interval '2 days'", vec![0]),
+        ("not (payload = any(array['ping', null]))", vec![]),
         ("not (fields['none'] in ('a', 'b') and fields['none'] in ('c', 'd'))", vec![]),
     ] {
         let matches = Condition::new(Table::Messages, condition).unwrap().evaluate(&rows).unwrap();

@@ -1,5 +1,5 @@
 //! The operators and functions that DataFusion simplifies or evaluates wrongly.
-use super::{refused, similar};
+use super::{intervals, refused, similar};
 use crate::functions::short_circuit::fallible::{can_fail, is_regex, is_widening};
 use crate::functions::short_circuit::sealed::{Seal, is_literal};
 use arrow::datatypes::DataType;
@@ -15,7 +15,7 @@ use datafusion::logical_expr::{BinaryExpr, Case, Expr, ExprSchemable, Operator, 
 /// # Errors
 /// If it has something that cannot be made right.
 pub(crate) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
-    expr.transform_up(|node| correct(node, schema))
+    expr.transform_up(|node| intervals::operation(node, schema)?.transform_data(|node| correct(node, schema)))
 }
 
 fn correct(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {

@@ -2,6 +2,7 @@
 //!
 //! `tests/corrections.rs` has the right result of each. After an upgrade, a workaround can go if its tests pass without it.
 mod expressions;
+mod intervals;
 mod similar;
 mod subqueries;
 mod sums;
@@ -27,7 +28,8 @@ pub(crate) struct Corrections;
 impl AnalyzerRule for Corrections {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         let corrected = plan.transform_up_with_subqueries(|node| {
-            map_expressions(node, expression)?.transform_data(subqueries::correct)?.transform_data(sums::widen)
+            let node = map_expressions(node, expression)?.transform_data(intervals::sort)?;
+            node.transform_data(subqueries::correct)?.transform_data(sums::widen)
         });
         Ok(corrected?.data)
     }

@@ -1,0 +1,106 @@
+//! Orders intervals by their length, with a month as 30 days. Arrow compares the months, then the days, then the rest,
+//! and the difference of two times has only the rest: it would always be less than a day.
+use super::{map_expressions, refused};
+use crate::functions::simple;
+use arrow::array::{ArrayRef, AsArray, IntervalMonthDayNanoArray};
+use arrow::datatypes::{DataType, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit};
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{DFSchema, exec_datafusion_err};
+use datafusion::error::Result;
+use datafusion::logical_expr::expr::{InSubquery, SetComparison};
+use datafusion::logical_expr::{BinaryExpr, Case, Expr, ExprSchemable, LogicalPlan, Operator};
+use std::iter::once;
+use std::sync::Arc;
+
+const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
+const DAY_NANOS: i128 = 86_400_000_000_000;
+
+/// Corrects the outermost operation of an expression whose types are coerced.
+pub(super) fn operation(mut expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    let is_extreme = |name: &str| matches!(name, "min" | "max");
+    let compared: Vec<&mut Expr> = match &mut expr {
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) if is_comparison(*op) => vec![left, right],
+        Expr::Between(test) => vec![&mut test.expr, &mut test.low, &mut test.high],
+        Expr::InList(test) => once(&mut *test.expr).chain(&mut test.list).collect(),
+        Expr::Case(Case { expr: Some(operand), when_then_expr: arms, .. }) => {
+            once(&mut **operand).chain(arms.iter_mut().map(|(value, _)| &mut **value)).collect()
+        }
+        Expr::AggregateFunction(call) => {
+            let arguments = call.params.args.iter_mut().filter(|_| is_extreme(call.func.name()));
+            arguments.chain(call.params.order_by.iter_mut().map(|key| &mut key.expr)).collect()
+        }
+        Expr::WindowFunction(call) => {
+            let has_extreme = is_extreme(call.fun.name());
+            let arguments = call.params.args.iter_mut().filter(|_| has_extreme);
+            arguments.chain(call.params.order_by.iter_mut().map(|key| &mut key.expr)).collect()
+        }
+        // Their result stays as it was written, since a month is no 30 days to `time_bucket`.
+        Expr::ScalarFunction(call)
+            if matches!(call.name(), "greatest" | "least") && call.args.iter().all(|it| is_interval(it, schema)) =>
+        {
+            let takes = vec![INTERVAL; call.args.len()];
+            call.func = Arc::new(match call.name() {
+                "least" => simple::function("shortest", takes, INTERVAL, |arguments| Ok(longest(arguments, -1))),
+                _ => simple::function("longest", takes, INTERVAL, |arguments| Ok(longest(arguments, 1))),
+            });
+            return Ok(Transformed::yes(expr));
+        }
+        Expr::InSubquery(InSubquery { expr: value, .. }) | Expr::SetComparison(SetComparison { expr: value, .. })
+            if is_interval(value, schema) =>
+        {
+            return Err(refused("comparing an interval with a subquery's rows", "use extract(epoch from …)").into());
+        }
+        _ => Vec::new(),
+    };
+    let mut has_changed = false;
+    for operand in compared.into_iter().filter(|operand| is_interval(operand, schema)) {
+        (*operand, has_changed) = (in_days(std::mem::take(operand)), true);
+    }
+    Ok(Transformed::new_transformed(expr, has_changed))
+}
+
+/// Corrects the keys of `ORDER BY`.
+pub(super) fn sort(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    if !matches!(node, LogicalPlan::Sort(_)) {
+        return Ok(Transformed::no(node));
+    }
+    map_expressions(node, |key, schema| match is_interval(&key, schema) {
+        true => Ok(Transformed::yes(in_days(key))),
+        false => Ok(Transformed::no(key)),
+    })
+}
+
+fn is_comparison(operator: Operator) -> bool {
+    use Operator::{Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq};
+    matches!(operator, Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom)
+}
+
+fn is_interval(expr: &Expr, schema: &DFSchema) -> bool {
+    expr.get_type(schema).is_ok_and(|kind| kind == INTERVAL)
+}
+
+fn nanos(interval: IntervalMonthDayNano) -> i128 {
+    (i128::from(interval.months) * 30 + i128::from(interval.days)) * DAY_NANOS + i128::from(interval.nanoseconds)
+}
+
+/// The same length as whole days and a rest, both with its sign. Arrow orders such intervals rightly.
+fn in_days(interval: Expr) -> Expr {
+    let function = simple::function("in_days", vec![INTERVAL], INTERVAL, |arguments| {
+        let intervals = arguments[0].as_primitive::<IntervalMonthDayNanoType>();
+        let in_days: Result<IntervalMonthDayNanoArray> = intervals.try_unary(|interval| {
+            let days = i32::try_from(nanos(interval) / DAY_NANOS);
+            let days = days.map_err(|_| exec_datafusion_err!("an interval is too long to be compared"))?;
+            Ok(IntervalMonthDayNano::new(0, days, (nanos(interval) % DAY_NANOS) as i64))
+        });
+        Ok(Arc::new(in_days?))
+    });
+    function.call(vec![interval])
+}
+
+/// For each row, the argument whose length times `sign` is largest. Nulls are ignored.
+fn longest(arguments: &[ArrayRef], sign: i128) -> ArrayRef {
+    let mut columns: Vec<_> = arguments.iter().map(|it| it.as_primitive::<IntervalMonthDayNanoType>().iter()).collect();
+    let rows = (0..arguments.first().map_or(0, |first| first.len()))
+        .map(|_| columns.iter_mut().filter_map(|column| column.next().flatten()).max_by_key(|it| sign * nanos(*it)));
+    Arc::new(rows.collect::<IntervalMonthDayNanoArray>())
+}
