@@ -124,7 +124,9 @@ impl<'t> Document<'t> {
     /// All recorded problems.
     pub fn finish(self) -> Result<(), ConfigError> {
         let mut problems = self.notes.into_inner().problems;
-        problems.iter_mut().for_each(|problem| problem.message = redact(&problem.message));
+        problems.iter_mut().for_each(|problem| {
+            (problem.key, problem.message) = (redact(&problem.key), redact(&problem.message));
+        });
         problems.sort();
         problems.dedup();
         if problems.is_empty() { Ok(()) } else { Err(ConfigError { file: self.file, problems }) }

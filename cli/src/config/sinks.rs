@@ -116,6 +116,11 @@ fn parquet(mut section: Section<'_>, data: &Path, environment: Option<&[(String,
             let hint = hint.map_or_else(String::new, |name| format!(", did you mean `{name}`?"));
             format!("{error}{hint}")
         })?;
+        // These go into headers, and the store's client panics on what a header cannot hold.
+        let is_header = ["token", "key_id", "region"].iter().any(|end| key.to_ascii_lowercase().ends_with(end));
+        if is_header && text.contains(char::is_control) {
+            return Err("must not have a line break or another control character".to_owned());
+        }
         pair(key, text)
     };
     let config = ParquetConfig {

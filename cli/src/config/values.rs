@@ -39,7 +39,13 @@ pub fn any_text(value: &DeValue<'_>) -> Result<String, String> {
 
 /// The path of a file or folder.
 pub fn path(value: &DeValue<'_>) -> Result<PathBuf, String> {
-    text(value).map(PathBuf::from)
+    match text(value)? {
+        // Errors name the file, so a private key in its place would be printed.
+        text if text.contains("-----BEGIN") || text.contains('\n') => {
+            Err("must be the path of a file, not its contents".to_owned())
+        }
+        text => Ok(text.into()),
+    }
 }
 
 /// `true` or `false`.

@@ -35,7 +35,9 @@ impl UrlParts<'_> {
         let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + 3));
         let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
         let port = authority.rsplit_once(':').map(|(_, port)| port).filter(|port| !port.contains(['@', ']']));
-        let is_cut_in_password = port.is_some_and(|port| port.parse::<u16>().is_err());
+        // A bucket has no port, so there even digits are the start of a password.
+        let is_bucket = ["s3://", "s3a://", "gs://", "az://", "azure://"].contains(&scheme);
+        let is_cut_in_password = port.is_some_and(|port| is_bucket || port.parse::<u16>().is_err());
         let (user, rest) = match if is_cut_in_password { rest } else { authority }.rfind('@') {
             Some(at) => (&rest[..at], &rest[at + 1..]),
             None => ("", rest),

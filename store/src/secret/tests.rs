@@ -17,6 +17,7 @@ fn credentials_are_recognised_without_being_registered() {
         ("`http://ann:p@ss@proxy:3128/x`: refused", "`http://***@proxy:3128/x`: refused"),
         ("http://ann:pa/s?s@proxy/x: invalid port", "http://***@proxy/x: invalid port"),
         ("http://[::1]/a@b http://h:80/a@b?QWJj==", "http://[::1]/a@b http://h:80/a@b?***"),
+        ("s3://key:12/Ab1@logs/a", "s3://***@logs/a"),
         ("GET /c/k?sp=r&sig=Ab1&x=1", "GET /c/k?sp=r&sig=***&x=1"),
         ("got Bearer eyJ0.eXA-i, not Basic authentication.", "got Bearer ***, not Basic authentication."),
         ("<Token-0>Fwo/GZ</Token-0><Code>ExpiredToken</Code>", "<Token-0>***</Token-0><Code>ExpiredToken</Code>"),

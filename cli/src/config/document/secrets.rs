@@ -23,7 +23,11 @@ pub fn register_all<'k>(path: &mut Vec<&'k str>, value: &'k DeValue<'_>) {
 
 fn register_one(path: &[&str], text: &str) {
     match path {
-        [.., "headers", name] => register_header(name, text),
+        [.., "headers", name] => {
+            register_header(name, text);
+            // A whole header line may have been given as the name.
+            name.split_once(':').into_iter().for_each(|(name, value)| register_header(name, value));
+        }
         ["sink", "parquet", "options", name] | ["sink", "kafka", "properties", .., name] => register_option(name, text),
         ["sink", "parquet", "url"] => register_option("url", text),
         ["sink", "http", "url"] | ["alert", "webhook"] | ["alert", "receivers", "url"] => register_url(text),
@@ -51,6 +55,9 @@ mod tests {
             "sink.kafka.brokers = 'ann:MARKER6@kafka'",
             "sink.kafka.properties.'sasl.password' = 4711471104",
             "alert.webhook = 'hooks.example/services/MARKER7'",
+            "access.tls = { certificate = 'a', key = '-----BEGIN PRIVATE KEY-----MARKER8' }",
+            "sink.http = { url = 'http://h/{uuid}', headers.'X-Api-Key: MARKER9' = '' }",
+            "sink.parquet = { url = 's3://b', options.session_token = \"MARKER10\\nb\" }",
             "listener.keys.a = 4711471105",
             "privacy.rules = [{ action = 'hash', fields = 'a', key = 4711471106 }]",
             "access.users = [{ name = 'ann', password = 4711471107 }]",
