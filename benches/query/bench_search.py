@@ -91,6 +91,14 @@ QUERIES = {
     ),
     "a number in a field": Query(COUNT + "cast(fields['ms'] as double) > 90{turn}", "fields.ms:>90{turn} | count() n"),
 }
+# What a search box writes, and the exact filter for the same rows.
+TYPED = {
+    "a word": ("text={word}", "{word}"),
+    "without a word": ("not text={word}", "not {word}"),
+    "a prefix": (r'text~"\b{start}"', "{start}"),
+    "a request ID": ("text={request} or any_field={request}", "{request}"),
+    "a trace ID": ("text={trace} or any_field={trace}", "fields.trace_id={trace}"),
+}
 System = Callable[[Query], list[Row]]
 
 
@@ -228,6 +236,25 @@ def compare(title: str, systems: dict[str, System], needles: list[dict[str, str]
         )
 
 
+def compare_typed(title: str, metlog: Metlog, needles: list[dict[str, str]]) -> None:
+    def milliseconds(text: str) -> float:
+        query = urllib.parse.urlencode({"table": "messages", "filter": text})
+        sql, start = COUNT + json.loads(metlog.get(f"/api/filter?{query}"))["sql"], time.perf_counter()
+        metlog.sql(sql)
+        return (time.perf_counter() - start) * 1000
+
+    print(f"\n| {title} | typed | exact | ratio |\n|---|---|---|---|")
+    for name, filters in TYPED.items():
+        # Each form gets an ID of its own, and goes first in turn, so that neither finds what the other has read.
+        times: list[list[float]] = [[], []]
+        for turn, word in enumerate(WORDS):
+            for form in [turn % 2, 1 - turn % 2]:
+                text = filters[form].format(word=word, start=word[:-1], **random.choice(needles))
+                times[form].append(milliseconds(text))
+        typed, exact = map(statistics.median, times)
+        print(f"| {name} | {typed:.0f} ms | {exact:.0f} ms | {typed / exact:.2f} |", flush=True)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", required=True)
@@ -276,6 +303,7 @@ def main() -> None:
         if has_clickhouse:
             systems["ClickHouse"] = clickhouse(directory / "clickhouse", warehouse)
             compare("unmerged", systems, needles)
+            compare_typed("unmerged", metlog, needles)
         merge_seconds, merge_peak = compact(metlog)
         # With default settings, the compactor runs beside the listener.
         print()
@@ -285,6 +313,7 @@ def main() -> None:
             "queries use the indexes", lambda: "search_indexes" in str(metlog.sql("explain select pid from messages"))
         )
         compare("merged", systems, needles)
+        compare_typed("merged", metlog, needles)
         parts = {"originals": "messages", "merged": "merged/messages", "indexes": "merged/message_search"}
         print(
             "\nbytes per message: "

@@ -35,6 +35,14 @@ pub fn write_out(table: Table, typed: &str) -> String {
     if typed.len() > FILTER_BYTES_MAX || loki::is_used_in(typed) {
         return typed.to_owned();
     }
+    // How a service's page names a group of errors.
+    if let [name, "at", place] = Vec::from_iter(typed.split_whitespace())[..]
+        && name.chars().all(|c| c.is_alphanumeric() || "._$".contains(c))
+        && terms::is_place(place)
+        && table == Table::Messages
+    {
+        return term(column::EXCEPTION, "~", &regex::escape(&format!("{name} at {place}")));
+    }
     rewrite(table, typed, |term| match term {
         Term::Text(value) => Some(search(table, value)),
         Term::Comparison(comparison) => compare(table, comparison),
@@ -64,6 +72,10 @@ fn without_parent(text: &str) -> &str {
 /// A word, a phrase or an ID.
 fn search(table: Table, value: &Value) -> String {
     let text = value.text();
+    // Python's tracebacks write it as `"cart.py", line 17`.
+    if table == Table::Messages && terms::is_place(&text) {
+        return either(vec![words(value), term(column::EXCEPTION, "~", &format!("{}$", regex::escape(&text)))]);
+    }
     if value.has_outer_wildcard() || !is_id(&text) {
         return words(value);
     }
@@ -105,7 +117,16 @@ fn compare(table: Table, comparison: &Comparison) -> Option<String> {
     let Comparison { name, operator, value, is_respelled } = comparison;
     let is_plain = !is_respelled && !comparison.has_wildcard();
     let ours = called_elsewhere(name).filter(|ours| resolved(table, ours).is_some());
-    let is_message = name == TEXT || ours == Some("payload") || (name == "payload" && *is_respelled);
+    let is_code = value.text().len() == 3 && value.text().parse::<u16>().is_ok();
+    if table == Table::Spans && name == "status" && is_code && *operator != "!=" {
+        let keys = ["attributes.http.response.status_code", "attributes.http.status_code"];
+        return Some(either(keys.map(|key| comparison.of(key)).into()));
+    }
+    // A span's exceptions are part of its text.
+    let is_message = (table == Table::Spans && name == column::EXCEPTION)
+        || name == TEXT
+        || ours == Some("payload")
+        || (name == "payload" && *is_respelled);
     if is_plain && (resolved(table, name).is_some() || name == TEXT || name == ANY_FIELD) {
         return None;
     }

@@ -90,7 +90,9 @@ pub fn alternatives(table: Table, text: &str) -> Vec<Alternative> {
         Some(term(TEXT, "~", &format!(r"{}\W?[=:]\W{{0,2}}{}", regex::escape(&key), regex::escape(&value))))
     };
     let in_field = |Comparison { name, operator, value, .. }: &Comparison| {
-        (*operator == "=" && [TEXT, "trace_id"].contains(&name.as_str())).then(|| term(ANY_FIELD, "=", &value.text()))
+        // An ID may be in a field with another name, such as `trace_id` for `traceId`.
+        let is_in_any = [TEXT, "trace_id"].contains(&name.as_str()) || (name.contains('.') && is_id(&value.text()));
+        (*operator == "=" && is_in_any).then(|| term(ANY_FIELD, "=", &value.text()))
     };
     // A filter that searches both has been tried already.
     let has_both = written.contains(&format!("{TEXT}=")) && written.contains(&format!("{ANY_FIELD}="));

@@ -32,6 +32,23 @@ fn text(letters: &[Letter]) -> String {
     letters.iter().map(|letter| letter.c).collect()
 }
 
+/// The text with the quotes that are part of it, as in `raise Error("gone")` or `File "cart.py", line 17`.
+fn as_pasted(letters: &[Letter]) -> String {
+    let is_punctuation = |pair: &[Letter]| {
+        pair[0].is_quoted != pair[1].is_quoted && pair.iter().any(|it| !it.is_quoted && "()[]{},;".contains(it.c))
+    };
+    let quote = if letters.windows(2).any(is_punctuation) { "\"" } else { "" };
+    let runs = letters.chunk_by(|one, two| one.is_quoted == two.is_quoted);
+    runs.map(|run| if run[0].is_quoted { format!("{quote}{}{quote}", text(run)) } else { text(run) }).collect()
+}
+
+/// True for a line of a source file, such as `cart.py:17`.
+pub(super) fn is_place(text: &str) -> bool {
+    const ENDINGS: [&str; 12] = ["py", "js", "mjs", "cjs", "ts", "java", "kt", "go", "rs", "rb", "php", "cs"];
+    let Some((file, line)) = text.rsplit_once(':') else { return false };
+    line.parse::<u32>().is_ok() && file.rsplit_once('.').is_some_and(|(_, ending)| ENDINGS.contains(&ending))
+}
+
 fn is_wildcard(letter: &Letter) -> bool {
     letter.c == '*' && !letter.is_quoted
 }
@@ -49,7 +66,7 @@ impl Value {
     pub(super) fn between_wildcards(&self) -> (bool, String, bool) {
         let start = self.0.iter().take_while(|letter| is_wildcard(letter)).count();
         let end = self.0.iter().rposition(|letter| !is_wildcard(letter)).map_or(start, |last| last + 1);
-        (start > 0, text(&self.0[start..end]), end < self.0.len())
+        (start > 0, as_pasted(&self.0[start..end]), end < self.0.len())
     }
 
     /// A regular expression for the values that it stands for.
@@ -99,7 +116,7 @@ fn read(table: Table, word: &Word) -> Option<Term> {
     let comparison = match known {
         Some(_) if word.is_quoted => return None,
         Some(name) => Comparison::split(&word.letters, name.chars().count()),
-        None if word.is_quoted => None,
+        None if word.is_quoted || (is_place(&word.text()) && !word.text().contains(['=', '~'])) => None,
         None => {
             let at = word.letters.iter().position(|letter| !letter.is_quoted && ":=~!<>".contains(letter.c));
             // Not `Error:`, `https://…`, `std::vector`, `C:\logs` or `a=>b`.

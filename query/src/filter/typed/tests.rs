@@ -127,6 +127,23 @@ fn hints_name_the_filter_that_was_meant() {
 }
 
 #[test]
+fn text_that_is_copied_from_the_screen_is_searched_as_it_stands() {
+    for (table, typed, expected) in [
+        (Table::Messages, "KeyError at cart.py:17", r#"exception~"KeyError at cart\.py:17""#),
+        (Table::Messages, "cart.py:17", r#"text="cart.py:17" or exception~"cart\.py:17$""#),
+        (Table::Messages, r#"raise Error("it is gone")"#, r#"text=raise text="Error(\"it is gone\")""#),
+        (Table::Messages, r#"File "/app/cart.py", line"#, r#"text=File text="\"/app/cart.py\"," text=line"#),
+        (Table::Spans, "exception:KeyError", "text=KeyError"),
+        (Table::Spans, "status:500", "attributes.http.response.status_code=500 or attributes.http.status_code=500"),
+    ] {
+        let sql = |filter: &str| Filter::parse(table, filter).unwrap().to_sql();
+        assert_eq!(sql(&write_out(table, typed)), sql(expected), "{typed}");
+    }
+    let others = alternatives(Table::Messages, "fields.traceId=4bf92f3577b34da6");
+    assert_eq!(others.last().unwrap().filter, "any_field=4bf92f3577b34da6");
+}
+
+#[test]
 fn alternatives_loosen_one_thing_each() {
     let of = |text: &str| {
         Vec::from_iter(alternatives(Table::Messages, text).into_iter().map(|it| (it.difference, it.filter)))
