@@ -104,7 +104,7 @@ impl Shown {
 impl Head {
     /// By the first layout that matches.
     pub fn of(lines: &str, times: &TimeReader) -> Option<Head> {
-        if lines.starts_with(['{', '\t']) {
+        if lines.starts_with(['{', '\t']) || ["time=", "ts=", "level="].iter().any(|key| lines.starts_with(key)) {
             return None;
         }
         let text = examined(lines);
