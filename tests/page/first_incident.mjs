@@ -48,6 +48,12 @@ async function investigate(name, { route, exception, errors }) {
   await follow(page, numbers.nth(2));
   assert.equal(await page.locator("#results tbody tr").count(), 5);
   if (name === "notes") await browser.judge(page, "incident-spans");
+
+  await follow(page, page.locator('#results tbody a[href*="/traces/"]').first());
+  const lines = await page.locator("ul.lines summary").allTextContents();
+  const [warning, error] = [/warn.*pool exhausted/, /error.*(Exception on|Timeout)/].map((it) => lines.findIndex((line) => it.test(line)));
+  assert.ok(warning >= 0 && warning < error, `the trace of ${name} has its logs in order: ${lines}`);
+  await browser.judge(page, `incident-trace-${name}`);
 }
 
 try {

@@ -181,6 +181,11 @@ def test_range_includes_the_windows_that_it_overlaps(metlog):
         total, link = links(row(counters, "shop.hits"))[1]
         assert int(total) == sum(behind["count"] for behind in export(metlog, link)) == expected
 
+    # The window that the range starts in is not also one of the previous period.
+    counters = card(metlog, f"/services?service=shop&from={start + 3005}&to={start + 3065}", "counters")
+    [(total, _), (_, previous)] = links(row(counters, "shop.hits"))[1:3]
+    assert (total, export(metlog, previous)) == ("8", []) and "new" in row(counters, "shop.hits")
+
 
 def test_rule_gives_stored_rows_to_a_service_and_its_readers(binary, start_metlog):
     metlog = start_metlog()

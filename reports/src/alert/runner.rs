@@ -158,12 +158,23 @@ impl Alerts {
 
     /// The state of each rule.
     pub fn seen(&self) -> Vec<Seen> {
+        self.seen_with(true)
+    }
+
+    /// The same, without the alerts that a silence covered when silences were last read.
+    pub fn unsilenced(&self) -> Vec<Seen> {
+        self.seen_with(false)
+    }
+
+    fn seen_with(&self, silenced: bool) -> Vec<Seen> {
         let seen = |(name, known): (&String, &RuleState)| Seen {
             rule: name.clone(),
             title: known.title.clone(),
             evaluated: known.evaluated,
             error: known.error.clone(),
-            alerts: known.alerts.values().map(|tracked| tracked.alert.clone()).collect(),
+            alerts: (known.alerts.values().filter(|tracked| silenced || tracked.is_silenced != Some(true)))
+                .map(|tracked| tracked.alert.clone())
+                .collect(),
         };
         lock(&self.state).rules.iter().map(seen).collect()
     }

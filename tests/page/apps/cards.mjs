@@ -7,7 +7,7 @@ const http = require("../../../clients/js/lib/http.js");
 const target = require.resolve("../../../clients/js/lib/pino.js");
 
 metlog.init({ logger: "cards" });
-const log = require("pino")({ name: "db", transport: { target, options: { logger: "cards" } } });
+const log = require("pino")({ name: "db", mixin: metlog.traceFields, transport: { target, options: { logger: "cards" } } });
 const app = require("express")();
 app.use(http.express());
 app.get("/notes/:n", (request, response) => {

@@ -148,7 +148,7 @@ async function others(browser, server) {
   }
 
   await page.goto(`${server.base}/traces/services?${WHOLE}`);
-  await clickChart(page, "#errors", SPIKE, 100);
+  await clickChart(page, "#error-rate", SPIKE, 100);
   same(await page.locator("#results tbody td a").allTextContents(), ["GET /notes"], "the spans behind an error rate");
 
   await page.goto(`${server.base}/mesh/pair?source=eu-1-a2&target=eu-2-b1&from=-15m`);

@@ -11,6 +11,7 @@ use metlog_reports::number::counted;
 use metlog_schemas::fleet::FleetStatus;
 use metlog_schemas::status::Ledger;
 use std::time::Duration;
+use tokio::time::timeout;
 
 /// The state in one word.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,7 +123,7 @@ fn judge(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> (S
         }
     }
     if let Some(alerts) = &request.site.alerts {
-        wrong.extend(firing(request, &alerts.seen(), alerts.webhook_error().as_deref()));
+        wrong.extend(firing(request, &alerts.unsilenced(), alerts.webhook_error().as_deref()));
     }
     let state = match (status.ok, wrong.is_empty()) {
         (false, _) => State::Losing,
@@ -146,7 +147,15 @@ fn place_of(request: &RequestContext, status: &Snapshot, problem: &str) -> (Stri
 /// The banner at the top.
 pub(super) async fn banner(request: RequestContext, status: Snapshot, fleet: PendingStatus) -> Markup {
     let late = || FleetStatus::new(Vec::new(), Some("the state of the other listeners is not known yet".to_owned()));
-    let fleet = tokio::time::timeout(FLEET_TIMEOUT, fleet).await.unwrap_or_else(|_| late());
+    // Silences are otherwise read only for a receiver, and there may be none.
+    let silences = async {
+        let fires = |rule: &Seen| rule.alerts.iter().any(|alert| alert.phase == Phase::Firing);
+        if let Some(alerts) = request.site.alerts.as_ref().filter(|alerts| alerts.seen().iter().any(fires)) {
+            alerts.silences_for(&request.rights, request.now).await;
+        }
+    };
+    let (fleet, _) = tokio::join!(timeout(FLEET_TIMEOUT, fleet), timeout(FLEET_TIMEOUT, silences));
+    let fleet = fleet.unwrap_or_else(|_| late());
     let (state, wrong) = judge(&request, &status, &fleet);
     let (class, word, sentence) = match state {
         State::Good => ("state good", "Good", "Every message is accounted for, and nothing was lost."),

@@ -17,13 +17,15 @@ use metlog_reports::saved::{Error, Kind, Library};
 /// The path of the form for a report that must have a threshold.
 pub(in crate::view) const NEW_ALERT: &str = "/alerts/new";
 /// What a new alert starts from.
-const EXAMPLE: [(&str, &str); 3] = [
+const EXAMPLE: [(&str, &str); 4] = [
     (
         "sql",
-        "select logger, count(*) as errors\nfrom messages\nwhere timestamp >= :from and timestamp < :to and severity <= 3\ngroup by logger",
+        "select service_of(logger, fields['service.name']) as service, count(*) as errors\nfrom messages\n\
+         where timestamp >= :from and timestamp < :to and severity <= 3\ngroup by 1",
     ),
     ("alert.comparison", ">"),
     ("alert.threshold", "10"),
+    ("alert.window", form::WINDOW),
 ];
 
 /// The form for a new alert: an example, unless the URL has the fields.

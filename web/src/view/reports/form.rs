@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use toml::{Table, Value};
 
 /// Shorter than most reports' ranges, so that an alert resolves soon after its cause.
-const WINDOW: &str = "5m";
+pub(super) const WINDOW: &str = "5m";
 const CHART_KEYS: [&str; 5] = ["time", "name", "rows", "columns", "unit"];
 const ALERT_KEYS: [&str; 6] = ["column", "window", "for", "every", "severity", "receiver"];
 const CHART_TYPES: [(&str, &str); 6] = [

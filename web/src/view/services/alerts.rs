@@ -3,16 +3,17 @@ use super::service::{Service, is_under};
 use crate::part::block;
 use crate::text::visible;
 use crate::view::alerts::active::{badge, labels, report_link};
+use crate::view::reports::edit::NEW_ALERT;
 use maud::{Markup, html};
-use metlog_query::OWNER_TAGS;
+use metlog_query::service::{OWNER_TAGS, rules};
 use metlog_reports::alert::{Alert, Phase, Rule};
 use metlog_reports::parameter::Value;
 use metlog_schemas::sql::string;
 
 pub(super) fn card(service: &Service) -> Markup {
     let request = &service.request;
-    let rules = request.site.alerts.iter().flat_map(|alerts| alerts.snapshot_for(&request.rights));
-    let rows = html! { @for (name, state, rule) in rules {
+    let all = request.site.alerts.iter().flat_map(|alerts| alerts.snapshot_for(&request.rights));
+    let rows = html! { @for (name, state, rule) in all {
         @let is_named = rule.is_some_and(|rule| rule_names(&rule, &service.name));
         @let active = state.alerts.values().map(|tracked| &tracked.alert).filter(|alert| alert.phase != Phase::Resolved);
         @let active: Vec<&Alert> = active.filter(|alert| belongs(alert, &service.name).unwrap_or(is_named)).collect();
@@ -27,10 +28,10 @@ pub(super) fn card(service: &Service) -> Markup {
         } }
     } };
     match rows.0.is_empty() {
-        true => block::empty(
-            "No alerts for this service.",
-            "Only rules that you may see are shown. Set a threshold on a report to add one.",
-        ),
+        true => html! {
+            (block::empty("No alerts for this service.", "Only rules that you may see are shown."))
+            @if request.rights.can_edit() { p.acts { a href=(request.link(NEW_ALERT, &[])) { "New alert" } } }
+        },
         false => super::table("Alerts of this service", &["state", "alert"], &[], &[], rows),
     }
 }
@@ -45,7 +46,9 @@ fn rule_names(rule: &Rule, service: &str) -> bool {
 
 /// Whether an alert is about the service; `None` if its labels name no service at all.
 fn belongs(alert: &Alert, service: &str) -> Option<bool> {
-    let owners = OWNER_TAGS.into_iter().filter_map(|label| alert.labels.get(label));
-    let is_owner = owners.map(|owner| owner == service).reduce(|one, two| one || two);
-    if alert.labels.get("name").is_some_and(|name| is_under(name, service)) { Some(true) } else { is_owner }
+    let label = |name: &str| alert.labels.get(name).map(String::as_str);
+    let tags = Vec::from_iter(OWNER_TAGS.into_iter().filter_map(|tag| Some((tag, label(tag)?))));
+    let is_named = !tags.is_empty();
+    let is_its = rules().of_series(label("name").unwrap_or_default(), tags).any(|owner| owner == service);
+    (is_its || is_named).then_some(is_its)
 }

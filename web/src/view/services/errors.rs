@@ -23,7 +23,11 @@ pub(super) async fn of_messages(data: Data) -> Result<Markup, ViewError> {
     let service = &data.service;
     let nothing = block::empty("No error messages in this time range.", "");
     if !data.messages.get().await?.by_time().values().any(|[totals, _]| totals.errors > 0.0) {
-        return Ok(nothing);
+        let has_failures = data.operations.get().await?.by_name().values().any(|[totals, _]| totals.errors > 0.0);
+        return Ok(html! {
+            (nothing)
+            @if has_failures { p.note { "Some spans failed without logging an error: see " a href="#failed-spans" { "Failed spans" } "." } }
+        });
     }
     let wanted = filter(Table::Messages, &service.rows(ERRORS))?.to_sql();
     let rows = |time: &str| {

@@ -2,9 +2,9 @@
 use super::service::{REQUESTS, Service};
 use super::summary::{Requests, Summary, TITLES};
 use super::totals::{ByName, Rows, Totals, of_sketches};
-use super::windows;
 use crate::part::block;
 use crate::part::measure::{over, periods};
+use crate::part::window;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use crate::view::page::Page;
@@ -67,7 +67,7 @@ async fn summaries(request: &RequestContext) -> Result<BTreeMap<String, Summary>
 /// Each series counts once for each of its services, the `owner`.
 fn series_sql(periods: &[Range]) -> String {
     let tags = OWNER_TAGS.map(|tag| format!("coalesce(tags['{tag}'], '')")).join(", ");
-    let parts = windows::over(periods, |time| {
+    let parts = window::over(periods, |time| {
         format!(
             "select name, kind, services_of(name, tags) as owners, [{tags}] as tagged, tags['unit'] as unit, \
              sum(count) as count, sketch_merge(sketch) as sketch from metrics where {time} group by 1, 2, 3, 4, 5"
@@ -100,7 +100,8 @@ fn add_series(services: &mut BTreeMap<String, Summary>, series: &ResultSet) {
         row["has_untagged"].text() == "true" && !rules().of_series(name, []).any(is_known)
     });
     let firsts: Vec<&str> = unowned.filter_map(|(name, ..)| prefixes(name).next()).collect();
-    services.extend(firsts.into_iter().map(|first| (first.to_owned(), Summary::default())));
+    services
+        .extend(firsts.into_iter().map(|first| (first.to_owned(), Summary { is_prefix: true, ..Summary::default() })));
 
     let mut timers: BTreeMap<&str, ByName> = BTreeMap::new();
     for (name, owner, row) in rows.iter().filter(|(.., row)| row["kind"].text() == "timer") {
@@ -131,18 +132,29 @@ fn table(request: &RequestContext, services: BTreeMap<String, Summary>) -> Marku
             .sum::<f64>()
     };
     services.sort_by(|(_, one), (_, two)| traffic(two).total_cmp(&traffic(one)));
-    let rows = html! { @for (name, summary) in services.iter().take(SERVICES_MAX) {
-        @let service = Service::new(request, name);
-        tr {
-            th scope="row" { (service.link()) }
-            @for measure in summary.measures(&service) {
-                @match measure { Some(measure) => (measure.cell()), None => td.n { span.null { "–" } " " span.change {} } }
+    let rows = |are_prefixes: bool| {
+        let listed = services.iter().take(SERVICES_MAX).filter(|(_, summary)| summary.is_prefix == are_prefixes);
+        let rows = html! { @for (name, summary) in listed {
+            @let service = Service::new(request, name);
+            tr {
+                th scope="row" { (service.link()) }
+                @for measure in summary.measures(&service) {
+                    @match measure { Some(measure) => (measure.cell()), None => td.n { span.null { "–" } " " span.change {} } }
+                }
+                td.note { @if let Some(requests) = &summary.requests { (requests.source()) } }
             }
-            td.note { @if let Some(requests) = &summary.requests { (requests.source()) } }
-        }
-    } };
+        } };
+        Some(rows).filter(|rows| !rows.0.is_empty())
+    };
     html! {
-        (super::table("Services", &["service"], &TITLES, &["requests from"], rows))
+        @if let Some(rows) = rows(false) { (super::table("Services", &["service"], &TITLES, &["requests from"], rows)) }
+        @if let Some(rows) = rows(true) {
+            p.note {
+                "These metrics name no service, so they are listed by the start of their names. To give them to one, add "
+                code { "[[services]]" } " to the configuration, or set the client's statsd prefix."
+            }
+            (super::table("Metrics without a service", &["prefix"], &TITLES, &["requests from"], rows))
+        }
         @if services.len() > SERVICES_MAX { (block::truncated(SERVICES_MAX, Some(services.len() as u64))) }
     }
 }

@@ -1,8 +1,7 @@
 //! Services: a list of all of them, and everything about one.
 //!
-//! `service` says which rows belong to a service and links to them, `windows` which metrics are in a range, `totals`
-//! aggregates those rows, and `summary` turns totals into the numbers that `list` and `one` share. The other modules are
-//! cards of `one`.
+//! `service` says which rows belong to a service and links to them, `totals` aggregates those rows, and `summary` turns
+//! totals into the numbers that `list` and `one` share. The other modules are cards of `one`.
 mod alerts;
 mod dependencies;
 mod errors;
@@ -15,7 +14,6 @@ mod tables;
 mod totals;
 mod trends;
 mod users;
-mod windows;
 
 use crate::request::RequestContext;
 use crate::view::page::Page;

@@ -1,6 +1,6 @@
 //! The rows of a service, as filters and as links to the views that show them. [`metlog_query::service`] defines them.
-use super::windows;
 use crate::part::measure::{self, Periods};
+use crate::part::window;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -80,11 +80,13 @@ impl Service {
         };
         let [kind, name, service] = [kind, name, self.name.as_str()].map(string);
         let wanted = format!("kind = {kind} and name = {name} and array_has(services_of(name, tags), {service})");
-        let sql = format!(
-            "select timestamp, hostname, tags, count{more}\nfrom {rows}\nwhere {}\n  and {wanted}\norder by timestamp desc",
-            windows::condition()
-        );
-        self.links("/explore", &[("sql", &sql)])
+        [0, 1].map(|period| {
+            let sql = format!(
+                "select timestamp, hostname, tags, count{more}\nfrom {rows}\nwhere {}\n  and {wanted}\norder by timestamp desc",
+                window::of_parameters(period)
+            );
+            std::mem::take(&mut self.links("/explore", &[("sql", &sql)])[period])
+        })
     }
 
     /// The URL of Metrics with all its series, and the chart of one name unless that is empty.

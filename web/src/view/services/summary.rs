@@ -77,6 +77,8 @@ impl Requests {
 pub(super) struct Summary {
     pub(super) requests: Option<Requests>,
     pub(super) messages: Option<Periods<Totals>>,
+    /// True if nothing but the start of a metric's name suggests that it is a service.
+    pub(super) is_prefix: bool,
 }
 
 impl Summary {

@@ -1,7 +1,7 @@
 //! Counts, errors and durations of messages, spans and metrics, in one shape for all of them.
 use super::service::{ERRORS, filter};
-use super::windows;
 use crate::part::measure::{Periods, over};
+use crate::part::window;
 use crate::query::{ResultSet, Row, ViewError};
 use crate::request::RequestContext;
 use metlog_query::trace::find::span_weight;
@@ -108,7 +108,7 @@ impl Rows {
             }
             Rows::Metrics(text) => {
                 let wanted = filter(Table::Metrics, text)?.to_sql();
-                let parts = windows::over(ranges, |time| {
+                let parts = window::over(ranges, |time| {
                     format!(
                         "select {by} as subject, kind, tags['unit'] as unit, max(window_seconds) as seconds, \
                          sum(count) as count, sketch_merge(sketch) as sketch \

@@ -150,7 +150,7 @@ fn chart(service: &Service, buckets: &Buckets, lines: &[Line]) -> (Chart, usize)
     let seconds = |period: usize, at: i64| {
         let within = &service.periods[period];
         let covered = (at + length).min(within.end).min(request.now) - at.max(within.start);
-        (2 * covered >= length).then_some(covered as f64 / 1e6)
+        (2 * covered >= length.min(within.end - within.start)).then_some(covered as f64 / 1e6)
     };
     let lines: Vec<_> = lines
         .iter()

@@ -31,7 +31,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page.begin("grid three");
     for (title, value, unit) in [
         ("Rate", "sum(:weight) / :seconds", "/s"),
-        ("Errors", "sum(case when status = 'error' then 100.0 * :weight else 0.0 end) / sum(:weight)", "%"),
+        ("Error rate", "sum(case when status = 'error' then 100.0 * :weight else 0.0 end) / sum(:weight)", "%"),
         ("95th percentile duration", "approx_percentile_cont(cast(duration_nanos as double), 0.95) / 1e6", "ms"),
     ] {
         let asking = request.clone();
@@ -89,7 +89,7 @@ async fn table(request: &RequestContext) -> Result<Markup, ViewError> {
         (block::partial(rows.partial.as_deref()))
         (switch)
         div.scroll tabindex="0" role="region" aria-label="Rate, errors, durations" { table.data {
-            thead { tr { th scope="col" { (if column == "name" { "operation" } else { "service" }) } th.n scope="col" { "spans" } th.n scope="col" { "/s" } th.n scope="col" { "errors" } th.n scope="col" { "median" } th.n scope="col" { "95 %" } th.n scope="col" { "99 %" } th.n scope="col" title="Share of spans that report their sampling probability" { "probability known" } th scope="col" {} } }
+            thead { tr { th scope="col" { (if column == "name" { "operation" } else { "service" }) } th.n scope="col" { "spans" } th.n scope="col" { "/s" } th.n scope="col" { "error rate" } th.n scope="col" { "p50" } th.n scope="col" { "p95" } th.n scope="col" { "p99" } th.n scope="col" title="Share of spans that report their sampling probability" { "probability known" } th scope="col" {} } }
             tbody { @for row in rows.rows() {
                 @let name = row["what"].text();
                 @let (calls, errors) = (row["calls"].count(), row["errors"].count());
