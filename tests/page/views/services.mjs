@@ -12,7 +12,8 @@ export default async function services(browser, server) {
   await server.until("the demo's calls", async () => (await server.sql("select count(*) as n from spans where name = 'POST /checkout'"))[0].n > 0);
 
   const page = await browser.open("/services");
-  check((await page.locator("#all-services tbody").textContent()).includes(HOSTILE.image), "names are text");
+  check((await page.locator("#all-services").textContent()).includes(HOSTILE.image), "names are text");
+  check(await page.getByRole("region", { name: "Metrics without a service" }).getByRole("link", { name: "api", exact: true }).count() === 1, "a prefix is no service");
   await browser.judge(page, "services");
   await page.locator("#find").fill("SHOP.w");
   await page.keyboard.press("Enter");
