@@ -20,6 +20,7 @@ mod pattern;
 mod request;
 mod respond;
 mod rows;
+mod source;
 mod storage;
 mod syntax;
 #[cfg(test)]

@@ -1,0 +1,120 @@
+//! The samples of one series while a scan gathers them, in a quarter of their size.
+//!
+//! Each is two bytes of lengths, the change of its interval, and the bytes in which its value differs from the last.
+use crate::storage::is_stale;
+
+/// Samples in the order of their arrival.
+#[derive(Debug, Default)]
+pub(super) struct Packed {
+    bytes: Vec<u8>,
+    last: Last,
+}
+
+#[derive(Debug, Default, Clone, Copy)]
+struct Last {
+    time: i64,
+    interval: i64,
+    bits: u64,
+}
+
+/// Lengths, and two numbers.
+const SAMPLE_BYTES_MAX: usize = 2 + 2 * size_of::<u64>();
+
+impl Packed {
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.bytes.capacity()
+    }
+
+    #[inline]
+    pub(super) fn push(&mut self, time: i64, value: f64) {
+        let next = Last { time, interval: time - self.last.time, bits: value.to_bits() };
+        let change = next.interval - self.last.interval;
+        let change = ((change << 1) ^ (change >> 63)).cast_unsigned();
+        let flipped = next.bits ^ self.last.bits;
+        let zeros = flipped.trailing_zeros() / 8 % 8;
+        let flipped = flipped >> (8 * zeros);
+        let [of_change, of_value] = [change, flipped].map(|number| 8 - number.leading_zeros() as usize / 8);
+        // Copies of a fixed size are several times faster.
+        let mut sample = [0; SAMPLE_BYTES_MAX];
+        (sample[0], sample[1]) = (of_change as u8, (zeros as u8) << 4 | of_value as u8);
+        sample[2..10].copy_from_slice(&change.to_le_bytes());
+        sample[2 + of_change..10 + of_change].copy_from_slice(&flipped.to_le_bytes());
+        let end = self.bytes.len() + 2 + of_change + of_value;
+        self.bytes.extend_from_slice(&sample);
+        self.bytes.truncate(end);
+        self.last = next;
+    }
+
+    /// Replaces `times` and `values` with its samples, in order and with each time once.
+    pub(super) fn unpack(mut self, times: &mut Vec<i64>, values: &mut Vec<f64>) {
+        times.clear();
+        values.clear();
+        let (end, mut at, mut last) = (self.bytes.len(), 0, Last::default());
+        self.bytes.extend_from_slice(&[0; size_of::<u64>()]);
+        let number = |at: usize, length: usize| {
+            let bytes = self.bytes[at..].first_chunk().copied().unwrap_or_default();
+            u64::from_le_bytes(bytes) & ((1_u128 << (8 * length)) - 1) as u64
+        };
+        while at < end {
+            let (of_change, lengths) = (usize::from(self.bytes[at]), usize::from(self.bytes[at + 1]));
+            let change = number(at + 2, of_change);
+            last.interval += (change >> 1).cast_signed() ^ -(change & 1).cast_signed();
+            last.time += last.interval;
+            last.bits ^= number(at + 2 + of_change, lengths & 15) << (8 * (lengths >> 4));
+            at += 2 + of_change + (lengths & 15);
+            times.push(last.time);
+            values.push(f64::from_bits(last.bits));
+        }
+        put_in_order(times, values);
+    }
+}
+
+/// Sorts samples and drops repeats. Of different values at one time the greatest stays, and a staleness marker only if
+/// it is alone, so that the result does not depend on which listener or object is read first.
+pub(super) fn put_in_order(times: &mut Vec<i64>, values: &mut Vec<f64>) {
+    if times.is_sorted_by(|a, b| a < b) {
+        return;
+    }
+    let mut samples: Vec<(i64, f64)> = times.drain(..).zip(values.drain(..)).collect();
+    // The stable sort is fast on the sorted runs that objects give.
+    samples.sort_by_key(|(time, _)| *time);
+    samples.dedup_by(|(time, value), (kept_time, kept)| {
+        if time == kept_time && !is_stale(*value) && (is_stale(*kept) || value.total_cmp(kept).is_gt()) {
+            *kept = *value;
+        }
+        time == kept_time
+    });
+    (*times, *values) = samples.into_iter().unzip();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::STALE;
+
+    fn unpacked(samples: &[(i64, f64)]) -> Vec<(i64, u64)> {
+        let (mut packed, mut times, mut values) = (Packed::default(), vec![1], vec![1.0]);
+        samples.iter().for_each(|(time, value)| packed.push(*time, *value));
+        packed.unpack(&mut times, &mut values);
+        times.into_iter().zip(values.into_iter().map(f64::to_bits)).collect()
+    }
+
+    #[test]
+    fn every_bit_comes_back_in_the_order_of_time() {
+        let values = [0.0, -0.0, 1.0, 1.0, 0.1, f64::MAX, f64::from_bits(1), f64::NAN, STALE, f64::NEG_INFINITY, 256.0];
+        let times = [0, 15_000, 30_000, 45_001, 253_402_300_799_999, 1, 1 << 32, 2, 3, 60_000, 70_000];
+        let samples: Vec<_> = times.into_iter().zip(values).collect();
+        let mut expected: Vec<_> = samples.iter().map(|(time, value)| (*time, value.to_bits())).collect();
+        expected.sort_unstable();
+        assert_eq!(unpacked(&samples), expected);
+    }
+
+    #[test]
+    fn repeats_give_one_sample_whatever_their_order() {
+        let mut samples = [(1, 5.0), (1, STALE), (1, 7.0), (2, STALE), (2, STALE), (1, 7.0)];
+        for _ in 0..samples.len() {
+            samples.rotate_left(1);
+            assert_eq!(unpacked(&samples), [(1, 7.0_f64.to_bits()), (2, STALE.to_bits())]);
+        }
+    }
+}
