@@ -15,6 +15,9 @@ const MERGED: &str = "metlog.merged";
 const GUARDS: [&str; 2] = ["0.metlog.guard", "zzzz.metlog.guard"];
 /// The listener name of the object that keeps an expired table's columns readable.
 pub(crate) const EMPTY: &str = "metlog.empty";
+/// Begins the file name of a daily object. Earlier releases take it for a copy of a version that never comes. So they
+/// delete it, as an erasure needs, but only after a commit of their own, which leaves it out of the manifest.
+pub(crate) const DAILY: &str = "metlog.merged-18446744073709551615.daily-";
 /// The directory of copies.
 pub(crate) const COPIES: &str = "merged";
 
@@ -148,8 +151,17 @@ impl MergedId {
         GUARDS.map(|name| ObjectPath { listener: name.to_owned(), ..self.path(table, hour) }.key())
     }
 
-    /// Parses the file name of a merged object or of a side object.
+    /// The key of a daily object of rows, or of one in the directory of a side object.
+    pub(crate) fn daily_key(self, table: Table, day: Day, side: Option<Side>) -> String {
+        let root = side.and_then(|side| side.root(table)).unwrap_or(table.name());
+        format!("{COPIES}/{}/{DAILY}{}", day.directory(root), self.0)
+    }
+
+    /// Parses the file name of a merged, daily or side object.
     pub(crate) fn parse(name: &str) -> Option<MergedId> {
+        if let Some(id) = name.strip_prefix(DAILY) {
+            return id.parse().ok().map(MergedId);
+        }
         name.strip_prefix(MERGED)?.strip_prefix('-')?.split_once('.')?.0.parse().ok().map(MergedId)
     }
 }

@@ -23,4 +23,4 @@ pub use compact::{CapObstacle, CapOutcome, Compactor, Mode, Progress, Report, Re
 pub use error::{Error, Result};
 pub use layout::{Day, Side};
 pub use place::Place;
-pub use read::{Catalog, Hot, Object, TableView};
+pub use read::{Catalog, DailyPart, Hot, Object, Substitute, TableView, substitute_daily};

@@ -121,6 +121,11 @@ impl Storage {
         i64::try_from(modified.duration_since(UNIX_EPOCH).ok()?.as_micros()).ok()
     }
 
+    /// The size of an object, if the warehouse is a directory that has it.
+    pub(crate) fn file_size(&self, key: &str) -> Option<u64> {
+        Some(fs::metadata(self.directory.as_ref()?.join(key)).ok()?.len())
+    }
+
     /// The space left for a local warehouse.
     pub(crate) fn free_bytes(&self) -> Option<u64> {
         let disk = nix::sys::statvfs::statvfs(self.directory.as_deref()?).ok()?;

@@ -1,4 +1,5 @@
 //! From a table name to rows: which hot rows and stored objects a query reads, and the plan that reads each row once.
+pub(crate) mod daily;
 pub(crate) mod footers;
 pub(crate) mod forward;
 pub(crate) mod hot;

@@ -9,7 +9,7 @@ use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::utils::conjunction;
-use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, ident};
 use datafusion::physical_expr::expressions::Column as PhysicalColumn;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -110,6 +110,12 @@ impl Times {
         let both = |all: Range, one: Range| (all.0.max(one.0), all.1.min(one.1));
         let range = ranges.map(|ranges| ranges.into_iter().fold((i64::MIN, i64::MAX), both));
         Times { filter: conjunction(filters), range }
+    }
+
+    /// The conditions for a range.
+    pub(crate) fn between(time: &str, (first, last): Range) -> Times {
+        let at = |micros| Expr::Literal(ScalarValue::TimestampMicrosecond(Some(micros), Some("UTC".into())), None);
+        Times::of(time, &[ident(time).gt_eq(at(first)), ident(time).lt_eq(at(last))])
     }
 
     /// True if there are none.

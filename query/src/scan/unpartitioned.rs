@@ -28,14 +28,14 @@ pub(crate) fn file_schema(table: Table) -> TableSchema {
 /// # Errors
 /// If `projection` names a column that the table lacks, or `read` fails.
 pub(crate) fn scan(
-    table: Table,
+    whole: &TableSchema,
+    time: &str,
     projection: Option<&[usize]>,
     read: impl FnOnce(TableSchema, Vec<usize>) -> Result<Arc<dyn ExecutionPlan>>,
 ) -> Result<Arc<dyn ExecutionPlan>> {
-    let whole = file_schema(table);
-    let (schema, own) = (whole.table_schema(), table.schema());
+    let (schema, own) = (whole.table_schema(), Arc::clone(whole.file_schema()));
     let wanted = projection.map_or_else(|| (0..schema.fields().len()).collect(), <[usize]>::to_vec);
-    let time = own.index_of(table.definition().time)?;
+    let time = own.index_of(time)?;
     let mut columns: Vec<usize> = wanted.iter().copied().filter(|at| *at < own.fields().len()).collect();
     if columns.len() < wanted.len() && !columns.contains(&time) {
         columns.push(time);

@@ -2,6 +2,7 @@
 //!
 //! **Invariant.** A query looks at each hour once, after it has taken the hot rows. All its scans therefore agree, even
 //! while objects are being merged or replaced.
+use crate::scan::daily;
 use crate::scan::objects::reader::OpenObject;
 use crate::scan::objects::{Object, ObjectScan, Reading};
 use crate::scan::partition::{Hours, Pruning};
@@ -18,7 +19,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use metlog_schemas::object_path::{ObjectPath, Partition};
 use metlog_schemas::table::{Table, TableMap};
 use metlog_schemas::time::Hour;
-use metlog_warehouse::TableView;
+use metlog_warehouse::{Substitute, TableView, substitute_daily};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore};
 use std::collections::{BTreeSet, HashMap};
@@ -136,7 +137,12 @@ impl Warehouse {
     async fn resolve(&self, table: Table, partitions: &[Partition]) -> Result<(), metlog_warehouse::Error> {
         let made = Instant::now();
         let mut found: HashMap<Partition, Listing> = partitions.iter().map(|at| (*at, Listing::default())).collect();
-        for object in self.view(table).await?.objects(partitions).await? {
+        let view = self.view(table).await?;
+        let objects = view.objects(partitions).await?;
+        for part in view.daily_parts(&objects).await {
+            found.entry(part.hour().into()).or_default().daily.push(part);
+        }
+        for object in objects {
             found.entry(object.path.partition).or_default().objects.push(Arc::new(object));
         }
         for (partition, listing) in found {
@@ -242,9 +248,14 @@ impl Warehouse {
             objects.into_iter().partition(|object| object.path.partition.hour().is_some());
         let mut plans = Vec::new();
         if !others.is_empty() {
-            plans.push(unpartitioned::scan(table, reading.projection.as_deref(), |schema, columns| {
-                self.read(state, schema, others, Reading { projection: Some(columns), ..reading.clone() })
-            })?);
+            plans.push(unpartitioned::scan(
+                &file_schema(table),
+                table.definition().time,
+                reading.projection.as_deref(),
+                |schema, columns| {
+                    self.read(state, schema, others, Reading { projection: Some(columns), ..reading.clone() })
+                },
+            )?);
         }
         if !of_hours.is_empty() {
             plans.push(self.read(state, file_schema(table), of_hours, reading)?);
@@ -252,15 +263,27 @@ impl Warehouse {
         UnionExec::try_new(plans)
     }
 
-    /// The plan that reads objects with this schema.
+    /// The plan that reads objects with this schema, or the daily objects that repeat them.
     pub(crate) fn read(
         &self,
         state: &dyn Session,
         schema: TableSchema,
-        objects: Vec<Object>,
+        mut objects: Vec<Object>,
         reading: Reading,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        ObjectScan::plan(state.config_options(), Arc::clone(&self.store), schema, objects, reading)
+        // Rows that were chosen beforehand have other places in a daily object.
+        let substitutes = if reading.rows.is_empty() { self.substitute(&mut objects) } else { Vec::new() };
+        daily::plan(state, &schema, objects, substitutes, reading, &|schema, objects, reading| {
+            ObjectScan::plan(state.config_options(), Arc::clone(&self.store), schema, objects, reading)
+        })
+    }
+
+    fn substitute(&self, objects: &mut Vec<Object>) -> Vec<Substitute> {
+        let seen = self.seen();
+        substitute_daily(objects, |object| {
+            let parts = &seen.get(&Of::Partition(object.path.table, object.path.partition))?.daily;
+            parts.iter().find(|it| it.daily_for(object).is_some_and(|it| self.gaps().sides.allows(&it.meta.location)))
+        })
     }
 }
 

@@ -1,5 +1,6 @@
 //! A manifest: what is merged in one day of one table, and what each hour held when it was last listed.
 use super::cover::{Cover, Fingerprint};
+use super::daily::StoredDaily;
 use crate::layout::{self, Kind, MergedId, Side};
 use crate::storage::{Listed, Storage, unquoted};
 use metlog_schemas::table::Table;
@@ -30,6 +31,9 @@ pub(crate) struct Manifest {
     /// What retention has deleted.
     pub(crate) expired: Expired,
     pub(super) hours: [HourState; 24],
+    /// By [`super::DailyKind::name`]. Earlier releases drop them when they commit.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) daily: BTreeMap<String, StoredDaily>,
 }
 
 impl Manifest {
@@ -82,6 +86,9 @@ pub(crate) struct HourState {
     /// True if the hour was closed and copies covered all that was listed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_sealed: bool,
+    /// If it is sealed but for having replacements, their versions. Earlier releases list such hours.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) sealed_replacements: Vec<SealedReplacement>,
     /// When the oldest original that waits to be merged was stored.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) pending_since: Option<i64>,
@@ -96,11 +103,38 @@ pub(crate) struct HourState {
     pub(crate) merged: Vec<Merged>,
 }
 
+/// A replacement as it was listed.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct SealedReplacement {
+    pub(crate) id: MergedId,
+    pub(crate) size: u64,
+    pub(crate) e_tag: String,
+}
+
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
 impl HourState {
+    /// Lets readers do without a listing, if the hour was closed at this one, and it found only what is merged.
+    pub(crate) fn seal(&mut self, hour: Hour, listing: &[Listed]) {
+        let (mut covered, mut replacements) = (0, Vec::new());
+        for merged in &self.merged {
+            let listed = merged.replacement_in(listing).map(|listed| (listed.meta.size, listed.meta.e_tag.clone()));
+            match (merged.state, listed) {
+                (State::Copy, _) => covered += merged.inputs.objects,
+                (State::Replaced, Some((size, Some(e_tag)))) => {
+                    covered += 1;
+                    replacements.push(SealedReplacement { id: merged.id, size, e_tag });
+                }
+                _ => return,
+            }
+        }
+        if covered == self.listed.objects && self.listed_at >= layout::end(hour) + CLOSED_AFTER_MICROS {
+            (self.is_sealed, self.sealed_replacements) = (replacements.is_empty(), replacements);
+        }
+    }
+
     /// True if the warehouse is a directory in which this hour may have changed since it was listed.
     pub(crate) fn is_modified(&self, storage: &Storage, table: Table, hour: Hour) -> bool {
         let Some(root) = &storage.directory else { return false };

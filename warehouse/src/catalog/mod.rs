@@ -2,8 +2,10 @@
 //!
 //! A commit creates the next version if it is absent, so of two processes that read the same version only one succeeds.
 mod cover;
+mod daily;
 mod manifest;
 
+pub(crate) use daily::{DailyKind, StoredDaily};
 pub(crate) use manifest::{
     CLOSED_AFTER_MICROS, Expired, HourState, Manifest, Merged, State, StoredSide, TRUST_MICROS, fingerprint,
 };
@@ -78,6 +80,7 @@ pub(crate) async fn load(storage: &Storage, listed: Option<(u64, &ObjectMeta)>) 
 pub(crate) async fn commit(storage: &Storage, table: Table, day: Day, manifest: &mut Manifest) -> Result<Versions> {
     manifest.format = manifest::FORMAT;
     manifest.version += 1;
+    manifest.drop_stale_daily(table);
     let key = layout::manifest_key(table, day, manifest.version);
     let invalid = |error: serde_json::Error| Error::Manifest { key: key.clone(), reason: error.to_string() };
     if !storage.create(&key, serde_json::to_vec(manifest).map_err(invalid)?.into()).await? {

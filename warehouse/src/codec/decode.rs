@@ -17,9 +17,13 @@ const BATCH_ROWS: (u64, u64) = (16, 2 * 1024);
 ///
 /// An object with an unknown column is rejected: rewriting it would lose what a newer release stored.
 pub(super) fn decode(table: Table, object: Bytes) -> Result<(u64, impl Iterator<Item = Result<RecordBatch>>)> {
+    decode_as(table.schema(), object)
+}
+
+/// The same for an object with any columns.
+pub(super) fn decode_as(schema: SchemaRef, object: Bytes) -> Result<(u64, impl Iterator<Item = Result<RecordBatch>>)> {
     let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
     let builder = without_panic(|| ParquetRecordBatchReaderBuilder::try_new_with_options(object, options))??;
-    let schema = table.schema();
     if let Some(unknown) = builder.schema().fields().iter().find(|field| schema.index_of(field.name()).is_err()) {
         return Err(ParquetError::General(format!("it has the unknown column {}", unknown.name())).into());
     }

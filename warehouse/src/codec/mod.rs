@@ -1,4 +1,5 @@
 //! Everything that looks inside objects. The protocol sees only [`Codec`], so its simulation can use a cheaper one.
+mod daily;
 mod decode;
 mod encode;
 mod first_rows;
@@ -11,6 +12,7 @@ mod sort;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use daily::combine_sides;
 pub(crate) use index::prune_index;
 
 use crate::error::{Error, Result};

@@ -206,6 +206,7 @@ impl<'j> DayJob<'j> {
         // Without merged objects, a day has copies only if its manifests were deleted.
         let lists_copies = manifest.merged().next().is_some() || self.task.mode != Mode::Background;
         let copies = if lists_copies { storage.list_copies(self.table, self.day).await? } else { BTreeMap::new() };
+        manifest.drop_lost_daily(self.table, self.day, |key| copies.get(&storage.path(key)).copied());
         let (mut finished, mut actions, mut objects) = (Vec::new(), Vec::new(), 0);
         for hour in queue.iter().copied().rev() {
             let now = self.compactor.now();

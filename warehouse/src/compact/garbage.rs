@@ -42,6 +42,9 @@ impl DayJob<'_> {
                 break;
             }
             let manifest = catalog::load(storage, Some(*listed)).await?;
+            for (key, _) in manifest.daily_files(self.table, self.day) {
+                garbage.remove(&storage.path(&key));
+            }
             for hour in self.day.hours() {
                 for merged in &manifest.hour(hour).merged {
                     if merged.state != State::Replaced {

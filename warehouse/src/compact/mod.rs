@@ -6,6 +6,7 @@
 mod action;
 mod cap;
 mod crashes;
+mod daily;
 mod day;
 mod export;
 mod garbage;
@@ -97,6 +98,8 @@ pub struct Compactor {
     memory_bytes: u64,
     /// An hour's only original is copied if it has this many rows.
     pub(crate) indexed_rows_min: i64,
+    /// A daily object has at least this many parts.
+    pub(crate) daily_parts_min: usize,
 }
 
 impl Compactor {
@@ -120,6 +123,7 @@ impl Compactor {
             original_bytes_max: policy::ORIGINAL_BYTES_MAX,
             memory_bytes: u64::MAX,
             indexed_rows_min: codec::search::ROWS_MIN as i64,
+            daily_parts_min: daily::PARTS_MIN,
         }
     }
 
@@ -199,6 +203,7 @@ impl Compactor {
             if floor > 0 || sweeps || !cap.to_sweep.is_empty() {
                 status.tables = self.measure(tables).await?;
             }
+            self.update_daily(mode, tables, &mut status, &mut report).await;
             status.updated_at = self.now();
             status.replaces = self.settings.replace_after.is_some();
             let describe =

@@ -4,7 +4,7 @@ use super::action::Action;
 use super::day::DayJob;
 use super::merge::Merging;
 use super::settings::micros;
-use crate::catalog::{self, CLOSED_AFTER_MICROS, HourState, Manifest, Merged, State, Versions};
+use crate::catalog::{self, HourState, Manifest, Merged, State, Versions};
 use crate::codec::RowFilter;
 use crate::error::{Error, Result};
 use crate::layout::{self, Kind};
@@ -97,9 +97,7 @@ impl DayJob<'_> {
         if self.start_replacing(state, hour, &objects) {
             return Ok(Outcome::Act(Action::Replace(objects)));
         }
-        let covered = state.merged.iter().map(|it| (it.state == State::Copy).then_some(it.inputs.objects));
-        state.is_sealed = state.listed_at >= layout::end(hour) + CLOSED_AFTER_MICROS
-            && covered.sum::<Option<u64>>() == Some(state.listed.objects);
+        state.seal(hour, &objects);
         Ok(Outcome::Finished)
     }
 
@@ -150,6 +148,7 @@ impl DayJob<'_> {
         (state.listed, state.listed_at) = (listed, listing.started_at);
         state.summary_bytes = listing.summaries.iter().map(|meta| meta.size).sum();
         (state.is_sealed, state.pending_since) = (false, None);
+        state.sealed_replacements.clear();
     }
 
     /// What must be deleted or rewritten before anything is merged, if anything.

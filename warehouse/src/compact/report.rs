@@ -46,6 +46,7 @@ pub struct Progress {
 pub(super) fn add_day(status: &mut TableStatus, day: Day, manifest: &Manifest) {
     status.expired_objects += manifest.expired.objects;
     status.expired_bytes += manifest.expired.bytes;
+    status.bytes += manifest.daily_bytes();
     for hour in day.hours() {
         let state = manifest.hour(hour);
         let in_state = |wanted: State| state.merged.iter().filter(move |merged| merged.state == wanted);

@@ -3,8 +3,10 @@
 //! The order of requests is the protocol. Markers are listed before manifests, because a compactor deletes a marker only
 //! after committing what it announced. Manifests are listed again after the objects, because a replacement that started
 //! in between invalidates the listing. Neither depends on timing: a slow reader can fail, but not be wrong.
+mod daily;
 mod resolve;
 
+pub use daily::{DailyPart, Substitute, substitute_daily};
 pub(crate) use resolve::Resolver;
 pub use resolve::{Hot, Object};
 
@@ -70,8 +72,8 @@ impl Catalog {
         let late = catalog::late_markers(&storage, table).await?.into_keys().collect();
         let versions = Versions::list(&storage, table).await?;
         let invalidated_at = *self.invalidated_at.lock().unwrap_or_else(PoisonError::into_inner);
-        let checks_copies = self.directory.is_some() || invalidated_at.is_some_and(|at| at.elapsed() < DISTRUST_TIME);
-        Ok(TableView { catalog: Arc::clone(self), storage, table, hot, now, late, versions, checks_copies })
+        let is_distrustful = invalidated_at.is_some_and(|at| at.elapsed() < DISTRUST_TIME);
+        Ok(TableView { catalog: Arc::clone(self), storage, table, hot, now, late, versions, is_distrustful })
     }
 
     /// The objects that hold the rows of these originals of one table, such as those that the trace index names. The
@@ -135,7 +137,8 @@ pub struct TableView {
     /// The hours that have markers.
     late: BTreeSet<Hour>,
     versions: Versions,
-    checks_copies: bool,
+    /// True if an object was missing a moment ago.
+    is_distrustful: bool,
 }
 
 /// What was found for some hours of a day, before the manifest is checked again.
@@ -218,15 +221,19 @@ impl TableView {
 
     async fn draft(&self, versions: &Versions, day: Day, hours: Vec<Hour>) -> Result<Draft> {
         let manifest = self.catalog.manifests.load(&self.storage, versions.newest(day)).await?;
-        let is_checked = self.checks_copies && manifest.merged().next().is_some();
+        let is_cheap =
+            || self.storage.directory.is_some() && !(hours.len() == 24 && self.has_daily_objects(&manifest, day));
+        let is_checked = (self.is_distrustful || is_cheap()) && manifest.merged().next().is_some();
         let existing = if is_checked { Some(self.storage.list_copies(self.table, day).await?) } else { None };
         let exists =
             |meta: &ObjectMeta| existing.as_ref().is_none_or(|sizes| sizes.get(&meta.location) == Some(&meta.size));
         let resolver = self.resolver();
-        let is_usable = |hour, merged: &Merged| exists(&resolver.copy(hour, merged).meta);
+        let is_usable = |hour, merged: &Merged| {
+            existing.is_none() || merged.state == State::Replaced || exists(&resolver.copy(hour, merged).meta)
+        };
         let (sealed, open): (Vec<Hour>, Vec<Hour>) = hours.iter().partition(|hour| {
             let state = manifest.hour(**hour);
-            state.is_sealed
+            (state.is_sealed || (!state.sealed_replacements.is_empty() && !self.is_distrustful))
                 && self.now < state.listed_at + TRUST_MICROS
                 && !self.late.contains(hour)
                 && !state.is_modified(&self.storage, self.table, **hour)
@@ -236,7 +243,8 @@ impl TableView {
         let resolve = || {
             let mut objects = Vec::new();
             for hour in &sealed {
-                objects.extend(manifest.hour(*hour).merged.iter().map(|merged| resolver.copy(*hour, merged)));
+                let state = manifest.hour(*hour);
+                objects.extend(state.merged.iter().map(|merged| resolver.sealed(*hour, state, merged)));
             }
             for hour in &open {
                 let start = listing.partition_point(|object| object.path.partition < Partition::Hour(*hour));

@@ -1,5 +1,5 @@
 //! The rule that gives each row of an hour exactly once: from its manifest, its listing and the hot rows to objects.
-use crate::catalog::{Manifest, Merged, State};
+use crate::catalog::{HourState, Manifest, Merged, State};
 use crate::error::{Error, Result};
 use crate::layout::{Kind, Side};
 use crate::storage::{Listed, Storage};
@@ -41,7 +41,7 @@ pub struct Object {
     pub meta: ObjectMeta,
     /// The side objects of a merged object.
     pub sides: Vec<(Side, ObjectMeta)>,
-    /// True if `meta` names a summary or rollup, which a query reads in place of the object's rows.
+    /// True if `meta` names a summary, rollup or daily object, which a query reads in place of other objects.
     pub is_summary: bool,
 }
 
@@ -84,6 +84,15 @@ impl Resolver<'_> {
     /// The copy of a merged object.
     pub(crate) fn copy(&self, hour: Hour, merged: &Merged) -> Object {
         self.stored_at(hour, merged, self.meta(merged, &merged.id.copy_key(self.table, hour), merged.size))
+    }
+
+    /// A merged object of a sealed hour.
+    pub(crate) fn sealed(&self, hour: Hour, state: &HourState, merged: &Merged) -> Object {
+        let Some(replacement) = state.sealed_replacements.iter().find(|it| it.id == merged.id) else {
+            return self.copy(hour, merged);
+        };
+        let meta = self.meta(merged, &merged.id.path(self.table, hour).key(), replacement.size);
+        self.stored_at(hour, merged, ObjectMeta { e_tag: Some(replacement.e_tag.clone()), ..meta })
     }
 
     /// A merged object, given its copy or its replacement.

@@ -3,7 +3,7 @@ use super::Bug;
 use super::rows::{self, DEBUG, FIRST_HOUR, Row, SECRET, Secrets, Tiny};
 use super::store::{Client, pause};
 use crate::error::{Error, Result};
-use crate::{Catalog, Compactor, Hot, Mode, Object, Settings, layout};
+use crate::{Catalog, Compactor, Hot, Mode, Object, Settings, layout, substitute_daily};
 use bytes::Bytes;
 use metlog_schemas::object_path::{ObjectPath, Partition};
 use metlog_schemas::table::Table;
@@ -55,6 +55,8 @@ pub(super) struct Run {
     pub(super) codec: Tiny,
     /// True if every original counts as worth an index, and one with two rows as too large to be merged with others.
     pub(super) copies_alone: bool,
+    /// True if two merged objects are enough for a daily object.
+    pub(super) builds_daily: bool,
     pub(super) model: RefCell<Model>,
 }
 
@@ -158,6 +160,7 @@ impl Run {
         if self.copies_alone {
             (compactor.indexed_rows_min, compactor.original_bytes_max) = (0, 5);
         }
+        compactor.daily_parts_min = if self.builds_daily { 2 } else { usize::MAX };
         compactor.random = StdRng::seed_from_u64(self.below(usize::MAX) as u64);
         compactor
     }
@@ -203,7 +206,8 @@ impl Run {
         let store = Arc::new(if self.has(Bug::NoSecondLook) { self.client.caching() } else { self.client.clone() });
         let is_hot = |path: &ObjectPath| hot.as_ref().is_some_and(|hot| hot.contains(&path.listener, path.segment));
         let told = hot.clone().filter(|_| !self.has(Bug::HotRowsInCopies));
-        let objects: Vec<Object> = if is_lookup {
+        let mut parts = Vec::new();
+        let mut objects: Vec<Object> = if is_lookup {
             required.retain(|row| wanted.contains_key(row));
             self.catalog.locate(store, wanted.into_values().collect(), told.as_ref()).await?
         } else {
@@ -212,17 +216,29 @@ impl Run {
                 0 => view.days().await?.into_iter().flat_map(|day| day.hours()).collect(),
                 _ => required.iter().map(|row| row.hour()).collect(),
             };
-            view.objects(&hours.into_iter().map(Partition::Hour).chain([Partition::Unknown]).collect::<Vec<_>>())
-                .await?
+            let partitions: Vec<_> = hours.into_iter().map(Partition::Hour).chain([Partition::Unknown]).collect();
+            let objects = view.objects(&partitions).await?;
+            if self.builds_daily {
+                parts = view.daily_parts(&objects).await;
+                // As a scan does with the hours at the ends of its time range.
+                parts.retain(|_| self.below(6) > 0);
+            }
+            objects
         };
-        for object in objects.iter().filter(|object| !(self.has(Bug::HotRowsInCopies) && is_hot(&object.path))) {
+        let has_merged = objects.iter().any(Object::is_merged);
+        objects.retain(|object| !(self.has(Bug::HotRowsInCopies) && is_hot(&object.path)));
+        let daily = substitute_daily(&mut objects, |object| parts.iter().find(|it| it.daily_for(object).is_some()));
+        let of_daily =
+            daily.iter().map(|it| (&it.object, it.hours.as_ref().filter(|_| !self.has(Bug::WholeDailyObjects))));
+        for (object, hours) in objects.iter().map(|object| (object, None)).chain(of_daily) {
             let bytes = self.client.get(&object.meta.location).await?.bytes().await?;
             if bytes.len() as u64 != object.meta.size {
                 return Err(Error::Conflict);
             }
-            seen.extend(rows::decode(&bytes));
+            seen.extend(rows::decode(&bytes).filter(|row| hours.is_none_or(|hours| hours.contains(&row.hour()))));
         }
-        self.count("queries of merged objects", u64::from(objects.iter().any(Object::is_merged)));
+        self.count("queries of merged objects", u64::from(has_merged));
+        self.count("daily objects read", daily.len() as u64);
         self.check(if is_lookup { "a lookup" } else { "a query" }, seen, &required, &forbidden);
         Ok(())
     }

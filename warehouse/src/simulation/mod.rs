@@ -44,6 +44,10 @@ enum Bug {
     ErasesTooMuch,
     /// Superseded copies are never deleted.
     KeepsCopies,
+    /// Readers use all rows of a daily object that stands in for only some of its parts.
+    WholeDailyObjects,
+    /// Daily objects are never deleted.
+    KeepsDailyObjects,
 }
 
 fn start(seed: u64, bug: Option<Bug>) -> Run {
@@ -67,7 +71,8 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
         writes: 0,
     };
     let catalog = Arc::new(Catalog::new(Default::default(), None));
-    Run { client: Client::new(world), catalog, settings, codec, copies_alone: seed % 5 >= 3, model: Default::default() }
+    let (copies_alone, builds_daily) = (seed % 5 >= 3, seed.is_multiple_of(2));
+    Run { client: Client::new(world), catalog, settings, codec, copies_alone, builds_daily, model: Default::default() }
 }
 
 /// The next thing that process `slot` does: two listeners, two compactors, two readers and a user who erases.
@@ -167,11 +172,12 @@ fn readers_see_each_row_once_whatever_fails() {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let share = |first: usize| {
         let mut events = BTreeMap::<&str, u64>::new();
-        for seed in (first as u64..seeds).step_by(threads) {
+        for seed in (0..seeds).filter(|seed| (seed / 2) as usize % threads == first) {
             let model = simulate(seed, None);
             assert_eq!(model.violations, [""; 0], "seed {seed}");
             model.events.into_iter().for_each(|(event, count)| *events.entry(event).or_default() += count);
         }
+        assert!(events["daily objects read"] > seeds / threads as u64 / 50, "{events:?}");
         for event in ["merged", "replaced", "expired", "erased", "kills", "queries of merged objects"] {
             assert!(events.get(event).is_some_and(|count| *count > seeds / threads as u64 / 10), "{event}: {events:?}");
         }
@@ -192,6 +198,8 @@ fn simulation_finds_each_planted_bug() {
         (Bug::ExpiresEarly, "not at all"),
         (Bug::ErasesTooMuch, "not at all"),
         (Bug::KeepsCopies, "is left"),
+        (Bug::WholeDailyObjects, "twice"),
+        (Bug::KeepsDailyObjects, "daily-"),
     ] {
         let shows =
             |seed: &u64| simulate(*seed, Some(bug)).violations.iter().any(|violation| violation.contains(symptom));

@@ -53,6 +53,7 @@ impl World {
         match bytes {
             Some(_) if self.bug == Some(Bug::NoGuards) && key.contains("guard") => (),
             None if self.bug == Some(Bug::KeepsCopies) && key.starts_with("merged/") => (),
+            None if self.bug == Some(Bug::KeepsDailyObjects) && key.contains(".daily-") => (),
             None => drop(self.objects.remove(&key)),
             Some(bytes) => {
                 let meta = ObjectMeta {

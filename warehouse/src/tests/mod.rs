@@ -1,6 +1,7 @@
 //! Tests with the real sink and real Parquet, in a directory and in a store, and their helpers.
 mod cap;
 mod crashes;
+mod daily;
 mod export;
 mod indexing;
 mod merging;

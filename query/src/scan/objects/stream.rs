@@ -202,7 +202,7 @@ impl ObjectStream {
     }
 }
 
-/// False if the scan goes on without the object. A rollup or summary ends it, so that the query can read the rows instead.
+/// False if the scan goes on without the object. One that stands in for others ends it, so that the query can read those.
 fn ends_scan(object: &Object, error: &DataFusionError, gaps: &Gaps) -> bool {
     let can_skip = is_unreadable(error);
     let starts_again = object.is_summary

@@ -8,7 +8,7 @@
 //! better than none, and the result says so.
 use metlog_schemas::object_path::Partition;
 use metlog_schemas::table::Table;
-use metlog_warehouse::{Hot, Object};
+use metlog_warehouse::{DailyPart, Hot, Object};
 use object_store::ObjectMeta;
 use object_store::path::Path;
 use std::collections::HashMap;
@@ -40,6 +40,8 @@ pub(crate) struct Listing {
     pub(crate) directories: Vec<Path>,
     pub(crate) files: Vec<ObjectMeta>,
     pub(crate) objects: Vec<Arc<Object>>,
+    /// Those of `objects`, and of their side objects, that daily objects repeat.
+    pub(crate) daily: Vec<DailyPart>,
 }
 
 impl Listing {

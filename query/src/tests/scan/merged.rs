@@ -104,8 +104,8 @@ async fn requests_for_merged_hours_do_not_grow_with_the_originals() {
             !listed.iter().any(|name| name.starts_with("messages/dt=2026") && name.contains("hour=")),
             "{listed:?}"
         );
-        // Two manifests and ten objects.
-        assert_eq!(reads, 12);
+        // Two manifests, four hours of one day, and the daily object of the other six.
+        assert_eq!(reads, 7);
         requests.push(listed);
     }
     assert_eq!(requests[0], requests[1]);

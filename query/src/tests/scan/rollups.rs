@@ -15,7 +15,7 @@ use sketches_ddsketch::DDSketch;
 use std::time::Duration;
 
 /// Whole numbers, so that the order of additions does not matter.
-fn window(end: i64, hostname: &str, random: &mut StdRng) -> Window {
+pub(super) fn window(end: i64, hostname: &str, random: &mut StdRng) -> Window {
     let [a, b, c, d] = [(); 4].map(|()| f64::from(random.random_range(1..1_000)));
     let mut sketch = DDSketch::new(sketches_ddsketch::Config::defaults());
     [a, b].into_iter().for_each(|sample| sketch.add(sample));
@@ -104,7 +104,7 @@ const FROM_ROWS: [&str; 17] = [
 ];
 
 /// The rows of a result, in any order.
-async fn rows(engine: &Engine, sql: &str) -> Result<Vec<String>, Error> {
+pub(super) async fn rows(engine: &Engine, sql: &str) -> Result<Vec<String>, Error> {
     let mut rows: Vec<String> = ask(engine, sql).await?.as_array().unwrap().iter().map(Value::to_string).collect();
     rows.sort();
     Ok(rows)

@@ -1,4 +1,4 @@
-//! A query gives the same result, or fails alike, whether its rows are hot, on a peer, stored or merged.
+//! A query gives the same result, or fails alike, whether its rows are hot, on a peer, stored, merged or in a daily object.
 use super::fake_store::FakeStore;
 use super::merged::{compact, keys, store_segment};
 use super::*;
@@ -17,6 +17,8 @@ struct Row {
     logger: &'static str,
     v: Option<i64>,
     parts: i64,
+    /// After [`HOUR`].
+    hours: i64,
 }
 
 /// Three batches are enough for a search index.
@@ -31,6 +33,7 @@ fn rows() -> Vec<Row> {
             logger,
             v: (logger == "web" || pid.is_multiple_of(7)).then_some(pid as i64 % 30),
             parts: pid as i64 % 3,
+            hours: 0,
         }
     };
     (0..3 * BATCH_ROWS).map(row).collect()
@@ -42,7 +45,7 @@ fn batch(rows: &[Row]) -> RecordBatch {
         let v = row.v.map_or("n/a".to_owned(), |v| v.to_string());
         let mut fields = vec![("parts".into(), row.parts.to_string()), ("v".into(), v.clone())];
         fields.extend(row.v.map(|_| ("unit".into(), "ms".to_owned())));
-        let (timestamp, pid) = (HOUR.start() + row.pid as i64 * 500_000, row.pid as _);
+        let (timestamp, pid) = (Hour(HOUR.0 + row.hours).start() + row.pid as i64 * 500_000, row.pid as _);
         batch.push_message(
             &Message { timestamp, pid, logger: row.logger.into(), payload: v, fields, ..Message::default() },
             1,
@@ -88,6 +91,12 @@ async fn stages() -> Vec<(&'static str, Engine)> {
     let merged = stored(&batches).await;
     compact(&merged, 0, None).await;
     assert!(!keys(&merged, "merged/message_search").await.is_empty());
+    // The first of seven hours has enough rows for an index, and each has two originals.
+    let spread = rows().into_iter().map(|row| Row { hours: (row.pid as i64 / 300 - 7).max(0), ..row });
+    let (even, odd): (Vec<Row>, Vec<Row>) = spread.partition(|row| row.pid.is_multiple_of(2));
+    let daily = stored(&[batch(&even), batch(&odd)]).await;
+    compact(&daily, 0, None).await;
+    assert_eq!(keys(&daily, "merged").await.iter().filter(|key| key.contains(".daily-")).count(), 2);
     let (hot, peer) =
         (|rows: &[_]| Some(FakeHot::new(0, rows.to_vec())), |rows: &[_]| Some(Arc::new(Peer(rows.to_vec())) as _));
     vec![
@@ -95,6 +104,7 @@ async fn stages() -> Vec<(&'static str, Engine)> {
         ("on a peer", engine(&Arc::default(), None).with_peers(peer(&batches))),
         ("stored", engine(&stored(&batches).await.inner, None)),
         ("merged", engine(&merged.inner, None)),
+        ("in a daily object", engine(&daily.inner, None)),
         ("everywhere", engine(&stored(&batches[..1]).await.inner, hot(&batches[1..2])).with_peers(peer(&batches[2..]))),
     ]
 }
