@@ -14,6 +14,7 @@ pub(crate) mod snapshot;
 pub(crate) mod status_tables;
 pub(crate) mod store;
 pub(crate) mod table;
+pub(crate) mod text_set;
 pub(crate) mod time_range;
 pub(crate) mod trace_index;
 pub(crate) mod trace_summaries;

@@ -122,7 +122,9 @@ impl FactTable {
         let mut inputs: Vec<Arc<dyn ExecutionPlan>> = Vec::new();
         if let Some(hot) = hot.filter(|_| pruning.keeps_unpartitioned()) {
             let partitions = state.config().target_partitions();
-            inputs.extend(hot::plan::scan(hot, self.table, &self.schema, columns.as_ref(), limit_below, partitions)?);
+            let rows =
+                hot::plan::scan(hot, self.table, &self.schema, columns.as_ref(), filters, limit_below, partitions);
+            inputs.extend(rows.await?);
         }
         if let Some(peers) = self.sources.peers().await?.filter(|_| pruning.keeps_unpartitioned()) {
             inputs.extend(peers.scan(self.table, &self.schema, columns.as_ref(), filters)?);

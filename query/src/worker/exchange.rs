@@ -9,7 +9,7 @@ use crate::error::{Error, ErrorKind, too_late};
 use crate::output::batch_bytes;
 use crate::permissions::Permissions;
 use crate::plan::statistics::Scanned;
-use crate::scan::hot::{self, RowRange, chunk, missing};
+use crate::scan::hot::{self, Lookup, RowRange, chunk, missing};
 use crate::scan::store::cache::RangeCache;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
@@ -102,7 +102,7 @@ struct Exchange {
     /// Result bytes still to forward, if the length is known. The client stops reading after the last one.
     left: Option<u64>,
     /// The rows that the query sees.
-    hot: Option<HotRows>,
+    hot: Option<Arc<HotRows>>,
     peers: Option<PeerSession>,
 }
 
@@ -281,13 +281,19 @@ impl Exchange {
                 });
                 let taken = taken.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))?;
                 let (description, taken) = taken?;
-                self.hot = Some(taken);
+                self.hot = Some(Arc::new(taken));
                 serde_json::to_vec(&description).map_err(|error| ArrowError::JsonError(error.to_string()))
             }
             FrameKind::Rows => {
                 let rows: RowsOf = frame.value()?;
                 let hot = self.hot.as_ref().ok_or_else(|| missing("snapshot"))?;
                 to_ipc(&cut(hot, &rows)?)
+            }
+            FrameKind::Lookup => {
+                let (lookup, hot) = (frame.value::<Lookup>()?, self.hot.clone().ok_or_else(|| missing("snapshot"))?);
+                let found =
+                    tokio::task::spawn_blocking(move || lookup.apply(&hot)?.as_ref().map_or(Ok(Vec::new()), to_ipc));
+                found.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))?
             }
             FrameKind::Bytes => {
                 let BytesOf { segment, offset } = frame.value()?;

@@ -32,6 +32,8 @@ pub(crate) enum FrameKind {
     Rows = 18,
     /// Worker: bytes of a segment ([`super::messages::BytesOf`]); the reply is those bytes.
     Bytes = 19,
+    /// Worker: a [`crate::scan::hot::Lookup`]; the reply is an Arrow stream, or empty if too many rows match.
+    Lookup = 40,
     /// Worker: the senders; the reply is an Arrow stream.
     Senders = 20,
     /// Worker: the result begins ([`super::messages::Begin`]).
@@ -53,7 +55,7 @@ pub(crate) enum FrameKind {
 }
 
 impl FrameKind {
-    const ALL: [FrameKind; 17] = [
+    const ALL: [FrameKind; 18] = [
         FrameKind::Setup,
         FrameKind::Query,
         FrameKind::Reply,
@@ -62,6 +64,7 @@ impl FrameKind {
         FrameKind::Take,
         FrameKind::Rows,
         FrameKind::Bytes,
+        FrameKind::Lookup,
         FrameKind::Senders,
         FrameKind::Begin,
         FrameKind::Body,

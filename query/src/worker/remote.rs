@@ -5,7 +5,7 @@
 //! server.
 use super::frame::{Frame, FrameKind};
 use super::messages::{BytesOf, RowsOf, Taken, from_ipc};
-use crate::scan::hot::{HotSnapshot, RowRange, Source, TableRows, missing};
+use crate::scan::hot::{HotSnapshot, Lookup, RowRange, Source, TableRows, missing};
 use crate::scan::store::cache::{Key, RangeCache};
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
@@ -133,6 +133,14 @@ impl HotSnapshot for RemoteSnapshot {
         let RowRange { table, batch, from, rows_max } = place;
         let rows = RowsOf { table: table.name().to_owned(), batch, from, rows_max, columns: columns.to_vec() };
         async move { from_ipc(&self.line.request(FrameKind::Rows, &rows).await?) }.boxed()
+    }
+
+    fn look_up(&self, lookup: Lookup) -> BoxFuture<'_, Result<Option<RecordBatch>, ArrowError>> {
+        async move {
+            let found = self.line.request(FrameKind::Lookup, &lookup).await?;
+            (!found.is_empty()).then(|| from_ipc(&found)).transpose()
+        }
+        .boxed()
     }
 
     fn decode(&self, cold: usize) -> BoxFuture<'_, Result<TableRows, ArrowError>> {

@@ -235,7 +235,8 @@ fn is_quiet() -> bool {
         if began.elapsed() > QUIET_WAIT {
             return false;
         }
-        std::thread::sleep(Duration::from_millis(1));
+        // They nearly always park at once, and every query waits for this.
+        std::thread::sleep(began.elapsed().min(Duration::from_millis(1)));
     }
     true
 }

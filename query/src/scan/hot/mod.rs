@@ -1,6 +1,9 @@
 //! Rows that are not stored yet: their source ([`Hot`]), and the view that a plan reads them through ([`HotSnapshot`]),
 //! which is the same whether they are in this process or fetched from the server.
+mod lookup;
 pub(crate) mod plan;
+
+pub(crate) use lookup::Lookup;
 
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
@@ -42,6 +45,8 @@ pub(crate) trait HotSnapshot: Send + Sync {
     fn cold(&self) -> usize;
     /// The given columns for a slice of a batch: between one and `rows_max` rows, starting at row `from`.
     fn rows(&self, place: RowRange, columns: Arc<[usize]>) -> BoxFuture<'_, Result<RecordBatch, ArrowError>>;
+    /// See [`Lookup::apply`].
+    fn look_up(&self, lookup: Lookup) -> BoxFuture<'_, Result<Option<RecordBatch>, ArrowError>>;
     /// All rows of a cold segment.
     fn decode(&self, cold: usize) -> BoxFuture<'_, Result<TableRows, ArrowError>>;
 }
@@ -99,6 +104,10 @@ impl HotSnapshot for LocalSnapshot {
 
     fn rows(&self, place: RowRange, columns: Arc<[usize]>) -> BoxFuture<'_, Result<RecordBatch, ArrowError>> {
         futures::future::ready(cut(&self.rows, place, &columns)).boxed()
+    }
+
+    fn look_up(&self, lookup: Lookup) -> BoxFuture<'_, Result<Option<RecordBatch>, ArrowError>> {
+        futures::future::ready(lookup.apply(&self.rows)).boxed()
     }
 
     fn decode(&self, cold: usize) -> BoxFuture<'_, Result<TableRows, ArrowError>> {

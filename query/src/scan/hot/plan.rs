@@ -1,7 +1,7 @@
 //! The plan that reads hot rows. In-memory rows come in slices; a cold segment is decoded on demand, once for all
 //! tables and scans in the query that need it.
 use crate::error::HotError;
-use crate::scan::hot::{HotSnapshot, RowRange};
+use crate::scan::hot::{HotSnapshot, Lookup, RowRange};
 use arrow::array::{Array, ArrayRef, Int32Array, RecordBatch, RecordBatchOptions, StringArray};
 use arrow::array::{StringBuilder, TimestampMicrosecondArray};
 use arrow::datatypes::SchemaRef;
@@ -9,6 +9,7 @@ use datafusion::common::{internal_datafusion_err, internal_err};
 use datafusion::error::Result;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::Expr;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
@@ -84,23 +85,35 @@ impl HotView {
     }
 }
 
-/// The plan that reads a table's hot rows; `schema` has the table and partition columns. `None` if there are no rows.
-/// At most `partitions_max` of its parts run concurrently.
+/// The plan that reads at least those of a table's hot rows that pass `filters`; `schema` has the table and partition
+/// columns. `None` if there are no such rows. At most `partitions_max` of its parts run concurrently.
 ///
 /// # Errors
 /// If `projection` names a column that the table does not have.
-pub(crate) fn scan(
+pub(crate) async fn scan(
     hot: &Arc<HotView>,
     table: Table,
     schema: &SchemaRef,
     projection: Option<&Vec<usize>>,
+    filters: &[Expr],
     limit: Option<usize>,
     partitions_max: usize,
 ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
     let columns = Columns::new(table, schema, projection)?;
     let schema = Arc::clone(&columns.schema);
     let columns = Arc::new(columns);
-    let partitions: Vec<Arc<dyn PartitionStream>> = split(&*hot.snapshot, table, partitions_max.max(1))
+    let mut batches = hot.snapshot.batches(table);
+    let found = match Lookup::of(table, &columns.read, filters).filter(|_| !batches.is_empty()) {
+        Some(lookup) => hot.snapshot.look_up(lookup).await.map_err(HotError)?,
+        None => None,
+    };
+    batches.retain(|_| found.is_none());
+    let mut parts = split(batches, hot.snapshot.cold(), partitions_max.max(1));
+    if let Some(found) = found.filter(|found| found.num_rows() > 0) {
+        parts.resize_with(parts.len().max(1), Part::default);
+        parts[0].found = Some(found);
+    }
+    let partitions: Vec<Arc<dyn PartitionStream>> = parts
         .into_iter()
         .map(|part| Arc::new(Partition { hot: Arc::clone(hot), columns: Arc::clone(&columns), part }))
         .map(|partition| partition as Arc<dyn PartitionStream>)
@@ -117,18 +130,20 @@ pub(crate) fn scan(
 struct Part {
     batches: Vec<(usize, usize)>,
     cold: Vec<usize>,
+    /// The result of a [`Lookup`], in place of all batches.
+    found: Option<RecordBatch>,
 }
 
 /// Distributes batches and segments evenly. No part is empty.
-fn split(snapshot: &dyn HotSnapshot, table: Table, parts_max: usize) -> Vec<Part> {
-    let batches = snapshot.batches(table).into_iter().enumerate().filter(|(_, rows)| *rows > 0);
+fn split(batch_rows: Vec<usize>, cold: usize, parts_max: usize) -> Vec<Part> {
+    let batches = batch_rows.into_iter().enumerate().filter(|(_, rows)| *rows > 0);
     let batches: Vec<(usize, usize)> = batches.collect();
-    let parts = parts_max.min(batches.len().max(snapshot.cold()));
+    let parts = parts_max.min(batches.len().max(cold));
     let mut split = vec![Part::default(); parts];
     for (at, batch) in batches.into_iter().enumerate() {
         split[at % parts].batches.push(batch);
     }
-    for at in 0..snapshot.cold() {
+    for at in 0..cold {
         split[at % parts].cold.push(at);
     }
     split
@@ -193,7 +208,10 @@ struct Partition {
 
 impl fmt::Debug for Partition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Partition").field("part", &self.part).finish_non_exhaustive()
+        f.debug_struct("Partition")
+            .field("batches", &self.part.batches)
+            .field("cold", &self.part.cold)
+            .finish_non_exhaustive()
     }
 }
 
@@ -214,7 +232,10 @@ impl PartitionStream for Partition {
             .then(move |at| cold(Arc::clone(&hot), at, Arc::clone(&columns), Arc::clone(&context)))
             .try_flatten();
         let columns = Arc::clone(&self.columns);
-        let rows = warm.chain(cold).map(move |batch| columns.finish(&batch?));
+        let rows = stream::iter(self.part.found.clone().map(Ok))
+            .chain(warm)
+            .chain(cold)
+            .map(move |batch| columns.finish(&batch?));
         Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.columns.schema), rows))
     }
 }

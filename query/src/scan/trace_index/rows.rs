@@ -5,6 +5,7 @@
 use super::spawned;
 use crate::scan::objects::{Object, Reading};
 use crate::scan::pass_through::PassThrough;
+use crate::scan::text_set::TextSet;
 use crate::scan::warehouse::Warehouse;
 use arrow::array::{AsArray, BooleanArray};
 use arrow::datatypes::{DataType, Field, Fields, Schema};
@@ -23,18 +24,6 @@ use std::sync::Arc;
 const OBJECTS_AT_ONCE: usize = 8;
 const ROW_GROUPS_AT_ONCE: usize = 2;
 const BATCH_ROWS: usize = 8 * 1024;
-const SLOT_BITS: u32 = 14;
-
-struct Ids {
-    all: BTreeSet<String>,
-    /// True at the [`slot`] of each.
-    slots: Vec<bool>,
-}
-
-fn slot(id: &str) -> usize {
-    let last = id.as_bytes().last_chunk().map_or(0, |digits| u64::from_le_bytes(*digits));
-    (last.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - SLOT_BITS)) as usize
-}
 
 impl Warehouse {
     /// The plan that reads the rows of these traces. An object in which they cannot be located is scanned whole, which
@@ -46,9 +35,7 @@ impl Warehouse {
         ids: BTreeSet<String>,
         reading: Reading,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let mut slots = vec![false; 1 << SLOT_BITS];
-        ids.iter().for_each(|id| slots[slot(id)] = true);
-        let ids = &Arc::new(Ids { all: ids, slots });
+        let ids = &Arc::new(TextSet::new(ids));
         let mut selections = Vec::new();
         for object in &objects {
             selections.push(async move { Some((object.path.clone(), self.rows_of(object, ids).await.ok()?)) });
@@ -60,7 +47,7 @@ impl Warehouse {
         Ok(PassThrough::over("TraceRows", scan, Arc::new(|rows, _| rows)))
     }
 
-    async fn rows_of(&self, object: &Object, ids: &Arc<Ids>) -> Result<ParquetAccessPlan> {
+    async fn rows_of(&self, object: &Object, ids: &Arc<TextSet>) -> Result<ParquetAccessPlan> {
         let object = self.open(object.meta.clone());
         let footer = object.reader().get_metadata(None).await?;
         let footer = ArrowReaderMetadata::try_new(footer, ids_as_views())?;
@@ -85,7 +72,7 @@ async fn in_group(
     file: Box<dyn AsyncFileReader>,
     footer: ArrowReaderMetadata,
     group: usize,
-    ids: Arc<Ids>,
+    ids: Arc<TextSet>,
 ) -> Result<RowGroupAccess> {
     let column = ProjectionMask::roots(footer.parquet_schema(), [footer.schema().index_of(super::COLUMN)?]);
     let mut batches = ParquetRecordBatchStreamBuilder::new_with_metadata(file, footer)
@@ -95,7 +82,7 @@ async fn in_group(
         .build()?;
     let mut matches = Vec::new();
     while let Some(rows) = batches.try_next().await? {
-        let is_wanted = |id: &str| ids.slots[slot(id)] && ids.all.contains(id);
+        let is_wanted = |id: &str| ids.contains(id);
         matches.push(BooleanArray::from_unary(rows.column(0).as_string_view(), is_wanted));
     }
     let selection = RowSelection::from_filters(&matches);

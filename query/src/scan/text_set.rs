@@ -1,0 +1,35 @@
+//! A set of texts that rules out nearly all others by their length or their last bytes, such as the digits of an ID.
+use std::collections::BTreeSet;
+
+const SLOT_BITS: u32 = 14;
+
+pub(crate) struct TextSet {
+    all: BTreeSet<String>,
+    /// The [`length_bit`] of each.
+    lengths: u64,
+    /// True at the [`slot`] of each.
+    slots: Vec<bool>,
+}
+
+fn length_bit(text: &str) -> u64 {
+    1 << (text.len() % 64)
+}
+
+fn slot(text: &str) -> usize {
+    let short = || text.bytes().fold(0, |bytes, byte| bytes << 8 | u64::from(byte));
+    let last = text.as_bytes().last_chunk().map_or_else(short, |bytes| u64::from_le_bytes(*bytes));
+    (last.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - SLOT_BITS)) as usize
+}
+
+impl TextSet {
+    pub(crate) fn new(all: BTreeSet<String>) -> TextSet {
+        let mut slots = vec![false; 1 << SLOT_BITS];
+        all.iter().for_each(|text| slots[slot(text)] = true);
+        TextSet { lengths: all.iter().fold(0, |bits, text| bits | length_bit(text)), all, slots }
+    }
+
+    #[inline]
+    pub(crate) fn contains(&self, text: &str) -> bool {
+        self.lengths & length_bit(text) != 0 && self.slots[slot(text)] && self.all.contains(text)
+    }
+}
