@@ -8,3 +8,4 @@ pub mod number;
 pub mod parameter;
 pub mod range;
 pub mod saved;
+pub mod statement;

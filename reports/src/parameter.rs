@@ -1,4 +1,4 @@
-//! SQL parameters: `:name` becomes a literal. User input is always a single value, never query syntax.
+//! Parameters: `:name` in SQL, or `$name` in PromQL, becomes a literal. User input is always a single value, never query syntax.
 use crate::range::{Range, timestamp};
 
 /// The number of chart buckets that `:bucket` aims for.
@@ -31,6 +31,27 @@ impl Value {
             Value::Seconds(seconds) => format!("interval '{seconds} seconds'"),
         }
     }
+
+    /// As a literal in PromQL, or as part of a string there.
+    fn promql(&self, is_in_string: bool) -> String {
+        match self {
+            Value::Text(text) if is_in_string => {
+                let escape = |(at, c): (usize, char)| match c {
+                    '\\' => "\\\\".to_owned(),
+                    // The other parameters are filled in later.
+                    '$' if name_length(&text.as_bytes()[at + 1..]) == 0 => c.to_string(),
+                    '$' | '"' | '\'' | '\n' => format!("\\x{:02x}", u32::from(c)),
+                    _ => c.to_string(),
+                };
+                text.char_indices().map(escape).collect()
+            }
+            Value::Text(_) => format!("\"{}\"", self.promql(true)),
+            Value::Boolean(truth) if !is_in_string => u8::from(*truth).to_string(),
+            Value::Number(_) | Value::Boolean(_) => self.literal(),
+            Value::Time(micros) => (*micros as f64 / 1e6).to_string(),
+            Value::Seconds(seconds) => format!("{seconds}s"),
+        }
+    }
 }
 
 /// The parameters available to every page query: the time range's bounds and a suitable bucket length.
@@ -39,8 +60,13 @@ pub fn of_range(range: &Range) -> Vec<(String, Value)> {
     vec![
         of("from", Value::Time(range.start)),
         of("to", Value::Time(range.end)),
-        of("bucket", Value::Seconds(range.bucket_seconds(BUCKETS))),
+        of("bucket", Value::Seconds(bucket_seconds(range))),
     ]
+}
+
+/// The value of `:bucket`, which is also PromQL's step.
+pub fn bucket_seconds(range: &Range) -> i64 {
+    range.bucket_seconds(BUCKETS)
 }
 
 /// A query with its parameters filled in.
@@ -79,10 +105,21 @@ fn offset(text: &str, line: u64, column: u64) -> usize {
 
 /// The names of the parameters in a query, each once, in order.
 pub fn names(sql: &str) -> Vec<&str> {
+    distinct(sql, found(sql))
+}
+
+pub(crate) fn promql_names(text: &str) -> Vec<&str> {
+    distinct(text, found_in_promql(text))
+}
+
+/// Where a parameter is: its start (the colon or dollar sign), its end, and whether it is inside a string.
+type Place = (usize, usize, bool);
+
+fn distinct(text: &str, places: Vec<Place>) -> Vec<&str> {
     let mut names: Vec<&str> = Vec::new();
-    for (begin, end) in found(sql) {
-        if !names.contains(&&sql[begin + 1..end]) {
-            names.push(&sql[begin + 1..end]);
+    for (begin, end, _) in places {
+        if !names.contains(&&text[begin + 1..end]) {
+            names.push(&text[begin + 1..end]);
         }
     }
     names
@@ -90,14 +127,22 @@ pub fn names(sql: &str) -> Vec<&str> {
 
 /// Substitutes the parameters that have a value; the rest are left for the engine to report as unknown.
 pub fn fill(sql: &str, values: &[(String, Value)]) -> Filled {
+    substitute(sql, found(sql), values, |value, _| value.literal())
+}
+
+pub(crate) fn fill_promql(text: &str, values: &[(String, Value)]) -> Filled {
+    substitute(text, found_in_promql(text), values, Value::promql)
+}
+
+fn substitute(sql: &str, places: Vec<Place>, values: &[(String, Value)], write: fn(&Value, bool) -> String) -> Filled {
     let mut filled = Filled { sql: String::with_capacity(sql.len()), places: Vec::new(), written: sql.to_owned() };
     let mut copied = 0;
-    for (begin, end) in found(sql) {
+    for (begin, end, is_in_string) in places {
         let name = &sql[begin + 1..end];
         let Some((_, value)) = values.iter().find(|(known, _)| known == name) else { continue };
         filled.sql.push_str(&sql[copied..begin]);
         let start = filled.sql.len();
-        filled.sql.push_str(&value.literal());
+        filled.sql.push_str(&write(value, is_in_string));
         filled.places.push([start, filled.sql.len(), begin, end]);
         copied = end;
     }
@@ -105,8 +150,8 @@ pub fn fill(sql: &str, values: &[(String, Value)]) -> Filled {
     filled
 }
 
-/// The start (the colon) and end of each parameter, skipping strings, quoted names, comments and `::type`.
-fn found(sql: &str) -> Vec<(usize, usize)> {
+/// The parameters in SQL, skipping strings, quoted names, comments and `::type`.
+fn found(sql: &str) -> Vec<Place> {
     let bytes = sql.as_bytes();
     let mut found = Vec::new();
     let mut at = 0;
@@ -127,12 +172,45 @@ fn found(sql: &str) -> Vec<(usize, usize)> {
                 let is_parameter = rest.get(1).is_some_and(|byte| byte.is_ascii_alphabetic() || *byte == b'_');
                 let is_slice = at > 0 && (is_name(&bytes[at - 1]) || bytes[at - 1] == b']');
                 if is_parameter && !is_slice {
-                    found.push((at, at + 1 + length));
+                    found.push((at, at + 1 + length, false));
                 }
                 1 + length
             }
             _ => 1,
         };
+    }
+    found
+}
+
+/// The length of the name that a text begins with.
+fn name_length(text: &[u8]) -> usize {
+    let length = text.iter().take_while(|byte| byte.is_ascii_alphanumeric() || **byte == b'_').count();
+    if text.first().is_some_and(u8::is_ascii_alphabetic) { length } else { 0 }
+}
+
+/// The parameters in PromQL. As in Grafana, a matcher's string may hold one; in other strings, `$name` belongs to
+/// `label_replace`.
+fn found_in_promql(text: &str) -> Vec<Place> {
+    let bytes = text.as_bytes();
+    let (mut found, mut at, mut is_in_braces) = (Vec::new(), 0, false);
+    // What ends the string or comment that `at` is in.
+    let mut closing = None;
+    while let Some(&byte) = bytes.get(at) {
+        let is_in_string = matches!(closing, Some(b'"' | b'\''));
+        match byte {
+            _ if closing == Some(byte) => closing = None,
+            b'\\' if is_in_string => at += 1,
+            b'$' if closing.is_none() || (is_in_string && is_in_braces) => match name_length(&bytes[at + 1..]) {
+                0 => (),
+                length => found.push((at, at + 1 + length, is_in_string)),
+            },
+            _ if closing.is_some() => (),
+            b'"' | b'\'' | b'`' => closing = Some(byte),
+            b'#' => closing = Some(b'\n'),
+            b'{' | b'}' => is_in_braces = byte == b'{',
+            _ => (),
+        }
+        at += 1;
     }
     found
 }
@@ -169,6 +247,19 @@ mod tests {
             assert_eq!(fill(sql, &values()).sql, sql);
         }
         assert_eq!(names("select :a, ':b', :a, :c::int"), ["a", "c"]);
+    }
+
+    #[test]
+    fn promql_has_parameters_in_matchers_and_outside_strings() {
+        let text = r#"label_replace(a:b{c=$a, d=~'x\'$a$'}[$each] @ $at, "e", "$a", "", `$n`) > $n # $other"#;
+        assert_eq!(promql_names(text), ["a", "each", "at", "n"]);
+        let mut values = values();
+        values[0].1 = Value::Text("\"}\\ $n $".to_owned());
+        values.push(("each".to_owned(), Value::Seconds(90)));
+        let filled = fill_promql(text, &values).sql;
+        let expected = r#"label_replace(a:b{c="\x22}\\ \x24n $", d=~'x\'\x22}\\ \x24n $$'}[90s] @ 0, "e", "$a", "", `$n`) > 2.5 # $other"#;
+        assert_eq!(filled, expected);
+        assert_eq!(fill_promql(&filled, &values).sql, expected);
     }
 
     #[test]

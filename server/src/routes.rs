@@ -24,6 +24,7 @@ pub fn router(listener: Option<&Listener>, fleet: Option<Fleet>, site: Site, gra
     api = api.merge(status::alert_routes(site.alerts.clone())).merge(fleet.map(fleet::routes).unwrap_or_default());
     if let Some(pool) = &site.pool {
         api = api.merge(metlog_query::router(Arc::clone(pool))).merge(graphite::router(Arc::clone(pool), graphite));
+        api = api.merge(metlog_promql::router(Arc::clone(pool)));
     }
     let api = api.fallback(not_found).layer(axum::middleware::map_response(metlog_web::headers::of_api));
     api.merge(metlog_web::router(site))
@@ -33,6 +34,6 @@ async fn not_found() -> Response {
     error::response(
         StatusCode::NOT_FOUND,
         "request",
-        "no such path; available: /api (the OpenAPI description), /api/sql, /api/ledger, /api/fleet, /api/senders, /api/rejected, /api/addresses, /api/sinks, /api/files, /api/tail, /api/filter, /api/alerts, /api/traces, /api/services, /api/dependencies, /api/v3, /metrics, /health, and Graphite's /render, /metrics/find, /tags, /functions",
+        "no such path; available: /api (the OpenAPI description), /api/sql, /api/ledger, /api/fleet, /api/senders, /api/rejected, /api/addresses, /api/sinks, /api/files, /api/tail, /api/filter, /api/alerts, /api/traces, /api/services, /api/dependencies, /api/v3, /metrics, /health, Prometheus's /prometheus/api/v1/query and others, and Graphite's /render, /metrics/find, /tags, /functions",
     )
 }

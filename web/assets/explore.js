@@ -1,14 +1,16 @@
 // Explore: the editor, running and cancelling, history, and what is inserted by a click.
 import { ended, enliven } from "./page.js";
+import { completer } from "./promql.js";
 import { readable } from "./time.js";
 
 const HISTORY_MAX = 100;
-const HISTORY_KEY = "metlog.history";
 /** How often what has come of a result is shown. */
 const SHOW_INTERVAL_MS = 120;
 
 const form = document.querySelector("form.query");
-const textarea = form.elements.sql;
+const textarea = form.querySelector("textarea");
+const is_promql = textarea.name === "promql";
+const HISTORY_KEY = is_promql ? "metlog.history.promql" : "metlog.history";
 const run_button = form.querySelector("button.primary");
 const cancel_button = form.querySelector("[data-cancel]");
 const elapsed = form.querySelector(".elapsed");
@@ -38,7 +40,7 @@ async function run(chosen, keepAddress = false) {
   const mine = new AbortController();
   running = mine;
   const address = new URL(location.href);
-  address.searchParams.set("sql", chosen.text);
+  address.searchParams.set(textarea.name, chosen.text);
   if (!keepAddress && address.href !== location.href) history.pushState(null, "", address);
   const began = performance.now();
   const tick = setInterval(() => { elapsed.textContent = `${((performance.now() - began) / 1000).toFixed(1)} s`; }, 100);
@@ -139,7 +141,7 @@ document.addEventListener("keydown", (event) => {
   if (event.key === "Escape" && running) running.abort();
 });
 window.addEventListener("popstate", () => {
-  const sql = new URL(location.href).searchParams.get("sql");
+  const sql = new URL(location.href).searchParams.get(textarea.name);
   if (sql === null) return location.reload();
   editor.set(sql);
   run({ text: sql, line: 0, column: 0 }, true);
@@ -160,7 +162,8 @@ list_history();
 
 const [{ edit }, schema] = await Promise.all([
   import("./vendor/editor.js"),
-  fetch("/explore/schema").then((response) => (response.ok ? response.json() : { tables: [], functions: [] })),
+  is_promql ? { complete: completer([...document.querySelectorAll(".functions button")].map((button) => button.textContent), { ...form.dataset }) }
+    : fetch("/explore/schema").then((response) => (response.ok ? response.json() : { tables: [], functions: [] })),
 ]);
 editor = edit(textarea, schema, () => run(editor.chosen()));
 if (result.querySelector(".sum, .fault")) settle({ text: textarea.value, line: 0, column: 0 });

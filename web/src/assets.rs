@@ -49,6 +49,7 @@ assets! {
     "messages.js",
     "visible.js",
     "explore.js",
+    "promql.js",
     "draft.js",
     "first.js",
     "traces.js",

@@ -5,6 +5,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use metlog_query::{Batches, Error, ErrorKind, Permissions, Query, Scanned};
 use metlog_reports::range::{Micros, Range, Zone};
+use metlog_reports::statement::Prepared;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Defines which characters stay unescaped in a query string.
@@ -126,10 +127,19 @@ impl RequestContext {
     /// # Errors
     /// If the query fails, or this server has no SQL.
     pub async fn query(&self, sql: &str) -> Result<ResultSet, ViewError> {
+        self.rows(Query::batches(sql, &self.rights)).await
+    }
+
+    /// The same for a query in either language.
+    pub(crate) async fn run(&self, prepared: &Prepared) -> Result<ResultSet, ViewError> {
+        self.rows(prepared.query(Query::batches, &self.rights)?).await
+    }
+
+    async fn rows(&self, query: Query) -> Result<ResultSet, ViewError> {
         let Some(pool) = &self.site.pool else {
             return Err(ViewError::new("SQL is not available: this server was started with `metlog listen`"));
         };
-        let rows = pool.query(Query::batches(sql, &self.rights)).await?;
+        let rows = pool.query(query).await?;
         let Batches { schema, batches, partial } = match crate::partial::can_be_shown() {
             true => rows.report(|reason| crate::partial::note(Some(reason))),
             false => rows.complete()?,

@@ -1,5 +1,6 @@
 //! The command line, and its help.
 mod deploy;
+mod promql;
 mod severity;
 mod ship;
 #[cfg(test)]
@@ -7,6 +8,7 @@ mod tests;
 mod warehouse;
 
 pub use deploy::{HealthOptions, ManOptions, NodeLabelOptions};
+pub use promql::PromqlOptions;
 pub use ship::{ReplayOptions, SendOptions};
 pub use warehouse::{CompactOptions, DeleteOptions, WarehouseOptions};
 
@@ -74,7 +76,7 @@ pub enum Command {
         after_help = "Examples:\n  metlog serve --config metlog.toml\n  metlog serve --warehouse s3://logs/metlog --http 127.0.0.1:8080"
     )]
     Serve(ServeOptions),
-    /// Run an SQL query on the running server, or directly on a warehouse.
+    /// Run an SQL or PromQL query on the running server, or directly on a warehouse.
     #[command(after_help = QUERY_HELP)]
     Query(QueryOptions),
     /// Send one message. Exits with 1 if it was not sent, or nothing is listening.
@@ -151,6 +153,7 @@ const QUERY_HELP: &str = "Examples:
   metlog query --format csv \"select timestamp, name, count from metrics\" > metrics.csv
   metlog query --warehouse s3://logs/metlog \"select count(*) from messages where dt = '2026-01-02'\"
   metlog query -f report.sql
+  metlog query --promql --from -1h 'sum by (job) (rate(http_requests_total[5m]))'
   metlog query                    (a prompt, with history and completion)
 
 Tables: messages, metrics, samples, sample_metadata, spans, trace_summaries, pings, probes, senders, listeners.";
@@ -314,6 +317,8 @@ pub struct QueryOptions {
     /// Run the queries in this file; each ends with a semicolon.
     #[arg(short, long, value_name = "FILE", conflicts_with = "sql")]
     pub file: Option<PathBuf>,
+    #[command(flatten)]
+    pub promql: PromqlOptions,
     /// The query; `-` reads queries from stdin. Without a query, a prompt opens if stdin is a terminal.
     pub sql: Option<String>,
 }

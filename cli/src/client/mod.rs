@@ -98,6 +98,14 @@ impl ApiClient {
         self.send(self.client.post(self.url(path)).header("accept", accept).json(body)).await
     }
 
+    /// The same with a form.
+    ///
+    /// # Errors
+    /// As for [`ApiClient::get`].
+    pub async fn post_form(&self, path: &str, form: &[(&str, String)], accept: &str) -> Result<Response, Failure> {
+        self.send(self.client.post(self.url(path)).header("accept", accept).form(form)).await
+    }
+
     fn url(&self, path: &str) -> Url {
         let mut url = self.base.clone();
         url.set_path(path);
@@ -125,7 +133,8 @@ impl ApiClient {
         let status = response.status();
         let body = response.text().await.unwrap_or_default();
         let error = serde_json::from_str::<serde_json::Value>(&body).unwrap_or_default()["error"].take();
-        let Some(message) = error["message"].as_str() else {
+        // Prometheus's API has only the message there.
+        let Some(message) = error["message"].as_str().or(error.as_str()) else {
             return Failure::failed(format!("{}: {status}: {}", self.address(), body.trim()));
         };
         match (error["line"].as_u64(), error["column"].as_u64()) {

@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use crate::startup::server::pool_config;
 use crate::startup::sinks::open_url;
 use metlog_fleet::Fleet;
-use metlog_query::{Hot, Launch, ObjectCache, Opened, Pool, StoreOptions, run_worker};
+use metlog_query::{Hot, Launch, ObjectCache, Opened, Pool, StoreOptions, run_worker_with};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::path::PathBuf;
@@ -73,7 +73,7 @@ fn launch(url: &str, options: &[(String, String)]) -> Launch {
 
 /// Runs queries until the server is gone.
 pub fn run() -> ExitCode {
-    match run_worker(open, Arc::new(metlog_listener::decode_segment)) {
+    match run_worker_with(open, Arc::new(metlog_listener::decode_segment), Some(metlog_promql::evaluate)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("query-worker: {error}");

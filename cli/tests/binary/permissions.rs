@@ -105,6 +105,36 @@ const GRAPHITE: &[Line] = &[
     ("POST /events/get_data", Rows, "/events/get_data tags=event&from=-1h"),
 ];
 
+/// `{range}` is the last hour and the next minute.
+const PROMETHEUS: &[Line] = &[
+    ("GET /prometheus/", Nothing, "/prometheus/"),
+    ("GET /prometheus/api/v1/query", Rows, "/prometheus/api/v1/query?query=%7B__name__!=''%7D[1h]+offset+-1m"),
+    ("POST /prometheus/api/v1/query", Rows, "/prometheus/api/v1/query query={__name__!=''}+offset+-1m"),
+    (
+        "GET /prometheus/api/v1/query_range",
+        Rows,
+        "/prometheus/api/v1/query_range?query=%7B__name__!=''%7D&step=30&{range}",
+    ),
+    (
+        "POST /prometheus/api/v1/query_range",
+        NotTheirs,
+        "/prometheus/api/v1/query_range query={who!=''}&step=30&{range}",
+    ),
+    ("GET /prometheus/api/v1/series", Rows, "/prometheus/api/v1/series?match[]=%7B__name__!=''%7D"),
+    ("POST /prometheus/api/v1/series", NotTheirs, "/prometheus/api/v1/series match[]={who!=''}&{range}"),
+    ("GET /prometheus/api/v1/labels", NotTheirs, "/prometheus/api/v1/labels"),
+    ("POST /prometheus/api/v1/labels", NotTheirs, "/prometheus/api/v1/labels match[]={who!=''}"),
+    ("GET /prometheus/api/v1/label/{name}/values", Rows, "/prometheus/api/v1/label/__name__/values"),
+    ("GET /prometheus/api/v1/label/{name}/values", NotTheirs, "/prometheus/api/v1/label/who/values?{range}"),
+    ("GET /prometheus/api/v1/metadata", Nothing, "/prometheus/api/v1/metadata"),
+    ("GET /prometheus/api/v1/status/buildinfo", Nothing, "/prometheus/api/v1/status/buildinfo"),
+    ("GET /prometheus/api/v1/rules", Nothing, "/prometheus/api/v1/rules"),
+    ("GET /prometheus/api/v1/query_exemplars", Nothing, "/prometheus/api/v1/query_exemplars?query=up"),
+    ("POST /prometheus/api/v1/query_exemplars", Nothing, "/prometheus/api/v1/query_exemplars query=up"),
+    ("GET /explore/result", Rows, "/explore/result?promql=%7B__name__!=''%7D+offset+-1m"),
+    ("GET /explore/export", Rows, "/explore/export?format=csv&promql=%7B__name__!=''%7D+offset+-1m"),
+];
+
 const JAEGER: &[Line] = &[
     ("GET /api/traces", Rows, "/api/traces?service=sync"),
     ("GET /api/traces", NotTheirs, "/api/traces?service=browserid"),
@@ -231,7 +261,7 @@ const SAVING: &[Line] = &[
 const REPORT: &str = "GET /reports/{name}";
 
 fn lines() -> Vec<(String, Expect, String)> {
-    let all = [OWN, GRAPHITE, JAEGER, ZIPKIN, VIEWS, SAVING].concat();
+    let all = [OWN, PROMETHEUS, GRAPHITE, JAEGER, ZIPKIN, VIEWS, SAVING].concat();
     let mut lines: Vec<_> =
         all.into_iter().map(|(of, expect, request)| (of.to_owned(), expect, request.to_owned())).collect();
     lines.extend(reports().into_iter().map(|name| (REPORT.to_owned(), Nothing, format!("/reports/{name}"))));
@@ -269,7 +299,8 @@ fn described(server: &Server) -> BTreeSet<String> {
     for (path, item) in description["paths"].as_object().unwrap() {
         for (method, operation) in item.as_object().unwrap() {
             let tags = operation["tags"].as_array();
-            let is_here = |tag: &Value| ["metlog", "graphite", "jaeger", "zipkin"].contains(&tag.as_str().unwrap());
+            let is_here =
+                |tag: &Value| ["metlog", "prometheus", "graphite", "jaeger", "zipkin"].contains(&tag.as_str().unwrap());
             if tags.is_some_and(|tags| tags.iter().any(is_here)) {
                 found.insert(format!("{} {path}", method.to_uppercase()));
             }
@@ -367,7 +398,8 @@ fn no_address_and_no_view_shows_what_others_sent() {
     let mut faults = Vec::new();
     for (of, expect, request) in &lines {
         let method = of.split(' ').next().unwrap();
-        let request = request.replace("{row}", &row);
+        let request =
+            request.replace("{row}", &row).replace("{range}", &format!("start={}&end={}", filled - 3_600, filled + 60));
         let admin = ask(&server, method, &request, &server.root);
         let is_shown = |text: &str| text.contains(SECRET) || (!request.contains(OTHER) && text.contains(OTHER));
         if matches!(expect, Rows | NotTheirs) && !is_shown(&admin.body) {

@@ -34,7 +34,7 @@ pub fn instances(rule: &Rule, batches: &[RecordBatch]) -> Result<Evaluation, Str
         let texts = label_columns(batch);
         for row in (0..batch.num_rows()).filter(|row| values.is_valid(*row)) {
             let value = values.value(row);
-            found.worst = Some(found.worst.map_or(value, |worst| worse(worst, value)));
+            found.worst = Some(found.worst.map_or(value, |worst| worse(worst, value))).filter(|worst| !worst.is_nan());
             if !rule.comparison.holds(value, rule.threshold) {
                 continue;
             }

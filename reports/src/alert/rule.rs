@@ -1,6 +1,7 @@
-//! A rule: a report (`title`, `sql`, parameters with their defaults) with an `[alert]` table.
-use crate::parameter::{self, Value as Literal};
+//! A rule: a report (`title`, `sql` or `promql`, parameters with their defaults) with an `[alert]` table.
+use crate::parameter::Value as Literal;
 use crate::range::{Micros, Range, moment};
+use crate::statement::{Language, Prepared, Statement};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -21,6 +22,9 @@ const TIME_MAX: Duration = Duration::from_secs(366 * 86_400);
 /// The default span from `:from` to `:to`.
 const WINDOW: Duration = Duration::from_secs(3_600);
 
+/// Precedes PromQL in [`Rule::sql`]. Programs build a rule with a literal, so it cannot get a field for its language.
+const PROMQL_MARK: &str = "# PromQL\n";
+
 /// The comparison under which a value breaches the threshold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Comparison {
@@ -36,6 +40,8 @@ pub enum Comparison {
     Equal,
     /// `!=`
     Other,
+    /// `any`: every value does.
+    Any,
 }
 
 impl Comparison {
@@ -58,12 +64,13 @@ impl Comparison {
             Comparison::AtMost => value <= threshold,
             Comparison::Equal => value == threshold,
             Comparison::Other => value != threshold,
+            Comparison::Any => true,
         }
     }
 
     /// The operator, as written in a rule.
     pub fn symbol(self) -> &'static str {
-        Comparison::SYMBOLS.iter().find(|(_, comparison)| *comparison == self).map_or("", |(symbol, _)| symbol)
+        Comparison::SYMBOLS.iter().find(|(_, comparison)| *comparison == self).map_or("any", |(symbol, _)| symbol)
     }
 
     /// True if the smaller of two values is the worse one.
@@ -79,7 +86,7 @@ pub struct Rule {
     pub name: String,
     /// The report's title.
     pub title: String,
-    /// What it runs, with parameters such as `:from`.
+    /// What it runs, with parameters such as `:from`. See [`Rule::statement`] for PromQL.
     pub sql: String,
     /// Values of the report's parameters.
     pub parameters: Vec<(String, Literal)>,
@@ -129,7 +136,16 @@ impl Rule {
         }
         text_of(alert, "receiver").map_err(|why| wrong(format!("alert.{why}")))?;
         let sql = text_of(&report, "sql").map_err(&wrong)?.filter(|sql| !sql.trim().is_empty());
-        let (comparison, threshold) = threshold(alert).map_err(&wrong)?;
+        let promql = text_of(&report, "promql").map_err(&wrong)?.filter(|promql| !promql.trim().is_empty());
+        if sql.is_some() && promql.is_some() {
+            return Err(wrong("promql: a report has either `sql` or `promql`".to_owned()));
+        }
+        let (comparison, threshold) = match alert.get("threshold") {
+            // As in Prometheus, the expression is the condition.
+            None if promql.is_some() => (Comparison::Any, 0.0),
+            _ => threshold(alert).map_err(&wrong)?,
+        };
+        let sql = sql.or(promql.map(|promql| format!("{PROMQL_MARK}{promql}")));
         let time = |key: &str, default: Duration| duration(alert, key, default).map_err(&wrong);
         // The window defaults to the report's time range.
         let shown =
@@ -159,10 +175,28 @@ impl Rule {
 
     /// Its SQL for the window that ends at `now`, with all parameters filled in.
     pub fn sql_at(&self, now: Micros) -> String {
+        self.prepare(now).filled.sql
+    }
+
+    /// Its query as it was written.
+    pub fn statement(&self) -> Statement {
+        let promql = self.sql.strip_prefix(PROMQL_MARK);
+        let (language, text) = promql.map_or((Language::Sql, &*self.sql), |promql| (Language::Promql, promql));
+        Statement { language, text: text.to_owned() }
+    }
+
+    /// Its query for the window that ends at `now`.
+    pub fn prepare(&self, now: Micros) -> Prepared {
         let range = Range { from: String::new(), to: String::new(), start: now - self.window, end: now };
-        let mut values = parameter::of_range(&range);
-        values.extend(self.parameters.iter().cloned());
-        parameter::fill(&self.sql, &values).sql
+        self.statement().with(&self.parameters).at_end_of(&range)
+    }
+
+    /// Its threshold, as a file has it: `> 5` or `any`.
+    pub fn condition(&self) -> String {
+        match self.comparison {
+            Comparison::Any => self.comparison.symbol().to_owned(),
+            comparison => format!("{} {}", comparison.symbol(), self.threshold),
+        }
     }
 }
 
@@ -205,7 +239,7 @@ fn text_of(table: &Table, key: &str) -> Result<Option<String>, String> {
     }
 }
 
-/// `"> 5"`, or a number that must not be exceeded.
+/// `"> 5"`, `"any"`, or a number that must not be exceeded.
 fn threshold(alert: &Table) -> Result<(Comparison, f64), String> {
     let wrong = |value: &dyn std::fmt::Display| {
         format!("alert.threshold: must be a number, or a comparison such as \"> 5\" or \"<= 0.1\", not {value}")
@@ -214,6 +248,7 @@ fn threshold(alert: &Table) -> Result<(Comparison, f64), String> {
         None => Err("alert.threshold: is required".to_owned()),
         Some(Value::Integer(number)) => Ok((Comparison::Above, *number as f64)),
         Some(Value::Float(number)) if number.is_finite() => Ok((Comparison::Above, *number)),
+        Some(Value::String(text)) if text.trim() == Comparison::Any.symbol() => Ok((Comparison::Any, 0.0)),
         Some(value @ Value::String(text)) => {
             let text = text.trim();
             let found = Comparison::SYMBOLS.iter().find_map(|(symbol, it)| Some((*it, text.strip_prefix(symbol)?)));
@@ -335,6 +370,16 @@ mod tests {
         assert_eq!(rule.parameters, expected.map(|(name, value)| (name.to_owned(), value)));
         assert_eq!(rule.window, 86_400_000_000, "what the report shows");
         assert_eq!(read("threshold = 5").unwrap().comparison, Comparison::Above);
+    }
+
+    #[test]
+    fn promql_needs_no_threshold() {
+        let text = "promql = 'up{job=$job} == 0'\n[[parameters]]\nname = 'job'\ndefault = 'node'\n[alert]\n";
+        let rule = Rule::read("down", text).unwrap().unwrap();
+        assert_eq!((rule.statement().language, rule.condition().as_str()), (Language::Promql, "any"));
+        assert_eq!(rule.prepare(0).filled.sql, "up{job=\"node\"} == 0");
+        assert_eq!(Rule::read("down", &format!("{text}threshold = 1")).unwrap().unwrap().condition(), "> 1");
+        assert!(Rule::read("down", &format!("sql = 'select 1'\n{text}")).unwrap_err().message.contains("either"));
     }
 
     #[test]

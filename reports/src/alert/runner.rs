@@ -8,6 +8,7 @@ use super::silence::Known;
 use super::state::{Alert, RuleState, State};
 use super::state_file;
 use crate::range::Micros;
+use crate::statement::Prepared;
 use arrow::array::RecordBatch;
 use futures::future::BoxFuture;
 use metlog_query::output::MaybePartial;
@@ -24,7 +25,7 @@ const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_se
 /// Runs SQL, and returns either all of its rows or why it cannot.
 pub type RunQuery = Arc<dyn Fn(String) -> Rows + Send + Sync>;
 /// The same with a rule's permissions.
-pub(super) type RunQueryAs = Box<dyn Fn(String, Permissions) -> Rows + Send + Sync>;
+pub(super) type RunQueryAs = Box<dyn Fn(Prepared, Permissions) -> Rows + Send + Sync>;
 type Rows = BoxFuture<'static, Result<Vec<RecordBatch>, String>>;
 
 /// Where rules and state are kept, and whom to notify.
@@ -96,7 +97,7 @@ impl Alerts {
     /// # Errors
     /// A description, if a header or TLS cannot be set up.
     pub fn new(config: Config, run_query: RunQuery) -> Result<Alerts, String> {
-        Alerts::resume(config, Box::new(move |sql, _| run_query(sql)), SavedRules::default(), &[])
+        Alerts::resume(config, Box::new(move |query, _| run_query(query.filled.sql)), SavedRules::default(), &[])
     }
 
     pub(super) fn resume(
@@ -146,7 +147,8 @@ impl Alerts {
         saved_rules: SavedRules,
         receivers: &[ReceiverConfig],
     ) -> Result<Arc<Alerts>, String> {
-        let run_query: RunQueryAs = Box::new(move |sql, user| Box::pin(complete_rows(Arc::clone(&pool), sql, user)));
+        let run_query: RunQueryAs =
+            Box::new(move |query, user| Box::pin(complete_rows(Arc::clone(&pool), query, user)));
         let alerts = Arc::new(Alerts::resume(config, run_query, saved_rules, receivers)?);
         tokio::spawn(evaluate_periodically(Arc::downgrade(&alerts)));
         for receiver in 0..alerts.receivers.len() {
@@ -254,7 +256,7 @@ impl Alerts {
             rules.iter().filter(|rule| is_late(rule) || is_edited(rule) || is_rerouted(rule)).collect();
         for rule in due {
             let Some(user) = self.saved_rules.permissions(&rule.name) else { continue };
-            let found = (self.run_query)(rule.sql_at(now), user).await.and_then(|batches| instances(rule, &batches));
+            let found = (self.run_query)(rule.prepare(now), user).await.and_then(|batches| instances(rule, &batches));
             let mut state = lock(&self.state);
             let own = state.rules.entry(rule.name.clone()).or_default();
             (own.receiver, own.unknown_receiver) = route(rule);
@@ -283,8 +285,9 @@ impl Alerts {
 }
 
 /// A row that is missing from a partial result would resolve its alert, and a count that is too low could raise one.
-async fn complete_rows(pool: Arc<Pool>, sql: String, user: Permissions) -> Result<Vec<RecordBatch>, String> {
-    let found = pool.query(Query::batches(sql, &user)).await.and_then(MaybePartial::complete);
+async fn complete_rows(pool: Arc<Pool>, query: Prepared, user: Permissions) -> Result<Vec<RecordBatch>, String> {
+    let query = query.query(Query::batches, &user).map_err(|error| error.to_string())?;
+    let found = pool.query(query).await.and_then(MaybePartial::complete);
     found.map(|found| found.batches).map_err(|error| error.to_string())
 }
 

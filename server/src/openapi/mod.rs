@@ -1,4 +1,4 @@
-//! The HTTP API description at `/api`: our own paths, Graphite's, Jaeger's, Zipkin's and the intake's.
+//! The HTTP API description at `/api`: our own paths, Prometheus's, Graphite's, Jaeger's, Zipkin's and the intake's.
 use axum::Router;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
@@ -16,7 +16,8 @@ const BASE: Description = Description::new(include_str!("base.json"));
 fn parts() -> impl Iterator<Item = Description> {
     let own = [BASE, crate::access::OPENAPI, crate::monitoring::OPENAPI, crate::status::OPENAPI];
     let fleet = [crate::fleet::OPENAPI, crate::tail::OPENAPI, crate::status::ALERTS_OPENAPI];
-    let query = [sql::OPENAPI, filter::OPENAPI, graphite::OPENAPI, jaeger::OPENAPI, zipkin::OPENAPI];
+    let query =
+        [sql::OPENAPI, filter::OPENAPI, metlog_promql::OPENAPI, graphite::OPENAPI, jaeger::OPENAPI, zipkin::OPENAPI];
     own.into_iter().chain(fleet).chain(query).chain(metlog_listener::OPENAPI)
 }
 

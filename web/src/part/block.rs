@@ -1,5 +1,5 @@
 //! Notes in place of a result or beside it: loading, empty, failed, truncated, and how much was read.
-use crate::query::ViewError;
+use crate::query::{ResultSet, ViewError};
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_query::Scanned;
@@ -40,6 +40,11 @@ const PARTIAL: &str = "banner warn partial";
 /// The result is partial.
 pub fn partial(why: Option<&str>) -> Markup {
     html! { @if let Some(why) = why { p class=(PARTIAL) { "Partial result: " (visible(why)) } } }
+}
+
+/// The warnings that came with the result of PromQL.
+pub(crate) fn notes(rows: &ResultSet) -> Markup {
+    html! { @for note in metlog_promql::notes(&rows.schema) { p.banner.warn { (visible(note)) } } }
 }
 
 /// Builds a part, preceded by any reason that its queries recorded, unless the part shows that itself.

@@ -61,7 +61,7 @@ impl Pivot<'_> {
         let mut series: Vec<(f64, Series)> = found
             .into_iter()
             .map(|(name, points)| {
-                let sum = points.values().sum();
+                let sum = points.values().filter(|value| value.is_finite()).sum();
                 let values = times.iter().map(|at| points.get(at).copied().or(fill)).collect();
                 (sum, Series { name, values })
             })

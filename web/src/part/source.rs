@@ -5,7 +5,8 @@ use super::colour::severity_label;
 use super::pivot::Pivot;
 use crate::request::RequestContext;
 use maud::Markup;
-use metlog_reports::parameter::{fill, names, of_range};
+use metlog_reports::parameter::{bucket_seconds, fill, names, of_range};
+use metlog_reports::statement::{Language, Statement};
 use metlog_schemas::sql::string;
 use metlog_schemas::table::Table;
 use sqlparser::dialect::GenericDialect;
@@ -32,13 +33,19 @@ const ENDS: [Keyword; 9] = [
 pub(crate) struct Origin<'o> {
     pub(crate) request: &'o RequestContext,
     /// With `:from`, `:to` and `:bucket` still in it.
-    sql: &'o str,
+    statement: &'o Statement,
     source: Option<Source>,
 }
 
 impl<'o> Origin<'o> {
-    pub(crate) fn new(request: &'o RequestContext, sql: &'o str) -> Origin<'o> {
-        Origin { request, sql, source: Source::of(sql) }
+    pub(crate) fn new(request: &'o RequestContext, statement: &'o Statement) -> Origin<'o> {
+        let source = (statement.language == Language::Sql).then(|| Source::of(&statement.text)).flatten();
+        Origin { request, statement, source }
+    }
+
+    /// The seconds between the times in the result of PromQL; `None` for SQL, where only the rows can tell.
+    pub(crate) fn step(&self) -> Option<i64> {
+        (self.statement.language == Language::Promql).then(|| bucket_seconds(&self.request.range))
     }
 
     /// The URL of the rows that have these values in columns of the result, if they can be told.
@@ -48,8 +55,9 @@ impl<'o> Origin<'o> {
 
     /// Shows a chart that `pivot` made. Where its rows cannot be told, it leads to the query in Explore.
     pub(crate) fn show(&self, mut chart: Chart, pivot: &Pivot<'_>) -> Markup {
-        let bucket = bucket::length(&fill(self.sql, &of_range(&self.request.range)).sql, &chart.times);
-        let all = self.link(&[]).unwrap_or_else(|| self.request.link_with_range("/explore", &[("sql", self.sql)]));
+        let of_rows = || bucket::length(&fill(&self.statement.text, &of_range(&self.request.range)).sql, &chart.times);
+        let bucket = self.step().map_or_else(of_rows, |seconds| seconds * 1_000_000);
+        let all = self.link(&[]).unwrap_or_else(|| self.request.link_with_range("/explore", &[self.statement.pair()]));
         let series = chart.series.iter().take(SERIES_MAX).filter_map(|series| {
             let link = self.link(&[(pivot.name?, pivot.name_of(&series.name))]);
             Some(link.unwrap_or_else(|| all.clone()))

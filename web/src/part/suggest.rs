@@ -1,6 +1,6 @@
 //! Suggests a chart from a result's shape: a time and numbers become lines; a name and a number become bars.
 use crate::part::bars::{Bar, bars, link_to};
-use crate::part::chart::Shape;
+use crate::part::chart::{Chart, Shape};
 use crate::part::pivot::{Missing, Pivot};
 use crate::part::source::Origin;
 use crate::query::ResultSet;
@@ -23,7 +23,18 @@ pub fn suggest(rows: &ResultSet, range: &Range) -> Option<Markup> {
 
 /// The same, with links to the rows behind it.
 pub(crate) fn suggest_for(rows: &ResultSet, origin: &Origin<'_>) -> Option<Markup> {
-    suggested(rows, &origin.request.range, Some(origin))
+    let range = &origin.request.range;
+    let Some(step) = origin.step() else { return suggested(rows, range, Some(origin)) };
+    // A step without a value must show as a gap.
+    let pivot = Pivot {
+        time: "time",
+        name: Some("series"),
+        values: vec!["value"],
+        bucket_seconds: step,
+        missing: Missing::Gap,
+    };
+    let chart = pivot.chart(rows, range).ok().filter(|chart| !chart.series.is_empty())?;
+    Some(origin.show(Chart { caption: "Values over time".to_owned(), ..chart }, &pivot))
 }
 
 fn suggested(rows: &ResultSet, range: &Range, origin: Option<&Origin<'_>>) -> Option<Markup> {

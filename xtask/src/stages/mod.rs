@@ -9,6 +9,7 @@ mod lint;
 pub mod mesh;
 mod packages;
 pub mod page;
+mod promql;
 mod tracing;
 
 use crate::Outcome;
@@ -119,6 +120,7 @@ pub const STAGES: &[Stage] = &[
     ci("dependencies", Source, &[lint::CARGO_DENY], |_| lint::dependencies()),
     ci("rust", Source, &[], |_| run(&mut cargo_test(&["--no-fail-fast"]))),
     full("advisories", Source, &[lint::CARGO_DENY], |_| lint::advisories()),
+    full("promql", Source, &[promql::GO], |_| promql::test()),
     full("toy", Source, &[], |_| toy()),
     full("crates", Source, &[], |_| packages::check()),
     full("targets", Source, &[], |_| packages::check_targets()),

@@ -18,13 +18,14 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("metlog-query", &["metlog-schemas", "metlog-warehouse"]),
     ("metlog-promql", &["metlog-query", "metlog-schemas"]),
     ("metlog-fleet", &["metlog-query", "metlog-schemas", "metlog-store"]),
-    ("metlog-reports", &["metlog-query", "metlog-schemas", "metlog-store"]),
-    ("metlog-web", &["metlog-query", "metlog-reports", "metlog-schemas"]),
+    ("metlog-reports", &["metlog-promql", "metlog-query", "metlog-schemas", "metlog-store"]),
+    ("metlog-web", &["metlog-promql", "metlog-query", "metlog-reports", "metlog-schemas"]),
     (
         "metlog-server",
         &[
             "metlog-fleet",
             "metlog-listener",
+            "metlog-promql",
             "metlog-query",
             "metlog-reports",
             "metlog-schemas",

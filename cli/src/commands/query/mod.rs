@@ -1,6 +1,7 @@
-//! `metlog query`: runs SQL on the running server, or on a warehouse without a server. Results are printed as they
+//! `metlog query`: runs SQL or PromQL on the running server, or on a warehouse without a server. Results are printed as they
 //! arrive.
 mod prompt;
+mod promql;
 mod statements;
 
 use super::read_all;
@@ -43,9 +44,17 @@ pub fn run(options: &QueryOptions) -> Result<(), Failure> {
     let text = match (&options.sql, &options.file) {
         (Some(sql), _) if sql != "-" => sql.clone(),
         (None, Some(file)) => text_of(file)?,
+        (None, None) if stdin().is_terminal() && options.promql.is_promql => {
+            return Err(Failure::usage("no expression given: pass PromQL, -f FILE, or `-` for stdin"));
+        }
         (None, None) if stdin().is_terminal() => return prompt::run(&runtime, &source, &|| printer(options)),
         _ => text_of(Path::new("-"))?,
     };
+    if options.promql.is_promql {
+        let mut printer = printer(options);
+        promql::run(&source, &text, &options.promql, &mut printer)?;
+        return printer.finish();
+    }
     let queries = statements(&text);
     if queries.is_empty() {
         return Err(Failure::usage("no query given: pass SQL, -f FILE, or `-` for stdin"));
@@ -140,8 +149,18 @@ async fn on_server(
         false => json!({ "query": query.text }),
     };
     let response = server.post("/api/sql", &body, Format::Arrow.media_type()).await?;
+    received(server, response, query.place, take).await
+}
+
+/// Passes on the rows of a response, or fails with its error. `place` is where the query starts.
+async fn received(
+    server: &ApiClient,
+    response: Response,
+    place: TextOffset,
+    take: &mut impl Take,
+) -> Result<(), Failure> {
     if !response.status().is_success() {
-        return Err(server.error_at(response, query.place).await);
+        return Err(server.error_at(response, place).await);
     }
     say_if_partial(&response);
     stream(response, take).await.map_err(|failed| match failed {

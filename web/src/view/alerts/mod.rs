@@ -111,7 +111,7 @@ fn rules(request: &RequestContext, alerts: &Alerts, rows: &[Row], silenced: &[Sa
                         None => { span.null { @if state.error.is_some() { "unknown" } @else { "no rows" } } }
                     } }
                     td.t { @if let Some(rule) = rule {
-                        code { (rule.comparison.symbol()) " " (rule.threshold) }
+                        code { (rule.condition()) }
                         @if rule.hold > 0 { " for " (span(rule.hold as f64 / 1e6)) }
                     } }
                     td.n { @if let Some(rule) = rule { (span(rule.every as f64 / 1e6)) } }

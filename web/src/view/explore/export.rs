@@ -6,7 +6,6 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use metlog_query::format::{Format, Writer};
 use metlog_query::{Query, Streamed};
-use metlog_reports::parameter::{fill, of_range};
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::watch;
@@ -15,7 +14,7 @@ use tokio::sync::watch;
 pub(super) const FORMATS: [(&str, &str); 5] =
     [("csv", "CSV"), ("json", "JSON"), ("ndjson", "NDJSON"), ("arrow", "Arrow"), ("parquet", "Parquet")];
 
-/// `GET /explore/export?format=csv&sql=…`.
+/// `GET /explore/export?format=csv&sql=…`, or `promql=…`.
 pub(super) async fn download(request: RequestContext) -> Response {
     let refused = |status: StatusCode, why: String| {
         (status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], why).into_response()
@@ -38,8 +37,8 @@ fn format_of(name: &str) -> Option<Format> {
 
 async fn file(request: &RequestContext, name: &str, format: Format) -> Result<Response, ViewError> {
     let pool = request.site.pool.as_ref().ok_or_else(|| ViewError::new("SQL is not available"))?;
-    let filled = fill(request.get("sql").unwrap_or_default(), &of_range(&request.range));
-    let streamed = pool.query_stream(Query::streamed(filled.sql.as_str(), &request.rights), watch::Sender::default());
+    let query = super::statement(request).over(&request.range).query(Query::streamed, &request.rights)?;
+    let streamed = pool.query_stream(query, watch::Sender::default());
     // A file has no place to say that rows are missing.
     let streamed = streamed.await?.complete()?;
     let out = Shared::default();

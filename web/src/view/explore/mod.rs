@@ -1,4 +1,4 @@
-//! Ad hoc SQL: an editor, a schema browser, and streamed results.
+//! Ad hoc SQL and PromQL: an editor, a schema browser, and streamed results.
 //!
 //! `result` streams a result as HTML, within the page or standalone for the script; `schema` lists tables and
 //! functions; `export` writes files; `suggest` charts suitable results. Without scripts the editor is a text area, and
@@ -11,6 +11,7 @@ use crate::request::RequestContext;
 use crate::view::page::Page;
 use crate::view::route::Route;
 use maud::{Markup, html};
+use metlog_reports::statement::{Language, Statement};
 
 /// The default query if the URL has none.
 const EXAMPLE: &str = "select time_bucket(:bucket, timestamp) as time, type, count(*) as messages
@@ -18,6 +19,8 @@ from messages
 where timestamp >= :from and timestamp < :to
 group by 1, 2
 order by 1";
+
+const PROMQL_EXAMPLE: &str = "count by (job) (up)";
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
@@ -28,38 +31,62 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
+/// The URL's query; its text is empty if there is none.
+fn statement(request: &RequestContext) -> Statement {
+    let promql = Language::Promql.key();
+    let is_promql = request.get(promql).is_some() || request.get("language") == Some(promql);
+    let language = if is_promql { Language::Promql } else { Language::Sql };
+    Statement { language, text: request.get(language.key()).unwrap_or_default().to_owned() }
+}
+
 async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Explore");
     page.script("explore.js");
-    let sql = request.get("sql").map(str::to_owned);
+    let statement = statement(&request);
+    page.now(html! { nav.tabs aria-label="Language" {
+        @for (language, value) in [(Language::Sql, ""), (Language::Promql, Language::Promql.key())] {
+            a href=(request.link("/explore", &[("language", value)])) aria-current=[(language == statement.language).then_some("page")] { (language.title()) }
+        }
+    } });
     page.begin("explore");
-    page.now(editor(&request, sql.as_deref().unwrap_or(EXAMPLE)));
+    page.now(editor(&request, &statement));
     page.begin("side");
-    page.now(schema::tables(&request));
-    let asking = request.clone();
-    page.later("Functions", async move { schema::functions(&asking).await });
+    if statement.language == Language::Sql {
+        page.now(schema::tables(&request));
+        let asking = request.clone();
+        page.later("Functions", async move { schema::functions(&asking).await });
+    } else {
+        page.now(schema::promql_functions());
+    }
     page.now(html! { section.card #history hidden { div.card-head { h2 { "History" } button type="button" data-clear { "Clear" } } ol {} } });
     page.end();
-    match sql {
-        Some(sql) => page.stream("result", result::stream(request, sql)),
-        None => page.now(html! { section #result { p.empty { "Run a query to see its rows here." } } }),
+    match statement.text.is_empty() {
+        false => page.stream("result", result::stream(request, statement)),
+        true => page.now(html! { section #result { p.empty { "Run a query to see its rows here." } } }),
     }
     page.end();
     page
 }
 
-fn editor(request: &RequestContext, sql: &str) -> Markup {
+fn editor(request: &RequestContext, Statement { language, text }: &Statement) -> Markup {
+    let (example, hint) = match language {
+        Language::Sql => (EXAMPLE, ":from, :to and :bucket are the time range above."),
+        Language::Promql => {
+            (PROMQL_EXAMPLE, "It is evaluated across the time range above. Ctrl+Space lists metrics and labels.")
+        }
+    };
+    let [start, end] = [request.range.start, request.range.end].map(|micros| micros / 1_000_000);
     html! {
-        form.query method="get" action="/explore" {
+        form.query method="get" action="/explore" data-start=(start) data-end=(end + 1) {
             @for (key, value) in &request.parameters {
                 @if matches!(key.as_str(), "from" | "to" | "zone") { input type="hidden" name=(key) value=(value); }
             }
-            textarea name="sql" rows="9" spellcheck="false" autocapitalize="off" autocomplete="off" aria-label="SQL" { (sql) }
+            textarea name=(language.key()) rows="9" spellcheck="false" autocapitalize="off" autocomplete="off" aria-label=(language.title()) { (if text.is_empty() { example } else { text }) }
             div.actions {
                 button.primary type="submit" title="Run all, or the selection (Ctrl+Enter)" { "Run" }
                 button type="button" data-cancel hidden { "Cancel" }
                 span.note.elapsed role="status" {}
-                span.note.hint { ":from, :to and :bucket are the time range above." }
+                span.note.hint { (hint) }
             }
         }
     }

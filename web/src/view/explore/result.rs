@@ -19,7 +19,8 @@ use futures::stream::{BoxStream, StreamExt};
 use maud::{Markup, html};
 use metlog_query::{Query, Scanned};
 use metlog_reports::number::{bytes, counted, grouped, span};
-use metlog_reports::parameter::{Filled, fill, of_range};
+use metlog_reports::parameter::Filled;
+use metlog_reports::statement::{Language, Prepared, Statement};
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
@@ -38,16 +39,16 @@ const PIECES_MAX: usize = 8;
 
 /// The standalone result, for the script.
 pub(super) async fn alone(request: RequestContext) -> Response {
-    let sql = request.get("sql").unwrap_or_default().to_owned();
-    let pieces = stream(request, sql).map(|piece| Ok::<_, Infallible>(Bytes::from(piece)));
+    let statement = super::statement(&request);
+    let pieces = stream(request, statement).map(|piece| Ok::<_, Infallible>(Bytes::from(piece)));
     let headers = [(header::CONTENT_TYPE, "text/html; charset=utf-8"), (header::CACHE_CONTROL, "no-store")];
     (headers, Body::from_stream(pieces)).into_response()
 }
 
 /// Runs a query and streams its output. Dropping the stream cancels the query.
-pub(super) fn stream(request: RequestContext, sql: String) -> BoxStream<'static, String> {
+pub(super) fn stream(request: RequestContext, statement: Statement) -> BoxStream<'static, String> {
     let (pieces, told) = mpsc::channel(PIECES_MAX);
-    let running = async move { run(&request, &sql, &pieces).await };
+    let running = async move { run(&request, &statement, &pieces).await };
     // The query is polled by the reader of its chunks, and dropped with it.
     let running = futures::stream::once(running).filter_map(|()| async { None });
     let told = futures::stream::unfold(told, |mut told| async { told.recv().await.map(|piece| (piece, told)) });
@@ -56,11 +57,11 @@ pub(super) fn stream(request: RequestContext, sql: String) -> BoxStream<'static,
 
 type Pieces = mpsc::Sender<String>;
 
-async fn run(request: &RequestContext, sql: &str, pieces: &Pieces) {
-    let filled = fill(sql, &of_range(&request.range));
+async fn run(request: &RequestContext, statement: &Statement, pieces: &Pieces) {
+    let prepared = statement.over(&request.range);
     let began = Instant::now();
-    if let Err(error) = try_run(request, sql, &filled, began, pieces).await {
-        say(pieces, failed(&filled, error, began.elapsed())).await;
+    if let Err(error) = try_run(request, statement, &prepared, began, pieces).await {
+        say(pieces, failed(&prepared.filled, error, began.elapsed())).await;
     }
 }
 
@@ -75,8 +76,8 @@ async fn say_text(pieces: &Pieces, text: String) {
 
 async fn try_run(
     request: &RequestContext,
-    sql: &str,
-    filled: &Filled,
+    statement: &Statement,
+    prepared: &Prepared,
     began: Instant,
     pieces: &Pieces,
 ) -> Result<(), ViewError> {
@@ -86,7 +87,7 @@ async fn try_run(
     let (told, progress) = watch::channel(Scanned::default());
     let mut ticks = tokio::time::interval(TELL_INTERVAL);
     ticks.tick().await;
-    let mut beginning = std::pin::pin!(pool.query_stream(Query::streamed(filled.sql.as_str(), &request.rights), told));
+    let mut beginning = std::pin::pin!(pool.query_stream(prepared.query(Query::streamed, &request.rights)?, told));
     let begun = loop {
         tokio::select! {
             begun = &mut beginning => break begun?,
@@ -138,7 +139,7 @@ async fn try_run(
         say_text(pieces, FOOT.to_owned()).await;
     }
     let scanned = *progress.borrow();
-    say(pieces, done(request, sql, &kept, count, began.elapsed(), scanned)).await;
+    say(pieces, done(request, statement, &kept, count, began.elapsed(), scanned)).await;
     Ok(())
 }
 
@@ -179,29 +180,35 @@ fn body(batch: &RecordBatch) -> Markup {
 
 fn done(
     request: &RequestContext,
-    sql: &str,
+    statement: &Statement,
     kept: &ResultSet,
     count: usize,
     took: Duration,
     scanned: Scanned,
 ) -> Markup {
-    let file = |format: &str| request.link("/explore/export", &[("format", format), ("sql", sql)]);
+    let file = |format: &str| request.link("/explore/export", &[("format", format), statement.pair()]);
+    let is_sql = statement.language == Language::Sql;
+    let fields = [("sql", statement.text.as_str()), ("language", if is_sql { "" } else { statement.language.key() })];
     html! {
         div.sum role="status" data-rows=(count) data-ms=(took.as_millis()) {
             p {
                 strong { (grouped(count as u64)) @if count == 1 { " row" } @else { " rows" } } " in " (span(took.as_secs_f64().max(0.001)))
-                @if !request.rights.is_restricted() { span.note { " · " (block::scanned(scanned)) } }
+                @if is_sql && !request.rights.is_restricted() { span.note { " · " (block::scanned(scanned)) } }
             }
-            p.files { (save::link(request, "Save as report", &[("sql", sql)])) @for (format, title) in super::export::FORMATS { a href=(file(format)) download { (title) } } }
+            p.files { (save::link(request, "Save as report", &fields)) @for (format, title) in super::export::FORMATS { a href=(file(format)) download { (title) } } }
         }
         (block::partial(kept.partial.as_deref()))
+        (block::notes(kept))
         @if count > SHOWN_MAX { p.banner.warn.cut { "Showing the first " (grouped(SHOWN_MAX as u64)) " of " (grouped(count as u64)) " rows. Downloads include all of them." } }
         @if count == 0 { (block::empty("The query returned no rows.", "Check the time range and the conditions.")) }
-        @if let Some(chart) = suggest_for(kept, &Origin::new(request, sql)) { div.suggested { (chart) } }
+        @if let Some(chart) = suggest_for(kept, &Origin::new(request, statement)) { div.suggested {
+            @if kept.len() < count { p.note { "The chart shows only the first " (grouped(kept.len() as u64)) " rows." } }
+            (chart)
+        } }
     }
 }
 
-/// An error, with its position in the original SQL.
+/// An error, with its position in the original query.
 fn failed(filled: &Filled, error: ViewError, took: Duration) -> Markup {
     let place = error.position.map(|(line, column)| filled.place(line, column));
     html! {

@@ -107,7 +107,23 @@ pub(super) async fn functions(request: &RequestContext) -> Result<Markup, ViewEr
     })
 }
 
-/// The same data, for completion in the editor.
+/// The functions panel for PromQL. The editor also completes from it.
+pub(super) fn promql_functions() -> Markup {
+    html! {
+        section.card {
+            div.card-head { h2 { "Functions" } }
+            p { input.find type="search" placeholder="Find a function" aria-label="Find a function"; }
+            dl.functions { @for (names, meaning) in metlog_promql::FUNCTIONS {
+                div {
+                    @for name in names.split(' ') { dt { button type="button" data-insert=(format!("{name}(")) { (name) } } }
+                    dd { (meaning) }
+                }
+            } }
+        }
+    }
+}
+
+/// The tables and SQL's functions, for completion in the editor.
 pub(super) async fn as_json(request: RequestContext) -> Response {
     let tables: Vec<_> = listed(&request)
         .into_iter()

@@ -36,7 +36,7 @@ fn over_time(report: &Report, chart: &Chart, rows: &ResultSet, origin: &Origin<'
         time: &chart.time,
         name: chart.name.as_deref(),
         values: chart.values.iter().map(String::as_str).collect(),
-        bucket_seconds: 0,
+        bucket_seconds: origin.step().unwrap_or(0),
         missing: if is_stack { Missing::Zero } else { Missing::Gap },
     };
     let mut drawn = pivot.chart(rows, &request.range)?;

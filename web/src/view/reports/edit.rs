@@ -13,6 +13,7 @@ use metlog_reports::alert::{DEFAULT_RECEIVER, Evaluation, RULES_MAX, Rule, insta
 use metlog_reports::number::{counted, rounded, span};
 use metlog_reports::range::{Range, moment};
 use metlog_reports::saved::{Error, Kind, Library};
+use metlog_reports::statement::Language;
 
 /// The path of the form for a report that must have a threshold.
 pub(in crate::view) const NEW_ALERT: &str = "/alerts/new";
@@ -151,7 +152,7 @@ async fn as_rule(request: &RequestContext, library: &Library, draft: &Draft) -> 
 }
 
 async fn evaluate(request: &RequestContext, rule: &Rule) -> Result<Evaluation, ViewError> {
-    instances(rule, &request.query(&rule.sql_at(request.now)).await?.batches).map_err(ViewError::new)
+    instances(rule, &request.run(&rule.prepare(request.now)).await?.batches).map_err(ViewError::new)
 }
 
 async fn show(mut request: RequestContext, library: Library, draft: Draft) -> Response {
@@ -195,8 +196,8 @@ async fn show(mut request: RequestContext, library: Library, draft: Draft) -> Re
 }
 
 async fn result_preview(request: RequestContext, report: Report) -> Result<Markup, ViewError> {
-    let sql = fields::read(&report.parameters, &[]).fill(&report.sql)?;
-    super::result(&report, &request, &sql, super::Detail::ChartAndTable).await
+    let query = fields::read(&report.parameters, &[]).fill(&report.query)?;
+    super::result(&report, &request, &query, super::Detail::ChartAndTable).await
 }
 
 async fn alert_preview(request: RequestContext, rule: Rule) -> Result<Markup, ViewError> {
@@ -204,7 +205,10 @@ async fn alert_preview(request: RequestContext, rule: Rule) -> Result<Markup, Vi
     Ok(html! {
         p {
             @if breaches.is_empty() { span.badge.good { "normal" } } @else { span.badge.bad { (counted(breaches.len() as u64, "alert")) } }
-            " Over the last " (span(rule.window as f64 / 1e6)) ", "
+            @match rule.statement().language {
+                Language::Sql => { " Over the last " (span(rule.window as f64 / 1e6)) ", " }
+                Language::Promql => { " Now, " }
+            }
             @match worst {
                 Some(worst) => { "the worst value is " strong { (rounded(worst)) } "." }
                 None => { "the query returns no values, so the alert cannot fire." }

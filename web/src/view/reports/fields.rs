@@ -4,7 +4,8 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
-use metlog_reports::parameter::{Value, fill};
+use metlog_reports::parameter::Value;
+use metlog_reports::statement::Statement;
 
 /// The user's input.
 pub(in crate::view) struct Typed {
@@ -18,12 +19,12 @@ pub(in crate::view) struct Typed {
 }
 
 impl Typed {
-    /// The SQL with these values filled in.
+    /// The query with these values filled in.
     ///
     /// # Errors
     /// The first invalid input.
-    pub(in crate::view) fn fill(&self, sql: &str) -> Result<String, ViewError> {
-        Ok(fill(sql, self.values.as_ref().map_err(ViewError::new)?).sql)
+    pub(in crate::view) fn fill(&self, query: &Statement) -> Result<Statement, ViewError> {
+        Ok(query.with(self.values.as_ref().map_err(ViewError::new)?))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Report files. Every error names the line and key.
 use metlog_reports::saved::Item;
+use metlog_reports::statement::{Language, Statement};
 use std::fmt;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -22,7 +23,7 @@ pub(in crate::view) struct Report {
     pub(super) answers: String,
     /// The start of its time range, unless the URL gives one.
     pub(super) from: Option<String>,
-    pub(in crate::view) sql: String,
+    pub(in crate::view) query: Statement,
     pub(in crate::view) parameters: Vec<Parameter>,
     /// `None` if the chart should be inferred.
     pub(super) chart: Option<Chart>,
@@ -122,6 +123,10 @@ pub(super) fn read(name: &str, file: &str, is_own: bool, text: &str) -> Result<R
     let mut reader = Reader { text, problems: Vec::new() };
     let mut table = reader.table("", root.get_ref(), 0);
     let title = table.text("title", true);
+    let language = if table.take("promql").is_some() { Language::Promql } else { Language::Sql };
+    if language == Language::Promql && table.take("sql").is_some() {
+        table.problem("promql", "a report has either `sql` or `promql`".to_owned());
+    }
     let report = Report {
         name: name.to_owned(),
         file: file.to_owned(),
@@ -130,7 +135,7 @@ pub(super) fn read(name: &str, file: &str, is_own: bool, text: &str) -> Result<R
         text: text.to_owned(),
         answers: table.text("answers", false).unwrap_or_default(),
         from: table.text("from", false),
-        sql: table.text("sql", true).unwrap_or_default().trim().to_owned(),
+        query: Statement { language, text: table.text(language.key(), true).unwrap_or_default().trim().to_owned() },
         title: title.unwrap_or_default(),
         parameters: Vec::new(),
         chart: None,
@@ -145,11 +150,11 @@ pub(super) fn read(name: &str, file: &str, is_own: bool, text: &str) -> Result<R
     let chart = table.take("chart");
     // The alert evaluator parses this.
     table.take("alert");
-    table.finish(&["title", "answers", "from", "sql", "parameters", "chart", "alert"]);
+    table.finish(&["title", "answers", "from", "sql", "promql", "parameters", "chart", "alert"]);
     let parameters = parameters.into_iter().map(|(at, value)| reader.parameter(at, value)).collect::<Vec<_>>();
     let parameters: Vec<Parameter> = parameters.into_iter().flatten().collect();
     let chart = chart.and_then(|value| reader.chart(value));
-    reader.unused(&report.sql, &parameters, root.get_ref());
+    reader.unused(&report.query, &parameters, root.get_ref());
     if reader.problems.is_empty() { Ok(Report { parameters, chart, ..report }) } else { Err(reader.problems) }
 }
 
@@ -256,15 +261,17 @@ impl<'t> Reader<'t> {
         Some(chart)
     }
 
-    /// Reports parameters that the SQL uses without declaring, or that are declared but unused.
-    fn unused(&mut self, sql: &str, parameters: &[Parameter], root: &DeTable<'_>) {
+    /// Reports parameters that the query uses without declaring, or that are declared but unused.
+    fn unused(&mut self, query: &Statement, parameters: &[Parameter], root: &DeTable<'_>) {
         let at =
             |key: &str| root.iter().find(|(name, _)| name.get_ref() == key).map_or(0, |(name, _)| name.span().start);
-        let (of_sql, of_parameters) = (at("sql"), at("parameters"));
-        let used = metlog_reports::parameter::names(sql);
+        let language = query.language;
+        let (of_query, of_parameters) = (at(language.key()), at("parameters"));
+        let used = language.names(&query.text);
         for name in &used {
             if !OF_RANGE.contains(name) && parameters.iter().all(|parameter| parameter.name != *name) {
-                self.problem(of_sql, "sql".to_owned(), format!("`:{name}` is not declared in [[parameters]]"));
+                let message = format!("`{}{name}` is not declared in [[parameters]]", language.sigil());
+                self.problem(of_query, language.key().to_owned(), message);
             }
         }
         for parameter in parameters {
@@ -272,7 +279,7 @@ impl<'t> Reader<'t> {
                 self.problem(
                     of_parameters,
                     "parameters".to_owned(),
-                    format!("`{}` is not used in the SQL", parameter.name),
+                    format!("`{}` is not used in the {}", parameter.name, language.title()),
                 );
             }
         }
@@ -396,7 +403,13 @@ mod tests {
         assert_eq!(problems("title = 'T'\nsql = 'select :n'"), ["line 2, sql: `:n` is not declared in [[parameters]]"]);
         assert_eq!(
             problems("title = 'T'\nsql = 'select 1'\n\ntitel = 'x'"),
-            ["line 4, titel: unknown key, expected one of: title, answers, from, sql, parameters, chart, alert"]
+            [
+                "line 4, titel: unknown key, expected one of: title, answers, from, sql, promql, parameters, chart, alert"
+            ]
+        );
+        assert_eq!(
+            problems("title = 'T'\npromql = ':a:b > $n'"),
+            ["line 2, promql: `$n` is not declared in [[parameters]]"]
         );
         assert_eq!(problems("title = 'T'\nfrom = 'soon'\nsql = 'select 1'").len(), 1);
         let parameter =

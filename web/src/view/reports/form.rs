@@ -4,7 +4,7 @@ use super::draft::Fields;
 use super::file::{self, ChartKind, ParameterType, Report};
 use maud::{Markup, html};
 use metlog_reports::alert::{DEFAULT_RECEIVER, Rule};
-use metlog_reports::parameter;
+use metlog_reports::statement::Language;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use toml::{Table, Value};
@@ -23,24 +23,39 @@ const CHART_TYPES: [(&str, &str); 6] = [
 ];
 const PARAMETER_TYPES: [(&str, &str); 4] =
     [("text", "text"), ("number", "number"), ("boolean", "true or false"), ("interval", "duration")];
-const COMPARISONS: [(&str, &str); 6] =
-    [(">", "above"), (">=", "at least"), ("<", "below"), ("<=", "at most"), ("==", "equal to"), ("!=", "not equal to")];
+/// The comparison that needs no threshold.
+const ANY: &str = "any";
+const COMPARISONS: [(&str, &str); 7] = [
+    (">", "above"),
+    (">=", "at least"),
+    ("<", "below"),
+    ("<=", "at most"),
+    ("==", "equal to"),
+    ("!=", "not equal to"),
+    (ANY, "returned at all"),
+];
 
 #[derive(Serialize)]
 struct File<'f> {
     title: &'f str,
     answers: Option<String>,
     from: Option<String>,
-    sql: &'f str,
+    sql: Option<&'f str>,
+    promql: Option<&'f str>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     parameters: Vec<Table>,
     chart: Option<Table>,
     alert: Option<BTreeMap<&'static str, String>>,
 }
 
-/// The parameters that the SQL needs declared: in the order of their fields, and new ones last.
+/// The language of the field `sql`, which holds either.
+fn language(fields: &Fields) -> Language {
+    if fields.get("language") == Language::Promql.key() { Language::Promql } else { Language::Sql }
+}
+
+/// The parameters that the query needs declared: in the order of their fields, and new ones last.
 fn parameter_names(fields: &Fields) -> impl Iterator<Item = &str> {
-    let mut names = parameter::names(fields.get("sql"));
+    let mut names = language(fields).names(fields.get("sql"));
     names.sort_by_cached_key(|name| {
         let field = format!("parameters.{name}.type");
         fields.0.iter().position(|(key, _)| *key == field).unwrap_or(usize::MAX)
@@ -79,16 +94,22 @@ pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Rule>), Vec<String
     };
     let alert = |threshold| {
         let keys = ALERT_KEYS.into_iter().filter_map(|key| Some((key, fields.text(&format!("alert.{key}"))?)));
-        keys.chain([("threshold", format!("{} {threshold}", fields.get("alert.comparison")))]).collect()
+        keys.chain([("threshold", threshold)]).collect()
     };
+    let threshold = match fields.get("alert.comparison") {
+        ANY => Some(ANY.to_owned()),
+        comparison => fields.text("alert.threshold").map(|threshold| format!("{comparison} {threshold}")),
+    };
+    let query = |wanted| (language(fields) == wanted).then(|| fields.get("sql").trim());
     let file = File {
         title: fields.get("title").trim(),
         answers: fields.text("answers"),
         from: fields.text("from"),
-        sql: fields.get("sql").trim(),
+        sql: query(Language::Sql),
+        promql: query(Language::Promql),
         parameters: parameter_names(fields).map(parameter).collect(),
         chart: text("chart.type").map(chart),
-        alert: fields.text("alert.threshold").map(alert),
+        alert: threshold.map(alert),
     };
     parse(&toml::to_string(&file).map_err(|error| vec![error.to_string()])?)
 }
@@ -109,7 +130,8 @@ pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
     fields.set("title", report.title);
     fields.set("answers", report.answers);
     fields.set("from", report.from.unwrap_or_default());
-    fields.set("sql", report.sql);
+    fields.set("language", report.query.language.key());
+    fields.set("sql", report.query.text);
     for parameter in report.parameters {
         let kind = match parameter.kind {
             ParameterType::Text => "text",
@@ -146,7 +168,9 @@ pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
     }
     if let Some(rule) = rule {
         fields.set("alert.comparison", rule.comparison.symbol());
-        fields.set("alert.threshold", rule.threshold.to_string());
+        if rule.comparison.symbol() != ANY {
+            fields.set("alert.threshold", rule.threshold.to_string());
+        }
         // As written, not as parsed.
         let file: Table = text.parse().unwrap_or_default();
         for key in ALERT_KEYS {
@@ -170,15 +194,18 @@ pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
     if fields.find("alert.window").is_none() {
         fields.set("alert.window", WINDOW);
     }
+    let language = language(&fields);
+    let sigil = language.sigil();
     html! {
-        div.code { (fields.area("SQL", "sql", fields.get("sql").lines().count().clamp(6, 16) + 1)) }
+        div.code { (fields.area(language.title(), "sql", fields.get("sql").lines().count().clamp(6, 16) + 1)) }
+        label.check { input type="checkbox" name="language" value=(Language::Promql.key()) checked[language == Language::Promql]; "The query is PromQL" }
         p.note {
-            code { ":from" } ", " code { ":to" } " and " code { ":bucket" } " come from the time range. Any other "
-            code { ":name" } " is a parameter that readers fill in; Preview shows its settings."
+            code { (sigil) "from" } ", " code { (sigil) "to" } " and " code { (sigil) "bucket" } " come from the time range. Any other "
+            code { (sigil) "name" } " is a parameter that readers fill in; Preview shows its settings."
         }
         @for name in parameter_names(&fields) {
             @let field = |key: &str| format!("parameters.{name}.{key}");
-            fieldset { legend { "Parameter " code { ":" (name) } } div.row {
+            fieldset { legend { "Parameter " code { (sigil) (name) } } div.row {
                 (fields.input("Label", &field("title"), name))
                 (fields.select("Type", &field("type"), &PARAMETER_TYPES))
                 (fields.input("Default", &field("default"), ""))
@@ -214,6 +241,7 @@ pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
 mod tests {
     use super::*;
     use crate::view::reports::catalog::SHIPPED;
+    use metlog_reports::parameter;
 
     #[test]
     fn built_in_reports_pass_through_the_form_unchanged() {
@@ -234,7 +262,10 @@ mod tests {
         let hostile = "x\"\"\"'''\n[alert]\nthreshold = 1\n\\ \u{0}\u{7f}\u{202e}y";
         let fields = Fields(["title", "answers", "sql"].map(|name| (name.to_owned(), hostile.to_owned())).into());
         let (report, rule) = read(&fields).unwrap();
-        assert_eq!((report.title.as_str(), report.answers.as_str(), report.sql.as_str()), (hostile, hostile, hostile));
+        assert_eq!(
+            (report.title.as_str(), report.answers.as_str(), report.query.text.as_str()),
+            (hostile, hostile, hostile)
+        );
         assert_eq!(rule, None);
     }
 
@@ -245,6 +276,13 @@ mod tests {
         let expected = [("b", parameter::Value::Boolean(true)), ("a", parameter::Value::Text(String::new()))];
         let rule = read(&Fields::posted(body)).unwrap().1.unwrap();
         assert_eq!(rule.parameters, expected.map(|(name, value)| (name.to_owned(), value)));
+    }
+
+    #[test]
+    fn promql_rule_without_threshold_passes_through_the_form() {
+        let (before, rule_before) = parse("title = 'T'\npromql = 'up == 0'\n[alert]\n").unwrap();
+        let (after, rule_after) = read(&fields_of(&before.text).unwrap()).unwrap();
+        assert_eq!((after.query, rule_after), (before.query, rule_before));
     }
 
     #[test]

@@ -21,12 +21,12 @@ use crate::view::page::Page;
 use crate::view::route::Route;
 use axum::extract::Path;
 use catalog::{Broken, ReportCatalog};
-use file::Report;
+use file::{ChartKind, Report};
 use maud::{Markup, html};
 use metlog_reports::alert::Rule;
 use metlog_reports::number::span;
-use metlog_reports::parameter::{fill, of_range};
 use metlog_reports::saved::{Kind, Library};
+use metlog_reports::statement::{Language, Statement};
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
@@ -106,12 +106,12 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
         (origin(&request, report))
         (fields::form(&report.parameters, &request, &typed))
     });
-    match typed.fill(&report.sql) {
-        Ok(sql) => {
-            page.now(actions(&request, report, &sql));
-            let shown = html! { section.card { details.sql { summary { "SQL" } pre { (visible_lines(&sql)) } } } };
+    match typed.fill(&report.query) {
+        Ok(query) => {
+            page.now(actions(&request, report, &query));
+            let shown = html! { section.card { details.sql { summary { (query.language.title()) } pre { (visible_lines(&query.text)) } } } };
             let report = report.clone();
-            page.later("Result", async move { result(&report, &request, &sql, Detail::ChartAndTable).await });
+            page.later("Result", async move { result(&report, &request, &query, Detail::ChartAndTable).await });
             page.now(shown);
         }
         Err(error) => page.now(block::error(&error)),
@@ -126,14 +126,15 @@ fn origin(request: &RequestContext, report: &Report) -> Markup {
         (draft::saved_by(item))
         @if let Ok(Some(rule)) = Rule::read(&report.name, &report.text) {
             " · " a href=(request.link("/alerts", &[])) { "Alert" } " when " (visible(rule.column.as_deref().unwrap_or("the value"))) " is "
-            code { (rule.comparison.symbol()) " " (rule.threshold) } " over the last " (span(rule.window as f64 / 1e6))
+            code { (rule.condition()) }
+            @if report.query.language == Language::Sql { " over the last " (span(rule.window as f64 / 1e6)) }
         }
     } }
 }
 
 /// Actions on the report and its result. The time range carries over to Explore as a range.
-fn actions(request: &RequestContext, report: &Report, sql: &str) -> Markup {
-    let file = |format: &str| request.link_with_range("/explore/export", &[("format", format), ("sql", sql)]);
+fn actions(request: &RequestContext, report: &Report, query: &Statement) -> Markup {
+    let file = |format: &str| request.link_with_range("/explore/export", &[("format", format), query.pair()]);
     let copy = RequestContext { path: format!("{}/copy", request.path), ..request.clone() }.here_with(&[]);
     html! {
         p.actions {
@@ -142,7 +143,7 @@ fn actions(request: &RequestContext, report: &Report, sql: &str) -> Markup {
                 a.button href=(copy) { "Save a copy" }
                 a.button href=(request.link("/dashboards", &[("add", &report.name)])) { "Add to dashboard" }
             }
-            a.button href=(request.link_with_range("/explore", &[("sql", sql)])) { "Open in Explore" }
+            a.button href=(request.link_with_range("/explore", &[query.pair()])) { "Open in Explore" }
             a.button href=(file("csv")) download { "CSV" }
             a.button href=(file("json")) download { "JSON" }
             a.button href=(file("parquet")) download { "Parquet" }
@@ -158,24 +159,28 @@ pub(super) enum Detail {
     ChartOrTable,
 }
 
-/// Runs a report's SQL, whose own parameters are filled in, with the reader's permissions.
+/// Runs a report's query, whose own parameters are filled in, with the reader's permissions.
 pub(super) async fn result(
     report: &Report,
     request: &RequestContext,
-    sql: &str,
+    query: &Statement,
     detail: Detail,
 ) -> Result<Markup, ViewError> {
-    let rows = request.query(&fill(sql, &of_range(&request.range)).sql).await?;
+    let is_over_time =
+        report.chart.as_ref().is_none_or(|chart| matches!(chart.kind, ChartKind::Line | ChartKind::Columns));
+    let rows =
+        request.run(&if is_over_time { query.over(&request.range) } else { query.at_end_of(&request.range) }).await?;
     if rows.is_empty() {
         return Ok(
-            html! { (block::partial(rows.partial.as_deref())) (block::empty("No data in this time range.", "Choose a longer time range, or change the parameters.")) },
+            html! { (block::partial(rows.partial.as_deref())) (block::notes(&rows)) (block::empty("No data in this time range.", "Choose a longer time range, or change the parameters.")) },
         );
     }
-    let chart = draw::chart(report, &rows, &Origin::new(request, sql))?;
+    let chart = draw::chart(report, &rows, &Origin::new(request, query))?;
     let has_table = chart.is_none() || detail == Detail::ChartAndTable;
     let (unit, values) =
         report.chart.as_ref().map(|chart| (chart.unit.as_str(), &chart.values[..])).unwrap_or_default();
     Ok(html! {
+        (block::notes(&rows))
         @if let Some(chart) = chart { (chart) }
         @if has_table { (Table::new(&rows, report.title.clone()).unit(unit, values).show()) }
     })

@@ -1,0 +1,78 @@
+//! `metlog query --promql`: one expression, at one time or over a range.
+use super::{Source, Take, received, refused};
+use crate::arguments::PromqlOptions;
+use crate::client::TextOffset;
+use crate::failure::Failure;
+use crate::output::logs;
+use arrow::array::RecordBatch;
+use arrow::datatypes::SchemaRef;
+use metlog_promql::Timing;
+use metlog_query::format::Format;
+use metlog_query::{Engine, Permissions, Task};
+use metlog_reports::range::{Range, moment};
+use std::time::Instant;
+
+/// As in a query worker, since the evaluator recurses.
+const STACK_BYTES: usize = 16 << 20;
+
+/// Evaluates the expression, and passes on its rows.
+///
+/// # Errors
+/// If the times or the expression are invalid, or it cannot be evaluated.
+pub fn run(source: &Source, expression: &str, options: &PromqlOptions, take: &mut impl Take) -> Result<(), Failure> {
+    let now = chrono::Utc::now().timestamp_micros();
+    let to = options.to.as_deref().unwrap_or("now");
+    let end = moment(to, now).map_err(|why| Failure::usage(format!("--to: {why}")))? / 1_000;
+    let range = options.from.as_ref().map(|from| Range::read(from, to, now)).transpose().map_err(Failure::usage)?;
+    let steps = range.map(|range| {
+        (range.start / 1_000, options.step.unwrap_or_else(|| metlog_reports::parameter::bucket_seconds(&range) * 1_000))
+    });
+    let timing = steps.map_or_else(|| Timing::instant(end), |(start, step)| Timing::range(start, end, step));
+    let timing = timing.map_err(|error| Failure::usage(error.message))?;
+    let take = &mut WithNotes(take);
+    let server = match source {
+        Source::ApiClient(server, _) => server,
+        Source::Warehouse(engine) => {
+            let rows = locally(engine, metlog_promql::rows_request(expression, timing))?;
+            take.begin(&rows.schema())?;
+            return take.rows(&rows);
+        }
+    };
+    let seconds = |milliseconds: i64| (milliseconds as f64 / 1e3).to_string();
+    let (route, mut form) = match steps {
+        Some((start, step)) => {
+            ("query_range", vec![("start", seconds(start)), ("end", seconds(end)), ("step", seconds(step))])
+        }
+        None => ("query", vec![("time", seconds(end))]),
+    };
+    form.push(("query", expression.to_owned()));
+    crate::client::runtime()?.block_on(async {
+        let response =
+            server.post_form(&format!("/prometheus/api/v1/{route}"), &form, Format::Arrow.media_type()).await?;
+        received(server, response, TextOffset::default(), take).await
+    })
+}
+
+fn locally(engine: &Engine, request: String) -> Result<RecordBatch, Failure> {
+    let runtime = tokio::runtime::Builder::new_multi_thread().thread_stack_size(STACK_BYTES).enable_all().build();
+    let runtime = runtime.map_err(Failure::failed)?;
+    let task =
+        Task { request, permissions: Permissions::everything(), deadline: Instant::now() + engine.config().time_max };
+    let engine = engine.clone();
+    let rows = runtime.block_on(runtime.spawn_blocking(move || metlog_promql::evaluate(engine, task)));
+    rows.map_err(Failure::failed)?.map_err(|error| refused(&error, TextOffset::default()))
+}
+
+/// Prints a result's warnings to stderr.
+struct WithNotes<'t, T>(&'t mut T);
+
+impl<T: Take> Take for WithNotes<'_, T> {
+    fn begin(&mut self, schema: &SchemaRef) -> Result<(), Failure> {
+        metlog_promql::notes(schema).for_each(logs::say);
+        self.0.begin(schema)
+    }
+
+    fn rows(&mut self, batch: &RecordBatch) -> Result<(), Failure> {
+        self.0.rows(batch)
+    }
+}
