@@ -6,8 +6,6 @@
 //! **Invariants.** Only workers parse or evaluate what a user wrote. Whatever is unsupported fails with an error that
 //! names it, and so does partial data.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
-// Until a source connects the evaluator to the engine.
-#![allow(dead_code)]
 
 mod api;
 mod catalog;
@@ -27,9 +25,11 @@ mod syntax;
 mod tests;
 mod timing;
 mod tree;
+mod worker;
 
 pub use api::{OPENAPI, router};
 pub use catalog::FUNCTIONS;
 pub use request::rows_request;
 pub use rows::notes;
 pub use timing::{Timing, duration};
+pub use worker::evaluate;

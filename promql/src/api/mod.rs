@@ -29,7 +29,7 @@ const BODY_BYTES_MAX: usize = 4 * SQL_BYTES_MAX;
 /// The description of the routes.
 pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 
-/// The routes. The workers of the pool must have the evaluator of this crate.
+/// The routes. The pool's workers must run [`crate::evaluate`].
 pub fn router(pool: Arc<Pool>) -> Router {
     let routes = [
         ("/prometheus/", get(build_info)),

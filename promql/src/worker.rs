@@ -1,0 +1,16 @@
+//! The entry point in a query worker.
+use crate::respond::respond;
+use crate::source::Source;
+use arrow::array::RecordBatch;
+use metlog_query::{Engine, Error, ErrorKind, Task};
+
+/// The [`metlog_query::Evaluator`] for PromQL. It blocks, and needs a runtime that other threads drive.
+///
+/// # Errors
+/// Any kind. Partial data is an error.
+pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
+    let request =
+        serde_json::from_str(&task.request).map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))?;
+    let config = engine.config().clone();
+    respond(&request, &Source::new(engine, task.permissions, task.deadline), &config, task.deadline)
+}
