@@ -121,15 +121,4 @@ impl Matcher {
         let is_match = self.regex.as_ref().map_or_else(|| value == self.value, |regex| regex.is_match(value));
         is_match == matches!(self.comparison, Comparison::Equal | Comparison::Matches)
     }
-
-    /// The only values that it accepts, if it lists them: `="a"` or `=~"a|b"`.
-    pub(crate) fn literals(&self) -> Option<Vec<&str>> {
-        match self.comparison {
-            Comparison::Equal => Some(vec![&self.value]),
-            Comparison::Matches if !self.value.contains(|c| r"\.+*?()[]{}^$".contains(c)) => {
-                Some(self.value.split('|').collect())
-            }
-            _ => None,
-        }
-    }
 }

@@ -31,7 +31,7 @@ def test_api_has_the_results_and_statuses_of_prometheus(metlog):
         return response.status_code, response.json()
 
     matrix = {"resultType": "matrix", "result": [{"metric": {}, "values": [[END - 60, "3"], [END, "3"]]}]}
-    found = post("query_range", query="sum(rate(sent_total[1m]))", start=END - 60, end=END, step="1m")
+    found = post("query_range", query="sum(irate(sent_total[1m]))", start=END - 60, end=END, step="1m")
     assert found == (200, {"status": "success", "data": matrix})
     assert post("series", **{"match[]": 'up{job="j2"}'})[1]["data"] == [{"__name__": "up", "job": "j2"}]
     for query, status, kind, words in [
@@ -59,7 +59,7 @@ def test_command_line_reads_a_server_or_a_warehouse(metlog, binary):
         def run(*arguments, command=command):
             return subprocess.run([*command, *arguments], capture_output=True, text=True, check=False)
 
-        assert json.loads(run("rate(sent_total[1m])").stdout) == [{"job": "j1", "value": 1}, {"job": "j2", "value": 2}]
+        assert json.loads(run("irate(sent_total[1m])").stdout) == [{"job": "j1", "value": 1}, {"job": "j2", "value": 2}]
         rows = json.loads(run("--from", str(END - 60), "--step", "30s", 'sent_total{job="j1"}').stdout)
         assert [(row["series"], row["value"]) for row in rows] == [('sent_total{job="j1"}', n) for n in (540, 570, 600)]
         assert "between 0 and 1" in run("quantile(2, sent_total)").stderr
