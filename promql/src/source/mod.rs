@@ -12,7 +12,6 @@ mod tests;
 use crate::labels::{Comparison, Labels, Matcher, NAME};
 use crate::storage::{Metadata, Selection, Storage, Visit};
 use arrow::array::{RecordBatch, StringArray};
-use futures::future::try_join;
 use metlog_query::{Engine, Error, ErrorKind, Permissions};
 use metrics::{Counters, Metrics};
 use samples::Samples;
@@ -127,7 +126,8 @@ impl Source {
     }
 
     fn both<'s>(&self, selection: &Selection<'s>, has_values: bool) -> Result<(Samples<'s>, Metrics<'s>), Error> {
-        block_on(try_join(self.samples(selection, has_values), self.metrics(selection, has_values)))
+        // One after the other: the server keeps only a worker's latest snapshot of the hot rows and of the peers.
+        Ok((block_on(self.samples(selection, has_values))?, block_on(self.metrics(selection, has_values))?))
     }
 
     fn each_series(&self, selection: &Selection<'_>, mut visit: impl FnMut(Labels)) -> Result<(), Error> {

@@ -1,7 +1,8 @@
 //! Selections from an engine whose listener holds the rows. `tests/prometheus` has stored and merged ones.
 use super::*;
 use crate::storage::is_stale;
-use arrow::array::{ArrayRef, Float64Array, TimestampMicrosecondArray};
+use arrow::array::{ArrayRef, Float64Array, TimestampMicrosecondArray, UInt32Array};
+use arrow::compute::take_record_batch;
 use arrow::error::ArrowError;
 use futures::future::BoxFuture;
 use metlog_query::{Config, Hot, HotRows};
@@ -32,7 +33,10 @@ impl Hot for Listener {
 fn with_source(table: Table, rows: RecordBatch, config: Config, permissions: Permissions, test: impl FnOnce(&Source)) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let (_entered, mut tables) = (runtime.enter(), TableMap::default());
-    tables[table] = vec![rows];
+    // Copied into small batches, as a listener holds them.
+    let batch = |first: usize| UInt32Array::from_iter_values(first as u32..rows.num_rows().min(first + 4_096) as u32);
+    tables[table] =
+        (0..rows.num_rows()).step_by(4_096).map(|first| take_record_batch(&rows, &batch(first)).unwrap()).collect();
     let hot: (Arc<dyn Hot>, metlog_query::Decoder) =
         (Arc::new(Listener(tables)), Arc::new(|_, _| Ok(TableMap::default())));
     let store = Arc::new(object_store::memory::InMemory::new());
@@ -121,6 +125,17 @@ fn a_restricted_reader_sees_the_samples_of_its_jobs() {
             assert_eq!(source.metadata(None).unwrap(), []);
         },
     );
+}
+
+#[test]
+fn samples_beyond_the_memory_are_an_error() {
+    let rows: Vec<_> = (0..1_000_000).map(|nth| ("up", "a", nth, Some((nth as f64).sqrt()))).collect();
+    let config = Config { memory_bytes: 6 << 20, ..Config::default() };
+    with_source(Table::Samples, samples(&rows), config, Permissions::everything(), |source| {
+        let all = Selection { matchers: &[], start: 0, end: i64::MAX, function: None };
+        let error = source.select(&all, &mut |_, _, _| Ok(())).unwrap_err();
+        assert!(error.kind == ErrorKind::Limit && error.message.contains("6 MiB"), "{error}");
+    });
 }
 
 /// A statsd window of ten seconds that ends at this second.
