@@ -9,12 +9,13 @@ from pathlib import Path
 
 import pyarrow.parquet
 import pytest
-from metlog_process import Metlog, until
+from metlog_process import Metlog, free_port, until
+from remote_write import message, series, write
 from wire import wire_datagram
 
 REPOSITORY = Path(__file__).parents[2]
 SKETCH_JAR = REPOSITORY / "clients/java/target/metlog-hive.jar"
-TABLES = ("messages", "metrics", "spans", "pings", "probes")
+TABLES = ("messages", "metrics", "spans", "pings", "probes", "samples", "sample_metadata")
 UNKNOWN = "dt=__HIVE_DEFAULT_PARTITION__/hour=__HIVE_DEFAULT_PARTITION__"
 TODAY = datetime.datetime.now(datetime.UTC).date()
 NEW_DAY, RECENT_DAY, OLD_DAY = (TODAY - datetime.timedelta(days) for days in (2, 3, 40))
@@ -34,6 +35,8 @@ QUERIES = [
     "select count(*) from spans where events[{0}].name = 'retry' and events[{0}].attributes['n'] = '7'",
     "select cast(sum(sent) as bigint) from pings",
     "select count(*) from probes where rtt is null and not host_late",
+    "select cast(sum(`value`) as bigint) from samples where instance = 'a' and labels like '%é%'",
+    "select count(*) from samples where `value` is null",
 ]
 QUANTILES = ", ".join(
     f"sketch_quantile(sketch_merge(sketch), {q}) as q{n}" for n, q in enumerate((0, 0.01, 0.5, 0.99, 1))
@@ -85,12 +88,19 @@ class SampleWarehouse:
         # Each call stores objects of its own, so there is something to merge.
         self.store(views[:150] + page_views(OLD_DAY, 50) + strays, list(timer_lines(1)))
         spans = wire_datagram(77, 0, start // 1000, 1, "h", "shop", [], spans)
-        self.store([*views[150:], spans, pings], list(timer_lines(2)))
+        samples = series("load", [(start / 1e9, 7), (start / 1e9 + 15, None)], instance="a", path="/é")
+        self.store(
+            [*views[150:], spans, pings], list(timer_lines(2)), samples=samples + message(3, message(2, b"load"))
+        )
         self.add_object_of_older_release()
 
-    def store(self, datagrams, statsd_lines=(), parquet=""):
-        metlog = Metlog(self.binary, self.directory, '[warehouse]\ncompactor = "none"\n', roll="1h", parquet=parquet)
+    def store(self, datagrams, statsd_lines=(), parquet="", samples=b""):
+        port = free_port()
+        options = {"roll": "1h", "parquet": parquet, "listener": f'http = "127.0.0.1:{port}"\n'}
+        metlog = Metlog(self.binary, self.directory, '[warehouse]\ncompactor = "none"\n', **options)
         try:
+            if samples:
+                write(port, samples)
             before = metlog.ledger()["received"]
             metlog.send(metlog.metlog, datagrams)
             metlog.send(metlog.statsd, statsd_lines)

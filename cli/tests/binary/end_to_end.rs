@@ -272,7 +272,8 @@ fn the_demo_has_something_to_ask_about() {
     until("pages and metrics are there", || {
         let types = metlog.query("select count(distinct type) as n from messages")[0]["n"].as_u64();
         let metrics = metlog.query("select count(distinct name) as n from metrics")[0]["n"].as_u64();
-        types >= Some(3) && metrics >= Some(5)
+        let hosts = metlog.query("select count(distinct instance) as n from samples")[0]["n"].as_u64();
+        types >= Some(3) && metrics >= Some(5) && hosts == Some(3)
     });
     metlog.signal("INT");
     assert_eq!(metlog.wait().code(), Some(0), "{}", metlog.stderr());

@@ -59,6 +59,9 @@ export default async function series(browser, server) {
   await page.goto(`${server.base}/series/cardinality?from=-5m`);
   await page.locator("#tags-with-the-most-values tr", { hasText: "node" }).waitFor();
   check((await page.locator("#names-with-the-most-series tr", { hasText: "api.v1.time" }).locator("td").first().textContent()) === "2", "series are counted");
+  const first = (part, text) => page.locator(`[id$="${part}"][id^="remote-write"] tr`, { hasText: text }).locator("td").first().textContent();
+  check((await first("names-with-the-most-series", "node_cpu_seconds_total")) === "9", "the series of remote write are counted");
+  check((await first("labels-with-the-most-values", "instance")) === "3", "and the values of its labels");
   await browser.judge(page, "cardinality");
   await page.goto(`${server.base}/series?find=nane%3Dx`);
   check((await page.locator(".fault").textContent()).includes("did you mean `name`"), "what is wrong is said");

@@ -103,7 +103,8 @@ async fn add_history(config: &Config, listener: &Listener, library: &Library) ->
 }
 
 fn start_demo(config: &Config, listener: &Listener) -> Result<Demo, Failure> {
-    Demo::start(&listener.addresses(), config.listener.keys.first()).map_err(Failure::failed)
+    let demo = Demo::start(&listener.addresses(), config.listener.keys.first()).map_err(Failure::failed)?;
+    Ok(demo.scraping(listener.submit()))
 }
 
 /// Why the listener did not start; addresses are identified by their key.

@@ -39,7 +39,7 @@ fn demo_has_history_only_in_an_empty_installation() {
         metlog.ask(&sql)[0]["n"].as_u64().unwrap()
     };
     let mut demo = Running::start(tempfile::tempdir().unwrap(), "roll_after = \"1h\"\n", &["up", "--demo"]);
-    for table in ["messages", "metrics", "spans"] {
+    for table in ["messages", "metrics", "samples", "spans"] {
         assert!((25..=27).contains(&old(&demo, table, "count(distinct date_trunc('hour', timestamp))")), "{table}");
     }
     // The one incident lies in the last hour.

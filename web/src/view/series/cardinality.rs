@@ -10,8 +10,9 @@ use crate::text::visible;
 use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_query::filter::term;
-use metlog_reports::number::{grouped, span};
+use metlog_reports::number::{counted, grouped, span};
 use metlog_reports::range::timestamp;
+use metlog_schemas::table::Table;
 
 /// Maximum rows per table.
 const ROWS_MAX: usize = 50;
@@ -28,7 +29,13 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page.begin("grid");
     let asking = request.clone();
     page.later("Names with the most series", async move { names(&asking).await });
-    page.later("Tags with the most values", async move { tags(&request).await });
+    let asking = request.clone();
+    page.later("Tags with the most values", async move { tags(&asking).await });
+    if Table::from_name("samples").is_some() {
+        let asking = request.clone();
+        page.later("Remote write: names with the most series", async move { sample_names(&asking).await });
+        page.later("Remote write: labels with the most values", async move { sample_labels(&request).await });
+    }
     page.end();
     page
 }
@@ -68,12 +75,47 @@ async fn tags(request: &RequestContext) -> Result<Markup, ViewError> {
         let tag = row["tag"].text();
         let link = request.link(PATH, &[("find", &term(&format!("tags.{tag}"), "~", ""))]);
         let names = row["names"].count();
-        (
-            html! { a href=(link) { (visible(&tag)) } " " span.note { "in " (metlog_reports::number::counted(names, "name")) } },
-            numbers(&row),
-        )
+        (html! { a href=(link) { (visible(&tag)) } " " span.note { "in " (counted(names, "name")) } }, numbers(&row))
     });
     Ok(html! { (block::partial(rows.partial.as_deref())) (table("tag", "values", found.collect())) })
+}
+
+/// Each series of `samples` once for the range and once for the period before it, as far as it occurs there.
+fn sample_series(request: &RequestContext) -> String {
+    let (start, end) = (request.range.start, request.range.end);
+    let of = |is_now: bool, start, end| {
+        let times = pinned(start, end).condition("timestamp");
+        format!("select name, labels, {is_now} as is_now from sample_series where {times} group by name, labels")
+    };
+    format!("({} union all {})", of(true, start, end), of(false, start - (end - start), start))
+}
+
+async fn sample_names(request: &RequestContext) -> Result<Markup, ViewError> {
+    let sql = format!(
+        "select name, count(*) filter (where is_now) as now, count(*) filter (where not is_now) as before \
+         from {} group by name order by now desc, name limit {ROWS_MAX}",
+        sample_series(request)
+    );
+    let rows = request.query(&sql).await?;
+    let found = rows.rows().map(|row| (html! { (visible(&row["name"].text())) }, numbers(&row)));
+    Ok(html! { (block::partial(rows.partial.as_deref())) (table("name", "series", found.collect())) })
+}
+
+async fn sample_labels(request: &RequestContext) -> Result<Markup, ViewError> {
+    let sql = format!(
+        "select label, count(distinct value) filter (where is_now) as now, \
+         count(distinct value) filter (where not is_now) as before, count(*) filter (where is_now) as series \
+         from (select is_now, label, json_get_str(labels, label) as value \
+         from (select is_now, labels, unnest(json_object_keys(labels)) as label from {})) \
+         group by label order by now desc, label limit {ROWS_MAX}",
+        sample_series(request)
+    );
+    let rows = request.query(&sql).await?;
+    let found = rows.rows().map(|row| {
+        let series = grouped(row["series"].count());
+        (html! { (visible(&row["label"].text())) " " span.note { "in " (series) " series" } }, numbers(&row))
+    });
+    Ok(html! { (block::partial(rows.partial.as_deref())) (table("label", "values", found.collect())) })
 }
 
 fn numbers(row: &Row) -> [u64; 2] {

@@ -1,6 +1,7 @@
 //! The demo shop's last two days: one to look at, and one to compare it with. They enter through the listener like any
 //! other data, so the ledger counts them.
 use super::datagrams::{DATAGRAM_BYTES, Datagrams};
+use super::hosts;
 use super::shop::{Sample, Shop};
 use crate::config::Config;
 use crate::failure::Failure;
@@ -46,10 +47,17 @@ pub async fn submit(listener: &Listener) -> Result<(), Failure> {
             let room = submit.begin(some.len() * DATAGRAM_BYTES)?;
             submit.submit_authorised(code, some.to_vec(), None, room).await?;
         }
+        hosts::submit(&submit, &scrapes(super::now())).await?;
         let room = submit.begin(metrics.len())?;
         submit.submit_whole(Signal::Metrics.code(), None, room, |_| Ok::<_, Unavailable>(metrics)).await
     };
     submitted.await.map(drop).map_err(|why| Failure::failed(format!("the listener is unavailable: {why:?}")))
+}
+
+/// The times of the hosts' scrapes. Before the last hour, one in eight is enough for a rate over five minutes.
+fn scrapes(now: i64) -> Vec<i64> {
+    let times = ((now / HOUR - HOURS) * HOUR..now - SECOND).step_by(hosts::INTERVAL as usize);
+    times.filter(|time| now - time < HOUR || time % (8 * hosts::INTERVAL) == 0).collect()
 }
 
 /// Messages and spans as datagrams, and metrics as an OTLP request in JSON.

@@ -1,11 +1,13 @@
 //! The demo for `metlog up --demo`: a small shop, and the mesh of its hosts, that send to the listener's sockets.
 mod datagrams;
 pub mod history;
+mod hosts;
 mod mesh;
 pub mod saved;
 mod shop;
 
 use datagrams::Datagrams;
+use metlog_listener::Submit;
 use metlog_schemas::wire::v1::SigningKey;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -54,6 +56,19 @@ impl Demo {
         let (socket, signing) = (metlog()?, key.cloned());
         demo.spawn("demo-mesh", move |end| mesh::run(&socket, signing, end))?;
         Ok(demo)
+    }
+
+    /// Adds the samples of its hosts. They need no socket, since `listener.http` is off by default.
+    pub fn scraping(self, submit: Submit) -> Demo {
+        let end = Arc::clone(&self.end);
+        tokio::spawn(async move {
+            while !end.load(Ordering::Relaxed) {
+                // A scrape that is refused leaves a gap.
+                _ = hosts::submit(&submit, &[now()]).await;
+                tokio::time::sleep(Duration::from_micros(hosts::INTERVAL.unsigned_abs())).await;
+            }
+        });
+        self
     }
 
     fn spawn(&mut self, name: &str, run: impl FnOnce(&AtomicBool) + Send + 'static) -> Result<(), String> {
