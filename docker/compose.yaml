@@ -70,6 +70,18 @@ services:
       - ./grafana/dashboards:/etc/grafana/provisioning/dashboards:ro
     ports: [127.0.0.1:3000:3000]
 
+  node-exporter:
+    image: docker.io/prom/node-exporter:v1.9.1
+    read_only: true
+    cap_drop: [ALL]
+
+  prometheus:
+    image: docker.io/prom/prometheus:v3.5.0
+    command: [--agent, --config.file=/etc/prometheus/prometheus.yml, --storage.agent.path=/prometheus]
+    volumes: [./demo/prometheus.yml:/etc/prometheus/prometheus.yml:ro]
+    depends_on:
+      listener: {condition: service_healthy}
+
   # One trace passes through three languages: shop (Python) calls cart (Node.js), which calls users (Rust).
   shop:
     <<: *demo

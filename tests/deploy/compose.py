@@ -26,6 +26,13 @@ def zookeeper(_):
                     "/usr/share/java/zookeeper.jar", "org.apache.zookeeper.server.ZooKeeperServerMain", "2181", "/tmp")
 
 
+def prometheus(service):
+    """Debian has Prometheus 2, which calls the agent a feature. Its /etc is this machine's, and read-only."""
+    [mount] = service.pop("volumes")
+    flags = " ".join(service.pop("command")).replace("--agent", "--enable-feature=agent").replace(mount["target"], "/prometheus.yml")
+    return stand_in("prometheus", *flags.split(), mounts={"/prometheus.yml": mount["source"]})
+
+
 def image_of(service, metlog):
     images = {
         "docker/Dockerfile": lambda _: metlog,
@@ -35,6 +42,8 @@ def image_of(service, metlog):
         "docker.io/chrislusf/seaweedfs": lambda _: stand_in("weed"),
         "docker.io/library/zookeeper": zookeeper,
         "docker.io/apache/kafka": kafka,
+        "docker.io/prom/node-exporter": lambda _: stand_in("prometheus-node-exporter"),
+        "docker.io/prom/prometheus": prometheus,
     }
     return images[service["build"]["dockerfile"] if "build" in service else service["image"].split(":")[0]](service)
 
@@ -56,6 +65,9 @@ def check_grafana(listener):
         url, [query] = urls[panel["datasource"]["uid"]], panel["targets"]
         if panel["datasource"]["type"] == "jaeger":
             return json.loads(get(url + "/api/traces", service=query["service"], limit=query["limit"]))["data"]
+        if panel["datasource"]["type"] == "prometheus":
+            result = json.loads(get(url + "/api/v1/query", query=query["expr"]))["data"]["result"]
+            return any(float(each["value"][1]) > 0 for each in result)
         series = json.loads(get(url + "/render", target=query["target"], format="json", **{"from": "-15min"}))
         return len({each["target"] for each in series if any(value for value, _ in each["datapoints"])}) == 2
 

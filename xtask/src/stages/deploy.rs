@@ -20,6 +20,8 @@ pub const NEEDS: &[Tool] = &[
     System("mmdebstrap", "mmdebstrap"),
     System("systemd-nspawn", "systemd-container"),
     System("lintian", "lintian"),
+    System("prometheus", "prometheus"),
+    System("prometheus-node-exporter", "prometheus-node-exporter"),
     System("/usr/bin/openssl", "openssl"),
     System("/usr/bin/python3", "python3"),
     IP,
