@@ -15,6 +15,7 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("traces", NOTEBOOK, "benches/query/bench_traces.py", &["--binary"]),
     ("logs", PYTHON, "benches/pipeline/bench_logs.py", &[]),
     ("search", Tool::Python("search"), "benches/query/bench_search.py", &["--binary"]),
+    ("series", PYTHON, "benches/query/bench_series.py", &[]),
     ("syslog", PYTHON, "benches/pipeline/bench_syslog.py", &[]),
     ("lookup", NOTEBOOK, "benches/query/bench_lookup.py", &["--binary"]),
 ];
@@ -27,8 +28,11 @@ pub fn measure(arguments: &Arguments) -> Outcome {
         let mut script = script(*python, file);
         script.args(*before).arg(arguments.binary_or(release_binary)?).args(arguments.forward("--million"));
         script.args(arguments.forward("--batch")).args(arguments.has("--lz4").then_some("--lz4"));
-        if let Some(binary) = arguments.file("--victoria-logs")? {
-            script.arg("--victoria-logs").arg(binary);
+        script.args(arguments.forward("--hosts")).args(arguments.forward("--hours"));
+        for peer in ["--victoria-logs", "--victoria-metrics", "--prometheus"] {
+            if let Some(binary) = arguments.file(peer)? {
+                script.arg(peer).arg(binary);
+            }
         }
         return run(&mut script);
     }

@@ -48,6 +48,8 @@ cargo xtask bench [--binary FILE] fleet      the same on `serve` with 20 listene
 cargo xtask bench [--binary FILE] stalls     delays of intake at 300,000 messages a second with 100,000 series
 cargo xtask bench [--binary FILE] [--million N] [--batch N] [--lz4] [--victoria-logs FILE] search
                                              six searches in a day of logs, beside ClickHouse and VictoriaLogs
+cargo xtask bench [--binary FILE] [--hosts N] [--hours N] [--prometheus FILE] [--victoria-metrics FILE] series
+                                             remote write and PromQL, beside Prometheus and VictoriaMetrics
 cargo xtask bench [--binary FILE] logs       a JSON log file into Parquet, beside the same messages by UDP
 cargo xtask bench [--binary FILE] syslog     syslog over TCP into Parquet, beside rsyslog writing a file; needs Debian's rsyslog
 cargo xtask bench [--binary FILE] traces     reading traces among 10 million spans
@@ -109,6 +111,10 @@ fn dispatch(command: &str, words: impl Iterator<Item = String>) -> Outcome {
             "--batch",
             "--lz4",
             "--victoria-logs",
+            "--victoria-metrics",
+            "--prometheus",
+            "--hosts",
+            "--hours",
         ])?),
         "fuzz" => stages::fuzz(&on_release(parse(&["--binary", "--seconds"])?)?),
         "instructions" => instructions::run(),

@@ -9,6 +9,7 @@ mod lint;
 pub mod mesh;
 mod packages;
 pub mod page;
+mod prometheus;
 mod promql;
 mod tracing;
 
@@ -150,6 +151,7 @@ pub const STAGES: &[Stage] = &[
     full("hive", Alone, engines::HIVE_NEEDS, engines::hive),
     full("trino", Alone, engines::TRINO_NEEDS, engines::trino),
     full("spark", Alone, engines::SPARK_NEEDS, engines::spark),
+    full("prometheus", Alone, prometheus::NEEDS, prometheus::test),
     full("attacks", Alone, &[NOTEBOOK], attack::test),
     full("directions", Alone, &[Root, PYTHON, IP, NFTABLES], |it| run(&mut it.script(PYTHON, "tests/mesh/mesh_directions.py"))),
     full("fabric", Alone, &[Root, mesh::PYTHON, IP, NFTABLES], |it| run(it.script(mesh::PYTHON, mesh::FABRIC).arg("--short"))),

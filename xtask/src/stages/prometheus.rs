@@ -1,0 +1,26 @@
+//! Builds Prometheus 3 from its Go module, and compares metlog with it on what it scrapes from node_exporter.
+use super::Context;
+use super::promql::MODULE;
+use crate::Outcome;
+use crate::command::{output, run};
+use crate::paths::cache;
+use crate::tools::{Tool, once};
+
+/// Debian's is too old to compile it.
+const GO: Tool = Tool::Conda("go", &["go-nocgo=1.26.3"]);
+const PYTHON: Tool = Tool::Python("prometheus");
+pub const NEEDS: &[Tool] = &[PYTHON, Tool::System("prometheus-node-exporter", "prometheus-node-exporter")];
+
+pub fn test(context: &Context) -> Outcome {
+    let programs = cache().join("prometheus");
+    once(&programs, MODULE, || {
+        crate::tools::install(&[GO])?;
+        output(GO.command("go").args(["mod", "download", MODULE]))?;
+        let source = format!("{}/{MODULE}", output(GO.command("go").args(["env", "GOMODCACHE"]))?.trim());
+        let mut build = GO.command("go");
+        build.args(["build", "-C", &source, "-tags", "remove_all_sd", "-o"]).arg(programs.join(""));
+        run(build.args(["./cmd/prometheus", "./cmd/promtool"]).env("GOWORK", "off").env("CGO_ENABLED", "0"))
+    })?;
+    let mut script = context.script(PYTHON, "tests/prometheus/node_exporter.py");
+    run(script.args(["prometheus", "promtool"].map(|name| programs.join(name))))
+}
