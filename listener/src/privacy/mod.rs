@@ -141,7 +141,9 @@ impl Redactor for Rules {
                 }
                 About::Fields(key) => {
                     rewrite(&mut message.fields, |(name, _)| key.matches(name), |(_, value)| value, &rule.action);
-                    for (name, value) in &mut message.fields {
+                    // A line of JSON without a message is its own payload.
+                    let fields = message.fields.iter_mut().map(|(name, value)| (name.as_str(), value));
+                    for (name, value) in fields.chain([("", &mut message.payload)]) {
                         let inside = Inside { key, action: &rule.action };
                         if let Some(rewritten) = nested::rewritten(name, value, &inside).map_err(|_| UNREADABLE)?
                             && rewritten.is_changed

@@ -56,6 +56,14 @@ fn check(found: &Message) {
 }
 
 #[test]
+fn field_rule_covers_a_payload_of_json() {
+    let rules = Rules::new(vec![rule(Target::Fields(pattern("email")), Action::Drop)]);
+    let mut message = Message { payload: r#"{"email": "jo@example.org", "n": 1}"#.into(), ..Message::default() };
+    rules.message(&mut message).unwrap();
+    assert_eq!(message.payload, r#"{"n":1}"#);
+}
+
+#[test]
 fn wire_is_rewritten_under_its_own_number() {
     let mut encoder = Encoder::new(1_432, 9, 1, "h", "l", None);
     for message in [message("a"), message("secret")] {
