@@ -2,6 +2,7 @@
 //!
 //! Each record holds messages together with the positions after them, so that a kill loses and repeats nothing. Files
 //! can wait: they are not read while the journal is short of room.
+use crate::kubernetes::Pods;
 use crate::pipeline::Pipeline;
 use crate::positions::Positions;
 use crate::undated::Undated;
@@ -66,13 +67,14 @@ impl Files {
     pub fn start(
         inputs: Vec<Input>,
         services: Vec<Option<String>>,
+        pods: Option<Arc<Pods>>,
         pipeline: Arc<Pipeline>,
         worker: usize,
         end: Arc<AtomicBool>,
         status: Arc<Mutex<FilesStatus>>,
     ) -> std::io::Result<JoinHandle<()>> {
         let positions = pipeline.active.with_ordered(|ordered| ordered.senders.positions.clone());
-        let (changes, tracked, unreadable) = Changes::restore(positions.iter());
+        let (changes, tracked, unreadable) = Changes::restore(positions.of_files());
         if unreadable > 0 {
             tracing::error!(
                 "listener.files: {unreadable} positions cannot be read: their files start from the beginning"
@@ -85,10 +87,16 @@ impl Files {
         let open_max = intake::connections::descriptor_limit() / DESCRIPTOR_FRACTION;
         let mut follower = Follower::new(Options { inputs, excluded, follow: true, open_max }, tracked);
         follower.set_services(services);
+        if let Some(pods) = pods.clone() {
+            follower.set_containers(move |name| pods.describe(name));
+        }
         let (bulk, (logged, notices)) = (Bulk::new(&pipeline.config.hostname), Default::default());
         let mut files =
             Files { pipeline, worker, end, status, follower, changes, bulk, inputs: names, logged, notices };
-        std::thread::Builder::new().name("log files".into()).spawn(move || files.run())
+        std::thread::Builder::new().name("log files".into()).spawn(move || {
+            pods.iter().for_each(|pods| pods.wait_for_first_list());
+            files.run();
+        })
     }
 
     fn run(&mut self) {
@@ -112,7 +120,7 @@ impl Files {
 
     /// Journals what the last scan found; false if some of it has to wait.
     fn read(&mut self) -> bool {
-        let bytes_max = RECORD_BYTES.min((self.pipeline.writer.budget_bytes() / RECORD_FRACTION) as usize).max(1);
+        let bytes_max = record_bytes(&self.pipeline);
         let (mut published_at, mut has_more) = (Instant::now(), true);
         while has_more {
             if self.has_ended() || !self.pipeline.ingest.has_room_for_files(0) {
@@ -181,6 +189,11 @@ impl Files {
         *lock(&self.status) =
             FilesStatus { files: self.follower.lags(), is_waiting, problems, undated, check_interval_ms };
     }
+}
+
+/// The size at which a record of a log's messages is closed.
+pub fn record_bytes(pipeline: &Pipeline) -> usize {
+    RECORD_BYTES.min((pipeline.writer.budget_bytes() / RECORD_FRACTION) as usize).max(1)
 }
 
 /// Names the keys of the configuration instead of the options of `metlog replay`.

@@ -13,11 +13,14 @@ mod dry_run;
 mod files;
 mod intake;
 pub mod journal;
+mod journald;
+mod kubernetes;
 pub mod ledger;
 mod live;
 mod pipeline;
 mod positions;
 pub mod privacy;
+mod problems;
 mod recovery;
 mod retries;
 mod scheduling;
@@ -44,7 +47,7 @@ pub mod sampling {
 pub use config::submit::{LoggerPattern, SubmitConfig, SubmitToken};
 pub use files::FilesStatus;
 pub use intake::connections::{Limits, raise_descriptor_limit, serve, serve_grpc};
-pub use intake::openapi::OPENAPI;
+pub use intake::openapi::{OPENAPI, SHIPPERS_OPENAPI};
 pub use intake::server::{SERVERS, Server};
 pub use intake::submit::{Submit, Submitted, Unavailable};
 pub use intake::tls::Tls;
@@ -68,6 +71,7 @@ use intake::server::BoundServer;
 use intake::tls::PortTls;
 use metlog_sink::{Role, Sink};
 use pipeline::Pipeline;
+use problems::Problems;
 use recovery::Damage;
 use sampling::Sampling;
 use scheduling::Urgency;
@@ -138,6 +142,7 @@ struct Inner {
     sockets: Vec<Arc<SocketState>>,
     sinks: SinkStates,
     files: Arc<Mutex<FilesStatus>>,
+    problems: Arc<Problems>,
     damage: Damage,
     end_intake: Arc<AtomicBool>,
     submit: Submit,
@@ -205,7 +210,7 @@ impl Listener {
         let pipeline = Arc::new(Pipeline::new(config, worker_of_files + 1, found, clock));
         let states = SinkStates::default();
         let end_intake = Arc::new(AtomicBool::new(false));
-        let origins = options.cors_origins.into();
+        let origins = options.cors_origins.clone().into();
         let submit = Submit::new(&pipeline, first_of_requests, end_intake.clone(), sampling.clone(), origins);
         let active = pipeline.active.clone();
         let following = runtime.spawn(sampling.follow(move || active.subscribe()));
@@ -214,6 +219,7 @@ impl Listener {
             addresses: sources.iter().map(|source| (source.socket.key.to_owned(), source.address.clone())).collect(),
             sinks: states.clone(),
             files: Arc::default(),
+            problems: Arc::default(),
             damage,
             end_intake,
             submit,
@@ -226,9 +232,8 @@ impl Listener {
             pipeline: pipeline.clone(),
         };
         let started = inner.start_clock().and_then(|()| inner.start_intake(sources, &tls));
-        if let Err(error) =
-            started.and_then(|()| inner.start_files(options.files, options.file_services, worker_of_files))
-        {
+        if let Err(error) = started.and_then(|()| inner.start_logs(options.clone(), worker_of_files, runtime)) {
+            lock(&inner.deliveries).iter().for_each(tokio::task::JoinHandle::abort);
             inner.end_intake.store(true, Ordering::Relaxed);
             inner.end_clock.store(true, Ordering::Relaxed);
             return Err(StartError::Thread(error));
@@ -419,15 +424,21 @@ impl Inner {
         lost(&self.end_intake, &self.intake) || lost(&self.end_clock, &self.clock)
     }
 
-    fn start_files(
-        &self,
-        inputs: Vec<metlog_logs::files::Input>,
-        services: Vec<Option<String>>,
-        worker: usize,
-    ) -> std::io::Result<()> {
-        if !inputs.is_empty() {
-            let (pipeline, end) = (self.pipeline.clone(), self.end_intake.clone());
-            lock(&self.intake).push(files::Files::start(inputs, services, pipeline, worker, end, self.files.clone())?);
+    /// Starts following log files and systemd's journal.
+    fn start_logs(&self, options: Options, worker: usize, runtime: &Handle) -> std::io::Result<()> {
+        let Options { files, file_services, journald, kubernetes, .. } = options;
+        if !files.is_empty() {
+            let pods = kubernetes.map(|config| {
+                let pods = Arc::new(kubernetes::Pods::open(&self.pipeline.config.data, self.problems.clone()));
+                lock(&self.deliveries).push(runtime.spawn(kubernetes::watch(config, pods.clone())));
+                pods
+            });
+            let (pipeline, end, status) = (self.pipeline.clone(), self.end_intake.clone(), self.files.clone());
+            lock(&self.intake).push(files::Files::start(files, file_services, pods, pipeline, worker, end, status)?);
+        }
+        if let Some(config) = journald {
+            let (pipeline, end, problems) = (self.pipeline.clone(), self.end_intake.clone(), self.problems.clone());
+            lock(&self.intake).push(journald::start(config, pipeline, worker, end, problems)?);
         }
         Ok(())
     }

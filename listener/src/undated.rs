@@ -34,6 +34,7 @@ impl fmt::Display for Undated {
 pub enum Protocol {
     Syslog,
     Http,
+    Shipper,
 }
 
 impl Protocol {
@@ -47,6 +48,7 @@ impl Protocol {
             Protocol::Http => {
                 ("/api/messages", "send `format=auto`, and lines that start with a time or have the key `time`")
             }
+            Protocol::Shipper => ("a log shipper", "give each document the key `@timestamp`"),
         }
     }
 }

@@ -124,7 +124,8 @@ impl Fields {
         self.spans.retain(|_| all.next().is_some_and(|at| !indexes.contains(&at)));
     }
 
-    pub(crate) fn clear(&mut self) {
+    /// Removes all fields, and keeps the buffer.
+    pub fn clear(&mut self) {
         self.text.clear();
         self.spans.clear();
     }

@@ -3,19 +3,22 @@
 import contextlib
 import socket
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from metlog_process import until
 
 
 @contextlib.contextmanager
-def rsyslog(directory: Path, port: int, rules: str, settings: str = "") -> Iterator[subprocess.Popen[bytes]]:
+def rsyslog(
+    directory: Path, port: int, rules: str, settings: str = "", modules: Sequence[str] = ()
+) -> Iterator[subprocess.Popen[bytes]]:
     """Runs one that applies `rules` to what it receives on a TCP port of loopback. `settings` are more global ones."""
     config = directory / "rsyslog.conf"
+    loads = "".join(f'module(load="{module}")\n' for module in modules)
     config.write_text(
         f'global(workDirectory="{directory}" processInternalMessages="on" {settings})\n'
-        'module(load="imptcp")\n'
+        f'module(load="imptcp")\n{loads}'
         f'input(type="imptcp" address="127.0.0.1" port="{port}" ruleset="received")\n'
         f'ruleset(name="received") {{ {rules} }}\n'
         f'action(type="omfile" file="{directory}/rsyslog.log")\n'

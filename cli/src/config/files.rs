@@ -1,8 +1,10 @@
-//! `[[listener.files]]`: the log files that the listener follows.
+//! The logs that the listener follows: `[[listener.files]]`, `[listener.journald]` and `[listener.kubernetes]`.
 use super::document::Section;
 use super::values;
+use metlog_listener::config::{JournaldConfig, KubernetesConfig};
 use metlog_logs::files::{Input, Pattern};
 use metlog_logs::parse::{self, Format, Multiline};
+use metlog_schemas::wire::Severity;
 use std::fmt::Display;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -41,6 +43,51 @@ fn input(mut section: Section<'_>) -> (Input, Option<String>) {
     (input, service)
 }
 
+/// Reads `[listener.journald]`, which may be empty.
+pub fn journald(listener: &mut Section<'_>) -> Option<JournaldConfig> {
+    let (is_on, mut section, mut config) =
+        (listener.has("journald"), listener.section("journald"), JournaldConfig::default());
+    config.directory = section.read("directory", values::path);
+    config.selection.units = section.read("units", patterns).unwrap_or_default();
+    config.selection.exclude_units = section.read("exclude_units", patterns).unwrap_or_default();
+    config.selection.priority = section.read("priority", priority);
+    section.finish();
+    is_on.then_some(config)
+}
+
+/// Reads `[listener.kubernetes]`.
+pub fn kubernetes(listener: &mut Section<'_>) -> Option<KubernetesConfig> {
+    let is_on = listener.has("kubernetes");
+    let (mut section, mut config) = (listener.section("kubernetes"), KubernetesConfig::default());
+    if is_on && !section.has("node") {
+        section.problem("node", "is required: the name of the node whose logs are read");
+    }
+    config.node = section.read("node", values::text).unwrap_or_default();
+    config.url = section.read("url", api_url);
+    config.token_file = section.read("token_file", values::path);
+    config.ca_file = section.read("ca_file", values::path);
+    section.finish();
+    if is_on && !listener.has("files") {
+        listener.problem("kubernetes", "needs [[listener.files]] with the logs of containers");
+    }
+    is_on.then_some(config)
+}
+
+fn priority(value: &DeValue<'_>) -> Result<Severity, String> {
+    let text = values::integer(0..=7)(value).map(|number| number.to_string()).or_else(|_| values::text(value));
+    let found = text.ok().and_then(|text| Severity::find(&text));
+    found.ok_or_else(|| "must be a name such as \"warning\", or a number from 0 to 7".to_owned())
+}
+
+fn api_url(value: &DeValue<'_>) -> Result<String, String> {
+    let text = values::text(value)?;
+    let is_valid = |url: reqwest::Url| matches!(url.scheme(), "http" | "https") && !url.authority().contains('@');
+    match text.parse().is_ok_and(is_valid) {
+        true => Ok(text),
+        false => Err("must be a URL without credentials, such as \"https://10.0.0.1:6443\"".to_owned()),
+    }
+}
+
 fn patterns(value: &DeValue<'_>) -> Result<Vec<Pattern>, String> {
     let pattern = |text: &String| Pattern::new(text).map_err(|error| format!("`{text}`: {}", error.msg));
     values::texts(value)?.iter().map(pattern).collect()
@@ -59,6 +106,27 @@ mod tests {
     fn format_defaults_to_auto() {
         let files = config("[[listener.files]]\npaths = [\"/a/*.log\"]\n").intake.files;
         assert_eq!((files[0].paths.as_slice(), files[0].parse.format), (&["/a/*.log".into()][..], Format::Auto));
+    }
+
+    #[test]
+    fn empty_table_turns_journald_on() {
+        assert!(config("").intake.journald.is_none() && config("[listener.journald]\n").intake.journald.is_some());
+        for priority in ["\"err\"", "3"] {
+            let journald = config(&format!("[listener.journald]\npriority = {priority}\n")).intake.journald.unwrap();
+            assert_eq!(journald.selection.priority, Some(Severity::ERROR));
+        }
+    }
+
+    #[test]
+    fn rejects_invalid_journald_and_kubernetes_settings() {
+        for (text, expected) in [
+            ("[listener.journald]\npriority = 8", "from 0 to 7"),
+            ("[listener.kubernetes]", "listener.kubernetes.node: is required"),
+            ("[listener.kubernetes]\nnode = \"a\"", "needs [[listener.files]]"),
+            ("[listener.kubernetes]\nurl = \"localhost:6443\"", "must be a URL"),
+        ] {
+            assert!(problems(text).contains(expected), "{}", problems(text));
+        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The keys of `[listener]` about sources: web origins, the permissions of Unix sockets, the zone of syslog, log files.
+//! The keys of `[listener]` about sources: web origins, the permissions of Unix sockets, the zone of syslog, logs.
 use super::document::Section;
 use super::{submit, values};
 use metlog_listener::config::{Options, UnixPermissions};
@@ -10,6 +10,8 @@ pub fn read(listener: &mut Section<'_>) -> Options {
     let mut options = Options::default();
     options.cors_origins = listener.read("cors_origins", submit::origins).unwrap_or_default();
     (options.files, options.file_services) = super::files::read(listener);
+    options.journald = super::files::journald(listener);
+    options.kubernetes = super::files::kubernetes(listener);
     options.unix =
         UnixPermissions { mode: listener.read("unix_mode", mode), group: listener.read("unix_group", values::text) };
     options.syslog_time_zone = Some(listener.read("syslog_time_zone", zone).unwrap_or_else(host_zone));

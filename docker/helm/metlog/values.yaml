@@ -15,6 +15,9 @@ listener:
   kind: Deployment
   # For a DaemonSet: collect the logs of the node's containers, with namespace, pod and container as fields.
   containerLogs: false
+  # With containerLogs: add each pod's labels, node and owner, and follow its annotations. The listeners get a ClusterRole that
+  # may `list` and `watch` pods.
+  podMetadata: true
   # The web UI and SQL are reachable only through `kubectl port-forward` until config.access has users, tokens or insecure.
   config: {}
   # Environment variables, kept in a Secret. Refer to them in `config` as "${env:NAME}".

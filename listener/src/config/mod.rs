@@ -99,6 +99,34 @@ pub struct Options {
     pub syslog_time_zone: Option<String>,
     /// Maximum number of active series of remote write; samples of further ones are rejected. The default is a million.
     pub remote_write_series_max: Option<usize>,
+    /// Set to follow systemd's journal.
+    pub journald: Option<JournaldConfig>,
+    /// Set to describe the containers in `files` with what the Kubernetes API knows about their pods.
+    pub kubernetes: Option<KubernetesConfig>,
+}
+
+/// What to read of systemd's journal.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct JournaldConfig {
+    /// Where its files are, unless it is this host's.
+    pub directory: Option<PathBuf>,
+    /// The entries to store.
+    pub selection: metlog_logs::journald::Selection,
+}
+
+/// How to reach the Kubernetes API.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct KubernetesConfig {
+    /// The node whose pods are watched.
+    pub node: String,
+    /// The API server. By default it is that of the listener's own pod, and the two files are its service account's.
+    pub url: Option<String>,
+    /// A bearer token, which is read again for each request.
+    pub token_file: Option<PathBuf>,
+    /// PEM: the authorities to trust instead of the system's.
+    pub ca_file: Option<PathBuf>,
 }
 
 /// The permissions of Unix socket files. Sending needs write permission.

@@ -27,7 +27,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Maximum body size after decompression.
-const BODY_BYTES_MAX: usize = 20 << 20;
+pub(super) const BODY_BYTES_MAX: usize = 20 << 20;
 /// Maximum messages per request.
 const ITEMS_MAX: usize = 1_000_000;
 /// Copies of a body in memory: itself, its journal record and its rows.
@@ -36,6 +36,8 @@ const COPIES: usize = 3;
 const ITEM_BYTES: usize = 80;
 /// The response to what Fluent Bit sends by default.
 const NO_MESSAGEPACK: &str = "MessagePack is not supported: send JSON or lines of text";
+/// The response to any other path.
+const NOT_FOUND: &str = "not found: send messages to /api/messages; /api at the web UI's address lists all paths";
 /// Maximum number of rejections listed individually.
 const LISTED_MAX: usize = 100;
 
@@ -45,16 +47,13 @@ pub fn router(submit: Submit, config: Arc<SubmitConfig>, series: Arc<ActiveSerie
         let answer = refusal(StatusCode::METHOD_NOT_ALLOWED, "POST Metlog JSON: one message, an array, or lines");
         ([(header::ALLOW, "POST")], answer).into_response()
     });
-    let paths = match config.is_on() {
-        true => "not found: the paths are /api/messages, /api/v1/write and /submit/{logger}",
-        false => "not found: the paths are /api/messages and /api/v1/write",
-    };
     let samples = remote_write::methods(submit.clone(), Arc::clone(&config), series);
     super::openapi::MESSAGES
         .register(Router::new(), Router::route, [("/api/messages", methods), ("/api/v1/write", samples)])
         .with_state((submit.clone(), Arc::clone(&config)))
+        .merge(super::shippers::router(submit.clone(), Arc::clone(&config)))
         .merge(bagheera::router(submit, config))
-        .fallback(move || async move { refusal(StatusCode::NOT_FOUND, paths) })
+        .fallback(|| async { refusal(StatusCode::NOT_FOUND, NOT_FOUND) })
 }
 
 pub(super) fn refusal(status: StatusCode, message: &str) -> Response {
@@ -174,6 +173,16 @@ impl Body {
             Unread::Broken(why) => Failed::Permanent(StatusCode::BAD_REQUEST, why),
         })?;
         Ok((Body { bytes, encoding, bytes_max }, room))
+    }
+
+    /// A body that is compressed with Snappy, although no header says so.
+    pub(super) fn of_snappy(bytes: Vec<u8>, bytes_max: usize) -> Body {
+        Body { bytes, encoding: Encoding::Snappy, bytes_max }
+    }
+
+    /// True if `Content-Encoding` names Snappy.
+    pub(super) fn is_snappy(&self) -> bool {
+        self.encoding == Encoding::Snappy
     }
 
     /// Decompresses it, and reserves the memory to journal it.

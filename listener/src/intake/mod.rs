@@ -19,6 +19,7 @@ mod receive;
 pub mod remote_write;
 pub mod sampling;
 pub mod server;
+mod shippers;
 mod split;
 mod stream;
 pub mod submit;

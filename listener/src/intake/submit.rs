@@ -4,7 +4,10 @@
 //! delay.
 use super::cors::Origins;
 use super::uploads::Uploads;
+use crate::journal::record::code;
+use crate::ledger::Totals;
 use crate::pipeline::{Contents, Ingest, Outcome, Pipeline, Source, Syncer, Trust};
+use crate::positions::Positions;
 use crate::retries::DUPLICATE;
 use crate::sampling::Sampling;
 use axum::Router;
@@ -335,6 +338,20 @@ impl Submit {
     /// The next of the workers that serve requests.
     fn worker(&self) -> usize {
         self.first_worker + self.next_worker.fetch_add(1, Ordering::Relaxed) % WORKERS
+    }
+
+    /// Journals datagrams that were made from logs as one record, all or none. `report` is given its counts.
+    pub(super) fn journal_logs<T>(
+        &self,
+        datagrams: &[Vec<u8>],
+        source: Source,
+        trust: Trust,
+        report: impl FnOnce(Totals) -> T,
+    ) -> Result<Unsynced<T>, Unavailable> {
+        let positions = Positions::encode(&[]);
+        let all = datagrams.first().map(|_| &positions).into_iter().chain(datagrams);
+        let outcome = self.ingest.offer(self.worker(), code::FILES, all.map(|it| (it.as_slice(), source)), trust);
+        Unsynced::of(outcome, |contents| report(contents.counts))
     }
 
     /// Journals items as one record, all or none. Decoding them into rows also finds those that are rejected.

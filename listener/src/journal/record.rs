@@ -23,7 +23,7 @@ pub mod code {
     pub const COUNTS: u8 = 6;
     /// A window began.
     pub const WINDOW: u8 = 7;
-    /// Datagrams made from log files. The first holds the positions in the files after the others.
+    /// Datagrams made from logs, which have no sender. The first holds the positions after the others, if there are any.
     pub const FILES: u8 = 8;
 }
 

@@ -33,6 +33,7 @@ impl Listener {
     /// The log files that it follows, and the files and senders whose lines have no time.
     pub fn files(&self) -> crate::FilesStatus {
         let mut status = lock(&self.inner.files).clone();
+        status.problems.extend(self.inner.problems.all());
         status.undated.extend(self.inner.pipeline.ingest.undated.rows());
         status.undated.sort_by_key(|undated| std::cmp::Reverse(undated.lines));
         status

@@ -9,6 +9,7 @@ mod entry;
 mod identify;
 mod inputs;
 mod listing;
+mod pods;
 mod read;
 #[cfg(test)]
 mod tests;
@@ -18,12 +19,14 @@ pub use changes::{Change, Changes};
 pub(crate) use entry::FileV1;
 pub use entry::Tracked;
 pub use inputs::{Input, Pattern, PatternError, expand};
+pub use pods::{Container, ContainerName};
 
 use crate::parse::Parser;
 use entry::{Entry, Role};
 use identify::{Cache, Identification, Scope};
 use inputs::Watched;
 use listing::{Candidate, Log, directory_of};
+use pods::{Describe, Treatment};
 use read::Reading;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -87,6 +90,9 @@ pub struct Follower {
     /// The entries still to be read before the next scan, each with [`Reading::is_final`].
     queue: VecDeque<(usize, bool)>,
     reading: Option<Reading>,
+    describe: Option<Describe>,
+    /// What becomes of the messages of the file that is being read.
+    treatment: Treatment,
     has_more: bool,
     scan_time: Duration,
     notices: Vec<String>,
@@ -106,6 +112,8 @@ impl Follower {
             cache: Cache::new(),
             queue: VecDeque::new(),
             reading: None,
+            describe: None,
+            treatment: Treatment::Pass,
             has_more: false,
             scan_time: Duration::ZERO,
             notices: Vec::new(),
@@ -116,6 +124,12 @@ impl Follower {
     /// Names the service of each input, in their order: see [`Parser::set_service`].
     pub fn set_services(&mut self, services: impl IntoIterator<Item = Option<String>>) {
         self.parsers.iter_mut().zip(services).for_each(|(parser, service)| parser.set_service(service));
+    }
+
+    /// Sets where to learn about the containers whose logs the kubelet keeps. It is asked whenever a log has new lines,
+    /// so it must not block.
+    pub fn set_containers(&mut self, describe: impl Fn(ContainerName<'_>) -> Option<Container> + Send + 'static) {
+        self.describe = Some(Box::new(describe));
     }
 
     /// The positions after the messages that were yielded.

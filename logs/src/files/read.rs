@@ -2,6 +2,7 @@
 use super::Follower;
 use super::content::{Changed, Position, Reader};
 use super::entry::Entry;
+use super::pods::{self, Treatment};
 use crate::lines::LINE_BYTES_MAX;
 use crate::parse::{Joiner, Parsed, Settled};
 use std::io;
@@ -31,7 +32,9 @@ impl Follower {
             let Some((at, is_final)) = self.queue.pop_front() else { return false };
             self.open(at, u64::MAX, is_final);
         }
-        self.read(now, each);
+        let mut treatment = std::mem::take(&mut self.treatment);
+        self.read(now, &mut |parsed| treatment.apply(parsed, each));
+        self.treatment = treatment;
         true
     }
 
@@ -70,6 +73,12 @@ impl Follower {
             Ok(reader) => {
                 let mut joiner = Joiner::new(&entry.log.name);
                 joiner.add_path(&entry.log.name);
+                if let Some(describe) = &self.describe {
+                    let container = pods::find(&entry.log.name, &joiner.source.fields, describe).unwrap_or_default();
+                    container.fields.iter().for_each(|(key, value)| joiner.source.fields.push(key, value));
+                    self.treatment = Treatment::of(&container);
+                    self.parsers[input].pattern = self.treatment.pattern(&self.options.inputs[input]);
+                }
                 self.reading = Some(Reading { entry: at, input, reader, joiner, is_final, turn_end });
             }
             Err(error) => self.fail(at, &error),

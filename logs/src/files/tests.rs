@@ -276,3 +276,47 @@ fn counts_the_lines_without_a_time_for_each_log() {
     let undated = journal.read(0).undated();
     assert!(matches!(undated[..], [(path, 3, _)] if path.ends_with("a.log")), "{undated:?}");
 }
+
+#[test]
+fn containers_get_their_fields_and_format_or_are_excluded() {
+    let directory = tempfile::tempdir().unwrap();
+    let lines = [r#"level=warn msg="a b" cached"#, r#"{"level":"error","msg":"c"}"#];
+    for container in ["auto", "excluded", "lines", "logfmt", "unknown"] {
+        let path = directory.path().join(format!("pods/shop_web-1_u7/{container}/0.log"));
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, lines.map(|line| format!("2025-03-04T05:06:07Z stdout F {line}\n")).concat()).unwrap();
+    }
+    let parse = parse::Options { format: Format::Auto, ..Default::default() };
+    let inputs = vec![Input { paths: vec![directory.path().join("pods/*/*/*.log")], parse, ..Input::default() }];
+    let mut follower = Follower::new(Options { inputs, ..Options::default() }, Tracked::default());
+    follower.set_containers(|ContainerName { namespace, pod, uid, container }| {
+        assert_eq!((namespace, pod, uid), ("shop", "web-1", Some("u7")));
+        let fields = vec![("node".to_owned(), "n1".to_owned())].into();
+        let (is_excluded, format) = (container == "excluded", container.parse().ok());
+        (container != "unknown").then_some(Container { fields, is_excluded, format })
+    });
+    follower.scan(Instant::now()).unwrap();
+    let mut rows = Vec::new();
+    while follower.step(1, &mut |parsed| {
+        let Parsed::Text(Record { timestamp, logger, severity, payload, fields, .. }) = parsed else { panic!() };
+        assert_eq!(
+            (*timestamp, fields.get("pod"), fields.get("stream")),
+            (1_741_064_767_000_000, Some("web-1"), Some("stdout"))
+        );
+        rows.push(format!("{logger} {} {severity} {payload}", fields.get("node").unwrap_or("-")));
+    }) {}
+    rows.sort();
+    let [flagged, json] = lines;
+    let expected = [
+        "auto n1 3 c".to_owned(),
+        format!("auto n1 6 {flagged}"),
+        format!("lines n1 6 {flagged}"),
+        format!("lines n1 6 {json}"),
+        "logfmt n1 4 a b".to_owned(),
+        format!("logfmt n1 6 {json}"),
+        "unknown - 3 c".to_owned(),
+        format!("unknown - 6 {flagged}"),
+    ];
+    assert_eq!(rows, expected);
+    assert!(follower.lags().iter().all(|lag| lag.lag_bytes == 0));
+}

@@ -6,7 +6,7 @@ use crate::record::{Fields, Record};
 use std::borrow::Cow;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Column {
+pub enum Column {
     Time,
     Severity,
     Message,
@@ -17,12 +17,12 @@ enum Column {
     SpanId,
 }
 
-const COLUMNS: usize = Column::SpanId as usize + 1;
+pub const COLUMNS: usize = Column::SpanId as usize + 1;
 /// The rank of keys that applications use for other things too, so that an unreadable value is no mistake.
 const AMBIGUOUS: u8 = 9;
 
 /// The column that a key may stand for, and its rank: the lowest with a readable value wins, and then the first.
-fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
+pub fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
     // zap's settings for development have keys of one letter.
     let is_zap = || ["L", "T", "M"].into_iter().all(|letter| fields.get(letter).is_some());
     Some(match key {
@@ -146,7 +146,7 @@ pub fn has_any(fields: &Fields) -> bool {
 }
 
 /// A trace or span ID as the table `spans` has it.
-fn id(text: &str) -> Option<String> {
+pub fn id(text: &str) -> Option<String> {
     (matches!(text.len(), 16 | 32) && text.bytes().all(|byte| byte.is_ascii_hexdigit()))
         .then(|| text.to_ascii_lowercase())
 }

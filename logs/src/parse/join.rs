@@ -30,7 +30,7 @@ impl Settled {
 /// Joins lines. `P` is the position of a line in its file.
 #[derive(Debug)]
 pub struct Joiner<P> {
-    source: Source,
+    pub source: Source,
     streams: [Stream<P>; 2],
 }
 

@@ -1,6 +1,6 @@
 //! Makes messages of lines. A [`Joiner`] decides which lines belong together, and a [`Parser`] reads the first of them:
 //! as Metlog JSON, by a pattern, or in one of the [`Format`]s. No line is rejected: what cannot be read is counted.
-mod columns;
+pub(crate) mod columns;
 mod combined;
 mod container;
 mod counts;
@@ -15,7 +15,7 @@ pub(crate) mod layout_tests;
 mod logfmt;
 mod metlog;
 mod options;
-mod severity;
+pub(crate) mod severity;
 mod syslog;
 #[cfg(test)]
 mod tests;
@@ -47,7 +47,7 @@ const PATH_FIELD: &str = "log.file.path";
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Previous {
     timestamp: Option<i64>,
-    severity: Option<u8>,
+    pub(crate) severity: Option<u8>,
     in_stack_trace: bool,
     /// For each stream, where the last record that was passed on ends.
     #[serde(default)]
@@ -89,12 +89,12 @@ pub(crate) struct Output<'o> {
 
 /// What a log's path says about its lines.
 #[derive(Debug)]
-struct Source {
+pub(crate) struct Source {
     name: String,
     /// Set if messages are to carry it.
     path: Option<String>,
     /// Those of a container in Kubernetes.
-    fields: Fields,
+    pub fields: Fields,
 }
 
 impl Source {
@@ -152,10 +152,10 @@ pub struct Parser {
     r#type: String,
     logger: Option<String>,
     service: Option<String>,
-    pattern: Option<Regex>,
+    pub(crate) pattern: Option<Regex>,
     times: TimeReader,
     metlog: metlog::Reader,
-    record: Record,
+    pub(crate) record: Record,
     scratch: String,
     undated: u64,
     /// Totals so far.
@@ -443,6 +443,6 @@ fn split_first(lines: &str) -> (&str, &str) {
 }
 
 /// Truncates to the maximum length of a name on the wire.
-fn short(text: &str) -> &str {
+pub(crate) fn short(text: &str) -> &str {
     &text[..text.floor_char_boundary(NAME_BYTES_MAX)]
 }

@@ -103,6 +103,9 @@ const HELM: Tool = Conda("helm", &["kubernetes-helm=4.2.0"]);
 const NGINX: Tool = Conda("nginx", &["nginx=1.31.1"]);
 const RSYSLOG: Tool = Tool::System("/usr/sbin/rsyslogd", "rsyslog");
 const RSYSLOG_TLS: Tool = Tool::System("/usr/share/doc/rsyslog-gnutls", "rsyslog-gnutls");
+const RSYSLOG_BULK: Tool = Tool::System("/usr/share/doc/rsyslog-elasticsearch", "rsyslog-elasticsearch");
+const JOURNAL_REMOTE: Tool = Tool::System("/lib/systemd/systemd-journal-remote", "systemd-journal-remote");
+const KUBERNETES: Tool = Conda("kubernetes", &["kubernetes-server=1.34.3", "etcd=3.4.16"]);
 const ALERTMANAGER: Tool = Tool::System("prometheus-alertmanager", "prometheus-alertmanager");
 const SEAWEEDFS: Tool = Conda("seaweedfs", &["seaweedfs=4.18"]);
 
@@ -129,7 +132,7 @@ pub const STAGES: &[Stage] = &[
     // The longest first, so that none is left to run by itself at the end.
     ci("page", System, page::NEEDS, page::test),
     ci("clients", System, clients::NEEDS, clients::test),
-    ci("pytest", System, &[PYTEST, Python("apps"), Node("apps"), Node("otlp"), page::BROWSER, CHROMIUM, Tool::System("logrotate", "logrotate"), LOGGER, RSYSLOG, RSYSLOG_TLS], |it| pytest(it, "not full")),
+    ci("pytest", System, &[PYTEST, Python("apps"), Node("apps"), Node("otlp"), page::BROWSER, CHROMIUM, Tool::System("logrotate", "logrotate"), LOGGER, RSYSLOG, RSYSLOG_TLS, RSYSLOG_BULK, JOURNAL_REMOTE, Python("shippers"), Node("shippers")], |it| pytest(it, "not full")),
     ci("manual", System, &[PYTEST, CURL, NGINX, GRAPHITE, page::BROWSER, CHROMIUM], |it| manual(it, "not full")),
     ci("openapi", System, &[Python("schemathesis")], openapi),
     ci("engines", System, &[Python("engines"), JAVA], |it| run(&mut it.script(Python("engines"), "tests/query/engines.py"))),
@@ -146,7 +149,7 @@ pub const STAGES: &[Stage] = &[
     ci("statsd", System, &[GRAPHITE, Node("statsd")], statsd),
     ci("notebook", System, &[NOTEBOOK], |it| run(&mut it.script(NOTEBOOK, "tests/query/notebook.py"))),
 
-    full("pytest-full", Alone, &[PYTEST, SEAWEEDFS, Node("azurite"), ALERTMANAGER], |it| pytest(it, "full")),
+    full("pytest-full", Alone, &[PYTEST, SEAWEEDFS, Node("azurite"), ALERTMANAGER, HELM, KUBERNETES, Tool::System("openssl", "openssl")], |it| pytest(it, "full")),
     full("manual-full", Alone, &[PYTEST, SEAWEEDFS, HELM], |it| manual(it, "full")),
     full("hive", Alone, engines::HIVE_NEEDS, engines::hive),
     full("trino", Alone, engines::TRINO_NEEDS, engines::trino),

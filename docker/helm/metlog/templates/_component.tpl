@@ -24,6 +24,22 @@ metadata:
     app.kubernetes.io/managed-by: {{ .root.Release.Service }}
 {{- end -}}
 
+{{/* A ClusterRole for the component's service account, which also takes "resource" and "verbs". */}}
+{{- define "metlog.clusterRole" -}}
+{{- $account := include "metlog.componentName" . -}}
+{{- $role := printf "%s:%s" .root.Release.Namespace $account | quote -}}
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: {{ $role }}}
+rules: [{apiGroups: [""], resources: [{{ .resource }}], verbs: {{ toJson .verbs }}}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: {{ $role }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $role }}}
+subjects: [{kind: ServiceAccount, name: {{ $account }}, namespace: {{ quote .root.Release.Namespace }}}]
+{{- end -}}
+
 {{/* A pod template's metadata and the start of its spec, which ends inside `volumes`. */}}
 {{- define "metlog.pod" -}}
 {{- $values := get .root.Values .name -}}

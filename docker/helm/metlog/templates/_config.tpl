@@ -45,6 +45,9 @@
   {{- $own := printf "/var/log/pods/%s_%s-*/listener/*" .Release.Namespace (include "metlog.name" . | trunc 40) -}}
   {{- $pods := dict "paths" (list "/var/log/pods/*/*/*.log") "exclude" (list $own) -}}
   {{- $_ := set $config.listener "files" (append ($config.listener.files | default list) $pods) -}}
+  {{- if .Values.listener.podMetadata -}}
+    {{- $_ := merge $config.listener (dict "kubernetes" (dict "node" "${env:NODE_NAME}")) -}}
+  {{- end -}}
 {{- end -}}
 {{- toJson $config -}}
 {{- end -}}

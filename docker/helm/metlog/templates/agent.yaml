@@ -46,18 +46,7 @@ spec:
   selector: {{- include "metlog.selector" $component | nindent 4 }}
   ports: [{name: gossip, port: 5571, protocol: UDP}]
 {{- if or $values.zoneLabel $values.rackLabel }}
-{{- $account := include "metlog.componentName" $component }}
-{{- $role := printf "%s:%s" .Release.Namespace $account | quote }}
 ---
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRole
-metadata: {name: {{ $role }}}
-rules: [{apiGroups: [""], resources: [nodes], verbs: [get]}]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRoleBinding
-metadata: {name: {{ $role }}}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $role }}}
-subjects: [{kind: ServiceAccount, name: {{ $account }}, namespace: {{ quote .Release.Namespace }}}]
+{{ include "metlog.clusterRole" (merge (dict "resource" "nodes" "verbs" (list "get")) $component) }}
 {{- end }}
 {{- end }}

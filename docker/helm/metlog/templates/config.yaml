@@ -8,7 +8,7 @@ apiVersion: v1
 kind: ServiceAccount
 {{ include "metlog.metadata" $component }}
   annotations: {{ toJson $values.serviceAccountAnnotations }}
-automountServiceAccountToken: {{ not (empty (or $values.zoneLabel $values.rackLabel)) }}
+automountServiceAccountToken: {{ not (empty (or $values.zoneLabel $values.rackLabel (and $values.containerLogs $values.podMetadata))) }}
 ---
 apiVersion: v1
 kind: ConfigMap

@@ -1,4 +1,4 @@
-{{- /* The listener's workload, Service, volume and disruption budget. */ -}}
+{{- /* The listener's workload, Service, volume, disruption budget, and right to watch pods. */ -}}
 {{- if .Values.listener.enabled }}
 {{- $component := dict "root" $ "name" "listener" }}
 {{- $values := .Values.listener }}
@@ -81,6 +81,10 @@ spec:
     - {name: {{ replace "_" "-" $key }}, port: {{ .port }}, protocol: {{ .protocol }}}
     {{- end }}
     {{- end }}
+{{- if and $values.containerLogs $values.podMetadata }}
+---
+{{ include "metlog.clusterRole" (merge (dict "resource" "pods" "verbs" (list "list" "watch")) $component) }}
+{{- end }}
 {{- if and (not $perNode) $volume.enabled (not $volume.existingClaim) }}
 ---
 apiVersion: v1

@@ -7,8 +7,10 @@ pub const OTLP: Description = Description::new(include_str!("otlp.json"));
 pub const JAEGER: Description = Description::new(include_str!("jaeger.json"));
 pub const ZIPKIN: Description = Description::new(include_str!("zipkin.json"));
 pub const SAMPLING: Description = Description::new(include_str!("sampling.json"));
+/// The description of Loki's and Elasticsearch's routes, which completes [`OPENAPI`].
+pub const SHIPPERS_OPENAPI: Description = Description::new(include_str!("shippers.json"));
 /// The tags and components that they have in common.
 const SHARED: Description = Description::new(include_str!("shared.json"));
 
-/// The description of all HTTP intakes, in parts.
+/// The description of the other HTTP intakes, in parts.
 pub const OPENAPI: [Description; 7] = [SHARED, MESSAGES, SUBMIT, OTLP, JAEGER, ZIPKIN, SAMPLING];

@@ -1,0 +1,31 @@
+//! `POST /loki/api/v1/push`: 204 once the entries are on disk, or 400 if any is rejected, which senders do not retry.
+use super::Intake;
+use crate::intake::bagheera::refused;
+use crate::intake::http::{BODY_BYTES_MAX, Body, refusal};
+use crate::intake::submit::Room;
+use axum::extract::{Request, State};
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use metlog_shippers::loki;
+
+pub(super) async fn push(State(intake): State<Intake>, request: Request) -> Response {
+    if let Err(denied) = intake.allow(&request) {
+        return refused(denied);
+    }
+    let kind = request.headers().get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
+    // Protobuf is the default, but no sender of it names another type, as curl does for JSON.
+    let is_json = kind.is_some_and(|kind| !kind.contains("proto") && !kind.contains("octet-stream"));
+    let unpack = move |body: Body, room: &mut Room| match is_json {
+        true => body.into_text(room),
+        false if body.is_snappy() => body.into_bytes(room),
+        false => Body::of_snappy(body.into_bytes(room)?, BODY_BYTES_MAX).into_bytes(room),
+    };
+    let decode = if is_json { loki::read_json } else { loki::read_protobuf };
+    match intake.take(request, "loki_unreadable", unpack, decode).await {
+        Ok(((), rejected)) => match loki::describe(&rejected) {
+            None => StatusCode::NO_CONTENT.into_response(),
+            Some(message) => refusal(StatusCode::BAD_REQUEST, &message),
+        },
+        Err(failed) => failed.into_response(),
+    }
+}

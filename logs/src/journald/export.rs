@@ -1,0 +1,85 @@
+//! Decodes systemd's journal export format as it arrives, in bounded memory: an entry can hold a whole core dump.
+//!
+//! An entry is a list of fields that an empty line ends. A field is the line `NAME=value`, or else the line `NAME`, a
+//! length of eight bytes, the value and a newline.
+use crate::lines::LINE_BYTES_MAX;
+use crate::record::Fields;
+
+/// journald itself allows half as many.
+const FIELDS_MAX: usize = 2_048;
+/// Once an entry has [`LINE_BYTES_MAX`], further fields other than its message are cut at this size.
+const LATE_FIELD_BYTES_MAX: usize = 512;
+
+#[derive(Debug, Clone, Copy, Default)]
+enum State {
+    #[default]
+    Line,
+    /// This many bytes of the length have been read.
+    Length(u32, u64),
+    /// This many bytes of the value are left.
+    Value(u64),
+}
+
+#[derive(Debug, Default)]
+pub struct Export {
+    state: State,
+    /// The current field, as `NAME=value`.
+    field: Vec<u8>,
+    entry: Fields,
+    entry_bytes: usize,
+    is_truncated: bool,
+}
+
+impl Export {
+    /// Passes on each entry that these bytes complete, and whether any of it was cut off.
+    pub fn feed(&mut self, mut bytes: &[u8], mut each: impl FnMut(&Fields, bool)) {
+        while let Some((first, rest)) = bytes.split_first() {
+            (self.state, bytes) = match self.state {
+                State::Line => {
+                    let Some(end) = memchr::memchr(b'\n', bytes) else { return self.keep(bytes) };
+                    self.keep(&bytes[..end]);
+                    (self.end_line(&mut each), &bytes[end + 1..])
+                }
+                State::Length(read, length) => {
+                    let length = length | (u64::from(*first) << (8 * read));
+                    (if read == 7 { State::Value(length) } else { State::Length(read + 1, length) }, rest)
+                }
+                State::Value(0) => (self.end_line(&mut each), rest),
+                State::Value(left) => {
+                    let (value, rest) = bytes.split_at(left.min(bytes.len() as u64) as usize);
+                    self.keep(value);
+                    (State::Value(left - value.len() as u64), rest)
+                }
+            };
+        }
+    }
+
+    fn keep(&mut self, bytes: &[u8]) {
+        let room = LINE_BYTES_MAX.saturating_sub(self.field.len());
+        self.is_truncated |= bytes.len() > room;
+        self.field.extend_from_slice(&bytes[..bytes.len().min(room)]);
+    }
+
+    fn end_line(&mut self, each: &mut impl FnMut(&Fields, bool)) -> State {
+        if self.field.is_empty() {
+            each(&self.entry, std::mem::take(&mut self.is_truncated));
+            self.entry.clear();
+            self.entry_bytes = 0;
+            return State::Line;
+        }
+        let text = String::from_utf8_lossy(&self.field);
+        let Some((name, whole)) = text.split_once('=') else {
+            self.field.push(b'=');
+            return State::Length(0, 0);
+        };
+        let is_late = self.entry_bytes >= LINE_BYTES_MAX && (name != "MESSAGE" || self.entry.get(name).is_some());
+        let value = &whole[..whole.floor_char_boundary(if is_late { LATE_FIELD_BYTES_MAX } else { LINE_BYTES_MAX })];
+        self.is_truncated |= value.len() < whole.len() || self.entry.len() == FIELDS_MAX;
+        if self.entry.len() < FIELDS_MAX {
+            self.entry.push(name, value);
+            self.entry_bytes += value.len();
+        }
+        self.field.clear();
+        State::Line
+    }
+}

@@ -1,0 +1,113 @@
+//! Tests the export format in pieces of any size, selection, and resuming.
+use super::*;
+use crate::lines::LINE_BYTES_MAX;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+fn entry(number: u32, fields: &[(&str, &str)]) -> Vec<u8> {
+    let mut bytes = format!("__CURSOR=s=1;i={number};b=2;m={number}\n__REALTIME_TIMESTAMP={number}\n").into_bytes();
+    for (name, value) in fields {
+        let length = (value.len() as u64).to_le_bytes();
+        let between = if value.contains('\n') { [b"\n", &length[..]].concat() } else { b"=".to_vec() };
+        bytes.extend([name.as_bytes(), &between, value.as_bytes(), b"\n"].concat());
+    }
+    bytes.push(b'\n');
+    bytes
+}
+
+fn feed(entries: &mut Entries, bytes: &[u8]) -> Vec<Record> {
+    let mut records = Vec::new();
+    entries.feed(bytes, 0, &mut |parsed| {
+        if let Parsed::Text(record) = parsed {
+            records.push(record.clone());
+        }
+    });
+    records
+}
+
+fn times(records: &[Record]) -> Vec<i64> {
+    records.iter().map(|record| record.timestamp).collect()
+}
+
+fn sample() -> [Vec<u8>; 3] {
+    let first = [("MESSAGE", "a=\n\né"), ("PRIORITY", "3"), ("_PID", "7"), ("_HOSTNAME", "web-1"), ("_COMM", "sh")];
+    let second =
+        [("MESSAGE", r#"{"level":"warn","msg":"b","logger":"db"}"#), ("PRIORITY", "6"), ("SYSLOG_IDENTIFIER", "shop")];
+    [entry(1, &first), entry(2, &second), entry(3, &[("MESSAGE", "ERROR: c"), ("_TRANSPORT", "stdout")])]
+}
+
+#[test]
+fn pieces_of_any_size_give_the_same_messages() {
+    for size in 1..200 {
+        let mut entries = Entries::new(Selection::default(), None);
+        let records = Vec::from_iter(sample().concat().chunks(size).flat_map(|piece| feed(&mut entries, piece)));
+        let rows = Vec::from_iter(records.iter().map(|it| (it.timestamp, &*it.logger, it.severity, &*it.payload)));
+        assert_eq!(rows, [(1, "sh", 3, "a=\n\né"), (2, "shop", 4, "b"), (3, "journal", 3, "ERROR: c")]);
+        assert_eq!((records[0].hostname.as_deref(), records[0].pid), (Some("web-1"), Some(7)));
+        assert_eq!(
+            Vec::from_iter(records[..2].iter().flat_map(|it| it.fields.iter())),
+            [("_COMM", "sh"), ("logger", "db")]
+        );
+    }
+}
+
+#[test]
+fn output_that_ends_anywhere_is_resumed_without_loss_or_repeat() {
+    let (sample, whole) = (sample(), sample().concat());
+    for end in 0..=whole.len() {
+        let mut entries = Entries::new(Selection::default(), None);
+        let mut records = feed(&mut entries, &whole[..end]);
+        entries.restart();
+        let rest = sample[records.len().saturating_sub(1)..].concat();
+        records.extend(feed(&mut entries, &rest));
+        assert_eq!((times(&records), entries.has_gap()), (vec![1, 2, 3], false), "{end}");
+    }
+}
+
+#[test]
+fn only_a_missing_entry_is_a_gap() {
+    for (cursor, expected) in [("s=9;i=9;b=2;m=1", (vec![2, 3], false)), ("s=1;i=0;b=2;m=0", (vec![1, 2, 3], true))] {
+        let mut entries = Entries::new(Selection::default(), Some(cursor.to_owned()));
+        entries.restart();
+        assert_eq!((times(&feed(&mut entries, &sample().concat())), entries.has_gap()), expected);
+    }
+}
+
+#[test]
+fn selects_units_and_priorities_and_moves_past_the_rest() {
+    let patterns = |texts: &[&str]| texts.iter().map(|text| Pattern::new(text).unwrap()).collect();
+    let (units, exclude_units) = (patterns(&["nginx", "shop-*"]), patterns(&["shop-debug.service"]));
+    let mut entries = Entries::new(Selection { units, exclude_units, priority: Some(Severity::WARNING) }, None);
+    let all = [
+        entry(1, &[("_SYSTEMD_UNIT", "nginx.service"), ("PRIORITY", "4")]),
+        entry(2, &[("_SYSTEMD_UNIT", "init.scope"), ("UNIT", "shop-cart.service"), ("PRIORITY", "3")]),
+        entry(3, &[("_SYSTEMD_UNIT", "nginx.service"), ("PRIORITY", "5")]),
+        entry(4, &[("_SYSTEMD_UNIT", "shop-debug.service"), ("PRIORITY", "0")]),
+        entry(5, &[("_SYSTEMD_UNIT", "nginx2.service"), ("PRIORITY", "0")]),
+        entry(6, &[("PRIORITY", "0")]),
+    ];
+    assert_eq!(times(&feed(&mut entries, &all.concat())), [1, 2]);
+    assert_eq!(entries.cursor(), Some("s=1;i=6;b=2;m=6"));
+}
+
+#[test]
+fn huge_entry_is_cut_and_keeps_its_message() {
+    let (mut entries, dump, text) = (Entries::new(Selection::default(), None), "\n".repeat(3 << 20), "m".repeat(9_999));
+    let huge = entry(1, &[("COREDUMP", &dump), ("MORE", &dump), ("MOST", &dump), ("MESSAGE", &text)]);
+    let records = feed(&mut entries, &[huge, entry(2, &[])].concat());
+    assert_eq!((times(&records), &records[0].payload, entries.truncated()), (vec![1, 2], &text, 1));
+    assert!(records[0].fields.iter().map(|(_, value)| value.len()).sum::<usize>() <= 2 * LINE_BYTES_MAX + 512);
+}
+
+#[test]
+fn damaged_output_gives_no_more_messages_than_it_had() {
+    let mut random = StdRng::seed_from_u64(1);
+    for _ in 0..2_000 {
+        let mut bytes = sample().concat();
+        for _ in 0..3 {
+            let at = random.random_range(..bytes.len());
+            bytes[at] = [b'\n', b'=', 0xff, random.random()][random.random_range(..4usize)];
+        }
+        assert!(feed(&mut Entries::new(Selection::default(), None), &bytes).len() <= 3);
+    }
+}

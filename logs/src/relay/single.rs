@@ -1,0 +1,51 @@
+//! Parses one line by itself, as if it were all of a file without a name.
+use crate::lines::Line;
+use crate::parse::{Joiner, Multiline, Options, Parsed, Parser, Previous, Settled};
+use crate::record::Record;
+use std::path::Path;
+
+/// What a line turned out to be.
+#[derive(Debug, Clone, Copy)]
+pub struct Read {
+    /// Metlog JSON, including counters and timers.
+    pub is_metlog: bool,
+    /// A counter or timer. Its text is the record's payload, and the rest of the record means nothing.
+    pub is_statistic: bool,
+    /// The severity is not just the default.
+    pub has_severity: bool,
+    /// The payload is the whole line.
+    pub is_whole: bool,
+}
+
+#[derive(Debug)]
+pub struct Single {
+    parser: Parser,
+    joiner: Joiner<()>,
+}
+
+impl Single {
+    pub fn new(options: Options) -> Single {
+        let parser = Parser::new(Options { multiline: Some(Multiline::Off), ..options });
+        Single { parser, joiner: Joiner::new(Path::new("")) }
+    }
+
+    /// Replaces `record` with the line's message. `now` is its time unless it has one.
+    pub fn read(&mut self, text: &str, now: i64, record: &mut Record) -> Read {
+        let (mut previous, mut statistic, metlog_before) = (Previous::default(), None, self.parser.counts.json);
+        let mut each = |parsed: Parsed<'_>| {
+            if let Parsed::Statistic(text) = parsed {
+                statistic = Some(text.to_owned());
+            }
+        };
+        let mut output = self.parser.output(&mut previous, now, &mut each);
+        self.joiner.push(Line { text: text.to_owned(), ..Line::default() }, (), 1, &mut output);
+        self.joiner.flush(Settled::ALL, &mut output);
+        std::mem::swap(&mut self.parser.record, record);
+        let (is_metlog, is_statistic) = (self.parser.counts.json > metlog_before, statistic.is_some());
+        if let Some(payload) = statistic {
+            *record = Record { payload, timestamp: now, ..Record::default() };
+        }
+        let is_whole = !is_metlog && record.payload == text;
+        Read { is_metlog, is_statistic, has_severity: is_metlog || previous.severity.is_some(), is_whole }
+    }
+}

@@ -1,0 +1,119 @@
+//! Tests that a line gives the message of a file however it is wrapped, and what its shipper adds.
+use super::*;
+use crate::lines::Encoding;
+use crate::parse::Parser;
+use crate::stream::Stream;
+use serde_json::json;
+use std::io::Cursor;
+use std::path::Path;
+
+/// 2025-03-04T05:06:07Z.
+const TIME: i64 = 1_741_064_767_000_000;
+/// A year later.
+const NOW: i64 = TIME + 365 * 24 * HOUR_MICROSECONDS;
+
+fn record(parsed: Parsed<'_>) -> Record {
+    let (Parsed::Text(record) | Parsed::Json(record, _)) = parsed else { panic!("{parsed:?}") };
+    record.clone()
+}
+
+fn labelled(line: &str, labels: &[(&str, &str)]) -> Record {
+    record(Relay::default().line(line, TIME, labels.iter().copied()))
+}
+
+fn fields(record: &Record) -> Vec<(&str, &str)> {
+    record.fields.iter().collect()
+}
+
+fn in_file(line: &str) -> Record {
+    let mut parser = Parser::new(Relay::default().options);
+    let mut stream = Stream::open(Cursor::new(format!("{line}\n")), Path::new("shop"), Encoding::Utf8).unwrap();
+    let mut records = Vec::new();
+    while stream.step(&mut parser, NOW, &mut |parsed| records.push(record(parsed))).unwrap() {}
+    assert_eq!(records.len(), 1, "{line}");
+    records.remove(0)
+}
+
+#[test]
+fn line_gives_the_message_of_a_file_whichever_way_it_comes() {
+    let mut relay = Relay::default();
+    for line in [
+        "no layout at all",
+        "2025-03-04 05:06:07,120 ERROR [main] failed\njava.io.IOException: closed\n\tat a.B.c(B.java:1)",
+        r#"{"level":40,"time":1741064767123,"pid":7,"hostname":"web-1","msg":"slow","a":{"b":[1]}}"#,
+        r#"{"message":"ERROR is only a word here","traceId":"0123456789ABCDEF"}"#,
+        r#"{"no":"message"}"#,
+        r#"{"type":"login","logger":"shop","payload":"in","severity":5,"fields":{"user":25},"env_version":"0.8"}"#,
+        r#"ts=2025-03-04T05:06:07Z level=warn msg="a b" user=ann"#,
+        "<11>1 2025-03-04T05:06:07Z web-1 shop 7 - - refused",
+        r#"192.0.2.1 - - [04/Mar/2025:05:06:07 +0000] "GET / HTTP/1.1" 200 5 "-" "curl""#,
+        "2025-03-04T05:06:07.5Z stderr F WARN: low",
+    ] {
+        let (expected, labels) = (in_file(line), [("job", "shop")].into_iter());
+        let wrapped = json!({"log": line}).to_string();
+        assert_eq!(record(relay.line(&format!("\u{feff}{line}\r\n"), NOW, labels.clone())), expected);
+        assert_eq!(record(relay.line(&wrapped, NOW, labels)), expected);
+        assert_eq!(record(relay.document(&wrapped, "shop", NOW).unwrap()), expected);
+        assert_eq!(relay.document(line, "shop", NOW).map(record), line.starts_with('{').then(|| expected.clone()));
+
+        let logstash = json!({"message": line, "@version": "1", "event": {"original": line}}).to_string();
+        let mut expected = expected;
+        expected.fields.push("@version", "1");
+        assert_eq!(record(relay.document(&logstash, "shop", NOW).unwrap()), expected);
+    }
+}
+
+#[test]
+fn labels_fill_what_the_line_leaves_open() {
+    let id = "0123456789abcdef";
+    let labels = [("job", "all"), ("app", "cart"), ("host", "web-1"), ("level", "warn"), ("traceID", id), ("msg", "m")];
+    let text = labelled("error: only a word", &labels);
+    assert_eq!((text.logger.as_str(), text.hostname.as_deref(), text.severity), ("cart", Some("web-1"), 4));
+    assert_eq!(fields(&text), [("trace_id", id), ("job", "all"), ("msg", "m")]);
+
+    let labels = [("service_name", "cart"), ("level", "warn"), ("user", "ann"), ("zone", "b")];
+    let json = labelled(r#"{"msg":"m","level":"error","logger":"db","user":"ann","zone":"a"}"#, &labels);
+    assert_eq!((json.logger.as_str(), json.severity), ("db", 3));
+    assert_eq!(
+        fields(&json),
+        [("user", "ann"), ("zone", "a"), ("service.name", "cart"), ("level", "warn"), ("zone", "b")]
+    );
+
+    let container = labelled("ERROR: failed", &[("container", "web"), ("level", "unknown")]);
+    assert_eq!((container.logger.as_str(), container.severity), ("web", 3));
+    assert_eq!(fields(&container), [("container", "web"), ("level", "unknown")]);
+}
+
+#[test]
+fn shippers_time_wins_only_over_a_local_one() {
+    for (line, hours) in [
+        ("2025-03-04 07:06:07 INFO two zones east", 0),
+        (r#"{"time":"2025-03-03 21:06:07","msg":"eight zones west"}"#, 0),
+        ("2025-03-04T03:06:07Z INFO late", -2),
+        ("2025-03-02 05:06:07 INFO from an old file", -48),
+    ] {
+        assert_eq!(labelled(line, &[]).timestamp, TIME + hours * HOUR_MICROSECONDS, "{line}");
+    }
+    let undated = r#"{"log":"2025-03-04 03:06:07 INFO no shipper's time"}"#;
+    assert_eq!(record(Relay::default().document(undated, "", TIME).unwrap()).timestamp, TIME - 2 * HOUR_MICROSECONDS);
+}
+
+#[test]
+fn wrapper_adds_its_columns_and_fields() {
+    let line = r#"{"msg":"m","logger":"db"}"#;
+    let beat = json!({"@timestamp": "2025-03-04T05:06:07Z", "message": line, "host": {"name": "web-1"},
+        "service": {"name": "cart"}, "log": {"offset": 5}});
+    let found = record(Relay::default().document(&beat.to_string(), "filebeat", NOW).unwrap());
+    assert_eq!((found.timestamp, found.logger.as_str(), found.hostname.as_deref()), (TIME, "db", Some("web-1")));
+    assert_eq!(fields(&found), [("log.offset", "5"), ("service.name", "cart"), ("_index", "filebeat")]);
+}
+
+#[test]
+fn counters_stay_as_they_are_and_long_lines_are_cut() {
+    let (mut relay, counter) = (Relay::default(), r#"{"type":"counter","payload":"1","fields":{"name":"hits"}}"#);
+    assert_eq!(relay.line(counter, TIME, [("job", "a")].into_iter()), Parsed::Statistic(counter));
+    assert_eq!(relay.document(&json!({"log": counter}).to_string(), "a", TIME), Some(Parsed::Statistic(counter)));
+    let long = record(relay.line(&"€".repeat(LINE_BYTES_MAX / 2), TIME, std::iter::empty()));
+    assert_eq!((long.payload.len(), relay.truncated()), (LINE_BYTES_MAX / 3 * 3, 1));
+    assert_eq!(relay.document(r#"{"message":"cut"#, "a", TIME), None);
+}

@@ -1,0 +1,84 @@
+//! Loki's push API: streams of entries, in JSON or protobuf. An invalid entry is rejected, and the others are accepted.
+mod json;
+mod protobuf;
+mod selector;
+#[cfg(test)]
+mod tests;
+
+pub use json::read as read_json;
+pub use protobuf::read as read_protobuf;
+
+use crate::{Batch, Error, Rejection};
+use metlog_logs::record::Fields;
+
+/// The most labels of a stream, and the most structured metadata of an entry.
+const LABELS_MAX: usize = 256;
+const BAD_TIMESTAMP: &str = "bad_timestamp";
+const BAD_LABELS: &str = "loki_bad_labels";
+
+/// Tells the sender which entries were rejected; `None` if there are none.
+pub fn describe(rejected: &[Rejection]) -> Option<String> {
+    let describe = |rejection: &Rejection| match rejection.reason {
+        BAD_TIMESTAMP => format!("{} whose timestamp is not a number of nanoseconds since 1970", rejection.count),
+        _ => format!("{} whose labels are not {{name=\"value\", …}}, or more than {LABELS_MAX}", rejection.count),
+    };
+    let reasons = Vec::from_iter(rejected.iter().map(describe)).join("; ");
+    (!rejected.is_empty()).then(|| format!("some entries were rejected, and any others accepted: {reasons}"))
+}
+
+/// The labels of a stream, or the structured metadata of an entry.
+#[derive(Debug, Default)]
+struct Labels {
+    fields: Fields,
+    is_invalid: bool,
+}
+
+impl Labels {
+    fn clear(&mut self) {
+        self.fields.clear();
+        self.is_invalid = false;
+    }
+
+    /// A label without a value is the same as none.
+    fn push(&mut self, name: &str, value: &str) {
+        if !value.is_empty() {
+            self.is_invalid |= self.fields.len() == LABELS_MAX;
+            if !self.is_invalid {
+                self.fields.push(name, value);
+            }
+        }
+    }
+}
+
+/// The time of an entry.
+#[derive(Debug, Clone, Copy)]
+enum Time {
+    /// µs since 1970 UTC.
+    At(i64),
+    Missing,
+    Invalid,
+}
+
+/// What both encodings are read into.
+struct Push<'b, 'r> {
+    batch: &'b mut Batch<'r>,
+    labels: Labels,
+    metadata: Labels,
+}
+
+impl<'b, 'r> Push<'b, 'r> {
+    fn new(batch: &'b mut Batch<'r>) -> Push<'b, 'r> {
+        Push { batch, labels: Labels::default(), metadata: Labels::default() }
+    }
+
+    /// Adds an entry with the current labels and metadata.
+    fn entry(&mut self, time: Time, line: &str) -> Result<(), Error> {
+        let labels = [&self.metadata.fields, &self.labels.fields];
+        match time {
+            _ if self.labels.is_invalid || self.metadata.is_invalid => self.batch.reject(BAD_LABELS, line),
+            Time::Invalid => self.batch.reject(BAD_TIMESTAMP, line),
+            Time::Missing => self.batch.line(line, None, labels),
+            Time::At(time) => self.batch.line(line, Some(time), labels),
+        }
+    }
+}

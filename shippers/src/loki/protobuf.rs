@@ -1,0 +1,123 @@
+//! Reads a request in protobuf, one entry at a time: decoded whole, a body of empty entries would grow fiftyfold.
+//!
+//! ```text
+//! request { repeated stream = 1 }
+//! stream  { string labels = 1; repeated entry = 2 }
+//! entry   { google.protobuf.Timestamp time = 1; string line = 2; repeated label metadata = 3 }
+//! label   { string name = 1; string value = 2 }
+//! ```
+use super::{Push, Time, selector};
+use crate::batch::text_of;
+use crate::{Batch, Error};
+use prost::encoding::{WireType, decode_key, decode_varint};
+
+/// The end of the year 9999, in seconds since 1970.
+const LATEST: u64 = 253_402_300_799;
+
+/// Adds the entries of a request in protobuf that is no longer compressed.
+///
+/// # Errors
+/// [`Error`].
+pub fn read(body: &[u8], batch: &mut Batch<'_>) -> Result<(), Error> {
+    let mut push = Push::new(batch);
+    fields(body, |number, value| if number == 1 { stream(value.bytes()?, &mut push) } else { Ok(()) })
+}
+
+fn stream(message: &[u8], push: &mut Push<'_, '_>) -> Result<(), Error> {
+    push.labels.clear();
+    // The labels may follow the entries.
+    let [labels] = texts(message)?;
+    if selector::read(&text_of(labels), &mut push.labels).is_none() {
+        push.labels.is_invalid = true;
+    }
+    fields(message, |number, value| if number == 2 { entry(value.bytes()?, push) } else { Ok(()) })
+}
+
+fn entry(message: &[u8], push: &mut Push<'_, '_>) -> Result<(), Error> {
+    let (mut time, mut line) = (Time::Missing, &[][..]);
+    push.metadata.clear();
+    fields(message, |number, value| {
+        match number {
+            1 => time = timestamp(value.bytes()?)?,
+            2 => line = value.bytes()?,
+            3 => {
+                let [name, value] = texts(value.bytes()?)?;
+                push.metadata.push(&text_of(name), &text_of(value));
+            }
+            _ => (),
+        }
+        Ok(())
+    })?;
+    push.entry(time, &text_of(line))
+}
+
+fn timestamp(message: &[u8]) -> Result<Time, Error> {
+    let (mut seconds, mut nanoseconds) = (0, 0);
+    fields(message, |number, value| {
+        match (number, value) {
+            (1, Value::Number(value)) => seconds = value,
+            (2, Value::Number(value)) => nanoseconds = value,
+            (1 | 2, _) => return Err(invalid()),
+            _ => (),
+        }
+        Ok(())
+    })?;
+    // Negative numbers are huge here.
+    Ok(match seconds <= LATEST && nanoseconds < 1_000_000_000 {
+        true => Time::At((seconds * 1_000_000 + nanoseconds / 1_000) as i64),
+        false => Time::Invalid,
+    })
+}
+
+/// The strings with the numbers 1 to `N`.
+fn texts<const N: usize>(message: &[u8]) -> Result<[&[u8]; N], Error> {
+    let mut texts = [&[][..]; N];
+    fields(message, |number, value| {
+        if let Some(text) = texts.get_mut(number as usize - 1) {
+            *text = value.bytes()?;
+        }
+        Ok(())
+    })?;
+    Ok(texts)
+}
+
+#[derive(Clone, Copy)]
+enum Value<'m> {
+    Number(u64),
+    Bytes(&'m [u8]),
+    Fixed,
+}
+
+impl<'m> Value<'m> {
+    fn bytes(self) -> Result<&'m [u8], Error> {
+        if let Value::Bytes(bytes) = self { Ok(bytes) } else { Err(invalid()) }
+    }
+}
+
+/// Passes on each field of a message, with its number, which is at least 1.
+fn fields<'m>(mut rest: &'m [u8], mut each: impl FnMut(u32, Value<'m>) -> Result<(), Error>) -> Result<(), Error> {
+    while !rest.is_empty() {
+        let (number, value) = field(&mut rest).ok_or_else(invalid)?;
+        each(number, value)?;
+    }
+    Ok(())
+}
+
+fn field<'m>(rest: &mut &'m [u8]) -> Option<(u32, Value<'m>)> {
+    let (number, kind) = decode_key(rest).ok()?;
+    let value = match kind {
+        WireType::Varint => Value::Number(decode_varint(rest).ok()?),
+        WireType::LengthDelimited => {
+            let length = usize::try_from(decode_varint(rest).ok()?).ok()?;
+            Value::Bytes(rest.split_off(..length)?)
+        }
+        WireType::SixtyFourBit => rest.split_off(..8).map(|_| Value::Fixed)?,
+        WireType::ThirtyTwoBit => rest.split_off(..4).map(|_| Value::Fixed)?,
+        WireType::StartGroup | WireType::EndGroup => return None,
+    };
+    Some((number, value))
+}
+
+fn invalid() -> Error {
+    Error::Unreadable("it is not a push request in protobuf".to_owned())
+}

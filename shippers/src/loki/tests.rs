@@ -1,0 +1,175 @@
+//! Tests both encodings against each other, and with invalid and damaged requests.
+use super::*;
+use crate::testing::{NOW, Outcome, damaged, decode, fields};
+use proptest::prelude::*;
+use prost::Message;
+use serde_json::json;
+use std::collections::BTreeMap;
+
+#[derive(Clone, PartialEq, Message)]
+struct Request {
+    #[prost(message, repeated, tag = "1")]
+    streams: Vec<Stream>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Stream {
+    #[prost(string, tag = "1")]
+    labels: String,
+    #[prost(message, repeated, tag = "2")]
+    entries: Vec<Entry>,
+    #[prost(uint64, tag = "3")]
+    hash: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Entry {
+    #[prost(message, optional, tag = "1")]
+    time: Option<Timestamp>,
+    #[prost(string, tag = "2")]
+    line: String,
+    /// A map has the encoding of a list of names and values.
+    #[prost(btree_map = "string, string", tag = "3")]
+    metadata: BTreeMap<String, String>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Timestamp {
+    #[prost(int64, tag = "1")]
+    seconds: i64,
+    #[prost(int32, tag = "2")]
+    nanos: i32,
+}
+
+fn entry(nanoseconds: i64, line: &str) -> Entry {
+    let time = Timestamp { seconds: nanoseconds / 1_000_000_000, nanos: (nanoseconds % 1_000_000_000) as i32 };
+    Entry { time: Some(time), line: line.to_owned(), metadata: BTreeMap::new() }
+}
+
+fn encoded(labels: &str, entries: Vec<Entry>) -> Vec<u8> {
+    Request { streams: vec![Stream { labels: labels.to_owned(), entries, hash: 7 }] }.encode_to_vec()
+}
+
+fn of_json(body: impl AsRef<[u8]>) -> Result<Outcome<()>, Error> {
+    decode(|batch| read_json(body.as_ref(), batch))
+}
+
+fn of_protobuf(body: &[u8]) -> Result<Outcome<()>, Error> {
+    decode(|batch| read_protobuf(body, batch))
+}
+
+#[test]
+fn reads_json_as_senders_write_it() {
+    let body = b"\xef\xbb\xbf{\"streams\": [{\"values\": [[1741064767000005999, \"a\xff\\ud83d\", {\"n\": 1.50, \"o\": {}}]],
+        \"stream\": {\"job\": \"cart\", \"gone\": null, \"empty\": \"\"}}, {\"stream\": {}, \"values\": null}], \"x\": 1}";
+    let [message] = &of_json(body).unwrap().messages[..] else { panic!() };
+    assert_eq!((message.timestamp, &*message.logger, &*message.payload), (NOW + 5, "cart", "a\u{fffd}\u{fffd}"));
+    assert_eq!(fields(message), [("n", "1.50"), ("o", "{}")]);
+}
+
+#[test]
+fn refuses_json_of_another_shape() {
+    for (body, cause) in [
+        ("", "EOF"),
+        ("{}", "no `streams`"),
+        (r#"{"streams": [{"labels": "{}", "entries": []}]}"#, "no `values`"),
+        (r#"{"streams": [{"values": [["1"]]}]}"#, "an entry must be"),
+        (r#"{"streams": [{"values": [["1", "a", {}, 1]]}]}"#, "an entry must be"),
+        (r#"{"streams": []} {"streams": []}"#, "trailing characters"),
+    ] {
+        let error = of_json(body).unwrap_err().to_string();
+        assert!(error.contains(cause), "{body}: {error}");
+    }
+}
+
+#[test]
+fn invalid_entries_are_rejected_and_the_others_accepted() {
+    let many: BTreeMap<_, _> = (0..=LABELS_MAX).map(|n| (n.to_string(), "v")).collect();
+    let values = json!([["1", "good"], ["-1", "a"], ["soon", "b"], ["1", "c", many]]);
+    let outcome = of_json(json!({"streams": [{"stream": {}, "values": values}]}).to_string()).unwrap();
+    assert_eq!((outcome.messages.len(), outcome.rejected), (1, vec![(BAD_TIMESTAMP, 2), (BAD_LABELS, 1)]));
+
+    let too_many = format!("{{{}}}", "a=\"b\",".repeat(LABELS_MAX + 1));
+    let streams = [
+        encoded("{job=cart}", vec![entry(1, "a")]),
+        encoded(&too_many, vec![entry(1, "b")]),
+        encoded("", vec![entry(-1, "c"), Entry { time: None, ..entry(0, "good") }]),
+    ];
+    let outcome = of_protobuf(&streams.concat()).unwrap();
+    assert_eq!(outcome.rejected, [(BAD_LABELS, 2), (BAD_TIMESTAMP, 1)]);
+    assert_eq!((outcome.messages[0].timestamp, &*outcome.messages[0].payload), (NOW + 3, "good"));
+}
+
+#[test]
+fn reads_the_escapes_of_labels() {
+    let labels = r#" { a = "\"b\", c=\\d\n", "e.f"="\xc3\xa9\u00e9\U0001F600\101", g="C:\logs "x" y", } "#;
+    let outcome = of_protobuf(&encoded(labels, vec![entry(1, "a")])).unwrap();
+    assert_eq!(fields(&outcome.messages[0]), [("a", "\"b\", c=\\d\n"), ("e.f", "éé😀A"), ("g", r#"C:\logs "x" y"#)]);
+}
+
+#[test]
+fn labels_cannot_multiply_a_request_beyond_its_limit() {
+    let body = encoded(&format!("{{path=\"{}\"}}", "x".repeat(1 << 20)), vec![entry(1, ""); 65]);
+    assert_eq!(of_protobuf(&body), Err(Error::TooLarge));
+    assert_eq!(read_protobuf(&body, &mut Batch::new(NOW, &mut |bytes| bytes < 3 << 20)), Err(Error::Busy));
+}
+
+fn labels() -> impl Strategy<Value = BTreeMap<String, String>> {
+    prop::collection::btree_map("job|level|host|pid|[a-c]", "warn|7|(?s:.{0,6})", 0..4)
+}
+
+fn sample_json() -> Vec<u8> {
+    let line = r#"{"level":"error","time":"2025-03-04 07:06:07","log":"é"}"#;
+    let values = json!([["1741064767000000000", line, {"user": "u1"}], ["1741064767000000001", "WARN: a"]]);
+    json!({"streams": [{"stream": {"job": "cart"}, "values": values}]}).to_string().into_bytes()
+}
+
+fn sample_protobuf() -> Vec<u8> {
+    let metadata = [("user".to_owned(), "u1".to_owned())].into();
+    let entries = vec![Entry { metadata, ..entry(NOW * 1_000, r#"{"log":"é"}"#) }, entry(5, "WARN: a")];
+    encoded(r#"{job="cart", "é"="\"\xc3\u00e9\101"}"#, entries)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(300))]
+
+    #[test]
+    fn both_encodings_give_the_same_messages(
+        labels in labels(),
+        entries in prop::collection::vec((0..i64::MAX, "(?s:.{0,20})", labels()), 0..4),
+    ) {
+        let values = Vec::from_iter(entries.iter().map(|(time, line, metadata)| json!([time.to_string(), line, metadata])));
+        let json = of_json(json!({"streams": [{"stream": labels, "values": values}]}).to_string()).unwrap();
+        let times = Vec::from_iter(json.messages.iter().map(|message| message.timestamp));
+        prop_assert_eq!(times, Vec::from_iter(entries.iter().map(|(time, ..)| time / 1_000)));
+
+        // Go's strings have all the escapes that this JSON has.
+        let selector = Vec::from_iter(labels.iter().map(|(name, value)| format!("{name}={}", json!(value)))).join(", ");
+        let entries = entries.into_iter().map(|(time, line, metadata)| Entry { metadata, ..entry(time, &line) });
+        prop_assert_eq!(of_protobuf(&encoded(&format!("{{{selector}}}"), entries.collect())).unwrap(), json);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(2_000))]
+
+    #[test]
+    fn damaged_json_is_refused_or_all_its_entries_are_counted(body in damaged(sample_json())) {
+        let other = serde_json::from_str::<serde_json::Value>(&String::from_utf8_lossy(&body));
+        if let (Ok(outcome), Ok(other)) = (of_json(&body), other) {
+            let streams = other["streams"].as_array().into_iter().flatten();
+            let entries: usize = streams.map(|stream| stream["values"].as_array().map_or(0, Vec::len)).sum();
+            let rejected: u64 = outcome.rejected.iter().map(|(_, count)| count).sum();
+            prop_assert_eq!(outcome.messages.len() + rejected as usize, entries);
+        }
+    }
+
+    #[test]
+    fn damaged_protobuf_is_refused_or_all_its_entries_are_counted(body in damaged(sample_protobuf())) {
+        if let (Ok(outcome), Ok(other)) = (of_protobuf(&body), Request::decode(&body[..])) {
+            let entries: usize = other.streams.iter().map(|stream| stream.entries.len()).sum();
+            let rejected: u64 = outcome.rejected.iter().map(|(_, count)| count).sum();
+            prop_assert_eq!(outcome.messages.len() + rejected as usize, entries);
+        }
+    }
+}

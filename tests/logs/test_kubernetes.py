@@ -1,0 +1,189 @@
+"""`[listener.kubernetes]` in a real server: with a mock of the API, and with a real API server and the chart's role."""
+
+import contextlib
+import http.server
+import json
+import queue
+import socket
+import subprocess
+import threading
+from pathlib import Path
+
+import pytest
+import requests
+from metlog_process import free_port, until
+
+CHART = Path(__file__).parents[2] / "docker/helm/metlog"
+OWNER = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "cart-5d9c7", "uid": "1", "controller": True}
+CART = {"name": "cart-5d9c7-x", "labels": {"app": "cart", "pod-template-hash": "5d9c7"}, "ownerReferences": [OWNER]}
+CART_FIELDS = {"node": "node-1", "owner": "cart", "owner.kind": "Deployment", "label.app": "cart"}
+QUIET = {"name": "quiet", "annotations": {"metlog/exclude": "true", "metlog/exclude.loud": "false"}}
+PLAIN = {"name": "plain", "annotations": {"metlog/format": "lines"}}
+
+
+def following(start_metlog, directory, settings, **options):
+    extra = f'[[listener.files]]\npaths = ["{directory}/pods/*/*/*.log"]\n[listener.kubernetes]\nnode = "node-1"\n'
+    return start_metlog(extra=extra + settings, **options)
+
+
+def log(directory, pod, text, container="app"):
+    path = directory / f"pods/default_{pod['name']}_{pod['uid']}/{container}/0.log"
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with open(path, "a") as file:
+        file.write(f'2025-03-04T05:06:07Z stdout F {{"msg":"{text}"}}\n')
+
+
+def fields_of(metlog, payload):
+    query = f"select fields from messages where payload = '{payload}'"
+    [row] = until(f"{payload} arrives", lambda: metlog.sql(query), 60)
+    return {key: value for key, value in row["fields"].items() if key in CART_FIELDS}
+
+
+def payloads(metlog):
+    """All of them, once the files have been read."""
+    until("all is read", lambda: not any(file["lag_bytes"] for file in json.loads(metlog.get("/api/files"))["files"]))
+    return sorted(row["payload"] for row in metlog.sql("select payload from messages"))
+
+
+def problems(metlog):
+    return " ".join(json.loads(metlog.get("/api/files"))["problems"])
+
+
+@contextlib.contextmanager
+def mock_api(port, pods):
+    """Lists these pods, and sends what is put into the queue to a watch. `None` ends that."""
+    events = queue.Queue()
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            assert "fieldSelector=spec.nodeName%3Dnode-1" in self.path and "Authorization" not in self.headers
+            self.send_response(200)
+            self.end_headers()
+            if "watch=true" not in self.path:
+                items = [{"metadata": pod} for pod in pods]
+                self.wfile.write(json.dumps({"metadata": {"resourceVersion": "7"}, "items": items}).encode())
+                return
+            for kind, pod in iter(events.get, None):
+                self.wfile.write(json.dumps({"type": kind, "object": {"metadata": pod}}).encode() + b"\n")
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", port), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield events
+        finally:
+            server.shutdown()
+            events.put(None)
+
+
+def test_pods_describe_their_logs_and_lines_flow_without_the_api(start_metlog, tmp_path):
+    cart, quiet, plain = (pod | {"namespace": "default", "uid": pod["name"]} for pod in [CART, QUIET, PLAIN])
+    successor = cart | {"uid": "2", "labels": {"app": "next"}, "annotations": {"metlog/format": "xml"}}
+    for pod, text, container in [
+        (cart, "a", "app"),
+        (quiet, "excluded", "app"),
+        (quiet, "b", "loud"),
+        (plain, "c", "app"),
+    ]:
+        log(tmp_path, pod, text, container)
+    port = free_port()
+    with mock_api(port, [cart, quiet, plain]) as events:
+        metlog = following(start_metlog, tmp_path, f'url = "http://127.0.0.1:{port}"\n')
+        assert (fields_of(metlog, "a"), fields_of(metlog, "b")) == (CART_FIELDS, {"node": "node-1"})
+        events.put(("DELETED", cart))
+        events.put(("ADDED", successor))
+        until("the annotation is reported", lambda: "metlog/format is not auto" in problems(metlog))
+    until("the outage is reported", lambda: "get no labels" in problems(metlog))
+    log(tmp_path, cart, "d")
+    log(tmp_path, successor, "e")
+    assert (fields_of(metlog, "d"), fields_of(metlog, "e")["label.app"]) == (CART_FIELDS, "next")
+
+    metlog.kill()
+    log(tmp_path, quiet, "excluded")
+    log(tmp_path, cart, "f")
+    with socket.create_server(("127.0.0.1", port)):  # It never responds.
+        metlog.start()
+        assert fields_of(metlog, "f") == {}
+        assert payloads(metlog) == ["a", "b", "d", "e", "f", '{"msg":"c"}']
+    until("the outage is reported", lambda: "get no labels" in problems(metlog))
+    with mock_api(port, [cart]):
+        until("the API is back", lambda: not problems(metlog))
+        log(tmp_path, cart, "g")
+        assert fields_of(metlog, "g") == CART_FIELDS
+
+
+@pytest.fixture
+def cluster(conda_program, tmp_path):
+    """A real API server on loopback: its port, its authority's file, and a function that posts to it as an admin."""
+    port, authority, key = free_port(), tmp_path / "apiserver.crt", tmp_path / "key.pem"
+    clients, peers = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
+    subprocess.run(["openssl", "genrsa", "-out", key, "2048"], check=True)
+    (tmp_path / "tokens.csv").write_text("admin,admin,1,system:masters\n")
+    commands = [
+        f"etcd --data-dir={tmp_path}/etcd --listen-client-urls={clients} --advertise-client-urls={clients} "
+        f"--listen-peer-urls={peers} --initial-advertise-peer-urls={peers} --initial-cluster=default={peers}",
+        f"kube-apiserver --etcd-servers={clients} --bind-address=127.0.0.1 --advertise-address=127.0.0.1 "
+        f"--secure-port={port} --endpoint-reconciler-type=none --authorization-mode=RBAC --cert-dir={tmp_path} "
+        f"--token-auth-file={tmp_path}/tokens.csv --service-account-key-file={key} --service-account-issuer=test "
+        f"--service-account-signing-key-file={key} --service-cluster-ip-range=10.78.0.0/24",
+    ]
+
+    def call(path, body=None):
+        options = {"json": body, "headers": {"Authorization": "Bearer admin"}, "verify": authority, "timeout": 60}
+        response = requests.request("POST" if body else "GET", f"https://127.0.0.1:{port}{path}", **options)
+        response.raise_for_status()
+        return response
+
+    def is_ready():
+        with contextlib.suppress(OSError):
+            return call("/readyz") and call("/api/v1/namespaces/default")
+
+    with contextlib.ExitStack() as stack, open(tmp_path / "cluster.log", "wb") as output:
+        for program, *arguments in map(str.split, commands):
+            process = subprocess.Popen([conda_program("kubernetes", program), *arguments], stderr=output)
+            stack.enter_context(process)
+            stack.callback(process.kill)
+        until("the API server is ready", is_ready, 180)
+        yield port, authority, call
+
+
+@pytest.mark.full
+def test_real_api_server_with_the_role_of_the_chart(start_metlog, cluster, conda_program, tmp_path):
+    (port, authority, call), namespace, token = cluster, "/api/v1/namespaces/default", tmp_path / "token"
+
+    def install(*values):
+        connection = [f"--kube-apiserver=https://127.0.0.1:{port}", "--kube-token=admin", f"--kube-ca-file={authority}"]
+        command = [conda_program("helm", "helm"), "--kubeconfig=/dev/null", *connection, "upgrade", "--install"]
+        files = [f"--values={CHART}/ci/per-node-values.yaml", "--set=image.repository=metlog,agent.enabled=false"]
+        subprocess.run([*command, "metlog", CHART, *files, *values], check=True)
+
+    def create(metadata, node="node-1"):
+        spec = {
+            "nodeName": node,
+            "serviceAccountName": "metlog-listener",
+            "containers": [{"name": "app", "image": "a"}],
+        }
+        return call(f"{namespace}/pods", {"metadata": metadata, "spec": spec}).json()["metadata"]
+
+    install("--set=listener.podMetadata=false")
+    account = f"{namespace}/serviceaccounts/metlog-listener"
+    token.write_text(call(f"{account}/token", {"spec": {}}).json()["status"]["token"])
+    cart, elsewhere = create(CART), create(QUIET | {"name": "elsewhere"}, "node-2")
+    environment = {"KUBERNETES_SERVICE_HOST": "127.0.0.1", "KUBERNETES_SERVICE_PORT": str(port)}
+    settings = f'token_file = "{token}"\nca_file = "{authority}"\n'
+    metlog = following(start_metlog, tmp_path, settings, environment=environment)
+    until("the missing role is reported", lambda: "403 Forbidden: the account must be allowed" in problems(metlog))
+    log(tmp_path, cart, "early")
+    assert fields_of(metlog, "early") == {}
+
+    install()
+    assert call(account).json()["automountServiceAccountToken"]
+    until("the role is granted", lambda: not problems(metlog), 60)
+    quiet, plain = create(QUIET), create(PLAIN)
+    until(
+        "the watch reports them",
+        lambda: plain["uid"] in "".join(map(Path.read_text, metlog.folder.glob("data/pods.json"))),
+    )
+    for pod, text in [(quiet, "excluded"), (plain, "a"), (elsewhere, "b"), (cart, "c")]:
+        log(tmp_path, pod, text)
+    assert (fields_of(metlog, "b"), fields_of(metlog, "c")) == ({}, CART_FIELDS)
+    assert payloads(metlog) == ["b", "c", "early", '{"msg":"a"}']
