@@ -13,6 +13,8 @@ use datafusion::execution::cache::cache_manager::CachedFileMetadataEntry;
 use datafusion::physical_plan::metrics::{Count, ExecutionPlanMetricsSet, MetricBuilder};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use metlog_schemas::table::Table;
+use metlog_warehouse::{Object, Side};
 use object_store::ObjectMeta;
 use parquet::arrow::arrow_reader::ArrowReaderOptions;
 use parquet::arrow::async_reader::{AsyncFileReader, MetadataFetch};
@@ -25,11 +27,14 @@ use tokio::sync::{Mutex, OnceCell, OwnedSemaphorePermit, Semaphore};
 /// An object of up to this size is fetched whole: a further request would take longer than the unwanted columns.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
 
+/// The same for a daily object, which takes two requests at this size.
+const DAILY_BYTES_MAX: u64 = 8 << 20;
+
 /// The end of a larger object that is fetched for its footer and page index.
 const FOOTER_BYTES: u64 = 128 << 10;
 
 /// The bytes that opening an object of this size fetches.
-pub(super) fn tail_bytes(size: u64) -> u64 {
+fn tail_bytes(size: u64) -> u64 {
     if size <= SMALL_BYTES_MAX { size } else { FOOTER_BYTES }
 }
 
@@ -38,6 +43,7 @@ pub(super) fn tail_bytes(size: u64) -> u64 {
 pub(crate) struct OpenObject {
     store: Arc<QueryStore>,
     meta: ObjectMeta,
+    tail_bytes: u64,
     tail: OnceCell<Bytes>,
     /// Held while the footer is loaded, so that the other readers find it in the cache.
     loading: Mutex<()>,
@@ -46,7 +52,25 @@ pub(crate) struct OpenObject {
 impl OpenObject {
     /// Makes no request yet.
     pub(crate) fn new(store: Arc<QueryStore>, meta: ObjectMeta) -> Arc<OpenObject> {
-        Arc::new(OpenObject { store, meta, tail: OnceCell::new(), loading: Mutex::new(()) })
+        OpenObject::with_tail(store, tail_bytes(meta.size), meta)
+    }
+
+    /// The same for a scan. A remote daily object is fetched whole, as its parts would be, unless it is large or sorted
+    /// by name: a search would otherwise make a request for each column of each row group.
+    pub(super) fn for_scan(store: Arc<QueryStore>, object: &Object) -> Arc<OpenObject> {
+        let size = object.meta.size;
+        let is_by_time = object.path.table != Table::Metrics && object.side(Side::Search).is_some();
+        let is_whole = object.is_daily() && is_by_time && size <= DAILY_BYTES_MAX && !store.shared.is_local;
+        OpenObject::with_tail(store, if is_whole { size } else { tail_bytes(size) }, object.meta.clone())
+    }
+
+    fn with_tail(store: Arc<QueryStore>, tail_bytes: u64, meta: ObjectMeta) -> Arc<OpenObject> {
+        Arc::new(OpenObject { store, meta, tail_bytes, tail: OnceCell::new(), loading: Mutex::new(()) })
+    }
+
+    /// The bytes that opening it fetches.
+    pub(super) fn tail_bytes(&self) -> u64 {
+        self.tail_bytes
     }
 
     /// A reader outside of a plan.
@@ -56,7 +80,7 @@ impl OpenObject {
     }
 
     fn tail_start(&self) -> u64 {
-        self.meta.size - tail_bytes(self.meta.size)
+        self.meta.size - self.tail_bytes
     }
 
     fn is_in_tail(&self, ranges: &[Range<u64>]) -> bool {

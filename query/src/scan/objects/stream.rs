@@ -4,7 +4,7 @@
 //! wait hold compressed bytes, within an allowance, and only one at a time holds a decoder.
 use super::metrics::Rows;
 use super::piece::{Partition, Piece};
-use super::reader::{Allowance, OpenObject, tail_bytes};
+use super::reader::{Allowance, OpenObject};
 use super::search::Search;
 use super::{Object, ObjectScan};
 use crate::error::{is_missing_object, predicate};
@@ -52,7 +52,7 @@ impl Queue {
         let (scan, is_reversed) = (scan.clone(), scan.reading.newest_first_by.is_some());
         let pieces = (0..scan.objects().len()).flat_map(move |at| {
             let (object, index) = (Arc::clone(&scan.objects()[at]), Arc::default());
-            let (size, open) = (object.meta.size, OpenObject::new(Arc::clone(&scan.store), object.meta.clone()));
+            let (size, open) = (object.meta.size, OpenObject::for_scan(Arc::clone(&scan.store), &object));
             (0..size.div_ceil(PIECE_BYTES)).map(move |piece| Piece {
                 object: Arc::clone(&object),
                 open: Arc::clone(&open),
@@ -156,11 +156,12 @@ impl ObjectStream {
     fn open(&self, piece: Piece) -> Result<OpenPiece> {
         let (object, size) = (Arc::clone(&piece.object), piece.object.meta.size);
         let holds_columns = self.search.as_ref().is_some_and(|search| search.holds_columns());
+        let bytes = if holds_columns { size } else { piece.open.tail_bytes() }.min(PIECE_BYTES);
         let rows = match &self.search {
             Some(search) => search.read(&self.partition, piece),
             None => self.partition.decode(&piece, self.partition.request(&piece)?)?,
         };
-        Ok(OpenPiece { object, rows, bytes: if holds_columns { size.min(PIECE_BYTES) } else { tail_bytes(size) } })
+        Ok(OpenPiece { object, rows, bytes })
     }
 
     fn poll_batch(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<RecordBatch>>> {
