@@ -41,8 +41,8 @@ pub use scan::hot::{Hot, decode_cold};
 pub use scan::peers;
 pub use scan::store::cache::ObjectCache;
 pub use service::OWNER_TAGS;
-pub use worker::{Launch, Opened, Pool, PoolConfig, Query, StoreOptions, Streamed, memory_within, run_worker};
 pub use worker::{Evaluator, Task, run_worker_with};
+pub use worker::{Launch, Opened, Pool, PoolConfig, Query, StoreOptions, Streamed, memory_within, run_worker};
 
 // Other paths to the same items, which programs written against a release use.
 pub use api::flight::{BeginSession, flight_router};
