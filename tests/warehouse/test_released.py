@@ -3,7 +3,7 @@
 The archive has manifests, merged copies with search indexes, rollups, trace summaries, the Iceberg export, `saved/`,
 `listeners/`, `alerts/` and `owner.json`. Its rows are from 10:00 to 12:00 on 2026-12-27:
 
-- 1,200 messages `order r00000 paid` and so on. Every third is from `mail`, every tenth an error, and there are 20 users.
+- 1,200 messages `order r00000 paid` and so on. Every third is from `mail`, every tenth an error; there are 20 users.
 - 700 windows of the counter `shop.orders`, each with the count 2.
 - 50 traces of two spans.
 """
