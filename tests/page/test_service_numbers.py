@@ -183,8 +183,8 @@ def test_range_includes_the_windows_that_it_overlaps(metlog):
 
     # The window that the range starts in is not also one of the previous period.
     counters = card(metlog, f"/services?service=shop&from={start + 3005}&to={start + 3065}", "counters")
-    [(total, _), (_, previous)] = links(row(counters, "shop.hits"))[1:3]
-    assert (total, export(metlog, previous)) == ("8", []) and "new" in row(counters, "shop.hits")
+    hits = row(counters, "shop.hits")
+    assert links(hits)[1][0] == "8" and 'title="Previous period: 0"' in hits
 
 
 def test_rule_gives_stored_rows_to_a_service_and_its_readers(binary, start_metlog):
