@@ -15,8 +15,8 @@ pub fn read(listener: &mut Section<'_>) -> Options {
     options.unix =
         UnixPermissions { mode: listener.read("unix_mode", mode), group: listener.read("unix_group", values::text) };
     options.syslog_time_zone = Some(listener.read("syslog_time_zone", zone).unwrap_or_else(host_zone));
-    options.remote_write_series_max =
-        listener.read("remote_write_series_max", values::integer(1..=100_000_000)).map(|series| series as usize);
+    let series_max = listener.read("remote_write_series_max", values::integer(1..=100_000_000));
+    options.remote_write_series_max = Some(series_max.unwrap_or(1_000_000) as usize);
     options
 }
 

@@ -7,7 +7,7 @@ use metlog_schemas::warehouse_status::WarehouseStatus;
 /// A line for each table that has or had objects, and the warnings; nothing before the first pass. `now` is in µs.
 pub fn describe(status: &WarehouseStatus, now: i64) -> String {
     let line = |[table, size, originals, merged, oldest, lag, expired]: [String; 7]| {
-        format!("  {table:<10} {size:>11} {originals:>11} {merged:>9}  {oldest:<10} {lag:>10} {expired:>11}\n")
+        format!("  {table:<15} {size:>11} {originals:>11} {merged:>9}  {oldest:<10} {lag:>10} {expired:>11}\n")
     };
     let mut text = String::new();
     for (name, table) in status.tables.iter().filter(|(_, table)| table.bytes + table.expired_objects > 0) {

@@ -203,19 +203,20 @@ fn list_finds_loggers_span_services_tags_and_prefixes() {
     let (short, long) = (quantile(100), quantile(9_000));
     assert!((short - 100.0).abs() <= 1.0 && (long - 9_000.0).abs() <= 90.0);
     let short = metlog_web::number::rounded(short);
+    let (services, prefixes) = card(&list, "all-services").split_once("These metrics name no service").unwrap();
     assert_eq!(
-        rows(card(&list, "all-services")),
+        rows(services),
         [
-            format!("batch|20 new|0.02 /s new|–|{short} ms|{short} ms|–|–|timer batch.request"),
             "sync|5 +400 %|0.005 /s +400 %|20 % +20 pp|40 ms +100 %|40 ms +100 %|5 +150 %|3 +200 %|estimated from 2 spans"
                 .to_owned(),
             "sync.db|1 new|0.001 /s new|100 %|30 ms|30 ms|1 new|0 ±0 %|1 span".to_owned(),
             format!("syncer|1 new|0.001 /s new|–|{short} ms|{short} ms|1 new|1 new|timer http.time"),
             format!("{ODD}|–|–|–|–|–|1 new|1 new"),
             format!("other|1 new|0.001 /s new|–|{long:.0} ms|{long:.0} ms|–|–|timer http.time"),
-            "sync-x|–|–|–|–|–|–|–".to_owned(),
         ]
     );
+    let batch = format!("batch|20 new|0.02 /s new|–|{short} ms|{short} ms|–|–|timer batch.request");
+    assert_eq!(rows(prefixes), [&batch, "sync-x|–|–|–|–|–|–|–"]);
     let batch = shop.open(&link(&list, "batch"));
     assert_eq!(rows(card(&batch, "summary"))[0], "requests|20|new, was 0|timer batch.request");
     assert!(rows(card(&shop.open(&link(&batch, "use")), "summary"))[0].starts_with("requests|100|"));
