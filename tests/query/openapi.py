@@ -26,7 +26,7 @@ def examined(metlog, tool, name, url, examples, more):
         tool, "run", str(folder / "openapi.json"), "--url", url, "--checks", CHECKS, "--phases", "examples,coverage,fuzzing",
         "--max-examples", str(examples), "--seed", "1", "--generation-database", "none", "--no-color",
         "--suppress-health-check", "all", "--warnings", "off", "--request-timeout", "30", "--continue-on-failure", *more]
-    done = subprocess.run(command, capture_output=True, text=True, cwd=folder, env={**os.environ, "PYTHONHASHSEED": "0"})
+    done = subprocess.run(command, capture_output=True, text=True, cwd=folder, env={**os.environ, "PYTHONHASHSEED": "0", "SCHEMATHESIS_HOOKS": "protobuf_bodies"})
     assert done.returncode == 0, f"{name}:\n{done.stdout[-12000:]}\n{done.stderr[-2000:]}"
     cases = [line.strip() for line in done.stdout.splitlines() if "generated" in line]
     return f"{name}: {cases[-1]}"
