@@ -1,4 +1,4 @@
-"""A hook for schemathesis, which has no serializer for protobuf: such bodies are sent as the bytes that it generates."""
+"""A hook for schemathesis, which has no serializer for protobuf: it sends such bodies as plain bytes."""
 
 import schemathesis
 
