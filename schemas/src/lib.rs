@@ -16,6 +16,7 @@ pub mod error;
 pub mod fleet;
 pub mod format;
 pub mod hot;
+pub mod merge_status;
 pub mod object_path;
 pub mod openapi;
 mod packed;

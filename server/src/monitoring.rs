@@ -8,10 +8,9 @@ use axum::{Extension, Json, Router};
 use metlog_listener::Listener;
 use metlog_query::{Permissions, Pool};
 use metlog_schemas::openapi::Description;
-use metlog_schemas::warehouse_status::WarehouseStatus;
+use metlog_web::Watch;
 use serde_json::json;
 use std::sync::Arc;
-use tokio::sync::watch;
 
 /// The description of this file's routes.
 pub const OPENAPI: Description = Description::new(include_str!("monitoring.json"));
@@ -21,17 +20,13 @@ pub const OPENAPI: Description = Description::new(include_str!("monitoring.json"
 struct Monitored {
     listener: Option<Listener>,
     pool: Option<Arc<Pool>>,
-    warehouse: watch::Receiver<WarehouseStatus>,
+    watch: Arc<Watch>,
 }
 
 /// The routes.
-pub fn routes(
-    listener: Option<Listener>,
-    pool: Option<Arc<Pool>>,
-    warehouse: watch::Receiver<WarehouseStatus>,
-) -> Router {
+pub fn routes(listener: Option<Listener>, pool: Option<Arc<Pool>>, watch: Arc<Watch>) -> Router {
     let routes = [("/health", get(health)), ("/metrics", get(metrics)), ("/api/warehouse", get(warehouse_status))];
-    OPENAPI.register(Router::new(), Router::route, routes).with_state(Monitored { listener, pool, warehouse })
+    OPENAPI.register(Router::new(), Router::route, routes).with_state(Monitored { listener, pool, watch })
 }
 
 /// Anyone may check health; only users who may see everything get the details.
@@ -49,18 +44,18 @@ async fn health(permissions: Option<Extension<Permissions>>, State(monitored): S
 }
 
 async fn warehouse_status(permissions: Permissions, State(monitored): State<Monitored>) -> Response {
-    reject_restricted(&permissions).unwrap_or_else(|| Json(monitored.warehouse.borrow().clone()).into_response())
+    let mut status = json!(*monitored.watch.warehouse().borrow());
+    status["merging"] = json!(monitored.watch.merging());
+    reject_restricted(&permissions).unwrap_or_else(|| Json(status).into_response())
 }
 
-async fn metrics(
-    permissions: Permissions,
-    State(Monitored { listener, pool, warehouse }): State<Monitored>,
-) -> Response {
+async fn metrics(permissions: Permissions, State(Monitored { listener, pool, watch }): State<Monitored>) -> Response {
     if let Some(response) = reject_restricted(&permissions) {
         return response;
     }
     let texts = [listener.map(|listener| listener.metrics_text()), pool.map(|pool| pool.metrics_text())];
-    let warehouse = crate::warehouse::metrics_text(&warehouse.borrow(), chrono::Utc::now().timestamp_micros());
+    let now = chrono::Utc::now().timestamp_micros();
+    let warehouse = crate::warehouse::metrics_text(&watch.warehouse().borrow(), &watch.merging(), now);
     let text: String = texts.into_iter().flatten().chain([warehouse]).collect();
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
 }

@@ -11,8 +11,7 @@ use std::sync::Arc;
 
 /// All routes: the state's if there is a listener, and the queries' if the site has a pool.
 pub fn router(listener: Option<&Listener>, fleet: Option<Fleet>, site: Site, graphite: graphite::Config) -> Router {
-    let mut api =
-        openapi::routes().merge(monitoring::routes(listener.cloned(), site.pool.clone(), site.watch.warehouse()));
+    let mut api = openapi::routes().merge(monitoring::routes(listener.cloned(), site.pool.clone(), site.watch.clone()));
     if let Some(listener) = listener {
         api = api.merge(status::routes(listener.clone()));
     }

@@ -23,3 +23,7 @@ pub use open::{
 };
 pub use quirks::{Quirk, REWRITE_PAUSE, quirks};
 pub use status::redact_stored_status;
+
+/// The first listener of a warehouse writes this before any row. By default, only such a warehouse keeps each row once:
+/// the readers and backups of an older one may rely on its originals.
+pub const ONE_COPY_KEY: &str = "catalog/created-to-keep-one-copy";

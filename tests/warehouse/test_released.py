@@ -36,6 +36,7 @@ def test_opens_whole_and_stays_usable(binary, tmp_path):
     def run(*arguments):
         done = subprocess.run([binary, *arguments, "--config", metlog.config], capture_output=True, text=True)
         assert done.returncode == 0, done.stderr
+        return done.stdout
 
     def results():
         return {sql: metlog.one(sql) for sql in EXPECTED}
@@ -49,7 +50,9 @@ def test_opens_whole_and_stays_usable(binary, tmp_path):
         metlog.send(metlog.metlog, [json.dumps(late)])
         until("it arrives", lambda: metlog.one("select count(*) from messages") == 1201)
         all_stored(metlog)
-        run("compact")
+        originals = set(tmp_path.glob("warehouse/*/dt=*/*/*.parquet"))
+        assert "`warehouse.replace_after` would save" in run("compact")
+        assert originals == set(tmp_path.glob("warehouse/*/dt=*/*/*.parquet")), "it is not new, so they stay"
         run("delete", "--table", "messages", "--where", "payload = 'order r00001 paid'", "--yes")
         assert results() == EXPECTED
         assert metlog.one("select count(*) from messages where payload = 'late'") == 1

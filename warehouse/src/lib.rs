@@ -19,7 +19,8 @@ mod storage;
 mod tests;
 
 pub use codec::{RowFilter, search};
-pub use compact::{CapObstacle, CapOutcome, Compactor, Mode, Progress, Report, Retention, Settings, Step, status};
+pub use compact::{CapObstacle, CapOutcome, Compactor, Mode, Progress, Report, Retention, Role, Settings, Step};
+pub use compact::{default_workers, merge_status, status};
 pub use error::{Error, Result};
 pub use layout::{Day, Side};
 pub use place::Place;

@@ -2,6 +2,7 @@
 //!
 //! It is kept only in this process, so a freshly started server has no history.
 use crate::live::{Live, Snapshot, compat};
+use metlog_schemas::merge_status::MergeStatus;
 use metlog_schemas::warehouse_status::WarehouseStatus;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
@@ -48,6 +49,7 @@ pub struct Watch {
     seen: Mutex<Seen>,
     /// Kept here because other programs build a `Site` from its fields, so it cannot gain one.
     warehouse: OnceLock<Receiver<WarehouseStatus>>,
+    merging: OnceLock<Receiver<MergeStatus>>,
 }
 
 impl Watch {
@@ -66,6 +68,16 @@ impl Watch {
     /// What the last pass of a compactor found; empty if no source is set.
     pub fn warehouse(&self) -> Receiver<WarehouseStatus> {
         self.warehouse.get().cloned().unwrap_or_else(|| channel(WarehouseStatus::default()).1)
+    }
+
+    /// Sets the source of [`Watch::merging`]. Only the first call has an effect.
+    pub fn follow_merging(&self, status: Receiver<MergeStatus>) {
+        self.merging.get_or_init(|| status);
+    }
+
+    /// How merging is doing; empty if no source is set.
+    pub fn merging(&self) -> MergeStatus {
+        self.merging.get().map(|status| status.borrow().clone()).unwrap_or_default()
     }
 
     /// Records the state observed at a given time.

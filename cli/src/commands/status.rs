@@ -61,11 +61,12 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
                 format!("{status}\n")
             }
             false => {
+                let merging = serde_json::from_value(warehouse["merging"].clone()).ok();
                 let warehouse = serde_json::from_value(warehouse).unwrap_or_default();
                 in_words(server.address(), &health, &ledger)
                     + &sample(&rejected)
                     + &crate::output::files::describe(serde_json::from_value(files).unwrap_or_default())
-                    + &describe(&warehouse, chrono::Utc::now().timestamp_micros())
+                    + &describe(&warehouse, merging.as_ref(), chrono::Utc::now().timestamp_micros())
             }
         };
         print(&text)?;

@@ -1,11 +1,13 @@
 //! The warehouse's status as a table.
 use super::plural::grouped;
 use indicatif::HumanBytes;
+use metlog_schemas::merge_status::MergeStatus;
 use metlog_schemas::time::Hour;
 use metlog_schemas::warehouse_status::WarehouseStatus;
 
-/// A line for each table that has or had objects, and the warnings; nothing before the first pass. `now` is in µs.
-pub fn describe(status: &WarehouseStatus, now: i64) -> String {
+/// A line for each table that has or had objects, how merging is doing, and the warnings; nothing before the first pass.
+/// `now` is in µs.
+pub fn describe(status: &WarehouseStatus, merging: Option<&MergeStatus>, now: i64) -> String {
     let line = |[table, size, originals, merged, oldest, lag, expired]: [String; 7]| {
         format!("  {table:<15} {size:>11} {originals:>11} {merged:>9}  {oldest:<10} {lag:>10} {expired:>11}\n")
     };
@@ -25,6 +27,8 @@ pub fn describe(status: &WarehouseStatus, now: i64) -> String {
             HumanBytes(table.expired_bytes).to_string(),
         ]);
     }
+    let outlook = merging.iter().flat_map(|it| it.describe(status, now, |bytes| HumanBytes(bytes).to_string()));
+    text.extend(outlook.map(|sentence| format!("  {}\n", super::terminal::escape_lines(&sentence))));
     text.extend(status.warnings().iter().map(|warning| format!("  - {}\n", super::terminal::escape_lines(warning))));
     if text.is_empty() { text } else { format!("\n{text}") }
 }

@@ -1,10 +1,11 @@
 //! Runs the compactor in a child process, and keeps the warehouse's status up to date.
 use super::sinks::open_warehouse;
-use crate::config::{CompactorHost, Config};
+use crate::config::{CompactorHost, Config, WarehouseConfig};
 use crate::failure::Failure;
+use metlog_schemas::merge_status::MergeStatus;
 use metlog_schemas::warehouse_status::WarehouseStatus;
 use metlog_store::secret::redact;
-use metlog_warehouse::{Settings, Step};
+use metlog_warehouse::Step;
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
@@ -23,9 +24,9 @@ const CRASHES_MAX: usize = 256;
 pub struct Job {
     pub url: String,
     pub options: Vec<(String, String)>,
-    pub settings: Settings,
-    pub interval: Duration,
-    pub memory_bytes: u64,
+    pub config: WarehouseConfig,
+    /// False beside an application.
+    pub is_server: bool,
     /// What earlier children were working on when they died.
     pub crashes: Vec<Step>,
 }
@@ -43,7 +44,11 @@ pub enum Event {
 ///
 /// # Errors
 /// If the warehouse cannot be opened, or a thread cannot be started.
-pub fn start(config: &Config, host: CompactorHost) -> Result<watch::Receiver<WarehouseStatus>, Failure> {
+pub fn start(
+    config: &Config,
+    host: CompactorHost,
+    is_server: bool,
+) -> Result<(watch::Receiver<WarehouseStatus>, watch::Receiver<MergeStatus>), Failure> {
     let (parquet, warehouse) = (&config.sinks.parquet, &config.warehouse);
     let (store, interval) = (open_warehouse(parquet)?, warehouse.interval);
     let (passes, mut finished) = mpsc::channel(1);
@@ -51,15 +56,15 @@ pub fn start(config: &Config, host: CompactorHost) -> Result<watch::Receiver<War
         let job = Job {
             url: parquet.url.clone(),
             options: parquet.options.clone(),
-            settings: warehouse.settings.clone(),
-            interval,
-            memory_bytes: warehouse.memory_bytes,
+            config: warehouse.clone(),
+            is_server,
             crashes: Vec::new(),
         };
         let thread = std::thread::Builder::new().name("compactor".into());
         thread.spawn(move || supervise(job, &passes)).map_err(Failure::failed)?;
     }
     let (sender, receiver) = watch::channel(WarehouseStatus::default());
+    let (merging, merging_receiver) = watch::channel(MergeStatus::default());
     tokio::spawn(async move {
         let (mut stored, mut own_error) = (WarehouseStatus::default(), None);
         loop {
@@ -75,6 +80,9 @@ pub fn start(config: &Config, host: CompactorHost) -> Result<watch::Receiver<War
                 }
                 stored = WarehouseStatus { error, ..status };
             }
+            if let Ok(status) = metlog_warehouse::merge_status(&store).await {
+                merging.send_replace(status);
+            }
             let status = WarehouseStatus { error: own_error.clone().or(stored.error.clone()), ..stored.clone() };
             let previous = sender.send_replace(status).error;
             if let Some(error) = sender.borrow().error.as_ref().filter(|error| previous.as_ref() != Some(error)) {
@@ -86,29 +94,34 @@ pub fn start(config: &Config, host: CompactorHost) -> Result<watch::Receiver<War
             }
         }
     });
-    Ok(receiver)
+    Ok((receiver, merging_receiver))
 }
 
 /// Restarts the child whenever it ends. Sends the error of each pass, if any.
 fn supervise(mut job: Job, passes: &mpsc::Sender<Option<String>>) {
-    std::thread::sleep(job.interval.min(FIRST_PASS_AFTER));
+    std::thread::sleep(job.config.interval.min(FIRST_PASS_AFTER));
     loop {
         let error = run_child(&mut job, passes).unwrap_or_else(|error| format!("cannot run its process: {error}"));
         if passes.blocking_send(Some(error)).is_err() {
             return;
         }
-        std::thread::sleep(job.interval);
+        std::thread::sleep(job.config.interval);
     }
+}
+
+/// A command that runs this program in a process whose memory can be limited.
+pub fn limited() -> Command {
+    // The running binary itself, even if the file at its path has since been replaced.
+    let mut command = Command::new("/proc/self/exe");
+    // Otherwise the allocator commits more up front than the limit allows.
+    command.arg0("metlog").env("MIMALLOC_ARENA_EAGER_COMMIT", "0");
+    command
 }
 
 /// Returns why the child ended, and notes in `job` where.
 fn run_child(job: &mut Job, passes: &mpsc::Sender<Option<String>>) -> io::Result<String> {
-    // The running binary itself, even if the file at its path has since been replaced.
-    let mut child = Command::new("/proc/self/exe")
-        .arg0("metlog")
+    let mut child = limited()
         .args(["compact-worker", "--log-format", if crate::output::logs::is_json() { "json" } else { "text" }])
-        // Otherwise the allocator commits more up front than the memory limit allows.
-        .env("MIMALLOC_ARENA_EAGER_COMMIT", "0")
         // Ctrl-C is for the server.
         .process_group(0)
         .stdin(Stdio::piped())

@@ -84,7 +84,7 @@ pub fn serve(
     warehouse: Store,
 ) -> Result<JoinSet<()>, Failure> {
     let host = if listener.is_some() { CompactorHost::Listener } else { CompactorHost::Serve };
-    let warehouse_status = super::compactor::start(config, host)?;
+    let (warehouse_status, merge_status) = super::compactor::start(config, host, pool.is_some())?;
     // Servers without a listener may share a configuration, and so a data directory.
     let state = config.listener.data.join(match (listener, server.addresses().first()) {
         (None, Some(address)) => format!("alerts-serve-{}.json", address.port()),
@@ -105,6 +105,7 @@ pub fn serve(
     let idle_after = config.listener.statsd_windows.idle_after;
     let graphite = metlog_query::graphite::Config { naming: config.sinks.naming.clone(), idle_after };
     site.watch.follow_warehouse(warehouse_status);
+    site.watch.follow_merging(merge_status);
     Ok(server.serve(listener, Site { alerts, ..site }, library, graphite))
 }
 

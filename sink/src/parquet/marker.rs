@@ -1,10 +1,25 @@
-//! Writes the markers that announce late objects; `metlog_store::late` says what they mean.
+//! Writes what compactors need to know: that a warehouse is new, and that an object is late (see `metlog_store::late`).
 use super::put::ObjectWriter;
 use crate::SinkError;
 use bytes::Bytes;
 use metlog_schemas::object_path::ObjectPath;
+use metlog_schemas::table::Table;
+use metlog_store::ONE_COPY_KEY;
 use metlog_store::late::{COMPACTOR_KEY, key};
 use object_store::ObjectStoreExt;
+use std::time::Duration;
+
+/// How long storing waits to learn whether the warehouse is new.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Marks a warehouse that has no table yet. If that cannot be told, it keeps its originals like an older one.
+pub(super) async fn mark_if_new(writer: &ObjectWriter) -> Result<(), SinkError> {
+    let store = writer.store();
+    let listing = tokio::time::timeout(LISTING_TIMEOUT, store.objects.list_with_delimiter(Some(&store.prefix))).await;
+    let Ok(Ok(top)) = listing else { return Ok(()) };
+    let has_tables = top.common_prefixes.iter().any(|path| path.filename().and_then(Table::from_name).is_some());
+    if has_tables { Ok(()) } else { writer.put(ONE_COPY_KEY, Bytes::new()).await }
+}
 
 /// Writes the marker for an object that was just stored, if it needs one.
 pub(super) async fn announce(writer: &ObjectWriter, stored: &str) -> Result<(), SinkError> {

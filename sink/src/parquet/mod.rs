@@ -75,6 +75,12 @@ impl Parquet {
         let receipt = Receipt { written: batch.fact_rows() + batch.value_count(), set_aside: 0 };
         if Table::ALL.into_iter().any(|table| batch.row_count(table) > 0) {
             self.confirm_owner().await?;
+            if self.owner.is_some()
+                && !self.has_introduced
+                && let Err(error) = marker::mark_if_new(&self.writer).await
+            {
+                tracing::debug!("parquet: cannot mark the warehouse as new: {error}");
+            }
         }
         let shared = Arc::new(batch.clone());
         let ordered = in_background({

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use metlog_schemas::table::Table;
 use parquet::arrow::arrow_reader::{ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
 use parquet::errors::ParquetError;
+use parquet::file::metadata::ParquetMetaDataReader;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// Batches have about this many bytes before compression, within these bounds on rows.
@@ -34,6 +35,16 @@ pub(super) fn decode_as(schema: SchemaRef, object: Bytes) -> Result<(u64, impl I
     let mut reader = without_panic(|| builder.with_batch_size(batch_rows as usize).build())??;
     let next = move || without_panic(|| reader.next()).transpose().map(|batch| conform(&batch??, &schema));
     Ok((rows, std::iter::from_fn(next)))
+}
+
+/// True if all row groups of an object declare that they are sorted by these columns.
+pub(super) fn claims_order(object: &Bytes, order: &[&str]) -> bool {
+    let Ok(Ok(footer)) = without_panic(|| ParquetMetaDataReader::new().parse_and_finish(object)) else { return false };
+    let leaves = footer.file_metadata().schema_descr().columns();
+    footer.row_groups().iter().all(|group| {
+        let sorted_by = group.sorting_columns().into_iter().flatten();
+        sorted_by.map_while(|it| Some(leaves.get(it.column_idx as usize)?.name())).eq(order.iter().copied())
+    })
 }
 
 /// The decoder panics on some corrupt objects, and one such object must not stop all merging.

@@ -21,13 +21,16 @@ use arrow::array::{BooleanArray, RecordBatch};
 use arrow::compute::filter_record_batch;
 use arrow::error::ArrowError;
 use bytes::Bytes;
-use decode::decode;
+use decode::{claims_order, decode};
 use encode::Encoder;
 use metlog_schemas::object_path::{ObjectPath, Partition};
 use metlog_schemas::table::Table;
 use parquet::errors::ParquetError;
 use side::Sides;
 use sort::Sorter;
+
+/// Each input that is read lazily holds a page of every column, a few MiB in all.
+const LAZY_INPUTS_MAX: usize = 12;
 
 /// Selects rows to erase.
 pub trait RowFilter {
@@ -39,8 +42,8 @@ pub trait RowFilter {
 }
 
 /// Reads and writes a table's objects. An object that cannot be decoded gives [`Error::Parquet`].
-pub(crate) trait Codec {
-    fn merger(&self, table: Table) -> Result<Box<dyn Merger>>;
+pub(crate) trait Codec: Send + Sync {
+    fn merger(&self, table: Table, reading: Reading) -> Result<Box<dyn Merger>>;
     /// The number of matching rows.
     fn count(&self, table: Table, object: Bytes, filter: &dyn RowFilter) -> Result<u64>;
     /// An object without its matching rows, and the number of rows left.
@@ -49,6 +52,16 @@ pub(crate) trait Codec {
     fn sides(&self, table: Table, object: Bytes, sides: &[Side]) -> Result<Vec<(Side, Bytes)>>;
     /// An object without rows.
     fn empty(&self, table: Table) -> Result<Bytes>;
+}
+
+/// When a merger decodes its inputs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reading {
+    /// As each is added.
+    Eager,
+    /// Those that claim to be in order only as the copy is written, which saves sorting them. If one is damaged or out of
+    /// order, [`Merger::finish`] fails.
+    Lazy,
 }
 
 /// Builds one merged object.
@@ -73,18 +86,21 @@ pub(crate) struct Parquet {
     pub(crate) compression_level: i32,
     /// Decoded bytes that are sorted at a time.
     pub(crate) chunk_bytes: usize,
+    /// Smaller objects take less memory decoded than their readers would.
+    pub(crate) lazy_bytes_min: usize,
 }
 
 impl Parquet {
     pub(crate) fn new(compression_level: i32) -> Parquet {
-        Parquet { compression_level, chunk_bytes: 32 << 20 }
+        Parquet { compression_level, chunk_bytes: 16 << 20, lazy_bytes_min: 256 << 10 }
     }
 }
 
 impl Codec for Parquet {
-    fn merger(&self, table: Table) -> Result<Box<dyn Merger>> {
+    fn merger(&self, table: Table, reading: Reading) -> Result<Box<dyn Merger>> {
+        let lazy_inputs = if reading == Reading::Lazy { LAZY_INPUTS_MAX } else { 0 };
         let sorter = Sorter::new(table, encode::merged_order(table), self.chunk_bytes)?;
-        Ok(Box::new(ParquetMerger { codec: *self, table, sorter, rows: 0, is_spoiled: false }))
+        Ok(Box::new(ParquetMerger { codec: *self, table, sorter, lazy_inputs, rows: 0, is_spoiled: false }))
     }
 
     fn count(&self, table: Table, object: Bytes, filter: &dyn RowFilter) -> Result<u64> {
@@ -124,6 +140,8 @@ struct ParquetMerger {
     codec: Parquet,
     table: Table,
     sorter: Sorter,
+    /// How many more inputs may be read lazily.
+    lazy_inputs: usize,
     /// According to the inputs' footers.
     rows: u64,
     is_spoiled: bool,
@@ -131,7 +149,13 @@ struct ParquetMerger {
 
 impl Merger for ParquetMerger {
     fn add(&mut self, object: Bytes) -> Result<()> {
+        let is_large = object.len() >= self.codec.lazy_bytes_min;
+        let is_lazy = self.lazy_inputs > 0 && is_large && claims_order(&object, encode::merged_order(self.table));
         let (rows, batches) = decode(self.table, object)?;
+        if is_lazy {
+            (self.rows, self.lazy_inputs) = (self.rows + rows, self.lazy_inputs - 1);
+            return self.sorter.push_sorted(Box::new(batches));
+        }
         let mut decoded = 0;
         for batch in batches {
             let batch = batch?;

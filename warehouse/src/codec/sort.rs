@@ -1,11 +1,12 @@
-//! A stable sort in bounded memory: chunks of rows are sorted and kept compressed, then merged a block at a time.
+//! A stable sort in bounded memory: chunks of rows are sorted and kept compressed, then merged a block at a time
+//! with the inputs that are sorted already.
 use crate::error::Result;
 use arrow::array::{ArrayRef, RecordBatch, UInt32Array};
 use arrow::compute::{SortOptions, concat_batches, interleave_record_batch, take_record_batch};
 use arrow::error::ArrowError;
 use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
-use arrow::row::{RowConverter, Rows, SortField};
+use arrow::row::{Row, RowConverter, Rows, SortField};
 use metlog_schemas::table::Table;
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -14,11 +15,11 @@ use std::collections::binary_heap::PeekMut;
 /// The decoded size of a block. Merging holds one block of each run.
 const BLOCK_BYTES: usize = 512 << 10;
 /// A sorter is full at this many runs, or this many compressed bytes.
-const RUNS_MAX: usize = 64;
+const RUNS_MAX: usize = 96;
 const RUN_BYTES_MAX: usize = 64 << 20;
 
 /// Sorted rows.
-type Run = Box<dyn Iterator<Item = Result<RecordBatch>>>;
+pub(super) type Run = Box<dyn Iterator<Item = Result<RecordBatch>>>;
 
 /// An order of a table's rows: ascending, nulls last.
 pub(super) struct Order {
@@ -39,6 +40,17 @@ impl Order {
     fn keys(&self, batch: &RecordBatch) -> Result<Rows> {
         let columns: Vec<ArrayRef> = self.columns.iter().map(|at| batch.column(*at).clone()).collect();
         Ok(self.converter.convert_columns(&columns)?)
+    }
+
+    /// The next block of a run with its keys, which must continue from the key `last`.
+    fn next_block(&self, run: &mut Run, last: Option<Row<'_>>) -> Result<Option<(RecordBatch, Rows)>> {
+        let block = run.find(|block| !block.as_ref().is_ok_and(|block| block.num_rows() == 0));
+        let Some(block) = block.transpose()? else { return Ok(None) };
+        let keys = self.keys(&block)?;
+        if !last.into_iter().chain(&keys).is_sorted() {
+            return Err(ArrowError::InvalidArgumentError("its rows are not in the declared order".to_owned()).into());
+        }
+        Ok(Some((block, keys)))
     }
 
     /// Sorts rows in memory, and returns them in blocks.
@@ -75,7 +87,18 @@ impl Sorter {
     pub(super) fn push(&mut self, batch: RecordBatch) -> Result<()> {
         self.chunk_bytes += batch.get_array_memory_size();
         self.chunk.push(batch);
-        if self.chunk_bytes >= self.chunk_bytes_max {
+        if self.chunk_bytes >= self.chunk_bytes_max { self.end_chunk() } else { Ok(()) }
+    }
+
+    /// Takes rows that are in order already, to read them in [`Sorter::finish`]. That fails if they are not.
+    pub(super) fn push_sorted(&mut self, run: Run) -> Result<()> {
+        self.end_chunk()?;
+        self.runs.push(run);
+        Ok(())
+    }
+
+    fn end_chunk(&mut self) -> Result<()> {
+        if !self.chunk.is_empty() {
             let blocks = self.order.sort(std::mem::take(&mut self.chunk))?;
             let blocks = blocks.map(|block| Ok(compress(&block?)?)).collect::<Result<Vec<_>>>()?;
             self.chunk_bytes = 0;
@@ -98,8 +121,8 @@ impl Sorter {
         self.runs.push(last);
         let (mut blocks, mut runs, mut cursors) = (Vec::new(), Vec::new(), BinaryHeap::new());
         for mut run in self.runs {
-            if let Some(block) = run.next().transpose()? {
-                cursors.push(Cursor { keys: self.order.keys(&block)?, row: 0, run: runs.len() });
+            if let Some((block, keys)) = self.order.next_block(&mut run, None)? {
+                cursors.push(Cursor { keys, row: 0, run: runs.len() });
                 blocks.push(block);
                 runs.push(run);
             }
@@ -112,11 +135,15 @@ impl Sorter {
             if cursor.row < cursor.keys.num_rows() {
                 continue;
             }
-            let run = PeekMut::pop(cursor).run;
-            write(interleave_record_batch(&blocks.iter().collect::<Vec<_>>(), &picked)?)?;
+            let Cursor { keys, run, .. } = PeekMut::pop(cursor);
+            // Inputs seldom overlap if they are one listener's.
+            write(match picked.iter().all(|(from, _)| *from == run) {
+                true => blocks[run].slice(picked[0].1, picked.len()),
+                false => interleave_record_batch(&blocks.iter().collect::<Vec<_>>(), &picked)?,
+            })?;
             picked.clear();
-            if let Some(block) = runs[run].next().transpose()? {
-                cursors.push(Cursor { keys: self.order.keys(&block)?, row: 0, run });
+            if let Some((block, keys)) = self.order.next_block(&mut runs[run], keys.iter().next_back())? {
+                cursors.push(Cursor { keys, row: 0, run });
                 blocks[run] = block;
             }
         }

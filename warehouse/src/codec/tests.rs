@@ -19,7 +19,7 @@ fn object(rows: &RecordBatch) -> Bytes {
 }
 
 fn merge(table: Table, chunk_bytes: usize, inputs: &[RecordBatch]) -> Output {
-    let mut merger = Parquet { compression_level: 1, chunk_bytes }.merger(table).unwrap();
+    let mut merger = Parquet { chunk_bytes, ..Parquet::new(1) }.merger(table, Reading::Eager).unwrap();
     inputs.iter().for_each(|rows| merger.add(object(rows)).unwrap());
     merger.finish().unwrap()
 }
@@ -47,6 +47,50 @@ fn merging_is_a_stable_sort_for_any_chunk_size() {
     for chunk_bytes in [1, 3 << 19, 1 << 30] {
         let merged = read(merge(Table::Messages, chunk_bytes, &inputs).object);
         assert!(merged.columns() == messages(&rows).columns(), "{chunk_bytes}");
+    }
+}
+
+/// An object that declares the order of originals, whatever that of its rows.
+fn original(rows: &[(i64, &str, String)]) -> Bytes {
+    let mut encoder = Encoder::original(Table::Messages, Hour(0).into(), 1).unwrap();
+    encoder.write(messages(rows)).unwrap();
+    encoder.finish(rows.len() as u64).unwrap().object
+}
+
+fn merge_lazily(inputs: impl IntoIterator<Item = Bytes>) -> Result<Output> {
+    let mut merger = Parquet { lazy_bytes_min: 0, ..Parquet::new(1) }.merger(Table::Messages, Reading::Lazy).unwrap();
+    inputs.into_iter().for_each(|input| merger.add(input).unwrap());
+    merger.finish()
+}
+
+#[test]
+fn sorted_and_unsorted_inputs_merge_into_one_stable_order() {
+    let mut random = SmallRng::seed_from_u64(1);
+    let (mut rows, mut inputs) = (Vec::new(), Vec::new());
+    // More than are read lazily; some overlap, and some follow each other.
+    for input in 0..20 {
+        let times = if input < 6 { input * 50..input * 50 + 50 } else { 150..400 };
+        let row = |nth| (random.random_range(times.clone()), "app", format!("{input} {nth}"));
+        let mut own: Vec<_> = (0..[5_000, 0, 700][input as usize % 3]).map(row).collect();
+        if input % 5 == 4 {
+            inputs.push(object(&messages(&own)));
+        } else {
+            own.sort_by_key(|(time, ..)| *time);
+            inputs.push(original(&own));
+        }
+        rows.extend(own);
+    }
+    rows.sort_by_key(|(time, ..)| *time);
+    assert!(read(merge_lazily(inputs).unwrap().object).columns() == messages(&rows).columns());
+}
+
+#[test]
+fn input_that_only_claims_to_be_sorted_fails_a_lazy_merge() {
+    // Within a block, and from one to the next.
+    for fall in [1, 2_048] {
+        let rows: Vec<_> = (0..3_000).map(|nth| (if nth < fall { 9 } else { 8 }, "app", String::new())).collect();
+        let error = merge_lazily([original(&rows)]).unwrap_err();
+        assert!(matches!(error, Error::Parquet(_)) && error.to_string().contains("declared order"), "{error}");
     }
 }
 
@@ -106,7 +150,7 @@ fn objects_of_a_newer_release_are_rejected_without_spoiling_the_merge() {
     let columns = rows.schema_ref().fields().iter().map(|field| field.name().as_str()).zip(rows.columns().to_vec());
     let newer =
         RecordBatch::try_from_iter(columns.chain([("colour", Arc::new(Int64Array::from(vec![1])) as ArrayRef)]));
-    let mut merger = Parquet::new(1).merger(Table::Messages).unwrap();
+    let mut merger = Parquet::new(1).merger(Table::Messages, Reading::Lazy).unwrap();
     let error = merger.add(object(&newer.unwrap())).unwrap_err().to_string();
     assert!(error.contains("unknown column colour"), "{error}");
     assert!(!merger.is_spoiled());

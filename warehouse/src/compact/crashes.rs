@@ -1,7 +1,8 @@
 //! Keeps an hour that crashes the compactor, usually for lack of memory, from stopping it for good.
 //!
-//! The compactor reports each step to its supervisor, which hands the last one to its successor. That one leaves the
-//! hour until the end of each pass, merges it in smaller pieces, and skips an object that has crashed it twice.
+//! The compactor reports each step to its supervisor, which hands the last one to its successor. That one uses one
+//! worker, leaves the hour until the end of each pass, merges it in smaller pieces, and skips an object that has crashed it twice.
+use super::backlog::Pace;
 use super::day::{DayJob, Task};
 use super::{Compactor, Mode, Report};
 use crate::catalog::{self, Versions};
@@ -10,6 +11,7 @@ use metlog_schemas::object_path::Partition;
 use metlog_schemas::table::Table;
 use metlog_schemas::time::Hour;
 use serde::{Deserialize, Serialize};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -32,8 +34,8 @@ impl Step {
         Step { table: table.name().to_owned(), hour: hour.0, input: None, input_bytes: 0 }
     }
 
-    pub(super) fn merging(self, input: Option<(String, u64)>, input_bytes: u64) -> Step {
-        Step { input, input_bytes, ..self }
+    pub(super) fn merging(self, input: Option<&(String, u64)>, input_bytes: u64) -> Step {
+        Step { input: input.cloned(), input_bytes, ..self }
     }
 }
 
@@ -46,12 +48,14 @@ impl fmt::Display for Step {
     }
 }
 
+type OnStep = Box<dyn FnMut(Option<Step>)>;
+
 /// What earlier processes died of.
 pub(super) struct Crashes {
     hours: BTreeMap<(Table, Hour), CrashedHour>,
     /// The hour that is being worked on at the end of a pass.
     retried: Option<Hour>,
-    pub(super) on_step: Box<dyn FnMut(Option<Step>)>,
+    on_step: RefCell<OnStep>,
 }
 
 #[derive(Default)]
@@ -62,7 +66,20 @@ struct CrashedHour {
 
 impl Crashes {
     pub(super) fn none() -> Crashes {
-        Crashes { hours: BTreeMap::new(), retried: None, on_step: Box::new(drop) }
+        Crashes { hours: BTreeMap::new(), retried: None, on_step: RefCell::new(Box::new(drop)) }
+    }
+
+    /// Tells the supervisor.
+    pub(super) fn step(&self, step: Option<Step>) {
+        (self.on_step.borrow_mut())(step);
+    }
+
+    pub(super) fn has_any(&self) -> bool {
+        !self.hours.is_empty()
+    }
+
+    pub(super) fn is_retrying(&self) -> bool {
+        self.retried.is_some()
     }
 
     /// True if an hour belongs to the current part of the pass. Deleting a whole hour needs little memory.
@@ -84,7 +101,7 @@ impl Compactor {
     /// the last of a round.
     #[must_use]
     pub fn supervised(mut self, crashes: &[Step], on_step: impl FnMut(Option<Step>) + 'static) -> Compactor {
-        self.crashes.on_step = Box::new(on_step);
+        self.crashes.on_step = RefCell::new(Box::new(on_step));
         for step in crashes {
             let Some(table) = Table::from_name(&step.table) else { continue };
             let hour = self.crashes.hours.entry((table, Hour(step.hour))).or_default();
@@ -124,6 +141,9 @@ impl Compactor {
         let markers = catalog::late_markers(&self.storage, table).await?;
         let versions = Versions::list(&self.storage, table).await?;
         let task = Task { mode: Mode::Background, cutoffs: self.cutoffs(table, 0), erase: None };
-        DayJob::new(self, &task, table, hour.into(), markers, report).run(&versions, true).await
+        self.pace = Pace::starting_at(self.now());
+        DayJob::new(self, &task, table, hour.into(), markers, report).run(&versions, true).await?;
+        self.withdraw_backlog(table).await;
+        Ok(())
     }
 }

@@ -21,6 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const ROUND_MICROS: i64 = 30 * SECOND;
 /// … or when its actions name this many objects, which bounds memory.
 const ROUND_OBJECTS_MAX: usize = 50_000;
+/// A round plans no further hour once it has this many jobs.
+const ROUND_JOBS: usize = 64;
 /// A day is given up for this pass after this many conflicts, or this many actions on one hour.
 const CONFLICTS_MAX: usize = 8;
 const ACTIONS_MAX: usize = 12;
@@ -50,6 +52,10 @@ pub(super) struct DayJob<'j> {
     /// The day's copies and side objects at the start of this round, with their sizes.
     pub(super) copies: BTreeMap<Path, u64>,
     ignores_hold: bool,
+    /// When this job started, in µs.
+    pub(super) started_at: i64,
+    /// True if the last round had no time for all that was due.
+    is_behind: bool,
 }
 
 impl<'j> DayJob<'j> {
@@ -62,17 +68,27 @@ impl<'j> DayJob<'j> {
         report: &'j mut Report,
     ) -> DayJob<'j> {
         let (expired, ignores_hold) = (Expired::default(), task.mode != Mode::Background);
-        let (uncommitted, copies) = Default::default();
-        DayJob { compactor, task, table, day, report, markers, expired, uncommitted, copies, ignores_hold }
+        let (started_at, (uncommitted, copies, is_behind)) = (compactor.now(), Default::default());
+        DayJob {
+            compactor,
+            task,
+            table,
+            day,
+            report,
+            markers,
+            expired,
+            uncommitted,
+            copies,
+            ignores_hold,
+            started_at,
+            is_behind,
+        }
     }
 
     /// `exists` tells whether the table has a directory for the day.
     pub(super) async fn run(mut self, versions: &Versions, exists: bool) -> Result<()> {
-        let (key, newest) = ((self.table, self.day), versions.newest(self.day));
-        if self.compactor.outlines.get(&key).map(|outline| outline.version) != newest.map(|(version, _)| version) {
-            let manifest = catalog::load(&self.compactor.storage, newest).await?;
-            self.remember(&manifest);
-        }
+        let key = (self.table, self.day);
+        self.compactor.refresh_outline(self.table, self.day, versions).await?;
         let outline = self.compactor.outlines.get(&key).cloned().unwrap_or_default();
         let is_empty = |hour| outline.hour(hour).listed.objects + outline.hour(hour).summary_bytes == 0;
         // The manifest of a day that is gone stays, so that its version numbers are never used twice.
@@ -94,7 +110,7 @@ impl<'j> DayJob<'j> {
                 // The next round counts the same hours again.
                 (self.report.replaced, self.report.expired, self.report.erased_rows) = counts;
             }
-            (self.compactor.crashes.on_step)(None);
+            self.compactor.crashes.step(None);
             match outcome {
                 Ok(acted) => acted.into_iter().for_each(|hour| *actions.entry(hour).or_default() += 1),
                 Err(Error::Conflict) => conflicts += 1,
@@ -108,13 +124,6 @@ impl<'j> DayJob<'j> {
             self.compactor.storage.remove_empty_directories(self.table, self.day);
         }
         Ok(())
-    }
-
-    fn remember(&mut self, manifest: &Manifest) {
-        for (listener, segment) in manifest.merged().flat_map(|merged| merged.cover.listeners()) {
-            self.note_segment(listener, segment);
-        }
-        self.compactor.outlines.insert((self.table, self.day), manifest.outline());
     }
 
     /// Counts the copies that made it into `manifest`. A commit can succeed although its retry reports a conflict.
@@ -161,7 +170,7 @@ impl<'j> DayJob<'j> {
         if self.task.mode == Mode::DryRun {
             queue.clear();
             self.count_committed(&manifest);
-            self.remember(&manifest);
+            self.compactor.remember(self.table, self.day, &manifest);
             // Its version is not what the store has.
             self.compactor.outlines.entry((self.table, self.day)).or_default().version = u64::MAX;
             return Ok(Vec::new());
@@ -174,7 +183,7 @@ impl<'j> DayJob<'j> {
         let versions = catalog::commit(&storage, self.table, self.day, &mut manifest).await?;
         self.expired = Expired::default();
         self.count_committed(&manifest);
-        self.remember(&manifest);
+        self.compactor.remember(self.table, self.day, &manifest);
         let markers = finished.iter().filter_map(|hour| self.markers.remove(hour)).flatten().collect();
         self.tidy(markers).await;
         let removes_rows = erases || actions.iter().any(|(_, action)| matches!(action, Action::Expire(_)));
@@ -184,10 +193,16 @@ impl<'j> DayJob<'j> {
             _ => Collect::IfDue,
         };
         self.collect_garbage(&versions, collect).await?;
+        if self.task.mode == Mode::Complete {
+            self.delete_replaced_copies(&manifest).await;
+        }
         queue.retain(|hour| !finished.contains(hour));
+        if self.is_behind {
+            self.compactor.publish_backlog(self.table, |hour| queue.contains(&hour)).await;
+        }
         let mut acted = Vec::new();
         for (hour, action) in actions {
-            (self.compactor.crashes.on_step)(Some(Step::new(self.table, hour)));
+            self.compactor.crashes.step(Some(Step::new(self.table, hour)));
             self.act(hour, action, manifest.hour(hour)).await?;
             acted.push(hour);
         }
@@ -207,29 +222,49 @@ impl<'j> DayJob<'j> {
         let lists_copies = manifest.merged().next().is_some() || self.task.mode != Mode::Background;
         let copies = if lists_copies { storage.list_copies(self.table, self.day).await? } else { BTreeMap::new() };
         manifest.drop_lost_daily(self.table, self.day, |key| copies.get(&storage.path(key)).copied());
-        let (mut finished, mut actions, mut objects) = (Vec::new(), Vec::new(), 0);
+        let (mut outcomes, mut jobs, mut objects) = (Vec::new(), Vec::new(), 0);
+        // A dry run stores nothing that another round could start from.
+        let deadline = if self.task.mode == Mode::DryRun { i64::MAX } else { started + ROUND_MICROS };
         for hour in queue.iter().copied().rev() {
             let now = self.compactor.now();
-            self.compactor.lease.renew(&storage, now).await?;
-            (self.compactor.crashes.on_step)(Some(Step::new(self.table, hour)));
+            self.compactor.lease.renew(&storage, self.table, now).await?;
+            self.compactor.crashes.step(Some(Step::new(self.table, hour)));
             let is_absent = existing.as_ref().is_some_and(|existing| !existing.contains(&hour));
             let listing =
                 self.list(hour, (is_absent && manifest.hour(hour).summary_bytes == 0).then_some(started)).await?;
-            match self.plan_hour(manifest, hour, listing, &copies).await? {
-                Outcome::Finished => finished.push(hour),
-                Outcome::MoreToMerge => (),
-                Outcome::Act(action) => {
-                    objects += action.objects();
-                    actions.push((hour, action));
+            let outcome = self.plan_hour(manifest, hour, listing, &copies).await?;
+            match &outcome {
+                Outcome::Act(action) => objects += action.objects(),
+                Outcome::Merge(merges, listing) => {
+                    jobs.extend(merges.jobs.iter().cloned());
+                    objects += listing.len();
                 }
+                Outcome::Finished | Outcome::MoreToMerge => (),
             }
-            // A dry run stores nothing that another round could start from.
-            let is_long = objects >= ROUND_OBJECTS_MAX || self.compactor.now() >= started + ROUND_MICROS;
-            if is_long && self.task.mode != Mode::DryRun {
+            outcomes.push((hour, outcome));
+            if objects >= ROUND_OBJECTS_MAX || jobs.len() >= ROUND_JOBS || self.compactor.now() >= deadline {
                 break;
             }
         }
         self.copies = copies;
+        let results = self.run_jobs(&jobs, deadline).await?;
+        self.is_behind = results.iter().any(Option::is_none) || (!jobs.is_empty() && outcomes.len() < queue.len());
+        let (mut finished, mut actions, mut results) = (Vec::new(), Vec::new(), results.into_iter());
+        for (hour, mut outcome) in outcomes {
+            if let Outcome::Merge(merges, listing) = outcome {
+                self.compactor.crashes.step(Some(Step::new(self.table, hour)));
+                let (version, state) = (manifest.version + 1, manifest.hour_mut(hour));
+                if self.enter(state, &listing, &merges, &mut results).await? {
+                    continue;
+                }
+                outcome = self.conclude(state, hour, listing, version).await?;
+            }
+            match outcome {
+                Outcome::Finished => finished.push(hour),
+                Outcome::Act(action) => actions.push((hour, action)),
+                Outcome::Merge(..) | Outcome::MoreToMerge => (),
+            }
+        }
         Ok((finished, actions))
     }
 }

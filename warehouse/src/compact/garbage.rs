@@ -1,6 +1,6 @@
 //! Deletes the copies and side objects that no manifest needs, and old manifests.
 use super::day::DayJob;
-use crate::catalog::{self, State, Versions};
+use crate::catalog::{self, Manifest, Merged, State, Versions};
 use crate::error::{Error, Result};
 use crate::layout::MergedId;
 use metlog_schemas::time::HOUR;
@@ -65,6 +65,15 @@ impl DayJob<'_> {
         }
         self.tidy(all[..first_kept].iter().map(|(_, meta)| meta.location.clone()).collect()).await;
         Ok(())
+    }
+
+    /// Deletes the copies that this job has both written and moved into the table. They get no grace, as their originals
+    /// got none: only a query that began in those seconds can be reading them.
+    pub(super) async fn delete_replaced_copies(&mut self, manifest: &Manifest) {
+        let is_new = |merged: &Merged| merged.state == State::Replaced && merged.created_at >= self.started_at;
+        let new = manifest.merged_by_hour(self.day).filter(|(_, merged)| is_new(merged));
+        let paths = new.map(|(hour, merged)| self.compactor.storage.path(&merged.id.copy_key(self.table, hour)));
+        self.tidy(paths.filter(|path| self.copies.contains_key(path)).collect()).await;
     }
 
     /// Deletes objects that only take up space, and returns true if it could. A failure is reported once for the day,

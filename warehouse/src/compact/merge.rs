@@ -1,116 +1,197 @@
-//! Writes the copy that `policy` chooses for an hour.
-use super::crashes::Step;
+//! Turns what `policy` chooses for an hour into jobs, and enters their copies in the hour's state.
+use super::Mode;
 use super::day::DayJob;
 use super::policy::{self, Candidate, Situation, Work};
-use super::{Mode, download};
+use super::work::{Done, Job, Uploaded, Worker};
 use crate::catalog::{self, HourState, Merged, State};
-use crate::codec::{Merger, Output};
 use crate::error::{Error, Result};
 use crate::layout::{self, Kind, MergedId, Side};
-use crate::read::Resolver;
 use crate::storage::Listed;
-use bytes::Bytes;
-use futures::StreamExt;
 use metlog_schemas::time::Hour;
 use metlog_store::late::LATE_AFTER_MICROS;
-use object_store::ObjectMeta;
 use rand::RngExt;
 
 #[derive(Debug, Clone, Copy)]
-enum Input<'l> {
-    Original(&'l Listed),
-    Copy(&'l Merged),
+enum Input {
+    /// Its position in the hour's listing.
+    Original(usize),
+    Copy(MergedId),
 }
 
-/// Whether an hour needs another look after a merge.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Merging {
-    Finished,
-    InputsLeft,
+/// The merges that an hour needs next. Their inputs are disjoint.
+#[derive(Debug, Default)]
+pub(super) struct Merges {
+    pub(super) jobs: Vec<Job>,
+    /// Of each job.
+    inputs: Vec<Vec<Input>>,
+    /// When the oldest original was stored that is due for these merges or later ones, and for later ones only.
+    pending_since: Option<i64>,
+    waiting_since: Option<i64>,
+}
+
+/// Objects that may be merged with each other.
+#[derive(Default)]
+struct Candidates<'s> {
+    /// Their positions in the listing.
+    originals: Vec<usize>,
+    copies: Vec<&'s Merged>,
+    /// True if the hour has a merged object, and can be sealed once these are merged too.
+    is_worth_sealing: bool,
 }
 
 impl DayJob<'_> {
-    /// Writes at most one copy, for the manifest `version`, and enters it in `state`.
-    pub(super) async fn merge(
+    /// Plans the copies for the manifest `version`.
+    pub(super) async fn plan_merges(
         &mut self,
         state: &mut HourState,
         hour: Hour,
         listing: &[Listed],
         version: u64,
-    ) -> Result<Merging> {
-        let originals = self.pending(state, hour, listing);
+    ) -> Result<Merges> {
+        let is_replace_due = self.is_replace_due(hour);
+        // Settled originals are kept apart from the others, which would hold back their replacement.
+        let is_held = |original: &Listed| is_replace_due && !self.is_settled(original);
+        let holds = |merged: &Merged, wanted: bool| merged.inputs_in(listing).any(|it| is_held(it) == wanted);
+        state.merged.retain(|it| it.state != State::Copy || !(holds(it, true) && holds(it, false)));
+        let mut settled = Candidates { is_worth_sealing: !state.merged.is_empty(), ..Candidates::default() };
+        let mut held = Candidates::default();
+        for at in (0..listing.len()).filter(|at| self.is_pending(state, &listing[*at])) {
+            if is_held(&listing[at]) { &mut held } else { &mut settled }.originals.push(at);
+        }
+        let piece_bytes = self.compactor.crashes.piece_bytes(self.table, hour);
         // Only a dry run meets copies of this version, and it has not stored them.
         let is_stored = |merged: &&Merged| merged.state == State::Copy && merged.id.version() != version;
-        let has_crashed = self.compactor.crashes.piece_bytes(self.table, hour).is_some();
-        let copies: Vec<&Merged> = state.merged.iter().filter(is_stored).filter(|_| !has_crashed).collect();
-        let plan = policy::plan(&self.situation(state, hour, &originals, &copies));
-        plan.too_large.iter().for_each(|at| self.skip_for_memory(originals[*at]));
-        let inputs: Vec<Input<'_>> = match &plan.work {
-            Work::Nothing => return Ok(Merging::Finished),
-            Work::CopyIfIndexed(at) if !self.would_get_index(originals[*at]).await? => return Ok(Merging::Finished),
-            Work::Wait => Vec::new(),
-            Work::CopyLarge(at) | Work::CopyIfIndexed(at) => vec![Input::Original(originals[*at])],
-            Work::Merge { copies: old, originals: new } => {
-                let old = old.iter().map(|at| Input::Copy(copies[*at]));
-                old.chain(new.iter().map(|at| Input::Original(originals[*at]))).collect()
+        settled
+            .copies
+            .extend(state.merged.iter().filter(is_stored).filter(|it| piece_bytes.is_none() && !holds(it, true)));
+
+        let mut merges = Merges::default();
+        for candidates in [settled, held] {
+            let plan = policy::plan(&self.situation(hour, listing, &candidates));
+            let original = |at: usize| &listing[candidates.originals[at]];
+            plan.too_large.iter().for_each(|at| self.skip_for_memory(original(*at)));
+            merges.pending_since = merges.pending_since.into_iter().chain(plan.pending_since).min();
+            merges.waiting_since = merges.waiting_since.into_iter().chain(plan.waiting_since).min();
+            for work in plan.work {
+                let (copies, originals) = match work {
+                    Work::CopyIfIndexed(at) if !self.would_get_index(original(at)).await? => continue,
+                    Work::CopyIfIndexed(at) => (Vec::new(), vec![at]),
+                    Work::Merge { copies, originals } => (copies, originals),
+                };
+                let copies = copies.iter().map(|at| candidates.copies[*at]);
+                let copies = copies.map(|it| (Input::Copy(it.id), (it.id.copy_key(self.table, hour), it.size)));
+                let originals = originals.iter().map(|at| candidates.originals[*at]);
+                let originals =
+                    originals.map(|at| (Input::Original(at), (listing[at].path.key(), listing[at].meta.size)));
+                let (inputs, named) = copies.chain(originals).unzip();
+                merges.inputs.push(inputs);
+                merges.jobs.push(Job { hour: hour.0, version, inputs: named, piece_bytes });
             }
-        };
-        let waits = inputs.is_empty() || self.task.erase.is_some();
-        if waits || self.is_low_on_disk() {
-            self.report.is_low_on_disk |= !waits;
-            state.pending_since = plan.pending_since;
-            return Ok(Merging::Finished);
         }
-        let pending_since = plan.pending_since.or(Some(self.compactor.now()));
-        let Some((output, added, is_cut_short)) = self.build(hour, &inputs).await? else {
-            state.pending_since = pending_since;
-            return Ok(Merging::InputsLeft);
-        };
-        let merged = self.write_copy(output, hour, version, &added, listing).await?;
-        (self.compactor.crashes.on_step)(Some(Step::new(self.table, hour)));
-        let superseded: Vec<MergedId> =
-            added.iter().filter_map(|input| if let Input::Copy(copy) = input { Some(copy.id) } else { None }).collect();
-        self.uncommitted.push((merged.id, (added.len() - superseded.len()) as u64));
-        state.merged.retain(|merged| !superseded.contains(&merged.id));
-        state.merged.push(merged);
-        let has_more = is_cut_short || matches!(plan.work, Work::CopyLarge(_));
-        state.pending_since = pending_since.filter(|_| has_more);
-        Ok(if has_more { Merging::InputsLeft } else { Merging::Finished })
+        state.pending_since = merges.waiting_since;
+        if !merges.jobs.is_empty() && (self.task.erase.is_some() || self.compactor.is_low_on_disk()) {
+            self.report.is_low_on_disk |= self.task.erase.is_none();
+            state.pending_since = merges.pending_since;
+            return Ok(Merges::default());
+        }
+        Ok(merges)
     }
 
-    fn situation(&self, state: &HourState, hour: Hour, originals: &[&Listed], copies: &[&Merged]) -> Situation {
+    /// Carries out the jobs. After `deadline`, in µs, the rest are left to the next round.
+    pub(super) async fn run_jobs(&mut self, jobs: &[Job], deadline: i64) -> Result<Vec<Option<Done>>> {
+        if self.builds_objects() {
+            let worker = self.worker();
+            return self.compactor.run_jobs(&worker, jobs, deadline).await;
+        }
+        let mut pretend = |job: &Job| {
+            let id = MergedId::new(job.version, self.compactor.random.random());
+            Some(Done { copy: Some(Uploaded { id, size: 0, sides: Default::default() }), ..Done::default() })
+        };
+        Ok(jobs.iter().map(&mut pretend).collect())
+    }
+
+    pub(super) fn worker(&self) -> Worker {
+        let preview = (self.task.mode == Mode::DryRun).then(|| self.task.cutoffs.clone());
+        Worker { preview, ..self.compactor.worker(self.table) }
+    }
+
+    /// Enters the copies in `state`, taking a result for each job. Returns true if inputs are left.
+    pub(super) async fn enter(
+        &mut self,
+        state: &mut HourState,
+        listing: &[Listed],
+        merges: &Merges,
+        results: &mut impl Iterator<Item = Option<Done>>,
+    ) -> Result<bool> {
+        let mut has_more = false;
+        for (job, inputs) in merges.jobs.iter().zip(&merges.inputs) {
+            let done = results.next().flatten().unwrap_or_default();
+            for (at, (input, (key, size))) in inputs.iter().zip(&job.inputs).enumerate() {
+                let Some(reason) = done.unreadable.get(&at) else { continue };
+                self.report.note_unreadable(key, reason);
+                if let Input::Original(_) = input {
+                    self.compactor.skipped.insert((key.clone(), *size));
+                    continue;
+                }
+                // Its inputs are still there, and the next round merges them again.
+                if self.task.mode != Mode::DryRun {
+                    self.compactor.storage.delete(vec![self.compactor.storage.path(key)]).await?;
+                }
+                return Err(Error::Conflict);
+            }
+            has_more |= done.left > 0 || done.copy.is_none();
+            let Some(Uploaded { id, size, sides }) = done.copy else { continue };
+            let (mut originals, mut new) = (Vec::new(), 0);
+            let added = inputs.iter().take(inputs.len().saturating_sub(done.left)).enumerate();
+            for (_, input) in added.filter(|(at, _)| !done.unreadable.contains_key(at)) {
+                match *input {
+                    Input::Original(at) => {
+                        originals.push(&listing[at]);
+                        self.compactor.pace.merged_bytes += listing[at].meta.size;
+                        new += 1;
+                    }
+                    Input::Copy(old) => {
+                        let superseded = state.merged.extract_if(.., |merged| merged.id == old);
+                        superseded.for_each(|merged| originals.extend(merged.inputs_in(listing)));
+                    }
+                }
+            }
+            self.uncommitted.push((id, new));
+            state.merged.push(Merged {
+                id,
+                state: State::Copy,
+                created_at: self.compactor.now(),
+                size,
+                sides,
+                summary_size: None,
+                inputs: catalog::fingerprint(originals.iter().copied()),
+                cover: originals.iter().map(|original| &original.path).collect(),
+            });
+        }
+        if has_more {
+            state.pending_since = merges.pending_since.or(Some(self.compactor.now()));
+        }
+        Ok(has_more)
+    }
+
+    fn situation(&self, hour: Hour, listing: &[Listed], candidates: &Candidates<'_>) -> Situation {
         let now = self.compactor.now();
-        let original =
-            |it: &&Listed| Candidate { size: it.meta.size, stored_at: it.meta.last_modified.timestamp_micros() };
+        let original = |at: &usize| {
+            let meta = &listing[*at].meta;
+            Candidate { size: meta.size, stored_at: meta.last_modified.timestamp_micros() }
+        };
         Situation {
             now,
             is_over: self.task.mode != Mode::Background || now >= layout::end(hour) + LATE_AFTER_MICROS,
             has_index: Side::of(self.table).any(|side| side == Side::Search),
-            originals: originals.iter().map(original).collect(),
-            copies: copies.iter().map(|copy| Candidate { size: copy.size, stored_at: copy.created_at }).collect(),
-            has_copies: state.merged.iter().any(|merged| merged.state == State::Copy),
+            originals: candidates.originals.iter().map(original).collect(),
+            copies: candidates.copies.iter().map(|it| Candidate { size: it.size, stored_at: it.created_at }).collect(),
+            is_worth_sealing: candidates.is_worth_sealing,
             original_bytes_max: self.compactor.original_bytes_max,
+            job_bytes: self.compactor.job_bytes,
             // An erasure copies nothing, and skips nothing.
             memory_bytes: if self.task.erase.is_some() { u64::MAX } else { self.compactor.memory_bytes },
         }
-    }
-
-    /// A merged object, the inputs that it holds, and true if it was full before the last. `None` if it has to be
-    /// started again without an input that cannot be decoded.
-    async fn build<'l>(&mut self, hour: Hour, inputs: &[Input<'l>]) -> Result<Option<(Output, Vec<Input<'l>>, bool)>> {
-        if !self.builds_objects() {
-            return Ok(Some((Output { object: Bytes::new(), sides: Vec::new() }, inputs.to_vec(), false)));
-        }
-        let mut merger = self.compactor.codec.merger(self.table)?;
-        let (added, is_cut_short) = self.add_inputs(merger.as_mut(), hour, inputs).await?;
-        if merger.is_spoiled() || added.is_empty() {
-            return Ok(None);
-        }
-        Ok(Some((merger.finish()?, added, is_cut_short)))
-    }
-
-    pub(super) fn is_low_on_disk(&self) -> bool {
-        self.compactor.storage.free_bytes().is_some_and(|free| free < self.compactor.free_bytes_min)
     }
 
     /// Logs an original that there is no memory to copy, and leaves it out from now on.
@@ -127,95 +208,11 @@ impl DayJob<'_> {
         Ok(footer.map_or(0, |footer| footer.file_metadata().num_rows()) >= self.compactor.indexed_rows_min)
     }
 
-    /// The originals that can be merged.
-    fn pending<'l>(&self, state: &HourState, hour: Hour, listing: &'l [Listed]) -> Vec<&'l Listed> {
-        let (is_replace_due, skipped) = (self.is_replace_due(hour), &self.compactor.skipped);
-        let is_pending = |object: &&Listed| {
-            Kind::from(&object.path) == Kind::Original
-                && !state.merged.iter().any(|merged| merged.cover.contains(&object.path))
-                && (!is_replace_due || self.is_settled(object))
-                && (skipped.is_empty() || !skipped.contains(&(object.path.key(), object.meta.size)))
-        };
-        listing.iter().filter(is_pending).collect()
-    }
-
-    /// Adds inputs until the merger is full or spoiled. Returns those added, and true if it did not get to the last.
-    async fn add_inputs<'l>(
-        &mut self,
-        merger: &mut dyn Merger,
-        hour: Hour,
-        inputs: &[Input<'l>],
-    ) -> Result<(Vec<Input<'l>>, bool)> {
-        let storage = self.compactor.storage.clone();
-        let resolver = Resolver { storage: &storage, table: self.table, hot: None };
-        let meta = |input: &Input<'_>| match input {
-            Input::Original(original) => original.meta.clone(),
-            Input::Copy(copy) => resolver.copy(hour, copy).meta,
-        };
-        let metas: Vec<ObjectMeta> = inputs.iter().map(meta).collect();
-        let name = |meta: &ObjectMeta| (storage.key(&meta.location).to_owned(), meta.size);
-        // One input cannot be merged in smaller pieces, so it is to blame for a crash until its copy is stored.
-        let blamed = metas.first().filter(|_| metas.len() == 1).map(name);
-        (self.compactor.crashes.on_step)(Some(Step::new(self.table, hour).merging(blamed.clone(), 0)));
-        let (mut added, mut downloads) = (Vec::new(), std::pin::pin!(download(&storage, metas)));
-        let (mut input_bytes, piece_bytes) = (0, self.compactor.crashes.piece_bytes(self.table, hour));
-        for input in inputs {
-            let is_full = merger.is_full() || piece_bytes.is_some_and(|bytes| input_bytes >= bytes);
-            // At least two, so that every merge reduces the number of objects.
-            if merger.is_spoiled() || (added.len() >= 2 && is_full) {
-                return Ok((added, true));
-            }
-            let (meta, bytes) = downloads.next().await.unwrap_or(Err(Error::Conflict))?;
-            input_bytes += meta.size;
-            let step = |input| Some(Step::new(self.table, hour).merging(input, input_bytes));
-            (self.compactor.crashes.on_step)(step(Some(name(&meta))));
-            let outcome = self.as_merged(hour, bytes).and_then(|bytes| merger.add(bytes));
-            (self.compactor.crashes.on_step)(step(blamed.clone()));
-            match (self.compactor.skip_unreadable(&meta, outcome, self.report)?, input) {
-                (Some(()), _) => added.push(*input),
-                (None, Input::Original(original)) => {
-                    self.compactor.skipped.insert((original.path.key(), meta.size));
-                }
-                (None, Input::Copy(_)) if self.task.mode == Mode::DryRun => return Err(Error::Conflict),
-                // Its inputs are still there, and the next round merges them again.
-                (None, Input::Copy(_)) => return storage.delete(vec![meta.location]).await.and(Err(Error::Conflict)),
-            }
-        }
-        Ok((added, false))
-    }
-
-    async fn write_copy(
-        &mut self,
-        output: Output,
-        hour: Hour,
-        version: u64,
-        inputs: &[Input<'_>],
-        listing: &[Listed],
-    ) -> Result<Merged> {
-        let mut originals: Vec<&Listed> = Vec::new();
-        for input in inputs {
-            match input {
-                Input::Original(original) => originals.push(original),
-                Input::Copy(copy) => originals.extend(copy.inputs_in(listing)),
-            }
-        }
-        let id = MergedId::new(version, self.compactor.random.random());
-        let mut merged = Merged {
-            id,
-            state: State::Copy,
-            created_at: self.compactor.now(),
-            size: output.object.len() as u64,
-            sides: Default::default(),
-            summary_size: None,
-            inputs: catalog::fingerprint(originals.iter().copied()),
-            cover: originals.iter().map(|original| &original.path).collect(),
-        };
-        self.store(&id.copy_key(self.table, hour), output.object).await?;
-        self.store_sides(&mut merged, hour, id, output.sides, None).await?;
-        Ok(merged)
-    }
-
-    pub(super) async fn store(&self, key: &str, bytes: Bytes) -> Result<()> {
-        if self.task.mode == Mode::DryRun { Ok(()) } else { self.compactor.storage.put(key, bytes).await }
+    /// True for an original that can be merged, and is not yet.
+    fn is_pending(&self, state: &HourState, object: &Listed) -> bool {
+        let skipped = &self.compactor.skipped;
+        Kind::from(&object.path) == Kind::Original
+            && !state.merged.iter().any(|merged| merged.cover.contains(&object.path))
+            && (skipped.is_empty() || !skipped.contains(&(object.path.key(), object.meta.size)))
     }
 }

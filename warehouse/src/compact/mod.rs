@@ -4,6 +4,7 @@
 //! it compares each hour's listing with its manifest (`plan`), commits what it has decided (`day`), and only then changes
 //! the table (`action`). The next pass finds any unfinished work in the same way.
 mod action;
+mod backlog;
 mod cap;
 mod crashes;
 mod daily;
@@ -12,6 +13,7 @@ mod export;
 mod garbage;
 mod lease;
 mod merge;
+mod outlines;
 mod plan;
 mod policy;
 mod preview;
@@ -20,11 +22,15 @@ mod settings;
 mod sides;
 mod sweep;
 mod traces;
+mod work;
 
+pub use backlog::merge_status;
 pub use cap::{CapObstacle, CapOutcome};
 pub use crashes::Step;
+pub use lease::Role;
 pub use report::{Progress, Report};
 pub use settings::{Retention, Settings};
+pub use work::default_workers;
 
 use crate::catalog::{self, Manifest, Versions};
 use crate::codec::{self, Codec, RowFilter};
@@ -40,8 +46,8 @@ use metlog_schemas::object_path::{ObjectPath, Partition};
 use metlog_schemas::table::Table;
 use metlog_schemas::time::{Hour, rfc3339};
 use metlog_schemas::warehouse_status::{TableStatus, WarehouseStatus};
-use metlog_store::Store;
 use metlog_store::late::COMPACTOR_KEY;
+use metlog_store::{ONE_COPY_KEY, Store};
 use object_store::ObjectMeta;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -52,6 +58,8 @@ use std::time::Duration;
 
 /// Where the last pass leaves its status.
 const STATUS_KEY: &str = "catalog/status.json";
+/// By then an hour has been merged for the last time, unless rows come late.
+const REPLACE_AFTER_DEFAULT: Duration = Duration::from_secs(30 * 60);
 /// Bytes of objects that are downloaded ahead.
 const PREFETCH_BYTES: u64 = 32 << 20;
 /// Copies must not take the last of a disk, which the journal probably shares.
@@ -70,11 +78,11 @@ pub enum Mode {
     DryRun,
 }
 
-/// Maintains one warehouse. Its futures do the work on rows themselves, so run them on a thread of their own.
+/// Maintains one warehouse. Unless it has workers, its futures do the work on rows themselves, so run them on a thread of their own.
 pub struct Compactor {
     storage: Storage,
     settings: Settings,
-    pub(crate) codec: Box<dyn Codec>,
+    pub(crate) codec: Arc<dyn Codec>,
     /// The time in µs.
     clock: Box<dyn Fn() -> i64>,
     pub(crate) random: StdRng,
@@ -94,6 +102,13 @@ pub struct Compactor {
     pub(crate) free_bytes_min: u64,
     /// An original of this size or more is not merged with others.
     pub(crate) original_bytes_max: u64,
+    /// A job merges about this many bytes at most.
+    pub(crate) job_bytes: u64,
+    workers: usize,
+    pub(crate) patience: work::Patience,
+    pace: backlog::Pace,
+    /// True if `replace_after` is to be set once the warehouse is known to have been created with that default.
+    follows_default: bool,
     /// In bytes. It decides which originals are too large to copy.
     memory_bytes: u64,
     /// An hour's only original is copied if it has this many rows.
@@ -107,7 +122,7 @@ impl Compactor {
     pub fn new(store: Store, settings: Settings) -> Compactor {
         Compactor {
             storage: store.into(),
-            codec: Box::new(codec::Parquet::new(settings.compression_level)),
+            codec: Arc::new(codec::Parquet::new(settings.compression_level)),
             settings,
             clock: Box::new(|| chrono::Utc::now().timestamp_micros()),
             random: StdRng::seed_from_u64(rand::random()),
@@ -121,6 +136,11 @@ impl Compactor {
             export_url: None,
             free_bytes_min: FREE_BYTES_MIN,
             original_bytes_max: policy::ORIGINAL_BYTES_MAX,
+            job_bytes: policy::JOB_BYTES,
+            workers: 1,
+            patience: work::PATIENCE,
+            pace: backlog::Pace::default(),
+            follows_default: false,
             memory_bytes: u64::MAX,
             indexed_rows_min: codec::search::ROWS_MIN as i64,
             daily_parts_min: daily::PARTS_MIN,
@@ -139,21 +159,42 @@ impl Compactor {
         Compactor { memory_bytes, ..self }
     }
 
+    /// Unless `replace_after` is set, replaces originals after half an hour in a warehouse that was created to keep each
+    /// row once.
+    #[must_use]
+    pub fn with_default_replacement(self) -> Compactor {
+        Compactor { follows_default: true, ..self }
+    }
+
+    /// Decides how it takes turns with other compactors.
+    #[must_use]
+    pub fn with_role(mut self, role: Role) -> Compactor {
+        self.lease.role = role;
+        self
+    }
+
     /// Calls `on_progress` before each day.
     #[must_use]
     pub fn with_progress(self, on_progress: impl FnMut(Progress) + 'static) -> Compactor {
         Compactor { on_progress: Box::new(on_progress), ..self }
     }
 
-    /// Runs a background pass, unless another compactor has claimed the current `interval`.
+    /// Runs a background pass, unless another compactor has claimed the current `interval`. A [`Role::Server`] then still
+    /// works on the tables that the other has not reached, and gives a report without a status.
     ///
     /// # Errors
     /// Same as [`Compactor::run`].
     pub async fn run_in_turn(&mut self, interval: Duration) -> Result<Option<Report>> {
-        if !self.lease.acquire(&self.storage, interval, (self.clock)()).await? {
+        let outcome = self.run_tables_in_turn(interval, &Table::ALL).await;
+        self.lease.end_turn();
+        outcome
+    }
+
+    pub(crate) async fn run_tables_in_turn(&mut self, interval: Duration, tables: &[Table]) -> Result<Option<Report>> {
+        if !self.lease.acquire(&self.storage, tables, interval, (self.clock)()).await? {
             return Ok(None);
         }
-        let mut report = self.run(Mode::Background).await?;
+        let mut report = self.run_tables(Mode::Background, tables).await?;
         self.retry_crashed_hours(&mut report).await;
         Ok(Some(report))
     }
@@ -172,9 +213,22 @@ impl Compactor {
         }
         let (mut report, mut status) = (Report::default(), read_status(&self.storage).await?.unwrap_or_default());
         let sweeps = mode != Mode::Background || self.now() >= status.swept_at + catalog::TRUST_MICROS / 2;
-        for table in tables {
-            let task = Task { mode, cutoffs: self.cutoffs(*table, 0), erase: None };
-            self.run_and_export(&task, *table, &mut report).await?;
+        if self.follows_default && self.settings.replace_after.is_none() {
+            self.settings.replace_after = self.storage.head(ONE_COPY_KEY).await?.map(|_| REPLACE_AFTER_DEFAULT);
+        }
+        let mut own = Vec::new();
+        for table in tables.iter().copied() {
+            if self.lease.acquire_table(&self.storage, table, (self.clock)()).await? {
+                let task = Task { mode, cutoffs: self.cutoffs(table, 0), erase: None };
+                self.run_and_export(&task, table, &mut report).await?;
+                own.push(table);
+            } else {
+                self.observe(table).await?;
+            }
+        }
+        if self.lease.is_guest() {
+            self.publish_pass(tables, &own).await;
+            return Ok(report);
         }
         status.tables = self.measure(tables).await?;
         let total: u64 = status.tables.values().map(|table| table.bytes).sum();
@@ -204,6 +258,10 @@ impl Compactor {
                 status.tables = self.measure(tables).await?;
             }
             self.update_daily(mode, tables, &mut status, &mut report).await;
+            self.publish_pass(tables, &own).await;
+            if sweeps && let Err(error) = work::remove_expired(&self.storage, self.now()).await {
+                tracing::warn!("warehouse: cannot delete old jobs: {error}");
+            }
             status.updated_at = self.now();
             status.replaces = self.settings.replace_after.is_some();
             let describe =
@@ -269,6 +327,10 @@ impl Compactor {
         (self.clock)()
     }
 
+    fn is_low_on_disk(&self) -> bool {
+        self.storage.free_bytes().is_some_and(|free| free < self.free_bytes_min)
+    }
+
     fn cutoffs(&self, table: Table, floor: i64) -> Cutoffs {
         Cutoffs::new(table, self.settings.retention.get(table.name()), self.now(), floor)
     }
@@ -304,6 +366,7 @@ impl Compactor {
         }
         self.outlines.retain(|(of, day), _| *of != table || days.contains(day));
         let mut store_errors = 0;
+        self.pace = backlog::Pace::starting_at(self.now());
         for (days_done, day) in days.iter().copied().rev().enumerate() {
             (self.on_progress)(Progress { table, days_done, days: days.len() });
             let markers = markers.split_off(&Hour(day.0 * 24));
@@ -318,6 +381,7 @@ impl Compactor {
                 }
             }
         }
+        self.withdraw_backlog(table).await;
         Ok(())
     }
 
@@ -363,10 +427,7 @@ impl Compactor {
     /// Turns the failure to decode an object into `None`, and reports it.
     fn skip_unreadable<T>(&self, meta: &ObjectMeta, result: Result<T>, report: &mut Report) -> Result<Option<T>> {
         let Err(Error::Parquet(error)) = result else { return result.map(Some) };
-        let key = self.storage.key(&meta.location);
-        if report.unreadable.insert(key.to_owned()) {
-            tracing::warn!("warehouse: skipping {key}: {error}");
-        }
+        report.note_unreadable(self.storage.key(&meta.location), &error);
         Ok(None)
     }
 }

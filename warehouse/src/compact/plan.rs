@@ -2,7 +2,7 @@
 use super::Mode;
 use super::action::Action;
 use super::day::DayJob;
-use super::merge::Merging;
+use super::merge::Merges;
 use super::settings::micros;
 use crate::catalog::{self, HourState, Manifest, Merged, State, Versions};
 use crate::codec::RowFilter;
@@ -29,7 +29,9 @@ pub(super) struct Listing {
 
 pub(super) enum Outcome {
     Finished,
-    /// One merged object could not take all inputs, or others may lack side objects.
+    /// To be carried out before the commit, on this listing.
+    Merge(Merges, Vec<Listed>),
+    /// Inputs are left, or merged objects may lack side objects.
     MoreToMerge,
     /// To be done after the commit.
     Act(Action),
@@ -47,15 +49,13 @@ impl DayJob<'_> {
             listing.summaries = self.compactor.storage.list(&layout::directory(trace_summary::NAME, hour)).await?;
         }
         listing.objects = self.compactor.storage.list_objects(&layout::directory(self.table.name(), hour)).await?;
-        listing.objects.iter().for_each(|object| self.note_segment(&object.path.listener, object.path.segment));
+        listing
+            .objects
+            .iter()
+            .for_each(|object| self.compactor.note_segment(&object.path.listener, object.path.segment));
+        let originals = listing.objects.iter().filter(|object| Kind::from(&object.path) == Kind::Original);
+        self.compactor.pace.note_listing(hour, originals, listing.started_at);
         Ok(listing)
-    }
-
-    pub(super) fn note_segment(&mut self, listener: &str, segment: u64) {
-        match self.compactor.last_segments.get_mut(listener) {
-            Some(last) => *last = segment.max(*last),
-            None => drop(self.compactor.last_segments.insert(listener.to_owned(), segment)),
-        }
     }
 
     /// True if an original's listener will not store it again: a listener starts a segment only when the last is stored.
@@ -91,7 +91,22 @@ impl DayJob<'_> {
             return Ok(Outcome::Act(action));
         }
         let (state, objects) = (manifest.hour_mut(hour), listing.objects);
-        if self.build_next(state, hour, &objects, version + 1).await? {
+        let merges = self.plan_merges(state, hour, &objects, version + 1).await?;
+        if merges.jobs.is_empty() {
+            return self.conclude(state, hour, objects, version + 1).await;
+        }
+        Ok(Outcome::Merge(merges, objects))
+    }
+
+    /// The rest of [`DayJob::plan_hour`], for an hour that has nothing left to merge into the manifest `version`.
+    pub(super) async fn conclude(
+        &mut self,
+        state: &mut HourState,
+        hour: Hour,
+        objects: Vec<Listed>,
+        version: u64,
+    ) -> Result<Outcome> {
+        if self.add_sides(state, hour, &objects, version).await? {
             return Ok(Outcome::MoreToMerge);
         }
         if self.start_replacing(state, hour, &objects) {
@@ -99,22 +114,6 @@ impl DayJob<'_> {
         }
         state.seal(hour, &objects);
         Ok(Outcome::Finished)
-    }
-
-    /// Writes the next copy or side objects that an hour needs. Returns true if it may need more.
-    pub(super) async fn build_next(
-        &mut self,
-        state: &mut HourState,
-        hour: Hour,
-        objects: &[Listed],
-        version: u64,
-    ) -> Result<bool> {
-        if self.is_replace_due(hour) {
-            // Its settled inputs are merged again, so that the others do not hold them back.
-            state.merged.retain(|it| it.state != State::Copy || self.has_settled(it, objects));
-        }
-        Ok(self.merge(state, hour, objects, version).await? == Merging::InputsLeft
-            || self.add_sides(state, hour, objects, version).await?)
     }
 
     /// A guard from the future is another compactor's, or else the catalog was lost during a replacement.

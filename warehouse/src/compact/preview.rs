@@ -5,9 +5,7 @@ use super::plan::Listing;
 use super::{Mode, download};
 use crate::catalog::{HourState, Manifest, State};
 use crate::error::{Error, Result};
-use crate::layout;
 use crate::storage::Listed;
-use bytes::Bytes;
 use futures::StreamExt;
 use metlog_schemas::object_path::ObjectPath;
 use metlog_schemas::time::Hour;
@@ -21,16 +19,6 @@ impl DayJob<'_> {
     /// a dry run with a cap builds them in memory.
     pub(super) fn builds_objects(&self) -> bool {
         self.task.mode != Mode::DryRun || self.compactor.settings.max_bytes.is_some()
-    }
-
-    /// An object as a real pass would find it when it merges: without the rows that have expired.
-    pub(super) fn as_merged(&self, hour: Hour, object: Bytes) -> Result<Bytes> {
-        let cutoffs = &self.task.cutoffs;
-        if self.task.mode != Mode::DryRun || cutoffs.rules(hour).is_none() {
-            return Ok(object);
-        }
-        let path = ObjectPath { table: self.table, partition: hour.into(), listener: layout::EMPTY.into(), segment: 0 };
-        Ok(self.compactor.codec.erase(&path, object, cutoffs)?.0)
     }
 
     /// Reports what would happen to an hour, and leaves in `manifest` what it would hold then, unless it expires.
@@ -53,7 +41,14 @@ impl DayJob<'_> {
             _ => (),
         }
         let state = manifest.hour_mut(hour);
-        while self.build_next(state, hour, objects, version).await? {}
+        loop {
+            let merges = self.plan_merges(state, hour, objects, version).await?;
+            let mut results = self.run_jobs(&merges.jobs, i64::MAX).await?.into_iter();
+            let has_more = self.enter(state, objects, &merges, &mut results).await?;
+            if !has_more && !self.add_sides(state, hour, objects, version).await? {
+                break;
+            }
+        }
         self.start_replacing(state, hour, objects);
         self.finish_replacing(state, hour, &mut sizes);
         state.listed.objects = sizes.len() as u64;

@@ -31,6 +31,14 @@ pub struct Report {
     pub status: WarehouseStatus,
 }
 
+impl Report {
+    pub(super) fn note_unreadable(&mut self, key: &str, reason: &dyn std::fmt::Display) {
+        if self.unreadable.insert(key.to_owned()) {
+            tracing::warn!("warehouse: skipping {key}: {reason}");
+        }
+    }
+}
+
 /// How far a pass has got.
 #[derive(Debug, Clone, Copy)]
 pub struct Progress {

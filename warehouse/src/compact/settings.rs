@@ -44,7 +44,7 @@ pub(super) fn micros(duration: Duration) -> i64 {
 
 /// The times before which a table's rows have expired. Each is the start of an hour, or 0.
 #[derive(Debug, Clone)]
-pub(super) struct Cutoffs {
+pub(crate) struct Cutoffs {
     table: Table,
     default: i64,
     owners: BTreeMap<String, i64>,

@@ -1,4 +1,4 @@
-//! Stores the side objects of merged objects, and builds those that an earlier release, an erasure or a loss left missing.
+//! Builds the side objects that an earlier release, an erasure or a loss left missing.
 use super::day::DayJob;
 use super::download;
 use crate::catalog::{HourState, Merged, State, StoredSide};
@@ -6,7 +6,6 @@ use crate::error::{Error, Result};
 use crate::layout::{MergedId, Side};
 use crate::read::Resolver;
 use crate::storage::Listed;
-use bytes::Bytes;
 use futures::StreamExt;
 use metlog_schemas::time::Hour;
 use object_store::path::Path;
@@ -14,23 +13,6 @@ use rand::RngExt;
 use std::collections::BTreeMap;
 
 impl DayJob<'_> {
-    pub(super) async fn store_sides(
-        &self,
-        merged: &mut Merged,
-        hour: Hour,
-        id: MergedId,
-        sides: Vec<(Side, Bytes)>,
-        source: Option<u32>,
-    ) -> Result<()> {
-        for (side, bytes) in sides {
-            merged.sides.insert(side.name().to_owned(), StoredSide { id, size: bytes.len() as u64, source });
-            if !bytes.is_empty() {
-                self.store(&side.key(self.table, hour, id), bytes).await?;
-            }
-        }
-        Ok(())
-    }
-
     /// Forgets the side objects that are not among `existing`, or whose object has been rewritten.
     pub(super) fn drop_lost_sides(
         &self,
@@ -56,10 +38,14 @@ impl DayJob<'_> {
         listing: &[Listed],
         version: u64,
     ) -> Result<bool> {
-        let storage = self.compactor.storage.clone();
+        let (storage, worker) = (self.compactor.storage.clone(), self.worker());
         for merged in &mut state.merged {
             let missing: Vec<Side> = Side::of(self.table).filter(|it| !merged.sides.contains_key(it.name())).collect();
-            if missing.is_empty() || !self.builds_objects() || self.task.erase.is_some() || self.is_low_on_disk() {
+            if missing.is_empty()
+                || !self.builds_objects()
+                || self.task.erase.is_some()
+                || self.compactor.is_low_on_disk()
+            {
                 continue;
             }
             let (meta, source) = match (merged.state, merged.replacement_in(listing)) {
@@ -75,13 +61,13 @@ impl DayJob<'_> {
             }
             let (meta, bytes) =
                 std::pin::pin!(download(&storage, vec![meta])).next().await.unwrap_or(Err(Error::Conflict))?;
-            let built = self.as_merged(hour, bytes).and_then(|it| self.compactor.codec.sides(self.table, it, &missing));
+            let built = worker.as_merged(hour, bytes).and_then(|it| worker.codec.sides(self.table, it, &missing));
             let Some(sides) = self.compactor.skip_unreadable(&meta, built, self.report)? else {
                 self.compactor.skipped.insert(version_key);
                 continue;
             };
             let id = MergedId::new(version, self.compactor.random.random());
-            self.store_sides(merged, hour, id, sides, source).await?;
+            merged.sides.extend(worker.store_sides(hour, id, sides, source).await?);
             return Ok(true);
         }
         Ok(false)

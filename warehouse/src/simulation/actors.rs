@@ -3,7 +3,7 @@ use super::Bug;
 use super::rows::{self, DEBUG, FIRST_HOUR, Row, SECRET, Secrets, Tiny};
 use super::store::{Client, pause};
 use crate::error::{Error, Result};
-use crate::{Catalog, Compactor, Hot, Mode, Object, Settings, layout, substitute_daily};
+use crate::{Catalog, Compactor, Hot, Mode, Object, Role, Settings, layout, substitute_daily};
 use bytes::Bytes;
 use metlog_schemas::object_path::{ObjectPath, Partition};
 use metlog_schemas::table::Table;
@@ -35,6 +35,8 @@ pub(super) struct Model {
     journals: [Journal; LISTENERS],
     rows: u8,
     has_started_erasing: bool,
+    /// True once faults have stopped.
+    pub(super) is_settling: bool,
     /// The rows that a completed erasure promised to remove.
     pub(super) erased: BTreeSet<Row>,
     pub(super) violations: Vec<String>,
@@ -57,6 +59,8 @@ pub(super) struct Run {
     pub(super) copies_alone: bool,
     /// True if two merged objects are enough for a daily object.
     pub(super) builds_daily: bool,
+    /// True if the warehouse was created to keep each row once.
+    pub(super) is_new: bool,
     pub(super) model: RefCell<Model>,
 }
 
@@ -154,9 +158,16 @@ impl Run {
         for keep in settings.retention.values_mut().filter_map(|retention| retention.default.as_mut()) {
             *keep -= Duration::from_secs(if self.has(Bug::ExpiresEarly) { 3_600 } else { 0 });
         }
-        let client = self.client.clone();
+        let (client, has_faults) = (self.client.clone(), !self.model.borrow().is_settling);
         let mut compactor = Compactor::new(store, settings).with_clock(move || client.world().now);
-        compactor.codec = Box::new(self.codec.clone());
+        compactor.codec = Arc::new(self.codec.clone());
+        // One in three is like a compactor of an earlier release: a single worker that shares nothing, and has no default.
+        if self.is_new && !has_faults || self.below(3) > 0 {
+            let role = if self.below(4) == 0 { Role::Host } else { Role::Server };
+            compactor = compactor.with_default_replacement().with_role(role).with_workers(1 + self.below(2));
+            compactor.job_bytes = [1, 1 << 20][self.below(2)];
+            (compactor.patience.polls, compactor.patience.pause) = (1 + self.below(40), Duration::ZERO);
+        }
         if self.copies_alone {
             (compactor.indexed_rows_min, compactor.original_bytes_max) = (0, 5);
         }
@@ -169,13 +180,25 @@ impl Run {
     pub(super) async fn compact(&self, mode: Mode, passes: usize) -> Result<bool> {
         let (mut compactor, mut is_complete) = (self.compactor(), false);
         for _ in 0..passes {
-            let report = compactor.run_tables(mode, &[Table::Messages]).await?;
+            let takes_turns = mode == Mode::Background && !self.model.borrow().is_settling && self.below(3) == 0;
+            let report = match takes_turns {
+                true => compactor.run_tables_in_turn(Duration::from_secs(300), &[Table::Messages]).await?,
+                false => Some(compactor.run_tables(mode, &[Table::Messages]).await?),
+            };
+            let Some(report) = report else { continue };
             self.count("merged", report.merged);
             self.count("replaced", report.replaced);
             self.count("expired", report.expired);
             is_complete = report.errors.is_empty();
         }
         Ok(is_complete)
+    }
+
+    /// Merges for a planner, as another server.
+    pub(super) async fn help(&self) -> Result<()> {
+        let taken = self.compactor().with_role(Role::Server).help().await?;
+        self.count("jobs of other servers", taken as u64);
+        Ok(())
     }
 
     pub(super) async fn erase(&self) -> Result<()> {

@@ -22,6 +22,8 @@ use store::{Client, World};
 
 const SEEDS: u64 = 2_000;
 const TURNS: usize = 70;
+/// The last process. It is not drawn like the others, but steps in while there is an offer.
+const HELPER: usize = 7;
 /// A run ends before an unacknowledged segment counts as settled.
 const END: i64 = FIRST_HOUR.start() + 100 * HOUR;
 
@@ -48,6 +50,14 @@ enum Bug {
     WholeDailyObjects,
     /// Daily objects are never deleted.
     KeepsDailyObjects,
+    /// Two jobs of a round have an input in common.
+    OverlappingJobs,
+    /// Another server reports inputs as merged that did not fit in its copy.
+    OverstatedResults,
+    /// The files of jobs are never deleted.
+    KeepsJobs,
+    /// A warehouse of an earlier release is taken for a new one.
+    ReplacesInOldWarehouse,
 }
 
 fn start(seed: u64, bug: Option<Bug>) -> Run {
@@ -60,7 +70,7 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
     let settings =
         Settings { replace_after, retention: [("messages".to_owned(), retention)].into(), ..Settings::default() };
     let codec = Tiny { rows_max: [4, 100][random.random_range(0..2)], bug };
-    let world = World {
+    let mut world = World {
         now: FIRST_HOUR.start() + HOUR,
         failure_rate: [0.0, 0.003, 0.02][random.random_range(0..3)],
         page_size: [3, 1_000][random.random_range(0..2)],
@@ -70,12 +80,18 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
         table_changes: 0,
         writes: 0,
     };
+    let is_new = world.random.random_bool(0.5);
+    if is_new || bug == Some(Bug::ReplacesInOldWarehouse) {
+        world.write(&metlog_store::ONE_COPY_KEY.into(), Some(Default::default()));
+    }
     let catalog = Arc::new(Catalog::new(Default::default(), None));
     let (copies_alone, builds_daily) = (seed % 5 >= 3, seed.is_multiple_of(2));
-    Run { client: Client::new(world), catalog, settings, codec, copies_alone, builds_daily, model: Default::default() }
+    let (client, model) = (Client::new(world), Default::default());
+    Run { client, catalog, settings, codec, copies_alone, builds_daily, is_new, model }
 }
 
-/// The next thing that process `slot` does: two listeners, two compactors, two readers and a user who erases.
+/// The next thing that process `slot` does: two listeners, two compactors, two readers, a user who erases, and a
+/// server that helps to merge.
 fn spawn(run: &Run, slot: usize) -> LocalBoxFuture<'_, ()> {
     let work = async move {
         match slot {
@@ -87,6 +103,7 @@ fn spawn(run: &Run, slot: usize) -> LocalBoxFuture<'_, ()> {
             }
             2 | 3 => run.compact([Mode::Background, Mode::Complete][run.below(2)], 1 + run.below(2)).await.map(drop),
             4 | 5 => run.query(run.below(3) == 0, run.below(2) == 0).await,
+            HELPER => run.help().await,
             _ if run.below(4) == 0 => run.erase().await,
             _ => Ok(()),
         }
@@ -96,18 +113,26 @@ fn spawn(run: &Run, slot: usize) -> LocalBoxFuture<'_, ()> {
 }
 
 fn interleave(run: &Run) {
-    let mut processes: [Option<LocalBoxFuture<'_, ()>>; 7] = Default::default();
-    let (mut stalled_until, mut checked) = ([0; 7], 0);
+    let mut processes: [Option<LocalBoxFuture<'_, ()>>; HELPER + 1] = Default::default();
+    let (mut stalled_until, mut checked) = ([0; HELPER], 0);
     for turn in 0..TURNS {
         let jump = [0, 0, 0, 0, 0, 60, 60, 240, 900, if run.below(30) == 0 { 50_000 } else { 3_000 }][run.below(10)];
         let now = run.client.world().now;
         run.client.world().now = END.min(now + jump * SECOND);
-        let slot = run.below(processes.len());
+        let slot = run.below(HELPER);
         if turn < stalled_until[slot] {
             continue;
         }
         let steps = 1 + run.below([8, 30, 120][run.below(3)]);
+        let pace = [0, 1, 8][run.below(3)];
         for _ in 0..steps {
+            let has_offer = run.client.world().below("catalog/jobs/").next().is_some();
+            for _ in 0..if has_offer || processes[HELPER].is_some() { pace } else { 0 } {
+                let helper = processes[HELPER].get_or_insert_with(|| spawn(run, HELPER));
+                if helper.poll_unpin(&mut Context::from_waker(Waker::noop())).is_ready() || run.below(200) == 0 {
+                    processes[HELPER] = None;
+                }
+            }
             let process = processes[slot].get_or_insert_with(|| spawn(run, slot));
             let is_done = process.poll_unpin(&mut Context::from_waker(Waker::noop())).is_ready();
             let changes = run.client.world().table_changes;
@@ -129,7 +154,7 @@ fn interleave(run: &Run) {
 
 /// Once faults stop, one pass finishes all work, and after the grace another leaves nothing that should be gone.
 async fn settle(run: &Run) -> crate::Result<()> {
-    run.client.world().failure_rate = 0.0;
+    (run.client.world().failure_rate, run.model.borrow_mut().is_settling) = (0.0, true);
     for listener in 0..LISTENERS {
         run.store_segment(listener, false).await?;
     }
@@ -144,7 +169,11 @@ async fn settle(run: &Run) -> crate::Result<()> {
     let (world, mut model) = (run.client.world(), run.model.borrow_mut());
     let mut problems = BTreeSet::new();
     problems.extend((!is_complete).then(|| "a pass without faults failed".to_owned()));
-    problems.extend(world.below("catalog/late/").map(|(meta, _)| format!("{} is left", meta.location)));
+    let left = world.below("catalog/late/").chain(world.below("catalog/jobs/"));
+    problems.extend(left.map(|(meta, _)| format!("{} is left", meta.location)));
+    let replacement = world.below("messages/").find(|(meta, _)| meta.location.as_ref().contains("metlog.merged"));
+    let replaces = run.is_new || run.settings.replace_after.is_some();
+    problems.extend(replacement.filter(|_| !replaces).map(|_| "originals were replaced unasked".to_owned()));
     for (meta, bytes) in world.below("messages/").chain(world.below("merged/")) {
         let is_dead = |row| run.is_expired(row, expired_by) || model.erased.contains(&row);
         if bytes[0] != 0 || rows::decode(bytes).any(is_dead) {
@@ -177,7 +206,9 @@ fn readers_see_each_row_once_whatever_fails() {
             assert_eq!(model.violations, [""; 0], "seed {seed}");
             model.events.into_iter().for_each(|(event, count)| *events.entry(event).or_default() += count);
         }
-        assert!(events["daily objects read"] > seeds / threads as u64 / 50, "{events:?}");
+        for rare in ["daily objects read", "jobs of other servers"] {
+            assert!(events[rare] > seeds / threads as u64 / 50, "{events:?}");
+        }
         for event in ["merged", "replaced", "expired", "erased", "kills", "queries of merged objects"] {
             assert!(events.get(event).is_some_and(|count| *count > seeds / threads as u64 / 10), "{event}: {events:?}");
         }
@@ -200,6 +231,10 @@ fn simulation_finds_each_planted_bug() {
         (Bug::KeepsCopies, "is left"),
         (Bug::WholeDailyObjects, "twice"),
         (Bug::KeepsDailyObjects, "daily-"),
+        (Bug::OverlappingJobs, "twice"),
+        (Bug::OverstatedResults, "not at all"),
+        (Bug::KeepsJobs, "catalog/jobs"),
+        (Bug::ReplacesInOldWarehouse, "unasked"),
     ] {
         let shows =
             |seed: &u64| simulate(*seed, Some(bug)).violations.iter().any(|violation| violation.contains(symptom));

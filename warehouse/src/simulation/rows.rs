@@ -1,6 +1,6 @@
 //! Rows and objects that are cheap to make: an object is a byte followed by its rows.
 use super::Bug;
-use crate::codec::{Codec, Merger, Output, RowFilter};
+use crate::codec::{Codec, Merger, Output, Reading, RowFilter};
 use crate::error::Result;
 use crate::layout::Side;
 use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, StringArray, TimestampMicrosecondArray};
@@ -67,7 +67,7 @@ fn without(object: &[u8], filter: &dyn RowFilter) -> Vec<Row> {
 }
 
 impl Codec for Tiny {
-    fn merger(&self, _: Table) -> Result<Box<dyn Merger>> {
+    fn merger(&self, _: Table, _: Reading) -> Result<Box<dyn Merger>> {
         Ok(Box::new((self.clone(), Vec::new())))
     }
 

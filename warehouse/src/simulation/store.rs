@@ -13,6 +13,7 @@ use object_store::{
 };
 use rand::RngExt;
 use rand::rngs::SmallRng;
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -45,15 +46,16 @@ impl World {
         later.take_while(move |(key, _)| key.starts_with(prefix)).map(|(_, object)| object)
     }
 
-    fn write(&mut self, path: &Path, bytes: Option<Bytes>) {
+    pub(super) fn write(&mut self, path: &Path, bytes: Option<Bytes>) {
         let (key, is_in_table) = (path.to_string(), path.as_ref().starts_with("messages/"));
         self.writes += 1;
         self.table_changes += u64::from(is_in_table);
         let age = if is_in_table && self.bug == Some(Bug::ReplacesUnsettled) { 8 * 86_400 * SECOND } else { 0 };
-        match bytes {
+        match bytes.map(|bytes| tamper(self.bug, &key, bytes)) {
             Some(_) if self.bug == Some(Bug::NoGuards) && key.contains("guard") => (),
             None if self.bug == Some(Bug::KeepsCopies) && key.starts_with("merged/") => (),
             None if self.bug == Some(Bug::KeepsDailyObjects) && key.contains(".daily-") => (),
+            None if self.bug == Some(Bug::KeepsJobs) && key.starts_with("catalog/jobs/") => (),
             None => drop(self.objects.remove(&key)),
             Some(bytes) => {
                 let meta = ObjectMeta {
@@ -76,6 +78,26 @@ impl World {
     fn fail(&mut self) -> Result<()> {
         if self.random.random_bool(self.failure_rate) { Err(failure()) } else { Ok(()) }
     }
+}
+
+/// Plants the bugs that are in what servers tell each other.
+fn tamper(bug: Option<Bug>, key: &str, bytes: Bytes) -> Bytes {
+    let mut content: Value = match (bug, key.rsplit('.').next()) {
+        (Some(Bug::OverlappingJobs), Some("offer")) | (Some(Bug::OverstatedResults), Some("result")) => {
+            serde_json::from_slice(&bytes).unwrap()
+        }
+        _ => return bytes,
+    };
+    if bug == Some(Bug::OverstatedResults) {
+        content["left"] = 0.into();
+    } else {
+        let jobs = content[1].as_array_mut().unwrap();
+        for at in 1..jobs.len() {
+            let shared = jobs[at - 1]["inputs"][0].clone();
+            jobs[at]["inputs"].as_array_mut().unwrap().insert(0, shared);
+        }
+    }
+    content.to_string().into()
 }
 
 fn failure() -> Error {

@@ -9,6 +9,7 @@ mod older_releases;
 mod quirks;
 mod removal;
 mod sides;
+mod workers;
 
 use crate::{Catalog, Compactor, Mode, Object, Report, RowFilter, Settings};
 use arrow::array::{AsArray, BooleanArray, RecordBatch, RecordBatchReader};

@@ -71,7 +71,7 @@ pub fn run(options: &DeleteOptions) -> Result<(), Failure> {
     let condition =
         Condition::new(table, &options.condition).map_err(|error| Failure::usage(format!("--where: {error}")))?;
     let (filter, runtime) = (Matching::from(condition), runtime()?);
-    let Opened { mut compactor, bar, emptiness } = open(&options.target, !options.dry_run, &runtime)?;
+    let Opened { mut compactor, bar, emptiness, .. } = open(&options.target, !options.dry_run, &runtime)?;
     emptiness.map_or(Ok(()), Err)?;
     let result = runtime.block_on(compactor.count(table, &filter));
     bar.finish_and_clear();

@@ -11,9 +11,18 @@ use crate::output::plural::counted;
 use crate::startup::sinks;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use metlog_schemas::error::with_causes;
+use metlog_store::Store;
 use metlog_warehouse::{Compactor, Place, Progress, Report};
+use nix::sys::resource::{Resource, setrlimit};
 use std::os::unix::fs::MetadataExt;
 use tokio::runtime::{Builder, Runtime};
+
+/// Makes allocations beyond this many bytes end the process, which `startup::compactor::limited` must have started.
+fn limit_memory(bytes: u64) -> Result<(), Failure> {
+    setrlimit(Resource::RLIMIT_CORE, 0, 0).map_err(Failure::failed)?;
+    let (_, ceiling) = nix::sys::resource::getrlimit(Resource::RLIMIT_DATA).map_err(Failure::failed)?;
+    setrlimit(Resource::RLIMIT_DATA, bytes.min(ceiling), bytes.min(ceiling)).map_err(Failure::failed)
+}
 
 /// The compactor itself runs on the calling thread; the runtime's threads only serve its requests.
 fn runtime() -> Result<Runtime, Failure> {
@@ -23,6 +32,9 @@ fn runtime() -> Result<Runtime, Failure> {
 /// A warehouse that a command works on.
 struct Opened {
     compactor: Compactor,
+    store: Store,
+    /// `warehouse.memory`
+    memory_bytes: u64,
     /// Shows the compactor's progress.
     bar: ProgressBar,
     /// The error for a command that cannot work on it because it is empty, if it is.
@@ -64,8 +76,8 @@ fn open(options: &WarehouseOptions, writes: bool, runtime: &Runtime) -> Result<O
         shown.set_length(days as u64);
         shown.set_position(days_done as u64);
     };
-    let compactor = Compactor::new(store, config.warehouse.settings).with_memory(config.warehouse.memory_bytes);
-    Ok(Opened { compactor: compactor.with_export(url).with_progress(show), bar, emptiness })
+    let compactor = config.warehouse.compactor_for(store.clone(), url).with_progress(show);
+    Ok(Opened { compactor, store, memory_bytes: config.warehouse.memory_bytes, bar, emptiness })
 }
 
 fn failed(error: metlog_warehouse::Error) -> Failure {

@@ -50,6 +50,18 @@ async fn a_new_name_withdraws_only_its_own_announcement() {
     assert!(store.objects.head(&announcement).await.is_err());
 }
 
+#[tokio::test]
+async fn only_a_warehouse_without_rows_is_marked_to_keep_one_copy() {
+    for is_new in [true, false] {
+        let (store, [data]) = (Faulty::default(), directories());
+        if !is_new {
+            put_unclaimed(&store, 50, 1).await;
+        }
+        write(&start("api", &data, &store).await, &store).await.unwrap();
+        assert_eq!(store.objects.head(&store.store().path(metlog_store::ONE_COPY_KEY)).await.is_ok(), is_new);
+    }
+}
+
 fn directories<const N: usize>() -> [TempDir; N] {
     std::array::from_fn(|_| tempdir().unwrap())
 }

@@ -7,7 +7,7 @@ use super::{Compactor, Mode, Report, download};
 use crate::catalog::{
     self, CLOSED_AFTER_MICROS, DailyKind, Manifest, Merged, State, StoredDaily, StoredSide, Versions,
 };
-use crate::codec::combine_sides;
+use crate::codec::{Reading, combine_sides};
 use crate::error::{Error, Result};
 use crate::layout::{self, Day, MergedId, Side};
 use crate::read::{Object, Resolver};
@@ -55,7 +55,7 @@ impl Compactor {
             let before = self.outlines[&key].daily_bytes();
             if !self.daily_changes(&self.outlines[&key], key, mode, room).is_empty() {
                 let outcome = self.change_daily(table, day, mode, room).await;
-                (self.crashes.on_step)(None);
+                self.crashes.step(None);
                 match outcome {
                     Ok(()) | Err(Error::Conflict) => (),
                     Err(error) => return report.errors.push((table, day, error)),
@@ -111,7 +111,7 @@ impl Compactor {
             // Generous, since one that turns out too large would be dropped and built again by turns.
             let estimate = 2 * parts.iter().map(|(_, it)| size(it) + index_size(it)).sum::<u64>();
             let bytes = stored.map_or(0, StoredDaily::bytes);
-            if is_due && estimate <= room && self.storage.free_bytes().is_none_or(|free| free >= self.free_bytes_min) {
+            if is_due && estimate <= room && !self.is_low_on_disk() {
                 room -= estimate;
                 changes.push((kind, Change::Build(parts.iter().map(|(hour, merged)| (*hour, merged.id)).collect())));
             } else if bytes <= room {
@@ -158,7 +158,7 @@ impl Compactor {
         kind: DailyKind,
         parts: &[(Hour, MergedId)],
     ) -> Result<()> {
-        (self.crashes.on_step)(parts.first().map(|(hour, _)| Step::new(table, *hour)));
+        self.crashes.step(parts.first().map(|(hour, _)| Step::new(table, *hour)));
         let wanted = manifest.merged_by_hour(day).filter(|(hour, merged)| parts.contains(&(*hour, merged.id)));
         let found = try_join_all(wanted.map(|(hour, merged)| self.current_version(table, hour, merged))).await?;
         let metas = found.iter().map(|(object, _)| object.part(kind).cloned().ok_or(Error::Conflict));
@@ -167,7 +167,7 @@ impl Compactor {
         let (object, index) = match kind.0 {
             Some(side) => (combine_sides(table, side, contents, self.settings.compression_level)?, None),
             None => {
-                let mut merger = self.codec.merger(table)?;
+                let mut merger = self.codec.merger(table, Reading::Eager)?;
                 contents.into_iter().try_for_each(|content| merger.add(content))?;
                 let output = merger.finish()?;
                 let is_indexed = output.object.len() >= INDEXED_BYTES_MIN

@@ -2,17 +2,25 @@
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_reports::number::{bytes, grouped, span};
+use metlog_schemas::merge_status::{MergeStatus, Outlook};
 use metlog_schemas::time::Hour;
 use metlog_schemas::warehouse_status::WarehouseStatus;
 
 /// Nothing before the first pass of a compactor. `now` is in µs.
-pub(super) fn card(status: &WarehouseStatus, now: i64) -> Markup {
+pub(super) fn card(status: &WarehouseStatus, merging: &MergeStatus, now: i64) -> Markup {
     let tables = status.tables.iter().filter(|(_, table)| table.bytes + table.expired_objects > 0);
     let (tables, warnings): (Vec<_>, _) = (tables.collect(), status.warnings());
+    let outlook = merging.describe(status, now, bytes);
+    let is_behind =
+        |table: &&str| matches!(merging.outlook(status, table, now), Outlook::FallsBehind | Outlook::Stopped);
     html! {
-        @if !tables.is_empty() || !warnings.is_empty() { section.card #warehouse {
+        @if !outlook.is_empty() || !warnings.is_empty() { section.card #warehouse {
             div.card-head { h2 { "Warehouse" } span.note { "as of the last compaction" } }
             @for warning in &warnings { p { span.badge.warn { "attention" } " " (visible(warning)) } }
+            @if !outlook.is_empty() { p {
+                @if merging.tables(status).iter().any(is_behind) { span.badge.warn { "attention" } " " }
+                (visible(&outlook.join(" ")))
+            } }
             @if !tables.is_empty() { div.scroll tabindex="0" role="region" aria-label="Warehouse" { table.data {
                 thead { tr {
                     th scope="col" { "table" }

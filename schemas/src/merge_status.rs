@@ -1,0 +1,139 @@
+//! Whether merging keeps up: published by compactors, and shown by the server, the web UI and `metlog status`.
+use crate::time::SECOND;
+use crate::warehouse_status::WarehouseStatus;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// A compactor that is at work publishes its backlog far more often than this many µs.
+const STALE_MICROS: i64 = 15 * 60 * SECOND;
+/// With the longest interval between passes, originals wait up to about this many seconds.
+const LAG_SECONDS_MAX: i64 = 90 * 60;
+
+/// What the compactors of a warehouse last said.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct MergeStatus {
+    /// The tables that have more to merge than fits in one round, by name.
+    pub backlogs: BTreeMap<String, Backlog>,
+    /// The size of the originals that `warehouse.replace_after` would delete; 0 if it is in effect.
+    pub reclaimable_bytes: u64,
+}
+
+/// The originals of a table that wait to be merged. Sizes are in bytes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Backlog {
+    /// When it was measured, in µs.
+    pub updated_at: i64,
+    /// Of the hours that have been listed.
+    pub bytes: u64,
+    /// The average since the pass came to this table.
+    pub merged_per_second: u64,
+    /// The average of the last minutes.
+    pub stored_per_second: u64,
+}
+
+impl Backlog {
+    /// A measurement with these fields.
+    pub fn new(updated_at: i64, bytes: u64, merged_per_second: u64, stored_per_second: u64) -> Backlog {
+        Backlog { updated_at, bytes, merged_per_second, stored_per_second }
+    }
+}
+
+/// How the merging of a table is doing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outlook {
+    /// It has no backlog.
+    KeepsUp,
+    /// The backlog will be gone in about this many seconds.
+    CatchesUp(u64),
+    /// Originals arrive faster than they are merged.
+    FallsBehind,
+    /// No compactor is at work.
+    Stopped,
+}
+
+impl MergeStatus {
+    /// The outlook of a table at `now`, in µs.
+    pub fn outlook(&self, warehouse: &WarehouseStatus, table: &str, now: i64) -> Outlook {
+        let is_fresh = |backlog: &Backlog| now.saturating_sub(backlog.updated_at) < STALE_MICROS;
+        let lag = warehouse.tables.get(table).map_or(0, |table| warehouse.merge_lag_seconds(table, now));
+        match self.backlogs.get(table) {
+            Some(backlog) if !is_fresh(backlog) => Outlook::Stopped,
+            Some(backlog) => match backlog.merged_per_second.saturating_sub(backlog.stored_per_second) {
+                0 => Outlook::FallsBehind,
+                gain => Outlook::CatchesUp(backlog.bytes.div_ceil(gain)),
+            },
+            None if lag <= LAG_SECONDS_MAX => Outlook::KeepsUp,
+            // The pass has not got past another table.
+            None if self.backlogs.values().any(is_fresh) => Outlook::FallsBehind,
+            None => Outlook::Stopped,
+        }
+    }
+
+    /// The names of the tables that have or had objects.
+    pub fn tables<'s>(&'s self, warehouse: &'s WarehouseStatus) -> std::collections::BTreeSet<&'s str> {
+        let stored = warehouse.tables.iter().filter(|(_, table)| table.bytes + table.expired_objects > 0);
+        stored.map(|(name, _)| name).chain(self.backlogs.keys()).map(String::as_str).collect()
+    }
+
+    /// A sentence on each table that does not keep up, or one for all. `size` formats bytes.
+    pub fn describe(&self, warehouse: &WarehouseStatus, now: i64, size: impl Fn(u64) -> String) -> Vec<String> {
+        let (tables, mut stopped, mut sentences) = (self.tables(warehouse), Vec::new(), Vec::new());
+        for table in &tables {
+            let waiting = self.backlogs.get(*table).map(|backlog| (size(backlog.bytes), backlog));
+            sentences.push(match (self.outlook(warehouse, table, now), waiting) {
+                (Outlook::CatchesUp(seconds), Some((bytes, _))) => {
+                    format!("Merging of {table} is catching up: {bytes} left, about {} min.", seconds.div_ceil(60))
+                }
+                (Outlook::FallsBehind, Some((bytes, backlog))) => format!(
+                    "Merging of {table} is falling behind: {bytes} left, {}/s arriving and {}/s merged. \
+                     Raise `warehouse.workers` and `warehouse.memory`, or add a server.",
+                    size(backlog.stored_per_second),
+                    size(backlog.merged_per_second),
+                ),
+                (Outlook::FallsBehind, None) => format!("Merging of {table} is waiting for another table."),
+                (Outlook::Stopped, _) => {
+                    stopped.push(*table);
+                    continue;
+                }
+                _ => continue,
+            });
+        }
+        sentences.extend((!stopped.is_empty()).then(|| format!("No compactor is merging {}.", stopped.join(", "))));
+        sentences.extend((sentences.is_empty() && !tables.is_empty()).then(|| "Merging keeps up.".to_owned()));
+        sentences.extend((self.reclaimable_bytes > 0).then(|| {
+            format!("Rows are kept twice; `warehouse.replace_after` would save {}.", size(self.reclaimable_bytes))
+        }));
+        sentences
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::warehouse_status::TableStatus;
+
+    #[test]
+    fn says_whether_merging_keeps_up_and_when_it_will() {
+        let tables = [("spans".to_owned(), TableStatus { bytes: 1, ..TableStatus::default() })].into();
+        let warehouse = WarehouseStatus { tables, ..WarehouseStatus::default() };
+        for (backlog, minute, expected) in [
+            (None, 90, "Merging keeps up."),
+            (None, 91, "No compactor is merging spans."),
+            (Some(("spans", 0, 30, 10)), 14, "Merging of spans is catching up: 6000 B left, about 5 min."),
+            (Some(("spans", 0, 30, 10)), 15, "No compactor is merging spans."),
+            (Some(("spans", 0, 10, 30)), 1, "falling behind: 6000 B left, 30 B/s arriving and 10 B/s merged."),
+            (Some(("metrics", 100, 30, 10)), 100, "Merging of spans is waiting for another table."),
+        ] {
+            let entry = |(table, minute, merged, stored): (&str, i64, u64, u64)| {
+                (table.to_owned(), Backlog::new(minute * 60 * SECOND, 6_000, merged, stored))
+            };
+            let status = MergeStatus { backlogs: backlog.into_iter().map(entry).collect(), reclaimable_bytes: 0 };
+            let text = status.describe(&warehouse, minute * 60 * SECOND, |bytes| format!("{bytes} B")).concat();
+            assert!(text.contains(expected), "{text}");
+        }
+    }
+}

@@ -1,0 +1,110 @@
+"""Servers share the merging, a new warehouse keeps each row once, and `compact` stays within its memory."""
+
+import contextlib
+import json
+import subprocess
+
+import duckdb
+import pyarrow
+import pyarrow.parquet
+from metlog_process import all_stored, free_port, until
+from test_compaction import hours_ago, message
+
+NO_COMPACTOR = '[warehouse]\ncompactor = "none"\n'
+
+
+def store(metlog, payload, age, now=None):
+    """Stores one message as a segment of its own."""
+    received = metlog.ledger()["received"]
+    metlog.send(metlog.metlog, [message(payload, age, now)])
+    until("the message arrives", lambda: metlog.ledger()["received"] > received)
+    all_stored(metlog)
+
+
+def template(metlog):
+    """A row as the listener stores it."""
+    store(metlog, "template", 0)
+    return pyarrow.parquet.ParquetFile(next(metlog.folder.glob("warehouse/messages/*/*/*.parquet"))).read()
+
+
+def with_column(rows, name, values):
+    return rows.set_column(rows.schema.get_field_index(name), name, values)
+
+
+def put(root, rows, at, name, **options):
+    directory = root / f"messages/{at:dt=%Y-%m-%d/hour=%H}"
+    directory.mkdir(parents=True, exist_ok=True)
+    rows = with_column(rows, "timestamp", pyarrow.array([at] * len(rows), rows["timestamp"].type))
+    pyarrow.parquet.write_table(rows, directory / "unfinished", **options)
+    (directory / "unfinished").rename(directory / name)
+
+
+def run(metlog, command):
+    return subprocess.run([metlog.binary, command, "--config", metlog.config], capture_output=True, text=True)
+
+
+def test_new_warehouse_keeps_each_row_once_unless_told_otherwise(start_metlog):
+    for setting, objects in [("", 2), ('replace_after = "never"\n', 4)]:
+        metlog, now = start_metlog(roll="100ms", extra=NO_COMPACTOR + setting), hours_ago(0)
+        for payload, age in [("a", 2), ("b", 2), ("c", 2), ("last", 0)]:
+            store(metlog, payload, age, now)
+        said = run(metlog, "compact").stdout
+        assert "Merging keeps up." in said and ("`warehouse.replace_after` would save" in said) == bool(setting)
+        root = metlog.folder / "warehouse"
+        assert len(list(root.glob("messages/*/*/*"))) == objects
+        assert len(list(root.glob("merged/messages/*/*/*"))) == bool(setting)
+        others = duckdb.sql(f"select list(payload order by payload) from '{root}/messages/**/*.parquet'").fetchone()[0]
+        assert others == ["a", "b", "c", "last"] == [row["payload"] for row in metlog.sql("select payload from messages order by 1")]
+
+
+def test_servers_share_a_busy_table_and_hosts_stand_back(start_metlog, binary, tmp_path):
+    host = start_metlog(roll="100ms", command="listen", extra='[warehouse]\ninterval = "1s"\n')
+    root, rows = host.folder / "warehouse", template(host).take([0] * 3_000)
+    logs = [tmp_path / f"{name}.log" for name in "ab"]
+    with contextlib.ExitStack() as stack:
+        for log in logs:
+            config = log.with_suffix(".toml")
+            config.write_text(
+                f'data = "{tmp_path}/data"\n[query]\nlisten = "127.0.0.1:{free_port()}"\n'
+                f'[sink.parquet]\nurl = "file://{root}"\n[warehouse]\ncompactor = "serve"\ninterval = "1s"\nworkers = 1\n'
+            )
+            output = stack.enter_context(log.open("w"))
+            command = [binary, "serve", "--config", config, "-vv"]
+            server = stack.enter_context(subprocess.Popen(command, stdout=output, stderr=output))
+            stack.callback(server.kill)
+        until("a server merges", lambda: (root / "catalog/server-alive-until").exists())
+        days = []
+
+        def has_helped():
+            """Adds another day's work whenever the last is done."""
+            if len(list(root.glob("messages/*/*/metlog.merged-*"))) == 24 * len(days):
+                days.append(hours_ago(24 * (len(days) + 2)).replace(hour=0))
+                for hour in range(24):
+                    for segment in (1, 2):
+                        put(root, rows, days[-1].replace(hour=hour), f"web-{hour * 2 + segment:012}.parquet")
+                # Tells the compactor that those segments will not be stored again.
+                put(root, rows[:0], hours_ago(0), f"web-{99:012}.parquet")
+            return any("jobs for another server" in log.read_text() for log in logs)
+
+        until("one server merges for the other", has_helped, 120)
+        until("all is replaced", lambda: not list(root.glob("messages/*/*/web-0000000000[0-4]*")), 120)
+        until("no guard is left", lambda: not list(root.glob("messages/*/*/*guard*")))
+        assert duckdb.sql(f"select count(*) from '{root}/messages/**/*.parquet'").fetchone()[0] == 144_000 * len(days) + 1
+
+    def status():
+        return json.loads(host.get("/api/warehouse"))
+
+    assert b'metlog_warehouse_merge_backlog_seconds{table="messages"} 0\n' in host.get("/metrics")
+    alive_until = int((root / "catalog/server-alive-until").read_text())
+    last = json.loads((root / "catalog/status.json").read_text())["updated_at"]
+    assert until("the host takes over", lambda: max(status()["updated_at"] - last, 0)) + last >= alive_until
+
+
+def test_compact_stays_within_its_memory(start_metlog):
+    metlog = start_metlog(roll="100ms", extra=NO_COMPACTOR)
+    # A few kilobytes when stored, and a gigabyte when decoded.
+    payloads = pyarrow.DictionaryArray.from_arrays([0] * 4_096, ["x" * (256 << 10)])
+    rows = with_column(template(metlog).take([0] * 4_096), "payload", payloads)
+    put(metlog.folder / "warehouse", rows, hours_ago(3), f"web-{1:012}.parquet", compression="zstd", store_schema=False)
+    done = run(metlog, "compact")
+    assert done.returncode == 1 and "raise `warehouse.memory`" in done.stderr
