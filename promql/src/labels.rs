@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 /// The label with the metric's name.
 pub(crate) const NAME: &str = "__name__";
+/// The label with a bucket's upper bound.
+pub(crate) const BOUND: &str = "le";
 
 type Pair = (Arc<str>, Arc<str>);
 

@@ -31,6 +31,9 @@ impl Selection<'_> {
 /// Takes a series: its labels, its times in milliseconds, and their values.
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(Labels, &[i64], &[f64]) -> Result<(), Error>;
 
+/// Takes a counter that is stored as increments: its labels, its times, the increase up to each, and since when that was.
+pub(crate) type VisitIncrements<'a> = &'a mut dyn FnMut(Labels, &[i64], &[f64], &[i64]) -> Result<(), Error>;
+
 /// What a sender said about a metric.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Metadata {
@@ -46,9 +49,8 @@ pub(crate) trait Storage {
     /// Visits each selected series once, in any order. Its times increase strictly.
     fn select(&self, selection: &Selection<'_>, visit: Visit<'_>) -> Result<(), Error>;
 
-    /// For `rate` and `increase`: the counters that are stored as increments, which `select` then leaves out. Each
-    /// value is the increase up to its time.
-    fn select_increments(&self, _: &Selection<'_>, _: Visit<'_>) -> Result<(), Error> {
+    /// For `rate` and `increase`: the counters that are stored as increments, which `select` then leaves out.
+    fn select_increments(&self, _: &Selection<'_>, _: VisitIncrements<'_>) -> Result<(), Error> {
         Ok(())
     }
 

@@ -12,5 +12,11 @@ pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     let request =
         serde_json::from_str(&task.request).map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))?;
     let config = engine.config().clone();
-    respond(&request, &Source::new(engine, task.permissions, task.deadline), &config, task.deadline)
+    let source = Source::new(engine, task.permissions, task.deadline);
+    let response = respond(&request, &source, &config, task.deadline);
+    if !source.needs_another_evaluation() {
+        return response;
+    }
+    drop(response);
+    respond(&request, &source, &config, task.deadline)
 }

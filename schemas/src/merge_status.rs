@@ -4,10 +4,8 @@ use crate::warehouse_status::WarehouseStatus;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A compactor that is at work publishes its backlog far more often than this many µs.
-const STALE_MICROS: i64 = 15 * 60 * SECOND;
-/// With the longest interval between passes, originals wait up to about this many seconds.
-const LAG_SECONDS_MAX: i64 = 90 * 60;
+/// With the default interval, a compactor that is at work is heard of far more often than this many seconds.
+const SILENCE_SECONDS_MAX: i64 = 30 * 60;
 
 /// What the compactors of a warehouse last said.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +25,7 @@ pub struct MergeStatus {
 pub struct Backlog {
     /// When it was measured, in µs.
     pub updated_at: i64,
-    /// Of the hours that have been listed.
+    /// Of the hours that have been listed so far.
     pub bytes: u64,
     /// The average since the pass came to this table.
     pub merged_per_second: u64,
@@ -58,7 +56,7 @@ pub enum Outlook {
 impl MergeStatus {
     /// The outlook of a table at `now`, in µs.
     pub fn outlook(&self, warehouse: &WarehouseStatus, table: &str, now: i64) -> Outlook {
-        let is_fresh = |backlog: &Backlog| now.saturating_sub(backlog.updated_at) < STALE_MICROS;
+        let is_fresh = |backlog: &Backlog| now.saturating_sub(backlog.updated_at) / SECOND <= SILENCE_SECONDS_MAX;
         let lag = warehouse.tables.get(table).map_or(0, |table| warehouse.merge_lag_seconds(table, now));
         match self.backlogs.get(table) {
             Some(backlog) if !is_fresh(backlog) => Outlook::Stopped,
@@ -66,7 +64,7 @@ impl MergeStatus {
                 0 => Outlook::FallsBehind,
                 gain => Outlook::CatchesUp(backlog.bytes.div_ceil(gain)),
             },
-            None if lag <= LAG_SECONDS_MAX => Outlook::KeepsUp,
+            None if lag <= SILENCE_SECONDS_MAX => Outlook::KeepsUp,
             // The pass has not got past another table.
             None if self.backlogs.values().any(is_fresh) => Outlook::FallsBehind,
             None => Outlook::Stopped,
@@ -86,10 +84,13 @@ impl MergeStatus {
             let waiting = self.backlogs.get(*table).map(|backlog| (size(backlog.bytes), backlog));
             sentences.push(match (self.outlook(warehouse, table, now), waiting) {
                 (Outlook::CatchesUp(seconds), Some((bytes, _))) => {
-                    format!("Merging of {table} is catching up: {bytes} left, about {} min.", seconds.div_ceil(60))
+                    format!(
+                        "Merging of {table} is catching up: at least {bytes} left, for about {} min.",
+                        seconds.div_ceil(60)
+                    )
                 }
                 (Outlook::FallsBehind, Some((bytes, backlog))) => format!(
-                    "Merging of {table} is falling behind: {bytes} left, {}/s arriving and {}/s merged. \
+                    "Merging of {table} is falling behind: at least {bytes} left, {}/s arriving and {}/s merged. \
                      Raise `warehouse.workers` and `warehouse.memory`, or add a server.",
                     size(backlog.stored_per_second),
                     size(backlog.merged_per_second),
@@ -102,8 +103,12 @@ impl MergeStatus {
                 _ => continue,
             });
         }
-        sentences.extend((!stopped.is_empty()).then(|| format!("No compactor is merging {}.", stopped.join(", "))));
-        sentences.extend((sentences.is_empty() && !tables.is_empty()).then(|| "Merging keeps up.".to_owned()));
+        sentences.extend(
+            (!stopped.is_empty())
+                .then(|| format!("No compactor has merged {} for over half an hour.", stopped.join(", "))),
+        );
+        let keeps_up = sentences.is_empty() && !tables.is_empty() && warehouse.error.is_none();
+        sentences.extend(keeps_up.then(|| "Merging keeps up.".to_owned()));
         sentences.extend((self.reclaimable_bytes > 0).then(|| {
             format!("Rows are kept twice; `warehouse.replace_after` would save {}.", size(self.reclaimable_bytes))
         }));
@@ -121,11 +126,11 @@ mod tests {
         let tables = [("spans".to_owned(), TableStatus { bytes: 1, ..TableStatus::default() })].into();
         let warehouse = WarehouseStatus { tables, ..WarehouseStatus::default() };
         for (backlog, minute, expected) in [
-            (None, 90, "Merging keeps up."),
-            (None, 91, "No compactor is merging spans."),
-            (Some(("spans", 0, 30, 10)), 14, "Merging of spans is catching up: 6000 B left, about 5 min."),
-            (Some(("spans", 0, 30, 10)), 15, "No compactor is merging spans."),
-            (Some(("spans", 0, 10, 30)), 1, "falling behind: 6000 B left, 30 B/s arriving and 10 B/s merged."),
+            (None, 30, "Merging keeps up."),
+            (None, 31, "No compactor has merged spans"),
+            (Some(("spans", 0, 30, 10)), 30, "spans is catching up: at least 6000 B left, for about 5 min."),
+            (Some(("spans", 0, 30, 10)), 31, "No compactor has merged spans"),
+            (Some(("spans", 0, 10, 30)), 1, "behind: at least 6000 B left, 30 B/s arriving and 10 B/s merged."),
             (Some(("metrics", 100, 30, 10)), 100, "Merging of spans is waiting for another table."),
         ] {
             let entry = |(table, minute, merged, stored): (&str, i64, u64, u64)| {

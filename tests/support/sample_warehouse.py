@@ -97,7 +97,9 @@ class SampleWarehouse:
     def store(self, datagrams, statsd_lines=(), parquet="", samples=b""):
         port = free_port()
         options = {"roll": "1h", "parquet": parquet, "listener": f'http = "127.0.0.1:{port}"\n'}
-        metlog = Metlog(self.binary, self.directory, '[warehouse]\ncompactor = "none"\n', **options)
+        # So that engines are tested on copies beside their originals, and then on replacements.
+        extra = '[warehouse]\ncompactor = "none"\nreplace_after = "never"\n'
+        metlog = Metlog(self.binary, self.directory, extra, **options)
         try:
             if samples:
                 write(port, samples)

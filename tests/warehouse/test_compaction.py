@@ -240,7 +240,8 @@ def test_commands_leave_other_directories_alone(start_metlog, binary, tmp_path):
 
 
 def test_up_merges_and_expires_in_the_background(start_metlog, binary):
-    metlog = start_metlog(roll="100ms", extra='[warehouse]\ninterval = "500ms"\nretention = { messages = "10d" }\n')
+    settings = 'interval = "500ms"\nreplace_after = "never"\nretention = { messages = "10d" }\n'
+    metlog = start_metlog(roll="100ms", extra=f"[warehouse]\n{settings}")
     now = hours_ago(0)
     for sent, (payload, age) in enumerate([("a", 5), ("b", 5), ("old", 300), ("late", 5)], 1):
         metlog.send(metlog.metlog, [message(payload, age, now)])
@@ -275,7 +276,7 @@ def test_traces_are_found_after_their_spans_are_replaced(start_metlog, binary):
 
 
 def test_up_merges_around_an_object_that_exhausts_the_compactor(start_metlog):
-    metlog = start_metlog(roll="100ms", extra='[warehouse]\ninterval = "200ms"\n')
+    metlog = start_metlog(roll="100ms", extra='[warehouse]\ninterval = "200ms"\nreplace_after = "never"\n')
     metlog.send(metlog.metlog, [message("template", 0)])
     until("the message is stored", lambda: metlog.ledger()["stored"] == 1)
     metlog.stop()

@@ -1,22 +1,30 @@
 """Servers share the merging, a new warehouse keeps each row once, and `compact` stays within its memory."""
 
 import contextlib
+import datetime
 import json
+import os
 import subprocess
 
 import duckdb
 import pyarrow
 import pyarrow.parquet
 from metlog_process import all_stored, free_port, until
-from test_compaction import hours_ago, message
 
+NOW = datetime.datetime.now(datetime.UTC)
 NO_COMPACTOR = '[warehouse]\ncompactor = "none"\n'
 
 
-def store(metlog, payload, age, now=None):
+def hours_ago(hours):
+    return NOW - datetime.timedelta(hours=hours)
+
+
+def store(metlog, payload, age):
     """Stores one message as a segment of its own."""
     received = metlog.ledger()["received"]
-    metlog.send(metlog.metlog, [message(payload, age, now)])
+    metlog.send(
+        metlog.metlog, [json.dumps({"type": "log", "payload": payload, "timestamp": hours_ago(age).isoformat()})]
+    )
     until("the message arrives", lambda: metlog.ledger()["received"] > received)
     all_stored(metlog)
 
@@ -45,16 +53,22 @@ def run(metlog, command):
 
 def test_new_warehouse_keeps_each_row_once_unless_told_otherwise(start_metlog):
     for setting, objects in [("", 2), ('replace_after = "never"\n', 4)]:
-        metlog, now = start_metlog(roll="100ms", extra=NO_COMPACTOR + setting), hours_ago(0)
+        metlog = start_metlog(roll="100ms", extra=NO_COMPACTOR + setting)
         for payload, age in [("a", 2), ("b", 2), ("c", 2), ("last", 0)]:
-            store(metlog, payload, age, now)
+            store(metlog, payload, age)
         said = run(metlog, "compact").stdout
         assert "Merging keeps up." in said and ("`warehouse.replace_after` would save" in said) == bool(setting)
         root = metlog.folder / "warehouse"
         assert len(list(root.glob("messages/*/*/*"))) == objects
         assert len(list(root.glob("merged/messages/*/*/*"))) == bool(setting)
-        others = duckdb.sql(f"select list(payload order by payload) from '{root}/messages/**/*.parquet'").fetchone()[0]
-        assert others == ["a", "b", "c", "last"] == [row["payload"] for row in metlog.sql("select payload from messages order by 1")]
+        others = duckdb.sql(f"select list(payload order by payload) from '{root}/messages/**/*.parquet'").fetchall()[0][
+            0
+        ]
+        assert (
+            others
+            == ["a", "b", "c", "last"]
+            == [row["payload"] for row in metlog.sql("select payload from messages order by 1")]
+        )
 
 
 def test_servers_share_a_busy_table_and_hosts_stand_back(start_metlog, binary, tmp_path):
@@ -67,12 +81,13 @@ def test_servers_share_a_busy_table_and_hosts_stand_back(start_metlog, binary, t
             config.write_text(
                 f'data = "{tmp_path}/data"\n[query]\nlisten = "127.0.0.1:{free_port()}"\n'
                 f'[sink.parquet]\nurl = "file://{root}"\n[warehouse]\ncompactor = "serve"\ninterval = "1s"\nworkers = 1\n'
+                'replace_after = "0s"\n'
             )
             output = stack.enter_context(log.open("w"))
             command = [binary, "serve", "--config", config, "-vv"]
             server = stack.enter_context(subprocess.Popen(command, stdout=output, stderr=output))
             stack.callback(server.kill)
-        until("a server merges", lambda: (root / "catalog/server-alive-until").exists())
+        until("a server merges", lambda: (root / "catalog/server.json").exists())
         days = []
 
         def has_helped():
@@ -89,22 +104,29 @@ def test_servers_share_a_busy_table_and_hosts_stand_back(start_metlog, binary, t
         until("one server merges for the other", has_helped, 120)
         until("all is replaced", lambda: not list(root.glob("messages/*/*/web-0000000000[0-4]*")), 120)
         until("no guard is left", lambda: not list(root.glob("messages/*/*/*guard*")))
-        assert duckdb.sql(f"select count(*) from '{root}/messages/**/*.parquet'").fetchone()[0] == 144_000 * len(days) + 1
+        assert (
+            duckdb.sql(f"select count(*) from '{root}/messages/**/*.parquet'").fetchall()[0][0]
+            == 144_000 * len(days) + 1
+        )
 
     def status():
         return json.loads(host.get("/api/warehouse"))
 
     assert b'metlog_warehouse_merge_backlog_seconds{table="messages"} 0\n' in host.get("/metrics")
-    alive_until = int((root / "catalog/server-alive-until").read_text())
+    alive_until = json.loads((root / "catalog/server.json").read_text())[0]
     last = json.loads((root / "catalog/status.json").read_text())["updated_at"]
     assert until("the host takes over", lambda: max(status()["updated_at"] - last, 0)) + last >= alive_until
 
 
-def test_compact_stays_within_its_memory(start_metlog):
-    metlog = start_metlog(roll="100ms", extra=NO_COMPACTOR)
-    # A few kilobytes when stored, and a gigabyte when decoded.
-    payloads = pyarrow.DictionaryArray.from_arrays([0] * 4_096, ["x" * (256 << 10)])
-    rows = with_column(template(metlog).take([0] * 4_096), "payload", payloads)
-    put(metlog.folder / "warehouse", rows, hours_ago(3), f"web-{1:012}.parquet", compression="zstd", store_schema=False)
+def test_compact_skips_an_object_beyond_its_memory_and_merges_the_rest(start_metlog):
+    metlog, at = start_metlog(roll="100ms", extra=NO_COMPACTOR + 'replace_after = "never"'), hours_ago(3)
+    root, rows = metlog.folder / "warehouse", template(metlog)
+    # Large and sorted enough to be read lazily, and over a gigabyte when decoded.
+    payloads = pyarrow.DictionaryArray.from_arrays([0] * 2_048, [os.urandom(300 << 10).hex()])
+    options = {"compression": "zstd", "store_schema": False, "sorting_columns": [pyarrow.parquet.SortingColumn(0)]}
+    put(root, with_column(rows.take([0] * 2_048), "payload", payloads), at, f"web-{1:012}.parquet", **options)
+    for segment in (2, 3):
+        put(root, rows, at, f"web-{segment:012}.parquet")
     done = run(metlog, "compact")
-    assert done.returncode == 1 and "raise `warehouse.memory`" in done.stderr
+    assert (done.returncode, done.stdout.splitlines()[0]) == (1, "merged 2 objects into 1 object"), done.stderr
+    assert f"web-{1:012}.parquet: merging it needs more than `warehouse.memory`" in done.stderr

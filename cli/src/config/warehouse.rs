@@ -42,7 +42,11 @@ impl WarehouseConfig {
     pub fn compactor_for(&self, store: Store, url: &str) -> Compactor {
         let compactor = Compactor::new(store, self.settings.clone()).with_export(url);
         let compactor = compactor.with_memory(self.memory_bytes).with_workers(self.workers);
-        if self.follows_default { compactor.with_default_replacement() } else { compactor }
+        match self.settings.replace_after {
+            Some(_) => compactor,
+            None if self.follows_default => compactor.with_default_replacement(),
+            None => compactor.without_replacement(),
+        }
     }
 }
 

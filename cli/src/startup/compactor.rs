@@ -7,9 +7,9 @@ use metlog_schemas::warehouse_status::WarehouseStatus;
 use metlog_store::secret::redact;
 use metlog_warehouse::Step;
 use serde::{Deserialize, Serialize};
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::process::CommandExt;
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
@@ -38,6 +38,13 @@ pub enum Event {
     Step(Option<Step>),
     /// A pass has ended, with this error.
     Pass(Option<String>),
+}
+
+impl Event {
+    /// With its line break.
+    pub fn line(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default() + "\n"
+    }
 }
 
 /// Starts merging if that is the job of `host`, for as long as this process lives. Needs a runtime.
@@ -127,21 +134,34 @@ fn run_child(job: &mut Job, passes: &mpsc::Sender<Option<String>>) -> io::Result
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()?;
-    let mut last_step = None;
+    let mut step = None;
     if let (Some(input), Some(output)) = (&mut child.stdin, child.stdout.take())
         && writeln!(input, "{}", serde_json::to_string(job)?).is_ok()
     {
-        for line in BufReader::new(output).lines().map_while(Result::ok) {
-            match serde_json::from_str(&line) {
-                Ok(Event::Step(step)) => last_step = step,
-                Ok(Event::Pass(error)) => drop(passes.blocking_send(error)),
-                // Its last line may be cut off.
-                Err(_) => (),
-            }
+        step = last_step(output, |error| drop(passes.blocking_send(error)));
+    }
+    let problem = ended(child.wait()?, step.as_ref());
+    job.crashes.extend(step);
+    job.crashes.drain(..job.crashes.len().saturating_sub(CRASHES_MAX));
+    Ok(problem)
+}
+
+/// Reads a child's events until it ends. Returns what it was then working on.
+pub fn last_step(events: impl Read, mut on_pass: impl FnMut(Option<String>)) -> Option<Step> {
+    let mut last = None;
+    for line in BufReader::new(events).lines().map_while(Result::ok) {
+        match serde_json::from_str(&line) {
+            Ok(Event::Step(step)) => last = step,
+            Ok(Event::Pass(error)) => on_pass(error),
+            // Its last line may be cut off.
+            Err(_) => (),
         }
     }
-    let place = last_step.as_ref().map(|step| format!(" at {step}")).unwrap_or_default();
-    job.crashes.extend(last_step);
-    job.crashes.drain(..job.crashes.len().saturating_sub(CRASHES_MAX));
-    Ok(format!("its process ended{place} ({}); if it ran out of memory, raise `warehouse.memory`", child.wait()?))
+    last
+}
+
+/// Says how and where a child ended.
+pub fn ended(status: ExitStatus, step: Option<&Step>) -> String {
+    let place = step.map(|step| format!(" at {step}")).unwrap_or_default();
+    format!("its process ended{place} ({status}); if it ran out of memory, raise `warehouse.memory`")
 }

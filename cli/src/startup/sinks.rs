@@ -48,7 +48,8 @@ pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<V
     let last_segment = last_segment(&listener.data).map_err(unusable)?;
     let owner = Owner::settle(&listener.name, &listener.data, last_segment, &warehouse).await.map_err(unusable)?;
     listener.name = owner.name().to_owned();
-    with_others(Parquet::new(config.sinks.parquet.objects.clone(), warehouse).owned_by(owner), config)
+    let store = Parquet::new(config.sinks.parquet.objects.clone(), warehouse).owned_by(owner);
+    with_others(if config.warehouse.follows_default { store.marking_new_warehouse() } else { store }, config)
 }
 
 /// All configured sinks, only to be checked.

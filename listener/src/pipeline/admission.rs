@@ -48,6 +48,10 @@ impl Admission {
         Admission { keys: config.keys.clone(), rules: Rules::new(config.privacy.clone()), hasher: RandomState::new() }
     }
 
+    pub fn rules(&self) -> &Rules {
+        &self.rules
+    }
+
     /// The rejected bytes that are safe to show: none from a message that privacy rules were not applied to.
     pub fn shown<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
         if self.rules.is_empty() { bytes } else { b"" }

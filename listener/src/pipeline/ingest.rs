@@ -105,6 +105,11 @@ impl Ingest {
         self.memory.budget()
     }
 
+    /// What is applied to all input before it is journaled.
+    pub fn privacy_rules(&self) -> &crate::privacy::Rules {
+        self.admission.rules()
+    }
+
     /// Checks, journals and applies a socket's input. Whatever the journal refuses is counted as dropped.
     pub fn take<'d>(&self, worker: usize, code: u8, datagrams: impl Iterator<Item = (&'d [u8], Source)>) -> Outcome {
         self.ingest(worker, code, datagrams, Trust::Signature, Retry::Never, None)

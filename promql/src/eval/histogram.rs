@@ -2,14 +2,11 @@
 use super::Evaluator;
 use super::series::{ABSENT, Sink, is_present};
 use crate::functions::buckets::{self, Bucket};
-use crate::labels::{Labels, NAME};
+use crate::labels::{BOUND, Labels, NAME};
 use crate::timing::Timing;
 use crate::tree::{HistogramFunction, Vector};
 use metlog_query::Error;
 use std::collections::BTreeMap;
-
-/// The label with a bucket's upper bound.
-const BOUND: &str = "le";
 
 impl Evaluator<'_> {
     pub(super) fn histogram(

@@ -130,7 +130,7 @@ impl Evaluator<'_> {
         let is_constant = range.shift.at.is_some() && arguments.is_none();
         let computed = if is_constant { 1 } else { timing.count() };
         let (mut out, mut resets) = (self.filled(timing, ABSENT)?, Vec::new());
-        let mut compute = |apply: Apply, labels: Labels, times: &[i64], values: &[f64]| {
+        let mut compute = |apply: Apply, labels: Labels, times: &[i64], values: &[f64], starts: &[i64]| {
             resets.clear();
             if function.needs_resets {
                 resets.extend(window::find_resets(times, values));
@@ -144,7 +144,8 @@ impl Evaluator<'_> {
                 self.limits.work(after - first)?;
                 let (times, values) = (&times[first..after], &values[first..after]);
                 let argument = arguments.map_or(0.0, |arguments| arguments[step]);
-                let window = Window { times, values, resets: &resets, start, end, now, argument };
+                let starts = starts.get(first..after).unwrap_or_default();
+                let window = Window { times, values, starts, resets: &resets, start, end, now, argument };
                 *out = if first < after { apply(&window).unwrap_or(ABSENT) } else { ABSENT };
             }
             let constant = out[0];
@@ -152,14 +153,16 @@ impl Evaluator<'_> {
             sink(labels, &mut out.values)
         };
         let name = Some(function.name);
-        self.samples(range, name, timing, &mut |labels, times, values| compute(function.apply, labels, times, values))?;
+        self.samples(range, name, timing, &mut |labels, times, values| {
+            compute(function.apply, labels, times, values, &[])
+        })?;
         let (Some(apply), Samples::Stored(matchers)) = (function.of_increments, &range.samples) else { return Ok(()) };
         let (start, end) = span(timing, range.shift, range.length);
         self.storage.select_increments(
             &Selection { matchers, start, end, function: name },
-            &mut |labels, times, values| {
+            &mut |labels, times, values, starts| {
                 self.limits.count_series()?;
-                compute(apply, labels, times, values)
+                compute(apply, labels, times, values, starts)
             },
         )
     }

@@ -9,6 +9,8 @@ pub(crate) type Reset = (i64, f64);
 pub(crate) struct Window<'a> {
     pub(crate) times: &'a [i64],
     pub(crate) values: &'a [f64],
+    /// For increments, when each value began to accumulate; otherwise empty.
+    pub(crate) starts: &'a [i64],
     /// Those of the whole series, if the function [`WindowFunction::needs_resets`].
     pub(crate) resets: &'a [Reset],
     /// Exclusive.
@@ -24,6 +26,14 @@ pub(crate) struct Window<'a> {
 impl Window<'_> {
     fn seconds(&self) -> f64 {
         seconds(self.end - self.start)
+    }
+
+    /// The time in which its increments accumulated. The first may have begun before the range, and one that is still
+    /// running at its end is missing.
+    fn seconds_of_increments(&self) -> f64 {
+        let (last, since) = (self.times[self.times.len() - 1], self.starts[self.starts.len() - 1]);
+        let end = if self.end - last < last - since { last } else { self.end };
+        seconds(end - self.start.min(self.starts[0]))
     }
 }
 
@@ -59,7 +69,7 @@ static FUNCTIONS: [WindowFunction; 20] = [
     of_counter(
         "rate",
         |window| extrapolated(window, true, window.seconds()),
-        Some(|window| Some(Sum::of(window.values) / window.seconds())),
+        Some(|window| Some(Sum::of(window.values) / window.seconds_of_increments())),
     ),
     of_counter("increase", |window| extrapolated(window, true, 1.0), Some(|window| Some(Sum::of(window.values)))),
     of_counter("resets", |window| Some(resets(window).len() as f64), None),

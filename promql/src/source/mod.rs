@@ -9,11 +9,12 @@ mod samples;
 #[cfg(test)]
 mod tests;
 
-use crate::labels::{Comparison, Labels, Matcher, NAME};
-use crate::storage::{Metadata, Selection, Storage, Visit};
+use crate::labels::{BOUND, Comparison, Labels, Matcher, NAME};
+use crate::storage::{Metadata, Selection, Storage, Visit, VisitIncrements};
 use arrow::array::{RecordBatch, StringArray};
+use hashbrown::HashSet;
 use metlog_query::{Engine, Error, ErrorKind, Permissions};
-use metrics::{Counters, Metrics};
+use metrics::{Counters, Metrics, SharedSteps};
 use samples::Samples;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -27,6 +28,9 @@ const OF_DIFFERENCES: [&str; 8] = ["rate", "increase", "irate", "delta", "idelta
 const RUNNING_TOTALS: &str = "statsd and OTLP counters are stored as increments, so their totals here start at 0 shortly \
     before the queried range: use rate() or increase()";
 
+const MIXED_BUCKETS: &str = "some of these buckets are from remote write and others from statsd or OTLP, with other bounds: \
+    select one kind, for instance by `job`, before you add them up";
+
 /// The series that one request sees.
 pub(crate) struct Source {
     engine: Engine,
@@ -34,8 +38,22 @@ pub(crate) struct Source {
     deadline: Instant,
     now: i64,
     /// The selection that `select` was last given, and the counters that it left for `select_increments`.
-    increments: RefCell<Option<(String, Counters)>>,
+    increments: RefCell<Option<(String, Counters, Distinct)>>,
+    steps: RefCell<SharedSteps>,
     warnings: RefCell<BTreeSet<&'static str>>,
+}
+
+/// The labels that a selection has given so far; `None` if all its series are from `samples`, and so differ.
+struct Distinct(Option<HashSet<Labels>>);
+
+impl Distinct {
+    fn check(&mut self, labels: Labels) -> Result<Labels, Error> {
+        if self.0.as_mut().is_none_or(|seen| seen.insert(labels.clone())) {
+            return Ok(labels);
+        }
+        let why = "it was sent as metrics of different kinds, or both by remote write and as statsd or OTLP";
+        Err(Error::new(ErrorKind::Sql, format!("two series have the labels {labels}: {why}")))
+    }
 }
 
 /// What is made of the rows of one scan.
@@ -76,9 +94,13 @@ fn block_on<T>(work: impl Future<Output = T>) -> T {
 
 impl Source {
     pub(crate) fn new(engine: Engine, permissions: Permissions, deadline: Instant) -> Source {
-        let (now, increments, warnings) =
-            (chrono::Utc::now().timestamp_millis(), RefCell::default(), RefCell::default());
-        Source { engine, permissions, deadline, now, increments, warnings }
+        let (now, (increments, steps, warnings)) = (chrono::Utc::now().timestamp_millis(), Default::default());
+        Source { engine, permissions, deadline, now, increments, steps, warnings }
+    }
+
+    /// True, once, if the selectors so far got different buckets. From then on they get the same.
+    pub(crate) fn needs_another_evaluation(&self) -> bool {
+        self.steps.borrow_mut().settle()
     }
 
     /// Runs a scan to its end. Merging deletes objects all the time, and the engine starts again only until the first
@@ -145,7 +167,7 @@ impl Source {
         selection: &Selection<'_>,
         add: impl Fn(&Labels, &mut dyn FnMut(&str)),
     ) -> Result<Vec<String>, Error> {
-        let mut texts = hashbrown::HashSet::new();
+        let mut texts = HashSet::new();
         self.each_series(selection, |labels| {
             add(&labels, &mut |text| {
                 texts.get_or_insert_with(text, str::to_owned);
@@ -175,27 +197,36 @@ fn whole_hours<'s>(selection: &Selection<'s>) -> Selection<'s> {
 
 impl Storage for Source {
     fn select(&self, selection: &Selection<'_>, visit: Visit<'_>) -> Result<(), Error> {
-        let (samples, metrics) = self.both(selection, true)?;
-        samples.finish(visit)?;
-        let counters = metrics.visit_gauges(visit)?;
+        let (samples, mut metrics) = self.both(selection, true)?;
+        metrics.share_steps(&mut self.steps.borrow_mut());
+        let mut distinct = Distinct((!metrics.is_empty()).then(HashSet::new));
+        samples.finish(&mut |labels, times, values| {
+            if metrics.has_buckets() && !labels.get(BOUND).is_empty() {
+                self.warnings.borrow_mut().insert(MIXED_BUCKETS);
+            }
+            visit(distinct.check(labels)?, times, values)
+        })?;
+        let counters =
+            metrics.visit_gauges(&mut |labels, times, values| visit(distinct.check(labels)?, times, values))?;
         if matches!(selection.function, Some("rate" | "increase")) {
-            self.increments.replace(Some((format!("{selection:?}"), counters)));
+            self.increments.replace(Some((format!("{selection:?}"), counters, distinct)));
             return Ok(());
         }
-        counters.visit(selection, true, &mut |labels, times, values| {
+        counters.visit(selection, true, &mut |labels, times, values, _| {
             if !selection.function.is_some_and(|function| OF_DIFFERENCES.contains(&function)) {
                 self.warnings.borrow_mut().insert(RUNNING_TOTALS);
             }
-            visit(labels, times, values)
+            visit(distinct.check(labels)?, times, values)
         })
     }
 
-    fn select_increments(&self, selection: &Selection<'_>, visit: Visit<'_>) -> Result<(), Error> {
-        let counters = match self.increments.take().filter(|(of, _)| *of == format!("{selection:?}")) {
-            Some((_, counters)) => counters,
-            None => block_on(self.metrics(selection, true))?.visit_gauges(&mut |_, _, _| Ok(()))?,
-        };
-        counters.visit(selection, false, visit)
+    fn select_increments(&self, selection: &Selection<'_>, visit: VisitIncrements<'_>) -> Result<(), Error> {
+        let left = self.increments.take().filter(|(of, ..)| *of == format!("{selection:?}"));
+        let (_, counters, mut distinct) =
+            left.ok_or_else(|| Error::new(ErrorKind::Internal, "increments were selected before their samples"))?;
+        counters.visit(selection, false, &mut |labels, times, values, starts| {
+            visit(distinct.check(labels)?, times, values, starts)
+        })
     }
 
     fn series(&self, selection: &Selection<'_>) -> Result<Vec<Labels>, Error> {

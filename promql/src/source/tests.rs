@@ -1,6 +1,8 @@
 //! Selections from an engine whose listener holds the rows. `tests/prometheus` has stored and merged ones.
 use super::*;
+use crate::eval::{LOOKBACK, Limits};
 use crate::storage::is_stale;
+use crate::timing::Timing;
 use arrow::array::{ArrayRef, Float64Array, TimestampMicrosecondArray, UInt32Array};
 use arrow::compute::take_record_batch;
 use arrow::error::ArrowError;
@@ -81,7 +83,7 @@ fn select(source: &Source, texts: &[&str], (start, end): (i64, i64), function: O
     };
     source.select(&selection, &mut visit).unwrap();
     if function == Some("increase") {
-        source.select_increments(&selection, &mut visit).unwrap();
+        source.select_increments(&selection, &mut |labels, times, values, _| visit(labels, times, values)).unwrap();
     }
     found
 }
@@ -203,6 +205,78 @@ fn timers_of_all_hosts_share_their_bounds() {
         let all = Selection { matchers: &[], start: 0, end: i64::MAX, function: None };
         let names: BTreeSet<_> = source.label_values(NAME, &all).unwrap().into_iter().collect();
         assert_eq!(Vec::from_iter(names), ["wait", "wait_bucket", "wait_count", "wait_sum"]);
+    });
+}
+
+/// The values of an expression's only series, as a worker evaluates it.
+fn values(source: &Source, expression: &str, timing: Timing) -> Result<Vec<f64>, Error> {
+    let (parsed, limits) = (crate::syntax::parse(expression, timing)?, Limits::new(source.deadline, 64 << 20));
+    let evaluate = || crate::eval::evaluate(&parsed, timing, LOOKBACK, source, &limits);
+    let first = evaluate();
+    let mut series = if source.needs_another_evaluation() { evaluate() } else { first }?.series;
+    assert_eq!(series.len(), 1, "{expression}");
+    Ok(series.remove(0).values)
+}
+
+fn timer<'a>(name: &'a str, values: &[(f64, u64)]) -> Row<'a> {
+    let mut sketch = DDSketch::new(sketches_ddsketch::Config::defaults());
+    values.iter().for_each(|(value, count)| sketch.add_with_count(*value, *count));
+    Row {
+        count: Some(sketch.count() as f64),
+        sketch: Some(sketch.to_java_bytes()),
+        ..window(name, "timer", "h", 1_010)
+    }
+}
+
+#[test]
+fn buckets_of_different_selectors_can_be_added() {
+    with_metrics(&[timer("a", &[(10.0, 50)]), timer("b", &[(10.0, 10), (1_000.0, 40)])], |source| {
+        let expression = "histogram_quantile(0.9, increase(a_bucket[1m]) + increase(b_bucket[1m]))";
+        let quantile = values(source, expression, Timing::instant(1_010_000).unwrap()).unwrap()[0];
+        assert!((0.9..=1.0).contains(&quantile), "{quantile}");
+    });
+}
+
+#[test]
+fn patterns_name_bounds_as_well() {
+    with_metrics(&[timer("a", &[(10.0, 50), (700.0, 5)])], |source| {
+        for (pattern, expected) in [("0.5", 50.0), ("0.123|none", 50.0), (r"1(\.0)?", 55.0), (r"1\.0", 55.0)] {
+            let expression = format!("increase(a_bucket{{le=~`{pattern}`}}[1m])");
+            assert_eq!(values(source, &expression, Timing::instant(1_010_000).unwrap()).unwrap(), [expected]);
+        }
+    });
+}
+
+#[test]
+fn steady_counter_has_a_steady_rate_whatever_its_windows() {
+    let point = |start: i64, end: i64| Row {
+        start: start * 1_000_000,
+        count: Some((end - start) as f64),
+        ..window("sent", "counter", "h", end)
+    };
+    // The first point of a counter that has been running for a hundred days, and then one every minute.
+    let (first, minutes) = (8_640_000, (0..10).map(|minute| 8_640_000 + 60 * minute));
+    let rows: Vec<_> = [point(0, first)].into_iter().chain(minutes.map(|start| point(start, start + 60))).collect();
+    with_metrics(&rows, |source| {
+        let timing = Timing::range(first * 1_000, (first + 600) * 1_000, 15_000).unwrap();
+        for range in ["1m", "75s", "5m"] {
+            assert_eq!(values(source, &format!("rate(sent[{range}])"), timing).unwrap(), [1.0; 41], "{range}");
+        }
+    });
+    with_metrics(&[Row { count: Some(6.0), ..window("rare", "counter", "h", 1_000) }], |source| {
+        let timing = Timing::range(1_000_000, 1_500_000, 500_000).unwrap();
+        assert_eq!(values(source, "rate(rare[10m])", timing).unwrap(), [0.01; 2]);
+    });
+}
+
+#[test]
+fn metrics_of_two_kinds_with_one_name_are_an_error() {
+    let gauge = Row { value: Some(9.0), ..window("same", "gauge", "h", 1_010) };
+    with_metrics(&[Row { count: Some(1.0), ..window("same", "counter", "h", 1_010) }, gauge], |source| {
+        for expression in ["sum(same)", "sum(rate(same[1m]))"] {
+            let error = values(source, expression, Timing::instant(1_010_000).unwrap()).unwrap_err();
+            assert!(error.message.starts_with("two series have the labels same"), "{error}");
+        }
     });
 }
 

@@ -12,11 +12,11 @@ use std::time::Duration;
 /// How long storing waits to learn whether the warehouse is new.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Marks a warehouse that has no table yet. If that cannot be told, it keeps its originals like an older one.
+/// Marks a warehouse that has no table yet.
 pub(super) async fn mark_if_new(writer: &ObjectWriter) -> Result<(), SinkError> {
     let store = writer.store();
     let listing = tokio::time::timeout(LISTING_TIMEOUT, store.objects.list_with_delimiter(Some(&store.prefix))).await;
-    let Ok(Ok(top)) = listing else { return Ok(()) };
+    let top = listing.map_err(SinkError::retry)?.map_err(SinkError::retry)?;
     let has_tables = top.common_prefixes.iter().any(|path| path.filename().and_then(Table::from_name).is_some());
     if has_tables { Ok(()) } else { writer.put(ONE_COPY_KEY, Bytes::new()).await }
 }

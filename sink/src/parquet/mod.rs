@@ -43,6 +43,7 @@ pub struct Parquet {
     probe: Probe,
     index: traces::Merger,
     has_introduced: bool,
+    marks_new: bool,
 }
 
 impl Parquet {
@@ -55,6 +56,7 @@ impl Parquet {
             probe: Probe::new(&format!("{:016x}", rand::random::<u64>())),
             index: traces::Merger::default(),
             has_introduced: false,
+            marks_new: false,
         }
     }
 
@@ -62,6 +64,12 @@ impl Parquet {
     #[must_use]
     pub fn owned_by(self, owner: Owner) -> Parquet {
         Parquet { probe: Probe::new(owner.name()), owner: Some(owner), ..self }
+    }
+
+    /// If the warehouse has no table yet, tells its compactors to keep each row once by default.
+    #[must_use]
+    pub fn marking_new_warehouse(self) -> Parquet {
+        Parquet { marks_new: true, ..self }
     }
 
     async fn confirm_owner(&mut self) -> Result<(), SinkError> {
@@ -75,11 +83,11 @@ impl Parquet {
         let receipt = Receipt { written: batch.fact_rows() + batch.value_count(), set_aside: 0 };
         if Table::ALL.into_iter().any(|table| batch.row_count(table) > 0) {
             self.confirm_owner().await?;
-            if self.owner.is_some()
+            if self.marks_new
                 && !self.has_introduced
                 && let Err(error) = marker::mark_if_new(&self.writer).await
             {
-                tracing::debug!("parquet: cannot mark the warehouse as new: {error}");
+                tracing::warn!("parquet: if the warehouse is new, it keeps its originals all the same: {error}");
             }
         }
         let shared = Arc::new(batch.clone());

@@ -168,6 +168,9 @@ pub(crate) struct Merged {
     /// Only in manifests from before `sides`.
     #[serde(default, skip_serializing)]
     pub(crate) summary_size: Option<u64>,
+    /// True for a copy that cannot replace its inputs yet, because a listener may store one of them again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_held: bool,
     pub(crate) inputs: Fingerprint,
     pub(crate) cover: Cover,
 }
@@ -195,6 +198,11 @@ impl StoredSide {
 }
 
 impl Merged {
+    /// True for a copy that nothing but time is known to keep from replacing its inputs.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.state == State::Copy && !self.is_held
+    }
+
     /// Its side objects that are stored.
     pub(crate) fn stored_sides(&self, table: Table) -> impl Iterator<Item = (Side, &StoredSide)> {
         Side::of(table).filter_map(|side| Some((side, self.sides.get(side.name()).filter(|it| it.size > 0)?)))

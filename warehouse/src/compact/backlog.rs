@@ -2,12 +2,12 @@
 use super::Compactor;
 use crate::catalog::{HourState, State};
 use crate::error::Result;
-use crate::storage::{Listed, Storage};
+use crate::layout::{self, Kind};
+use crate::storage::Storage;
 use metlog_schemas::merge_status::{Backlog, MergeStatus};
 use metlog_schemas::table::Table;
 use metlog_schemas::time::{Hour, SECOND};
 use metlog_store::Store;
-use std::collections::BTreeMap;
 
 const KEY: &str = "catalog/merging.json";
 /// The rate at which originals arrive is their average over this many µs.
@@ -19,8 +19,6 @@ pub(super) struct Pace {
     started_at: i64,
     /// Of the originals that it has merged.
     pub(super) merged_bytes: u64,
-    /// For each hour, when it was last listed, and the size of the originals that had arrived in the window before.
-    arrived: BTreeMap<Hour, (i64, u64)>,
     is_published: bool,
 }
 
@@ -28,28 +26,30 @@ impl Pace {
     pub(super) fn starting_at(started_at: i64) -> Pace {
         Pace { started_at, ..Pace::default() }
     }
-
-    pub(super) fn note_listing<'l>(&mut self, hour: Hour, originals: impl Iterator<Item = &'l Listed>, now: i64) {
-        let recent = originals.filter(|it| it.meta.last_modified.timestamp_micros() > now - WINDOW_MICROS);
-        self.arrived.insert(hour, (now, recent.map(|it| it.meta.size).sum()));
-    }
 }
 
 impl Compactor {
     /// For a round that has left jobs undone.
-    pub(super) async fn publish_backlog(&mut self, table: Table, is_waiting: impl Fn(Hour) -> bool) {
-        let (now, pace) = (self.now(), &self.pace);
+    pub(super) async fn publish_backlog(&mut self, table: Table, is_waiting: impl Fn(Hour) -> bool) -> Result<()> {
+        let (now, mut arrived) = (self.now(), 0);
+        // The pass has left the newest hours behind, so their listings are out of date.
+        for hour in (Hour::of(now - WINDOW_MICROS).0..=Hour::of(now).0).map(Hour) {
+            let listing = self.storage.list_objects(&layout::directory(table.name(), hour)).await?;
+            let originals = listing.iter().filter(|it| Kind::from(&it.path) == Kind::Original).map(|it| &it.meta);
+            let recent = originals.filter(|meta| meta.last_modified.timestamp_micros() > now - WINDOW_MICROS);
+            arrived += recent.map(|meta| meta.size).sum::<u64>();
+        }
         let per_second = |bytes: u64, micros: i64| (bytes as f64 * SECOND as f64 / micros.max(1) as f64) as u64;
-        let arrived = pace.arrived.values().filter(|(at, _)| *at > now - WINDOW_MICROS).map(|(_, bytes)| bytes);
         let waiting = self.hours(table).filter(|(hour, state)| state.pending_since.is_some() || is_waiting(*hour));
         let backlog = Backlog::new(
             now,
             waiting.map(|(_, state)| unmerged_bytes(state)).sum(),
-            per_second(pace.merged_bytes, now - pace.started_at),
-            per_second(arrived.sum(), WINDOW_MICROS),
+            per_second(self.pace.merged_bytes, now - self.pace.started_at),
+            per_second(arrived, WINDOW_MICROS),
         );
         self.pace.is_published = true;
         self.publish(|status| _ = status.backlogs.insert(table.name().to_owned(), backlog)).await;
+        Ok(())
     }
 
     /// For a table that has nothing left to merge.

@@ -39,6 +39,8 @@ pub enum CapObstacle {
     FutureRows(Vec<Table>),
     /// This object belongs to no hour, and cannot be decoded.
     Unreadable(String),
+    /// The store refuses to delete.
+    CannotDelete,
 }
 
 // Without sizes, so that a server logs it once and not after every pass.
@@ -53,6 +55,7 @@ impl fmt::Display for CapObstacle {
                  clock, and erase them with `metlog delete`",
                 tables.iter().map(|table| table.name()).collect::<Vec<_>>().join(", ")
             ),
+            CapObstacle::CannotDelete => f.write_str("the store refuses to delete objects"),
             CapObstacle::Unreadable(key) => write!(f, "{key} cannot be read, so its age is unknown"),
         }
     }
@@ -66,6 +69,12 @@ pub(super) struct CapPlan {
     pub(super) objects: u64,
     /// The objects of the unknown partition and the trace index that have something to lose.
     pub(super) to_sweep: BTreeSet<Path>,
+}
+
+impl CapPlan {
+    pub(super) fn blocked_by(obstacle: CapObstacle) -> CapPlan {
+        CapPlan { outcome: CapOutcome { deleted_before: None, obstacle: Some(obstacle) }, ..CapPlan::default() }
+    }
 }
 
 /// What the warehouse holds, without the hours that retention has expired.
@@ -150,7 +159,9 @@ impl Compactor {
                     }
                     let state = outline.hour(hour);
                     // Like superseded copies, these originals only wait for running queries.
-                    let copies = state.merged.iter().filter(|it| it.state == State::Copy && self.is_replace_due(hour));
+                    let is_due = self.is_replace_due(hour);
+                    let copies =
+                        state.merged.iter().filter(|it| it.state == State::Replacing || (is_due && it.is_ready()));
                     let leaving: u64 = copies.map(|copy| copy.inputs.bytes).sum();
                     let (objects, bytes) = inventory.hours.entry(hour).or_default();
                     *objects += state.listed.objects;

@@ -18,6 +18,9 @@ use std::fmt;
 /// Smaller pieces would be no better than the originals.
 const PIECE_BYTES_MIN: u64 = 1 << 20;
 
+/// A complete pass leaves out an hour that has crashed it this often.
+const CRASHES_MAX: usize = 8;
+
 /// What a compactor is working on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
@@ -55,6 +58,7 @@ pub(super) struct Crashes {
     hours: BTreeMap<(Table, Hour), CrashedHour>,
     /// The hour that is being worked on at the end of a pass.
     retried: Option<Hour>,
+    has_skipped: bool,
     on_step: RefCell<OnStep>,
 }
 
@@ -66,7 +70,7 @@ struct CrashedHour {
 
 impl Crashes {
     pub(super) fn none() -> Crashes {
-        Crashes { hours: BTreeMap::new(), retried: None, on_step: RefCell::new(Box::new(drop)) }
+        Crashes { hours: BTreeMap::new(), retried: None, has_skipped: false, on_step: RefCell::new(Box::new(drop)) }
     }
 
     /// Tells the supervisor.
@@ -83,11 +87,18 @@ impl Crashes {
     }
 
     /// True if an hour belongs to the current part of the pass. Deleting a whole hour needs little memory.
-    pub(super) fn allows(&self, table: Table, hour: Hour, has_expired: bool) -> bool {
+    pub(super) fn allows(&self, table: Table, hour: Hour, mode: Mode, has_expired: bool) -> bool {
+        let crashes = self.hours.get(&(table, hour)).map_or(0, |hour| hour.crashes);
         match self.retried {
             Some(retried) => retried == hour,
-            None => has_expired || !self.hours.contains_key(&(table, hour)),
+            // No later pass would make up for what a complete one puts off.
+            None => has_expired || crashes < if mode == Mode::Background { 1 } else { CRASHES_MAX },
         }
+    }
+
+    /// True if a complete pass leaves something out.
+    pub(super) fn has_given_up(&self) -> bool {
+        self.has_skipped || self.hours.values().any(|hour| hour.crashes >= CRASHES_MAX)
     }
 
     /// The size of the inputs at which a merge must stop, if larger ones have crashed.
@@ -102,6 +113,7 @@ impl Compactor {
     #[must_use]
     pub fn supervised(mut self, crashes: &[Step], on_step: impl FnMut(Option<Step>) + 'static) -> Compactor {
         self.crashes.on_step = RefCell::new(Box::new(on_step));
+        self.lease.is_failing = !crashes.is_empty();
         for step in crashes {
             let Some(table) = Table::from_name(&step.table) else { continue };
             let hour = self.crashes.hours.entry((table, Hour(step.hour))).or_default();
@@ -109,6 +121,7 @@ impl Compactor {
             match &step.input {
                 Some(input) if crashes.iter().filter(|other| other.input == step.input).count() > 1 => {
                     self.skipped.insert(input.clone());
+                    self.crashes.has_skipped = true;
                 }
                 _ if step.input_bytes > 0 => {
                     let half = (step.input_bytes / 2).max(PIECE_BYTES_MIN);

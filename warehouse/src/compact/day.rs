@@ -8,7 +8,7 @@ use super::garbage::Collect;
 use super::plan::Outcome;
 use super::settings::Cutoffs;
 use super::{Compactor, Mode, Report};
-use crate::catalog::{self, CLOSED_AFTER_MICROS, Expired, HourState, Manifest, State, TRUST_MICROS, Versions};
+use crate::catalog::{self, CLOSED_AFTER_MICROS, Expired, HourState, Manifest, Merged, TRUST_MICROS, Versions};
 use crate::codec::RowFilter;
 use crate::error::{Error, Result};
 use crate::layout::{self, Day, MergedId};
@@ -138,11 +138,10 @@ impl<'j> DayJob<'j> {
 
     fn needs_planning(&self, hour: Hour, state: &HourState) -> bool {
         let now = self.compactor.now();
-        let has = |wanted: State| state.merged.iter().any(|merged| merged.state == wanted);
         let cutoffs = &self.task.cutoffs;
         let is_expiring =
             cutoffs.expires_all(hour) || cutoffs.rules(hour).is_some_and(|it| state.checked_rules != Some(it));
-        if !self.compactor.crashes.allows(self.table, hour, cutoffs.expires_all(hour)) {
+        if !self.compactor.crashes.allows(self.table, hour, self.task.mode, cutoffs.expires_all(hour)) {
             return false;
         }
         self.task.mode != Mode::Background
@@ -150,7 +149,7 @@ impl<'j> DayJob<'j> {
             || state.pending_since.is_some()
             || now >= state.listed_at + TRUST_MICROS / 2
             || (hour.start() <= now && state.listed_at < layout::end(hour) + CLOSED_AFTER_MICROS)
-            || (self.is_replace_due(hour) && has(State::Copy))
+            || (self.is_replace_due(hour) && state.merged.iter().any(Merged::is_ready))
             || (state.listed.objects > 0 && is_expiring)
             || state.is_modified(&self.compactor.storage, self.table, hour)
     }
@@ -162,7 +161,8 @@ impl<'j> DayJob<'j> {
         let mut manifest = catalog::load(&storage, versions.newest(self.day)).await?;
         self.count_committed(&manifest);
         let started = self.compactor.now();
-        if started < manifest.held_until && !self.ignores_hold {
+        self.compactor.lease.renew(&storage, started).await?;
+        if (started < manifest.held_until && !self.ignores_hold) || self.compactor.lease.has_lost_table() {
             queue.clear();
             return Ok(Vec::new());
         }
@@ -182,6 +182,7 @@ impl<'j> DayJob<'j> {
         manifest.expired.bytes += self.expired.bytes;
         let versions = catalog::commit(&storage, self.table, self.day, &mut manifest).await?;
         self.expired = Expired::default();
+        self.compactor.lease.is_failing = false;
         self.count_committed(&manifest);
         self.compactor.remember(self.table, self.day, &manifest);
         let markers = finished.iter().filter_map(|hour| self.markers.remove(hour)).flatten().collect();
@@ -198,7 +199,7 @@ impl<'j> DayJob<'j> {
         }
         queue.retain(|hour| !finished.contains(hour));
         if self.is_behind {
-            self.compactor.publish_backlog(self.table, |hour| queue.contains(&hour)).await;
+            self.compactor.publish_backlog(self.table, |hour| queue.contains(&hour)).await?;
         }
         let mut acted = Vec::new();
         for (hour, action) in actions {
@@ -227,7 +228,7 @@ impl<'j> DayJob<'j> {
         let deadline = if self.task.mode == Mode::DryRun { i64::MAX } else { started + ROUND_MICROS };
         for hour in queue.iter().copied().rev() {
             let now = self.compactor.now();
-            self.compactor.lease.renew(&storage, self.table, now).await?;
+            self.compactor.lease.renew(&storage, now).await?;
             self.compactor.crashes.step(Some(Step::new(self.table, hour)));
             let is_absent = existing.as_ref().is_some_and(|existing| !existing.contains(&hour));
             let listing =

@@ -95,7 +95,7 @@ impl Compactor {
                 continue;
             }
             let now = self.now();
-            self.lease.renew(&storage, table, now).await?;
+            self.lease.renew(&storage, now).await?;
             let view = match &mut view {
                 Some(view) => view,
                 none => none.insert(catalog.table(Arc::clone(&storage.store), table, None, now).await?),

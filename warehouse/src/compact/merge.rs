@@ -51,19 +51,23 @@ impl DayJob<'_> {
         let is_replace_due = self.is_replace_due(hour);
         // Settled originals are kept apart from the others, which would hold back their replacement.
         let is_held = |original: &Listed| is_replace_due && !self.is_settled(original);
-        let holds = |merged: &Merged, wanted: bool| merged.inputs_in(listing).any(|it| is_held(it) == wanted);
-        state.merged.retain(|it| it.state != State::Copy || !(holds(it, true) && holds(it, false)));
+        let has_held = |merged: &Merged| merged.inputs_in(listing).any(is_held);
+        state.merged.retain(|it| it.state != State::Copy || !has_held(it) || !self.is_worth_splitting(it, listing));
         let mut settled = Candidates { is_worth_sealing: !state.merged.is_empty(), ..Candidates::default() };
         let mut held = Candidates::default();
         for at in (0..listing.len()).filter(|at| self.is_pending(state, &listing[*at])) {
             if is_held(&listing[at]) { &mut held } else { &mut settled }.originals.push(at);
+        }
+        if settled.originals.len() == 1 && !held.originals.is_empty() && state.merged.is_empty() {
+            held.originals.append(&mut settled.originals);
+            held.originals.sort_unstable();
         }
         let piece_bytes = self.compactor.crashes.piece_bytes(self.table, hour);
         // Only a dry run meets copies of this version, and it has not stored them.
         let is_stored = |merged: &&Merged| merged.state == State::Copy && merged.id.version() != version;
         settled
             .copies
-            .extend(state.merged.iter().filter(is_stored).filter(|it| piece_bytes.is_none() && !holds(it, true)));
+            .extend(state.merged.iter().filter(is_stored).filter(|it| piece_bytes.is_none() && !has_held(it)));
 
         let mut merges = Merges::default();
         for candidates in [settled, held] {
@@ -95,6 +99,11 @@ impl DayJob<'_> {
             return Ok(Merges::default());
         }
         Ok(merges)
+    }
+
+    /// True if a copy has enough settled inputs to make one of their own.
+    pub(super) fn is_worth_splitting(&self, merged: &Merged, listing: &[Listed]) -> bool {
+        merged.inputs_in(listing).filter(|input| self.is_settled(input)).nth(1).is_some()
     }
 
     /// Carries out the jobs. After `deadline`, in µs, the rest are left to the next round.
@@ -164,6 +173,7 @@ impl DayJob<'_> {
                 size,
                 sides,
                 summary_size: None,
+                is_held: false,
                 inputs: catalog::fingerprint(originals.iter().copied()),
                 cover: originals.iter().map(|original| &original.path).collect(),
             });

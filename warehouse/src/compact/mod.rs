@@ -13,6 +13,7 @@ mod export;
 mod garbage;
 mod lease;
 mod merge;
+mod one_copy;
 mod outlines;
 mod plan;
 mod policy;
@@ -46,8 +47,8 @@ use metlog_schemas::object_path::{ObjectPath, Partition};
 use metlog_schemas::table::Table;
 use metlog_schemas::time::{Hour, rfc3339};
 use metlog_schemas::warehouse_status::{TableStatus, WarehouseStatus};
+use metlog_store::Store;
 use metlog_store::late::COMPACTOR_KEY;
-use metlog_store::{ONE_COPY_KEY, Store};
 use object_store::ObjectMeta;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -58,8 +59,6 @@ use std::time::Duration;
 
 /// Where the last pass leaves its status.
 const STATUS_KEY: &str = "catalog/status.json";
-/// By then an hour has been merged for the last time, unless rows come late.
-const REPLACE_AFTER_DEFAULT: Duration = Duration::from_secs(30 * 60);
 /// Bytes of objects that are downloaded ahead.
 const PREFETCH_BYTES: u64 = 32 << 20;
 /// Copies must not take the last of a disk, which the journal probably shares.
@@ -107,8 +106,7 @@ pub struct Compactor {
     workers: usize,
     pub(crate) patience: work::Patience,
     pace: backlog::Pace,
-    /// True if `replace_after` is to be set once the warehouse is known to have been created with that default.
-    follows_default: bool,
+    replacement: one_copy::Replacement,
     /// In bytes. It decides which originals are too large to copy.
     memory_bytes: u64,
     /// An hour's only original is copied if it has this many rows.
@@ -140,7 +138,7 @@ impl Compactor {
             workers: 1,
             patience: work::PATIENCE,
             pace: backlog::Pace::default(),
-            follows_default: false,
+            replacement: one_copy::Replacement::AsSet,
             memory_bytes: u64::MAX,
             indexed_rows_min: codec::search::ROWS_MIN as i64,
             daily_parts_min: daily::PARTS_MIN,
@@ -157,13 +155,6 @@ impl Compactor {
     #[must_use]
     pub fn with_memory(self, memory_bytes: u64) -> Compactor {
         Compactor { memory_bytes, ..self }
-    }
-
-    /// Unless `replace_after` is set, replaces originals after half an hour in a warehouse that was created to keep each
-    /// row once.
-    #[must_use]
-    pub fn with_default_replacement(self) -> Compactor {
-        Compactor { follows_default: true, ..self }
     }
 
     /// Decides how it takes turns with other compactors.
@@ -186,11 +177,12 @@ impl Compactor {
     /// Same as [`Compactor::run`].
     pub async fn run_in_turn(&mut self, interval: Duration) -> Result<Option<Report>> {
         let outcome = self.run_tables_in_turn(interval, &Table::ALL).await;
-        self.lease.end_turn();
+        self.lease.end_turn(outcome.is_ok());
         outcome
     }
 
     pub(crate) async fn run_tables_in_turn(&mut self, interval: Duration, tables: &[Table]) -> Result<Option<Report>> {
+        self.lease.removal_digest = self.removal_digest();
         if !self.lease.acquire(&self.storage, tables, interval, (self.clock)()).await? {
             return Ok(None);
         }
@@ -213,26 +205,30 @@ impl Compactor {
         }
         let (mut report, mut status) = (Report::default(), read_status(&self.storage).await?.unwrap_or_default());
         let sweeps = mode != Mode::Background || self.now() >= status.swept_at + catalog::TRUST_MICROS / 2;
-        if self.follows_default && self.settings.replace_after.is_none() {
-            self.settings.replace_after = self.storage.head(ONE_COPY_KEY).await?.map(|_| REPLACE_AFTER_DEFAULT);
-        }
-        let mut own = Vec::new();
+        self.decide_replacement(mode).await?;
+        report.is_low_on_memory = mode != Mode::Background && self.crashes.has_given_up();
+        let mut finished = Vec::new();
         for table in tables.iter().copied() {
             if self.lease.acquire_table(&self.storage, table, (self.clock)()).await? {
                 let task = Task { mode, cutoffs: self.cutoffs(table, 0), erase: None };
                 self.run_and_export(&task, table, &mut report).await?;
-                own.push(table);
+                let has_failed = report.errors.iter().any(|(of, ..)| *of == table);
+                finished.extend((self.lease.release_table() && !has_failed).then_some(table));
             } else {
                 self.observe(table).await?;
             }
         }
         if self.lease.is_guest() {
-            self.publish_pass(tables, &own).await;
+            self.publish_pass(tables, &finished).await;
             return Ok(report);
         }
         status.tables = self.measure(tables).await?;
         let total: u64 = status.tables.values().map(|table| table.bytes).sum();
         let cap = match self.settings.max_bytes.filter(|max_bytes| total > *max_bytes) {
+            // It would delete history to make room for originals that may go in the next pass.
+            Some(_) if self.replacement == one_copy::Replacement::ByDefault(Some(false)) => {
+                cap::CapPlan::blocked_by(CapObstacle::CannotDelete)
+            }
             Some(max_bytes) => self.plan_cap(tables, max_bytes, &mut report).await?,
             None => cap::CapPlan::default(),
         };
@@ -258,7 +254,7 @@ impl Compactor {
                 status.tables = self.measure(tables).await?;
             }
             self.update_daily(mode, tables, &mut status, &mut report).await;
-            self.publish_pass(tables, &own).await;
+            self.publish_pass(tables, &finished).await;
             if sweeps && let Err(error) = work::remove_expired(&self.storage, self.now()).await {
                 tracing::warn!("warehouse: cannot delete old jobs: {error}");
             }
@@ -368,6 +364,9 @@ impl Compactor {
         let mut store_errors = 0;
         self.pace = backlog::Pace::starting_at(self.now());
         for (days_done, day) in days.iter().copied().rev().enumerate() {
+            if self.lease.has_lost_table() {
+                return Ok(());
+            }
             (self.on_progress)(Progress { table, days_done, days: days.len() });
             let markers = markers.split_off(&Hour(day.0 * 24));
             let job = DayJob::new(self, task, table, day, markers, report);
@@ -381,7 +380,9 @@ impl Compactor {
                 }
             }
         }
-        self.withdraw_backlog(table).await;
+        if !self.lease.has_lost_table() && report.errors.iter().all(|(of, ..)| *of != table) {
+            self.withdraw_backlog(table).await;
+        }
         Ok(())
     }
 

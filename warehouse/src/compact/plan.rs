@@ -53,8 +53,6 @@ impl DayJob<'_> {
             .objects
             .iter()
             .for_each(|object| self.compactor.note_segment(&object.path.listener, object.path.segment));
-        let originals = listing.objects.iter().filter(|object| Kind::from(&object.path) == Kind::Original);
-        self.compactor.pace.note_listing(hour, originals, listing.started_at);
         Ok(listing)
     }
 
@@ -221,12 +219,13 @@ impl DayJob<'_> {
         let is_due = self.is_replace_due(hour);
         let mut has_started = false;
         for merged in &mut state.merged {
-            // The hour may have become due during this round, so its copies can still have unsettled inputs.
-            if !is_due
-                || merged.state != State::Copy
-                || merged.created_at > created_before
-                || !self.has_settled(merged, objects)
-            {
+            if !is_due || merged.state != State::Copy {
+                continue;
+            }
+            // The hour may have become due during this round, so its copies can still have both kinds of inputs.
+            let is_settled = self.has_settled(merged, objects);
+            merged.is_held = !is_settled && !self.is_worth_splitting(merged, objects);
+            if !is_settled || merged.created_at > created_before {
                 continue;
             }
             (merged.state, has_started) = (State::Replacing, true);

@@ -180,7 +180,7 @@ impl Run {
     pub(super) async fn compact(&self, mode: Mode, passes: usize) -> Result<bool> {
         let (mut compactor, mut is_complete) = (self.compactor(), false);
         for _ in 0..passes {
-            let takes_turns = mode == Mode::Background && !self.model.borrow().is_settling && self.below(3) == 0;
+            let takes_turns = mode == Mode::Background && (self.model.borrow().is_settling || self.below(3) == 0);
             let report = match takes_turns {
                 true => compactor.run_tables_in_turn(Duration::from_secs(300), &[Table::Messages]).await?,
                 false => Some(compactor.run_tables(mode, &[Table::Messages]).await?),

@@ -58,6 +58,10 @@ enum Bug {
     KeepsJobs,
     /// A warehouse of an earlier release is taken for a new one.
     ReplacesInOldWarehouse,
+    /// Hosts stand back for a server that is long dead.
+    ImmortalServers,
+    /// The lease of a table never ends.
+    EternalTableLeases,
 }
 
 fn start(seed: u64, bug: Option<Bug>) -> Run {
@@ -235,6 +239,8 @@ fn simulation_finds_each_planted_bug() {
         (Bug::OverstatedResults, "not at all"),
         (Bug::KeepsJobs, "catalog/jobs"),
         (Bug::ReplacesInOldWarehouse, "unasked"),
+        (Bug::ImmortalServers, "a pass without faults failed"),
+        (Bug::EternalTableLeases, "is left"),
     ] {
         let shows =
             |seed: &u64| simulate(*seed, Some(bug)).violations.iter().any(|violation| violation.contains(symptom));

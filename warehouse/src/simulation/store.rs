@@ -72,7 +72,18 @@ impl World {
 
     fn get(&self, path: &Path) -> Result<(ObjectMeta, Bytes)> {
         let missing = || Error::NotFound { path: path.to_string(), source: "no such object".into() };
-        self.objects.get(path.as_ref()).cloned().ok_or_else(missing)
+        let key = path.as_ref();
+        let found = match self.bug {
+            Some(Bug::ImmortalServers) if key == "catalog/server.json" => self.objects.get(key).map(|(meta, bytes)| {
+                let (_, digest): (i64, u32) = serde_json::from_slice(bytes).unwrap();
+                (meta.clone(), format!("[{},{digest}]", self.now + SECOND).into())
+            }),
+            Some(Bug::EternalTableLeases) if key.starts_with("catalog/leases/messages/") => {
+                self.below("catalog/leases/").next().cloned()
+            }
+            _ => self.objects.get(key).cloned(),
+        };
+        found.ok_or_else(missing)
     }
 
     fn fail(&mut self) -> Result<()> {

@@ -122,3 +122,15 @@ async fn writes_count_although_their_retry_is_rejected() {
     assert_eq!((report.erased_rows, report.errors.len()), (2, 0));
     assert_eq!(warehouse.payloads().await, ["c"]);
 }
+
+#[tokio::test]
+async fn new_warehouse_keeps_its_originals_where_nothing_can_be_deleted() {
+    let warehouse = Warehouse::remote();
+    let marker = warehouse.store.path(metlog_store::ONE_COPY_KEY);
+    warehouse.store.objects.put(&marker, Bytes::new().into()).await.unwrap();
+    warehouse.store(3, "app", &["a", "b", "c"]).await;
+    let mut compactor = compactor(&warehouse, Quirk::DeniesDeletes).with_default_replacement();
+    let report = compactor.run(Mode::Complete).await.unwrap();
+    assert_eq!((report.merged, report.status.replaces), (3, false));
+    assert_eq!(warehouse.glob("messages", "payload").await, ["a", "b", "c"]);
+}

@@ -96,6 +96,19 @@ async fn host_merges_only_while_no_server_is_alive() {
 }
 
 #[tokio::test]
+async fn host_with_a_retention_of_its_own_goes_on_beside_a_server() {
+    let warehouse = Warehouse::remote();
+    let merges = async |role, max_bytes, seconds: i64| {
+        let compactor = warehouse.compactor(&Settings { max_bytes, ..Settings::default() }).with_role(role);
+        compactor.with_clock(move || seconds * SECOND).run_in_turn(INTERVAL).await.unwrap().is_some()
+    };
+    assert!(merges(Role::Server, Some(1 << 30), 3_000).await);
+    assert!(!merges(Role::Host, None, 3_300).await && !merges(Role::Host, Some(1 << 30), 3_300).await);
+    assert!(merges(Role::Host, Some(1 << 20), 3_300).await);
+    assert!(!merges(Role::Server, None, 3_301).await, "a host works on all tables");
+}
+
+#[tokio::test]
 async fn backlog_is_published_while_it_lasts() {
     let warehouse = Warehouse::local();
     fill(&warehouse).await;
@@ -142,16 +155,46 @@ async fn only_a_warehouse_that_was_created_so_keeps_one_copy_by_default() {
 }
 
 #[tokio::test]
+async fn opting_out_binds_compactors_without_that_setting() {
+    let warehouse = Warehouse::remote();
+    warehouse.store.objects.put(&warehouse.store.path(ONE_COPY_KEY), Bytes::new().into()).await.unwrap();
+    let mut other = warehouse.compactor(&Settings::default()).with_default_replacement();
+    assert!(other.run(Mode::Complete).await.unwrap().status.replaces);
+    warehouse.store(3, "app", &["a", "b", "c"]).await;
+    warehouse.compactor(&Settings::default()).without_replacement().run(Mode::Complete).await.unwrap();
+    assert_eq!(other.run(Mode::Complete).await.unwrap().replaced, 0);
+}
+
+#[tokio::test]
+async fn single_settled_original_waits_in_one_copy_with_the_last_segment() {
+    let warehouse = Warehouse::remote();
+    let settings = Settings { replace_after: Some(Duration::ZERO), ..Settings::default() };
+    warehouse.store(3, "app", &["a", "last"]).await;
+    for (written, replaced) in [(1, 0), (0, 0)] {
+        let report = warehouse.compact(Mode::Complete, &settings).await;
+        assert_eq!((report.written, report.replaced), (written, replaced));
+    }
+    warehouse.store(0, "app", &["next"]).await;
+    assert_eq!(warehouse.compact(Mode::Complete, &settings).await.replaced, 2);
+}
+
+#[tokio::test]
 async fn listeners_last_segment_is_indexed_while_it_waits_to_be_replaced() {
     let (warehouse, settings) =
         (Warehouse::remote(), Settings { replace_after: Some(Duration::ZERO), ..Settings::default() });
-    warehouse.store(3, "app", &["a", "b"]).await;
-    warehouse.store_rows(Table::Messages, messages(&vec![(warehouse.hours_ago(3), "app", "last"); 3_000])).await;
+    warehouse.store(50, "app", &["a", "b"]).await;
+    warehouse.store_rows(Table::Messages, messages(&vec![(warehouse.hours_ago(50), "app", "last"); 3_000])).await;
     let report = warehouse.compact(Mode::Complete, &settings).await;
     assert_eq!((report.merged, report.written, report.replaced), (3, 2, 2));
     let objects = warehouse.objects(Table::Messages).await;
     assert_eq!(objects.iter().filter(|object| object.side(crate::Side::Search).is_some()).count(), 1);
     assert_eq!(warehouse.compact(Mode::Complete, &settings).await.written, 0);
+    let manifests = warehouse.keys("catalog/messages").await;
+    let bytes =
+        warehouse.compact(Mode::Background, &settings).await.status.tables.values().map(|it| it.bytes).sum::<u64>();
+    assert_eq!(warehouse.keys("catalog/messages").await, manifests, "a waiting hour costs no commits");
+    let capped = Settings { max_bytes: Some(bytes - 1), ..settings.clone() };
+    assert!(warehouse.compact(Mode::DryRun, &capped).await.expired > 0, "the size cap counts what waits");
     warehouse.store(0, "app", &["next"]).await;
     let report = warehouse.compact(Mode::Complete, &settings).await;
     assert_eq!((report.written, report.replaced, warehouse.payloads().await.len()), (0, 1, 3_003));

@@ -5,49 +5,66 @@ use crate::commands::print;
 use crate::failure::Failure;
 use crate::output::plural::counted;
 use crate::output::warehouse::describe;
-use crate::startup::compactor::limited;
-use metlog_warehouse::{Mode, merge_status};
+use crate::startup::compactor::{Event, ended, last_step, limited};
+use metlog_warehouse::{Mode, Step, merge_status};
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::Signal;
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write};
+use std::os::fd::AsRawFd;
 use std::os::unix::process::ExitStatusExt;
+use std::path::PathBuf;
+use std::process::ExitStatus;
 
-/// Set for the child process that does the work; to [`ONE_WORKER`] if an earlier one has run out of memory.
+/// Set for the child process that does the work: the file to which it reports its steps, and those at which others aborted.
 const CHILD_VARIABLE: &str = "_METLOG_COMPACT_CHILD";
-const ONE_WORKER: &str = "one-worker";
+/// An object that does not fit takes up to four to be found and skipped.
+const ATTEMPTS_MAX: usize = 64;
 
 /// Merges, and replaces and expires as configured, in a child process whose memory is limited.
 ///
 /// # Errors
 /// Exit code 2 if the configuration is invalid, 1 if anything was left undone or the size cap cannot be met.
 pub fn run(options: &CompactOptions) -> Result<(), Failure> {
-    if let Some(attempt) = std::env::var_os(CHILD_VARIABLE) {
-        return compact(options, attempt == ONE_WORKER);
+    if let Ok(text) = std::env::var(CHILD_VARIABLE) {
+        let (steps, crashes): (PathBuf, Vec<Step>) = serde_json::from_str(&text).map_err(Failure::failed)?;
+        return compact(options, OpenOptions::new().write(true).open(steps).map_err(Failure::failed)?, &crashes);
     }
-    for attempt in ["first", ONE_WORKER] {
-        let status = limited().args(std::env::args_os().skip(1)).env(CHILD_VARIABLE, attempt).status();
-        match status.map_err(|error| Failure::failed(format!("cannot start its process: {error}")))? {
-            // A failed allocation aborts.
-            status if status.signal() == Some(Signal::SIGABRT as i32) => (),
-            status => match status.code() {
-                // It has said all there is to say.
-                Some(code) => std::process::exit(code),
-                None => {
-                    return Err(Failure::failed(format!("its process ended ({status}); run the same command again")));
-                }
-            },
+    let mut crashes = Vec::new();
+    loop {
+        let (status, step) =
+            run_child(&crashes).map_err(|error| Failure::failed(format!("cannot run its process: {error}")))?;
+        if let Some(code) = status.code() {
+            // It has said all there is to say.
+            std::process::exit(code);
         }
-        if attempt != ONE_WORKER {
-            tracing::warn!("warehouse: merging may need more than `warehouse.memory`; going on with one worker");
+        let problem = ended(status, step.as_ref());
+        // A failed allocation aborts.
+        match step.filter(|_| status.signal() == Some(Signal::SIGABRT as i32) && crashes.len() < ATTEMPTS_MAX) {
+            Some(step) => crashes.push(step),
+            None => return Err(Failure::failed(problem)),
         }
+        tracing::warn!("warehouse: {problem}; going on more carefully");
     }
-    Err(Failure::failed("its process aborted; if it ran out of memory, raise `warehouse.memory`"))
 }
 
-fn compact(options: &CompactOptions, has_one_worker: bool) -> Result<(), Failure> {
+/// Returns how the child ended, and at which step.
+fn run_child(crashes: &[Step]) -> io::Result<(ExitStatus, Option<Step>)> {
+    // Unlike those of the standard library, this pipe is inherited.
+    let (reader, writer) = nix::unistd::pipe()?;
+    let task = serde_json::to_string(&(format!("/proc/self/fd/{}", writer.as_raw_fd()), crashes))?;
+    let mut child = limited().args(std::env::args_os().skip(1)).env(CHILD_VARIABLE, task).spawn()?;
+    drop(writer);
+    let step = last_step(File::from(reader), drop);
+    Ok((child.wait()?, step))
+}
+
+fn compact(options: &CompactOptions, mut steps: File, crashes: &[Step]) -> Result<(), Failure> {
     set_pdeathsig(Signal::SIGKILL).map_err(Failure::failed)?;
     let runtime = runtime()?;
     let Opened { compactor, store, memory_bytes, bar, emptiness } = open(&options.target, !options.dry_run, &runtime)?;
-    let mut compactor = if has_one_worker { compactor.with_workers(1) } else { compactor };
+    let mut compactor =
+        compactor.supervised(crashes, move |step| drop(steps.write_all(Event::Step(step).line().as_bytes())));
     limit_memory(memory_bytes)?;
     match emptiness {
         // Cron may run before the first listener does, whereas a name on the command line is more likely mistyped.

@@ -36,7 +36,7 @@ pub fn run() -> Result<(), Failure> {
     let role = if job.is_server { Role::Server } else { Role::Host };
     let compactor = job.config.compactor_for(open_url(&job.url, &job.options)?, &job.url).with_role(role);
     // If the server is gone, the end of the pass notices.
-    let mut compactor = compactor.supervised(&job.crashes, |step| drop(send(&Event::Step(step))));
+    let mut compactor = compactor.supervised(&job.crashes, |step| drop(print(&Event::Step(step).line())));
     let interval = job.config.interval;
     loop {
         let next = Instant::now() + interval;
@@ -44,7 +44,7 @@ pub fn run() -> Result<(), Failure> {
             Ok(report) => report.as_ref().and_then(unrecorded_error),
             Err(error) => Some(with_causes(&error)),
         };
-        send(&Event::Pass(error))?;
+        print(&Event::Pass(error).line())?;
         help_until(next, if job.is_server { interval / POLLS } else { interval }, &mut compactor, &runtime);
     }
 }
@@ -73,10 +73,6 @@ fn help_until(end: Instant, pause: Duration, compactor: &mut Compactor, runtime:
         let pause = if hasty_polls > 0 { pause / HASTE } else { pause };
         std::thread::sleep(pause.min(end.saturating_duration_since(Instant::now())));
     }
-}
-
-fn send(event: &Event) -> Result<(), Failure> {
-    print(&(serde_json::to_string(event).map_err(Failure::failed)? + "\n"))
 }
 
 /// Lets intake have the CPU first. Threads that start later inherit this. Returns the new niceness.

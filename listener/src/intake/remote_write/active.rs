@@ -1,12 +1,17 @@
-//! What remote write remembers between requests: the active series, for their limit, and the metadata stored lately.
+//! What remote write remembers between requests: the active series, for their limit and for privacy rules, and the
+//! metadata stored lately.
 //!
-//! Both are hashes, and only in memory. They decide what is journaled, so a replay does not need them.
+//! All are hashes, and only in memory. They decide what is journaled, so a replay does not need them.
+use crate::privacy::Rules;
 use hashbrown::{DefaultHashBuilder, HashMap, HashSet};
-use metlog_schemas::format::prometheus::Receiver;
+use metlog_schemas::format::Redactor;
+use metlog_schemas::format::prometheus::{Receiver, TOO_MANY_SERIES};
 use std::hash::BuildHasher;
 use std::sync::Mutex;
 use std::time::Instant;
 
+/// The rejection reason for a series that privacy rules give the labels of another.
+pub const MERGED_BY_PRIVACY: &str = "privacy_merges_series";
 /// The default of [`crate::config::Options::remote_write_series_max`]. That many take 35 MB.
 const SERIES_MAX: usize = 1_000_000;
 /// A series is active for this long after its last sample, unless that was a staleness marker.
@@ -29,6 +34,8 @@ pub struct ActiveSeries {
 struct Known {
     /// The minute of each series' last sample.
     series: HashMap<u64, u32>,
+    /// By its labels as privacy rules leave them, the series that is stored under those.
+    rewritten: HashMap<u64, u64>,
     metadata: HashSet<u64>,
     /// Minutes since the start, as of the last request.
     minute: u32,
@@ -38,6 +45,7 @@ struct Known {
 #[derive(Debug)]
 pub struct Admission<'a> {
     active: &'a ActiveSeries,
+    rules: &'a Rules,
     new_metadata: Vec<u64>,
 }
 
@@ -47,24 +55,38 @@ impl ActiveSeries {
         ActiveSeries { series_max: series_max.unwrap_or(SERIES_MAX), hasher, started: Instant::now(), known }
     }
 
-    pub fn begin(&self) -> Admission<'_> {
-        self.begin_at((self.started.elapsed().as_secs() / 60) as u32)
+    pub fn begin<'a>(&'a self, rules: &'a Rules) -> Admission<'a> {
+        self.begin_at((self.started.elapsed().as_secs() / 60) as u32, rules)
     }
 
-    fn begin_at(&self, minute: u32) -> Admission<'_> {
+    fn begin_at<'a>(&'a self, minute: u32, rules: &'a Rules) -> Admission<'a> {
         let mut known = crate::lock(&self.known);
         if minute > known.minute {
-            known.series.retain(|_, last| minute - *last <= ACTIVE_MINUTES);
+            let Known { series, rewritten, .. } = &mut *known;
+            series.retain(|_, last| minute - *last <= ACTIVE_MINUTES);
+            rewritten.retain(|_, id| series.contains_key(id));
             if minute / METADATA_MINUTES > known.minute / METADATA_MINUTES {
                 known.metadata.clear();
             }
             known.minute = minute;
         }
-        Admission { active: self, new_metadata: Vec::new() }
+        Admission { active: self, rules, new_metadata: Vec::new() }
     }
 }
 
 impl Admission<'_> {
+    /// Identifies what privacy rules leave of a series' labels, if they cover any.
+    fn rewritten(&self, labels: &[(&str, &str)]) -> Option<u64> {
+        let is_covered = |(name, _): &(&str, &str)| *name != "__name__" && self.rules.covers_tag(name);
+        if self.rules.is_empty() || !labels.iter().any(is_covered) {
+            return None;
+        }
+        let (covered, others): (Vec<_>, Vec<_>) = labels.iter().copied().partition(is_covered);
+        let mut covered = covered.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        self.rules.tags(&mut covered);
+        Some(self.active.hasher.hash_one((others, covered)))
+    }
+
     /// Records that the request's metadata is in the journal.
     pub fn commit_metadata(self) {
         let metadata = &mut crate::lock(&self.active.known).metadata;
@@ -73,16 +95,24 @@ impl Admission<'_> {
 }
 
 impl Receiver for Admission<'_> {
-    fn admits(&mut self, labels: &[(&str, &str)], ends: bool) -> bool {
-        let id = self.active.hasher.hash_one(labels);
-        let Known { series, minute, .. } = &mut *crate::lock(&self.active.known);
-        let is_admitted = series.len() < self.active.series_max || series.contains_key(&id);
+    fn admit(&mut self, labels: &[(&str, &str)], ends: bool) -> Result<(), &'static str> {
+        let (id, stored_as) = (self.active.hasher.hash_one(labels), self.rewritten(labels));
+        let Known { series, rewritten, minute, .. } = &mut *crate::lock(&self.active.known);
+        // The samples of two counters in one series would look like a reset at every scrape.
+        let other = stored_as.and_then(|stored_as| rewritten.get(&stored_as)).filter(|other| **other != id);
+        if other.is_some_and(|other| series.contains_key(other)) {
+            return Err(MERGED_BY_PRIVACY);
+        }
+        if series.len() >= self.active.series_max && !series.contains_key(&id) {
+            return Err(TOO_MANY_SERIES);
+        }
         if ends {
             series.remove(&id);
-        } else if is_admitted {
+        } else {
             series.insert(id, *minute);
+            rewritten.extend(stored_as.map(|stored_as| (stored_as, id)));
         }
-        is_admitted
+        Ok(())
     }
 
     fn wants_metadata(&mut self, metadata: [&str; 4]) -> bool {
@@ -100,7 +130,8 @@ mod tests {
     #[test]
     fn a_series_holds_its_place_until_it_ends_or_is_idle() {
         let active = ActiveSeries::new(Some(2));
-        let admits = |minute, name, ends| active.begin_at(minute).admits(&[("__name__", name)], ends);
+        let rules = Rules::new(Vec::new());
+        let admits = |minute, name, ends| active.begin_at(minute, &rules).admit(&[("__name__", name)], ends).is_ok();
         assert_eq!(["a", "b", "c", "a"].map(|name| admits(0, name, false)), [true, true, false, true]);
         assert!(admits(1, "b", true) && admits(1, "c", false));
         assert!(!admits(ACTIVE_MINUTES, "d", false));
@@ -109,11 +140,11 @@ mod tests {
 
     #[test]
     fn metadata_is_wanted_until_it_is_journaled_and_again_each_hour() {
-        let active = ActiveSeries::new(None);
+        let (active, rules) = (ActiveSeries::new(None), Rules::new(Vec::new()));
         for (minute, is_journaled, is_wanted) in
             [(0, false, true), (0, true, true), (59, true, false), (60, true, true)]
         {
-            let mut admission = active.begin_at(minute);
+            let mut admission = active.begin_at(minute, &rules);
             assert_eq!(admission.wants_metadata(["up", "gauge", "", ""]), is_wanted, "{minute}");
             if is_journaled {
                 admission.commit_metadata();

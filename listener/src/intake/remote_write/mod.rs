@@ -122,7 +122,7 @@ fn prepare(
     source: Source,
     room: &mut Room,
 ) -> Result<(Vec<u8>, Prepared), Failed> {
-    let (body, mut admission) = (body.into_bytes(room)?, active.begin());
+    let (body, mut admission) = (body.into_bytes(room)?, active.begin(submit.ingest.privacy_rules()));
     let mut prepared = prometheus::prepare(version, &body, &mut admission).map_err(|invalid| match invalid {
         Invalid::TooLarge => {
             let why = format!("its samples and their labels exceed {ROW_BYTES_MAX} bytes: send fewer at a time");
@@ -147,6 +147,9 @@ fn explain(reason: &str, series_max: usize) -> String {
             "this listener has reached its limit of {series_max} series with samples in the last {ACTIVE_MINUTES} \
              minutes: drop the label that makes so many, or raise `listener.remote_write_series_max`"
         ),
+        active::MERGED_BY_PRIVACY => "a privacy rule drops or masks a label that tells it from another series: \
+            hash that label instead"
+            .to_owned(),
         NATIVE_HISTOGRAM => "native histograms are not supported: send classic ones".to_owned(),
         EXEMPLAR => "exemplars are not stored: set `send_exemplars: false`".to_owned(),
         _ => format!(

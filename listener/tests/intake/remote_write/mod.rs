@@ -146,6 +146,10 @@ async fn privacy_rules_apply_to_labels_before_the_disk() {
     let listener = start(Config { privacy, ..with_http(&data) }, &store);
     let labels = [("__name__", "logins"), ("instance", "hunter2"), ("job", "shop"), ("user", "hunter2")];
     assert_eq!(write(&listener, FIRST, &series(&labels, &[(1, 1.0)])), (204, 1, String::new()));
+    let other = [labels[0], labels[1], labels[2], ("user", "hunter22")];
+    let (status, written, said) = write(&listener, FIRST, &series(&other, &[(2, 900.0)]));
+    assert!((status, written) == (400, 0) && said.contains("hash that label instead"), "{said}");
+    assert_eq!(listener.ledger().rejected_by_reason.get("privacy_merges_series"), Some(&1));
     let holds = |text: &[u8]| files_below(&data).iter().any(|(_, bytes)| memchr::memmem::find(bytes, text).is_some());
     assert!(holds(b"logins") && !holds(b"hunter2"));
     store.down.store(false, Ordering::Relaxed);

@@ -1,12 +1,9 @@
 //! Counters and histogram buckets, from the increments of their windows.
-use crate::labels::Labels;
-use crate::source::conditions::{self, Values};
-use crate::storage::{Selection, Visit};
+use crate::labels::{BOUND, Comparison, Labels};
+use crate::storage::{Selection, VisitIncrements};
 use metlog_query::Error;
 use std::collections::BTreeSet;
 
-/// The label with a bucket's upper bound.
-pub(super) const BOUND: &str = "le";
 /// A counter without rows stays level for this long: the default of `statsd.idle_after`, and Prometheus's lookback.
 pub(super) const IDLE_MILLISECONDS: i64 = 300_000;
 /// The time between its samples meanwhile, if its windows are not longer.
@@ -18,6 +15,9 @@ const DIGITS: [u8; 33] = [
     80, 85, 90, 95,
 ];
 
+/// A pattern that accepts more bounds, such as `.+`, gets only those that hold values.
+const NAMED_BOUNDS_MAX: usize = 100;
+
 /// The upper bounds that all histograms of a selection share, ascending to infinity. Without that, `sum by (le)` is wrong.
 #[derive(Debug)]
 pub(super) struct Ladder {
@@ -27,20 +27,44 @@ pub(super) struct Ladder {
     used: BTreeSet<usize>,
 }
 
+/// The default bounds that a query's selectors have used. An operator drops the buckets that only one side has, so a query
+/// whose later selectors have added some is evaluated again.
+#[derive(Debug, Default)]
+pub(in crate::source) struct SharedSteps {
+    used: BTreeSet<usize>,
+    have_differed: bool,
+    /// Values that arrive between the two evaluations count in the next higher bucket.
+    is_final: bool,
+}
+
+impl SharedSteps {
+    /// True, once, if the query must be evaluated again.
+    pub(in crate::source) fn settle(&mut self) -> bool {
+        self.is_final = true;
+        std::mem::take(&mut self.have_differed)
+    }
+}
+
+/// The bounds that a selection's matchers name, ascending and as written there; `None` if they leave the choice open.
+fn named_bounds(selection: &Selection<'_>, defaults: &[f64]) -> Option<Vec<(f64, String)>> {
+    let of_bound = || selection.matchers.iter().filter(|matcher| matcher.name == BOUND);
+    let naming = of_bound().find(|matcher| matches!(matcher.comparison, Comparison::Equal | Comparison::Matches))?;
+    let numbers = naming.value.replace('\\', "");
+    let numbers = numbers.split(['|', '(', ')', '^', '$']).map(str::to_owned);
+    // Prometheus 3 writes 1 as `1.0`.
+    let patterned = defaults.iter().filter(|_| naming.comparison == Comparison::Matches);
+    let spellings = numbers.chain(patterned.flat_map(|bound| [bound.to_string(), format!("{bound:?}")]));
+    let accepted = spellings.filter(|text| of_bound().all(|matcher| matcher.accepts(text)));
+    let mut named: Vec<(f64, String)> =
+        accepted.filter_map(|text| Some((text.parse::<f64>().ok().filter(|it| it.is_finite())?, text))).collect();
+    named.sort_by(|a, b| a.0.total_cmp(&b.0));
+    named.dedup_by(|a, b| a.0 == b.0);
+    (named.len() <= NAMED_BOUNDS_MAX).then_some(named)
+}
+
 impl Ladder {
     /// A sketch can be cut anywhere, so a selector gets whichever bounds it names.
     pub(super) fn new(selection: &Selection<'_>) -> Ladder {
-        let exact = |value: Values| if let Values::Exactly(text) = value { Some(text) } else { None };
-        let named =
-            conditions::values(selection, BOUND).and_then(|it| it.into_iter().map(exact).collect::<Option<Vec<_>>>());
-        if let Some(named) = named {
-            let bound = |text: String| Some((text.parse::<f64>().ok().filter(|it| it.is_finite())?, text));
-            let mut named: Vec<_> = named.into_iter().filter_map(bound).collect();
-            named.sort_by(|a, b| a.0.total_cmp(&b.0));
-            named.dedup_by(|a, b| a.0 == b.0);
-            let (bounds, written): (Vec<_>, _) = named.into_iter().chain([(f64::INFINITY, "+Inf".to_owned())]).unzip();
-            return Ladder { used: (0..bounds.len()).collect(), bounds, written };
-        }
         // Both factors are exact, so each bound is the number that its decimal digits say.
         let bound = |digits: u8, power: i32| match power < 0 {
             true => f64::from(digits) / 10_u64.pow(power.unsigned_abs()) as f64,
@@ -49,7 +73,24 @@ impl Ladder {
         let positive: Vec<f64> = (-10..17).flat_map(|power| DIGITS.map(|digits| bound(digits, power))).collect();
         let negative = positive.iter().rev().map(|bound| -bound);
         let bounds: Vec<f64> = negative.chain([0.0]).chain(positive.iter().copied()).chain([f64::INFINITY]).collect();
-        Ladder { used: [bounds.len() - 1].into(), bounds, written: Vec::new() }
+        let Some(named) = named_bounds(selection, &bounds) else {
+            return Ladder { used: [bounds.len() - 1].into(), bounds, written: Vec::new() };
+        };
+        let (bounds, written): (Vec<_>, _) = named.into_iter().chain([(f64::INFINITY, "+Inf".to_owned())]).unzip();
+        Ladder { used: (0..bounds.len()).collect(), bounds, written }
+    }
+
+    /// Gives it the buckets of the query's other selectors, unless it has named its own.
+    pub(super) fn share(&mut self, shared: &mut SharedSteps) {
+        if !self.written.is_empty() {
+            return;
+        }
+        if !shared.is_final {
+            shared.have_differed |= !shared.used.is_empty() && !self.used.is_subset(&shared.used);
+            shared.used.append(&mut self.used);
+        }
+        self.used.clone_from(&shared.used);
+        self.used.insert(self.bounds.len() - 1);
     }
 
     /// The place of the bucket that holds a value.
@@ -81,7 +122,7 @@ impl Ladder {
 pub(super) struct Increment {
     /// In milliseconds.
     pub(super) end: i64,
-    pub(super) length: u32,
+    pub(super) length: i64,
     pub(super) step: u32,
     pub(super) value: f64,
 }
@@ -112,20 +153,24 @@ impl Counter {
         buckets.filter(|(_, labels)| selection.accepts(labels)).collect()
     }
 
-    /// The times of its samples: the start and end of each window, and idle times up to `last`.
-    fn times(&self, last: i64) -> Vec<i64> {
-        let mut windows: Vec<(i64, u32)> = self.increments.iter().map(|it| (it.end, it.length)).collect();
+    /// Since and until when each sample counts. They are at the start and end of each window, and at idle times up to
+    /// `last`.
+    fn times(&self, last: i64) -> (Vec<i64>, Vec<i64>) {
+        let mut windows: Vec<(i64, i64)> = self.increments.iter().map(|it| (it.end, it.length)).collect();
         windows.dedup();
         windows.sort_unstable();
         windows.dedup_by_key(|(end, _)| *end);
-        let mut times: Vec<i64> = Vec::new();
-        let start = |(end, length): &(i64, u32)| end - i64::from(*length).max(1);
+        let mut spans: Vec<(i64, i64)> = Vec::new();
+        let start = |(end, length): &(i64, i64)| end - length.max(&1);
         for (at, window @ (end, length)) in windows.iter().enumerate() {
-            times.extend(Some(start(window)).filter(|start| times.last().is_none_or(|last| last < start)));
+            let first = start(window);
+            spans.extend(Some((first, first)).filter(|_| spans.last().is_none_or(|(_, last)| *last < first)));
+            spans.push((first, *end));
             let until = windows.get(at + 1).map_or(last, |next| start(next) - 1).min(end + IDLE_MILLISECONDS);
-            times.extend((*end..=until.max(*end)).step_by(i64::from(*length).max(IDLE_STEP_MILLISECONDS) as usize));
+            let step = *length.max(&IDLE_STEP_MILLISECONDS);
+            spans.extend((end + step..=until).step_by(step as usize).map(|time| (time - step, time)));
         }
-        times
+        spans.into_iter().unzip()
     }
 }
 
@@ -135,11 +180,11 @@ impl Counters {
         self,
         selection: &Selection<'_>,
         is_total: bool,
-        visit: Visit<'_>,
+        visit: VisitIncrements<'_>,
     ) -> Result<(), Error> {
         let mut totals = Vec::new();
         for mut counter in self.counters {
-            let times = counter.times(selection.end.min(self.now));
+            let (starts, times) = counter.times(selection.end.min(self.now));
             let wanted =
                 times.partition_point(|it| *it < selection.start)..times.partition_point(|it| *it <= selection.end);
             if wanted.is_empty() {
@@ -159,7 +204,7 @@ impl Counters {
                     }));
                 }
                 let values = if is_total { &totals } else { &values };
-                visit(labels, &times[wanted.clone()], &values[wanted.clone()])?;
+                visit(labels, &times[wanted.clone()], &values[wanted.clone()], &starts[wanted.clone()])?;
             }
         }
         Ok(())

@@ -11,15 +11,15 @@ mod counters;
 mod names;
 mod sketch;
 
-pub(super) use counters::Counters;
+pub(super) use counters::{Counters, SharedSteps};
 
 use super::packed::Packed;
 use super::{Gather, column, conditions};
-use crate::labels::{Labels, NAME};
+use crate::labels::{BOUND, Labels, NAME};
 use crate::storage::{Metadata, STALE, Selection, Visit};
 use arrow::array::{Array, AsArray, BinaryArray, Float64Array, Int64Array, MapArray, RecordBatch, StringArray};
 use arrow::datatypes::Float64Type;
-use counters::{BOUND, Counter, IDLE_MILLISECONDS, Increment, Ladder};
+use counters::{Counter, IDLE_MILLISECONDS, Increment, Ladder};
 use hashbrown::HashMap;
 use metlog_query::Error;
 use names::Stored;
@@ -121,6 +121,18 @@ impl<'s> Metrics<'s> {
         let (known, targets, metadata, bins) = Default::default();
         let output = Output { has_values, ..Output::default() };
         Metrics { selection: *selection, has_values, now, known, targets, output, ladder: None, metadata, bins }
+    }
+
+    pub(super) fn share_steps(&mut self, shared: &mut SharedSteps) {
+        self.ladder.iter_mut().for_each(|ladder| ladder.share(shared));
+    }
+
+    pub(super) fn has_buckets(&self) -> bool {
+        self.ladder.is_some()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.output.gauges.is_empty() && self.output.counters.is_empty()
     }
 
     /// Visits the gauges, and returns the rest.
@@ -291,7 +303,7 @@ impl Gather for Metrics<'_> {
             }
             let number = |numbers: &Float64Array| numbers.is_valid(row).then(|| numbers.value(row));
             // Rounded up, a window ends within a range of whole milliseconds exactly if it does in SQL.
-            let (end, length) = ((times.value(row) + 999) / 1_000, (seconds.value(row) * 1e3).round() as u32);
+            let (end, length) = ((times.value(row) + 999) / 1_000, (seconds.value(row) * 1e3).round() as i64);
             let received = (samples.is_valid(row) && samples.value(row) > 0).then(|| samples.value(row) as f64);
             let sum = number(sums).map(|sum| sum * number(counts).zip(received).map_or(1.0, |(all, some)| all / some));
             let (window, sketch) =

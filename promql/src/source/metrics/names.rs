@@ -37,6 +37,11 @@ impl Stored<'_> {
         self.hostname.is_empty() || ["service.name", "otel.scope.name"].iter().any(|key| !self.tag(key).is_empty())
     }
 
+    /// The tag with an OTLP metric's unit. It comes after any attributes that are also named `unit`.
+    fn unit_key(&self) -> &str {
+        self.tags.iter().map(|(key, _)| *key).rfind(|key| key.starts_with("unit#")).unwrap_or("unit")
+    }
+
     /// What a timer's values are divided by: statsd's milliseconds become seconds.
     pub(super) fn divisor(&self) -> f64 {
         match self.tag("unit") {
@@ -54,7 +59,8 @@ impl Stored<'_> {
     pub(super) fn labels(&self) -> Labels {
         let (is_otlp, mut labels) = (self.is_otlp(), BTreeMap::<String, String>::new());
         let is_label = |key: &str| {
-            !is_otlp || !matches!(key, "unit" | "service.name" | "service.namespace" | "service.instance.id")
+            let is_of_service = matches!(key, "service.name" | "service.namespace" | "service.instance.id");
+            !is_otlp || !(is_of_service || (key == self.unit_key() && !self.ucum().is_empty()))
         };
         for (key, value) in self.tags.iter().filter(|(key, _)| is_label(key)) {
             let name = if is_otlp { otlp_word(key, '_', "key_") } else { statsd_word(key) };
@@ -81,9 +87,16 @@ impl Stored<'_> {
         Labels::new(labels)
     }
 
+    /// An OTLP metric's unit. A value with a dot, such as `ssh.service`, is far more likely an attribute.
+    fn ucum(&self) -> &str {
+        let unit = self.tag(self.unit_key());
+        let is_attribute = self.unit_key() == "unit" && unit.split('{').next().is_some_and(|code| code.contains('.'));
+        if self.is_otlp() && !is_attribute { unit } else { "" }
+    }
+
     /// The unit in the name of an OTLP metric; empty if there is none.
     pub(super) fn unit(&self) -> String {
-        let unit = if self.is_otlp() { self.tag("unit") } else { "" };
+        let unit = self.ucum();
         if unit == "1" {
             return if self.kind == "gauge" { "ratio" } else { "" }.to_owned();
         }
@@ -177,6 +190,8 @@ mod tests {
         ] {
             assert_eq!(series(name, kind, "", &[("unit", unit)]), expected);
         }
+        assert_eq!(series("state", "gauge", "", &[("unit", "ssh.service")]), r#"state{unit="ssh.service"}"#);
+        assert_eq!(series("size", "gauge", "", &[("unit", "sda"), ("unit#2", "By")]), r#"size_bytes{unit="sda"}"#);
         let tags =
             [("2.b", "x"), ("service.instance.id", "i"), ("service.name", "cart"), ("service.namespace", "shop")];
         assert_eq!(series("m", "gauge", "h", &tags), r#"m{host_name="h", instance="i", job="shop/cart", key_2_b="x"}"#);

@@ -247,8 +247,12 @@ impl<'a> Point<'a> {
         value.max(self.min.unwrap_or(f64::NEG_INFINITY)).min(self.max.unwrap_or(f64::INFINITY))
     }
 
-    /// The midpoint of the part of a bucket that lies within `min` and `max`; for an open-ended part, its only bound.
+    /// The midpoint of the part of a bucket that lies within `min` and `max`; for an open-ended part, a value beside
+    /// its only bound, by enough for the sketch to keep it on that side.
     fn of_bounds(&self, index: i32) -> Option<f64> {
+        // A sketch is accurate to 1 %, and takes values below 1e-9 for 0.
+        const BESIDE: f64 = 0.011;
+        const NOT_ZERO: f64 = 2e-9;
         let at = usize::try_from(index).ok()?;
         let bound = |at: Option<usize>, open: f64| {
             let bound = at.and_then(|at| self.bounds.get(at)).copied().unwrap_or(open);
@@ -256,12 +260,30 @@ impl<'a> Point<'a> {
         };
         match (bound(at.checked_sub(1), f64::NEG_INFINITY), bound(Some(at), f64::INFINITY)) {
             (Some(lower), Some(upper)) => Some(f64::midpoint(lower, upper)),
-            (lower, upper) => lower.or(upper).or(self.sum.map(|sum| sum / self.count.max(1) as f64)),
+            (Some(lower), None) => Some(lower + (lower.abs() * BESIDE).max(NOT_ZERO)),
+            (None, Some(upper)) => Some(upper - upper.abs() * BESIDE),
+            (None, None) => self.sum.map(|sum| sum / self.count.max(1) as f64),
         }
     }
 
     /// The geometric midpoint of an exponential bucket.
     fn of_index(&self, index: i32) -> f64 {
         ((f64::from(index) + 0.5) * (-f64::from(self.scale)).exp2()).exp2()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn open_ended_buckets_stay_on_their_side_of_the_bound() {
+        for bound in [-7.0, 0.0, 0.25, 1.0, 10.0, 2_500.0] {
+            let buckets = [((false, 0), 5), ((false, 1), 5)].into_iter().collect();
+            let point = Point { count: 10, bounds: vec![bound], buckets, ..Point::default() };
+            let sketch = DDSketch::from_java_bytes(&point.sketch(PointKind::Histogram).unwrap()).unwrap();
+            let [low, high] = [0.25, 0.75].map(|rank| sketch.quantile(rank).unwrap().unwrap());
+            assert!(low <= bound && bound < high && high - low <= 0.045 * bound.abs() + 1e-8, "{low} {bound} {high}");
+        }
     }
 }

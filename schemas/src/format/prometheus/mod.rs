@@ -59,8 +59,11 @@ impl From<Malformed> for Invalid {
 
 /// What a receiver remembers from one request to the next.
 pub trait Receiver {
-    /// False if the series with these sorted labels is beyond the limit. `ends`: its last sample is a staleness marker.
-    fn admits(&mut self, labels: &[(&str, &str)], ends: bool) -> bool;
+    /// Decides on the series with these sorted labels. `ends`: its last sample is a staleness marker.
+    ///
+    /// # Errors
+    /// The rejection reason.
+    fn admit(&mut self, labels: &[(&str, &str)], ends: bool) -> Result<(), &'static str>;
 
     /// False if this name, type, help text and unit were stored recently.
     fn wants_metadata(&mut self, metadata: [&str; 4]) -> bool;
@@ -138,9 +141,8 @@ impl<'a, R: Receiver> Reader<'a, '_, R> {
         self.reject(NATIVE_HISTOGRAM, series.histograms, name);
         self.reject(EXEMPLAR, series.exemplars, name);
         self.reject(OUT_OF_RANGE, series.samples - valid, name);
-        let admitted = check_labels(series).and_then(|()| {
-            (valid == 0 || self.receiver.admits(&series.labels, ends)).then_some(()).ok_or(TOO_MANY_SERIES)
-        });
+        let admitted = check_labels(series)
+            .and_then(|()| if valid == 0 { Ok(()) } else { self.receiver.admit(&series.labels, ends) });
         if let Err(reason) = admitted {
             self.reject(reason, valid, name);
             return Ok(());

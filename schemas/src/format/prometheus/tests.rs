@@ -13,8 +13,8 @@ const STALE: f64 = f64::from_bits(0x7ff0_0000_0000_0002);
 struct Limit;
 
 impl Receiver for Limit {
-    fn admits(&mut self, labels: &[(&str, &str)], _: bool) -> bool {
-        !labels.contains(&(NAME, "over"))
+    fn admit(&mut self, labels: &[(&str, &str)], _: bool) -> Result<(), &'static str> {
+        if labels.contains(&(NAME, "over")) { Err(TOO_MANY_SERIES) } else { Ok(()) }
     }
 
     fn wants_metadata(&mut self, _: [&str; 4]) -> bool {

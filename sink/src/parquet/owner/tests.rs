@@ -53,11 +53,12 @@ async fn a_new_name_withdraws_only_its_own_announcement() {
 #[tokio::test]
 async fn only_a_warehouse_without_rows_is_marked_to_keep_one_copy() {
     for is_new in [true, false] {
-        let (store, [data]) = (Faulty::default(), directories());
+        let store = Faulty::default();
         if !is_new {
             put_unclaimed(&store, 50, 1).await;
         }
-        write(&start("api", &data, &store).await, &store).await.unwrap();
+        let mut sink = Parquet::new(Config::default(), store.store()).marking_new_warehouse();
+        sink.write(&sample_batch().unwrap()).await.unwrap();
         assert_eq!(store.objects.head(&store.store().path(metlog_store::ONE_COPY_KEY)).await.is_ok(), is_new);
     }
 }

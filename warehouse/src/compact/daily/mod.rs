@@ -85,7 +85,7 @@ impl Compactor {
         let may_build = manifest.expired.objects == 0
             && cutoffs.rules(first) == cutoffs.rules(last)
             && now >= manifest.held_until
-            && day.hours().all(|hour| self.crashes.allows(table, hour, false));
+            && day.hours().all(|hour| self.crashes.allows(table, hour, Mode::Background, false));
         let is_over = mode != Mode::Background || now >= layout::end(last) + 2 * GRACE_MICROS;
         let is_ready = |(hour, merged): &(Hour, &Merged)| {
             let state = manifest.hour(*hour);

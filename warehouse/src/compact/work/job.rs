@@ -67,8 +67,9 @@ pub(crate) struct Worker {
 impl Worker {
     /// `random` names the copy. `on_step` hears of each step that may run out of memory.
     pub(crate) async fn run(&self, job: &Job, random: u32, on_step: &dyn Fn(Step)) -> Result<Done> {
-        let (mut done, output) = match self.build(job, Reading::Lazy, on_step).await {
-            // Only an eager merger can tell which input is at fault.
+        // Only an eager merger can tell which input is at fault, for an error or for a crash.
+        let reading = if job.piece_bytes.is_some() { Reading::Eager } else { Reading::Lazy };
+        let (mut done, output) = match self.build(job, reading, on_step).await {
             Err(Error::Parquet(_)) => self.build(job, Reading::Eager, on_step).await?,
             built => built?,
         };

@@ -9,6 +9,7 @@ use super::crashes::Step;
 use super::policy::MEMORY_FACTOR;
 use super::{Compactor, Role};
 use crate::error::{Error, Result};
+use futures::lock::Mutex;
 use futures::{StreamExt, stream};
 use metlog_schemas::table::Table;
 use metlog_schemas::time::Hour;
@@ -86,12 +87,14 @@ impl Compactor {
         let names: Vec<u32> = jobs.iter().map(|_| self.random.random()).collect();
         let largest = jobs.iter().map(Job::bytes).max().unwrap_or_default().saturating_mul(MEMORY_FACTOR);
         let width = self.workers().min((self.memory_bytes / largest.max(1)) as usize).min(jobs.len()).max(1);
+        let lease = Mutex::new(std::mem::take(&mut self.lease));
         let (this, started, has_failed) = (&*self, &Cell::new(0), &Cell::new(false));
         let attempt = async |at: usize| {
             let is_late = started.get() >= width && this.now() >= deadline;
             if is_late || has_failed.get() || (offer.is_some_and(Offer::is_foreign) && !this.has_room_for(&jobs[at])) {
                 return Ok(None);
             }
+            lease.lock().await.renew(&this.storage, this.now()).await?;
             if let Some(offer) = offer
                 && !offer.claim(at).await?
             {
@@ -107,8 +110,8 @@ impl Compactor {
         };
         let attempt = async |at| (at, attempt(at).await.inspect_err(|_| has_failed.set(true)));
         // Even after an error all are awaited: their threads would go on, and hold memory that the next round needs.
-        let mut results: Vec<_> =
-            stream::iter(0..jobs.len()).map(|at| attempt(at)).buffer_unordered(width).collect().await;
+        let mut results: Vec<_> = stream::iter(0..jobs.len()).map(&attempt).buffer_unordered(width).collect().await;
+        self.lease = lease.into_inner();
         results.sort_by_key(|(at, _)| *at);
         results.into_iter().map(|(_, result)| result).collect()
     }
