@@ -7,6 +7,7 @@ DASHBOARD is the JSON of a Grafana dashboard such as Node Exporter Full, whose e
 """
 
 import contextlib
+import datetime
 import json
 import math
 import re
@@ -79,7 +80,11 @@ def check_clients(url, reference, promtool, at):
     assert client.check_prometheus_connection()
     assert set(client.all_metrics()) >= {"up", "node_load1"}
     assert client.get_current_metric_value("up", {"job": "node"})[0]["value"][1] == "1"
-    assert client.get_metric_range_data("node_load1")[0]["values"]
+    # Its default range ends when the library was imported.
+    end = datetime.datetime.fromtimestamp(at + 1, datetime.UTC)
+    assert client.get_metric_range_data("node_load1", start_time=end - datetime.timedelta(minutes=9), end_time=end)[0][
+        "values"
+    ]
     assert client.get_metric_metadata("node_cpu_seconds_total")[0]["type"] == "counter"
 
 

@@ -75,6 +75,7 @@ def test_servers_share_a_busy_table_and_hosts_stand_back(start_metlog, binary, t
     host = start_metlog(roll="100ms", command="listen", extra='[warehouse]\ninterval = "1s"\n')
     root, rows = host.folder / "warehouse", template(host).take([0] * 3_000)
     logs = [tmp_path / f"{name}.log" for name in "ab"]
+    environment = {**os.environ, "METLOG_LOG": "metlog=debug"}
     with contextlib.ExitStack() as stack:
         for log in logs:
             config = log.with_suffix(".toml")
@@ -84,8 +85,8 @@ def test_servers_share_a_busy_table_and_hosts_stand_back(start_metlog, binary, t
                 'replace_after = "0s"\n'
             )
             output = stack.enter_context(log.open("w"))
-            command = [binary, "serve", "--config", config, "-vv"]
-            server = stack.enter_context(subprocess.Popen(command, stdout=output, stderr=output))
+            command = [binary, "serve", "--config", config]
+            server = stack.enter_context(subprocess.Popen(command, stdout=output, stderr=output, env=environment))
             stack.callback(server.kill)
         until("a server merges", lambda: (root / "catalog/server.json").exists())
         days = []

@@ -1,7 +1,7 @@
 //! Storage in memory.
 use crate::eval::{self, LOOKBACK, Limits, Outcome};
 use crate::labels::Labels;
-use crate::storage::{Metadata, Selection, Storage, Visit};
+use crate::storage::{Metadata, Selection, Storage, Visit, VisitIncrements};
 use crate::syntax;
 use crate::timing::Timing;
 use metlog_query::Error;
@@ -61,8 +61,11 @@ impl Storage for Memory {
         visit_selected(&self.floats, selection, visit)
     }
 
-    fn select_increments(&self, selection: &Selection<'_>, visit: Visit<'_>) -> Result<(), Error> {
-        visit_selected(&self.increments, selection, visit)
+    fn select_increments(&self, selection: &Selection<'_>, visit: VisitIncrements<'_>) -> Result<(), Error> {
+        // Each is that of one second.
+        visit_selected(&self.increments, selection, &mut |labels, times, values| {
+            visit(labels, times, values, &times.iter().map(|time| time - 1_000).collect::<Vec<_>>())
+        })
     }
 
     fn series(&self, selection: &Selection<'_>) -> Result<Vec<Labels>, Error> {

@@ -25,6 +25,8 @@ pub(in crate::format) struct Series<'a> {
     pub label_bytes: usize,
     /// False if a label is not UTF-8, or refers to no symbol.
     pub is_readable: bool,
+    /// True if the message is of 1.0, and has nothing but `labels`, in that order, and samples.
+    pub is_plain: bool,
     pub samples: u64,
     pub histograms: u64,
     pub exemplars: u64,
@@ -54,8 +56,10 @@ impl<'a> Series<'a> {
     pub fn read(&mut self, message: &'a [u8], symbols: Option<&[Option<&'a str>]>) -> Result<(), Malformed> {
         self.labels.clear();
         *self = Series { labels: std::mem::take(&mut self.labels), is_readable: true, message, ..Series::default() };
+        self.is_plain = symbols.is_none();
         let (mut fields, mut name) = (Cursor::new(message), None);
         while let Some((number, value)) = fields.next()? {
+            self.is_plain &= number <= 2;
             match (number, symbols) {
                 (1, None) => self.read_label(value.bytes()?)?,
                 (1, Some(symbols)) => each_reference(value, |reference| {
@@ -93,7 +97,7 @@ impl<'a> Series<'a> {
     fn add_label(&mut self, name: Option<&'a str>, value: Option<&'a str>) {
         match name.zip(value) {
             None => self.is_readable = false,
-            Some((_, "")) => (),
+            Some((_, "")) => self.is_plain = false,
             Some((name, value)) => {
                 self.label_bytes += name.len() + value.len() + LABEL_BYTES;
                 if self.label_bytes <= KEPT_LABEL_BYTES_MAX {
@@ -121,6 +125,11 @@ impl<'a> Series<'a> {
             visit(sample);
             Ok(())
         })
+    }
+
+    /// Appends a plain one to a `WriteRequest` as it is.
+    pub fn copy(&self, to: &mut Vec<u8>) {
+        put_bytes(SERIES, self.message, to);
     }
 
     /// Appends it to a `WriteRequest`, with these labels and the samples that have a valid time.

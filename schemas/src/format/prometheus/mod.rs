@@ -147,7 +147,9 @@ impl<'a, R: Receiver> Reader<'a, '_, R> {
             self.reject(reason, valid, name);
             return Ok(());
         }
-        if valid > 0 {
+        if valid > 0 && valid == series.samples && series.is_plain {
+            series.copy(&mut self.prepared.samples);
+        } else if valid > 0 {
             series.write(&series.labels, &mut self.prepared.samples)?;
         }
         self.add_metadata(series.metadata.map(|metadata| metadata.for_series(name)))
@@ -184,6 +186,7 @@ fn check_labels(series: &mut Series<'_>) -> Result<(), &'static str> {
     let is_ordered = |labels: &[(&str, &str)]| labels.is_sorted_by(|a, b| a.0 < b.0);
     let has_repeats = !is_ordered(&series.labels) && {
         series.labels.sort_unstable();
+        series.is_plain = false;
         !is_ordered(&series.labels)
     };
     if !series.is_readable || has_repeats || series.labels.first().is_some_and(|(name, _)| name.is_empty()) {

@@ -46,13 +46,22 @@ impl Keys {
         let hash = |gram: &[u8; GRAM_BYTES]| u64::from_le_bytes(*gram).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         self.hashes.clear();
         self.hashes.extend(self.folded.array_windows().map(hash));
-        let mut last = None;
-        for window in self.hashes.array_windows::<WINDOW_GRAMS>() {
-            let least = window.iter().copied().fold(u64::MAX, u64::min);
-            if last.replace(least) != Some(least) {
-                add(mix(least ^ self.seed));
-            }
+        let hashes = &mut self.hashes[..];
+        let Some(windows @ 1..) = hashes.len().checked_sub(WINDOW_GRAMS - 1) else { return };
+        // The least of a window is the least of its thirds, which neighbouring windows share.
+        const THIRD: usize = WINDOW_GRAMS / 3;
+        for at in 0..hashes.len() - (THIRD - 1) {
+            hashes[at] = hashes[at].min(hashes[at + 1]).min(hashes[at + 2]);
         }
+        // Without a branch, since nothing predicts when the least changes.
+        let (mut kept, mut last) = (0, 0);
+        for at in 0..windows {
+            let least = hashes[at].min(hashes[at + THIRD]).min(hashes[at + 2 * THIRD]);
+            hashes[kept] = least;
+            kept += usize::from((at == 0) | (least != last));
+            last = least;
+        }
+        hashes[..kept].iter().for_each(|least| add(mix(least ^ self.seed)));
     }
 }
 
@@ -61,4 +70,23 @@ fn mix(value: u64) -> u64 {
     let value = (value ^ value >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let value = (value ^ value >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
     value ^ value >> 31
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    proptest::proptest! {
+        #[test]
+        fn text_has_the_least_gram_of_each_window(text in "[ab0-3 ]{0,60}") {
+            let (mut keys, mut found) = (Keys::of("payload"), Vec::new());
+            keys.text(&text, |key| found.push(key));
+            let hash = |gram: &[u8; GRAM_BYTES]| u64::from_le_bytes(*gram).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+            let least = |window: &[u8]| window.array_windows().map(hash).min().unwrap();
+            let windows = text.as_bytes().windows(TEXT_BYTES_MIN);
+            let mut expected: Vec<_> = windows.map(|window| mix(least(window) ^ keys.seed)).collect();
+            expected.dedup();
+            assert_eq!(found, expected);
+        }
+    }
 }

@@ -34,6 +34,8 @@ const EXCEPTION_BYTES_MAX: usize = 4 << 20;
 /// A search for an ID looks it up under each key that has IDs.
 const ID_KEYS_MAX: usize = 64;
 const RECENT_POSTINGS: usize = 32 * 1_024;
+/// No section has that many blocks.
+const NO_POSTING: u64 = u64::MAX;
 
 pub(crate) struct Writer {
     index: Vec<u8>,
@@ -48,7 +50,7 @@ pub(crate) struct Writer {
 struct Postings {
     all: Vec<u64>,
     /// Catches most repetitions of a key within a block.
-    recent: Vec<Option<u64>>,
+    recent: Vec<u64>,
     block: usize,
 }
 
@@ -169,7 +171,7 @@ impl Writer {
             directory: Directory { indexed, sections: Vec::new() },
             section_rows_max: SECTION_ROWS_MAX,
             rows: 0,
-            postings: Postings { all: Vec::new(), recent: vec![None; RECENT_POSTINGS], block: 0 },
+            postings: Postings { all: Vec::new(), recent: vec![NO_POSTING; RECENT_POSTINGS], block: 0 },
             inputs: inputs.collect(),
         }
     }
@@ -197,7 +199,7 @@ impl Writer {
         let write = |bucket: &[u8]| buckets.push(append_part(&mut self.index, bucket).end);
         let fingerprints = postings::encode(&mut self.postings.all, rows.div_ceil(BLOCK_ROWS), write);
         self.postings.all.clear();
-        self.postings.recent.fill(None);
+        self.postings.recent.fill(NO_POSTING);
         let (mut columns, mut numbers, mut maps) = (Vec::new(), Vec::new(), Vec::new());
         for (input, name) in self.inputs.iter_mut().zip(&self.directory.indexed) {
             let mut kept: Vec<_> = input.columns.drain().collect();
@@ -269,9 +271,10 @@ impl SideWriter for Writer {
 impl Postings {
     fn add(&mut self, key: u64) {
         let posting = postings::posting(key, self.block);
-        if self.recent[key as usize % RECENT_POSTINGS].replace(posting) != Some(posting) {
-            self.all.push(posting);
-        }
+        let is_known = std::mem::replace(&mut self.recent[key as usize % RECENT_POSTINGS], posting) == posting;
+        // Cheaper than a branch that goes either way.
+        self.all.push(posting);
+        self.all.truncate(self.all.len() - usize::from(is_known));
     }
 
     /// Adds the items and entries of lists and maps, at any depth.
