@@ -314,7 +314,7 @@ def main() -> None:
         )
         compare("merged", systems, needles)
         compare_typed("merged", metlog, needles)
-        parts = {"originals": "messages", "merged": "merged/messages", "indexes": "merged/message_search"}
+        parts = {"table": "messages", "copies": "merged/messages", "indexes": "merged/message_search"}
         print(
             "\nbytes per message: "
             + ", ".join(f"{name} {size(warehouse / it) / rows:.1f}" for name, it in parts.items())

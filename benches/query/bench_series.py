@@ -76,12 +76,9 @@ def scrapes(hosts: int, start: int, end: int) -> Iterator[tuple[bytes, int]]:
             yield b"".join(parts), len(parts)
 
 
-def stored_bytes(name: str, data: Path) -> int:
-    """Without write-ahead logs. Of metlog's objects, the merged ones and their summaries, once each."""
-    files = [file for file in data.rglob("*") if file.is_file() and "wal" not in file.parts]
-    if name == "metlog":
-        files = list({(file.name, file.stat().st_size): file for file in files if "merged" in file.name}.values())
-    return sum(file.stat().st_size for file in files)
+def stored_bytes(data: Path) -> int:
+    """Without write-ahead logs."""
+    return sum(file.stat().st_size for file in data.rglob("*") if file.is_file() and "wal" not in file.parts)
 
 
 def time_queries(systems: dict[str, System], hosts: int, start: int, end: int) -> None:
@@ -140,7 +137,7 @@ def main() -> None:
         )
         for name, system in systems.items():
             rate = samples / (cpu(system.pid) + (merging if name == "metlog" else 0))
-            size = stored_bytes(name, system.data) / samples
+            size = stored_bytes(system.data) / samples
             print(f"{name}: {rate:,.0f} per CPU second, {size:.2f} bytes each, peak {peak_mib(system.pid):.0f} MiB")
         time_queries(systems, options.hosts, start, end)
 
