@@ -85,7 +85,6 @@ def check_clients(url, reference, promtool, at):
     assert client.get_metric_range_data("node_load1", start_time=end - datetime.timedelta(minutes=9), end_time=end)[0][
         "values"
     ]
-    assert client.get_metric_metadata("node_cpu_seconds_total")[0]["type"] == "counter"
 
 
 def main(binary, prometheus_binary, promtool, dashboard=None):
@@ -106,8 +105,7 @@ def main(binary, prometheus_binary, promtool, dashboard=None):
             ],
         }
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        feature = "--enable-feature=metadata-wal-records"
-        reference = stack.enter_context(prometheus(prometheus_binary, directory, configuration, feature)).url
+        reference = stack.enter_context(prometheus(prometheus_binary, directory, configuration)).url
 
         def wait_for_scrapes(count, urls):
             wanted = len(scrape_times(reference)) + count
@@ -138,6 +136,9 @@ def main(binary, prometheus_binary, promtool, dashboard=None):
             check_clients(url_of(listener), reference, promtool, times[-1])
             all_stored(listener)
             assert set(listener.ledger()["rejected_by_reason"]) <= {"duplicate"}, listener.ledger()
+        # Prometheus 3.14 sends no metadata by 2.0, even with the feature `metadata-wal-records`.
+        [metadata] = PrometheusConnect(url=url_of(listeners[0])).get_metric_metadata("node_cpu_seconds_total")
+        assert metadata["type"] == "counter"
         count, answered = sum(map(len, samples.values())), sum(map(bool, expected.values()))
         print(f"{count} samples after {KILLS} kills; {len(expected)} expressions agree, {answered} of them with data")
 

@@ -1,8 +1,10 @@
 """The real binary merges, replaces and erases, and is killed meanwhile, while metlog and another engine read."""
 
+import contextlib
 import datetime
 import json
 import os
+import signal
 import subprocess
 import threading
 import time
@@ -68,10 +70,13 @@ class Warehouse:
 
     def kill_when(self, has_happened, *arguments, settings=""):
         """Returns false if the command finished first."""
-        with subprocess.Popen(self.command(*arguments, settings=settings), stdout=subprocess.DEVNULL) as process:
+        command = self.command(*arguments, settings=settings)
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL, start_new_session=True) as process:
             while process.poll() is None and not has_happened():
                 time.sleep(0.001)
-            process.kill()
+            # The child that does the work would outlive its parent by a moment.
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
             assert process.wait() in (0, -9)
             return process.returncode != 0
 

@@ -81,7 +81,8 @@ def test_servers_share_a_busy_table_and_hosts_stand_back(start_metlog, binary, t
             config = log.with_suffix(".toml")
             config.write_text(
                 f'data = "{tmp_path}/data"\n[query]\nlisten = "127.0.0.1:{free_port()}"\n'
-                f'[sink.parquet]\nurl = "file://{root}"\n[warehouse]\ncompactor = "serve"\ninterval = "1s"\nworkers = 1\n'
+                f'[sink.parquet]\nurl = "file://{root}"\n'
+                '[warehouse]\ncompactor = "serve"\ninterval = "1s"\nworkers = 1\n'
                 'replace_after = "0s"\n'
             )
             output = stack.enter_context(log.open("w"))

@@ -173,6 +173,11 @@ async fn settle(run: &Run) -> crate::Result<()> {
     let (world, mut model) = (run.client.world(), run.model.borrow_mut());
     let mut problems = BTreeSet::new();
     problems.extend((!is_complete).then(|| "a pass without faults failed".to_owned()));
+    // After 13 hours, each hour with objects is due to be listed, which ends in a commit.
+    let has_committed =
+        world.below("catalog/messages/").any(|(meta, _)| meta.last_modified.timestamp_micros() == world.now);
+    let has_hours = world.below("messages/").any(|(meta, _)| meta.location.as_ref().contains("messages/dt=20"));
+    problems.extend((has_hours && !has_committed).then(|| "nobody worked on the table".to_owned()));
     let left = world.below("catalog/late/").chain(world.below("catalog/jobs/"));
     problems.extend(left.map(|(meta, _)| format!("{} is left", meta.location)));
     let replacement = world.below("messages/").find(|(meta, _)| meta.location.as_ref().contains("metlog.merged"));
@@ -240,7 +245,7 @@ fn simulation_finds_each_planted_bug() {
         (Bug::KeepsJobs, "catalog/jobs"),
         (Bug::ReplacesInOldWarehouse, "unasked"),
         (Bug::ImmortalServers, "a pass without faults failed"),
-        (Bug::EternalTableLeases, "is left"),
+        (Bug::EternalTableLeases, "nobody worked"),
     ] {
         let shows =
             |seed: &u64| simulate(*seed, Some(bug)).violations.iter().any(|violation| violation.contains(symptom));

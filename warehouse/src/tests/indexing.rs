@@ -71,7 +71,10 @@ async fn large_originals_are_copied_one_by_one() {
         assert!(report.errors.is_empty(), "{report:?}");
         assert_eq!((report.merged, report.written), expected, "{mode:?}");
     }
-    assert_eq!(indexed(&warehouse, Table::Messages).await, [true, true, false]);
+    // The copies of one commit come in any order.
+    let mut indexed = indexed(&warehouse, Table::Messages).await;
+    indexed.sort_unstable();
+    assert_eq!(indexed, [false, true, true]);
     assert_eq!(warehouse.payloads().await.len(), 2 * ROWS + 501);
 }
 
