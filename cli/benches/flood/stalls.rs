@@ -17,8 +17,10 @@ const LINES_PER_DATAGRAM: usize = 40;
 const LINES_PER_SECOND: u64 = 20_000;
 const SCRAPE_INTERVAL: Duration = Duration::from_millis(50);
 const DELAYS: &str = "select cast(received_at as bigint) - cast(timestamp as bigint) as micros from messages";
-const PAUSES: &str = "select t - lag(t) over (order by t) as micros \
-                      from (select distinct cast(received_at as bigint) as t from messages)";
+/// Messages of one append that have the same time are received a microsecond apart, so adjacent tenths of a millisecond
+/// count as one append.
+const PAUSES: &str = "select micros from (select t - lag(t) over (order by t) as micros \
+                      from (select distinct cast(received_at as bigint) / 100 * 100 as t from messages)) where micros > 100";
 
 /// The head of the table that [`run`] prints rows of.
 pub const HEAD: &str = "| binary | pause p99.9 ms | delay p50 ms | p99 | p99.9 | max | dropped | `/metrics` p99 ms | peak MiB |\n|---|---|---|---|---|---|---|---|---|";

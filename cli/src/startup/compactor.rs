@@ -120,8 +120,10 @@ fn supervise(mut job: Job, passes: &mpsc::Sender<Option<String>>) {
 pub fn limited() -> Command {
     // The running binary itself, even if the file at its path has since been replaced.
     let mut command = Command::new("/proc/self/exe");
-    // Otherwise the allocator commits more up front than the limit allows.
-    command.arg0("metlog").env("MIMALLOC_ARENA_EAGER_COMMIT", "0");
+    // The limit counts all that was ever committed in an arena, used or not. So the allocator commits nothing ahead, and
+    // maps blocks above 4 MiB on their own, which takes two workers from about 550 MiB to 425.
+    let options = [("ARENA_EAGER_COMMIT", "0"), ("PAGE_COMMIT_ON_DEMAND", "1"), ("ARENA_MAX_OBJECT_SIZE", "4096")];
+    command.arg0("metlog").envs(options.map(|(name, value)| (format!("MIMALLOC_{name}"), value)));
     command
 }
 

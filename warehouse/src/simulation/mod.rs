@@ -250,7 +250,7 @@ fn simulation_finds_each_planted_bug() {
         let shows =
             |seed: &u64| simulate(*seed, Some(bug)).violations.iter().any(|violation| violation.contains(symptom));
         // Few seeds show this bug, so the search begins at one that does.
-        let first = if bug == Bug::NoSecondLook { 679 } else { 0 };
+        let first = if bug == Bug::NoSecondLook { 1_151 } else { 0 };
         let seed = (first..SEEDS).chain(0..first).find(shows);
         println!("{bug:?}: seed {seed:?}");
         assert!(seed.is_some(), "{bug:?} was not found");
