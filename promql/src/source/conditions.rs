@@ -1,30 +1,16 @@
-//! The SQL conditions that choose what a selection reads. Each keeps at least the rows that its matchers do.
+//! The conditions that choose what a selection reads. Each keeps at least the rows that its matchers do.
 use crate::labels::{Comparison, Matcher};
 use crate::storage::Selection;
-use metlog_schemas::sql::string;
-use metlog_schemas::time::{TIMESTAMP_END, TIMESTAMP_MIN, rfc3339};
+use metlog_query::Values;
+use metlog_schemas::time::{TIMESTAMP_END, TIMESTAMP_MIN};
 
-/// A matcher that is longer, or has more prefixes, chooses nothing: SQL has limits on length and depth.
+/// A longer matcher chooses nothing: each of its values would be compared with each name and page.
 const MATCHER_BYTES_MAX: usize = 8 << 10;
-pub(super) const PREFIXES_MAX: usize = 16;
-/// SQL reads a time as nanoseconds, which end in the year 2262.
-const LITERAL_MAX: i64 = i64::MAX / 1_000;
 
-/// Some of the values that a matcher may accept.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Values {
-    Exactly(String),
-    StartingWith(String),
-}
-
-/// The rows from the start of one millisecond to the end of another.
-pub(super) fn times(start: i64, end: i64) -> String {
+/// The µs from the start of one millisecond to the end of another, as far as rows can have them.
+pub(super) fn times(start: i64, end: i64) -> (i64, i64) {
     let (first, last) = (start.saturating_mul(1_000), end.saturating_mul(1_000).saturating_add(999));
-    if first >= TIMESTAMP_END || last < TIMESTAMP_MIN {
-        return "false".to_owned();
-    }
-    let from = format!("timestamp >= '{}'", rfc3339(first.clamp(TIMESTAMP_MIN, LITERAL_MAX)));
-    if last > LITERAL_MAX { from } else { format!("{from} and timestamp <= '{}'", rfc3339(last)) }
+    (first.max(TIMESTAMP_MIN), last.min(TIMESTAMP_END - 1))
 }
 
 /// Values among which are all that a selection accepts for a label; `None` if they could be any.
@@ -68,30 +54,6 @@ fn alternative(pattern: &str) -> Option<Values> {
     Some(Values::Exactly(text))
 }
 
-/// The rows whose column has one of these values.
-pub(super) fn among(column: &str, values: &[Values]) -> String {
-    let (mut exact, mut terms) = (Vec::new(), Vec::new());
-    for value in values {
-        match value {
-            Values::Exactly(text) => exact.push(string(text)),
-            Values::StartingWith(prefix) => terms.push(starts_with(column, prefix)),
-        }
-    }
-    if terms.len() > PREFIXES_MAX {
-        return "true".to_owned();
-    }
-    terms.extend((!exact.is_empty()).then(|| format!("{column} in ({})", exact.join(", "))));
-    format!("({})", terms.join(" or "))
-}
-
-/// As a range, which the bounds of pages can rule out.
-pub(super) fn starts_with(column: &str, prefix: &str) -> String {
-    let mut after = prefix.to_owned();
-    let Some(next) = after.pop().and_then(|last| char::from_u32(u32::from(last) + 1)) else { return "true".to_owned() };
-    after.push(next);
-    format!("{column} >= {} and {column} < {}", string(prefix), string(&after))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -102,10 +64,10 @@ mod tests {
 
     #[test]
     fn patterns_of_dashboards_choose_what_is_read() {
-        let condition = |pattern| of_pattern(pattern).map(|values| among("a", &values));
-        assert_eq!(condition(r"(10\.0\.0\.1:9100|it's)").unwrap(), "(a in ('10.0.0.1:9100', 'it''s'))");
-        assert_eq!(condition("node_.*|up").unwrap(), "(a >= 'node_' and a < 'node`' or a in ('up'))");
-        assert_eq!([".+", "a|.*", "(?i)a"].map(condition), [None, None, None]);
+        let exactly = |text: &str| Values::Exactly(text.to_owned());
+        assert_eq!(of_pattern(r"(10\.0\.0\.1:9100|it's)").unwrap(), ["10.0.0.1:9100", "it's"].map(exactly));
+        assert_eq!(of_pattern("node_.*|up").unwrap(), [Values::StartingWith("node_".into()), exactly("up")]);
+        assert_eq!([".+", "a|.*", "(?i)a"].map(of_pattern), [None, None, None]);
     }
 
     #[test]
@@ -117,11 +79,7 @@ mod tests {
             let Some(values) = of_pattern(&pattern) else { continue };
             let matcher = Matcher::new("a", Comparison::Matches, &pattern).unwrap();
             for text in texts.into_iter().filter(|text| matcher.accepts(text)) {
-                let covers = |values: &Values| match values {
-                    Values::Exactly(value) => text == value,
-                    Values::StartingWith(prefix) => text.starts_with(prefix),
-                };
-                assert!(values.iter().any(covers), "{pattern} accepts {text:?}, but gives {values:?}");
+                assert!(values.iter().any(|it| it.contains(text)), "{pattern} accepts {text:?}, but gives {values:?}");
             }
         }
     }

@@ -1,5 +1,5 @@
-//! [`Storage`] on the query engine. A selector is one scan of `samples` and one of `metrics`, which brings permissions, hot
-//! rows, peers and pruning.
+//! [`Storage`] on the query engine. A selector is a scan of `samples` and of `metrics` on one snapshot, which brings
+//! permissions, hot rows, peers and pruning.
 //!
 //! Rows come in no order, so a scan's series are gathered whole, within the query's memory, before any is visited.
 mod conditions;
@@ -11,9 +11,11 @@ mod tests;
 
 use crate::labels::{BOUND, Comparison, Labels, Matcher, NAME};
 use crate::storage::{Metadata, Selection, Storage, Visit, VisitIncrements};
-use arrow::array::{RecordBatch, StringArray};
+use arrow::array::{AsArray, Int32DictionaryArray, RecordBatch, StringArray};
 use hashbrown::HashSet;
-use metlog_query::{Engine, Error, ErrorKind, Permissions};
+use metlog_query::{Engine, Error, ErrorKind, Permissions, SeriesScan};
+use metlog_schemas::table::Table;
+use metlog_schemas::time::rfc3339;
 use metrics::{Counters, Metrics, SharedSteps};
 use samples::Samples;
 use std::cell::RefCell;
@@ -56,32 +58,6 @@ impl Distinct {
     }
 }
 
-/// What is made of the rows of one scan.
-trait Gather {
-    /// The scan. Without values, it need only find each series.
-    fn sql(&self, has_values: bool) -> String;
-    fn add(&mut self, rows: &RecordBatch) -> Result<(), Error>;
-    fn memory_bytes(&self) -> usize;
-}
-
-/// The rows of a query with few of them.
-struct Rows<'s>(&'s str, Vec<RecordBatch>);
-
-impl Gather for Rows<'_> {
-    fn sql(&self, _: bool) -> String {
-        self.0.to_owned()
-    }
-
-    fn add(&mut self, rows: &RecordBatch) -> Result<(), Error> {
-        self.1.push(rows.clone());
-        Ok(())
-    }
-
-    fn memory_bytes(&self) -> usize {
-        self.1.iter().map(RecordBatch::get_array_memory_size).sum()
-    }
-}
-
 fn column<'r, A: 'static>(rows: &'r RecordBatch, name: &str) -> Result<&'r A, Error> {
     let column = rows.column_by_name(name).and_then(|column| column.as_any().downcast_ref());
     column
@@ -103,53 +79,58 @@ impl Source {
         self.steps.borrow_mut().settle()
     }
 
-    /// Runs a scan to its end. Merging deletes objects all the time, and the engine starts again only until the first
-    /// rows; here none has been visited yet, so it can start again later too.
-    async fn gather<G: Gather>(&self, new: impl Fn() -> G, has_values: bool) -> Result<G, Error> {
-        let mut gathered = new();
-        match self.scan(&mut gathered, has_values).await {
-            Err(error) if error.kind == ErrorKind::Storage && gathered.memory_bytes() > 0 => {
-                gathered = new();
-                self.scan(&mut gathered, has_values).await?;
+    fn gather<G>(
+        &self,
+        scans: impl IntoIterator<Item = SeriesScan>,
+        new: impl Fn() -> G,
+        add: impl Fn(&mut G, Table, &RecordBatch) -> Result<usize, Error>,
+    ) -> Result<G, Error> {
+        let bytes_max = self.engine.config().memory_bytes;
+        let add = |gathered: &mut G, table, rows: &RecordBatch| {
+            if add(gathered, table, rows)? <= bytes_max {
+                return Ok(());
             }
-            scanned => scanned?,
-        }
-        Ok(gathered)
+            let message = format!(
+                "a selector's samples take more than {} MiB: add label matchers, shorten the range, or raise `memory` \
+                 in [query]",
+                bytes_max >> 20
+            );
+            Err(Error::new(ErrorKind::Limit, message))
+        };
+        block_on(self.engine.gather_series(&Vec::from_iter(scans), &self.permissions, self.deadline, new, add))
     }
 
-    async fn scan(&self, gathered: &mut dyn Gather, has_values: bool) -> Result<(), Error> {
-        let (time, bytes_max) =
-            (self.deadline.saturating_duration_since(Instant::now()), self.engine.config().memory_bytes);
-        let mut rows = self.engine.scan(&gathered.sql(has_values), &self.permissions, time).await?;
-        while let Some(batch) = rows.next().await {
-            gathered.add(&batch?)?;
-            if gathered.memory_bytes() > bytes_max {
-                let message = format!(
-                    "a selector's samples take more than {} MiB: add label matchers, shorten the range, or raise \
-                     `memory` in [query]",
-                    bytes_max >> 20
-                );
-                return Err(Error::new(ErrorKind::Limit, message));
-            }
-        }
-        Ok(())
-    }
-
-    async fn samples<'s>(&self, selection: &Selection<'s>, has_values: bool) -> Result<Samples<'s>, Error> {
-        // A program may be built without that table.
-        match metlog_schemas::table::Table::from_name("samples") {
-            Some(_) => self.gather(|| Samples::new(selection), has_values).await,
-            None => Ok(Samples::new(selection)),
-        }
-    }
-
-    async fn metrics<'s>(&self, selection: &Selection<'s>, has_values: bool) -> Result<Metrics<'s>, Error> {
-        self.gather(|| Metrics::new(selection, has_values, self.now), has_values).await
+    /// The series of `metrics`, without their values.
+    fn metrics<'s>(&self, selection: &Selection<'s>) -> Result<Metrics<'s>, Error> {
+        let new = || Metrics::new(selection, false, self.now);
+        self.gather([Metrics::scan(selection, false)], new, |all, _, rows| all.add(rows).map(|()| all.memory_bytes()))
     }
 
     fn both<'s>(&self, selection: &Selection<'s>, has_values: bool) -> Result<(Samples<'s>, Metrics<'s>), Error> {
-        // One after the other: the server keeps only a worker's latest snapshot of the hot rows and of the peers.
-        Ok((block_on(self.samples(selection, has_values))?, block_on(self.metrics(selection, has_values))?))
+        let scans = samples::scan(selection, has_values).into_iter().chain([Metrics::scan(selection, has_values)]);
+        let bytes_max = self.engine.config().memory_bytes;
+        let new = || (Samples::new(selection, bytes_max), Metrics::new(selection, has_values, self.now));
+        self.gather(scans, new, |(samples, metrics), table, rows| {
+            if table == Table::Metrics { metrics.add(rows) } else { samples.add(rows) }?;
+            Ok(samples.memory_bytes() + metrics.memory_bytes())
+        })
+    }
+
+    /// The names in `samples` that a selection may want. Completion asks for all, which needs no labels.
+    fn sample_names(&self, selection: &Selection<'_>) -> Result<HashSet<String>, Error> {
+        let scan = samples::scan(selection, false);
+        let scan = scan.map(|scan| SeriesScan { columns: vec!["name"], dictionary: Some("name"), ..scan });
+        let gathered = self.gather(scan, <(HashSet<String>, usize)>::default, |(names, bytes), _, rows| {
+            let column = column::<Int32DictionaryArray>(rows, "name")?;
+            for run in column.keys().values().chunk_by(|a, b| a == b) {
+                names.get_or_insert_with(column.values().as_string::<i32>().value(run[0] as usize), |name| {
+                    *bytes += name.len() + size_of::<String>();
+                    name.to_owned()
+                });
+            }
+            Ok(*bytes)
+        });
+        Ok(gathered?.0)
     }
 
     fn each_series(&self, selection: &Selection<'_>, mut visit: impl FnMut(Labels)) -> Result<(), Error> {
@@ -176,12 +157,17 @@ impl Source {
         Ok(texts.into_iter().filter(|text| !text.is_empty()).collect())
     }
 
-    /// The rows of a query on a table of remote write; none if the program or the reader lacks that table.
-    fn rows(&self, table: &str, sql: &str) -> Result<Vec<RecordBatch>, Error> {
-        match metlog_schemas::table::Table::from_name(table).filter(|table| self.permissions.sees_table(*table)) {
-            Some(_) => block_on(self.gather(|| Rows(sql, Vec::new()), true)).map(|rows| rows.1),
-            None => Ok(Vec::new()),
+    /// What senders have said since a time; nothing if the program or the reader lacks that table.
+    fn sample_metadata(&self, name: Option<&str>, start: i64) -> Result<Vec<RecordBatch>, Error> {
+        if !Table::from_name("sample_metadata").is_some_and(|table| self.permissions.sees_table(table)) {
+            return Ok(Vec::new());
         }
+        let named = name.map(|name| format!(" and name = {}", metlog_schemas::sql::string(name))).unwrap_or_default();
+        let since = rfc3339(start * 1_000);
+        let sql =
+            format!("select distinct name, type, help, unit from sample_metadata where timestamp >= '{since}'{named}");
+        let time = self.deadline.saturating_duration_since(Instant::now());
+        block_on(async { self.engine.query_within(&sql, &self.permissions, time, true).await?.collect().await })
     }
 }
 
@@ -243,28 +229,21 @@ impl Storage for Source {
         if name != NAME || selection.matchers.iter().any(|matcher| matcher.name != NAME) {
             return self.texts(selection, |labels, add| add(labels.get(name)));
         }
-        // Completion asks for all names, which needs no labels.
-        let series = block_on(self.metrics(selection, false))?.into_series();
+        let series = self.metrics(selection)?.into_series();
         let mut names: Vec<String> = series.map(|labels| labels.get(NAME).to_owned()).collect();
-        let sql = format!("select distinct name from sample_series where {}", samples::condition(selection));
-        for rows in self.rows("samples", &sql)? {
-            let is_wanted = |name: &&str| selection.matchers.iter().all(|matcher| matcher.accepts(name));
-            names.extend(column::<StringArray>(&rows, "name")?.iter().flatten().filter(is_wanted).map(str::to_owned));
-        }
+        let is_wanted = |name: &String| selection.matchers.iter().all(|matcher| matcher.accepts(name));
+        names.extend(self.sample_names(selection)?.into_iter().filter(is_wanted));
         Ok(names)
     }
 
     fn metadata(&self, name: Option<&str>) -> Result<Vec<Metadata>, Error> {
         let start = self.now - METADATA_MILLISECONDS;
-        let named = name.map(|name| format!(" and name = {}", metlog_schemas::sql::string(name))).unwrap_or_default();
-        let recent = conditions::times(start, i64::MAX);
-        let sql = format!("select distinct name, type, help, unit from sample_metadata where {recent}{named}");
         // This selects no series, so no sketch is decoded.
         let matchers = &[Matcher::new(NAME, Comparison::Equal, "")?];
         let selection = whole_hours(&Selection { matchers, start, end: self.now, function: None });
-        let mut found = block_on(self.metrics(&selection, false))?.metadata;
+        let mut found = self.metrics(&selection)?.metadata;
         found.retain(|metadata| name.is_none_or(|name| name == metadata.name));
-        for rows in self.rows("sample_metadata", &sql)? {
+        for rows in self.sample_metadata(name, start)? {
             let text = |name: &str, row| column::<StringArray>(&rows, name).map(|texts| texts.value(row).to_owned());
             for row in 0..rows.num_rows() {
                 let (name, kind) = (text("name", row)?, text("type", row)?);

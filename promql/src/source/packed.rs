@@ -46,9 +46,15 @@ impl Packed {
     }
 
     /// Replaces `times` and `values` with its samples, in order and with each time once.
-    pub(super) fn unpack(mut self, times: &mut Vec<i64>, values: &mut Vec<f64>) {
+    pub(super) fn unpack(self, times: &mut Vec<i64>, values: &mut Vec<f64>) {
         times.clear();
         values.clear();
+        self.append_to(times, values);
+        put_in_order(times, values);
+    }
+
+    /// Appends its samples as they were pushed.
+    pub(super) fn append_to(mut self, times: &mut Vec<i64>, values: &mut Vec<f64>) {
         let (end, mut at, mut last) = (self.bytes.len(), 0, Last::default());
         self.bytes.extend_from_slice(&[0; size_of::<u64>()]);
         let number = |at: usize, length: usize| {
@@ -65,7 +71,6 @@ impl Packed {
             times.push(last.time);
             values.push(f64::from_bits(last.bits));
         }
-        put_in_order(times, values);
     }
 }
 

@@ -2,18 +2,22 @@
 //!
 //! Stored rows come in long runs of one series, so labels are compared row by row but looked up only once for each run,
 //! and parsed and matched once for each series.
-use super::conditions::{self, Values};
-use super::packed::Packed;
-use super::{Gather, column};
+use super::packed::{Packed, put_in_order};
+use super::{column, conditions};
 use crate::labels::{Labels, NAME};
 use crate::storage::{STALE, Selection, Visit};
-use arrow::array::{Array, Float64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
+use arrow::array::{Array, AsArray, Float64Array, Int32DictionaryArray, RecordBatch};
+use arrow::array::{StringArray, TimestampMicrosecondArray};
+use arrow::buffer::ScalarBuffer;
 use hashbrown::HashMap;
-use metlog_query::{Error, ErrorKind};
+use metlog_query::{Error, ErrorKind, SeriesScan, TextCondition, Values};
+use metlog_schemas::table::Table;
 use std::collections::BTreeMap;
 
 /// The memory of a known series besides its text.
 const SERIES_BYTES: usize = 128;
+/// A shorter run of samples is not worth keeping as it was decoded.
+const RUN_ROWS_MIN: usize = 32;
 /// Between the name and the labels in a key. UTF-8 never has this byte.
 const SEPARATOR: u8 = 0xff;
 
@@ -24,24 +28,63 @@ pub(super) struct Samples<'s> {
     name: Option<String>,
     /// By name and labels: the place in `samples`, if the selection accepts the series.
     known: HashMap<Box<[u8]>, Option<usize>>,
-    samples: Vec<Packed>,
+    samples: Vec<Series>,
     bytes: usize,
+    /// The memory that decoded batches may still take. They are faster than packed samples, and several times as large.
+    spare_bytes: usize,
 }
 
-/// The rows that a selection may want.
-pub(super) fn condition(selection: &Selection<'_>) -> String {
-    let among = |(label, column)| Some(conditions::among(column, &conditions::values(selection, label)?));
-    let terms = [(NAME, "name"), ("instance", "instance")].into_iter().filter_map(among);
-    terms.chain([conditions::times(selection.start, selection.end)]).collect::<Vec<_>>().join(" and ")
+/// The samples of a series, in no order.
+#[derive(Default)]
+struct Series {
+    /// Parts of decoded batches: times in µs, and their values.
+    runs: Vec<(ScalarBuffer<i64>, ScalarBuffer<f64>)>,
+    packed: Packed,
+}
+
+impl Series {
+    /// Replaces `times` and `values` with its samples, in order and with each time once.
+    fn unpack(mut self, times: &mut Vec<i64>, values: &mut Vec<f64>) {
+        times.clear();
+        values.clear();
+        self.runs.sort_unstable_by_key(|(times, _)| times[0]);
+        for run in &self.runs {
+            times.extend(run.0.iter().map(|time| time / 1_000));
+            values.extend_from_slice(&run.1);
+        }
+        self.packed.append_to(times, values);
+        put_in_order(times, values);
+    }
+}
+
+/// The only name that a selection accepts.
+fn only_name(selection: &Selection<'_>) -> Option<String> {
+    match conditions::values(selection, NAME).as_deref() {
+        Some([Values::Exactly(name)]) => Some(name.clone()),
+        _ => None,
+    }
+}
+
+/// The scan for a selection; `None` in a program that is built without the table. Without values, it need only find
+/// each series.
+pub(super) fn scan(selection: &Selection<'_>, has_values: bool) -> Option<SeriesScan> {
+    let condition = |(label, column)| Some(TextCondition::new(column, conditions::values(selection, label)?));
+    let columns = [("labels", true), ("name", only_name(selection).is_none()), ("value", has_values)];
+    Some(SeriesScan {
+        table: Table::from_name("samples")?,
+        columns: columns.into_iter().filter_map(|(name, is_read)| is_read.then_some(name)).collect(),
+        dictionary: Some("labels"),
+        times: conditions::times(selection.start, selection.end),
+        conditions: [(NAME, "name"), ("instance", "instance")].into_iter().filter_map(condition).collect(),
+        needs_all_rows: has_values,
+    })
 }
 
 impl<'s> Samples<'s> {
-    pub(super) fn new(selection: &Selection<'s>) -> Samples<'s> {
-        let name = match conditions::values(selection, NAME).as_deref() {
-            Some([Values::Exactly(name)]) => Some(name.clone()),
-            _ => None,
-        };
-        Samples { selection: *selection, name, known: HashMap::new(), samples: Vec::new(), bytes: 0 }
+    /// `bytes_max` is the limit on [`Samples::memory_bytes`].
+    pub(super) fn new(selection: &Selection<'s>, bytes_max: usize) -> Samples<'s> {
+        let (name, (known, samples)) = (only_name(selection), Default::default());
+        Samples { selection: *selection, name, known, samples, bytes: 0, spare_bytes: bytes_max / 8 }
     }
 
     /// Visits each series, with its samples if the scan read them.
@@ -64,48 +107,51 @@ impl<'s> Samples<'s> {
         let value = |name: &str| pairs.get(name).map_or("", String::as_str);
         let is_wanted = self.selection.matchers.iter().all(|matcher| matcher.accepts(value(&matcher.name)));
         let place = is_wanted.then_some(self.samples.len());
-        self.samples.extend(is_wanted.then(Packed::default));
+        self.samples.extend(is_wanted.then(Series::default));
         self.bytes += key.len() + SERIES_BYTES;
         self.known.insert(key.into(), place);
         Ok(place)
     }
-}
 
-impl Gather for Samples<'_> {
-    fn sql(&self, has_values: bool) -> String {
-        let name = if self.name.is_some() { "" } else { "name, " };
-        let rest = if has_values { ", timestamp, value from samples" } else { " from sample_series" };
-        format!("select {name}labels{rest} where {}", condition(&self.selection))
-    }
-
-    fn add(&mut self, rows: &RecordBatch) -> Result<(), Error> {
-        let labels = column::<StringArray>(rows, "labels")?;
+    pub(super) fn add(&mut self, rows: &RecordBatch) -> Result<(), Error> {
+        let labels = column::<Int32DictionaryArray>(rows, "labels")?;
+        let (keys, texts) = (labels.keys().values(), labels.values().as_string::<i32>());
         let names = self.name.is_none().then(|| column::<StringArray>(rows, "name")).transpose()?;
-        let times = column::<TimestampMicrosecondArray>(rows, "timestamp").ok();
-        let samples = times.zip(column::<Float64Array>(rows, "value").ok());
-        let series = |row| (names.map(|names| names.value(row)), labels.value(row));
+        let times = column::<TimestampMicrosecondArray>(rows, "timestamp")?.values();
+        let values = column::<Float64Array>(rows, "value").ok();
+        // Any part of a batch keeps all of it in memory.
+        let mut unpaid_bytes = times.inner().capacity() + values.map_or(0, |it| it.values().inner().capacity());
         let (mut start, mut key) = (0, Vec::new());
-        while start < rows.num_rows() {
-            let (name, text) = series(start);
-            let end = (start + 1..rows.num_rows()).find(|row| series(*row) != (name, text)).unwrap_or(rows.num_rows());
+        while start < keys.len() {
+            let name = names.map(|names| names.value(start));
+            let mut end = start + keys[start..].iter().take_while(|key| **key == keys[start]).count();
+            if let Some(names) = names {
+                end = (start + 1..end).find(|row| Some(names.value(*row)) != name).unwrap_or(end);
+            }
             key.clear();
             key.extend_from_slice(name.or(self.name.as_deref()).unwrap_or_default().as_bytes());
             key.push(SEPARATOR);
-            key.extend_from_slice(text.as_bytes());
-            if let Some((place, (times, values))) = self.place(&key)?.zip(samples) {
-                let packed = &mut self.samples[place];
-                self.bytes -= packed.memory_bytes();
-                for row in start..end {
-                    packed.push(times.value(row) / 1_000, if values.is_null(row) { STALE } else { values.value(row) });
+            key.extend_from_slice(texts.value(keys[start] as usize).as_bytes());
+            if let Some((place, values)) = self.place(&key)?.zip(values) {
+                let (Series { runs, packed }, count) = (&mut self.samples[place], end - start);
+                if count >= RUN_ROWS_MIN && values.null_count() == 0 && unpaid_bytes <= self.spare_bytes {
+                    self.spare_bytes -= unpaid_bytes;
+                    self.bytes += std::mem::take(&mut unpaid_bytes);
+                    runs.push((times.slice(start, count), values.values().slice(start, count)));
+                } else {
+                    self.bytes -= packed.memory_bytes();
+                    for row in start..end {
+                        packed.push(times[row] / 1_000, if values.is_null(row) { STALE } else { values.value(row) });
+                    }
+                    self.bytes += packed.memory_bytes();
                 }
-                self.bytes += packed.memory_bytes();
             }
             start = end;
         }
         Ok(())
     }
 
-    fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.bytes
     }
 }

@@ -1,6 +1,7 @@
 //! The engine: what is set up once (functions, limits, the footer cache), and how one query runs.
 pub(crate) mod condition;
 pub(crate) mod result;
+mod series;
 
 use crate::error::{Error, is_missing_object};
 use crate::functions;
@@ -176,13 +177,24 @@ impl Engine {
         Ok(ResultRows::new(Box::pin(RecordBatchStreamAdapter::new(schema, rows)), bounds, gaps, plan))
     }
 
-    /// Runs a strict query without the limit on rows, for a caller that reduces them as they come.
-    ///
-    /// # Errors
-    /// Same as [`Engine::query`].
-    pub async fn scan(&self, sql: &str, permissions: &Permissions, time: Duration) -> Result<ResultRows, Error> {
-        let unlimited = Engine { config: Config { rows_max: usize::MAX, ..self.config.clone() }, ..self.clone() };
-        unlimited.query_within(sql, permissions, time, true).await
+    /// Uses up a restart after an object has gone, or a rollup or summary has failed. Returns any other error.
+    fn prepare_restart(
+        &self,
+        error: DataFusionError,
+        gaps: &Gaps,
+        restarts: &mut usize,
+    ) -> Result<(), DataFusionError> {
+        let has_failed_side = gaps.sides.take_restart();
+        if is_missing_object(&error) {
+            self.store.invalidate();
+        } else if !has_failed_side {
+            return Err(error);
+        }
+        *restarts = restarts.checked_sub(1).ok_or(error)?;
+        if *restarts == 0 {
+            gaps.sides.enter(Stage::LastAttempt);
+        }
+        Ok(())
     }
 }
 
@@ -238,16 +250,7 @@ impl Run {
                 Ok(_) => DataFusionError::Execution("a rollup or summary cannot be read".to_owned()),
                 Err(error) => error,
             };
-            let has_failed_side = run.gaps.sides.take_restart();
-            if is_missing_object(&error) {
-                run.engine.store.invalidate();
-            } else if !has_failed_side {
-                return Err(error);
-            }
-            restarts = restarts.checked_sub(1).ok_or(error)?;
-            if restarts == 0 {
-                run.gaps.sides.enter(Stage::LastAttempt);
-            }
+            run.engine.prepare_restart(error, &run.gaps, &mut restarts)?;
             drop(rows);
             (rows, _) = run.start().await?;
         }

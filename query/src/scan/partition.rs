@@ -82,6 +82,8 @@ impl HourWindow {
 pub(crate) struct Pruning {
     predicate: Option<PruningPredicate>,
     window: Option<HourWindow>,
+    /// Nothing outside of them is kept.
+    range: Option<Hours>,
 }
 
 impl Pruning {
@@ -94,7 +96,12 @@ impl Pruning {
             PruningPredicateBuilder::new().with_file_schema(Arc::clone(schema)).try_build(expression).ok()
         });
         let window = state.config().get_extension::<HourWindow>().map(|window| *window);
-        Pruning { predicate: predicate.filter(|predicate| !predicate.always_true()), window }
+        Pruning { predicate: predicate.filter(|predicate| !predicate.always_true()), window, range: None }
+    }
+
+    /// Keeps the hours from the first µs to the last.
+    pub(crate) fn between((first, last): (i64, i64)) -> Pruning {
+        Pruning { predicate: None, window: None, range: Some(Hours { first: Hour::of(first), last: Hour::of(last) }) }
     }
 
     /// True if the scan is one of several that go through the table from its newest rows on.
@@ -122,6 +129,7 @@ impl Pruning {
     /// The items whose hours may hold matching rows, in order.
     pub(crate) fn keep<T>(&self, mut items: Vec<T>, hours: impl Fn(&T) -> Hours) -> Result<Vec<T>> {
         items.retain(|item| self.window.is_none_or(|window| window.overlaps(hours(item))));
+        items.retain(|item| self.range.is_none_or(|it| it.first <= hours(item).last && hours(item).first <= it.last));
         let Some(predicate) = self.predicate.as_ref().filter(|_| !items.is_empty()) else { return Ok(items) };
         let kept = predicate.prune(&Statistics(items.iter().map(hours).collect()))?;
         Ok(items.into_iter().zip(kept).filter(|(_, kept)| *kept).map(|(item, _)| item).collect())

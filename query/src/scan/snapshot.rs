@@ -68,9 +68,14 @@ impl Sources {
     /// Leaves out the peers that hold only rows which no scan of this optimised plan wants.
     pub(crate) fn narrow_to(&self, plan: &LogicalPlan, state: &dyn Session) -> Result<()> {
         if self.peers.is_some() {
-            let _ = self.latest.set(latest_time(plan, state)?);
+            self.end_at(latest_time(plan, state)?);
         }
         Ok(())
+    }
+
+    /// Leaves out the peers that hold only rows from after this time, in µs.
+    pub(crate) fn end_at(&self, latest: i64) {
+        let _ = self.latest.set(latest);
     }
 
     /// The hot rows, and the warehouse without them and those of peers. It cannot be listed before they are taken.

@@ -118,6 +118,11 @@ impl Times {
         Times::of(time, &[ident(time).gt_eq(at(first)), ident(time).lt_eq(at(last))])
     }
 
+    /// They, as a scan's filters.
+    pub(crate) fn filters(&self) -> impl Iterator<Item = Expr> {
+        self.filter.iter().cloned()
+    }
+
     /// True if there are none.
     pub(crate) fn is_empty(&self) -> bool {
         self.filter.is_none()

@@ -14,14 +14,15 @@ mod sketch;
 pub(super) use counters::{Counters, SharedSteps};
 
 use super::packed::Packed;
-use super::{Gather, column, conditions};
+use super::{column, conditions};
 use crate::labels::{BOUND, Labels, NAME};
 use crate::storage::{Metadata, STALE, Selection, Visit};
 use arrow::array::{Array, AsArray, BinaryArray, Float64Array, Int64Array, MapArray, RecordBatch, StringArray};
 use arrow::datatypes::Float64Type;
 use counters::{Counter, IDLE_MILLISECONDS, Increment, Ladder};
 use hashbrown::HashMap;
-use metlog_query::Error;
+use metlog_query::{Error, SeriesScan};
+use metlog_schemas::table::Table;
 use names::Stored;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -261,20 +262,23 @@ fn entries(maps: &MapArray, row: usize) -> std::ops::Range<usize> {
     maps.value_offsets()[row] as usize..maps.value_offsets()[row + 1] as usize
 }
 
-impl Gather for Metrics<'_> {
-    fn sql(&self, has_values: bool) -> String {
-        let Selection { start, end, .. } = self.selection;
-        let (table, start) =
-            if has_values { ("metrics", start.saturating_sub(IDLE_MILLISECONDS)) } else { ("metric_series", start) };
-        format!(
-            "select name, kind, hostname, tags, timestamp, window_seconds, count, sum, value, samples, sketch, \
-             percentiles from {table} where {} and {}",
-            names::condition(&self.selection),
-            conditions::times(start, end)
-        )
+impl Metrics<'_> {
+    /// The scan. Without values, it need only find each series.
+    pub(super) fn scan(selection: &Selection<'_>, has_values: bool) -> SeriesScan {
+        let start = selection.start.saturating_sub(if has_values { IDLE_MILLISECONDS } else { 0 });
+        let series = ["name", "kind", "hostname", "tags"];
+        let values = ["window_seconds", "count", "sum", "value", "samples", "sketch", "percentiles"];
+        SeriesScan {
+            table: Table::Metrics,
+            columns: [&series[..], &values].concat(),
+            dictionary: None,
+            times: conditions::times(start, selection.end),
+            conditions: Vec::from_iter(names::condition(selection)),
+            needs_all_rows: has_values,
+        }
     }
 
-    fn add(&mut self, rows: &RecordBatch) -> Result<(), Error> {
+    pub(super) fn add(&mut self, rows: &RecordBatch) -> Result<(), Error> {
         let (text, number) = (|name| column::<StringArray>(rows, name), |name| column::<Float64Array>(rows, name));
         let (names, kinds, hostnames) = (text("name")?, text("kind")?, text("hostname")?);
         let (seconds, counts, sums, values) =
@@ -316,7 +320,7 @@ impl Gather for Metrics<'_> {
         Ok(())
     }
 
-    fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.output.bytes
     }
 }

@@ -1,9 +1,13 @@
 //! The names and labels of statsd and OTLP series: those of statsd_exporter without mappings, and of OpenTelemetry's
 //! rules for Prometheus.
 use crate::labels::{Labels, NAME};
-use crate::source::conditions::{self, PREFIXES_MAX, Values};
+use crate::source::conditions;
 use crate::storage::Selection;
+use metlog_query::{TextCondition, Values};
 use std::collections::BTreeMap;
+
+/// More names than this choose nothing: their pattern would take longer to compile than it saves.
+const PATTERNS_MAX: usize = 16;
 
 /// UCUM's codes, as OpenTelemetry spells them out.
 #[rustfmt::skip]
@@ -143,20 +147,21 @@ fn otlp_word(text: &str, also_allowed: char, before_digit: &str) -> String {
 
 /// The rows whose names may become one that the selection accepts. Renaming changes only what is between a name's words,
 /// and adds words at its end.
-pub(super) fn condition(selection: &Selection<'_>) -> String {
+pub(super) fn condition(selection: &Selection<'_>) -> Option<TextCondition> {
     let term = |values: &Values| {
         let (Values::Exactly(name) | Values::StartingWith(name)) = values;
         let words: Vec<&str> = name.split(|letter: char| !letter.is_ascii_alphanumeric()).collect();
-        let range = conditions::starts_with("name", words[0]);
-        if words[0].is_empty() || matches!(values, Values::StartingWith(_)) {
-            return range;
-        }
         let (first, others) = (words[0], words[1..].iter().filter(|word| !word.is_empty()));
         let others: String = others.map(|word| ["|", *word].concat()).collect();
-        format!("{range} and name ~ '^{first}([^A-Za-z0-9]+(total{others}))*[^A-Za-z0-9]*$'")
+        let pattern = match values {
+            Values::StartingWith(_) => format!("^{first}"),
+            Values::Exactly(_) => format!("^{first}([^A-Za-z0-9]+(total{others}))*[^A-Za-z0-9]*$"),
+        };
+        (!first.is_empty()).then(|| (Values::StartingWith(first.to_owned()), pattern))
     };
-    let values = conditions::values(selection, NAME).filter(|values| values.len() <= PREFIXES_MAX);
-    values.map_or("true".to_owned(), |values| format!("({})", values.iter().map(term).collect::<Vec<_>>().join(" or ")))
+    let values = conditions::values(selection, NAME).filter(|values| values.len() <= PATTERNS_MAX)?;
+    let (prefixes, patterns): (Vec<_>, Vec<_>) = values.iter().map(term).collect::<Option<_>>()?;
+    Some(TextCondition::new("name", prefixes).matching(patterns.join("|")))
 }
 
 #[cfg(test)]

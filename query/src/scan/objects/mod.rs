@@ -8,6 +8,7 @@ pub(crate) mod metrics;
 mod piece;
 pub(crate) mod reader;
 pub(crate) mod search;
+pub(crate) mod series;
 mod stream;
 
 use crate::functions::short_circuit::fallible::can_fail_physical;
@@ -80,6 +81,8 @@ pub(crate) struct Reading {
     pub(crate) rows: Arc<BTreeMap<ObjectPath, ParquetAccessPlan>>,
     /// The time column, if the newest rows are wanted: they are read first, so that the others can be skipped.
     pub(crate) newest_first_by: Option<&'static str>,
+    /// The only rows to return, in a scan that is not part of a query.
+    pub(crate) series: Option<Arc<series::SeriesFilter>>,
 }
 
 /// A scan of objects, in no particular order.

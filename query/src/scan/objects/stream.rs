@@ -157,9 +157,10 @@ impl ObjectStream {
         let (object, size) = (Arc::clone(&piece.object), piece.object.meta.size);
         let holds_columns = self.search.as_ref().is_some_and(|search| search.holds_columns());
         let bytes = if holds_columns { size } else { piece.open.tail_bytes() }.min(PIECE_BYTES);
-        let rows = match &self.search {
-            Some(search) => search.read(&self.partition, piece),
-            None => self.partition.decode(&piece, self.partition.request(&piece)?)?,
+        let rows = match (&self.partition.scan.reading.series, &self.search) {
+            (Some(series), _) => series.read(&self.partition, piece, &self.schema),
+            (None, Some(search)) => search.read(&self.partition, piece),
+            (None, None) => self.partition.decode(&piece, self.partition.request(&piece)?)?,
         };
         Ok(OpenPiece { object, rows, bytes })
     }

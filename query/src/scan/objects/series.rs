@@ -1,0 +1,142 @@
+//! Decodes the rows of some series from an object. The bounds of row groups and pages rule out most rows, the
+//! dictionaries of the sort columns the others, and no text is copied for each row.
+use super::metrics::Rows;
+use super::piece::{Partition, Piece};
+use crate::scan::text_condition::TextCondition;
+use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, new_null_array};
+use arrow::buffer::BooleanBuffer;
+use arrow::compute::{and, cast, filter_record_batch};
+use arrow::datatypes::{DataType, FieldRef, Schema, SchemaRef, TimestampMicrosecondType};
+use arrow::error::ArrowError;
+use datafusion::error::{DataFusionError, Result};
+use datafusion::physical_plan::metrics::Count;
+use futures::{StreamExt, TryStreamExt, stream};
+use parquet::arrow::arrow_reader::{ArrowPredicateFn, ArrowReaderMetadata, ArrowReaderOptions, RowFilter};
+use parquet::arrow::arrow_reader::{RowSelection, RowSelectionPolicy, RowSelector};
+use parquet::arrow::async_reader::AsyncFileReader;
+use parquet::arrow::{ParquetRecordBatchStreamBuilder, ProjectionMask, parquet_to_arrow_schema};
+use parquet::file::metadata::ParquetMetaData;
+use parquet::file::page_index::column_index::ColumnIndexMetaData;
+use parquet::file::statistics::Statistics;
+use std::sync::Arc;
+
+/// The rows that a scan of series wants.
+#[derive(Debug)]
+pub(crate) struct SeriesFilter {
+    pub(crate) time: &'static str,
+    /// The first and last µs.
+    pub(crate) times: (i64, i64),
+    pub(crate) conditions: Vec<TextCondition>,
+}
+
+/// A text column as a dictionary.
+pub(crate) fn as_dictionary(field: &FieldRef) -> FieldRef {
+    let dictionary = DataType::Dictionary(Box::new(DataType::Int32), Box::new(field.data_type().clone()));
+    Arc::new(field.as_ref().clone().with_data_type(dictionary))
+}
+
+fn column<'r>(rows: &'r RecordBatch, name: &str) -> Result<&'r ArrayRef, ArrowError> {
+    rows.column_by_name(name).ok_or_else(|| ArrowError::SchemaError(format!("rows without the column `{name}`")))
+}
+
+/// Those of the rows in `mask` that meet the conditions.
+fn test(rows: &RecordBatch, conditions: &[TextCondition], mask: BooleanBuffer) -> Result<BooleanArray, ArrowError> {
+    conditions.iter().try_fold(mask.into(), |mask, it| and(&mask, &it.test(column(rows, it.column)?)?))
+}
+
+impl SeriesFilter {
+    /// The rows within its times that meet the conditions, with the columns of `output`. Old objects lack the newer ones.
+    pub(crate) fn select(
+        &self,
+        rows: &RecordBatch,
+        conditions: &[TextCondition],
+        output: &SchemaRef,
+    ) -> Result<RecordBatch> {
+        let times = cast(column(rows, self.time)?, output.field_with_name(self.time)?.data_type())?;
+        let (times, (first, last)) = (times.as_primitive::<TimestampMicrosecondType>().values(), self.times);
+        let in_time = BooleanBuffer::collect_bool(times.len(), |row| (first..=last).contains(&times[row]));
+        let rows = filter_record_batch(rows, &test(rows, conditions, in_time)?)?;
+        let columns = output.fields().iter().map(|field| match rows.column_by_name(field.name()) {
+            Some(column) => cast(column, field.data_type()),
+            None => Ok(new_null_array(field.data_type(), rows.num_rows())),
+        });
+        Ok(RecordBatch::try_new(Arc::clone(output), columns.collect::<Result<_, _>>()?)?)
+    }
+
+    /// The rows of a row group that its bounds and those of its pages leave; `None` if there are none.
+    fn candidates(&self, footer: &ParquetMetaData, group: usize) -> Option<RowSelection> {
+        let (chunks, rows) = (footer.row_group(group).columns(), footer.row_group(group).num_rows().max(0) as usize);
+        let leaf = |name: &str| chunks.iter().position(|chunk| chunk.column_path().parts() == [name]);
+        if let Some(Statistics::Int64(times)) = leaf(self.time).and_then(|at| chunks[at].statistics())
+            && times.min_opt().zip(times.max_opt()).is_some_and(|(min, max)| *max < self.times.0 || *min > self.times.1)
+        {
+            return None;
+        }
+        let mut selection = RowSelection::from(vec![RowSelector::select(rows)]);
+        for (condition, at) in self.conditions.iter().filter_map(|it| Some((it, leaf(it.column)?))) {
+            if chunks[at].statistics().is_some_and(|it| !condition.overlaps(it.min_bytes_opt(), it.max_bytes_opt())) {
+                return None;
+            }
+            let bounds = footer.column_index().and_then(|groups| groups.get(group)?.get(at));
+            let pages = footer.offset_index().and_then(|groups| groups.get(group)?.get(at));
+            let (Some(ColumnIndexMetaData::BYTE_ARRAY(bounds)), Some(pages)) = (bounds, pages) else { continue };
+            let starts: Vec<usize> =
+                pages.page_locations().iter().map(|page| page.first_row_index as usize).chain([rows]).collect();
+            if starts[0] != 0 || !starts.is_sorted() || starts.len() as u64 != bounds.num_pages() + 1 {
+                continue;
+            }
+            let is_wanted = |page: &usize| condition.overlaps(bounds.min_value(*page), bounds.max_value(*page));
+            let wanted = (0..starts.len() - 1).filter(is_wanted).map(|page| starts[page]..starts[page + 1]);
+            selection = selection.intersection(&RowSelection::from_consecutive_ranges(wanted, rows));
+        }
+        selection.selects_any().then_some(selection)
+    }
+
+    /// The wanted rows of a piece.
+    pub(super) fn read(self: &Arc<Self>, partition: &Partition, piece: Piece, output: &SchemaRef) -> Rows {
+        let mut reader: Box<dyn AsyncFileReader> = partition.readers(&piece, true).reader(Count::new());
+        let (filter, output, batch_rows) = (Arc::clone(self), Arc::clone(output), partition.batch_rows);
+        let open = async move {
+            let footer = reader.get_metadata(None).await?;
+            let start = |group: usize| footer.row_group(group).columns().first().map(|chunk| chunk.data_page_offset());
+            // Even by a damaged footer, each row group is in exactly one piece.
+            let place = |group: usize| start(group).map_or(0, i64::cast_unsigned).min(piece.object.meta.size - 1);
+            let groups = (0..footer.num_row_groups()).filter(|group| piece.bytes.contains(&place(*group)));
+            let (groups, selections): (Vec<usize>, Vec<RowSelection>) =
+                groups.filter_map(|group| Some((group, filter.candidates(&footer, group)?))).unzip();
+            if groups.is_empty() {
+                return Ok::<Rows, DataFusionError>(stream::empty().boxed());
+            }
+            let (file, leaves) = (footer.file_metadata(), footer.file_metadata().schema_descr());
+            let stored = parquet_to_arrow_schema(leaves, file.key_value_metadata())?;
+            let is_tested = |field: &FieldRef| filter.conditions.iter().any(|it| it.column == field.name());
+            let output_type = |field: &FieldRef| output.field_with_name(field.name()).ok().map(|it| it.data_type());
+            let hint = |field: &FieldRef| {
+                let is_keyed = is_tested(field) || matches!(output_type(field), Some(DataType::Dictionary(..)));
+                if is_keyed && *field.data_type() == DataType::Utf8 { as_dictionary(field) } else { Arc::clone(field) }
+            };
+            let hints = Schema::new(stored.fields().iter().map(hint).collect::<Vec<_>>());
+            let columns = |is_wanted: &dyn Fn(&FieldRef) -> bool| {
+                ProjectionMask::roots(leaves, (0..stored.fields().len()).filter(|at| is_wanted(&stored.fields()[*at])))
+            };
+            let options = ArrowReaderOptions::new().with_schema(Arc::new(hints));
+            let metadata = ArrowReaderMetadata::try_new(Arc::clone(&footer), options)?;
+            let mut builder = ParquetRecordBatchStreamBuilder::new_with_metadata(reader, metadata)
+                .with_projection(columns(&|field| output_type(field).is_some()))
+                .with_row_groups(groups)
+                .with_row_selection(selections.into_iter().flat_map(Vec::<RowSelector>::from).collect())
+                .with_row_selection_policy(RowSelectionPolicy::Selectors)
+                .with_max_predicate_cache_size(0)
+                .with_batch_size(batch_rows);
+            if !filter.conditions.is_empty() {
+                let filter_of_rows = Arc::clone(&filter);
+                let predicate = ArrowPredicateFn::new(columns(&is_tested), move |rows| {
+                    test(&rows, &filter_of_rows.conditions, BooleanBuffer::new_set(rows.num_rows()))
+                });
+                builder = builder.with_row_filter(RowFilter::new(vec![Box::new(predicate)]));
+            }
+            Ok(builder.build()?.map(move |rows| filter.select(&rows?, &[], &output)).boxed())
+        };
+        stream::once(open).try_flatten().boxed()
+    }
+}

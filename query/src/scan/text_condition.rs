@@ -1,0 +1,117 @@
+//! Conditions on the texts that name a series, tested on values and on the bounds of pages.
+use arrow::array::{Array, AsArray, BooleanArray, BooleanBufferBuilder, StringArray};
+use arrow::datatypes::Int32Type;
+use arrow::error::ArrowError;
+use datafusion::logical_expr::{Expr, Operator, binary_expr, ident, lit};
+use regex::Regex;
+use std::sync::OnceLock;
+
+/// Some values of a text column.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Values {
+    /// This text.
+    Exactly(String),
+    /// All texts with this prefix.
+    StartingWith(String),
+}
+
+impl Values {
+    /// True if the text is one of them.
+    pub fn contains(&self, text: &str) -> bool {
+        match self {
+            Values::Exactly(value) => text == value,
+            Values::StartingWith(prefix) => text.starts_with(prefix),
+        }
+    }
+
+    fn overlaps(&self, min: &[u8], max: &[u8]) -> bool {
+        match self {
+            Values::Exactly(value) => (min..=max).contains(&value.as_bytes()),
+            Values::StartingWith(prefix) => {
+                max >= prefix.as_bytes() && min[..prefix.len().min(min.len())] <= *prefix.as_bytes()
+            }
+        }
+    }
+}
+
+/// A column has one of some values.
+#[derive(Debug, Clone)]
+pub struct TextCondition {
+    pub(crate) column: &'static str,
+    values: Vec<Values>,
+    /// Most scans of `metrics` find no row to test, so it is compiled on first use.
+    pattern: Option<(String, OnceLock<Option<Regex>>)>,
+}
+
+impl TextCondition {
+    /// It rules out pages if the table is sorted by the column.
+    pub fn new(column: &'static str, values: Vec<Values>) -> TextCondition {
+        TextCondition { column, values, pattern: None }
+    }
+
+    /// Also leaves out the values that do not match a regular expression, unless that is invalid or too large.
+    pub fn matching(self, pattern: String) -> TextCondition {
+        TextCondition { pattern: Some((pattern, OnceLock::new())), ..self }
+    }
+
+    fn accepts(&self, text: &str) -> bool {
+        let matches = |(pattern, regex): &(String, OnceLock<Option<Regex>>)| {
+            regex.get_or_init(|| Regex::new(pattern).ok()).as_ref().is_none_or(|regex| regex.is_match(text))
+        };
+        self.values.iter().any(|values| values.contains(text)) && self.pattern.as_ref().is_none_or(matches)
+    }
+
+    /// False if it accepts no text within these bounds.
+    pub(crate) fn overlaps(&self, min: Option<&[u8]>, max: Option<&[u8]>) -> bool {
+        min.zip(max).is_none_or(|(min, max)| self.values.iter().any(|values| values.overlaps(min, max)))
+    }
+
+    /// Tests texts, or a dictionary of them, once for each run of equal values.
+    pub(crate) fn test(&self, column: &dyn Array) -> Result<BooleanArray, ArrowError> {
+        fn texts<'a>(column: &'a dyn Array, name: &str) -> Result<&'a StringArray, ArrowError> {
+            column.as_string_opt().ok_or_else(|| ArrowError::SchemaError(format!("`{name}` is not a text")))
+        }
+        let mut bits = BooleanBufferBuilder::new(column.len());
+        if let Some(dictionary) = column.as_dictionary_opt::<Int32Type>() {
+            let texts = texts(dictionary.values(), self.column)?;
+            for run in dictionary.keys().values().chunk_by(|a, b| a == b) {
+                // The key of a null can be anything.
+                let key = usize::try_from(run[0]).ok().filter(|key| *key < texts.len());
+                bits.append_n(run.len(), key.is_some_and(|key| self.accepts(texts.value(key))));
+            }
+        } else {
+            let (texts, mut last) = (texts(column, self.column)?, None);
+            for text in texts.iter().map(Option::unwrap_or_default) {
+                let known = last.filter(|(before, _)| *before == text);
+                bits.append(last.insert(known.unwrap_or_else(|| (text, self.accepts(text)))).1);
+            }
+        }
+        Ok(BooleanArray::new(bits.finish(), column.logical_nulls()))
+    }
+
+    /// A filter that keeps at least its rows, for the listeners that hold unstored ones.
+    pub(crate) fn filter(&self) -> Option<Expr> {
+        if let Some((pattern, _)) = &self.pattern {
+            return Some(binary_expr(ident(self.column), Operator::RegexMatch, lit(pattern.as_str())));
+        }
+        let exact = |values: &Values| if let Values::Exactly(text) = values { Some(lit(text.as_str())) } else { None };
+        Some(ident(self.column).in_list(self.values.iter().map(exact).collect::<Option<_>>()?, false))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bounds_overlap_exactly_if_an_accepted_text_lies_between_them() {
+        let texts = ["", "a", "aa", "ab", "aba", "b", "ba", "bé"];
+        for values in texts.iter().flat_map(|it| [Values::Exactly((*it).into()), Values::StartingWith((*it).into())]) {
+            for (first, last) in (0..texts.len()).flat_map(|first| (first..texts.len()).map(move |it| (first, it))) {
+                let expected = texts[first..=last].iter().any(|text| values.contains(text));
+                let found = values.overlaps(texts[first].as_bytes(), texts[last].as_bytes());
+                assert_eq!(found, expected, "{values:?} in {:?}", &texts[first..=last]);
+            }
+        }
+    }
+}
