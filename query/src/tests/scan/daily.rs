@@ -16,7 +16,7 @@ use serde_json::json;
 const MIDNIGHT: Hour = Hour(HOUR.0 - 5);
 
 /// Two segments with rows of three tables in each of the first seven hours of some days, up to that of [`HOUR`].
-async fn filled(days: i64, tables: &[Table]) -> Arc<FakeStore> {
+pub(super) async fn filled(days: i64, tables: &[Table]) -> Arc<FakeStore> {
     let (store, mut random) = (FakeStore::new(Arc::default()), StdRng::seed_from_u64(1));
     let hours = (1 - days..=0).flat_map(|day| (0..7).map(move |hour| Hour(MIDNIGHT.0 + 24 * day + hour)));
     for (segment, hour) in (0..).zip(hours.flat_map(|hour| [hour, hour])) {
@@ -34,7 +34,7 @@ async fn filled(days: i64, tables: &[Table]) -> Arc<FakeStore> {
     store
 }
 
-async fn daily_keys(store: &FakeStore) -> Vec<String> {
+pub(super) async fn daily_keys(store: &FakeStore) -> Vec<String> {
     keys(store, "merged").await.into_iter().filter(|key| key.contains(".daily-")).collect()
 }
 

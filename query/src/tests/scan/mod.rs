@@ -9,6 +9,7 @@ mod reading;
 mod requests;
 mod rollups;
 mod search;
+mod series;
 mod stages;
 mod store_outage;
 mod trace_summaries;
