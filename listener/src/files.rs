@@ -27,6 +27,8 @@ const DESCRIPTOR_FRACTION: usize = 4;
 const POLL: Duration = Duration::from_millis(50);
 /// How often the status is updated during a backlog.
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);
+/// Between scans, it checks this often whether the listener stops.
+const NAP_MAX: Duration = Duration::from_millis(250);
 /// How many notices of lost or skipped files the status keeps.
 const NOTICES_MAX: usize = 100;
 
@@ -109,7 +111,7 @@ impl Files {
             let has_more = is_done && failure.is_none() && self.follower.has_more();
             let until = Instant::now() + if has_more { Duration::ZERO } else { self.follower.rest() };
             while Instant::now() < until && !self.has_ended() {
-                std::thread::sleep(POLL);
+                std::thread::sleep(until.saturating_duration_since(Instant::now()).min(NAP_MAX));
             }
         }
     }

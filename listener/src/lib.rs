@@ -208,6 +208,7 @@ impl Listener {
         let worker_of_files = sources.len() + intake::submit::WORKERS;
         let first_of_requests = sources.len();
         let pipeline = Arc::new(Pipeline::new(config, worker_of_files + 1, found, clock));
+        pipeline.sealer.saves_memory.store(options.saves_memory, Ordering::Relaxed);
         let states = SinkStates::default();
         let end_intake = Arc::new(AtomicBool::new(false));
         let origins = options.cors_origins.clone().into();
@@ -379,6 +380,8 @@ impl Listener {
         let inner = self.inner.clone();
         let ended = tokio::task::spawn_blocking(move || {
             inner.end_clock.store(true, Ordering::Relaxed);
+            inner.pipeline.counters.activity.note();
+            inner.pipeline.background.wake();
             let clock: Vec<_> = lock(&inner.clock).drain(..).collect();
             clock.into_iter().for_each(|thread| drop(thread.join()));
             inner.pipeline.syncer.sync();
@@ -395,6 +398,7 @@ impl Inner {
         self.repeat("clock", Urgency::Urgent, |pipeline| {
             pipeline.tick();
             std::thread::sleep(TICK);
+            pipeline.rest();
         })?;
         self.repeat("sync", Urgency::Normal, move |pipeline| {
             pipeline.syncer.wait_for_request(interval);

@@ -1,4 +1,5 @@
 //! The listener's validated configuration: nothing required is optional here, and nothing is left to parse.
+pub mod scale;
 pub(crate) mod submit;
 
 use crate::privacy::Rule;
@@ -103,6 +104,8 @@ pub struct Options {
     pub journald: Option<JournaldConfig>,
     /// Set to describe the containers in `files` with what the Kubernetes API knows about their pods.
     pub kubernetes: Option<KubernetesConfig>,
+    /// True if segments are also sealed to keep their rows small, unless input is too fast for that. It makes more objects.
+    pub saves_memory: bool,
 }
 
 /// What to read of systemd's journal.

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// How often a receiver checks whether it should stop.
-pub const RECEIVE_TIMEOUT: Duration = Duration::from_millis(100);
+pub const RECEIVE_TIMEOUT: Duration = Duration::from_millis(400);
 /// A UDP buffer of this size, as the kernel counts it, holds more than any link delivers in 1 ms.
 const PATIENT_FROM_BYTES: usize = 4 << 20;
 

@@ -4,7 +4,7 @@
 //! not a generated service.
 use super::body::{self, Unread};
 use super::inflate::{Encoding, Refused};
-use super::submit::{Room, Submit, Unavailable};
+use super::submit::{Room, SEND_LESS, Submit, TOO_LARGE, Unavailable};
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
@@ -89,6 +89,7 @@ impl Status {
 impl From<Unavailable> for Status {
     fn from(unavailable: Unavailable) -> Status {
         let (code, message, wait) = match unavailable {
+            TOO_LARGE => return Status::new(Code::ResourceExhausted, SEND_LESS),
             Unavailable::Busy(wait) => (Code::ResourceExhausted, "too many concurrent requests", wait),
             Unavailable::Full(wait) => (Code::Unavailable, "the journal is full", wait),
             Unavailable::Stopping => (Code::Unavailable, "the listener is stopping", Duration::from_secs(5)),

@@ -9,7 +9,7 @@ use super::convert::{self, Unconverted};
 use super::inflate::{Encoding, Refused, UNSUPPORTED, inflate};
 use super::remote_write::{self, ActiveSeries};
 use super::split::{self, Unsplit};
-use super::submit::{Room, Submit, Submitted, Unavailable};
+use super::submit::{Room, SEND_LESS, Submit, Submitted, TOO_LARGE, Unavailable};
 use crate::config::submit::SubmitConfig;
 use crate::pipeline::{Source, Trust};
 use crate::undated::Protocol;
@@ -121,7 +121,10 @@ impl Failed {
 
 impl From<Unavailable> for Failed {
     fn from(unavailable: Unavailable) -> Failed {
-        Failed::Unavailable(unavailable)
+        match unavailable {
+            TOO_LARGE => Failed::Permanent(StatusCode::PAYLOAD_TOO_LARGE, SEND_LESS.to_owned()),
+            _ => Failed::Unavailable(unavailable),
+        }
     }
 }
 
@@ -214,6 +217,7 @@ pub(super) fn split_within<'t>(text: &'t [u8], items_max: usize, room: &mut Room
 /// Responds that nothing was accepted, and when to retry.
 pub(super) fn retry_later(unavailable: Unavailable) -> Response {
     match unavailable {
+        TOO_LARGE => refusal(StatusCode::PAYLOAD_TOO_LARGE, SEND_LESS),
         Unavailable::Busy(wait) => later(
             StatusCode::TOO_MANY_REQUESTS,
             "too many concurrent requests: nothing was accepted, retry later",

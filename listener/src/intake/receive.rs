@@ -1,6 +1,7 @@
 //! Receiving: batches of datagrams from one socket, each batch straight into the pipeline.
 use super::arrivals::Arrivals;
 use super::bind::{self, Bound};
+use crate::config::scale::scaled;
 use crate::pipeline::{Ingest, Source};
 use metlog_schemas::format;
 use nix::cmsg_space;
@@ -63,7 +64,8 @@ pub fn receive(
     mut arrivals: Option<Arrivals>,
 ) {
     crate::scheduling::Urgency::Urgent.apply();
-    let mut memory = vec![0u8; BATCH * STRIDE_BYTES];
+    // Only the pages that datagrams reach become resident.
+    let (mut memory, batch) = (vec![0u8; BATCH * STRIDE_BYTES], scaled(ingest.budget(), BATCH));
     let mut parts = Vec::with_capacity(BATCH);
     let mut give_up_at = None;
     loop {
@@ -72,7 +74,7 @@ pub fn receive(
         if ends && Instant::now() >= *give_up_at.get_or_insert_with(|| Instant::now() + LAST_TAKES) {
             return;
         }
-        let slots = if parts.len() < BATCH_AT_REST { BATCH_AT_REST } else { BATCH };
+        let slots = if parts.len() < BATCH_AT_REST { BATCH_AT_REST } else { batch };
         parts.clear();
         match fill(bound, &mut memory[..slots * STRIDE_BYTES], &mut parts, state, ends) {
             Ok(dropped) => ingest.kernel_dropped(&state.address, dropped),

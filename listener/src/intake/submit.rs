@@ -4,6 +4,7 @@
 //! delay.
 use super::cors::Origins;
 use super::uploads::Uploads;
+use crate::config::scale::{is_small, scaled};
 use crate::journal::record::code;
 use crate::ledger::Totals;
 use crate::pipeline::{Contents, Ingest, Outcome, Pipeline, Source, Syncer, Trust};
@@ -35,6 +36,11 @@ const THREADS_MIN: usize = 8;
 pub(super) const BUSY_WAIT: Duration = Duration::from_secs(1);
 /// The journal is full or the disk refuses writes.
 const FULL: Unavailable = Unavailable::Full(Duration::from_secs(10));
+
+/// The request needs more memory than it can ever get.
+pub(super) const TOO_LARGE: Unavailable = Unavailable::Busy(Duration::MAX);
+/// What its sender is told.
+pub(super) const SEND_LESS: &str = "the request needs more memory than `limits.memory` allows: send less at a time";
 
 /// The outcome of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,7 +74,7 @@ impl<T> Unsynced<T> {
 /// Why no part of a request was accepted. It can be retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unavailable {
-    /// Too many concurrent requests.
+    /// Too many concurrent requests. If the wait is [`Duration::MAX`], the request is too large for the memory budget.
     Busy(Duration),
     /// The journal is full, or the disk refuses writes.
     Full(Duration),
@@ -99,7 +105,12 @@ impl Room {
     /// # Errors
     /// [`Unavailable::Busy`] if the remaining memory is in use.
     pub fn reach(&mut self, bytes: usize) -> Result<(), Unavailable> {
-        let more = bytes.min(ONE_REQUEST_BYTES_MAX).saturating_sub(self.permit.num_permits());
+        let (budget, all) = (self.submit.ingest.budget(), self.submit.bytes_max());
+        if bytes as u64 > if is_small(budget) { all as u64 } else { budget.bytes_max() } {
+            return Err(TOO_LARGE);
+        }
+        let counted = if is_small(budget) { bytes } else { bytes.min(ONE_REQUEST_BYTES_MAX) };
+        let more = counted.saturating_sub(self.permit.num_permits());
         if more > 0 {
             self.permit.merge(self.submit.permit(more)?);
         }
@@ -137,7 +148,7 @@ impl Submit {
         sampling: Arc<Sampling>,
         cors_origins: Origins,
     ) -> Submit {
-        let memory = Arc::new(Semaphore::new(BYTES_MAX));
+        let memory = Arc::new(Semaphore::new(scaled(&pipeline.config.budget, BYTES_MAX)));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Submit {
             ingest: pipeline.ingest.clone(),
@@ -323,7 +334,12 @@ impl Submit {
 
     /// Waits until no requests are in flight.
     pub(crate) async fn finished(&self) {
-        let _ = self.memory.acquire_many(BYTES_MAX as u32).await;
+        let _ = self.memory.acquire_many(self.bytes_max() as u32).await;
+    }
+
+    /// [`BYTES_MAX`] within the budget.
+    fn bytes_max(&self) -> usize {
+        scaled(self.ingest.budget(), BYTES_MAX)
     }
 
     /// Acquires a share of [`BYTES_MAX`].
@@ -331,7 +347,7 @@ impl Submit {
         if self.end.load(Ordering::Relaxed) {
             return Err(Unavailable::Stopping);
         }
-        let permits = u32::try_from(bytes.clamp(1, BYTES_MAX)).unwrap_or(u32::MAX);
+        let permits = u32::try_from(bytes.clamp(1, self.bytes_max())).unwrap_or(u32::MAX);
         self.memory.clone().try_acquire_many_owned(permits).map_err(|_| Unavailable::Busy(BUSY_WAIT))
     }
 

@@ -75,7 +75,7 @@ pub struct Active {
     pub(super) gate: Gate,
     pub(super) slots: Vec<Ranked<Slot>>,
     pub(super) ordered: Ranked<Ordered>,
-    window: WindowClock,
+    pub(super) window: WindowClock,
     live: Broadcast,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) writer: Arc<Writer>,

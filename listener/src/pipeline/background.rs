@@ -19,8 +19,10 @@ use std::time::Duration;
 
 /// Delay before retrying after a failure.
 const AGAIN: Duration = Duration::from_secs(1);
-/// How long an idle thread waits before checking whether it should stop.
-const REST: Duration = Duration::from_millis(50);
+/// Delay before the journal is synced again to confirm a state.
+const CONFIRM_AGAIN: Duration = Duration::from_millis(50);
+/// How long an idle thread waits unless it is woken.
+const REST: Duration = Duration::from_secs(1);
 /// If the journal uses more than this fraction of its budget, the states of intermediate segments are not kept, since
 /// they can be rebuilt from an earlier one. Every nth is still kept, so that rebuilding is quick.
 const STATES_PART: u64 = 4;
@@ -75,6 +77,10 @@ impl<T> Queue<T> {
 
     fn push(&self, item: T) {
         self.list.lock().push_back(item);
+        self.wake();
+    }
+
+    fn wake(&self) {
         *self.woken.0.lock().unwrap_or_else(PoisonError::into_inner) = true;
         self.woken.1.notify_all();
     }
@@ -128,6 +134,12 @@ impl Background {
     /// Queues creating a segment's file.
     pub(super) fn queue_spare(&self, segment: u64) {
         self.files.push(File::Prepare(segment));
+    }
+
+    /// Ends the waits of both threads.
+    pub fn wake(&self) {
+        self.items.wake();
+        self.files.wake();
     }
 
     /// Builds rows and states, or waits briefly if none are pending.
@@ -225,7 +237,7 @@ impl Background {
     fn confirm(&self, number: u64, bytes: u64) {
         if !self.syncer.sync() {
             self.files.list.lock().push_back(File::Confirm(number, bytes));
-            std::thread::sleep(REST);
+            std::thread::sleep(CONFIRM_AGAIN);
             return;
         }
         let mut segments = self.outbox.segments.lock();

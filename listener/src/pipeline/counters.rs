@@ -1,4 +1,5 @@
 //! What was received, rejected and dropped, by us or by the kernel.
+use super::activity::Activity;
 use super::lock::{Rank, Ranked};
 use super::rejects::{Rejected, Rejects};
 use crate::clock::Clock;
@@ -17,6 +18,7 @@ pub struct Counters {
     pub(super) unjournaled: Ranked<Totals>,
     pub(super) rejects: Rejects,
     kernel: Mutex<KernelDrops>,
+    pub activity: Activity,
     clock: Arc<dyn Clock>,
 }
 
@@ -43,12 +45,14 @@ impl Counters {
             unjournaled: Ranked::new(Rank::Unjournaled, Totals::default()),
             rejects: Rejects::default(),
             kernel: Mutex::default(),
+            activity: Activity::default(),
             clock,
         }
     }
 
     /// Adds both counts, and `refused` to `counted`; those in `refused` are not journaled yet.
     pub(super) fn add(&self, counted: &mut Totals, refused: &Totals) {
+        self.activity.note();
         if !refused.is_empty() {
             counted.add(refused);
             self.unjournaled.lock().add(refused);

@@ -190,6 +190,7 @@ impl Ingest {
         if retry != Retry::Never && (self.writer.is_full() || (self.writer.is_failing() && !self.probe())) {
             return Outcome::TryAgain;
         }
+        self.memory.wait_for_seal();
         self.active.close_window_if_due();
         let Some(slot) = self.active.slots.get(worker) else { return Outcome::TryAgain };
         let _gate = self.active.gate.shared();

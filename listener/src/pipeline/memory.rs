@@ -3,9 +3,11 @@
 use super::active::Active;
 use super::failure::Failure;
 use crate::config::Config;
+use crate::config::scale::{is_small, scaled};
 use metlog_schemas::budget::{Budget, Use};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::time::Duration;
 
 /// The active segment is sealed when its rows take `roll_bytes`, or this much if that is more. The memory for writing a
 /// segment and for merging its trace index grows with it.
@@ -13,9 +15,12 @@ const MEMORY_BYTES_MIN: u64 = 64 << 20;
 /// If the segment cannot be sealed, messages are dropped at this multiple of the limit.
 const OVER_FACTOR: u64 = 12;
 /// Rows may always take this much, even beyond the budget: queries and connections must not be able to stop intake.
-const GUARANTEED_BYTES: u64 = 48 << 20;
+const GUARANTEED_BYTES: usize = 48 << 20;
 /// The active segment is sealed when it takes this fraction of the memory that is left for rows.
 const SEAL_FRACTION: u64 = 4;
+/// In a small budget, intake waits for a seal once the rows take this multiple of their limit, for at most this many ms.
+const BEHIND_FACTOR: u64 = 2;
+const BEHIND_MILLISECONDS_MAX: u32 = 1_000;
 /// Approximate memory per sender.
 const SENDER_BYTES: u64 = 512;
 /// How long a refusal is reported as a problem, in µs.
@@ -28,6 +33,8 @@ pub struct Memory {
     active: Arc<Active>,
     /// Set while intake is stopped: decoded data uses too much memory, and none of it can be freed.
     pub(super) failure: Failure,
+    /// Set while intake should wait for a seal.
+    is_behind: AtomicBool,
     /// Refusals as of the last check, and the time of the latest, in monotonic µs.
     refused: AtomicU64,
     refused_at: AtomicI64,
@@ -36,7 +43,7 @@ pub struct Memory {
 impl Memory {
     pub(super) fn new(config: Arc<Config>, active: Arc<Active>) -> Memory {
         let failure = Failure::new("messages are being dropped: the memory budget is exhausted");
-        Memory { config, active, failure, refused: 0.into(), refused_at: i64::MIN.into() }
+        Memory { config, active, failure, is_behind: false.into(), refused: 0.into(), refused_at: i64::MIN.into() }
     }
 
     pub(super) fn budget(&self) -> &Budget {
@@ -52,6 +59,19 @@ impl Memory {
         !is_over
     }
 
+    /// A small budget has no room for the rows that a flood adds while the disk prepares the next segment. The caller must
+    /// not hold the gate.
+    pub(super) fn wait_for_seal(&self) {
+        for _ in (0..BEHIND_MILLISECONDS_MAX).take_while(|_| self.is_behind.load(Ordering::Relaxed)) {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    /// Ends that wait.
+    pub(super) fn sealed(&self) {
+        self.is_behind.store(false, Ordering::Relaxed);
+    }
+
     /// Measures the pipeline's memory. `rows` is that of the active segment's rows; returns true if it must be sealed.
     pub(super) fn measure(&self, rows: u64) -> bool {
         let budget = self.budget();
@@ -65,8 +85,8 @@ impl Memory {
         budget.measured(Use::Senders, senders);
         let for_rows = budget.bytes_max().saturating_sub(budget.committed().saturating_sub(rows));
         let usual = self.config.journal.roll_bytes.max(MEMORY_BYTES_MIN);
-        let limit =
-            usual.min(budget.share(Use::Rows)).min(for_rows / SEAL_FRACTION).max(GUARANTEED_BYTES / SEAL_FRACTION);
+        let guaranteed = scaled(budget, GUARANTEED_BYTES) as u64;
+        let limit = usual.min(budget.share(Use::Rows)).min(for_rows / SEAL_FRACTION).max(guaranteed / SEAL_FRACTION);
         if budget.used() > budget.bytes_max() {
             self.active
                 .outbox
@@ -76,7 +96,8 @@ impl Memory {
         }
         let waiting = self.active.outbox.segments.lock().resident_bytes() as u64;
         budget.measured(Use::Waiting, waiting);
-        let is_over = rows >= usual * OVER_FACTOR || rows > for_rows.max(GUARANTEED_BYTES);
+        let is_over = rows >= usual * OVER_FACTOR || rows > for_rows.max(guaranteed);
+        self.is_behind.store(is_small(budget) && !is_over && rows >= BEHIND_FACTOR * limit, Ordering::Relaxed);
         match is_over {
             true => self.failure.began("dropping messages: the memory budget is exhausted"),
             false => self.failure.ended(),

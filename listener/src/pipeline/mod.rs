@@ -20,6 +20,7 @@
 //! | [`Sealer`] | when a segment ends, and the switch to the next |
 //! | [`Ingest`] | a batch of datagrams: admitted, journaled, applied |
 mod active;
+mod activity;
 mod admission;
 mod background;
 mod counters;
@@ -52,7 +53,11 @@ use counters::Counters;
 use memory::Memory;
 use seal::Sealer;
 use std::sync::Arc;
+use std::time::Duration;
 use writer::Writer;
+
+/// Without input, memory is measured and a failed journal is tried again this often.
+const REST_MAX: Duration = Duration::from_millis(500);
 
 /// Everything between the sockets and the sinks, wired together. Intake needs only `ingest`, delivery only `outbox`.
 #[derive(Debug)]
@@ -98,6 +103,15 @@ impl Pipeline {
         if self.writer.failure.is() && !self.writer.is_full() {
             self.ingest.probe();
         }
+    }
+
+    /// If nothing has arrived since the last call, waits until something does or a tick has work to do.
+    pub fn rest(&self) {
+        self.counters.activity.rest(|| {
+            let now = self.active.clock.now();
+            let due = self.sealer.due_at(now).min(self.active.window.due_at());
+            Duration::from_micros(due.saturating_sub(now.steady).max(0).cast_unsigned()).min(REST_MAX)
+        });
     }
 }
 

@@ -10,10 +10,15 @@ use crate::journal::segment::Segment;
 use crate::ledger::Totals;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 /// Delay before retrying a failed seal.
 const SEAL_AGAIN: i64 = 1_000_000;
+
+/// To save memory, a segment is sealed once its rows take this much and it is this many µs old. So memory follows the
+/// load, and a flood still gets segments of the full size.
+const SMALL_ROWS_BYTES: u64 = 12 << 20;
+const SMALL_AGE_MIN: i64 = 5_000_000;
 
 /// Ends the active segment.
 #[derive(Debug)]
@@ -26,6 +31,8 @@ pub struct Sealer {
     begun_at: AtomicI64,
     /// Earliest time for the next seal, in monotonic µs.
     after: AtomicI64,
+    /// See [`Options::saves_memory`](crate::config::Options::saves_memory).
+    pub saves_memory: AtomicBool,
 }
 
 impl Sealer {
@@ -36,7 +43,7 @@ impl Sealer {
         memory: Arc<Memory>,
     ) -> Sealer {
         let begun_at = active.clock.now().steady.into();
-        Sealer { config, active, counters, memory, begun_at, after: i64::MIN.into() }
+        Sealer { config, active, counters, memory, begun_at, after: i64::MIN.into(), saves_memory: false.into() }
     }
 
     /// Seals the segment if it is old or large.
@@ -55,8 +62,15 @@ impl Sealer {
         if is_large || self.active.writer.journal.lock().bytes() >= roll.roll_bytes {
             return true;
         }
-        let is_old = now.steady - self.begun_at.load(Ordering::Relaxed) >= roll.roll_after.as_micros() as i64;
-        is_old && has_content
+        let age = now.steady - self.begun_at.load(Ordering::Relaxed);
+        let saves_memory = self.saves_memory.load(Ordering::Relaxed) && memory >= SMALL_ROWS_BYTES;
+        (age >= roll.roll_after.as_micros() as i64 && has_content) || (age >= SMALL_AGE_MIN && saves_memory)
+    }
+
+    /// When the segment gets old, in monotonic µs; never if it is old already, and so waits for content.
+    pub(super) fn due_at(&self, now: Now) -> i64 {
+        let due = self.begun_at.load(Ordering::Relaxed) + self.config.journal.roll_after.as_micros() as i64;
+        if due > now.steady || self.active.content().1 { due } else { i64::MAX }
     }
 
     /// Seals the active segment and starts the next.
@@ -116,6 +130,7 @@ impl Sealer {
         background.queue_state(number, cut, senders);
         background.queue_spare(number + 1);
         drop(segments);
+        self.memory.sealed();
         outbox.notify();
         Ok(())
     }

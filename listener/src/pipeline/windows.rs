@@ -29,8 +29,13 @@ impl WindowClock {
         self.due.store(now.steady + left, Ordering::Relaxed);
     }
 
+    /// In monotonic µs.
+    pub fn due_at(&self) -> i64 {
+        self.due.load(Ordering::Relaxed)
+    }
+
     pub fn is_due(&self, now: Now) -> bool {
-        now.steady >= self.due.load(Ordering::Relaxed)
+        now.steady >= self.due_at()
     }
 }
 

@@ -72,6 +72,13 @@ impl Parquet {
         Parquet { marks_new: true, ..self }
     }
 
+    /// Merges objects of the trace index only up to this size, which takes twice as much memory.
+    #[must_use]
+    pub fn merging_index_up_to(mut self, bytes: u64) -> Parquet {
+        self.index.bytes_max = Some(bytes);
+        self
+    }
+
     async fn confirm_owner(&mut self) -> Result<(), SinkError> {
         match &mut self.owner {
             Some(owner) => owner.confirm(&self.writer).await,

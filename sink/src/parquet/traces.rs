@@ -139,6 +139,8 @@ pub(super) struct Merger {
     /// Objects that a merged one covers. Readers skip them, so a failed delete only means more names to list.
     obsolete: VecDeque<IndexPath>,
     has_warned: bool,
+    /// Objects that are larger together stay as they are: a merge holds them and its result in memory.
+    pub(super) bytes_max: Option<u64>,
 }
 
 impl Merger {
@@ -181,6 +183,10 @@ impl Merger {
             (objects, covered) = current(objects, |(path, _)| path);
             self.obsolete.extend(covered.into_iter().map(|(path, _)| path));
             let Some((inputs, merged)) = to_merge(&objects) else { break };
+            let sizes = objects.iter().filter(|(path, _)| inputs.contains(path)).map(|(_, size)| size);
+            if self.bytes_max.is_some_and(|bytes_max| sizes.sum::<u64>() > bytes_max) {
+                break;
+            }
             let mut bytes = Vec::with_capacity(inputs.len());
             for input in &inputs {
                 let object = store.objects.get(&store.path(&input.key())).await.map_err(SinkError::retry)?;

@@ -7,7 +7,7 @@ use crate::intake::connections::service::{Server, Service};
 use crate::intake::cors;
 use crate::intake::grpc::{Code, Status};
 use crate::intake::inflate::{Encoding, UNSUPPORTED};
-use crate::intake::submit::{Submit, Unavailable};
+use crate::intake::submit::{Submit, TOO_LARGE, Unavailable};
 use axum::extract::connect_info::ConnectInfo;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -98,7 +98,7 @@ async fn answer(
 
 fn failure(form: Form, failed: Failed) -> Response {
     let status = match &failed {
-        Failed::TooLong => StatusCode::PAYLOAD_TOO_LARGE,
+        Failed::TooLong | Failed::Unavailable(TOO_LARGE) => StatusCode::PAYLOAD_TOO_LARGE,
         Failed::Invalid(_) => StatusCode::BAD_REQUEST,
         Failed::Unavailable(Unavailable::Busy(_)) => StatusCode::TOO_MANY_REQUESTS,
         Failed::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,

@@ -16,6 +16,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::routing::{any, get, post};
 use metlog_shippers::{Batch, Decoded, Error, Rejection};
+use std::cell::Cell;
 use std::sync::Arc;
 
 /// Copies of a message in memory: its datagram, its journal record and its row.
@@ -74,9 +75,13 @@ impl Intake {
             let (body, room) = Body::read(&self.submit, request, BODY_BYTES_MAX).await?;
             let journal = move |submit: &Submit, room: &mut Room| {
                 let body = unpack(body, room)?;
-                let mut reserve = |bytes: usize| room.reach(body.len() + COPIES * bytes).is_ok();
+                let refusal = Cell::new(None);
+                let mut reserve = |bytes: usize| {
+                    room.reach(body.len() + COPIES * bytes).map_err(|why| refusal.set(Some(why))).is_ok()
+                };
                 let mut batch = Batch::new(crate::clock::wall(), &mut reserve);
-                let response = decode(&body, &mut batch)?;
+                let response = decode(&body, &mut batch)
+                    .map_err(|error| refusal.get().map_or_else(|| error.into(), Failed::from))?;
                 let Decoded { datagrams, rejected, undated, truncated } = batch.finish();
                 drop(body);
                 Ok::<_, Failed>(submit.journal_logs(&datagrams, source, trust, |counts| {

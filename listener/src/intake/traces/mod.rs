@@ -12,7 +12,7 @@ pub use zipkin::ZIPKIN;
 
 use super::body::{self, Unread};
 use super::inflate::{Encoding, Refused, UNSUPPORTED, inflate};
-use super::submit::{Room, Submit, Unavailable, Whole};
+use super::submit::{Room, SEND_LESS, Submit, TOO_LARGE, Unavailable, Whole};
 use crate::pipeline::Source;
 use axum::extract::Request;
 use axum::extract::connect_info::ConnectInfo;
@@ -125,6 +125,7 @@ fn failure(failed: Failed) -> Response {
     let (status, text, wait) = match failed {
         Failed::TooLong => (StatusCode::PAYLOAD_TOO_LARGE, format!("the body exceeds {REQUEST_BYTES_MAX} bytes"), None),
         Failed::Invalid(why) => (StatusCode::BAD_REQUEST, format!("Unable to process request body: {why}"), None),
+        Failed::Unavailable(TOO_LARGE) => (StatusCode::PAYLOAD_TOO_LARGE, SEND_LESS.to_owned(), None),
         Failed::Unavailable(unavailable) => {
             let (status, text, wait) = match unavailable {
                 Unavailable::Busy(wait) => (StatusCode::TOO_MANY_REQUESTS, "too many concurrent requests", wait),

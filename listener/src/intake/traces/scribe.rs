@@ -2,7 +2,7 @@
 use super::{Failed, REQUEST_BYTES_MAX, RequestFormat, take};
 use crate::intake::connections::service::{Server, Service, Stream};
 use crate::intake::inflate::Encoding;
-use crate::intake::submit::Submit;
+use crate::intake::submit::{SEND_LESS, Submit, TOO_LARGE};
 use futures::FutureExt;
 use metlog_schemas::format::scribe;
 use metlog_schemas::format::thrift::write::{Writer, call, code};
@@ -87,6 +87,7 @@ async fn serve(mut stream: Stream, peer: SocketAddr, submit: Submit) -> std::io:
                 let with = match take(&submit, LOG, Encoding::Identity, list, Some(peer), room).await {
                     // Rejected entries are counted, and a retry would be rejected too.
                     Ok(_) => Reply::Result(OK),
+                    Err(Failed::Unavailable(TOO_LARGE)) => Reply::Exception(PROTOCOL_ERROR, SEND_LESS),
                     Err(Failed::Unavailable(_)) => Reply::Result(TRY_LATER),
                     Err(Failed::Invalid(_) | Failed::TooLong) => Reply::Exception(PROTOCOL_ERROR, "bad arguments"),
                 };
