@@ -121,6 +121,7 @@ impl<'s> Samples<'s> {
         let values = column::<Float64Array>(rows, "value").ok();
         // Any part of a batch keeps all of it in memory.
         let mut unpaid_bytes = times.inner().capacity() + values.map_or(0, |it| it.values().inner().capacity());
+        let has_long_runs = keys.chunk_by(|a, b| a == b).take(2).map(<[i32]>::len).sum::<usize>() >= RUN_ROWS_MIN;
         let (mut start, mut key) = (0, Vec::new());
         while start < keys.len() {
             let name = names.map(|names| names.value(start));
@@ -134,7 +135,9 @@ impl<'s> Samples<'s> {
             key.extend_from_slice(texts.value(keys[start] as usize).as_bytes());
             if let Some((place, values)) = self.place(&key)?.zip(values) {
                 let (Series { runs, packed }, count) = (&mut self.samples[place], end - start);
-                if count >= RUN_ROWS_MIN && values.null_count() == 0 && unpaid_bytes <= self.spare_bytes {
+                // The rest of a run at either end is in another batch, and all of it should stay in order.
+                let is_long = count >= RUN_ROWS_MIN || ((start == 0 || end == keys.len()) && has_long_runs);
+                if is_long && values.null_count() == 0 && unpaid_bytes <= self.spare_bytes {
                     self.spare_bytes -= unpaid_bytes;
                     self.bytes += std::mem::take(&mut unpaid_bytes);
                     runs.push((times.slice(start, count), values.values().slice(start, count)));
