@@ -13,12 +13,12 @@ def cargo(*arguments):
     return subprocess.run(["cargo", *arguments], cwd=ROOT, check=True, stdout=subprocess.PIPE, encoding="utf-8").stdout
 
 
-def linked_crates():
-    common = ["--locked", "--features", "metlog-cli/kafka-tls"]
-    tree = cargo("tree", *common, "--package", "metlog-cli", "--edges", "normal,no-proc-macro", "--prefix", "none")
+def linked_crates(package):
+    tree = cargo("tree", "--locked", "--all-features", "--package", package, "--edges", "normal,no-proc-macro", "--prefix", "none")
     linked = {tuple(line.split()[:2]) for line in tree.splitlines()}
     host = re.search(r"^host: (.*)", cargo("-vV"), re.M)[1]
-    crates = json.loads(cargo("metadata", *common, "--format-version", "1", "--filter-platform", host))["packages"]
+    features = ["--features", "metlog-cli/kafka-tls"]
+    crates = json.loads(cargo("metadata", "--locked", *features, "--format-version", "1", "--filter-platform", host))["packages"]
     return [crate for crate in crates if crate["source"] and (crate["name"], "v" + crate["version"]) in linked]
 
 
@@ -29,13 +29,13 @@ def texts(folder):
 
 
 @functools.cache
-def notices():
+def notices(package="metlog-cli"):
     users = collections.defaultdict(set)
-    for crate in linked_crates():
+    for crate in linked_crates(package):
         missing = f"The crate has no licence file; see {crate['repository']}. Authors: {', '.join(crate['authors'])}"
         for text in texts(Path(crate["manifest_path"]).parent) or [missing]:
             users[text].add(f"{crate['name']} {crate['version']} ({crate['license']})")
-    for text in texts(ROOT / "web/assets"):
+    for text in texts(ROOT / "web/assets") if package == "metlog-cli" else []:
         users[text].add("scripts of the web page")
     rule = "=" * 80
     return "".join("\n".join([rule, *sorted(names), rule, "", text, "", ""]) for text, names in users.items())

@@ -1,6 +1,8 @@
-"""Builds the Debian package and the Python wheel around a binary. `cargo xtask package` installs the tools and runs this.
+"""Builds the Debian packages and the Python wheel around binaries. `cargo xtask package` installs the tools and runs this.
 
 Usage: package.py BINARY FOLDER [deb] [wheel]
+
+BINARY is metlog. The Debian packages also need metlog-agent beside it.
 """
 import email.utils, os, shutil, subprocess, sys, sysconfig, tempfile, time
 from pathlib import Path
@@ -20,11 +22,14 @@ def install(source, target, mode=0o644):
     target.chmod(mode)
 
 
-def stage_share(binary, share, zsh_folder):
-    """Manual pages, completions, licences and the documented configuration."""
+def stage_documents(binary, share, name, crate):
+    """Manual pages, licences and the documented configuration of the program `name`."""
     run(binary, "man", share / "man/man1")
-    install(ROOT / "docker/metlog.toml", share / "doc/metlog/examples/metlog.toml")
-    (share / "doc/metlog/LICENSE-THIRD-PARTY").write_text(notices(), "utf-8")
+    install(ROOT / "docker/metlog.toml", share / f"doc/{name}/examples/metlog.toml")
+    (share / f"doc/{name}/LICENSE-THIRD-PARTY").write_text(notices(crate), "utf-8")
+
+
+def stage_completions(binary, share, zsh_folder):
     for shell, path in (("bash", "bash-completion/completions/metlog"), ("zsh", f"zsh/{zsh_folder}/_metlog"),
                         ("fish", "fish/vendor_completions.d/metlog.fish")):
         (share / path).parent.mkdir(parents=True)
@@ -34,15 +39,20 @@ def stage_share(binary, share, zsh_folder):
 def deb(binary, version, work):
     source = work / "metlog"
     shutil.copytree(ROOT / "docker/debian", source / "debian")
-    install(binary, source / "bin/metlog", 0o755)
-    install(ROOT / "LICENSE-MIT", source / "share/doc/metlog/LICENSE-MIT")
-    stage_share(binary, source / "share", "vendor-completions")
+    agent = binary.with_name("metlog-agent")
+    if not agent.exists():
+        sys.exit(f"{agent} is missing: run `cargo build --release --package metlog-agent`")
+    for name, program, crate in (("metlog", binary, "metlog-cli"), ("metlog-agent", agent, "metlog-agent")):
+        install(program, source / name / "bin" / name, 0o755)
+        install(ROOT / "LICENSE-MIT", source / name / f"share/doc/{name}/LICENSE-MIT")
+        stage_documents(program, source / name / "share", name, crate)
+    stage_completions(binary, source / "metlog/share", "vendor-completions")
     maintainer = (source / "debian/control").read_text().split("Maintainer: ")[1].splitlines()[0]
     date = email.utils.formatdate(int(os.environ.get("SOURCE_DATE_EPOCH", time.time())), localtime=True)
     (source / "debian/changelog").write_text(
         f"metlog ({version}) unstable; urgency=medium\n\n  * Release {version}.\n\n -- {maintainer}  {date}\n")
     run("debian/rules", "binary", cwd=source, env={**os.environ, "DEB_RULES_REQUIRES_ROOT": "no"})
-    return next(work.glob("*.deb"))
+    return work.glob("*.deb")
 
 
 def wheel(binary, version, work):
@@ -55,13 +65,15 @@ def wheel(binary, version, work):
     tool("wheel", "unpack", "--dest", work, work / f"metlog-{version}-py3-none-any.whl")
     tree, platform = work / f"metlog-{version}", sysconfig.get_platform().replace("-", "_")
     install(binary, tree / f"{tree.name}.data/scripts/metlog", 0o755)
-    stage_share(binary, tree / f"{tree.name}.data/data/share", "site-functions")
+    share = tree / f"{tree.name}.data/data/share"
+    stage_documents(binary, share, "metlog", "metlog-cli")
+    stage_completions(binary, share, "site-functions")
     tags = tree / f"{tree.name}.dist-info/WHEEL"
     tags.write_text(tags.read_text().replace("none-any", f"none-{platform}").replace("Purelib: true", "Purelib: false"))
     tool("wheel", "pack", "--dest-dir", work, tree)
     # Finds the manylinux tag that the binary's symbols allow, and bundles OpenSSL if the binary links it.
     tool("auditwheel", "repair", "--wheel-dir", work / "repaired", next(work.glob(f"*{platform}.whl")))
-    return next(work.glob("repaired/*.whl"))
+    return work.glob("repaired/*.whl")
 
 
 def main():
@@ -71,9 +83,9 @@ def main():
     binary, folder = Path(sys.argv[1]).resolve(), Path(sys.argv[2])
     for name in sys.argv[3:] or builders:
         with tempfile.TemporaryDirectory() as work:
-            built = builders[name](binary, run(binary, "--version").split()[1], Path(work))
-            install(built, folder / built.name)
-            print(folder / built.name)
+            for built in builders[name](binary, run(binary, "--version").split()[1], Path(work)):
+                install(built, folder / built.name)
+                print(folder / built.name)
 
 
 main()

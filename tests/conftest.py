@@ -20,6 +20,11 @@ def binary():
 
 
 @pytest.fixture(scope="session")
+def agent_binary(binary):
+    return str(Path(binary).with_name("metlog-agent"))
+
+
+@pytest.fixture(scope="session")
 def node_modules():
     """Returns the directory of the packages that `environments/node/NAME/package.json` lists."""
     return lambda name: path_from("METLOG_CACHE") / "node" / name / "node_modules"

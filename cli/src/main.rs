@@ -3,26 +3,24 @@
 mod arguments;
 mod client;
 mod commands;
-mod config;
-mod failure;
-mod output;
 #[cfg(test)]
 mod reference;
 mod startup;
 
 use arguments::{Arguments, Command};
 use failure::Failure;
+use metlog_daemon::commands::{check, health, man, recover, status};
+use metlog_daemon::config::Program;
+use metlog_daemon::{config, failure, output};
 use output::logs;
-use startup::{allocator, footprint, heaps};
+use startup::{footprint, heaps};
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
     let arguments = Arguments::of_this_process();
     if let Command::Up(_) | Command::Listen(_) = arguments.command {
-        footprint::allow_huge_pages(false);
-        heaps::share_medium_blocks();
-        if let Err(error) = allocator::purge_in_background() {
-            return Failure::failed(format!("cannot start a thread: {error}")).report();
+        if let Err(failure) = metlog_daemon::startup::prepare_for_listening() {
+            return failure.report();
         }
     } else {
         // A listener leaves reading objects to its child processes.
@@ -52,11 +50,11 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Replay(options) => commands::replay::run(&options),
         Command::Tail(options) => commands::tail::run(&options),
         Command::Top(options) => commands::top::run(&options),
-        Command::Status(options) => commands::status::run(&options),
-        Command::Health(options) => commands::health::run(&options),
-        Command::Check(options) => commands::check::run(&options),
+        Command::Status(options) => status::run(&options),
+        Command::Health(options) => health::run(&options),
+        Command::Check(options) => check::run(Program::Metlog, &options),
         Command::Decode(options) => commands::decode::run(&options),
-        Command::Recover(options) => commands::recover::run(&options),
+        Command::Recover(options) => recover::run(Program::Metlog, &options),
         Command::Compact(options) => commands::warehouse::compact::run(&options),
         Command::Delete(options) => commands::warehouse::delete::run(&options),
         Command::CompactWorker => commands::warehouse::worker::run(),
@@ -64,7 +62,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Password => commands::password::run(),
         Command::Token(options) => commands::token::run(&options),
         Command::Completions(options) => commands::completions::run(&options),
-        Command::Man(options) => commands::man::run(&options),
+        Command::Man(options) => man::run(arguments::command(), &options),
         Command::QueryWorker => Ok(()),
     }
 }

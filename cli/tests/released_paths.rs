@@ -146,6 +146,9 @@ paths! {
     metlog_query::filter { DEPTH_MAX FILTER_BYTES_MAX Filter FilterError PATTERN_BYTES_MAX PATTERN_MEMORY_BYTES_MAX
         TERMS_MAX names quoted router term }
     metlog_query::format { Format Options Writer harmless }
+    metlog_query { OWNER_TAGS Permissions decode_cold }
+    metlog_query::peers { Coverage PeerRows PeerSnapshot Peers Piece SENDERS Selection Selector }
+    metlog_query::service { FIELD OF_MESSAGE OWNER_TAGS RuleError Rules prefixes rules }
     metlog_query::graphite { Config router }
     metlog_query::jaeger { TraceJson duration read_traces router trace_json }
     metlog_query::trace { Attribute Event Link Resource Scope Span SpanId SpanKind Status Trace TraceId Value value_of }
@@ -176,6 +179,9 @@ paths! {
     metlog_web::range { FROM Micros QUICK Range Zone moment timestamp }
     metlog_web::text { cell visible visible_plain }
     metlog_web::visit { Visit address pairs segment }
+    metlog_server { BindError Config HTTP_KEY PeerPort Server hot_rows live_state openapi_document }
+    metlog_server::access { AccessConfig TlsFiles Token User password token }
+    metlog_server::tail { COUNTS GAP MISSED MISSED_MESSAGES }
     metlog_mesh::agent { Agent Config ProbeKind Probing }
     metlog_mesh::discovery { Discovery DiscoveryError Identity JOINING_TIME Roster Running Sighting }
     metlog_mesh::discovery::dns { Dns LOOK_INTERVAL Resolve SystemResolver }

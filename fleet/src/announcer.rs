@@ -6,7 +6,7 @@ use crate::trust::HOST;
 use arrow::array::AsArray;
 use arrow::datatypes::TimestampMicrosecondType;
 use futures::TryStreamExt;
-use metlog_query::HotRows;
+use metlog_read::HotRows;
 use metlog_schemas::time::{SECOND, TIMESTAMP_MIN};
 use metlog_store::{REWRITE_PAUSE, Store};
 use object_store::ObjectStoreExt;

@@ -13,7 +13,7 @@ use arrow_flight::flight_service_client::FlightServiceClient;
 use arrow_flight::{FlightData, Ticket};
 use axum::http::Uri;
 use hyper_util::rt::TokioIo;
-use metlog_query::Permissions;
+use metlog_read::Permissions;
 use metlog_store::secret::redact;
 use std::io;
 use std::net::SocketAddr;

@@ -2,7 +2,7 @@
 use arrow::error::ArrowError;
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use metlog_query::{Hot, HotRows, Permissions};
+use metlog_read::{Hot, HotRows, Permissions};
 use metlog_schemas::fleet::Report;
 use serde_json::Value;
 use std::net::SocketAddr;

@@ -5,7 +5,7 @@ use crate::config::Config;
 use crate::protocol::{Call, Summary};
 use crate::trust::Trust;
 use arrow_flight::FlightData;
-use metlog_query::Permissions;
+use metlog_read::Permissions;
 use metlog_schemas::fleet::{ListenerRow, Report, State};
 use object_store::ObjectMeta;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,6 +1,6 @@
 //! What peers say to each other: Arrow Flight's `DoGet`, with a [`Request`] in JSON as the ticket. Fields may be added.
-use metlog_query::Permissions;
-use metlog_query::peers::Selection;
+use metlog_read::Permissions;
+use metlog_read::peers::Selection;
 use metlog_schemas::fleet::Report;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -47,7 +47,7 @@ pub(crate) enum Call {
 pub(crate) struct Summary {
     /// The number of the snapshot, if one was requested.
     pub(crate) snapshot: u64,
-    /// See [`metlog_query::HotRows::first_segment`].
+    /// See [`metlog_read::HotRows::first_segment`].
     pub(crate) first_segment: u64,
     /// The tables of which it may have rows.
     pub(crate) tables: Vec<String>,

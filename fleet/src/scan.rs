@@ -4,7 +4,7 @@ use crate::peer::no_response;
 use arrow_flight::FlightData;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use metlog_query::peers::{Piece, Selection};
+use metlog_read::peers::{Piece, Selection};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

@@ -3,7 +3,7 @@ use crate::fleet::Fleet;
 use crate::protocol::Call;
 use arrow_flight::FlightData;
 use bytes::Bytes;
-use metlog_query::Permissions;
+use metlog_read::Permissions;
 use serde_json::Value;
 use std::collections::HashSet;
 use std::time::Duration;

@@ -3,15 +3,24 @@ import base64, subprocess
 
 import yaml
 
-from host import DOCKER, folder, sh
+from host import DOCKER, agent_of, folder, sh
 
 CHART = (DOCKER / "helm/metlog", "--set=image.repository=metlog")
 VARIANTS = [[], ["--set=listener.persistence.enabled=false,agent.enabled=false"],
             *([f"--values={file}"] for file in sorted(CHART[0].glob("ci/*.yaml")))]
+PER_NODE = "listener.kind=DaemonSet,listener.config.sink.parquet.url=file:///shared"
 MISTAKES = {
     "nodes=4": "nodes", "listener.replicas=2": "replicas", "listener.kind=Job": "DaemonSet", "image.repository=": "set image.repository",
     "listener.kind=DaemonSet": "shared store", "listener.enabled=false": "agents need a listener",
     "listener.config.listener.keys.a=b": "requires signatures", "listener.containerLogs=true": "needs listener.kind=DaemonSet",
+    "listener.program=metlog-agent": "needs listener.kind=DaemonSet",
+    f"{PER_NODE},listener.program=metlog-agent,kafka.brokers[0]=k": "need listener.program=metlog",
+}
+# Values of a DaemonSet, and whether it runs metlog-agent beside a server.
+PROGRAMS = {
+    "agent.enabled=false": True, "listener.program=metlog": False, "kafka.brokers[0]=k": False, "listener.config.sink.kafka.brokers=k": False,
+    "listener.config.access.insecure=true": False, "listener.config.fleet.enabled=false": False,
+    "listener.config.warehouse.compactor=listener": False, "server=null": False,
 }
 
 
@@ -29,6 +38,10 @@ def environment(objects, container, node, address):
     return variables
 
 
+def runs_agent(workload):
+    return workload["spec"]["template"]["spec"]["containers"][0].get("command") == ["/usr/bin/metlog-agent"]
+
+
 def chart(binary):
     version = sh(binary, "--version").split()[1]
     assert yaml.safe_load((CHART[0] / "Chart.yaml").read_text())["appVersion"] == version
@@ -39,11 +52,18 @@ def chart(binary):
         objects = by_name(manifests[-1])
         for (kind, name), workload in objects.items():
             if kind in ("Deployment", "DaemonSet"):
-                variables = environment(objects, workload["spec"]["template"]["spec"]["containers"][0], "node-1.example", "127.0.0.1")
-                sh(binary, "check", "--config", folder(objects["ConfigMap", name]["data"]) / "metlog.toml", env=variables)
+                pod = workload["spec"]["template"]["spec"]
+                [container] = pod["containers"]
+                assert ("ServiceAccount", pod["serviceAccountName"]) in objects
+                variables = environment(objects, container, "node-1.example", "127.0.0.1")
+                sh(agent_of(binary) if runs_agent(workload) else binary, "check", "--config", folder(objects["ConfigMap", name]["data"]) / "metlog.toml", env=variables)
                 configurations += 1
     validated = sh("kubernetes-validate", "--strict", folder({"all.yaml": "".join(manifests)}) / "all.yaml").count("passed for resource")
     assert validated == sum(len(by_name(manifest)) for manifest in manifests), f"only {validated} objects were validated"
+    for values, expected in PROGRAMS.items():
+        objects = by_name(sh("helm", "template", "metlog", *CHART, f"--set={PER_NODE},{values}"))
+        merges = 'warehouse.compactor = "serve"' in objects.get(("ConfigMap", "metlog-server"), {}).get("data", {}).get("metlog.toml", "")
+        assert (runs_agent(objects["DaemonSet", "metlog-listener"]), ("Deployment", "metlog-server") in objects, merges) == (expected,) * 3, values
     for mistake, message in MISTAKES.items():
         done = subprocess.run(["helm", "template", *CHART, "--set", mistake], capture_output=True, text=True)
         assert done.returncode != 0 and message in done.stderr, f"{mistake}: {done.stderr}"

@@ -18,6 +18,10 @@ def sh(*command, **options):
     return done.stdout
 
 
+def agent_of(binary):
+    return Path(binary).with_name("metlog-agent")
+
+
 def folder(files=(), owner=0):
     """A new folder with these files, given as names and texts."""
     path = Path(tempfile.mkdtemp(dir=WORK))

@@ -3,7 +3,7 @@ import functools, json, shutil, socket
 from pathlib import Path
 
 from containers import Image, Network
-from host import CACHE, DOCKER, ROOT, WORK, column, eventually, folder, get, sh
+from host import CACHE, DOCKER, ROOT, WORK, agent_of, column, eventually, folder, get, sh
 
 
 def lint(_):
@@ -15,8 +15,8 @@ def lint(_):
 
 
 @functools.cache
-def build(binary):
-    """The image, with a bootstrapped Debian as the base of its build stage."""
+def build(binary, *options):
+    """An image, with a bootstrapped Debian as the base of its build stage."""
     def buildah(*arguments):
         return sh("buildah", "--root", WORK / "images", "--runroot", WORK / "run", "--storage-driver", "vfs", *arguments).strip()
 
@@ -29,8 +29,9 @@ def build(binary):
         shutil.copy(file, context)
     (context / "target/release").mkdir(parents=True)
     shutil.copy(binary, context / "target/release/metlog")
+    shutil.copy(agent_of(binary), context / "target/release")
     buildah("build", "--isolation=chroot", "--format=docker", "--pull-never", "--build-arg=BASE=localhost/debian", "--tag=metlog",
-            "--file", context / "docker/Dockerfile.binary", context)
+            *options, "--file", context / "docker/Dockerfile.binary", context)
     config = json.loads(buildah("inspect", "--type=image", "metlog"))["Docker"]["config"]
     return Image(Path(buildah("mount", buildah("from", "--pull-never", "metlog"))), config, {})
 
@@ -60,5 +61,10 @@ def image(binary):
         wait_healthy(container.restart(), built)
         assert column(container.exec, "select payload from messages") == ["hello"]
         assert container.stop() == 0
+        small = build(binary, "--target=agent")
+        assert [file.name for file in (small.root / "usr/bin").iterdir()] == ["metlog-agent"]
+        agent = network.add("agent").start(small, volumes={path: volume(small, path) for path in small.config["Volumes"]})
+        wait_healthy(agent, small)
+        assert agent.stop() == 0
     size = int(sh("du", "-sb", built.root).split()[0])
     return f"{size / 1e6:.0f} MB, of which {Path(binary).stat().st_size / 1e6:.0f} are the binary; non-root, read-only, survives a kill"

@@ -1,5 +1,5 @@
-"""Installs and runs the wheel with pipx, and the Debian package on a fresh Debian that boots systemd."""
-import contextlib, os, subprocess, sys
+"""Installs and runs the wheel with pipx, and the Debian packages on a fresh Debian that boots systemd."""
+import contextlib, json, os, subprocess, sys
 from pathlib import Path
 
 from containers import Network
@@ -44,26 +44,27 @@ def init_of(nspawn):
 
 
 def deb(_):
-    [file], root = CACHE.glob("packages/*.deb"), folder()
-    sh("lintian", "--allow-root", "--fail-on", "error,warning", file)
+    [file], [agent], root = CACHE.glob("packages/metlog_*.deb"), CACHE.glob("packages/metlog-agent_*.deb"), folder()
+    sh("lintian", "--allow-root", "--fail-on", "error,warning", file, agent)
     sh("tar", "-xf", CACHE / "debian.tar", "-C", root)
     with background("systemd-nspawn", "--boot", "--private-network", "--register=no", "--keep-unit", f"--machine=metlog-{os.getpid()}",
-                    f"--directory={root}", f"--bind-ro={file}:/metlog.deb") as nspawn:
+                    f"--directory={root}", f"--bind-ro={file}:/metlog.deb", f"--bind-ro={agent}:/agent.deb") as nspawn:
         init = eventually("systemd starts", lambda: init_of(nspawn))
         inside = lambda *command: sh("nsenter", "--all", "--target", init, *command, env={"PATH": "/usr/sbin:/usr/bin"})
         # Booting empties /tmp and creates users, which must not happen in the middle of an installation.
         eventually("the machine has booted", lambda: inside("systemctl", "is-active", "multi-user.target"))
         inside("apt-get", "install", "-y", "/metlog.deb")
         listener_unit(inside)
-        agent_unit(inside, root)
+        mesh_unit(inside, root)
         complete = ". /usr/share/bash-completion/completions/metlog; COMP_WORDS=(metlog hea) COMP_CWORD=1; _metlog metlog hea metlog"
         assert inside("bash", "-c", complete + "; echo $COMPREPLY") == "health\n"
         assert "librdkafka" in inside("zcat", "/usr/share/doc/metlog/LICENSE-THIRD-PARTY.gz")
         assert "demo" in inside("zcat", "/usr/share/man/man1/metlog-up.1.gz")
+        swap(inside, root)
         inside("apt-get", "purge", "-y", "metlog")
         assert not inside("systemctl", "list-units", "--state=active", "--no-legend", "metlog*.service"), "a unit outlives the package"
         assert not (root / "etc/metlog").exists() and any(root.glob("var/lib/metlog/warehouse/**/*.parquet"))
-    return f"{file.name}, {file.stat().st_size / 1e6:.0f} MB: lintian, install, both units, kill, upgrade and purge"
+    return ", ".join(f"{each.name}, {each.stat().st_size / 1e6:.0f} MB" for each in (file, agent)) + ": lintian, install, units, kill, upgrade, swap and purge"
 
 
 def listener_unit(inside):
@@ -79,10 +80,29 @@ def listener_unit(inside):
         eventually("the service is back with its data", lambda: main_pid() != before and has_message())
 
 
-def agent_unit(inside, root):
+def mesh_unit(inside, root):
     assert inside("systemctl", "show", "--value", "-p", "ActiveState", "metlog-mesh") == "inactive\n"
     (root / "etc/metlog/environment").write_text("PEER=other=127.0.0.1:9\n")
     with open(root / "etc/metlog/metlog.toml", "a") as config:
         config.write('[mesh]\ndiscovery = "static"\npeers = ["${env:PEER}"]\ninterval = "1s"\n')
     inside("systemctl", "enable", "--now", "metlog-mesh")
     eventually("the agent reports", lambda: column(inside, "select distinct target from pings") == ["other"])
+
+
+def swap(inside, root):
+    """metlog-agent takes metlog's place with its configuration and data, and gives it back."""
+    config = root / "etc/metlog/metlog.toml"
+    edited = config.read_text()
+    inside("apt-get", "install", "-y", "/agent.deb")
+    inside("apt-get", "purge", "-y", "metlog")
+    assert not (root / "usr/bin/metlog").exists() and config.read_text() == edited
+    eventually("the agent is healthy", lambda: inside("metlog-agent", "health"))
+    pid = inside("systemctl", "show", "--value", "-p", "MainPID", "metlog-agent").strip()
+    assert inside("stat", "-c", "%U", f"/proc/{pid}") == "metlog\n"
+    inside("bash", "-c", """echo -n '{"type": "t", "logger": "l", "payload": "swapped"}' > /dev/udp/127.0.0.1/5565""")
+    assert json.loads(inside("metlog-agent", "status", "--json"))["ledger"]["stored"] > 0, "the ledger does not go on"
+    assert "datafusion" not in inside("zcat", "/usr/share/doc/metlog-agent/LICENSE-THIRD-PARTY.gz")
+    inside("apt-get", "install", "-y", "/metlog.deb")
+    inside("apt-get", "purge", "-y", "metlog-agent")
+    assert config.read_text() == edited
+    eventually("metlog has the rows of both", lambda: column(inside, "select payload from messages order by 1") == ["hello", "swapped"])

@@ -134,6 +134,7 @@ def test_kubernetes_guide_without_a_cluster(binary, conda_program, tmp_path):
         helm = [conda_program("helm", "helm"), "template", "metlog", ROOT / "docker/helm/metlog", "-n", "metlog"]
         manifest = subprocess.check_output([*helm, "-f", tmp_path / "values.yaml"], text=True)
         assert re.search(r"kind: DaemonSet\nmetadata:\n +name: metlog-listener\n", manifest)
+        assert re.search(r"kind: Deployment\nmetadata:\n +name: metlog-server\n", manifest)
         rendered = textwrap.dedent(re.search(r"metlog\.toml: \|.*\n((?: {4}.*\n)+)", manifest)[1])
         (tmp_path / "rendered.toml").write_text(rendered)
         reader.run("metlog check --config rendered.toml")

@@ -29,3 +29,5 @@ pub mod parameter {
 pub mod range {
     pub use metlog_reports::range::{FROM, Micros, QUICK, Range, Zone, moment, timestamp};
 }
+
+pub use metlog_read::headers;

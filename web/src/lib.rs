@@ -11,7 +11,6 @@
 mod assets;
 pub mod cell;
 mod compat;
-pub mod headers;
 mod live;
 pub mod part;
 mod partial;

@@ -8,13 +8,11 @@ use metlog_reports::range::{Micros, Range, Zone};
 use metlog_reports::statement::Prepared;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
+pub use metlog_read::Session;
+
 /// Defines which characters stay unescaped in a query string.
 const KEPT: AsciiSet =
     NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'*').remove(b',').remove(b':');
-
-/// A request extension that marks a form login, whose session the user may end.
-#[derive(Debug, Clone, Copy)]
-pub struct Session;
 
 /// A request for a view.
 #[derive(Debug, Clone)]

@@ -58,7 +58,8 @@ cargo xtask fuzz [--binary FILE] [--seconds N] [TARGET…]
                                              the decoders under libFuzzer, a minute each; needs a C++ compiler
 cargo xtask instructions                     what the decoders cost, in instructions; needs valgrind
 
-Where no binary is named, the stages of CI use the development build, and everything else the release build.";
+Where no binary is named, the stages of CI use the development build, and everything else the release build.
+metlog-agent is taken from the directory of the binary.";
 
 fn main() -> ExitCode {
     let mut words = std::env::args().skip(1);

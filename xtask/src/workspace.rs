@@ -21,15 +21,18 @@ pub fn cargo_test(arguments: &[&str]) -> Command {
     cargo(&[&["test", "--workspace", "--locked"], arguments].concat())
 }
 
-/// Builds the binary that the demo and the Rust tests use.
+/// Builds the binary that the demo and the Rust tests use, with `metlog-agent` beside it.
 pub fn development_binary() -> Result<PathBuf, String> {
     run(&mut cargo(&["build", "--locked"]))?;
     Ok(target().join("debug/metlog"))
 }
 
-/// Builds the binary that users get.
+/// Builds the binary that users get, with `metlog-agent` beside it.
 pub fn release_binary() -> Result<PathBuf, String> {
-    run(&mut cargo(&["build", "--release", "--locked", "--package", "metlog-cli"]))?;
+    // Built together, the agent would get the features of the other, such as Kafka.
+    for package in ["metlog-cli", "metlog-agent"] {
+        run(&mut cargo(&["build", "--release", "--locked", "--package", package]))?;
+    }
     Ok(target().join("release/metlog"))
 }
 

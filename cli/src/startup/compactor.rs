@@ -1,10 +1,10 @@
-//! Runs the compactor in a child process, and keeps the warehouse's status up to date.
+//! Runs the compactor in a child process.
 use super::sinks::open_warehouse;
 use crate::config::{CompactorHost, Config, WarehouseConfig};
 use crate::failure::Failure;
+use metlog_daemon::startup::warehouse;
 use metlog_schemas::merge_status::MergeStatus;
 use metlog_schemas::warehouse_status::WarehouseStatus;
-use metlog_store::secret::redact;
 use metlog_warehouse::Step;
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -58,7 +58,7 @@ pub fn start(
 ) -> Result<(watch::Receiver<WarehouseStatus>, watch::Receiver<MergeStatus>), Failure> {
     let (parquet, warehouse) = (&config.sinks.parquet, &config.warehouse);
     let (store, interval) = (open_warehouse(parquet)?, warehouse.interval);
-    let (passes, mut finished) = mpsc::channel(1);
+    let (passes, finished) = mpsc::channel(1);
     if warehouse.compactor == Some(host) {
         let job = Job {
             url: parquet.url.clone(),
@@ -70,38 +70,7 @@ pub fn start(
         let thread = std::thread::Builder::new().name("compactor".into());
         thread.spawn(move || supervise(job, &passes)).map_err(Failure::failed)?;
     }
-    let (sender, receiver) = watch::channel(WarehouseStatus::default());
-    let (merging, merging_receiver) = watch::channel(MergeStatus::default());
-    tokio::spawn(async move {
-        let (mut stored, mut own_error) = (WarehouseStatus::default(), None);
-        loop {
-            // Whichever process ran the last pass has left it in the warehouse.
-            if let Ok(Some(status)) = metlog_warehouse::status(&store).await {
-                let error = status.error.as_deref().map(redact);
-                if error != status.error {
-                    tracing::warn!(
-                        "catalog/status.json in the warehouse has shown a credential; replace that credential"
-                    );
-                    // A server need not have permission to write, and the next pass replaces the status anyway.
-                    let _ = metlog_store::redact_stored_status(&store).await;
-                }
-                stored = WarehouseStatus { error, ..status };
-            }
-            if let Ok(status) = metlog_warehouse::merge_status(&store).await {
-                merging.send_replace(status);
-            }
-            let status = WarehouseStatus { error: own_error.clone().or(stored.error.clone()), ..stored.clone() };
-            let previous = sender.send_replace(status).error;
-            if let Some(error) = sender.borrow().error.as_ref().filter(|error| previous.as_ref() != Some(error)) {
-                tracing::warn!("compaction failed: {error}");
-            }
-            tokio::select! {
-                Some(error) = finished.recv() => own_error = error,
-                () = tokio::time::sleep(interval) => (),
-            }
-        }
-    });
-    Ok((receiver, merging_receiver))
+    Ok(warehouse::follow(store, interval, finished, |_, _| ()))
 }
 
 /// Restarts the child whenever it ends. Sends the error of each pass, if any.

@@ -1,12 +1,5 @@
-//! Sets up the process, and builds its components from the configuration.
-pub mod allocator;
+//! Builds what only `metlog` has from the configuration: the server with SQL, and the compactor.
 pub mod compactor;
-pub mod fleet;
-pub mod footprint;
-pub mod heaps;
-pub mod mesh;
-mod mesh_kafka;
-pub mod port_owner;
 pub mod server;
-pub mod signals;
-pub mod sinks;
+
+pub use metlog_daemon::startup::{fleet, footprint, heaps, mesh, signals, sinks};

@@ -1,11 +1,11 @@
 //! Builds the HTTP server, its query pool and its alerts from the configuration.
-use super::port_owner::{Protocol, not_bound};
 use crate::config::{AlertConfig, CompactorHost, Config, QueryConfig};
 use crate::failure::Failure;
+use metlog_daemon::startup::ports;
 use metlog_listener::Listener;
 use metlog_query::{Pool, PoolConfig};
 use metlog_reports::alert::{Alerts, NotificationLog, SavedRules};
-use metlog_server::{BindError, Server};
+use metlog_server::Server;
 use metlog_store::Store;
 use metlog_web::{Library, Site};
 use std::path::PathBuf;
@@ -50,25 +50,7 @@ pub fn pool_config(config: &Config) -> PoolConfig {
 /// # Errors
 /// If an address is in use, or the certificate is unusable.
 pub async fn bind(config: &Config) -> Result<Server, Failure> {
-    let config = metlog_server::Config {
-        listen: config.query.listen.clone(),
-        flight: config.query.flight.clone(),
-        access: config.access.clone(),
-        hostname: config.listener.hostname.clone(),
-        budget: config.listener.budget.clone(),
-    };
-    Server::bind(config).await.map_err(not_started)
-}
-
-/// Why an address is not served, with a hint if it is in use.
-pub fn not_started(error: BindError) -> Failure {
-    match error {
-        BindError::Address { key, address, source } => {
-            let flag = if key == metlog_server::HTTP_KEY { "--http" } else { "" };
-            not_bound(key, flag, Protocol::Tcp, address, &source)
-        }
-        BindError::Tls(_) | BindError::Fleet(_) => Failure::failed(error),
-    }
+    Server::bind(ports::config(config)).await.map_err(ports::not_started)
 }
 
 /// Serves the listener's state if there is one, and queries if there is a pool, until the result is dropped.

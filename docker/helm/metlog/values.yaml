@@ -13,6 +13,12 @@ listener:
   # Deployment: one listener with a persistent volume.
   # DaemonSet: one per node, with its journal on the node. Needs a shared store in config.sink.parquet.url.
   kind: Deployment
+  # For a DaemonSet: what the nodes run.
+  #   metlog-agent: only a listener. The `server` below has the web UI, SQL and alerts, and merges.
+  #   metlog: all of that on every node, with SQL in the listeners' Service. Kafka needs this.
+  # Default: metlog-agent, unless the values have Kafka, config.access that exposes SQL, config.fleet.enabled=false, or
+  # config.warehouse.compactor=listener.
+  program: ""
   # For a DaemonSet: collect the logs of the node's containers, with namespace, pod and container as fields.
   containerLogs: false
   # With containerLogs: add each pod's labels, node and owner, and follow its annotations. The listeners get a ClusterRole that
@@ -67,6 +73,20 @@ listener:
   # For certificates and reports.
   extraVolumes: []
   extraVolumeMounts: []
+
+# One `metlog serve`, if the listeners run metlog-agent. It has their service account, secrets and extra volumes.
+server:
+  # false if you run one elsewhere.
+  enabled: true
+  # Added to the listeners' configuration.
+  config: {}
+  resources:
+    requests: {cpu: 250m, memory: 1Gi}
+    limits: {memory: 2Gi}
+  nodeSelector: {}
+  affinity: {}
+  tolerations: []
+  priorityClassName: ""
 
 # One mesh agent on every node. The keys that it shares with `listener` mean the same.
 agent:

@@ -3,7 +3,6 @@ pub mod flight;
 pub mod graphite;
 pub mod jaeger;
 mod partial;
-mod permissions;
 pub mod sql;
 pub mod zipkin;
 

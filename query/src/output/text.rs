@@ -5,29 +5,10 @@ use arrow::error::ArrowError;
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
+pub use metlog_read::harmless;
+
 /// How many bytes of a binary value are shown.
 const BINARY_BYTES_SHOWN: usize = 8;
-
-/// Escapes control characters (`\n`, `\u{1b}`) and bidirectional overrides (`\u{202e}`), so that text is displayed in
-/// the order it is stored.
-pub fn harmless(text: &str) -> String {
-    text.chars().fold(String::with_capacity(text.len()), |mut text, c| {
-        if c.is_control() {
-            text.extend(c.escape_default());
-        } else if is_invisible(c) {
-            text.extend(c.escape_unicode());
-        } else {
-            text.push(c);
-        }
-        text
-    })
-}
-
-/// Directional marks, line and paragraph separators, and zero-width characters other than joiners.
-fn is_invisible(c: char) -> bool {
-    matches!(c, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}'
-        | '\u{feff}' | '\u{e0000}'..='\u{e007f}')
-}
 
 /// Width in terminal columns.
 pub(super) fn width(text: &str) -> usize {

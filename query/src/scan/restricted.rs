@@ -8,8 +8,6 @@ use crate::permissions::{Permissions, columns_of};
 use crate::scan::forward::forward_scan;
 use crate::scan::pass_through::PassThrough;
 use crate::scan::time_range::compares_with_constants;
-use arrow::array::RecordBatch;
-use arrow::compute::filter_record_batch;
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::DFSchema;
@@ -157,16 +155,4 @@ pub(crate) fn is_of_times(table: Table, filter: &Expr) -> bool {
         }
         comparison => compares_with_constants(comparison, is_time),
     }
-}
-
-/// The senders that a reader sees.
-///
-/// # Errors
-/// If the rows have no logger column.
-pub(crate) fn senders(batch: RecordBatch, permissions: &Permissions) -> Result<RecordBatch> {
-    if !permissions.is_restricted() {
-        return Ok(batch);
-    }
-    let mask = permissions.mask(Owner::Column("logger"), &batch)?;
-    Ok(filter_record_batch(&batch, &mask)?)
 }

@@ -4,7 +4,6 @@ use crate::error::HotError;
 use crate::permissions::Permissions;
 use crate::scan::forward::forward_scan;
 use crate::scan::peers::{Peers, SENDERS, Selection};
-use crate::scan::restricted;
 use crate::scan::snapshot::Sources;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
@@ -57,7 +56,7 @@ impl StatusTable {
                     None => Vec::new(),
                 };
                 batches.push(self.own.clone());
-                batches.into_iter().map(|batch| restricted::senders(batch, permissions)).collect()
+                batches.into_iter().map(|batch| Ok(permissions.filter_senders(&batch)?)).collect()
             }
         }
     }

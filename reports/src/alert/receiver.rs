@@ -4,18 +4,16 @@ use super::runner::lock;
 use super::silence::Silence;
 use super::state::Group;
 use crate::range::Micros;
+pub use metlog_read::receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind};
 use metlog_schemas::error::with_causes;
 use metlog_schemas::time::{HOUR, SECOND};
 use metlog_store::secret::{redact, register_header, register_url};
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use reqwest::{RequestBuilder, Response, Url};
 use serde::Serialize;
-use std::fmt;
 use std::sync::Mutex;
 use std::time::Duration;
 
-/// The receiver of rules that name none. `alert.webhook` configures it too.
-pub const DEFAULT_RECEIVER: &str = "default";
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How often alerts that are still firing are resent.
 const REPEAT: Micros = 4 * HOUR;
@@ -26,44 +24,11 @@ const LIFETIME_ALERTMANAGER: Micros = 4 * REPEAT_ALERTMANAGER;
 /// The path of Alertmanager's own alert API.
 const ALERTMANAGER_PATH: &str = "/api/v2/alerts";
 
-/// What a receiver expects.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum ReceiverKind {
-    /// The JSON that Alertmanager sends to its own receivers.
-    Webhook,
-    /// Alertmanager's API.
-    Alertmanager,
-    /// A message for an incoming webhook.
-    Slack,
-}
-
-impl ReceiverKind {
-    fn of(url: &Url) -> ReceiverKind {
-        match url.path().trim_end_matches('/') {
-            path if path.ends_with(ALERTMANAGER_PATH) => ReceiverKind::Alertmanager,
-            path if url.host_str() == Some("hooks.slack.com") && path.starts_with("/services/") => ReceiverKind::Slack,
-            _ => ReceiverKind::Webhook,
-        }
-    }
-}
-
-/// A receiver as it is configured.
-#[derive(Clone, PartialEq, Eq)]
-pub struct ReceiverConfig {
-    /// What rules call it.
-    pub name: String,
-    /// `None` to tell it from the URL.
-    pub kind: Option<ReceiverKind>,
-    /// Its address. That of an Alertmanager need not have the API's path.
-    pub url: String,
-    /// Sent with each request.
-    pub headers: Vec<(String, String)>,
-}
-
-impl fmt::Debug for ReceiverConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ReceiverConfig").field("name", &self.name).field("kind", &self.kind).finish_non_exhaustive()
+fn kind_of(url: &Url) -> ReceiverKind {
+    match url.path().trim_end_matches('/') {
+        path if path.ends_with(ALERTMANAGER_PATH) => ReceiverKind::Alertmanager,
+        path if url.host_str() == Some("hooks.slack.com") && path.starts_with("/services/") => ReceiverKind::Slack,
+        _ => ReceiverKind::Webhook,
     }
 }
 
@@ -119,8 +84,8 @@ impl Receiver {
     pub(super) fn new(config: &ReceiverConfig, external_url: &str) -> Result<Receiver, ReceiverError> {
         register_url(&config.url);
         let mut url = Url::parse(&config.url).map_err(|_| ReceiverError::Config)?;
-        let kind = config.kind.unwrap_or_else(|| ReceiverKind::of(&url));
-        if kind == ReceiverKind::Alertmanager && ReceiverKind::of(&url) != kind {
+        let kind = config.kind.unwrap_or_else(|| kind_of(&url));
+        if kind == ReceiverKind::Alertmanager && kind_of(&url) != kind {
             let path = format!("{}{ALERTMANAGER_PATH}", url.path().trim_end_matches('/'));
             url.set_path(&path);
         }

@@ -1,4 +1,4 @@
-//! Builds the Debian package and the wheel, and tests everything in `docker/` without a Docker engine.
+//! Builds the Debian packages and the wheel, and tests everything in `docker/` without a Docker engine.
 use super::{Context, kafka};
 use crate::Outcome;
 use crate::command::run;

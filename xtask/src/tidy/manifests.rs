@@ -1,4 +1,4 @@
-//! Rules about Cargo's view of the workspace: who may depend on whom, one set of features, and one Rust version.
+//! Rules about Cargo's view of the workspace: who may depend on whom, a small agent, one set of features, and one Rust version.
 use crate::Outcome;
 use crate::command::output;
 use crate::paths::read;
@@ -16,25 +16,44 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("metlog-shippers", &["metlog-logs", "metlog-schemas"]),
     ("metlog-listener", &["metlog-logs", "metlog-schemas", "metlog-shippers", "metlog-sink"]),
     ("metlog-warehouse", &["metlog-schemas", "metlog-store"]),
-    ("metlog-query", &["metlog-schemas", "metlog-warehouse"]),
+    ("metlog-read", &["metlog-schemas", "metlog-warehouse"]),
+    ("metlog-query", &["metlog-read", "metlog-schemas", "metlog-warehouse"]),
     ("metlog-promql", &["metlog-query", "metlog-schemas"]),
-    ("metlog-fleet", &["metlog-query", "metlog-schemas", "metlog-store"]),
-    ("metlog-reports", &["metlog-promql", "metlog-query", "metlog-schemas", "metlog-store"]),
-    ("metlog-web", &["metlog-promql", "metlog-query", "metlog-reports", "metlog-schemas"]),
+    ("metlog-fleet", &["metlog-read", "metlog-schemas", "metlog-store"]),
+    ("metlog-http", &["metlog-fleet", "metlog-listener", "metlog-read", "metlog-schemas", "metlog-store"]),
+    ("metlog-reports", &["metlog-promql", "metlog-query", "metlog-read", "metlog-schemas", "metlog-store"]),
+    ("metlog-web", &["metlog-promql", "metlog-query", "metlog-read", "metlog-reports", "metlog-schemas"]),
     (
         "metlog-server",
         &[
             "metlog-fleet",
+            "metlog-http",
             "metlog-listener",
             "metlog-promql",
             "metlog-query",
             "metlog-reports",
             "metlog-schemas",
-            "metlog-store",
             "metlog-web",
         ],
     ),
     ("metlog-mesh", &["metlog", "metlog-schemas"]),
+    (
+        "metlog-daemon",
+        &[
+            "metlog",
+            "metlog-fleet",
+            "metlog-http",
+            "metlog-listener",
+            "metlog-logs",
+            "metlog-mesh",
+            "metlog-read",
+            "metlog-schemas",
+            "metlog-sink",
+            "metlog-store",
+            "metlog-warehouse",
+        ],
+    ),
+    (AGENT, &["metlog-daemon", "metlog-http", "metlog-listener", "metlog-schemas", "metlog-store"]),
     ("xtask", &[]),
     ("metlog-test-features", &["metlog"]),
     ("metlog-schemas-fuzz", &["metlog-wire", "metlog-schemas"]),
@@ -42,6 +61,9 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
 ];
 /// The composition root, which may import everything.
 const BINARY: &str = "metlog-cli";
+const AGENT: &str = "metlog-agent";
+/// What the agent must not depend on, even indirectly: the beginnings of package names.
+const NOT_IN_AGENT: [&str; 4] = ["datafusion", "rdkafka", "metlog-query", "metlog-web"];
 
 pub fn check(breaches: &mut Vec<String>) -> Outcome {
     let direct = ["--workspace", "--all-features", "--edges", "normal,build", "--depth", "1", "--prefix", "depth"];
@@ -49,6 +71,7 @@ pub fn check(breaches: &mut Vec<String>) -> Outcome {
     let with_features =
         |selection: &[&str]| tree(&[selection, &["--prefix", "none", "--format", "{p} [{f}]"]].concat());
     shared_build(&with_features(&["--edges", "normal,build"])?, &with_features(&["--workspace"])?, breaches);
+    small_agent(&tree(&["--package", AGENT, "--edges", "normal,build", "--prefix", "none"])?, breaches);
     rust_version(breaches)
 }
 
@@ -70,6 +93,13 @@ fn imports(tree: &str, breaches: &mut Vec<String>) {
         } else if let Some((package, _)) = importer.filter(|(_, allowed)| !allowed.contains(&name)) {
             breaches.push(format!("{package} must not import {name}"));
         }
+    }
+}
+
+/// `tree` has a line for each package that the agent's release build compiles.
+fn small_agent(tree: &str, breaches: &mut Vec<String>) {
+    for name in NOT_IN_AGENT.into_iter().filter(|name| tree.lines().any(|line| line.starts_with(name))) {
+        breaches.push(format!("{AGENT} must not depend on {name}: see `cargo tree --package {AGENT}`"));
     }
 }
 
@@ -110,6 +140,14 @@ mod tests {
         assert_eq!(breaches.len(), 2);
         assert_eq!(breaches[0], "metlog-sink must not import metlog-query");
         assert!(breaches[1].starts_with("other: list"));
+    }
+
+    #[test]
+    fn reports_what_would_make_the_agent_large() {
+        let mut breaches = Vec::new();
+        small_agent("metlog-agent v1 (/a)\narrow v59\ndatafusion-common v55\n", &mut breaches);
+        assert_eq!(breaches.len(), 1);
+        assert!(breaches[0].starts_with("metlog-agent must not depend on datafusion:"));
     }
 
     #[test]

@@ -1,4 +1,5 @@
-{{/* What listener and agent share. Except for metlog.name, each template takes (dict "root" $ "name" COMPONENT). */}}
+{{/* What the components share. Except for metlog.name, each template takes (dict "root" $ "name" COMPONENT). A component
+without a service account and secrets of its own adds the "owner" of those, and its "values". */}}
 
 {{- define "metlog.name" -}}
 {{- ternary .Release.Name (printf "%s-metlog" .Release.Name) (contains "metlog" .Release.Name) | trunc 54 | trimSuffix "-" -}}
@@ -42,13 +43,13 @@ subjects: [{kind: ServiceAccount, name: {{ $account }}, namespace: {{ quote .roo
 
 {{/* A pod template's metadata and the start of its spec, which ends inside `volumes`. */}}
 {{- define "metlog.pod" -}}
-{{- $values := get .root.Values .name -}}
+{{- $values := .values | default (get .root.Values .name) -}}
 {{- $checksum := print (include (printf "metlog.%s.config" .name) .root) (toJson $values.secrets) | sha256sum -}}
 metadata:
   labels: {{- include "metlog.selector" . | nindent 4 }}
   annotations: {{ merge (dict "checksum/config" $checksum) $values.podAnnotations | toJson }}
 spec:
-  serviceAccountName: {{ include "metlog.componentName" . }}
+  serviceAccountName: {{ include "metlog.componentName" (.owner | default .) }}
   enableServiceLinks: false
   terminationGracePeriodSeconds: 60
   imagePullSecrets: {{ toJson .root.Values.image.pullSecrets }}
@@ -72,7 +73,7 @@ spec:
 
 {{/* The start of a container, which ends inside `volumeMounts`. */}}
 {{- define "metlog.container" -}}
-{{- $values := get .root.Values .name -}}
+{{- $values := .values | default (get .root.Values .name) -}}
 {{- $image := .root.Values.image -}}
 - name: {{ .name }}
   image: "{{ required "set image.repository to where you pushed the image" $image.repository }}:{{ $image.tag | default .root.Chart.AppVersion }}"
@@ -89,7 +90,7 @@ spec:
   {{- if or $values.secrets $values.existingSecret }}
   envFrom:
     {{- if $values.secrets }}
-    - secretRef: {name: {{ include "metlog.componentName" . }}}
+    - secretRef: {name: {{ include "metlog.componentName" (.owner | default .) }}}
     {{- end }}
     {{- with $values.existingSecret }}
     - secretRef: {name: {{ quote . }}}
@@ -98,4 +99,40 @@ spec:
   volumeMounts:
     - {name: config, mountPath: /etc/metlog, readOnly: true}
     {{- with $values.extraVolumeMounts }}{{ toYaml . | nindent 4 }}{{ end }}
+{{- end -}}
+
+{{- define "metlog.configMap" -}}
+apiVersion: v1
+kind: ConfigMap
+{{ include "metlog.metadata" . }}
+data:
+  metlog.toml: |
+    {{- range $section, $content := include (printf "metlog.%s.config" .name) .root | fromJson }}
+    {{- if kindIs "map" $content }}
+    {{- range $key, $value := $content }}
+    {{- if not (kindIs "invalid" $value) }}
+    {{ $section }}.{{ $key }} = {{ include "metlog.toml" $value }}
+    {{- end }}
+    {{- end }}
+    {{- else if $content }}
+    {{ $section }} = {{ include "metlog.toml" $content }}
+    {{- end }}
+    {{- end }}
+{{- end -}}
+
+{{/* A container's HTTP port and its probes. Takes (dict "root" $ "program" BINARY). */}}
+{{- define "metlog.probes" -}}
+ports: [{name: query, containerPort: 5580}]
+{{- /* A listener that drops messages stays ready: it counts them, and its status says why. */}}
+{{- range $probe, $failures := dict "startupProbe" 360 "readinessProbe" 6 "livenessProbe" 24 }}
+{{ $probe }}:
+  {{- if and (include "metlog.exposed" $.root) (dig "access" "tls" "" $.root.Values.listener.config) }}
+  httpGet: {port: query, path: /login, scheme: HTTPS}
+  {{- else }}
+  exec: {command: [/usr/bin/{{ $.program }}, health, --live]}
+  {{- end }}
+  periodSeconds: 5
+  timeoutSeconds: 5
+  failureThreshold: {{ $failures }}
+{{- end }}
 {{- end -}}

@@ -1,4 +1,4 @@
-{{/* The configurations of listener and agent, as JSON, and their conversion to TOML. */}}
+{{/* The configurations of the components, as JSON, and their conversion to TOML. */}}
 
 {{/* A value as inline TOML. Helm's toToml writes the integers of a values file as floats. */}}
 {{- define "metlog.toml" -}}
@@ -23,6 +23,27 @@
 {{- with .Values.listener.config.access }}{{ if or .users .tokens .insecure }}true{{ end }}{{ end -}}
 {{- end -}}
 
+{{/* The listeners' binary. By default, values that rely on `metlog up` on every node keep it. */}}
+{{- define "metlog.program" -}}
+{{- $values := .Values.listener -}}
+{{- $hasKafka := or .Values.kafka.brokers (dig "sink" "kafka" "brokers" "" $values.config) -}}
+{{- $merges := eq (dig "warehouse" "compactor" "" $values.config | toString) "listener" -}}
+{{- if eq ($values.program | default "") "metlog-agent" -}}
+  {{- if ne $values.kind "DaemonSet" }}{{ fail "listener.program=metlog-agent needs listener.kind=DaemonSet" }}{{ end -}}
+  {{- if or $hasKafka $merges }}{{ fail "Kafka and warehouse.compactor=listener need listener.program=metlog" }}{{ end -}}
+{{- end -}}
+{{- /* Outside a fleet, `metlog serve` evaluates no alerts. */ -}}
+{{- $isAlone := eq (dig "fleet" "enabled" true $values.config | toString) "false" -}}
+{{- /* A release that is upgraded with --reuse-values has no values for a server. */ -}}
+{{- $needsUp := or (ne $values.kind "DaemonSet") $hasKafka $merges $isAlone (include "metlog.exposed" .) (not .Values.server) -}}
+{{- $values.program | default (ternary "metlog-agent" "metlog" (not $needsUp)) -}}
+{{- end -}}
+
+{{/* Not empty if the chart runs `metlog serve`. */}}
+{{- define "metlog.hasServer" -}}
+{{- if and .Values.listener.enabled (eq (include "metlog.program" .) "metlog-agent") .Values.server.enabled }}true{{ end -}}
+{{- end -}}
+
 {{- define "metlog.listener.config" -}}
 {{- /* Objects in the store are named after the host name, so it must outlive the pod. */ -}}
 {{- $listener := dict "hostname" (printf "%s.%s" .Release.Name .Release.Namespace) -}}
@@ -38,6 +59,7 @@
 {{- $query := dict "listen" (ternary "127.0.0.1:5580" "0.0.0.0:5580" (empty (include "metlog.exposed" .))) -}}
 {{- $config := dict "data" "/var/lib/metlog" "listener" $listener "query" $query -}}
 {{- if .Values.kafka.brokers }}{{ $_ := set $config "sink" (dict "kafka" (deepCopy .Values.kafka)) }}{{ end -}}
+{{- if eq (include "metlog.program" .) "metlog-agent" }}{{ $_ := set $config "warehouse" (dict "compactor" "serve") }}{{ end -}}
 {{- $config = mergeOverwrite $config (deepCopy .Values.listener.config) -}}
 {{- if .Values.listener.containerLogs -}}
   {{- if ne .Values.listener.kind "DaemonSet" }}{{ fail "listener.containerLogs needs listener.kind=DaemonSet" }}{{ end -}}
@@ -50,6 +72,10 @@
   {{- end -}}
 {{- end -}}
 {{- toJson $config -}}
+{{- end -}}
+
+{{- define "metlog.server.config" -}}
+{{- mergeOverwrite (include "metlog.listener.config" . | fromJson) (deepCopy .Values.server.config) | toJson -}}
 {{- end -}}
 
 {{- define "metlog.agent.config" -}}

@@ -10,22 +10,7 @@ kind: ServiceAccount
   annotations: {{ toJson $values.serviceAccountAnnotations }}
 automountServiceAccountToken: {{ not (empty (or $values.zoneLabel $values.rackLabel (and $values.containerLogs $values.podMetadata))) }}
 ---
-apiVersion: v1
-kind: ConfigMap
-{{ include "metlog.metadata" $component }}
-data:
-  metlog.toml: |
-    {{- range $section, $content := include (printf "metlog.%s.config" $name) $ | fromJson }}
-    {{- if kindIs "map" $content }}
-    {{- range $key, $value := $content }}
-    {{- if not (kindIs "invalid" $value) }}
-    {{ $section }}.{{ $key }} = {{ include "metlog.toml" $value }}
-    {{- end }}
-    {{- end }}
-    {{- else if $content }}
-    {{ $section }} = {{ include "metlog.toml" $content }}
-    {{- end }}
-    {{- end }}
+{{ include "metlog.configMap" $component }}
 {{- with $values.secrets }}
 ---
 apiVersion: v1

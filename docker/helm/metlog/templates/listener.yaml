@@ -4,6 +4,7 @@
 {{- $values := .Values.listener }}
 {{- $volume := $values.persistence }}
 {{- $perNode := eq $values.kind "DaemonSet" }}
+{{- $runsAgent := eq (include "metlog.program" .) "metlog-agent" }}
 apiVersion: apps/v1
 kind: {{ $values.kind }}
 {{ include "metlog.metadata" $component }}
@@ -47,20 +48,11 @@ spec:
             {{- if $values.containerLogs }}
             - {name: pods, mountPath: /var/log/pods, readOnly: true}
             {{- end }}
-          args: [up, --config, /etc/metlog/metlog.toml]
-          ports: [{name: query, containerPort: 5580}]
-          {{- /* A listener that drops messages stays ready: it counts them, and its page says why. */}}
-          {{- range $probe, $failures := dict "startupProbe" 360 "readinessProbe" 6 "livenessProbe" 24 }}
-          {{ $probe }}:
-            {{- if and (include "metlog.exposed" $) (dig "access" "tls" "" $values.config) }}
-            httpGet: {port: query, path: /login, scheme: HTTPS}
-            {{- else }}
-            exec: {command: [/usr/bin/metlog, health, --live]}
-            {{- end }}
-            periodSeconds: 5
-            timeoutSeconds: 5
-            failureThreshold: {{ $failures }}
+          {{- if $runsAgent }}
+          command: [/usr/bin/metlog-agent]
           {{- end }}
+          args: [{{ ternary "listen" "up" $runsAgent }}, --config, /etc/metlog/metlog.toml]
+          {{- include "metlog.probes" (dict "root" $ "program" (include "metlog.program" .)) | nindent 10 }}
 ---
 apiVersion: v1
 kind: Service

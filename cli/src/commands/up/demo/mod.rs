@@ -7,6 +7,7 @@ pub mod saved;
 mod shop;
 
 use datagrams::Datagrams;
+use metlog_daemon::commands::listen::reachable;
 use metlog_listener::Submit;
 use metlog_schemas::wire::v1::SigningKey;
 use rand::SeedableRng;
@@ -95,16 +96,6 @@ fn connect(bound: &str) -> io::Result<Socket> {
     let socket = Socket::new(address.domain(), Type::DGRAM, None)?;
     socket.set_write_timeout(Some(LOOK))?;
     socket.connect(&address).map(|()| socket)
-}
-
-/// Converts a bound address to one that can be sent to.
-pub(crate) fn reachable(bound: &str) -> String {
-    match bound.rsplit_once(':') {
-        _ if bound.starts_with('/') => format!("unix:{bound}"),
-        Some(("0.0.0.0", port)) => format!("127.0.0.1:{port}"),
-        Some(("[::]", port)) => format!("[::1]:{port}"),
-        _ => bound.to_owned(),
-    }
 }
 
 /// µs since 1970.

@@ -1,0 +1,49 @@
+//! Runs the listener, and serves the routes that need no SQL.
+use crate::merging::Merging;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use metlog_daemon::arguments::ListenOptions;
+use metlog_daemon::commands::listen::{self, Serving, Started};
+use metlog_daemon::config::{self, Config, Program};
+use metlog_daemon::failure::Failure;
+use metlog_daemon::startup::ports;
+use metlog_http::access::LoginForm;
+use metlog_http::{Ports, error, openapi};
+use metlog_store::Store;
+use std::sync::{Arc, LazyLock};
+
+static OPENAPI: LazyLock<String> = LazyLock::new(|| openapi::document(&[]));
+
+/// Runs until it is stopped.
+///
+/// # Errors
+/// Exit code 2 if the configuration is invalid, 1 if it cannot start or messages remain in the journal.
+pub fn run(options: &ListenOptions) -> Result<(), Failure> {
+    let (file, data) = (options.config.config.as_deref(), options.config.data.as_deref());
+    listen::run(config::load_for(Program::Agent, file, data, &options.addresses)?, bind, serve)
+}
+
+async fn bind(config: &Config, _: &Store) -> Result<Ports, Failure> {
+    let config = metlog_http::Config { flight: Vec::new(), ..ports::config(config) };
+    Ports::bind(config, login_page).await.map_err(ports::not_started)
+}
+
+async fn serve(ports: Ports, started: Started<'_>) -> Result<Serving, Failure> {
+    let Started { config, listener, warehouse, fleet } = started;
+    let merging = Arc::new(Merging::follow(warehouse, config.warehouse.interval));
+    let routes = metlog_http::router(Some(listener), fleet, None, merging);
+    let routes = routes.merge(openapi::routes(|| OPENAPI.as_str())).fallback(not_found);
+    Ok(Serving { http: ports.addresses(), servers: ports.serve(&routes, None), ..Serving::default() })
+}
+
+/// Browsers are sent here, and liveness probes rely on its status.
+fn login_page(form: &LoginForm<'_>) -> Response {
+    let advice = "metlog-agent has no web UI: send a token, or a username and password, with each request.";
+    format!("{}\n", form.fault.unwrap_or(advice)).into_response()
+}
+
+async fn not_found() -> Response {
+    let message =
+        "no such path on metlog-agent: /api lists its paths; SQL and the web UI are on `metlog serve` or `metlog up`";
+    error::response(StatusCode::NOT_FOUND, "request", message)
+}

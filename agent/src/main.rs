@@ -1,0 +1,35 @@
+//! The `metlog-agent` binary: `metlog listen` without SQL, the web UI, the compactor and Kafka.
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+mod arguments;
+mod listen;
+mod merging;
+
+use arguments::Command;
+use metlog_daemon::commands::{check, health, man, recover, status};
+use metlog_daemon::config::Program;
+use metlog_daemon::failure::Failure;
+use metlog_daemon::output::logs;
+use metlog_daemon::startup;
+use std::process::ExitCode;
+
+fn main() -> ExitCode {
+    run().map_or_else(|failure| failure.report(), |()| ExitCode::SUCCESS)
+}
+
+fn run() -> Result<(), Failure> {
+    let (log_options, command) = arguments::parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    if let Command::Listen(_) = command {
+        startup::prepare_for_listening()?;
+    }
+    // Connections use a share of the file descriptors; some must always remain for the journal.
+    metlog_listener::raise_descriptor_limit();
+    logs::start(&log_options).map_err(Failure::usage)?;
+    match command {
+        Command::Listen(options) => listen::run(&options),
+        Command::Status(options) => status::run(&options),
+        Command::Health(options) => health::run(&options),
+        Command::Check(options) => check::run(Program::Agent, &options),
+        Command::Recover(options) => recover::run(Program::Agent, &options),
+        Command::Man(options) => man::run(arguments::command(), &options),
+    }
+}

@@ -1,0 +1,215 @@
+//! Requests to a running server's HTTP API.
+use crate::arguments::ServerOptions;
+use crate::config;
+use crate::config::PORT_QUERY;
+use crate::failure::Failure;
+use reqwest::{Client, RequestBuilder, Response, Url};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Connection timeout; how long a response may take is up to the server.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Timeout for status requests.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The HTTP API of a server that may be running.
+#[derive(Debug)]
+pub struct ApiClient {
+    base: Url,
+    client: Client,
+    token: Option<String>,
+}
+
+impl ApiClient {
+    /// Determines which server to use, without contacting it.
+    ///
+    /// # Errors
+    /// If the configuration or address is invalid.
+    pub fn new(options: &ServerOptions) -> Result<ApiClient, Failure> {
+        let mut ca_file = options.ca_file.clone().or_else(|| std::env::var_os("METLOG_CA_FILE").map(PathBuf::from));
+        let address = match &options.server {
+            Some(address) => address.trim_end_matches('/').to_owned(),
+            None => {
+                let config = config::look_into(options.config.as_deref())?;
+                let scheme = if config.access.tls.is_some() { "https" } else { "http" };
+                // A client that reads the server's own configuration can trust its certificate.
+                ca_file = ca_file.or(config.access.tls.map(|tls| tls.certificate));
+                let first = config.query.listen.first().copied();
+                format!("{scheme}://{}", reachable(first.unwrap_or(SocketAddr::from(([127, 0, 0, 1], PORT_QUERY)))))
+            }
+        };
+        let url = if address.contains("://") { format!("{address}/") } else { format!("http://{address}/") };
+        let base = Url::parse(&url)
+            .ok()
+            .filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host())
+            .ok_or_else(|| Failure::usage(format!("--server: `{address}` is not a valid host:port")))?;
+        // A proxy set in the environment is meant for the internet, not for this.
+        let mut client = Client::builder().no_proxy().connect_timeout(CONNECT_TIMEOUT);
+        if base.scheme() == "https" {
+            for certificate in ca_file.as_deref().map(certificates).transpose()?.into_iter().flatten() {
+                client = client.add_root_certificate(certificate);
+            }
+        }
+        let token = options
+            .access_token
+            .clone()
+            .or_else(|| std::env::var("METLOG_TOKEN").ok())
+            .filter(|token| !token.is_empty());
+        Ok(ApiClient { base, client: client.build().map_err(Failure::failed)?, token })
+    }
+
+    /// Its address, for messages.
+    pub fn address(&self) -> &str {
+        self.base.authority()
+    }
+
+    /// Sends a GET request for `path` with these parameters.
+    ///
+    /// # Errors
+    /// If there is no response. A response may still be an error: see [`ApiClient::error`].
+    pub async fn get(&self, path: &str, pairs: &[(&str, &str)]) -> Result<Response, Failure> {
+        let mut url = self.url(path);
+        if !pairs.is_empty() {
+            url.query_pairs_mut().extend_pairs(pairs);
+        }
+        self.send(self.client.get(url)).await
+    }
+
+    /// Like [`ApiClient::get`], for requests that are always quick.
+    ///
+    /// # Errors
+    /// If there is no response in time.
+    pub async fn get_with_timeout(&self, path: &str, pairs: &[(&str, &str)]) -> Result<Response, Failure> {
+        let mut url = self.url(path);
+        url.query_pairs_mut().extend_pairs(pairs);
+        self.send(self.client.get(url).timeout(STATUS_TIMEOUT)).await
+    }
+
+    /// Sends a POST request to `path` with a JSON body.
+    ///
+    /// # Errors
+    /// As for [`ApiClient::get`].
+    pub async fn post(&self, path: &str, body: &serde_json::Value, accept: &str) -> Result<Response, Failure> {
+        self.send(self.client.post(self.url(path)).header("accept", accept).json(body)).await
+    }
+
+    /// The same with a form.
+    ///
+    /// # Errors
+    /// As for [`ApiClient::get`].
+    pub async fn post_form(&self, path: &str, form: &[(&str, String)], accept: &str) -> Result<Response, Failure> {
+        self.send(self.client.post(self.url(path)).header("accept", accept).form(form)).await
+    }
+
+    fn url(&self, path: &str) -> Url {
+        let mut url = self.base.clone();
+        url.set_path(path);
+        url
+    }
+
+    async fn send(&self, request: RequestBuilder) -> Result<Response, Failure> {
+        let request = self.token.iter().fold(request, |request, token| request.bearer_auth(token));
+        request.send().await.map_err(|error| {
+            let address = self.address();
+            if error.is_connect() {
+                return Failure::failed(format!("cannot connect to {address}: is `metlog up` running there?"));
+            }
+            Failure::failed(format!("{address}: {}", root_cause(&error)))
+        })
+    }
+
+    /// Converts an error response into a failure with the server's message.
+    pub async fn error(&self, response: Response) -> Failure {
+        self.error_at(response, TextOffset::default()).await
+    }
+
+    /// The same, for a query that starts at `place` in its file.
+    pub async fn error_at(&self, response: Response, place: TextOffset) -> Failure {
+        let status = response.status();
+        let body = response.text().await.unwrap_or_default();
+        let error = serde_json::from_str::<serde_json::Value>(&body).unwrap_or_default()["error"].take();
+        // Prometheus's API has only the message there.
+        let Some(message) = error["message"].as_str().or(error.as_str()) else {
+            return Failure::failed(format!("{}: {status}: {}", self.address(), body.trim()));
+        };
+        match (error["line"].as_u64(), error["column"].as_u64()) {
+            (Some(line), Some(column)) => Failure::failed(format!("{}: {message}", place.plus(line, column))),
+            _ => Failure::failed(message),
+        }
+    }
+}
+
+/// Where a substring starts in the enclosing text.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct TextOffset {
+    /// Lines before it.
+    pub lines: u64,
+    /// Characters before it on its first line.
+    pub columns: u64,
+}
+
+impl TextOffset {
+    /// Converts a 1-based line and column in the substring to `line:column` in the enclosing text.
+    pub fn plus(self, line: u64, column: u64) -> String {
+        let before = if line == 1 { self.columns } else { 0 };
+        format!("{}:{}", line + self.lines, column + before)
+    }
+}
+
+/// The message of the root cause.
+pub fn root_cause(error: &dyn std::error::Error) -> String {
+    std::iter::successors(Some(error), |error| error.source()).last().map(ToString::to_string).unwrap_or_default()
+}
+
+fn certificates(file: &Path) -> Result<Vec<reqwest::Certificate>, Failure> {
+    let failed = |error: &dyn std::fmt::Display| Failure::failed(format!("{}: {error}", file.display()));
+    let pem = std::fs::read(file).map_err(|error| failed(&error))?;
+    reqwest::Certificate::from_pem_bundle(&pem).map_err(|error| failed(&error))
+}
+
+/// Converts a listen address to one that can be connected to.
+fn reachable(listen: SocketAddr) -> SocketAddr {
+    let ip = match listen.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
+        ip => ip,
+    };
+    SocketAddr::new(ip, listen.port())
+}
+
+/// A runtime for a command that makes one request.
+///
+/// # Errors
+/// If the system lacks the resources for one.
+pub fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn server(address: &str) -> Result<ApiClient, Failure> {
+        ApiClient::new(&ServerOptions { server: Some(address.to_owned()), ..ServerOptions::default() })
+    }
+
+    #[test]
+    fn accepts_addresses_with_or_without_scheme() {
+        for address in ["127.0.0.1:5580", "http://127.0.0.1:5580/", "127.0.0.1:5580/"] {
+            assert_eq!(server(address).unwrap().address(), "127.0.0.1:5580");
+        }
+        assert_eq!(server("not an address").unwrap_err().parts().0, 2);
+        assert_eq!(reachable("0.0.0.0:7".parse().unwrap()), "127.0.0.1:7".parse().unwrap());
+        assert_eq!(reachable("[::]:7".parse().unwrap()), "[::1]:7".parse().unwrap());
+    }
+
+    #[test]
+    fn connection_failure_names_the_address() {
+        let free = "127.0.0.1:1";
+        let server = server(free).unwrap();
+        let failure = runtime().unwrap().block_on(server.get("/health", &[])).unwrap_err();
+        assert_eq!(failure.parts(), (1, format!("cannot connect to {free}: is `metlog up` running there?").as_str()));
+    }
+}

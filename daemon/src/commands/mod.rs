@@ -1,0 +1,21 @@
+//! One file for each command that both programs have, named as on the command line.
+pub mod check;
+pub mod health;
+pub mod listen;
+pub mod man;
+pub mod recover;
+pub mod status;
+
+use crate::failure::Failure;
+use std::io::{Write, stdout};
+
+/// Writes to stdout; a closed pipe ends the command quietly.
+pub fn print(text: &str) -> Result<(), Failure> {
+    print_bytes(text.as_bytes())
+}
+
+/// The same for bytes.
+pub fn print_bytes(bytes: &[u8]) -> Result<(), Failure> {
+    let mut out = stdout().lock();
+    out.write_all(bytes).and_then(|()| out.flush()).map_err(|error| Failure::output(&error))
+}

@@ -1,0 +1,46 @@
+//! `metlog recover`: offers what was set aside to the sinks again.
+use super::print;
+use crate::arguments::{AddressOptions, ConfigOptions};
+use crate::config::{self, Program};
+use crate::failure::Failure;
+use crate::output::plural::{counted, verb};
+use crate::startup::sinks;
+use metlog_listener::{Redelivered, redeliver_all};
+use tokio::runtime::Runtime;
+
+/// Offers every file in `set_aside`, provided no other metlog is using the data folder.
+///
+/// # Errors
+/// Exit code 2 if the configuration is invalid, 1 if anything is still set aside.
+pub fn run(program: Program, options: &ConfigOptions) -> Result<(), Failure> {
+    let mut config =
+        config::load_for(program, options.config.as_deref(), options.data.as_deref(), &AddressOptions::default())?;
+    let runtime = Runtime::new().map_err(Failure::failed)?;
+    let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
+    let configured_name = config.listener.name.clone();
+    let mut others = runtime.block_on(sinks::open_for_writing(&mut config, warehouse))?;
+    let mut store = others.remove(0);
+    let offered = runtime.block_on(redeliver_all(&config.listener, &configured_name, &mut *store, &mut others));
+    let offered = offered.map_err(Failure::failed)?;
+    if offered.is_empty() {
+        return print("nothing is set aside, so there is nothing to recover\n");
+    }
+    let left = offered.iter().filter(|offered| offered.left.is_some()).count();
+    print(&offered.iter().map(line).collect::<String>())?;
+    match left {
+        0 => Ok(()),
+        left => Err(Failure::failed(format!(
+            "{} {} still set aside",
+            counted(left as u64, "file"),
+            verb(left as u64, "is", "are")
+        ))),
+    }
+}
+
+fn line(offered: &Redelivered) -> String {
+    let stored = counted(offered.stored, "message");
+    match &offered.left {
+        None => format!("{}: {stored} stored\n", offered.file.display()),
+        Some(why) => format!("{}: {stored} stored, still set aside: {why}\n", offered.file.display()),
+    }
+}

@@ -1,0 +1,199 @@
+//! The `[access]` section: who has access, and how they authenticate.
+use super::document::{Document, Section};
+use super::query::QueryConfig;
+use super::values;
+use ipnet::IpNet;
+use metlog_http::access::{AccessConfig, TlsFiles, Token, User, password, token};
+use metlog_read::Permissions;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+use toml::de::DeValue;
+
+/// Reads the section.
+pub fn read(root: &mut Section<'_>) -> AccessConfig {
+    let mut section = root.section("access");
+    let trusted_proxies = section.read("trusted_proxies", networks).unwrap_or_default();
+    let users = users(&mut section, !trusted_proxies.is_empty());
+    let tokens = tokens(&mut section);
+    let day = Duration::from_secs(86_400);
+    let config = AccessConfig {
+        users,
+        tokens,
+        insecure: section.read("insecure", values::boolean).unwrap_or(false),
+        trusted_proxies,
+        user_header: section.read("user_header", header).unwrap_or_else(|| "x-forwarded-user".to_owned()),
+        hosts: section.read("hosts", values::texts).unwrap_or_default(),
+        session_time: section
+            .read("session_time", values::duration(Duration::from_secs(60)..=90 * day))
+            .unwrap_or(Duration::from_secs(12 * 3_600)),
+        tls: tls(&mut section, |_| ()).0,
+    };
+    if !config.trusted_proxies.is_empty() && config.users.is_empty() {
+        section.problem("trusted_proxies", "requires [[access.users]]: unlisted users have no permissions");
+    }
+    section.finish();
+    config
+}
+
+/// Reports addresses that anyone could read from.
+pub fn check(document: &Document<'_>, access: &AccessConfig, query: &QueryConfig) {
+    if access.is_required() || access.insecure {
+        return;
+    }
+    let open = |address: &&SocketAddr| !address.ip().to_canonical().is_loopback();
+    for (key, addresses) in [("query.listen", &query.listen), ("query.flight", &query.flight)] {
+        let Some(address) = addresses.iter().find(open) else { continue };
+        let message = format!(
+            "anyone who can reach {address} could read everything: configure [[access.users]] or \
+             [[access.tokens]], or set `insecure = true` in [access]"
+        );
+        document.conflict(&[key], message);
+    }
+}
+
+/// Reads a `tls` table; `more` reads its other keys.
+pub(super) fn tls<T>(section: &mut Section<'_>, more: impl FnOnce(&mut Section<'_>) -> T) -> (Option<TlsFiles>, T) {
+    let mut tls = section.section("tls");
+    let files = (tls.read("certificate", values::path), tls.read("key", values::path));
+    let has = (tls.has("certificate"), tls.has("key"));
+    match has {
+        (true, false) => tls.problem("certificate", "needs a `key` as well"),
+        (false, true) => tls.problem("key", "needs a `certificate` as well"),
+        _ => (),
+    }
+    let more = more(&mut tls);
+    tls.finish();
+    let (Some(certificate), Some(key)) = files else { return (None, more) };
+    (Some(TlsFiles { certificate, key }), more)
+}
+
+fn users(section: &mut Section<'_>, may_lack_passwords: bool) -> Vec<User> {
+    let (mut users, mut names) = (Vec::new(), BTreeSet::new());
+    for mut user in section.sections("users") {
+        let name = name(&mut user, &mut names);
+        let password = user.read("password", password_hash);
+        if !user.has("password") && !may_lack_passwords {
+            user.problem("password", "is required: generate it with `metlog password`");
+        }
+        let permissions = permissions(&mut user, name.as_deref());
+        user.finish();
+        users.extend(name.zip(permissions).map(|(name, permissions)| User { name, password, permissions }));
+    }
+    users
+}
+
+fn tokens(section: &mut Section<'_>) -> Vec<Token> {
+    let (mut tokens, mut names) = (Vec::new(), BTreeSet::new());
+    for mut token in section.sections("tokens") {
+        let name = name(&mut token, &mut names);
+        let sha256 = token.read("sha256", sha256);
+        if !token.has("sha256") {
+            token.problem("sha256", "is required: generate it with `metlog token`");
+        }
+        let expires = token.read("expires", time);
+        let permissions = permissions(&mut token, name.as_deref());
+        token.finish();
+        tokens.extend(sha256.zip(permissions).map(|(sha256, permissions)| Token { sha256, expires, permissions }));
+    }
+    tokens
+}
+
+pub(super) fn name(section: &mut Section<'_>, names: &mut BTreeSet<String>) -> Option<String> {
+    let name = section.read("name", user_name);
+    if !section.has("name") {
+        section.problem("name", "is required");
+    }
+    if name.as_ref().is_some_and(|name| !names.insert(name.clone())) {
+        section.problem("name", "is already in use: names must be unique");
+    }
+    name
+}
+
+#[derive(Clone, Copy)]
+enum Role {
+    Reader,
+    Editor,
+    Admin,
+}
+
+fn permissions(section: &mut Section<'_>, name: Option<&str>) -> Option<Permissions> {
+    let roles = &[("reader", Role::Reader), ("editor", Role::Editor), ("admin", Role::Admin)];
+    let role = section.read("role", values::choice(roles));
+    let loggers = section.read("loggers", values::texts);
+    let name = name?;
+    match role.unwrap_or(Role::Reader) {
+        // An invalid list must not grant access to all loggers.
+        _ if section.has("loggers") && loggers.is_none() => None,
+        _ if section.has("role") && role.is_none() => None,
+        Role::Admin if loggers.is_some() => {
+            section.problem("loggers", "an admin sees all loggers: remove this key, or use the reader role");
+            None
+        }
+        Role::Admin => Some(Permissions::admin(name)),
+        Role::Editor => Some(Permissions::editor(name, loggers)),
+        Role::Reader => Some(Permissions::reader(name, loggers)),
+    }
+}
+
+fn user_name(value: &DeValue<'_>) -> Result<String, String> {
+    let name = values::text(value)?;
+    match name.contains([':', '\n', '\r', '\0']) {
+        true => Err("must not contain colons or line breaks, which HTTP authentication does not allow".to_owned()),
+        false => Ok(name),
+    }
+}
+
+fn password_hash(value: &DeValue<'_>) -> Result<String, String> {
+    let hash = values::text(value)?;
+    password::check_hash(&hash)?;
+    Ok(hash)
+}
+
+pub(super) fn sha256(value: &DeValue<'_>) -> Result<[u8; 32], String> {
+    let text = values::text(value)?;
+    token::parse_hash(&text).ok_or_else(|| "must be 64 hexadecimal digits, as printed by `metlog token`".to_owned())
+}
+
+/// `"2027-01-31"`, the end of that day, or `"2027-01-31T12:00:00Z"`; with or without quotes.
+pub(super) fn time(value: &DeValue<'_>) -> Result<i64, String> {
+    let refused = || "must be a date such as \"2027-01-31\" or a time such as \"2027-01-31T12:00:00Z\"".to_owned();
+    let text = match value {
+        DeValue::Datetime(time) => time.to_string(),
+        value => values::text(value).map_err(|_| refused())?,
+    };
+    token::parse_time(&text).ok_or_else(refused)
+}
+
+fn header(value: &DeValue<'_>) -> Result<String, String> {
+    let name = values::text(value)?.to_ascii_lowercase();
+    match reqwest::header::HeaderName::try_from(&name) {
+        Ok(_) if name != "authorization" && name != "cookie" && name != "host" => Ok(name),
+        _ => Err("must be a header name such as \"X-Forwarded-User\"".to_owned()),
+    }
+}
+
+pub(super) fn networks(value: &DeValue<'_>) -> Result<Vec<IpNet>, String> {
+    let parse = |text: &String| {
+        text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)).map_err(|_| {
+            format!("`{text}` is neither an address such as \"127.0.0.1\" nor a network such as \"10.0.0.0/8\"")
+        })
+    };
+    values::texts(value)?.iter().map(parse).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_proxies_as_networks_or_single_addresses() {
+        let parse = |text: &str| networks(DeValue::parse(&format!("[\"{text}\"]")).unwrap().get_ref());
+        for (text, network) in [("10.0.0.0/8", "10.0.0.0/8"), ("127.0.0.1", "127.0.0.1/32"), ("::1", "::1/128")] {
+            assert_eq!(parse(text).unwrap()[0].to_string(), network);
+        }
+        for invalid in ["", "10.0.0.0/33", "10.0.0.0/", "example.org", "::1/129", "10.0.0/8"] {
+            assert!(parse(invalid).is_err(), "{invalid}");
+        }
+    }
+}

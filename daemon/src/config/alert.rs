@@ -1,0 +1,110 @@
+//! The `[alert]` section: where notifications go. The alerts themselves are defined in reports.
+use super::document::Section;
+use super::values;
+use metlog_read::receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind};
+use metlog_sink::http::header;
+use std::net::SocketAddr;
+use toml::de::DeValue;
+
+/// Where alert notifications go.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct AlertConfig {
+    /// The webhook, or an Alertmanager's `/api/v2/alerts`.
+    pub webhook: Option<String>,
+    /// Sent with each request.
+    pub headers: Vec<(String, String)>,
+    /// The receivers that rules can name.
+    pub receivers: Vec<ReceiverConfig>,
+    /// This server's URL, for links; no trailing slash.
+    pub url: String,
+}
+
+/// Omits the webhook and its headers, which are secrets.
+impl std::fmt::Debug for AlertConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let mut fields = f.debug_struct("AlertConfig");
+        fields
+            .field("has_webhook", &self.webhook.is_some())
+            .field("receivers", &self.receivers)
+            .field("url", &self.url)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Reads the section. The web UI is served at the first address in `listen`.
+pub fn read(root: &mut Section<'_>, listen: &[SocketAddr]) -> AlertConfig {
+    let mut section = root.section("alert");
+    let webhook = section.read("webhook", http_url);
+    let headers = headers(&mut section);
+    let mut receivers = Vec::new();
+    for mut entry in section.sections("receivers") {
+        if let Some(receiver) = receiver(&mut entry) {
+            if receivers.iter().any(|other: &ReceiverConfig| other.name == receiver.name) {
+                entry.problem("name", "is already in use: names must be unique");
+            } else if receiver.name == DEFAULT_RECEIVER && webhook.is_some() {
+                entry.problem("name", "is already in use: `alert.webhook` is the default receiver");
+            }
+            receivers.push(receiver);
+        }
+        entry.finish();
+    }
+    let url = section
+        .read("url", http_url)
+        .unwrap_or_else(|| listen.first().map_or_else(String::new, |address| format!("http://{address}")));
+    section.finish();
+    AlertConfig { webhook, headers, receivers, url: url.trim_end_matches('/').to_owned() }
+}
+
+fn receiver(section: &mut Section<'_>) -> Option<ReceiverConfig> {
+    use ReceiverKind::{Alertmanager, Slack, Webhook};
+    let kinds = [("webhook", Webhook), ("alertmanager", Alertmanager), ("slack", Slack)];
+    let (name, kind) = (section.read("name", receiver_name), section.read("type", values::choice(&kinds)));
+    let (url, headers) = (section.read("url", http_url), headers(section));
+    for key in ["name", "url"].into_iter().filter(|key| !section.has(key)) {
+        section.problem(key, "is required");
+    }
+    Some(ReceiverConfig { name: name?, kind, url: url?, headers })
+}
+
+/// Readers see it, so it must not be a URL that was put in the wrong place.
+fn receiver_name(value: &DeValue<'_>) -> Result<String, String> {
+    let name = values::text(value)?;
+    let is_name = name.trim() == name && name.chars().all(|c| c.is_alphanumeric() || " ._-#".contains(c));
+    if is_name { Ok(name) } else { Err("must be letters, digits, spaces and `._-#`, such as \"on-call\"".to_owned()) }
+}
+
+fn headers(section: &mut Section<'_>) -> Vec<(String, String)> {
+    section.texts("headers", |name, value| header(name, value).map(|_| (name.to_owned(), value.to_owned())))
+}
+
+fn http_url(value: &DeValue<'_>) -> Result<String, String> {
+    let url = values::text(value)?;
+    let host = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
+    let is_url = host.is_some_and(|host| !host.is_empty() && !host.starts_with('/'));
+    if is_url && !url.contains(char::is_whitespace) && reqwest::Url::parse(&url).is_ok() {
+        return Ok(url);
+    }
+    // Any part of it may be the secret.
+    Err("must be http://host/path or https://host/path".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::tests::problems;
+
+    #[test]
+    fn mistakes_in_receivers_are_explained_without_their_addresses() {
+        for (text, expected) in [
+            ("receivers = [{ url = 'http://h/hunter2' }]", "receivers[0].name: is required"),
+            ("receivers = [{ name = 'a' }]", "receivers[0].url: is required"),
+            ("receivers = [{ name = 'http://h/hunter2', url = 'http://h' }]", "name: must be letters"),
+            ("receivers = [{ name = 'a', url = 'h/hunter2' }]", "url: must be http://"),
+            ("receivers = [{ name = 'a', url = 'http://h', type = 'slak' }]", "did you mean `slack`"),
+            ("receivers = [{ name = 'a', url = 'http://h' }, { name = 'a', url = 'http://i' }]", "must be unique"),
+            ("webhook = 'http://h'\nreceivers = [{ name = 'default', url = 'http://i' }]", "is the default receiver"),
+        ] {
+            let found = problems(&format!("[alert]\n{text}"));
+            assert!(found.contains(expected) && !found.contains("hunter2"), "{found}");
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! The `[fleet]` section: how the listeners and servers of a warehouse reach each other.
+use super::access::{networks, tls};
+use super::document::Section;
+use super::values;
+use metlog_fleet::{Config, TlsConfig, Token};
+use metlog_http::access::TlsFiles;
+use std::time::Duration;
+use toml::de::DeValue;
+
+const SECOND: Duration = Duration::from_secs(1);
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// A host's part in the fleet.
+#[derive(Debug, Clone, PartialEq)]
+pub struct FleetConfig {
+    /// Addresses, credentials and times.
+    pub peers: Config,
+    /// The certificate that a listener shows its peers.
+    pub certificate: Option<TlsFiles>,
+}
+
+/// Reads the section; `None` if the fleet is turned off.
+pub fn read(root: &mut Section<'_>) -> Option<FleetConfig> {
+    let (mut section, default) = (root.section("fleet"), Config::default());
+    let is_enabled = section.read("enabled", values::boolean).unwrap_or(true);
+    let (certificate, verification) = tls(&mut section, |tls| {
+        let (ca, name) = (tls.read("ca", values::path), tls.read("name", values::text));
+        if let Some(key) = ["certificate", "name"].into_iter().find(|key| tls.has(key) && !tls.has("ca")) {
+            tls.problem(key, "needs a `ca` as well, to verify the certificates of peers");
+        }
+        ca.map(|ca| TlsConfig { ca, name })
+    });
+    let sends_token = section.read("send_token", values::boolean).unwrap_or(true);
+    let peers = Config {
+        listen: section.read("listen", values::address).unwrap_or(default.listen),
+        advertise: section.read("advertise", values::address),
+        token: section.read("token", token).map(|token| if sends_token { token } else { token.never_sent() }),
+        networks: section.read("networks", networks).unwrap_or_default(),
+        tls: verification,
+        timeout: section.read("timeout", values::duration(SECOND / 10..=60 * SECOND)).unwrap_or(default.timeout),
+        announce_interval: section.read("announce_interval", values::duration(SECOND / 10..=DAY)),
+        gone_after: section.read("gone_after", values::duration(3 * SECOND..=7 * DAY)).unwrap_or(default.gone_after),
+    };
+    if !section.has("token") {
+        let addresses = [("listen", Some(peers.listen)), ("advertise", peers.advertise)].into_iter();
+        let open = addresses.filter(|(_, address)| address.is_some_and(|it| !it.ip().to_canonical().is_loopback()));
+        for key in open.map(|(key, _)| key).chain((!peers.networks.is_empty()).then_some("networks")) {
+            section.problem(key, "needs a `token` as well: peers beyond loopback must authenticate");
+        }
+    } else if peers.networks.is_empty() {
+        section.problem("token", "needs `networks` as well, such as [\"10.0.0.0/8\"]: it is used nowhere else");
+    }
+    section.finish();
+    is_enabled.then_some(FleetConfig { peers, certificate })
+}
+
+fn token(value: &DeValue<'_>) -> Result<Token, String> {
+    let token = value.as_str().and_then(Token::new);
+    token.ok_or_else(|| "must be at least 16 letters, digits or punctuation marks of ASCII".to_owned())
+}

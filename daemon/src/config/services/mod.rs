@@ -1,0 +1,30 @@
+//! The `[[services]]` tables: the services of loggers and metrics whose senders name none.
+use super::document::Section;
+use super::values;
+use metlog_read::service::Rules;
+
+/// Reads all of the tables.
+pub fn read(root: &mut Section<'_>) -> Rules {
+    let mut rules = Rules::default();
+    for mut section in root.sections("services") {
+        let name = section.read("name", values::text).unwrap_or_default();
+        if !section.has("name") {
+            section.problem("name", "is required");
+        }
+        for logger in section.read("loggers", values::texts).unwrap_or_default() {
+            if let Err(error) = rules.add_logger(&logger, &name) {
+                section.problem("loggers", error.to_string());
+            }
+        }
+        for prefix in section.read("metrics", values::texts).unwrap_or_default() {
+            if let Err(error) = rules.add_metrics(&prefix, &name) {
+                section.problem("metrics", error.to_string());
+            }
+        }
+        section.finish();
+    }
+    rules
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,24 @@
+//! Sets up the process, and builds a listener's components from the configuration.
+pub mod allocator;
+pub mod fleet;
+pub mod footprint;
+pub mod heaps;
+pub mod mesh;
+mod mesh_kafka;
+pub(crate) mod port_owner;
+pub mod ports;
+pub mod signals;
+pub mod sinks;
+pub mod warehouse;
+
+use crate::failure::Failure;
+
+/// Sets up the memory of a process that runs a listener. Call it before starting any thread.
+///
+/// # Errors
+/// If a thread cannot be started.
+pub fn prepare_for_listening() -> Result<(), Failure> {
+    footprint::allow_huge_pages(false);
+    heaps::share_medium_blocks();
+    allocator::purge_in_background().map_err(|error| Failure::failed(format!("cannot start a thread: {error}")))
+}

@@ -1,0 +1,35 @@
+{{- /* `metlog serve`, which queries and merges what listeners without SQL have stored. */ -}}
+{{- if include "metlog.hasServer" . }}
+{{- $shared := pick .Values.listener "secrets" "existingSecret" "podAnnotations" "extraVolumes" "extraVolumeMounts" }}
+{{- $values := merge $shared .Values.server }}
+{{- $component := dict "root" $ "name" "server" "values" $values "owner" (dict "root" $ "name" "listener") }}
+{{ include "metlog.configMap" $component }}
+---
+apiVersion: apps/v1
+kind: Deployment
+{{ include "metlog.metadata" $component }}
+spec:
+  replicas: 1
+  selector:
+    matchLabels: {{- include "metlog.selector" $component | nindent 6 }}
+  template:
+    {{- include "metlog.pod" $component | nindent 4 }}
+        - {name: data, emptyDir: {}}
+      # The account's role is for the listeners.
+      automountServiceAccountToken: false
+      tolerations: {{ toJson $values.tolerations }}
+      containers:
+        {{- include "metlog.container" $component | nindent 8 }}
+            - {name: data, mountPath: /var/lib/metlog}
+          args: [serve, --config, /etc/metlog/metlog.toml]
+          {{- include "metlog.probes" (dict "root" $ "program" "metlog") | nindent 10 }}
+{{- if include "metlog.exposed" . }}
+---
+apiVersion: v1
+kind: Service
+{{ include "metlog.metadata" $component }}
+spec:
+  selector: {{- include "metlog.selector" $component | nindent 4 }}
+  ports: [{name: query, port: 5580, protocol: TCP}]
+{{- end }}
+{{- end }}

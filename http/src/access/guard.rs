@@ -1,0 +1,131 @@
+//! The layer around all routes of an address.
+use super::{Access, AuthError, credentials, login, origin};
+use axum::Router;
+use axum::extract::{ConnectInfo, Request};
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::middleware::{Next, from_fn};
+use axum::response::{IntoResponse, Redirect, Response};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+/// Public paths: the health check and login.
+const OPEN_PATHS: [&str; 3] = ["/health", "/login", "/logout"];
+
+/// The page's assets, which are the same for everyone.
+const OPEN_FOLDER: &str = "/assets/";
+
+/// How requests reach a router.
+#[derive(Debug, Clone, Copy)]
+struct Endpoint {
+    is_loopback: bool,
+    is_tls: bool,
+}
+
+/// Guards the routes served at `address`: passes authorised requests through, each with its sender's
+/// [`metlog_read::Permissions`].
+pub fn protect(access: &Arc<Access>, routes: Router, address: SocketAddr, is_tls: bool) -> Router {
+    let endpoint = Endpoint { is_loopback: address.ip().to_canonical().is_loopback(), is_tls };
+    let access = Arc::clone(access);
+    let routes = routes.merge(login::routes(&access));
+    routes.layer(from_fn(move |request: Request, next: Next| {
+        let access = Arc::clone(&access);
+        let kind = request.headers().get(header::CONTENT_TYPE);
+        let is_grpc = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+        async move {
+            let response = match admit(&access, request, endpoint).await {
+                Ok(request) => next.run(request).await,
+                Err(rejected) if is_grpc => in_grpc(&rejected),
+                Err(rejected) => *rejected,
+            };
+            let mut response = metlog_read::headers::of_api(response).await;
+            let cache = HeaderValue::from_static("no-store");
+            response.headers_mut().entry(header::CACHE_CONTROL).or_insert(cache);
+            response
+        }
+    }))
+}
+
+async fn admit(access: &Access, mut request: Request, endpoint: Endpoint) -> Result<Request, Box<Response>> {
+    let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|peer| peer.0.ip());
+    let peer = peer.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+    let (method, uri, headers) = (request.method(), request.uri(), request.headers());
+    let is_trusted = access.is_trusted(peer);
+    // A proxy forwards other hosts' requests, under any name.
+    let is_local = endpoint.is_loopback && !is_trusted;
+    if is_local && !origin::is_for_us(uri, headers, &access.hosts) {
+        let message = "unknown Host header for a server on loopback: add the name to `hosts` in [access]";
+        return Err(rejection(StatusCode::MISDIRECTED_REQUEST, "forbidden", message));
+    }
+    let has_only_token = matches!(credentials::authorization(headers), Some(credentials::Authorization::Bearer(_)))
+        && !headers.contains_key(header::COOKIE);
+    if !has_only_token && origin::is_of_another_site(method, uri, headers) {
+        return Err(rejection(StatusCode::FORBIDDEN, "forbidden", "cross-site requests are not allowed"));
+    }
+    let is_tls =
+        endpoint.is_tls || (is_trusted && headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https"));
+    let is_open = OPEN_PATHS.contains(&uri.path()) || uri.path().starts_with(OPEN_FOLDER);
+    let permissions = match access.authenticate(headers, peer, is_tls).await {
+        Ok(permissions) if access.config.is_required() || is_local => Some(permissions),
+        Ok(permissions) => Some(permissions.read_only()),
+        Err(_) if is_open => None,
+        Err(error) => return Err(unauthenticated(&request, error)),
+    };
+    let has_session = permissions.is_some() && access.has_session(headers, is_tls);
+    request.extensions_mut().insert(login::Connection { is_tls });
+    if has_session {
+        request.extensions_mut().insert(metlog_read::Session);
+    }
+    if let Some(permissions) = permissions {
+        request.extensions_mut().insert(permissions);
+    }
+    Ok(request)
+}
+
+/// The error in gRPC form: headers that double as trailers.
+fn in_grpc(rejected: &Response) -> Response {
+    let (code, message) = match rejected.status() {
+        StatusCode::UNAUTHORIZED => ("16", "missing, invalid or expired credentials"),
+        StatusCode::TOO_MANY_REQUESTS => ("8", AuthError::TooMany.message()),
+        _ => ("7", "permission denied"),
+    };
+    let headers = [("content-type", "application/grpc"), ("grpc-status", code), ("grpc-message", message)];
+    headers.into_response()
+}
+
+fn rejection(status: StatusCode, kind: &str, message: &str) -> Box<Response> {
+    Box::new(crate::error::response(status, kind, message))
+}
+
+/// Redirects people to the login page and tells programs what is missing. The page's scripts get no challenge, which
+/// would make the browser open its own password dialog.
+fn unauthenticated(request: &Request, error: AuthError) -> Box<Response> {
+    let headers = request.headers();
+    let wants_page = headers.get(header::ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"));
+    if error == AuthError::Missing && request.method() == Method::GET && wants_page {
+        let here = request.uri().path_and_query().map_or("/", |here| here.as_str());
+        let here = utf8_percent_encode(here, NON_ALPHANUMERIC);
+        return Box::new(Redirect::to(&format!("/login?next={here}")).into_response());
+    }
+    let status = match error {
+        AuthError::Missing | AuthError::Wrong => StatusCode::UNAUTHORIZED,
+        AuthError::Unknown => StatusCode::FORBIDDEN,
+        AuthError::TooMany => StatusCode::TOO_MANY_REQUESTS,
+    };
+    let mut response = rejection(status, "forbidden", error.message());
+    if status == StatusCode::UNAUTHORIZED {
+        let is_script = headers.get("sec-fetch-mode").is_some_and(|mode| mode != "navigate");
+        let challenges: &[&str] = if is_script {
+            &["Bearer realm=\"metlog\""]
+        } else {
+            &["Basic realm=\"metlog\", charset=\"UTF-8\"", "Bearer realm=\"metlog\""]
+        };
+        for challenge in challenges {
+            response.headers_mut().append(header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
+        }
+    }
+    if status == StatusCode::TOO_MANY_REQUESTS {
+        response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+    }
+    response
+}

@@ -1,0 +1,95 @@
+//! Login sessions, kept in memory so that a restart ends them all.
+use metlog_read::Permissions;
+use sha2::{Digest, Sha256};
+use std::collections::HashMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Maximum concurrent sessions; beyond this, the one that expires first is evicted.
+const SESSIONS_MAX: usize = 10_000;
+
+struct Session {
+    permissions: Permissions,
+    until: Instant,
+}
+
+/// All sessions, keyed by the hash of the cookie value, so reading this memory reveals no cookie.
+pub struct Sessions {
+    time: Duration,
+    sessions: Mutex<HashMap<[u8; 32], Session>>,
+}
+
+impl Sessions {
+    /// Sessions with the given lifetime.
+    pub fn new(time: Duration) -> Sessions {
+        Sessions { time, sessions: Mutex::default() }
+    }
+
+    /// Starts a session and returns its cookie value.
+    pub fn start(&self, permissions: Permissions, now: Instant) -> String {
+        let id = hex::encode(rand::random::<[u8; 32]>());
+        let mut sessions = self.lock();
+        sessions.retain(|_, session| session.until > now);
+        if sessions.len() >= SESSIONS_MAX {
+            let first = sessions.iter().min_by_key(|(_, session)| session.until).map(|(key, _)| *key);
+            first.and_then(|first| sessions.remove(&first));
+        }
+        sessions.insert(key(&id), Session { permissions, until: now + self.time });
+        id
+    }
+
+    /// The permissions of the session's user.
+    pub fn permissions(&self, id: &str, now: Instant) -> Option<Permissions> {
+        let sessions = self.lock();
+        let session = sessions.get(&key(id))?;
+        (session.until > now).then(|| session.permissions.clone())
+    }
+
+    /// Ends the session.
+    pub fn end(&self, id: &str) {
+        self.lock().remove(&key(id));
+    }
+
+    /// The session lifetime.
+    pub fn time(&self) -> Duration {
+        self.time
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<[u8; 32], Session>> {
+        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn key(id: &str) -> [u8; 32] {
+    Sha256::digest(id.as_bytes()).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sessions_end() {
+        let (sessions, now) = (Sessions::new(Duration::from_secs(60)), Instant::now());
+        let [a, b] = [(); 2].map(|()| sessions.start(Permissions::admin("ann"), now));
+        assert_ne!(a, b);
+        let user =
+            |id: &str, at| sessions.permissions(id, at).and_then(|permissions| permissions.user().map(str::to_owned));
+        assert_eq!(user(&a, now).as_deref(), Some("ann"));
+        assert_eq!(user("", now), None);
+        sessions.end(&a);
+        assert_eq!((user(&a, now), user(&b, now).as_deref()), (None, Some("ann")));
+        assert_eq!(user(&b, now + Duration::from_secs(60)), None);
+    }
+
+    #[test]
+    fn sessions_are_bounded() {
+        let (sessions, now) = (Sessions::new(Duration::from_secs(60)), Instant::now());
+        let first = sessions.start(Permissions::admin("first"), now);
+        for second in 0..SESSIONS_MAX {
+            sessions.start(Permissions::admin("ann"), now + Duration::from_micros(1 + second as u64));
+        }
+        assert_eq!(sessions.lock().len(), SESSIONS_MAX);
+        assert!(sessions.permissions(&first, now).is_none());
+    }
+}

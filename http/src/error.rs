@@ -1,0 +1,31 @@
+//! Error responses, in the same JSON shape as the query API's.
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use metlog_read::Permissions;
+use serde_json::{Value, json};
+
+/// An error of this kind.
+pub fn response(status: StatusCode, kind: &str, message: &str) -> Response {
+    (status, Json(json!({"error": {"kind": kind, "message": message}}))).into_response()
+}
+
+/// An invalid request; `details` is an object with more fields for programs.
+pub fn bad_request(message: &str, mut details: Value) -> Response {
+    details["kind"] = "request".into();
+    details["message"] = message.into();
+    (StatusCode::BAD_REQUEST, Json(json!({ "error": details }))).into_response()
+}
+
+/// The user lacks a permission.
+pub fn forbidden(error: &metlog_read::Error) -> Response {
+    (StatusCode::FORBIDDEN, Json(error.to_json())).into_response()
+}
+
+/// Rejects users restricted to some loggers, since totals cover all loggers.
+pub fn reject_restricted(permissions: &Permissions) -> Option<Response> {
+    let message =
+        "these counts cover all loggers, and this user is restricted to some of them: use /api/senders or SQL";
+    let error = || metlog_read::Error::new(metlog_read::ErrorKind::Forbidden, message);
+    permissions.is_restricted().then(|| forbidden(&error()))
+}

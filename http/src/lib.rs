@@ -1,0 +1,24 @@
+//! What a listener serves without SQL: authentication, its status, the live tail, and its unstored rows for peers.
+//!
+//! **Invariant.** Every route on an address that exposes data is behind [`access`].
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+pub mod access;
+mod bind_error;
+pub mod error;
+mod fleet;
+mod hot;
+mod monitoring;
+pub mod openapi;
+mod ports;
+mod routes;
+mod status;
+pub mod tail;
+mod warehouse;
+
+pub use bind_error::BindError;
+pub use fleet::PeerPort;
+pub use hot::hot_rows;
+pub use monitoring::Process;
+pub use ports::{Config, HTTP_KEY, Ports};
+pub use routes::router;

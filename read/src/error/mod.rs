@@ -1,0 +1,106 @@
+//! Query errors: a machine-readable kind, a human-readable message (see `message.rs`), and the position in the SQL, if
+//! any.
+#[cfg(feature = "datafusion")]
+mod engine;
+#[cfg(feature = "datafusion")]
+pub mod message;
+pub mod nearest;
+#[cfg(feature = "datafusion")]
+pub mod predicate;
+
+#[cfg(feature = "datafusion")]
+pub use engine::{HotError, is_limit, is_missing_object};
+
+use serde_json::{Value, json};
+use std::error::Error as StdError;
+use std::fmt;
+use std::time::Duration;
+
+/// What to do about it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum ErrorKind {
+    /// Correct the SQL, or the values that it computes with.
+    Sql,
+    /// Read-only: the statement would change or open something.
+    ReadOnly,
+    /// The user may not see that.
+    Forbidden,
+    /// Correct the request around the SQL.
+    Request,
+    /// Ask for less: too many rows, too much memory, too long a query.
+    Limit,
+    /// Ask for less, or retry later: it took too long.
+    Timeout,
+    /// An object or journal segment could not be read; retry.
+    Storage,
+    /// A bug on our side.
+    Internal,
+}
+
+impl ErrorKind {
+    /// All kinds.
+    pub const ALL: [ErrorKind; 8] = [
+        ErrorKind::Sql,
+        ErrorKind::ReadOnly,
+        ErrorKind::Forbidden,
+        ErrorKind::Request,
+        ErrorKind::Limit,
+        ErrorKind::Timeout,
+        ErrorKind::Storage,
+        ErrorKind::Internal,
+    ];
+
+    /// Its name in an error's JSON.
+    pub const fn name(self) -> &'static str {
+        match self {
+            ErrorKind::Sql => "sql",
+            ErrorKind::ReadOnly => "read_only",
+            ErrorKind::Forbidden => "forbidden",
+            ErrorKind::Request => "request",
+            ErrorKind::Limit => "limit",
+            ErrorKind::Timeout => "timeout",
+            ErrorKind::Storage => "storage",
+            ErrorKind::Internal => "internal",
+        }
+    }
+}
+
+/// A query failure.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Error {
+    /// What to do about it.
+    pub kind: ErrorKind,
+    /// A human-readable description.
+    pub message: String,
+    /// The 1-based line and column in the SQL, if known.
+    pub position: Option<(u64, u64)>,
+}
+
+impl Error {
+    /// An error without a position.
+    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Error {
+        Error { kind, message: message.into(), position: None }
+    }
+
+    /// `{"error": {"kind", "message", "line", "column"}}`; the last two are null if the position is unknown.
+    pub fn to_json(&self) -> Value {
+        let (line, column) = self.position.unzip();
+        json!({"error": {"kind": self.kind.name(), "message": self.message, "line": line, "column": column}})
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.position {
+            Some((line, column)) => write!(f, "{} (line {line}, column {column})", self.message),
+            None => f.write_str(&self.message),
+        }
+    }
+}
+
+impl StdError for Error {}
+
+/// The error of a query that ran out of time.
+pub fn too_late(time_max: Duration) -> Error {
+    Error::new(ErrorKind::Timeout, format!("the query timed out after {time_max:?}: narrow it, or retry later"))
+}
