@@ -9,10 +9,10 @@ WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/build \
     cargo build --release --locked --package metlog-cli --features "$FEATURES" --target-dir /build \
-    && cargo build --release --locked --package metlog-agent --target-dir /build \
+    && cargo build --profile agent --locked --package metlog-agent --target-dir /build \
     && python3 docker/notices.py > LICENSE-THIRD-PARTY \
     && docker/image/rootfs.sh /rootfs /build/release/metlog \
-    && docker/image/rootfs.sh /rootfs-agent /build/release/metlog-agent
+    && docker/image/rootfs.sh /rootfs-agent /build/agent/metlog-agent
 
 # The image of `--target agent`.
 FROM scratch AS agent

@@ -41,7 +41,7 @@ def deb(binary, version, work):
     shutil.copytree(ROOT / "docker/debian", source / "debian")
     agent = binary.with_name("metlog-agent")
     if not agent.exists():
-        sys.exit(f"{agent} is missing: run `cargo build --release --package metlog-agent`")
+        sys.exit(f"{agent} is missing: copy it there after `cargo build --profile agent --package metlog-agent`")
     for name, program, crate in (("metlog", binary, "metlog-cli"), ("metlog-agent", agent, "metlog-agent")):
         install(program, source / name / "bin" / name, 0o755)
         install(ROOT / "LICENSE-MIT", source / name / f"share/doc/{name}/LICENSE-MIT")

@@ -102,7 +102,8 @@ def test_status_routes_authenticate_as_those_of_listen_do(start):
     agent = start("agent", extra=ACCESS, token="all")
     listener = start("listener", "listen", ACCESS, token="all")
     paths = ["/health", "/login", "/metrics", "/api", "/api/user", "/api/filter"]
-    paths += [f"/api/{name}" for name in "ledger senders rejected addresses sinks files warehouse fleet sql".split()]
+    names = ["ledger", "senders", "rejected", "addresses", "sinks", "files", "warehouse", "fleet", "sql"]
+    paths += [f"/api/{name}" for name in names]
     for token in (None, "wrong", "shop", "all"):
         found = [{path: request(it, path, token).status for path in paths} for it in (agent, listener)]
         # Someone who is logged in is redirected to the web UI.

@@ -14,7 +14,7 @@ use arguments::Arguments;
 use paths::root;
 use stages::Context;
 use std::process::ExitCode;
-use workspace::release_binary;
+use workspace::{release_binary, release_binary_and_agent};
 
 /// An error is only ever printed.
 type Outcome = Result<(), String>;
@@ -100,7 +100,9 @@ fn dispatch(command: &str, words: impl Iterator<Item = String>) -> Outcome {
             stages::mesh::measure(&on_release(arguments)?, &measurement)
         }
         "package" => {
-            let Context { binary, arguments } = on_release(parse(&["--binary"])?)?;
+            let arguments = parse(&["--binary"])?;
+            let build = if arguments.selects("deb") { release_binary_and_agent } else { release_binary };
+            let binary = arguments.binary_or(build)?;
             stages::deploy::package(&binary, &root().join("dist"), &arguments.names)
         }
         "vendor" => stages::page::vendor(parse(&["--check"])?.has("--check")),

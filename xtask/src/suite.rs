@@ -2,7 +2,7 @@
 use crate::arguments::Arguments;
 use crate::command::run;
 use crate::stages::{Context, Lane, STAGES, Stage, Tier};
-use crate::workspace::{cargo_test, development_binary, release_binary};
+use crate::workspace::{cargo_test, development_binary, release_binary, release_binary_and_agent};
 use crate::{Outcome, tools};
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
@@ -72,7 +72,12 @@ fn select(arguments: &Arguments) -> Result<Vec<&'static Stage>, String> {
 fn binary_for(stages: &[&Stage], arguments: &Arguments) -> Result<PathBuf, String> {
     let is_full =
         arguments.has("--full") || stages.iter().any(|stage| stage.tier == Tier::Full && stage.needs_binary());
-    arguments.binary_or(if is_full { release_binary } else { development_binary })
+    let runs_agent = stages.iter().any(|stage| ["deploy", "pytest"].contains(&stage.name));
+    arguments.binary_or(match (is_full, runs_agent) {
+        (false, _) => development_binary,
+        (true, false) => release_binary,
+        (true, true) => release_binary_and_agent,
+    })
 }
 
 fn timed(stage: &Stage, work: impl FnOnce() -> Outcome) -> Outcome {

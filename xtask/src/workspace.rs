@@ -27,13 +27,21 @@ pub fn development_binary() -> Result<PathBuf, String> {
     Ok(target().join("debug/metlog"))
 }
 
-/// Builds the binary that users get, with `metlog-agent` beside it.
+/// Builds the binary that users get.
 pub fn release_binary() -> Result<PathBuf, String> {
-    // Built together, the agent would get the features of the other, such as Kafka.
-    for package in ["metlog-cli", "metlog-agent"] {
-        run(&mut cargo(&["build", "--release", "--locked", "--package", package]))?;
-    }
+    run(&mut cargo(&["build", "--release", "--locked", "--package", "metlog-cli"]))?;
     Ok(target().join("release/metlog"))
+}
+
+/// The same, with the `metlog-agent` that users get beside it.
+pub fn release_binary_and_agent() -> Result<PathBuf, String> {
+    let binary = release_binary()?;
+    run(&mut cargo(&["build", "--profile", "agent", "--locked", "--package", "metlog-agent"]))?;
+    let beside = binary.with_file_name("metlog-agent");
+    // It may be a hard link to one of Cargo's own files.
+    _ = std::fs::remove_file(&beside);
+    let copied = std::fs::copy(target().join("agent/metlog-agent"), &beside);
+    copied.map(|_| binary).map_err(|error| format!("{}: {error}", beside.display()))
 }
 
 /// Files that git tracks, plus new ones that it does not ignore, so that checks see them before they are committed.

@@ -102,9 +102,18 @@ impl<'t> Document<'t> {
         Section { document: self, path: String::new(), at: 0..0, table: Some(self.root.get_ref()), asked: Vec::new() }
     }
 
-    /// True if the file has this key, and it has been requested.
-    pub fn has(&self, key: &str) -> bool {
-        self.notes.borrow().places.contains_key(key)
+    /// True if the file gives the key with this full path a value other than an empty table, list or string.
+    pub fn sets(&self, path: &str) -> bool {
+        let (mut table, mut value) = (Some(self.root.get_ref()), None);
+        for name in path.split('.') {
+            value = table.into_iter().flatten().find(|(key, _)| key.get_ref() == name).map(|(_, it)| it.get_ref());
+            table = value.and_then(DeValue::as_table);
+        }
+        value.is_some_and(|value| match value {
+            DeValue::Table(table) => !table.is_empty(),
+            DeValue::Array(list) => !list.is_empty(),
+            other => other.as_str() != Some(""),
+        })
     }
 
     /// Records a conflict between individually valid values. It is reported at the first of `keys` present in the file;

@@ -3,7 +3,7 @@ use super::*;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-const DOCUMENTED: &str = include_str!("../../../docker/metlog.toml");
+pub const DOCUMENTED: &str = include_str!("../../../docker/metlog.toml");
 
 pub fn context() -> Context {
     let addresses = AddressOptions::default();

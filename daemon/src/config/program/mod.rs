@@ -44,11 +44,11 @@ pub fn check(
     if warehouse.compactor == Some(CompactorHost::Listener) {
         let message = "needs a compactor, and metlog-agent has none: run `metlog listen` instead, or set \
                        `warehouse.compactor = \"serve\"` and run `metlog serve` on some host";
-        for key in OF_DELETION.into_iter().chain(["warehouse.compactor"]).filter(|key| document.has(key)) {
+        for key in OF_DELETION.into_iter().chain(["warehouse.compactor"]).filter(|key| document.sets(key)) {
             document.conflict(&[key], message);
         }
     }
-    OF_SERVERS.into_iter().filter(|key| document.has(key)).collect()
+    OF_SERVERS.into_iter().filter(|key| document.sets(key)).collect()
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! The settings that `metlog-agent` refuses, and those that it leaves to a server.
-use crate::config::tests::context;
+use crate::config::tests::{DOCUMENTED, context};
 use crate::config::{Config, Context, Program, from_text};
 
 fn read(program: Program, text: &str) -> Result<Config, String> {
@@ -34,5 +34,5 @@ fn the_agent_accepts_a_file_that_it_shares_with_a_server() {
         assert_eq!(read(Program::Agent, &text).unwrap().unused, ["alert.webhook", "web.reports"]);
         assert_eq!(read(Program::Metlog, &text).unwrap().unused, [""; 0]);
     }
-    assert_eq!(read(Program::Agent, "").unwrap().unused, [""; 0]);
+    assert_eq!(read(Program::Agent, DOCUMENTED).unwrap().unused, [""; 0]);
 }
