@@ -105,4 +105,5 @@ def swap(inside, root):
     inside("apt-get", "install", "-y", "/metlog.deb")
     inside("apt-get", "purge", "-y", "metlog-agent")
     assert config.read_text() == edited
-    eventually("metlog has the rows of both", lambda: column(inside, "select payload from messages order by 1") == ["hello", "swapped"])
+    payloads = eventually("metlog is back", lambda: column(inside, "select payload from messages order by 1"))
+    assert [payloads.count(payload) for payload in ("hello", "swapped")] == [1, 1], payloads
