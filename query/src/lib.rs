@@ -35,6 +35,8 @@ pub use output::Batches;
 pub use plan::prepare::SQL_BYTES_MAX;
 pub use plan::statistics::Scanned;
 pub use scan::peers;
+pub use scan::series::SeriesScan;
 pub use scan::store::cache::ObjectCache;
+pub use scan::text_condition::{TextCondition, Values};
 pub use worker::{Evaluator, Task, run_worker_with};
 pub use worker::{Launch, Opened, Pool, PoolConfig, Query, StoreOptions, Streamed, memory_within, run_worker};
