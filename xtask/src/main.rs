@@ -14,7 +14,7 @@ use arguments::Arguments;
 use paths::root;
 use stages::Context;
 use std::process::ExitCode;
-use workspace::release_binary;
+use workspace::{release_binary, release_binary_and_agent};
 
 /// An error is only ever printed.
 type Outcome = Result<(), String>;
@@ -58,7 +58,8 @@ cargo xtask fuzz [--binary FILE] [--seconds N] [TARGET…]
                                              the decoders under libFuzzer, a minute each; needs a C++ compiler
 cargo xtask instructions                     what the decoders cost, in instructions; needs valgrind
 
-Where no binary is named, the stages of CI use the development build, and everything else the release build.";
+Where no binary is named, the stages of CI use the development build, and everything else the release build.
+metlog-agent is taken from the directory of the binary.";
 
 fn main() -> ExitCode {
     let mut words = std::env::args().skip(1);
@@ -99,7 +100,9 @@ fn dispatch(command: &str, words: impl Iterator<Item = String>) -> Outcome {
             stages::mesh::measure(&on_release(arguments)?, &measurement)
         }
         "package" => {
-            let Context { binary, arguments } = on_release(parse(&["--binary"])?)?;
+            let arguments = parse(&["--binary"])?;
+            let build = if arguments.selects("deb") { release_binary_and_agent } else { release_binary };
+            let binary = arguments.binary_or(build)?;
             stages::deploy::package(&binary, &root().join("dist"), &arguments.names)
         }
         "vendor" => stages::page::vendor(parse(&["--check"])?.has("--check")),

@@ -21,7 +21,7 @@ pub fn cargo_test(arguments: &[&str]) -> Command {
     cargo(&[&["test", "--workspace", "--locked"], arguments].concat())
 }
 
-/// Builds the binary that the demo and the Rust tests use.
+/// Builds the binary that the demo and the Rust tests use, with `metlog-agent` beside it.
 pub fn development_binary() -> Result<PathBuf, String> {
     run(&mut cargo(&["build", "--locked"]))?;
     Ok(target().join("debug/metlog"))
@@ -31,6 +31,17 @@ pub fn development_binary() -> Result<PathBuf, String> {
 pub fn release_binary() -> Result<PathBuf, String> {
     run(&mut cargo(&["build", "--release", "--locked", "--package", "metlog-cli"]))?;
     Ok(target().join("release/metlog"))
+}
+
+/// The same, with the `metlog-agent` that users get beside it.
+pub fn release_binary_and_agent() -> Result<PathBuf, String> {
+    let binary = release_binary()?;
+    run(&mut cargo(&["build", "--profile", "agent", "--locked", "--package", "metlog-agent"]))?;
+    let beside = binary.with_file_name("metlog-agent");
+    // It may be a hard link to one of Cargo's own files.
+    _ = std::fs::remove_file(&beside);
+    let copied = std::fs::copy(target().join("agent/metlog-agent"), &beside);
+    copied.map(|_| binary).map_err(|error| format!("{}: {error}", beside.display()))
 }
 
 /// Files that git tracks, plus new ones that it does not ignore, so that checks see them before they are committed.
