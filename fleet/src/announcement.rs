@@ -28,6 +28,9 @@ pub(crate) struct Announcement {
     /// False for earlier releases, which accept only the token itself.
     #[serde(default)]
     pub(crate) verifies_signatures: bool,
+    /// Set for a host that forwards to gateways, which announce it: it is down if it is silent, or behind, for longer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) overdue_seconds: Option<u32>,
     #[serde(flatten)]
     pub(crate) report: Report,
 }

@@ -130,6 +130,7 @@ impl Writer {
             oldest: self.oldest.min(now() - LATENESS_MICROS),
             stopped,
             verifies_signatures: true,
+            overdue_seconds: None,
             report,
         };
         // A write that fails may still have happened.

@@ -135,6 +135,14 @@ impl Peer {
         let responded = self.link().and_then(|link| Some(link.history().response.as_ref()?.0));
         let last = responded.map_or(self.announced_at, |at| at.max(self.announced_at));
         u128::try_from(now().saturating_sub(last)).is_ok_and(|silence| silence > config.gone_after.as_micros())
+            || self.behind().is_some_and(|(seconds, _)| seconds > config.gone_after.as_secs_f64())
+    }
+
+    /// For a forwarding host: how many seconds ago it last had stored all sealed segments, and how many that may be.
+    fn behind(&self) -> Option<(f64, f64)> {
+        let announcement = self.announcement.as_ref()?;
+        let silence = now().saturating_sub(self.announced_at) as f64 / 1e6;
+        Some((silence + announcement.report.lag_seconds, announcement.overdue_seconds?.into()))
     }
 
     /// Calls it, and waits only as long as it deserves.
@@ -164,6 +172,9 @@ impl Peer {
             _ if has_responded => (State::Up, None),
             Route::Stopped => (State::Stopped, None),
             _ if self.is_silent(config) => (State::Gone, None),
+            Route::Isolated if self.behind().is_some_and(|(seconds, allowed)| seconds > allowed) => {
+                (State::Down, Some("its segments or reports are not reaching the warehouse".to_owned()))
+            }
             Route::Isolated => (State::Isolated, None),
             Route::Blocked(why) => (State::Down, Some(why.clone())),
             Route::Call(link) => {
@@ -180,7 +191,8 @@ impl Peer {
             || (self.announced_at, self.announcement.as_ref().map(|it| it.report.clone()).unwrap_or_default());
         let (last_contact, report) =
             response.filter(|(at, _)| has_responded || *at >= self.announced_at).unwrap_or_else(announced);
-        let address = self.announcement.as_ref().map(|announcement| announcement.address.to_string());
+        let address =
+            self.announcement.as_ref().filter(|it| it.overdue_seconds.is_none()).map(|it| it.address.to_string());
         ListenerRow { name: self.name.clone(), state, address, last_contact, problem, report }
     }
 }

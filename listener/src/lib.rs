@@ -3,7 +3,7 @@
 //!
 //! `intake` passes what arrives to the `pipeline`, which writes it to the `journal` and applies it to rows and to the
 //! windows of `aggregate`; `delivery` hands sealed segments and closed windows to the sinks. `recovery` reads the data
-//! directory at start-up, and `status` reports on all of them.
+//! directory at start-up, and `status` reports on all of them. `gateway` stores the segments of other listeners.
 pub mod aggregate;
 mod atomic_file;
 mod clock;
@@ -11,6 +11,7 @@ pub mod config;
 mod delivery;
 mod dry_run;
 mod files;
+mod gateway;
 mod intake;
 pub mod journal;
 mod journald;
@@ -46,6 +47,7 @@ pub mod sampling {
 
 pub use config::submit::{LoggerPattern, SubmitConfig, SubmitToken};
 pub use files::FilesStatus;
+pub use gateway::OPENAPI as GATEWAY_OPENAPI;
 pub use intake::connections::{Limits, raise_descriptor_limit, serve, serve_grpc};
 pub use intake::openapi::{OPENAPI, SHIPPERS_OPENAPI};
 pub use intake::server::{SERVERS, Server};
@@ -65,7 +67,8 @@ pub use undated::Undated;
 
 use clock::SystemClock;
 use config::{Config, Options};
-use delivery::SinkStates;
+use delivery::{Reports, SinkStates};
+use gateway::Gateway;
 use intake::SocketState;
 use intake::server::BoundServer;
 use intake::tls::PortTls;
@@ -150,6 +153,9 @@ struct Inner {
     intake: Mutex<Vec<JoinHandle<()>>>,
     clock: Mutex<Vec<JoinHandle<()>>>,
     deliveries: Mutex<Vec<tokio::task::JoinHandle<()>>>,
+    gateway: Option<Arc<Gateway>>,
+    /// Set for a forwarding host, until it stops.
+    reports: Mutex<Option<Reports>>,
     addresses: Vec<(String, String)>,
     /// Descriptions of default addresses in use by another program.
     left_out: Vec<String>,
@@ -192,6 +198,8 @@ impl Listener {
     ) -> Result<Listener, StartError> {
         let mut stores = sinks.iter().filter(|sink| sink.role() == Role::Store);
         let (Some(store), None) = (stores.next(), stores.next()) else { return Err(StartError::Store) };
+        let relay = store.relay().filter(|_| !options.gateway_tokens.is_empty());
+        let gateway = relay.map(|relay| Gateway::new(relay, options.gateway_tokens.clone(), &config.budget));
         let store = store.name();
         let names: Vec<&'static str> = sinks.iter().map(|sink| sink.name()).collect();
         let data = |source| StartError::Data { folder: config.data.clone(), source };
@@ -227,6 +235,8 @@ impl Listener {
             intake: Mutex::default(),
             clock: Mutex::default(),
             deliveries: Mutex::new(vec![following]),
+            gateway,
+            reports: Mutex::default(),
             left_out,
             _lock: folder_lock,
             pipeline: pipeline.clone(),
@@ -238,8 +248,16 @@ impl Listener {
             inner.end_clock.store(true, Ordering::Relaxed);
             return Err(StartError::Thread(error));
         }
-        for sink in sinks {
-            let task = runtime.spawn(delivery::deliver(pipeline.outbox.clone(), sink, states.clone()));
+        for mut sink in sinks {
+            if let Some(reporter) = sink.as_forward().and_then(|forward| forward.reporter()) {
+                *lock(&inner.reports) = Some(Reports::start(reporter, pipeline.clone(), runtime));
+            }
+            let task = runtime.spawn(delivery::deliver(
+                pipeline.outbox.clone(),
+                pipeline.syncer.clone(),
+                sink,
+                states.clone(),
+            ));
             lock(&inner.deliveries).push(task);
         }
         for (_, listener) in &http {
@@ -269,6 +287,7 @@ impl Listener {
             listener.set_nonblocking(true)?;
             let listener = tokio::net::TcpListener::from_std(listener)?;
             let router = intake::http::router(self.submit(), Arc::clone(&submit), Arc::clone(&series));
+            let router = router.merge(self.inner.gateway.clone().map(gateway::router).unwrap_or_default());
             let budget = self.inner.pipeline.config.budget.clone();
             runtime.spawn(serve(listener, router, "listener.http", Limits::default(), budget, tls.of("http")));
         }
@@ -384,7 +403,12 @@ impl Listener {
             inner.pipeline.syncer.sync();
             Stopped { held: inner.pipeline.ledger().held, waiting: inner.pipeline.outbox.waiting() }
         });
-        ended.await.unwrap_or_default()
+        let stopped = ended.await.unwrap_or_default();
+        let reports = lock(&self.inner.reports).take();
+        if let Some(reports) = reports {
+            reports.stop().await;
+        }
+        stopped
     }
 }
 

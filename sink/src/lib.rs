@@ -1,11 +1,12 @@
 //! Sinks: destinations for batches. A sink knows its own destination and nothing of the journal, SQL or other sinks.
 //!
-//! `parquet`, `graphite`, `http` and `kafka` are sinks; `probe` checks them before the first batch; `fail` injects failures;
+//! `parquet`, `forward`, `graphite`, `http` and `kafka` are sinks; `probe` checks them before the first batch; `fail` injects failures;
 //! `conformance` is the contract of [`Sink`] as checks.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 mod compat;
 pub mod conformance;
 pub mod fail;
+pub mod forward;
 pub mod graphite;
 pub mod http;
 pub mod kafka;
@@ -24,6 +25,9 @@ use set_aside::Redelivery;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The names of the sinks that can be a listener's store. One continues where another left off.
+pub const STORES: &[&str] = &["parquet", forward::NAME];
 
 /// The content of one journal segment. The same id always has the same content.
 #[derive(Debug, Clone)]
@@ -135,6 +139,16 @@ pub trait Sink: Send {
     fn redeliver<'a>(&'a mut self, _listener: &'a str) -> BoxFuture<'a, Result<Vec<Redelivery>, SinkError>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
+    /// Set for the sink that takes segments as the journal has them, instead of batches.
+    #[doc(hidden)]
+    fn as_forward(&mut self) -> Option<&mut forward::Forward> {
+        None
+    }
+    /// Set for a store that can also take the batches of other listeners.
+    #[doc(hidden)]
+    fn relay(&self) -> Option<parquet::Relay> {
+        None
+    }
 }
 
 impl<S: Sink + ?Sized> Sink for Box<S> {
@@ -156,6 +170,14 @@ impl<S: Sink + ?Sized> Sink for Box<S> {
 
     fn redeliver<'a>(&'a mut self, listener: &'a str) -> BoxFuture<'a, Result<Vec<Redelivery>, SinkError>> {
         (**self).redeliver(listener)
+    }
+
+    fn as_forward(&mut self) -> Option<&mut forward::Forward> {
+        (**self).as_forward()
+    }
+
+    fn relay(&self) -> Option<parquet::Relay> {
+        (**self).relay()
     }
 }
 

@@ -33,7 +33,7 @@ pub fn run(options: &CheckOptions) -> Result<(), Failure> {
 
 /// Tries each sink.
 fn online(config: &Config) -> Result<(), Failure> {
-    let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
+    let warehouse = sinks::open_warehouse_if_any(config)?;
     let mut sinks = sinks::open(config, warehouse.clone())?;
     let runtime = runtime()?;
     let mut tried = runtime.block_on(probe_all(&mut sinks));
@@ -96,6 +96,7 @@ fn summary(config: &Config) -> String {
         ("queries", config.query.listen.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")),
         ("access", access(&config.access)),
     ]);
+    lines.extend(sinks.forward.as_ref().map(|forward| ("gateways", forward.gateways.join(", "))));
     lines.extend(sinks.graphite.as_ref().map(|graphite| ("graphite", graphite.address.clone())));
     lines.extend(sinks.http.as_ref().map(|http| ("http", format!("{} concurrent documents", http.in_flight))));
     for topic in &sinks.kafka.topics {

@@ -15,7 +15,7 @@ use tokio::runtime::Runtime;
 pub fn run(options: &ConfigOptions) -> Result<(), Failure> {
     let mut config = config::load(options.config.as_deref(), options.data.as_deref(), &AddressOptions::default())?;
     let runtime = Runtime::new().map_err(Failure::failed)?;
-    let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
+    let warehouse = sinks::open_warehouse_if_any(&config)?;
     let configured_name = config.listener.name.clone();
     let mut others = runtime.block_on(sinks::open_for_writing(&mut config, warehouse))?;
     let mut store = others.remove(0);

@@ -9,6 +9,7 @@ mod document;
 mod expand;
 mod files;
 mod fleet;
+mod forward;
 mod intake;
 mod kafka;
 mod limits;
@@ -27,6 +28,7 @@ mod web;
 
 pub use alert::AlertConfig;
 pub use document::ConfigError;
+pub use forward::NO_WAREHOUSE;
 pub use kafka::of_agent as kafka_of_agent;
 pub use mesh::{Discovery, MeshConfig, with_environment};
 pub use metlog_server::access::AccessConfig;
@@ -161,7 +163,8 @@ fn read_file(file: Option<&Path>, context: &Context) -> Result<Config, LoadError
 /// All problems in the text at once.
 pub fn from_text(file: &str, text: &str, context: &Context) -> Result<Config, ConfigError> {
     let document = Document::parse(file, text)?;
-    let config = read(&document, context);
+    let mut config = read(&document, context);
+    forward::apply(&document, &mut config);
     document.finish()?;
     Ok(config)
 }

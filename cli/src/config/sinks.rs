@@ -1,5 +1,5 @@
-//! The `[sink.graphite]`, `[sink.parquet]` and `[sink.http]` sections. The Parquet sink is always enabled; the others
-//! only if their address is set.
+//! The `[sink.graphite]`, `[sink.parquet]` and `[sink.http]` sections. The Parquet sink is enabled unless the host
+//! forwards; the others only if their address is set.
 use super::document::{Section, nearest};
 use super::values;
 use metlog_schemas::carbon::Naming;
@@ -28,6 +28,8 @@ pub struct SinksConfig {
     pub naming: Naming,
     /// The warehouse.
     pub parquet: ParquetConfig,
+    /// The gateways, if they are the store instead.
+    pub forward: Option<metlog_sink::forward::Config>,
     /// The HTTP document sink, if it has a URL.
     pub http: Option<http::Config>,
     /// Kafka; the sink is enabled if it has brokers.
@@ -64,10 +66,12 @@ impl std::fmt::Debug for ParquetConfig {
 /// remote store; without it the store is not checked.
 pub fn read(sink: &mut Section<'_>, data: &Path, environment: Option<&[(String, String)]>) -> SinksConfig {
     let (graphite, naming) = graphite(sink.section("graphite"));
+    let mut parquet = parquet(sink.section("parquet"), data, environment);
     SinksConfig {
         naming,
         graphite,
-        parquet: parquet(sink.section("parquet"), data, environment),
+        forward: super::forward::read(sink.section("forward"), &mut parquet.roll_after, &mut parquet.roll_bytes),
+        parquet,
         http: http(sink.section("http"), data),
         kafka: super::kafka::read(sink.section("kafka"), data),
     }

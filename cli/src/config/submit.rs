@@ -11,24 +11,30 @@ pub fn read(listener: &mut Section<'_>) -> SubmitConfig {
     let config = SubmitConfig {
         loggers: section.read("loggers", loggers).unwrap_or_default(),
         origins: section.read("origins", origins).unwrap_or_default(),
-        tokens: tokens(&mut section),
+        tokens: tokens(&mut section, "loggers", "[\"*\"] allows every logger", loggers),
     };
     section.finish();
     config
 }
 
-fn tokens(section: &mut Section<'_>) -> Vec<SubmitToken> {
+/// The `tokens` of a section. `key` says what each is valid for, and `hint` how to fill it in.
+pub fn tokens(
+    section: &mut Section<'_>,
+    key: &'static str,
+    hint: &str,
+    patterns: fn(&DeValue<'_>) -> Result<Vec<LoggerPattern>, String>,
+) -> Vec<SubmitToken> {
     let (mut tokens, mut names) = (Vec::new(), BTreeSet::new());
     for mut token in section.sections("tokens") {
         access::name(&mut token, &mut names);
         let sha256 = token.read("sha256", access::sha256);
         let expires = token.read("expires", access::time);
-        let patterns = token.read("loggers", loggers);
+        let patterns = token.read(key, patterns);
         if !token.has("sha256") {
             token.problem("sha256", "is required: generate it with `metlog token`");
         }
-        if !token.has("loggers") {
-            token.problem("loggers", "is required: [\"*\"] allows every logger");
+        if !token.has(key) {
+            token.problem(key, format!("is required: {hint}"));
         }
         // An invalid expiry must not mean no expiry.
         let is_usable = !token.has("expires") || expires.is_some();

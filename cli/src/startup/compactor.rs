@@ -56,6 +56,9 @@ pub fn start(
     host: CompactorHost,
     is_server: bool,
 ) -> Result<(watch::Receiver<WarehouseStatus>, watch::Receiver<MergeStatus>), Failure> {
+    if config.sinks.forward.is_some() {
+        return Ok((watch::channel(WarehouseStatus::default()).1, watch::channel(MergeStatus::default()).1));
+    }
     let (parquet, warehouse) = (&config.sinks.parquet, &config.warehouse);
     let (store, interval) = (open_warehouse(parquet)?, warehouse.interval);
     let (passes, mut finished) = mpsc::channel(1);

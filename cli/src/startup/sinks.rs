@@ -1,8 +1,9 @@
 //! Builds the concrete sinks from the configuration: the only place that names them.
-use crate::config::{Config, ParquetConfig, variables};
+use crate::config::{Config, NO_WAREHOUSE, ParquetConfig, variables};
 use crate::failure::Failure;
 use metlog_listener::{StartError, last_segment, lock_data};
 use metlog_sink::Sink;
+use metlog_sink::forward::{self, Forward};
 use metlog_sink::graphite::Graphite;
 use metlog_sink::http::Http;
 use metlog_sink::parquet::{Owner, Parquet};
@@ -16,11 +17,24 @@ pub fn open_warehouse(config: &ParquetConfig) -> Result<Store, Failure> {
     open_url(&config.url, &config.options)
 }
 
+/// The warehouse of a process that only writes. For a forwarding host it is an empty one.
+///
+/// # Errors
+/// Same as [`open_warehouse`].
+pub fn open_warehouse_if_any(config: &Config) -> Result<Store, Failure> {
+    if config.sinks.forward.is_some() { Ok(forward::empty_store()) } else { open_warehouse(&config.sinks.parquet) }
+}
+
 /// Opens the store at a URL, with options from the environment.
 ///
 /// # Errors
 /// Same as [`open_warehouse`].
 pub fn open_url(url: &str, options: &[(String, String)]) -> Result<Store, Failure> {
+    if url == NO_WAREHOUSE {
+        return Err(Failure::usage(
+            "a host with [sink.forward] has no warehouse: run `metlog listen`, and query elsewhere",
+        ));
+    }
     report_ignored_credentials(url, options);
     open_store(url, options, variables()).map_err(|error| Failure::usage(format!("sink.parquet: {error}")))
 }
@@ -46,6 +60,11 @@ pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<V
     let unusable = |source| Failure::failed(StartError::Data { folder: listener.data.clone(), source });
     let _lock = lock_data(&listener.data).map_err(unusable)?;
     let last_segment = last_segment(&listener.data).map_err(unusable)?;
+    if let Some(forward) = &config.sinks.forward {
+        let mut store = open_forward(forward, &listener.name)?;
+        listener.name = store.settle(&listener.data, last_segment).await.map_err(unusable)?.to_owned();
+        return with_others(store, config);
+    }
     let owner = Owner::settle(&listener.name, &listener.data, last_segment, &warehouse).await.map_err(unusable)?;
     listener.name = owner.name().to_owned();
     let store = Parquet::new(config.sinks.parquet.objects.clone(), warehouse).owned_by(owner);
@@ -57,10 +76,17 @@ pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<V
 /// # Errors
 /// If a sink refuses its configuration.
 pub fn open(config: &Config, warehouse: Store) -> Result<Vec<Box<dyn Sink>>, Failure> {
-    with_others(Parquet::new(config.sinks.parquet.objects.clone(), warehouse), config)
+    match &config.sinks.forward {
+        Some(forward) => with_others(open_forward(forward, &config.listener.name)?, config),
+        None => with_others(Parquet::new(config.sinks.parquet.objects.clone(), warehouse), config),
+    }
 }
 
-fn with_others(store: Parquet, config: &Config) -> Result<Vec<Box<dyn Sink>>, Failure> {
+fn open_forward(config: &forward::Config, name: &str) -> Result<Forward, Failure> {
+    Forward::new(config, name).map_err(|error| Failure::usage(format!("sink.forward: {error}")))
+}
+
+fn with_others(store: impl Sink + 'static, config: &Config) -> Result<Vec<Box<dyn Sink>>, Failure> {
     let (flush_interval, config) = (config.listener.statsd_windows.flush_interval, &config.sinks);
     let mut sinks: Vec<Box<dyn Sink>> = vec![Box::new(store)];
     if let Some(graphite) = &config.graphite {

@@ -103,6 +103,8 @@ pub struct Options {
     pub journald: Option<JournaldConfig>,
     /// Set to describe the containers in `files` with what the Kubernetes API knows about their pods.
     pub kubernetes: Option<KubernetesConfig>,
+    /// With any, the listener is a gateway at its `http` addresses. A token's `loggers` are the names of its hosts.
+    pub gateway_tokens: Vec<submit::SubmitToken>,
 }
 
 /// What to read of systemd's journal.

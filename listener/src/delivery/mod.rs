@@ -1,9 +1,13 @@
 //! Delivery: one task per sink, at that sink's own pace. A segment is retried until the sink has it or refuses it
 //! permanently; the journal keeps it until then.
+mod forward;
 mod probe;
+mod reports;
+
+pub use reports::Reports;
 
 use crate::journal::set_aside::Note;
-use crate::pipeline::{ClosedWindows, Outbox};
+use crate::pipeline::{ClosedWindows, Outbox, Syncer};
 use metlog_schemas::budget::Use;
 use metlog_schemas::table::{Table, TableMap};
 use metlog_sink::{Batch, Next, Receipt, Role, Sink, SinkError};
@@ -43,7 +47,7 @@ pub struct SinkState {
 pub type SinkStates = Arc<Mutex<BTreeMap<&'static str, SinkState>>>;
 
 /// Serves a sink until its task is aborted.
-pub async fn deliver(outbox: Arc<Outbox>, mut sink: Box<dyn Sink>, states: SinkStates) {
+pub async fn deliver(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dyn Sink>, states: SinkStates) {
     let mut progress = outbox.watch();
     let mut cursor = (0, 0);
     let mut probe = Probe::new();
@@ -51,7 +55,10 @@ pub async fn deliver(outbox: Arc<Outbox>, mut sink: Box<dyn Sink>, states: SinkS
         probe.run(&mut *sink, &states).await;
         progress.borrow_and_update();
         let served = match sink.role() {
-            Role::Store | Role::Copy => segment(&outbox, &mut *sink, &states).await,
+            Role::Store | Role::Copy => match sink.as_forward() {
+                Some(sink) => forward::segment(&outbox, &syncer, sink, &states).await,
+                None => segment(&outbox, &mut *sink, &states).await,
+            },
             Role::Windows => windows(&outbox, &mut *sink, &states, &mut cursor).await,
         };
         match served {
@@ -175,21 +182,34 @@ async fn pause(sink: &'static str, states: &SinkStates, why: impl ToString) {
 
 /// Retries a batch until the sink has it; an error means a permanent refusal.
 async fn write(sink: &mut dyn Sink, batch: &Batch, states: &SinkStates) -> Result<Receipt, SinkError> {
-    let mut wait = WAIT_MIN;
+    let mut backoff = Backoff::default();
     loop {
         let result = sink.write(batch).await;
         note(states, sink.name(), &result);
         match result {
             Ok(receipt) => return Ok(receipt),
             Err(error) if error.next == Next::SetAside => return Err(error),
-            Err(SinkError { next, message }) => {
-                tracing::warn!("{} is not available and will be retried: {message}", sink.name());
-                let asked = if let Next::Retry(after) = next { after } else { None };
-                // Jittered up to the bound, so that many listeners do not retry at once; never before the time requested.
-                tokio::time::sleep(asked.unwrap_or(WAIT_MIN) + wait.mul_f64(rand::random())).await;
-                wait = (wait * 2).min(WAIT_MAX);
-            }
+            Err(error) => backoff.wait(sink.name(), &error).await,
         }
+    }
+}
+
+/// The bound of the next wait between attempts.
+struct Backoff(Duration);
+
+impl Default for Backoff {
+    fn default() -> Backoff {
+        Backoff(WAIT_MIN)
+    }
+}
+
+impl Backoff {
+    async fn wait(&mut self, sink: &str, error: &SinkError) {
+        tracing::warn!("{sink} is not available and will be retried: {error}");
+        let asked = if let Next::Retry(after) = error.next { after } else { None };
+        // Jittered up to the bound, so that many listeners do not retry at once; never before the time requested.
+        tokio::time::sleep(asked.unwrap_or(WAIT_MIN) + self.0.mul_f64(rand::random())).await;
+        self.0 = (self.0 * 2).min(WAIT_MAX);
     }
 }
 

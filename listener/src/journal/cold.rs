@@ -21,8 +21,8 @@ pub struct Cold {
     segment: io::Result<File>,
     state: io::Result<File>,
     folder: PathBuf,
-    number: u64,
-    sealed: Option<Sealed>,
+    pub(super) number: u64,
+    pub(super) sealed: Option<Sealed>,
     /// The state, if it has no file of its own.
     made: OnceLock<Vec<u8>>,
 }
@@ -38,17 +38,34 @@ struct Description {
 impl Cold {
     /// Opens the files of a segment.
     pub(crate) fn open(folder: &Path, segment: &Segment) -> Cold {
+        Cold::in_folder(folder, segment.number, segment.sealed)
+    }
+
+    /// Opens the files of the segment with this number.
+    pub(crate) fn in_folder(folder: &Path, number: u64, sealed: Option<Sealed>) -> Cold {
         Cold {
-            segment: File::open(&segment.path),
-            state: File::open(state_file::path(folder, segment.number)),
+            segment: File::open(super::path(folder, number)),
+            state: File::open(state_file::path(folder, number)),
             folder: folder.to_owned(),
-            number: segment.number,
-            sealed: segment.sealed,
+            number,
+            sealed,
             made: OnceLock::new(),
         }
     }
 
-    fn state_bytes(&self) -> io::Result<u64> {
+    /// Opens a file of records that begins with an empty state.
+    pub(crate) fn stateless(file: &Path, number: u64, sealed: Sealed) -> io::Result<Cold> {
+        Ok(Cold {
+            segment: File::open(file),
+            state: Err(io::ErrorKind::NotFound.into()),
+            folder: PathBuf::new(),
+            number,
+            sealed: Some(sealed),
+            made: state_file::encode(&state_file::StateAt::default())?.into(),
+        })
+    }
+
+    pub(super) fn state_bytes(&self) -> io::Result<u64> {
         match &self.state {
             Ok(file) => Ok(file.metadata()?.len()),
             Err(_) => Ok(self.made().len() as u64),

@@ -10,6 +10,7 @@
 pub mod begin;
 pub(crate) mod cold;
 pub(crate) mod dump;
+pub(crate) mod envelope;
 pub(crate) mod ordered;
 pub(crate) mod reader;
 pub(crate) mod receipts;

@@ -2,6 +2,7 @@
 use crate::journal;
 use crate::journal::begin::Begin;
 use crate::ledger::Receipts;
+use metlog_sink::STORES;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -72,11 +73,25 @@ pub fn for_sinks(
         }
         (None, None) => Receipts::default(),
     };
+    if let Some(last) = last_stored(&receipts, store) {
+        receipts.sinks.insert(store.to_owned(), last);
+    }
     receipts.sinks.retain(|sink, _| sinks.contains(&sink.as_str()) || sink == store);
     for sink in sinks {
         receipts.sinks.entry((*sink).to_owned()).or_insert(before);
     }
     receipts
+}
+
+/// True if a receipt or a note of the sink `name` is for this store. Offering a new store what the former one has would
+/// count it as stored twice.
+pub fn is_same_store(name: &str, store: &str) -> bool {
+    name == store || STORES.contains(&name) && STORES.contains(&store)
+}
+
+/// The last segment that the store has.
+pub fn last_stored(receipts: &Receipts, store: &str) -> Option<u64> {
+    receipts.sinks.iter().find(|(name, _)| is_same_store(name, store)).map(|(_, last)| *last)
 }
 
 /// Where numbering begins in a new data folder: hundredths of a second since 1970. A folder that was lost and

@@ -4,6 +4,7 @@ use super::lock::{Rank, Ranked};
 use super::quota::SetAsideQuota;
 use super::writer::Writer;
 use crate::config::Config;
+use crate::journal::cold::Cold;
 use crate::journal::receipts::write_receipts;
 use crate::journal::replay::{self, Collected, Sealed};
 use crate::journal::segment::{Content, Segments};
@@ -142,6 +143,37 @@ impl Outbox {
                 Ok(kept)
             }
         }
+    }
+
+    /// A sealed segment's files.
+    ///
+    /// # Errors
+    /// If it no longer exists.
+    pub fn cold(&self, number: u64) -> io::Result<Cold> {
+        let sealed = self.sealed(number).ok_or(io::ErrorKind::NotFound)?;
+        Ok(Cold::in_folder(&self.writer.folder, number, Some(sealed)))
+    }
+
+    /// The facts that can be read back from a sealed segment.
+    ///
+    /// # Errors
+    /// If it cannot be read at all.
+    pub fn recount(&self, number: u64) -> io::Result<u64> {
+        Ok(replay::segment(&self.writer.folder, number, self.sealed(number), &mut replay::Discard)?.facts)
+    }
+
+    /// True if a sealed segment is known to have nothing for the store.
+    pub fn has_no_rows(&self, number: u64) -> bool {
+        self.segments.lock().get(number).is_some_and(|segment| {
+            let Content { rows, facts, .. } = &segment.content;
+            *facts == 0 && rows.as_ref().is_some_and(|rows| rows.iter().all(|(_, batches)| batches.is_empty()))
+        })
+    }
+
+    /// The last segment that the store has.
+    pub fn last_stored(&self) -> Option<u64> {
+        let segments = self.segments.lock();
+        segments.first_without(segments.store).checked_sub(1)
     }
 
     /// Records that a sink has a segment, or that it was `set_aside`; `unreadable` of its messages could not be read

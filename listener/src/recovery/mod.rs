@@ -227,7 +227,7 @@ fn on_disk(
                 continue;
             }
             None => {
-                let stored = receipts.as_ref().and_then(|receipts| receipts.sinks.get(store)).copied();
+                let stored = receipts.as_ref().and_then(|receipts| receipts::last_stored(receipts, store));
                 let receipts = receipts.clone().unwrap_or_default();
                 let stored = stored.unwrap_or_default();
                 reserve.with(|| heal(config, &receipts, stored, number, &path, list.back()))?

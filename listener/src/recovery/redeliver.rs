@@ -4,12 +4,13 @@
 //! could not read are stored under the listener's name plus `.recovered`.
 use super::lock;
 use crate::config::Config;
+use crate::journal::cold::Cold;
 use crate::journal::set_aside::Note;
-use crate::journal::{self, receipts, replay, state_file};
+use crate::journal::{self, envelope, receipts, replay, state_file};
 use crate::ledger::Receipts;
 use metlog_schemas::object_path::LISTENER_BYTES_MAX;
 use metlog_sink::set_aside::Redelivery;
-use metlog_sink::{Batch, Sink};
+use metlog_sink::{Batch, Sink, SinkError};
 use std::collections::HashSet;
 use std::fs;
 use std::io;
@@ -133,9 +134,10 @@ async fn segment(
     let (counted, before) = note.as_ref().map_or((0, 0), |note| (note.messages, note.stored));
     let recovered = facts.saturating_sub(before).min(counted);
     let mut stored = 0;
-    let is_for_store = note.as_ref().is_none_or(|note| note.sink == store.name());
+    let is_for_store = note.as_ref().is_none_or(|note| receipts::is_same_store(&note.sink, store.name()));
     if is_for_store {
-        if let Err(error) = store.write(&batch).await {
+        let cold = Cold::in_folder(&folder, number, note.as_ref().map(|note| note.sealed));
+        if let Err(error) = write(store, &batch, &cold, facts).await {
             return Ok(left(error));
         }
         let name = journal::file_name(number);
@@ -172,6 +174,13 @@ async fn segment(
     Ok(Redelivered { file: PathBuf::new(), stored, left: None })
 }
 
+/// Gives the store a segment with this many messages, as rows or as its files.
+async fn write(store: &mut dyn Sink, batch: &Batch, cold: &Cold, messages: u64) -> Result<(), SinkError> {
+    let Some(forward) = store.as_forward() else { return store.write(batch).await.map(drop) };
+    let envelope = envelope::pack(cold, &batch.listener, messages).map_err(SinkError::retry)?;
+    forward.send(envelope.into(), messages).await.map_err(SinkError::retry)
+}
+
 /// Writes a segment to the sink with this name. Returns why that failed, if it did.
 async fn offer(batch: &Batch, name: &str, sinks: &mut [Box<dyn Sink>]) -> Option<String> {
     let why = match sinks.iter_mut().find(|sink| sink.name() == name) {
@@ -204,7 +213,9 @@ async fn newer(
     let name = &config.name[..config.name.len().min(LISTENER_BYTES_MAX - RECOVERED.len())];
     let listener = format!("{name}{RECOVERED}").into();
     let batch = Batch { listener, segment: number, rows: found.rows, windows: found.windows };
-    if let Err(error) = store.write(&batch).await {
+    let next = &replayed.ordered.aggregator;
+    let sealed = replay::Sealed { until: next.window_end(), serial: next.window_serial(), by_start: true };
+    if let Err(error) = write(store, &batch, &Cold::stateless(file, number, sealed)?, replayed.facts).await {
         return Ok(left(error));
     }
     let records = replayed.records;

@@ -45,7 +45,7 @@ impl Listener {
         self.intake_metrics(&mut text);
         self.sink_metrics(&mut text);
         self.memory_metrics(&mut text);
-        text.finish()
+        text.finish() + &self.inner.gateway.as_ref().map(|gateway| gateway.metrics_text()).unwrap_or_default()
     }
 
     fn ledger_metrics(&self, text: &mut Exposition) {

@@ -18,7 +18,11 @@ fn parts() -> impl Iterator<Item = Description> {
     let fleet = [crate::fleet::OPENAPI, crate::tail::OPENAPI, crate::status::ALERTS_OPENAPI];
     let query =
         [sql::OPENAPI, filter::OPENAPI, metlog_promql::OPENAPI, graphite::OPENAPI, jaeger::OPENAPI, zipkin::OPENAPI];
-    own.into_iter().chain(fleet).chain(query).chain(metlog_listener::OPENAPI).chain([metlog_listener::SHIPPERS_OPENAPI])
+    own.into_iter()
+        .chain(fleet)
+        .chain(query)
+        .chain(metlog_listener::OPENAPI)
+        .chain([metlog_listener::SHIPPERS_OPENAPI, metlog_listener::GATEWAY_OPENAPI])
 }
 
 static DOCUMENT: LazyLock<String> = LazyLock::new(|| {

@@ -10,9 +10,10 @@ mod encode;
 mod marker;
 mod objects;
 mod order;
-mod owner;
+pub(crate) mod owner;
 mod probe;
 mod put;
+mod relay;
 mod summaries;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,10 @@ mod write;
 pub use crate::compat::parquet::*;
 pub use metlog_store::parquet::Config;
 pub use owner::Owner;
+#[doc(hidden)]
+pub use owner::{ClaimError, Stored};
+#[doc(hidden)]
+pub use relay::{Host, Presence, Relay};
 
 use crate::{Batch, Receipt, Role, Sink, SinkError, in_background};
 use bytes::Bytes;
@@ -198,5 +203,9 @@ impl Sink for Parquet {
             self.probe.run(&self.writer).await?;
             self.confirm_owner().await
         })
+    }
+
+    fn relay(&self) -> Option<Relay> {
+        Some(Relay::new(self.config.clone(), self.writer.store().clone(), self.marks_new))
     }
 }

@@ -18,6 +18,9 @@ use std::time::Duration;
 /// Objects larger than this many bytes are uploaded in parts of this size.
 const PART_BYTES: usize = 16 * 1024 * 1024;
 
+/// The number in the unfinished files of a writer that has its keys to itself.
+const ONLY_WRITER: u32 = 1;
+
 /// Puts objects into a store.
 #[derive(Debug, Clone)]
 pub struct ObjectWriter {
@@ -25,12 +28,19 @@ pub struct ObjectWriter {
     timeout: Duration,
     /// Held while writing a file, since an abandoned write may still be running when it is retried.
     writing: Arc<Mutex<()>>,
+    /// Ends the names of its unfinished files.
+    number: u32,
 }
 
 impl ObjectWriter {
     /// `timeout` applies per object.
     pub fn new(store: Store, timeout: Duration) -> ObjectWriter {
-        ObjectWriter { store, timeout, writing: Arc::default() }
+        ObjectWriter { store, timeout, writing: Arc::default(), number: ONLY_WRITER }
+    }
+
+    /// For keys that another writer may put at the same time. Sharing an unfinished file would mix their bytes.
+    pub fn among_others(store: Store, timeout: Duration) -> ObjectWriter {
+        ObjectWriter { number: rand::random_range(ONLY_WRITER + 1..=u32::MAX), ..ObjectWriter::new(store, timeout) }
     }
 
     /// True if a warehouse folder contains anything.
@@ -79,14 +89,14 @@ impl ObjectWriter {
     }
 
     async fn put_file(&self, path: PathBuf, bytes: Bytes) -> Result<(), SinkError> {
-        let writing = self.writing.clone();
+        let (writing, number) = (self.writing.clone(), self.number);
         let write = move || {
             let _writing = match writing.try_lock() {
                 Ok(writing) => writing,
                 Err(TryLockError::Poisoned(writing)) => writing.into_inner(),
                 Err(TryLockError::WouldBlock) => return Err(SinkError::retry("the last file is still being written")),
             };
-            put_file(&path, &bytes).map_err(SinkError::retry)
+            put_file(&path, number, &bytes).map_err(SinkError::retry)
         };
         tokio::task::spawn_blocking(write).await.map_err(SinkError::retry)?
     }
@@ -132,19 +142,21 @@ fn sink_error(error: Error) -> SinkError {
 }
 
 /// The temporary name starts with a dot, which Spark and Hive skip, and lacks the extension that readers expect;
-/// `object_store` does not list names ending in `#` and a number. Every attempt uses the same name, so a killed
-/// process's leftovers are reused by the next.
-fn put_file(path: &std::path::Path, bytes: &[u8]) -> io::Result<()> {
+/// `object_store` does not list names ending in `#` and a number. A key's only writer always uses the same name, so a
+/// killed process's leftovers are reused by the next.
+fn put_file(path: &std::path::Path, number: u32, bytes: &[u8]) -> io::Result<()> {
     let (Some(folder), Some(name)) = (path.parent(), path.file_name()) else {
         return Err(io::ErrorKind::InvalidInput.into());
     };
     make_folder(folder)?;
-    let unfinished = folder.join(format!(".{}#1", name.to_string_lossy()));
+    let unfinished = folder.join(format!(".{}#{number}", name.to_string_lossy()));
     let mut file = File::create(&unfinished)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
+    let written = file.write_all(bytes).and_then(|()| file.sync_all());
     drop(file);
-    std::fs::rename(&unfinished, path)?;
+    if let Err(error) = written.and_then(|()| std::fs::rename(&unfinished, path)) {
+        let _ = std::fs::remove_file(&unfinished);
+        return Err(error);
+    }
     File::open(folder)?.sync_all()
 }
 

@@ -47,7 +47,8 @@ fn serve_until_stopped(
 ) -> Result<(), Failure> {
     let mut config = config::load(options.config.as_deref(), options.data.as_deref(), addresses)?;
     let runtime = Runtime::new().map_err(Failure::failed)?;
-    let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
+    let warehouse =
+        if has_sql { sinks::open_warehouse(&config.sinks.parquet) } else { sinks::open_warehouse_if_any(&config) }?;
     let directory = warehouse.folder.clone();
     let needs_history = is_demo && demo::history::is_wanted(&config, directory.as_deref());
     let server = runtime.block_on(server::bind(&config))?;

@@ -30,7 +30,10 @@ fn register_one(path: &[&str], text: &str) {
         }
         ["sink", "parquet", "options", name] | ["sink", "kafka", "properties", .., name] => register_option(name, text),
         ["sink", "parquet", "url"] => register_option("url", text),
-        ["sink", "http", "url"] | ["alert", "webhook"] | ["alert", "receivers", "url"] => register_url(text),
+        ["sink", "http", "url"]
+        | ["sink", "forward", "gateways"]
+        | ["alert", "webhook"]
+        | ["alert", "receivers", "url"] => register_url(text),
         [.., "token" | "bearer_token" | "password"] | ["listener", "keys", _] | ["privacy", "rules", "key"] => {
             register(text);
         }
@@ -48,6 +51,7 @@ mod tests {
             "sink.http.url = 'https://ann:MARKER1@h/no-uuid?key=MARKER2'",
             "sink.http.url = 'htps:/h/in/MARKER003/{uuid}'",
             "sink.http.bearer_token = 4711471101",
+            "sink.forward = { gateways = ['https://ann:MARKER11@h'], token = 4711471108 }",
             "sink.http.headers.x-team = 4711471102",
             "sink.parquet.url = 'https://a.example/logs?sv=1&sig=MARKER4'",
             "sink.parquet = { url = 's3://b', options.secret_access_key = 4711471103 }",

@@ -9,6 +9,7 @@ use metlog_schemas::object_path::{ObjectPath, Partition};
 use metlog_schemas::table::Table;
 use metlog_schemas::time::Hour;
 use object_store::{Error, ObjectStore, ObjectStoreExt};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -18,7 +19,8 @@ const DIRECTORY: &str = "_owners";
 const SEARCH_TIME: Duration = Duration::from_millis(1_500);
 
 /// What the data directory has stored under the name so far.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Stored {
     /// The directory is new.
     Nothing,
@@ -31,10 +33,13 @@ pub enum Stored {
 /// Why a name was not granted.
 #[derive(Debug, thiserror::Error)]
 pub enum ClaimError {
+    /// It is not this directory's.
     #[error("another data directory uses it in this warehouse")]
     Taken,
+    /// A permission is missing.
     #[error("{0}")]
     Denied(String),
+    /// It cannot be told now.
     #[error("{0}")]
     Unavailable(String),
 }
@@ -68,6 +73,22 @@ impl Claim<'_> {
         tokio::time::timeout(timeout, self.compete(stored)).await.map_err(late)?
     }
 
+    /// Succeeds if the name is this directory's already.
+    pub async fn verify(&self) -> Result<(), ClaimError> {
+        match self.is_owner().await {
+            Ok(true) => Ok(()),
+            Ok(false) | Err(Error::NotFound { .. }) => Err(ClaimError::Taken),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn is_owner(&self) -> Result<bool, Error> {
+        let store = self.writer.store();
+        let object = store.objects.get(&store.path(&format!("{DIRECTORY}/{}/owner.json", self.name))).await?;
+        let found: Value = serde_json::from_slice(&object.bytes().await?).unwrap_or_default();
+        Ok(found["id"] == self.id)
+    }
+
     async fn compete(&self, stored: Stored) -> Result<(), ClaimError> {
         let store = self.writer.store();
         let directory = format!("{DIRECTORY}/{}", self.name);
@@ -75,11 +96,9 @@ impl Claim<'_> {
         let list = || {
             store.objects.list(Some(&store.path(&directory))).map_ok(|object| object.location).try_collect::<Vec<_>>()
         };
-        match store.objects.get(&store.path(&owner)).await {
-            Ok(object) => {
-                let found: Value = serde_json::from_slice(&object.bytes().await?).unwrap_or_default();
-                return if found["id"] == self.id { Ok(()) } else { Err(ClaimError::Taken) };
-            }
+        match self.is_owner().await {
+            Ok(true) => return Ok(()),
+            Ok(false) => return Err(ClaimError::Taken),
             Err(Error::NotFound { .. }) => (),
             // S3 responds with 403 for a missing object if the permission to list is limited to a prefix.
             Err(Error::PermissionDenied { .. })

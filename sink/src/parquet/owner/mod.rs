@@ -8,24 +8,23 @@
 //! The name is settled before intake starts and stays the same while the process runs, because queries and retries rely on it.
 mod claim;
 mod record;
+mod registry;
 #[cfg(test)]
 mod tests;
 
+pub(super) use claim::Claim;
+pub use claim::{ClaimError, Stored};
+pub(super) use record::is_id;
+pub(crate) use registry::{REMOTE_TIMEOUT, Registry};
+
 use super::put::ObjectWriter;
 use crate::SinkError;
-use claim::{Claim, ClaimError, Stored};
 use metlog_schemas::object_path::LISTENER_BYTES_MAX;
 use metlog_store::Store;
-use object_store::ObjectStoreExt;
 use record::Record;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-/// The longest that a remote store can delay a start.
-const REMOTE_TIMEOUT: Duration = Duration::from_secs(3);
-/// A local directory is only ever slow to sync, which is no reason to give up a name.
-const LOCAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Leaves room for the ID, and for the `.recovered` that the listener may append in turn.
 const STEM_BYTES_MAX: usize = LISTENER_BYTES_MAX - 1 - record::ID_DIGITS - ".recovered".len();
 
@@ -49,11 +48,20 @@ impl Owner {
     /// # Errors
     /// If the data directory cannot be read or written.
     pub async fn settle(name: &str, data: &Path, last_segment: Option<u64>, store: &Store) -> io::Result<Owner> {
-        let wanted = visible_to_hive(name);
-        let warehouse = format!("{}/{}", store.objects, store.prefix);
+        Owner::settle_in(name, data, last_segment, &ObjectWriter::new(store.clone(), registry::timeout(store))).await
+    }
+
+    /// Like [`Owner::settle`], in any registry.
+    pub(crate) async fn settle_in(
+        name: &str,
+        data: &Path,
+        last_segment: Option<u64>,
+        registry: &impl Registry,
+    ) -> io::Result<Owner> {
+        let (wanted, warehouse) = (visible_to_hive(name), registry.warehouse());
         let found = Record::read(data)?;
         // A copy that brought its warehouse along shares nothing with the original.
-        let has_warehouse = store.folder.as_ref().zip(data.canonicalize().ok()).is_some_and(|(w, d)| w.starts_with(d));
+        let has_warehouse = registry.folder().zip(data.canonicalize().ok()).is_some_and(|(w, d)| w.starts_with(d));
         let record = match found {
             Some((record, is_copy)) if !is_copy || has_warehouse => record,
             Some(_) => {
@@ -67,7 +75,7 @@ impl Owner {
             }
             None => Record::new(String::new()),
         };
-        let own = format!("{}.{}", &wanted[..wanted.floor_char_boundary(STEM_BYTES_MAX)], record.id);
+        let own = unique_name(&wanted, &record.id);
         let is_in_use = record.name == wanted;
         let stored = match (is_in_use, last_segment) {
             (true, Some(last)) => Stored::UpTo(last),
@@ -81,10 +89,9 @@ impl Owner {
         }
         let was_own =
             owner.record.warehouse.as_ref() == Some(&warehouse) || owner.record.name.ends_with(&owner.record.id);
-        let former = was_own.then(|| store.path(&format!("listeners/{}.json", owner.record.name)));
-        let writer = ObjectWriter::new(store.clone(), timeout(store));
-        let claim = Claim { writer: &writer, name: &wanted, id: &owner.record.id };
-        (owner.record.name, owner.record.warehouse) = match claim.acquire(stored, timeout(store)).await {
+        let former = was_own.then(|| owner.record.name.clone());
+        let claimed = registry.acquire(&wanted, &owner.record.id, stored, false).await;
+        (owner.record.name, owner.record.warehouse) = match claimed {
             Ok(()) => (wanted, Some(warehouse)),
             // A segment may be partly stored under this name, and its retry must overwrite that part.
             Err(ClaimError::Unavailable(_)) if is_in_use => {
@@ -101,7 +108,7 @@ impl Owner {
         owner.record.write(data)?;
         // Its announcement under the former name would count its ledger twice, and look like a listener that is down.
         if let Some(former) = former {
-            let _ = tokio::time::timeout(timeout(store), store.objects.delete(&former)).await;
+            registry.withdraw(&former, &owner.record.id).await;
         }
         Ok(Owner { is_confirmed: true, ..owner })
     }
@@ -111,16 +118,25 @@ impl Owner {
         &self.record.name
     }
 
+    /// The data directory's ID.
+    pub(crate) fn id(&self) -> &str {
+        &self.record.id
+    }
+
+    /// Makes [`Owner::confirm`] claim the name again, unless it needs no claim.
+    pub(crate) fn doubt(&mut self) {
+        self.is_confirmed = self.record.name.ends_with(&self.record.id);
+    }
+
     /// Checks the claim before this process stores anything, if [`Owner::settle`] did not.
-    pub(super) async fn confirm(&mut self, writer: &ObjectWriter) -> Result<(), SinkError> {
+    pub(crate) async fn confirm(&mut self, registry: &impl Registry) -> Result<(), SinkError> {
         if self.is_confirmed {
             return Ok(());
         }
         let (name, was_granted) = (&self.record.name, self.record.warehouse.is_some());
         // A name that was granted is used even while it cannot be confirmed.
-        let (stored, limit) =
-            if was_granted { (Stored::Unknown, timeout(writer.store())) } else { (self.stored, writer.timeout()) };
-        let message = match (Claim { writer, name, id: &self.record.id }).acquire(stored, limit).await {
+        let stored = if was_granted { Stored::Unknown } else { self.stored };
+        let message = match registry.acquire(name, &self.record.id, stored, !was_granted).await {
             Ok(()) => {
                 self.is_confirmed = true;
                 return Ok(());
@@ -137,12 +153,13 @@ impl Owner {
     }
 }
 
-fn timeout(store: &Store) -> Duration {
-    if store.folder.is_some() { LOCAL_TIMEOUT } else { REMOTE_TIMEOUT }
+/// The name of a directory that cannot have the one it wants.
+pub(super) fn unique_name(wanted: &str, id: &str) -> String {
+    format!("{}.{id}", &wanted[..wanted.floor_char_boundary(STEM_BYTES_MAX)])
 }
 
 /// Hive, Spark and Trino skip files whose names start with `_` or `.`.
-fn visible_to_hive(name: &str) -> String {
+pub(super) fn visible_to_hive(name: &str) -> String {
     let prefix = if name.starts_with(['_', '.']) { "listener" } else { "" };
     prefix.chars().chain(name.chars()).take(LISTENER_BYTES_MAX).collect()
 }

@@ -10,6 +10,11 @@ const FILE: &str = "owner.json";
 /// Hexadecimal digits of an ID.
 pub const ID_DIGITS: usize = 12;
 
+/// True for what [`Record::new`] makes.
+pub fn is_id(id: &str) -> bool {
+    id.len() == ID_DIGITS && id.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
 /// What a data directory knows about its name.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Record {
@@ -59,7 +64,6 @@ impl Record {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             read => read?,
         };
-        let is_id = |id: &str| id.len() == ID_DIGITS && id.bytes().all(|byte| byte.is_ascii_hexdigit());
         let Some(saved) = serde_json::from_slice::<Saved>(&bytes).ok().filter(|saved| is_id(&saved.record.id)) else {
             tracing::error!("{} is damaged; the data directory gets a new ID", path.display());
             return Ok(None);

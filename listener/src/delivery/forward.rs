@@ -1,0 +1,91 @@
+//! Delivery to gateways: segments go as the journal has them, and are not decoded here unless a gateway disagrees about
+//! their content.
+use super::{Backoff, SinkStates, blocking, note, pass_over, set_aside};
+use crate::journal::envelope;
+use crate::pipeline::{Outbox, Syncer};
+use bytes::Bytes;
+use metlog_schemas::budget::Use;
+use metlog_sink::forward::protocol::Kind;
+use metlog_sink::forward::{Forward, NAME};
+use metlog_sink::{Receipt, SinkError};
+use std::io;
+use std::sync::Arc;
+
+/// Forwards the next sealed segment; false if there is none.
+pub async fn segment(
+    outbox: &Arc<Outbox>,
+    syncer: &Arc<Syncer>,
+    sink: &mut Forward,
+    states: &SinkStates,
+) -> io::Result<bool> {
+    let Some(number) = outbox.next_segment(NAME) else { return Ok(false) };
+    let expected = outbox.expected(number);
+    let (is_refused, unreadable) = match send(outbox, syncer, number, sink, states).await {
+        Ok(Ok(stored)) => (false, expected.saturating_sub(stored)),
+        Ok(Err(error)) => {
+            set_aside(outbox, number, NAME, expected, &format!("every gateway refused it: {error}"))?;
+            (true, 0)
+        }
+        Err(error) => return pass_over(outbox, NAME, number, error).await,
+    };
+    if unreadable > 0 {
+        set_aside(outbox, number, NAME, unreadable, "some of its records cannot be read back")?;
+        crate::lock(states).entry(NAME).or_default().set_aside += unreadable;
+    }
+    blocking(outbox, move |outbox| outbox.acknowledge(NAME, number, is_refused, unreadable)).await?;
+    Ok(true)
+}
+
+/// Retries until a gateway has stored the segment, and returns how many messages that were. The outer error is the
+/// journal's, and the inner one a permanent refusal.
+async fn send(
+    outbox: &Arc<Outbox>,
+    syncer: &Arc<Syncer>,
+    number: u64,
+    sink: &mut Forward,
+    states: &SinkStates,
+) -> io::Result<Result<u64, SinkError>> {
+    // Every start and stop seals one, and must not wait for a gateway because of it.
+    if outbox.has_no_rows(number) {
+        return Ok(Ok(0));
+    }
+    let packed = |messages| {
+        let syncer = syncer.clone();
+        blocking(outbox, move |outbox| pack(outbox, &syncer, number, messages).map(Bytes::from))
+    };
+    let (mut messages, mut is_recounted, mut backoff) = (outbox.expected(number), false, Backoff::default());
+    let mut envelope = packed(messages).await?;
+    let _charged = outbox.config().budget.charge(Use::Sinks, envelope.len() as u64);
+    loop {
+        let Err(refused) = sink.send(envelope.clone(), messages).await else {
+            note(states, NAME, &Ok(Receipt { written: messages, set_aside: 0 }));
+            return Ok(Ok(messages));
+        };
+        // Either the file is damaged, or the gateway is too old for it. Only the first is a reason to go on without a part.
+        if refused.kinds.contains(&Kind::Undecodable) && !std::mem::replace(&mut is_recounted, true) {
+            let readable = blocking(outbox, move |outbox| outbox.recount(number)).await?;
+            if readable != messages {
+                (messages, envelope) = (readable, packed(readable).await?);
+                continue;
+            }
+        }
+        if refused.kinds.iter().all(|kind| *kind == Kind::Unstorable) {
+            let error = SinkError::set_aside(refused);
+            note(states, NAME, &Err(error.clone()));
+            return Ok(Err(error));
+        }
+        let error = SinkError::retry(refused);
+        note(states, NAME, &Err(error.clone()));
+        backoff.wait(NAME, &error).await;
+    }
+}
+
+/// The envelope of a sealed segment.
+///
+/// A gateway may finish an attempt after the host has restarted and had the segment stored again, so both must have the
+/// same content. Without the sync, a power cut could change where the segment ends.
+fn pack(outbox: &Outbox, syncer: &Syncer, number: u64, messages: u64) -> io::Result<Vec<u8>> {
+    // A disk that cannot sync is reported elsewhere, and is all the more reason to get the segment off it.
+    syncer.sync();
+    envelope::pack(&outbox.cold(number)?, &outbox.config().name, messages)
+}

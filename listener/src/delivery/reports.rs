@@ -1,0 +1,75 @@
+//! A forwarding host's reports to the fleet. Nobody can connect to it, so it sends its ledger through its gateways.
+use crate::pipeline::Pipeline;
+use metlog_schemas::fleet::Report;
+use metlog_sink::forward::{NAME, Reporter};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+/// The longest wait after a report has failed.
+const RETRY_AFTER: Duration = Duration::from_secs(15);
+/// The longest that gateways can delay a stop.
+const STOP_WAIT: Duration = Duration::from_secs(5);
+
+/// Reports until it is stopped or dropped.
+pub struct Reports {
+    stop: oneshot::Sender<()>,
+    task: JoinHandle<()>,
+}
+
+impl Reports {
+    pub fn start(reporter: Reporter, pipeline: Arc<Pipeline>, runtime: &Handle) -> Reports {
+        let (stop, mut stopped) = oneshot::channel();
+        let task = runtime.spawn(async move {
+            let mut is_failing = false;
+            loop {
+                // Never interrupted by the stop: it could then overwrite the last report.
+                is_failing = !send(&reporter, &pipeline, false, is_failing).await;
+                tokio::select! {
+                    () = sleep(if is_failing { reporter.interval.min(RETRY_AFTER) } else { reporter.interval }) => (),
+                    stopped = &mut stopped => {
+                        if stopped.is_ok() {
+                            send(&reporter, &pipeline, true, false).await;
+                        }
+                        return;
+                    }
+                }
+            }
+        });
+        Reports { stop, task }
+    }
+
+    /// Reports that the listener has stopped, with its final ledger.
+    pub async fn stop(mut self) {
+        let _ = self.stop.send(());
+        if timeout(STOP_WAIT, &mut self.task).await.is_err() {
+            self.task.abort();
+            tracing::warn!("no gateway is responding, so the fleet will report this listener as down");
+        }
+    }
+}
+
+async fn send(reporter: &Reporter, pipeline: &Arc<Pipeline>, stopped: bool, is_quiet: bool) -> bool {
+    let pipeline = pipeline.clone();
+    let Ok(report) = tokio::task::spawn_blocking(move || report(&pipeline)).await else { return false };
+    let sent = reporter.send(report, stopped).await;
+    if let (Err(refused), false) = (&sent, is_quiet) {
+        tracing::warn!("cannot announce this listener to the fleet: {refused}");
+    }
+    sent.is_ok()
+}
+
+fn report(pipeline: &Pipeline) -> Report {
+    let (ledger, backlog) = (pipeline.ledger(), pipeline.outbox.backlog());
+    let sealed_at = backlog.into_iter().find(|(sink, _)| sink == NAME).and_then(|(_, (_, sealed_at))| sealed_at);
+    Report {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        // A new journal does not start at zero.
+        stored_segment: pipeline.outbox.last_stored().filter(|_| ledger.stored > 0),
+        lag_seconds: sealed_at.map_or(0, |at| crate::clock::wall().saturating_sub(at).max(0)) as f64 / 1e6,
+        ledger,
+    }
+}

@@ -1,0 +1,101 @@
+//! Turns an envelope into rows, within its room. No setting of the gateway takes part: the segment carries its own.
+use super::memory::Room;
+use super::refusal::Refusal;
+use crate::journal::envelope::{Label, Opened};
+use crate::journal::replay::{self, Collector};
+use crate::journal::state_file;
+use arrow::array::RecordBatch;
+use metlog_schemas::table::{Table, TableMap};
+use metlog_schemas::window::Window;
+use metlog_sink::Batch;
+use std::cell::Cell;
+use std::io::{self, Cursor, Read, Seek, SeekFrom};
+use std::sync::Arc;
+
+/// Rows take their own memory, and up to as much again for their order and their encoded object.
+const ROW_COPIES: u64 = 2;
+/// A decoded state's size, as a multiple of its file's.
+const STATE_COPIES: u64 = 8;
+/// Approximate memory of a series while its segment is replayed.
+const SERIES_BYTES: u64 = 512;
+
+/// The batch in an envelope, and its number of messages. `allow` judges the label before anything else is read.
+pub fn decode(
+    envelope: Vec<u8>,
+    room: &mut Room,
+    allow: impl FnOnce(&Label) -> Result<(), Refusal>,
+) -> Result<(Batch, u64), Refusal> {
+    let opened = Opened::new(&envelope).map_err(Refusal::damaged)?;
+    let label = opened.label.clone();
+    allow(&label)?;
+    let input = label.bytes.saturating_add(label.state_bytes.saturating_mul(STATE_COPIES));
+    room.reach(input.saturating_add(envelope.capacity() as u64))?;
+    let content = opened.content().map_err(Refusal::damaged)?;
+    drop(envelope);
+    let (state, segment) = content.split_at(label.state_bytes as usize);
+    let state = replay::state_in(segment).or_else(|| state_file::decode(state));
+    let state = state.ok_or_else(|| Refusal::Unreadable("its start state is invalid".to_owned()))?;
+    let is_full = Cell::new(false);
+    let mut rows = Rows { rows: TableMap::default(), room, bytes: input, series: 0, refusal: None, is_full: &is_full };
+    let replayed =
+        replay::replay(Until { source: Cursor::new(segment), is_full: &is_full }, state, label.sealed, &mut rows);
+    if let Some(refusal) = rows.refusal {
+        return Err(refusal);
+    }
+    match replayed.map_err(|error| Refusal::Unreadable(error.to_string()))?.facts {
+        read if read != label.messages => Err(Refusal::Miscounted { read, counted: label.messages }),
+        // The store needs no windows: their rows are in `metrics`.
+        read => Ok((
+            Batch { listener: label.listener.into(), segment: label.segment, rows: rows.rows, windows: vec![] },
+            read,
+        )),
+    }
+}
+
+/// Keeps rows for as long as the room grows with them.
+struct Rows<'r> {
+    rows: TableMap<Vec<RecordBatch>>,
+    room: &'r mut Room,
+    bytes: u64,
+    /// The most that any window has had.
+    series: u64,
+    refusal: Option<Refusal>,
+    is_full: &'r Cell<bool>,
+}
+
+impl Collector for Rows<'_> {
+    fn rows(&mut self, table: Table, batch: RecordBatch) {
+        if self.is_full.get() {
+            return;
+        }
+        if batch.num_rows() > 0 {
+            self.bytes += ROW_COPIES * batch.get_array_memory_size() as u64;
+            self.rows[table].push(batch);
+        }
+        self.refusal = self.room.reach(self.bytes + self.series * SERIES_BYTES).err();
+        self.is_full.set(self.refusal.is_some());
+    }
+
+    fn window(&mut self, window: Arc<Window>, rows: RecordBatch) {
+        self.series = self.series.max(window.rows.len() as u64);
+        self.rows(Table::Metrics, rows);
+    }
+}
+
+/// Ends a replay early, which its collector cannot do.
+struct Until<'r> {
+    source: Cursor<&'r [u8]>,
+    is_full: &'r Cell<bool>,
+}
+
+impl Read for Until<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.is_full.get() { Err(io::ErrorKind::OutOfMemory.into()) } else { self.source.read(buffer) }
+    }
+}
+
+impl Seek for Until<'_> {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.source.seek(to)
+    }
+}

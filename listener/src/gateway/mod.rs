@@ -1,0 +1,119 @@
+//! A listener as a gateway: it stores the segments of forwarding hosts under their names, and only then responds.
+//!
+//! Their messages pass neither its journal nor its ledger. Until it responds they are held in the host's, so a gateway
+//! has nothing to lose, and any other can take over.
+mod decode;
+mod memory;
+mod refusal;
+mod routes;
+
+pub use routes::{OPENAPI, router};
+
+use crate::config::submit::{SubmitConfig, SubmitToken};
+use crate::lock;
+use memory::{Memory, Room};
+use metlog_schemas::budget::Budget;
+use metlog_sink::forward::protocol::Kind;
+use metlog_sink::parquet::{Host, Relay};
+use refusal::{KINDS, Refusal};
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+use tokio::sync::Semaphore;
+
+/// Segments that are decoded or stored at a time. Most of them wait for the store.
+const SEGMENTS_MAX: usize = 16;
+/// Each kind of refusal is logged at most this often.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// See the module.
+#[derive(Debug)]
+pub struct Gateway {
+    relay: Relay,
+    /// Its tokens are for hosts' names instead of loggers.
+    tokens: SubmitConfig,
+    memory: Memory,
+    turns: Arc<Semaphore>,
+    counts: Mutex<Counts>,
+}
+
+/// Since the process started. A retry counts again.
+#[derive(Debug, Default)]
+struct Counts {
+    segments: u64,
+    messages: u64,
+    /// How many, and when one was last logged.
+    refused: BTreeMap<Kind, (u64, Option<Instant>)>,
+}
+
+impl Gateway {
+    pub fn new(relay: Relay, tokens: Vec<SubmitToken>, budget: &Budget) -> Arc<Gateway> {
+        let (tokens, turns) = (SubmitConfig { tokens, ..SubmitConfig::default() }, Semaphore::new(SEGMENTS_MAX));
+        Arc::new(Gateway { relay, tokens, memory: Memory::new(budget), turns: turns.into(), counts: Mutex::default() })
+    }
+
+    /// Memory for a request, which grows with it.
+    pub(crate) fn room(&self) -> Room {
+        self.memory.room()
+    }
+
+    /// Stores the segment in an envelope, and returns its number of messages.
+    pub(crate) async fn store(self: Arc<Self>, host: Host, envelope: Vec<u8>, mut room: Room) -> Result<u64, Refusal> {
+        let turn = self.turns.clone().acquire_owned().await.map_err(|_| Refusal::Busy)?;
+        let work = async move {
+            let (_turn, of) = (turn, host.clone());
+            let decoding = tokio::task::spawn_blocking(move || {
+                let decoded = decode::decode(envelope, &mut room, |label| needs_claim(&of, &label.listener).map(drop));
+                (decoded, room)
+            });
+            let (decoded, _room) = decoding.await.map_err(|error| Refusal::Unreadable(error.to_string()))?;
+            let (batch, messages) = decoded?;
+            self.admit(&host, &batch.listener).await?;
+            self.relay.store(&batch).await?;
+            let mut counts = lock(&self.counts);
+            counts.segments += 1;
+            counts.messages += messages;
+            Ok(messages)
+        };
+        // Its threads would go on after the host has hung up, so its memory must stay reserved too.
+        tokio::spawn(work).await.map_err(|error| Refusal::Store(metlog_sink::SinkError::retry(error)))?
+    }
+
+    /// Checks that a host may write as `listener`.
+    async fn admit(&self, host: &Host, listener: &str) -> Result<(), Refusal> {
+        if needs_claim(host, listener)? {
+            self.relay.verify(host).await?;
+        }
+        Ok(())
+    }
+
+    fn note(&self, name: &str, refusal: &Refusal) {
+        let mut counts = lock(&self.counts);
+        let (count, logged) = counts.refused.entry(refusal.kind()).or_default();
+        *count += 1;
+        if logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            *logged = Some(Instant::now());
+            let name: String = name.chars().take(metlog_schemas::object_path::LISTENER_BYTES_MAX).collect();
+            tracing::warn!("gateway: refused a request of {name:?}: {}", refusal.to_string().escape_debug());
+        }
+    }
+
+    /// Prometheus text.
+    pub fn metrics_text(&self) -> String {
+        let (counts, mut text) = (lock(&self.counts), String::new());
+        for (name, count) in [("segments", counts.segments), ("messages", counts.messages)] {
+            let _ = writeln!(text, "# TYPE metlog_gateway_{name}_total counter\nmetlog_gateway_{name}_total {count}");
+        }
+        text.push_str("# TYPE metlog_gateway_refused_total counter\n");
+        for (kind, _, reason) in KINDS {
+            let count = counts.refused.get(&kind).map_or(0, |(count, _)| *count);
+            let _ = writeln!(text, "metlog_gateway_refused_total{{reason=\"{reason}\"}} {count}");
+        }
+        text
+    }
+}
+
+fn needs_claim(host: &Host, listener: &str) -> Result<bool, Refusal> {
+    host.needs_claim(listener).ok_or_else(|| Refusal::OtherName(listener.to_owned()))
+}

@@ -1,0 +1,105 @@
+//! A gateway's routes on `listener.http`. The token is checked before any of the body is read.
+use super::Gateway;
+use super::memory::Room;
+use super::refusal::Refusal;
+use crate::config::submit::Denied;
+use axum::body::{Body, HttpBody};
+use axum::extract::{Path, Request, State};
+use axum::http::HeaderMap;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use futures::StreamExt;
+use metlog_schemas::object_path::is_listener_name;
+use metlog_schemas::openapi::Description;
+use metlog_schemas::time::SECOND;
+use metlog_sink::forward::protocol::{Claim, Done, Withdraw};
+use metlog_sink::parquet::{Host, Presence};
+use serde::de::DeserializeOwned;
+use std::sync::Arc;
+
+/// The description of a gateway's routes.
+pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
+
+/// Of the bodies that are JSON. Servers do not read a much larger announcement.
+const JSON_BYTES_MAX: usize = 8 << 10;
+
+pub fn router(gateway: Arc<Gateway>) -> Router {
+    let routes = [("/api/forward/v1/{name}", get(check)), ("/api/forward/v1/{name}/{id}/{action}", post(act))];
+    OPENAPI.register(Router::new(), Router::route, routes).with_state(gateway)
+}
+
+async fn check(
+    State(gateway): State<Arc<Gateway>>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+) -> Result<Json<Done>, Refusal> {
+    allow(&gateway, &name, &headers).inspect_err(|refusal| gateway.note(&name, refusal))?;
+    Ok(Json(Done { stored: 0 }))
+}
+
+async fn act(
+    State(gateway): State<Arc<Gateway>>,
+    Path((name, id, action)): Path<(String, String, String)>,
+    request: Request,
+) -> Result<Json<Done>, Refusal> {
+    let acted = async {
+        allow(&gateway, &name, request.headers())?;
+        let host = Host::new(&name, &id).ok_or_else(|| Refusal::damaged("the name or the ID is invalid"))?;
+        let body = request.into_body();
+        match action.as_str() {
+            "segment" => {
+                let mut room = gateway.room();
+                let envelope = read(body, &mut room).await?;
+                return Arc::clone(&gateway).store(host, envelope, room).await;
+            }
+            "claim" => gateway.relay.claim(&host, json::<Claim>(body).await?.stored).await?,
+            "report" => {
+                let presence: Presence = json(body).await?;
+                gateway.admit(&host, &presence.listener).await?;
+                gateway.relay.announce(&host, &presence).await?;
+            }
+            "withdraw" => match json(body).await? {
+                Withdraw { listener } if is_listener_name(&listener) => {
+                    gateway.relay.withdraw(&host, &listener).await?
+                }
+                Withdraw { .. } => return Err(Refusal::damaged("the name is invalid")),
+            },
+            _ => return Err(Refusal::damaged("this gateway does not know the action")),
+        }
+        Ok(0)
+    };
+    let stored = acted.await.inspect_err(|refusal| gateway.note(&name, refusal))?;
+    Ok(Json(Done { stored }))
+}
+
+fn allow(gateway: &Gateway, name: &str, headers: &HeaderMap) -> Result<(), Refusal> {
+    gateway.tokens.allow(name, headers, crate::clock::wall() / SECOND).map_err(|denied| match denied {
+        Denied::WrongToken => Refusal::OtherName(name.to_owned()),
+        // Without a token, nobody learns which names have one.
+        Denied::UnknownLogger => Refusal::Token(Denied::NoToken),
+        denied => Refusal::Token(denied),
+    })
+}
+
+async fn json<T: DeserializeOwned>(body: Body) -> Result<T, Refusal> {
+    let bytes = axum::body::to_bytes(body, JSON_BYTES_MAX).await.map_err(Refusal::damaged)?;
+    serde_json::from_slice(&bytes).map_err(Refusal::damaged)
+}
+
+/// Takes memory as the body arrives, not as it is announced: a host that stalls must not lock out the others.
+async fn read(body: Body, room: &mut Room) -> Result<Vec<u8>, Refusal> {
+    let announced = body.size_hint().exact();
+    room.check(announced.unwrap_or_default())?;
+    let (mut bytes, mut frames) = (Vec::new(), body.into_data_stream());
+    while let Some(frame) = frames.next().await {
+        let frame = frame.map_err(Refusal::damaged)?;
+        let needed = (bytes.len() + frame.len()) as u64;
+        if needed > bytes.capacity() as u64 {
+            let capacity = (2 * needed).min(announced.unwrap_or(u64::MAX)).max(needed);
+            room.reach(capacity)?;
+            bytes.reserve_exact(capacity as usize - bytes.len());
+        }
+        bytes.extend_from_slice(&frame);
+    }
+    Ok(bytes)
+}

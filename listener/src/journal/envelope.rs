@@ -1,0 +1,97 @@
+//! A segment on its way to a gateway: one zstd frame with a checksum, which holds a line of JSON, the start state's file
+//! and the segment's file. A reader skips unknown fields of that line, and refuses other versions.
+use super::cold::Cold;
+use super::replay::Sealed;
+use metlog_schemas::hot::ColdSegment;
+use serde::{Deserialize, Serialize};
+use std::io::{self, BufRead, BufReader, Read, Write};
+
+const VERSION: u32 = 1;
+const LABEL_BYTES_MAX: u64 = 4 << 10;
+/// The fastest, since hosts pay for it.
+const LEVEL: i32 = 1;
+/// Bounds the memory that a frame can ask its decoder for, to 8 MiB.
+const WINDOW_LOG_MAX: u32 = 23;
+
+/// The first line.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Label {
+    version: u32,
+    /// The name in the keys of its objects.
+    pub listener: String,
+    /// The number in them.
+    pub segment: u64,
+    /// What the host has counted in it. A gateway that reads any other number stores nothing.
+    pub messages: u64,
+    pub sealed: Option<Sealed>,
+    pub state_bytes: u64,
+    /// Of the state and the segment together.
+    pub bytes: u64,
+}
+
+/// Compresses a segment from its files, a piece at a time.
+///
+/// # Errors
+/// If they cannot be read.
+pub fn pack(cold: &Cold, listener: &str, messages: u64) -> io::Result<Vec<u8>> {
+    let label = Label {
+        version: VERSION,
+        listener: listener.to_owned(),
+        segment: cold.number,
+        messages,
+        sealed: cold.sealed,
+        state_bytes: cold.state_bytes()?,
+        bytes: cold.bytes()?,
+    };
+    let mut frame = zstd::Encoder::new(Vec::new(), LEVEL)?;
+    frame.include_checksum(true)?;
+    writeln!(frame, "{}", serde_json::to_string(&label)?)?;
+    let (mut piece, mut at) = (vec![0; 128 << 10], 0);
+    while at < label.bytes {
+        match cold.read_at(&mut piece, at)? {
+            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+            read => {
+                frame.write_all(&piece[..read])?;
+                at += read as u64;
+            }
+        }
+    }
+    frame.finish()
+}
+
+/// An envelope of which only the label has been read, so that its size can be judged first.
+pub struct Opened<'b> {
+    pub label: Label,
+    rest: BufReader<zstd::Decoder<'static, &'b [u8]>>,
+}
+
+impl<'b> Opened<'b> {
+    /// # Errors
+    /// If it does not begin with a label of this version.
+    pub fn new(envelope: &'b [u8]) -> io::Result<Opened<'b>> {
+        let mut frame = zstd::Decoder::with_buffer(envelope)?;
+        frame.window_log_max(WINDOW_LOG_MAX)?;
+        let (mut rest, mut line) = (BufReader::new(frame), Vec::new());
+        rest.by_ref().take(LABEL_BYTES_MAX).read_until(b'\n', &mut line)?;
+        let label: Label = serde_json::from_slice(&line)?;
+        match label {
+            Label { version: VERSION, .. } if label.state_bytes <= label.bytes => Ok(Opened { label, rest }),
+            Label { version: VERSION, .. } => Err(io::Error::other("its state is longer than its content")),
+            Label { version, .. } => Err(io::Error::other(format!("version {version} needs a newer gateway"))),
+        }
+    }
+
+    /// The state followed by the segment. It takes as much memory as the label says.
+    ///
+    /// # Errors
+    /// If the length or the checksum is wrong.
+    pub fn content(mut self) -> io::Result<Vec<u8>> {
+        let mut content = vec![0; usize::try_from(self.label.bytes).map_err(io::Error::other)?];
+        self.rest.read_exact(&mut content)?;
+        // Reaching the end is what verifies the checksum.
+        match self.rest.read(&mut [0])? {
+            0 => Ok(content),
+            _ => Err(io::Error::other("it is longer than its label says")),
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! The forward sink: the store of a host without credentials. It sends sealed segments to gateways, which write their
+//! objects under the host's name and segment number before they respond, so a retry through any of them overwrites
+//! what an earlier attempt left.
+mod gateways;
+#[doc(hidden)]
+pub mod protocol;
+
+#[doc(hidden)]
+pub use gateways::Refused;
+
+use crate::parquet::{Owner, Presence};
+use crate::{Batch, Receipt, Role, Sink, SinkError};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use gateways::Gateways;
+use metlog_schemas::fleet::Report;
+use protocol::Kind;
+use std::path::Path;
+use std::time::Duration;
+use std::{fmt, io};
+
+/// The sink's name.
+pub const NAME: &str = "forward";
+/// How long one gateway may take to write a report.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A host is down after it has missed this many reports …
+const REPORTS_MISSED_MAX: u32 = 3;
+/// … and this long, since servers do not list the announcements for every query.
+const LISTING_SECONDS: u32 = 15;
+
+/// Where segments go.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Config {
+    /// The URLs of the gateways' `listener.http`. All must have the same warehouse.
+    pub gateways: Vec<String>,
+    /// Valid at each of them for this host's name.
+    pub token: String,
+    /// How long one gateway may take to receive and store one segment.
+    pub timeout: Duration,
+    /// How often the fleet is told this host's ledger; `None` for never.
+    pub report_interval: Option<Duration>,
+}
+
+impl Config {
+    /// The defaults.
+    pub fn new(gateways: Vec<String>, token: String) -> Config {
+        Config { gateways, token, timeout: Duration::from_secs(120), report_interval: Some(Duration::from_secs(60)) }
+    }
+}
+
+/// Omits the token.
+impl fmt::Debug for Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Config").field("gateways", &self.gateways).finish_non_exhaustive()
+    }
+}
+
+/// Why the sink cannot be made.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct SetupError(String);
+
+/// See the module.
+#[derive(Debug)]
+pub struct Forward {
+    gateways: Gateways,
+    name: String,
+    report_interval: Option<Duration>,
+    owner: Option<Owner>,
+}
+
+impl Forward {
+    /// A sink for the listener that is configured as `name`. Until it is [settled](Forward::settle), it can only be probed.
+    ///
+    /// # Errors
+    /// If there is no gateway, the token cannot be sent, or TLS setup fails.
+    pub fn new(config: &Config, name: &str) -> Result<Forward, SetupError> {
+        let gateways = Gateways::new(config, name).map_err(SetupError)?;
+        Ok(Forward { gateways, name: name.to_owned(), report_interval: config.report_interval, owner: None })
+    }
+
+    /// Settles the data directory's name in the warehouse as [`Owner::settle`] does, and returns it.
+    ///
+    /// # Errors
+    /// If the data directory cannot be read or written.
+    pub async fn settle(&mut self, data: &Path, last_segment: Option<u64>) -> io::Result<&str> {
+        Ok(self.owner.insert(Owner::settle_in(&self.name, data, last_segment, &self.gateways).await?).name())
+    }
+
+    /// Sends a packed segment with this many messages. `Ok` means that they are in the store.
+    ///
+    /// # Errors
+    /// If no gateway has said so. Part of it may be stored, and it is safe to send it again.
+    #[doc(hidden)]
+    pub async fn send(&mut self, segment: Bytes, messages: u64) -> Result<(), Refused> {
+        let unsent = |message: String| Refused { kinds: vec![Kind::Other], message };
+        let owner = self.owner.as_mut().ok_or_else(|| unsent("the listener's name is not settled".to_owned()))?;
+        owner.confirm(&self.gateways).await.map_err(|error| unsent(error.message))?;
+        let sent = self.gateways.store(owner.id(), segment, messages).await;
+        if sent.as_ref().is_err_and(|refused| refused.kinds.contains(&Kind::Name)) {
+            owner.doubt();
+        }
+        sent
+    }
+
+    /// What keeps the fleet informed, if it is to be.
+    #[doc(hidden)]
+    pub fn reporter(&self) -> Option<Reporter> {
+        Some(Reporter { gateways: self.gateways.clone(), owner: self.owner.clone()?, interval: self.report_interval? })
+    }
+}
+
+impl Sink for Forward {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn role(&self) -> Role {
+        Role::Store
+    }
+
+    fn write<'a>(&'a mut self, _: &'a Batch) -> BoxFuture<'a, Result<Receipt, SinkError>> {
+        Box::pin(std::future::ready(Err(SinkError::retry("gateways take journal segments, not rows"))))
+    }
+
+    fn probe(&mut self) -> BoxFuture<'_, Result<(), SinkError>> {
+        Box::pin(async {
+            self.gateways.check().await.map_err(SinkError::retry)?;
+            match &mut self.owner {
+                Some(owner) => owner.confirm(&self.gateways).await,
+                None => Ok(()),
+            }
+        })
+    }
+
+    fn as_forward(&mut self) -> Option<&mut Forward> {
+        Some(self)
+    }
+}
+
+/// Has a host announced by its gateways.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Reporter {
+    gateways: Gateways,
+    owner: Owner,
+    /// How often a report is expected.
+    pub interval: Duration,
+}
+
+impl Reporter {
+    /// Sends one report.
+    ///
+    /// # Errors
+    /// If no gateway has written it.
+    pub async fn send(&self, report: Report, stopped: bool) -> Result<(), Refused> {
+        let overdue_seconds = (self.interval * REPORTS_MISSED_MAX).as_secs() as u32 + LISTING_SECONDS;
+        let presence = Presence { listener: self.owner.name().to_owned(), overdue_seconds, stopped, report };
+        self.gateways.post(self.owner.id(), "report", presence, REPORT_TIMEOUT).await
+    }
+}
+
+/// Stands in for the warehouse in a process that has none.
+#[doc(hidden)]
+pub fn empty_store() -> metlog_store::Store {
+    let objects = std::sync::Arc::new(object_store::memory::InMemory::new());
+    metlog_store::Store { objects, prefix: object_store::path::Path::default(), folder: None }
+}

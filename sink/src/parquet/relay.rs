@@ -1,0 +1,161 @@
+//! What a gateway does in its warehouse for a forwarding host: it claims its name, stores its batches and announces it.
+//!
+//! Nothing about a host is remembered, since its next request may go to another gateway. An attempt that the host has
+//! given up on may also still be running there.
+use super::Parquet;
+use super::owner::{Claim, ClaimError, Stored, is_id, unique_name, visible_to_hive};
+use super::put::ObjectWriter;
+use crate::{Batch, SinkError};
+use metlog_schemas::fleet::Report;
+use metlog_schemas::object_path::{LISTENER_BYTES_MAX, is_listener_name};
+use metlog_schemas::time::{SECOND, TIMESTAMP_MIN};
+use metlog_store::Store;
+use metlog_store::parquet::Config;
+use object_store::ObjectStoreExt;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// Ends the name under which a listener stores records that an older release could not read.
+const RECOVERED: &str = ".recovered";
+/// How late rows may arrive at a host that holds none, in µs, as for any listener of the fleet.
+const LATENESS_MICROS: i64 = 5 * 60 * SECOND;
+
+/// The data directory of a forwarding host.
+#[derive(Debug, Clone)]
+pub struct Host {
+    /// The name that it has if its claim succeeds.
+    wanted: String,
+    id: String,
+}
+
+impl Host {
+    /// `name` is the configured one. `None` unless both are well formed, and so safe in a key.
+    pub fn new(name: &str, id: &str) -> Option<Host> {
+        (is_listener_name(name) && is_id(id)).then(|| Host { wanted: visible_to_hive(name), id: id.to_owned() })
+    }
+
+    /// Whether storing as `listener` needs the claim to its name; `None` if it may never do so.
+    pub fn needs_claim(&self, listener: &str) -> Option<bool> {
+        let is_of = |name: &str| {
+            let stem = &name[..name.len().min(LISTENER_BYTES_MAX - RECOVERED.len())];
+            listener == name || listener.strip_suffix(RECOVERED) == Some(stem)
+        };
+        if is_of(&unique_name(&self.wanted, &self.id)) { Some(false) } else { is_of(&self.wanted).then_some(true) }
+    }
+}
+
+/// What a forwarding host tells the fleet. Fields may be added.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Presence {
+    /// Its name in the warehouse.
+    pub listener: String,
+    /// It is down if it is silent, or behind, for longer than this.
+    pub overdue_seconds: u32,
+    /// It will send no more.
+    pub stopped: bool,
+    /// Its ledger and lag.
+    pub report: Report,
+}
+
+/// A gateway's access to its warehouse.
+#[derive(Debug)]
+pub struct Relay {
+    config: Config,
+    store: Store,
+    marks_new: bool,
+    has_introduced: AtomicBool,
+}
+
+impl Relay {
+    pub(super) fn new(config: Config, store: Store, marks_new: bool) -> Relay {
+        Relay { config, store, marks_new, has_introduced: AtomicBool::new(false) }
+    }
+
+    fn writer(&self) -> ObjectWriter {
+        ObjectWriter::among_others(self.store.clone(), self.config.put_timeout)
+    }
+
+    /// Claims the host's name for it.
+    ///
+    /// # Errors
+    /// [`ClaimError`].
+    pub async fn claim(&self, host: &Host, stored: Stored) -> Result<(), ClaimError> {
+        let claim = Claim { writer: &self.writer(), name: &host.wanted, id: &host.id };
+        match claim.acquire(stored, self.config.put_timeout).await {
+            // Its rival may have been its own earlier request.
+            Err(ClaimError::Taken) => claim.verify().await,
+            claimed => claimed,
+        }
+    }
+
+    /// Checks that the host has the claim to its name.
+    ///
+    /// # Errors
+    /// [`ClaimError`].
+    pub async fn verify(&self, host: &Host) -> Result<(), ClaimError> {
+        Claim { writer: &self.writer(), name: &host.wanted, id: &host.id }.verify().await
+    }
+
+    /// Stores a batch under its own listener and segment. Its keys depend on nothing else but its rows.
+    ///
+    /// # Errors
+    /// As for any sink.
+    pub async fn store(&self, batch: &Batch) -> Result<(), SinkError> {
+        // A new sink each time: one that remembered the host's trace index would miss what other gateways add to it.
+        let mut sink = Parquet {
+            writer: self.writer(),
+            has_introduced: self.has_introduced.load(Ordering::Relaxed),
+            marks_new: self.marks_new,
+            ..Parquet::new(self.config.clone(), self.store.clone())
+        };
+        sink.write_all(batch).await?;
+        self.has_introduced.fetch_or(sink.has_introduced, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Writes the host's announcement, which the `fleet` crate reads.
+    ///
+    /// # Errors
+    /// If the store refuses.
+    pub async fn announce(&self, host: &Host, presence: &Presence) -> Result<(), SinkError> {
+        let Presence { listener, overdue_seconds, stopped, report } = presence;
+        let recent = chrono::Utc::now().timestamp_micros() - LATENESS_MICROS;
+        let mut announcement = json!(report);
+        for (key, value) in [
+            ("name", json!(listener)),
+            ("instance", json!(host.id)),
+            // Servers of every release take the loopback interface of another host for `isolated`, and never call it.
+            ("address", json!("127.0.0.1:0")),
+            ("host", json!("behind a gateway")),
+            ("oldest", json!(if report.ledger.held > 0 { TIMESTAMP_MIN } else { recent })),
+            ("stopped", json!(stopped)),
+            ("overdue_seconds", json!(overdue_seconds)),
+        ] {
+            announcement[key] = value;
+        }
+        let path = self.store.path(&announcement_key(listener));
+        self.store.objects.put(&path, announcement.to_string().into()).await.map(drop).map_err(SinkError::retry)
+    }
+
+    /// Deletes the announcement under a former name, if it is this host's.
+    ///
+    /// # Errors
+    /// If the store refuses.
+    pub async fn withdraw(&self, host: &Host, former: &str) -> Result<(), SinkError> {
+        let path = self.store.path(&announcement_key(former));
+        let withdrawn = async {
+            let found: Value =
+                serde_json::from_slice(&self.store.objects.get(&path).await?.bytes().await?).unwrap_or_default();
+            if found["instance"] == *host.id { self.store.objects.delete(&path).await } else { Ok(()) }
+        };
+        match withdrawn.await {
+            Err(object_store::Error::NotFound { .. }) => Ok(()),
+            withdrawn => withdrawn.map_err(SinkError::retry),
+        }
+    }
+}
+
+fn announcement_key(listener: &str) -> String {
+    format!("listeners/{listener}.json")
+}
