@@ -10,7 +10,7 @@ EXAMPLES = {"query": 15, "intake": 100}
 # Never ends, or is about who asks: both have tests of their own.
 ELSEWHERE = ["/api/tail", "/login", "/logout"]
 # Tags of addresses of their own, and the key of each.
-INTAKE = {"intake_http": "http", "intake_otlp": "otlp_http", "intake_jaeger": "jaeger_http", "intake_zipkin": "zipkin", "sampling": "sampling"}
+INTAKE = {"intake_http": "http", "intake_otlp": "otlp_http", "intake_jaeger": "jaeger_http", "intake_zipkin": "zipkin", "sampling": "sampling", "gateway": "http"}
 # What a tag needs besides: /submit refuses other methods with 403, as Bagheera did; no serializer knows Thrift; what Zipkin's address
 # does not take is read there, by any method.
 FURTHER = {"intake_http": ["--exclude-checks", "unsupported_method"], "intake_jaeger": ["--phases", "coverage"], "intake_zipkin": ["--exclude-checks", "unsupported_method"]}
@@ -37,6 +37,7 @@ def every_address_is_as_described(binary):
     tool = sys.argv[2]
     listener = "".join(f'{key} = "127.0.0.1:{port}"\n' for key, port in PORTS.items())
     extra = 'time_max = "10s"\n[listener.submit]\nloggers = ["*"]\n'
+    extra += f'[[listener.gateway.tokens]]\nname = "a"\nsha256 = "{"0" * 64}"\nhosts = ["a"]\n'
     with running(binary, listener=listener, extra=extra) as metlog:
         description = json.loads(metlog.get("/api"))
         (metlog.folder / "openapi.json").write_text(json.dumps(description))

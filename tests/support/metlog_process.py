@@ -100,9 +100,9 @@ TRACE_ADDRESSES = ("otlp_grpc", "otlp_http", "jaeger_compact", "jaeger_binary", 
 class Metlog:
     def __init__(self, binary, folder, extra="", carbon=None, receiver=None, flush="1s", roll="1s", listener="", statsd="",
                  parquet="", environment=None, before_exec=None, bind="127.0.0.1", token=None,
-                 name="test", command="up", warehouse=None):
+                 name="test", command="up", warehouse=None, forward=None):
         """`listener`, `statsd` and `parquet` are more lines of these sections, `extra` is what stands after all others;
-        `before_exec` runs in the child before it becomes the binary."""
+        `forward` is the lines of a `[sink.forward]` that replaces the warehouse; `before_exec` runs in the child before it becomes the binary."""
         self.binary, self.folder, self.command = binary, pathlib.Path(folder), command
         self.headers = {"Authorization": f"Bearer {token}"} if token else {}
         self.environment, self.before_exec = {**os.environ, **(environment or {})}, before_exec
@@ -112,12 +112,13 @@ class Metlog:
         listener += "".join(f'{key} = ""\n' for key in TRACE_ADDRESSES if key not in named)
         graphite = f'[sink.graphite]\naddress = "127.0.0.1:{carbon.port}"\n' if carbon else ""
         http = f'[sink.http]\nurl = "{receiver.url}"\n' if receiver else ""
+        store = f'[sink.forward]\n{forward}' if forward else f'[sink.parquet]\nurl = "file://{warehouse or self.folder / "warehouse"}"\n'
         self.config = self.folder / "metlog.toml"
         self.config.write_text(
             f'data = "{self.folder}/data"\n'
             f'[listener]\nname = "{name}"\nmetlog = "{bind}:{self.metlog}"\nstatsd = "127.0.0.1:{self.statsd}"\n{listener}'
             f'[statsd]\nflush_interval = "{flush}"\npercentiles = [90]\n{statsd}'
-            f'[sink.parquet]\nurl = "file://{warehouse or self.folder / "warehouse"}"\nroll_after = "{roll}"\n{parquet}'
+            f'{store}roll_after = "{roll}"\n{parquet}'
             f'{graphite}{http}[query]\nlisten = "127.0.0.1:{self.http}"\n{extra}'
         )
         self.start()

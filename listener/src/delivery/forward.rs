@@ -84,7 +84,7 @@ async fn send(
 ///
 /// A gateway may finish an attempt after the host has restarted and had the segment stored again, so both must have the
 /// same content. Without the sync, a power cut could change where the segment ends.
-fn pack(outbox: &Outbox, syncer: &Syncer, number: u64, messages: u64) -> io::Result<Vec<u8>> {
+pub fn pack(outbox: &Outbox, syncer: &Syncer, number: u64, messages: u64) -> io::Result<Vec<u8>> {
     // A disk that cannot sync is reported elsewhere, and is all the more reason to get the segment off it.
     syncer.sync();
     envelope::pack(&outbox.cold(number)?, &outbox.config().name, messages)

@@ -4,6 +4,8 @@ mod forward;
 mod probe;
 mod reports;
 
+#[cfg(test)]
+pub use forward::pack;
 pub use reports::Reports;
 
 use crate::journal::set_aside::Note;

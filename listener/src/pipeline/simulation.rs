@@ -3,7 +3,8 @@
 //! appears once, including everything that was acknowledged.
 //!
 //! Two faults can be injected to check that they are detected: an acknowledgement before the sync, and a receipt before
-//! the store has the rows.
+//! the store has the rows. `gateways` runs it with forwarding, and has two more.
+mod gateways;
 mod losses;
 
 use super::*;
@@ -11,7 +12,7 @@ use crate::clock::Now;
 use crate::config::{JournalConfig, WindowConfig};
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::Float64Type;
-use metlog_schemas::table::Table;
+use metlog_schemas::table::{Table, TableMap};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
@@ -41,6 +42,8 @@ enum Fault {
     None,
     EarlyAcknowledgement,
     EarlyReceipt,
+    GatewaysName,
+    UnsyncedEnvelope,
 }
 
 fn config(data: &Path) -> Config {
@@ -75,6 +78,8 @@ struct World {
     data: std::path::PathBuf,
     pipeline: Pipeline,
     store: Stored,
+    /// If set, `store` is only what they have acknowledged.
+    gateways: Option<gateways::Gateways>,
     fault: Fault,
     sent: u64,
     /// Counter values accepted.
@@ -105,6 +110,7 @@ impl World {
             data: data.to_owned(),
             pipeline,
             store: Stored::default(),
+            gateways: None,
             fault,
             sent: 0,
             values: 0.0,
@@ -208,6 +214,9 @@ impl World {
     /// The store takes the next segment, or fails, before or after it has the rows.
     fn deliver(&mut self) -> &'static str {
         let Some(number) = self.pipeline.outbox.next_segment("store") else { return "nothing to deliver" };
+        if self.gateways.is_some() {
+            return self.forward(number, true);
+        }
         if self.fault == Fault::EarlyReceipt && self.random.random_range(0..4) == 0 {
             self.pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
             return "early receipt";
@@ -225,19 +234,7 @@ impl World {
     }
 
     fn rows(&self, number: u64, in_order: bool) -> (Vec<String>, f64) {
-        let rows = self.pipeline.outbox.content_of(number, in_order).unwrap().rows;
-        let texts = |rows: &arrow::array::RecordBatch| {
-            let payloads = rows.column_by_name("payload").unwrap().as_string::<i32>().clone();
-            payloads.iter().flatten().map(str::to_owned).collect::<Vec<_>>()
-        };
-        let payloads = rows[Table::Messages].iter().flat_map(texts).collect();
-        let mut hits = 0.0;
-        for metrics in &rows[Table::Metrics] {
-            let names = metrics.column_by_name("name").unwrap().as_string::<i32>().clone();
-            let counts = metrics.column_by_name("count").unwrap().as_primitive::<Float64Type>().clone();
-            hits += (0..names.len()).filter(|at| names.value(*at) == "hits").map(|at| counts.value(at)).sum::<f64>();
-        }
-        (payloads, hits)
+        contents(&self.pipeline.outbox.content_of(number, in_order).unwrap().rows)
     }
 
     /// Kills and restarts the process. A power cut discards unsynced data.
@@ -271,10 +268,17 @@ impl World {
             let _ = self.pipeline.sealer.seal();
             while self.pipeline.background.make_once() || self.pipeline.background.write_once().unwrap() {}
             while let Some(number) = self.pipeline.outbox.next_segment("store") {
+                if self.gateways.is_some() {
+                    self.forward(number, false);
+                    continue;
+                }
                 let rows = self.rows(number, false);
                 self.store.insert(number, rows);
                 self.pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
             }
+        }
+        if let Some(gateways) = self.gateways.take() {
+            gateways.audit(&self.store).map_err(|what| format!("{what}: {:?}", self.log))?;
         }
         let mut payloads: Vec<&String> = self.store.values().flat_map(|(payloads, _)| payloads).collect();
         payloads.sort();
@@ -298,12 +302,32 @@ impl World {
     }
 }
 
+/// The payloads, and the sum of the counter.
+fn contents(rows: &TableMap<Vec<arrow::array::RecordBatch>>) -> (Vec<String>, f64) {
+    let texts = |rows: &arrow::array::RecordBatch| {
+        let payloads = rows.column_by_name("payload").unwrap().as_string::<i32>().clone();
+        payloads.iter().flatten().map(str::to_owned).collect::<Vec<_>>()
+    };
+    let payloads = rows[Table::Messages].iter().flat_map(texts).collect();
+    let mut hits = 0.0;
+    for metrics in &rows[Table::Metrics] {
+        let names = metrics.column_by_name("name").unwrap().as_string::<i32>().clone();
+        let counts = metrics.column_by_name("count").unwrap().as_primitive::<Float64Type>().clone();
+        hits += (0..names.len()).filter(|at| names.value(*at) == "hits").map(|at| counts.value(at)).sum::<f64>();
+    }
+    (payloads, hits)
+}
+
 fn run(seed: u64, fault: Fault) -> Result<(), String> {
+    run_with(seed, fault, |world| (0..STEPS).for_each(|_| world.step()))
+}
+
+fn run_with(seed: u64, fault: Fault, steps: impl FnOnce(&mut World)) -> Result<(), String> {
     // Use memory if available, so that thousands of runs do not wait for a disk.
     let memory = Path::new("/dev/shm");
     let folder = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }.unwrap();
     let mut world = World::new(seed, folder.path(), fault);
-    (0..STEPS).for_each(|_| world.step());
+    steps(&mut world);
     world.end().map_err(|what| format!("seed {seed}: {what}"))
 }
 

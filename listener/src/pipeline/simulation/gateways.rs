@@ -1,0 +1,203 @@
+//! The simulation with gateways as the store: real envelopes, gateways with different settings, and one real warehouse.
+//!
+//! Requests are lost, damaged or delayed until after their retry, responses are lost, and gateways die with part of a
+//! segment stored. In the end, each segment's objects must hold exactly what the host had when it was acknowledged.
+use super::{Fault, Stored, World, contents, run_with, seeds};
+use crate::delivery::pack;
+use crate::gateway::Gateway;
+use crate::journal::envelope;
+use arrow::array::RecordBatch;
+use metlog_schemas::budget::Budget;
+use metlog_schemas::object_path::ObjectPath;
+use metlog_schemas::table::TableMap;
+use metlog_sink::Sink;
+use metlog_sink::parquet::{self as sink, Config, Host, Parquet};
+use metlog_sink::store::open_store;
+use parquet::arrow::arrow_reader::ParquetRecordBatchReader;
+use rand::RngExt;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::runtime::{Builder, Runtime};
+
+/// The compression and row groups of each gateway.
+const SETTINGS: [(i32, usize); 3] = [(1, 128 << 10), (Config::SNAPPY, 3), (Config::LZ4, 7)];
+
+pub(super) struct Gateways {
+    runtime: Runtime,
+    warehouse: PathBuf,
+    host: Host,
+    all: Vec<Arc<Gateway>>,
+    /// Requests that the host has given up on, and that will still arrive.
+    delayed: Vec<Vec<u8>>,
+}
+
+impl Gateways {
+    fn new(data: &Path) -> Gateways {
+        let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+        let (warehouse, host) = (data.join("gateways"), Host::new("test", "0123456789ab").unwrap());
+        let store = open_store(&format!("file://{}", warehouse.display()), &[], []).unwrap();
+        let relay = |(compression_level, row_group_rows)| {
+            let config = Config { compression_level, row_group_rows, ..Config::default() };
+            Parquet::new(config, store.clone()).relay().unwrap()
+        };
+        runtime.block_on(relay(SETTINGS[0]).claim(&host, sink::Stored::Nothing)).unwrap();
+        let all = SETTINGS.map(|settings| Gateway::new(relay(settings), Vec::new(), &Budget::default())).into();
+        Gateways { runtime, warehouse, host, all, delayed: Vec::new() }
+    }
+
+    /// True if gateway `at` acknowledges it.
+    fn post(&self, at: usize, envelope: Vec<u8>) -> bool {
+        let gateway = self.all[at].clone();
+        let room = gateway.room();
+        self.runtime.block_on(gateway.store(self.host.clone(), envelope, room)).is_ok()
+    }
+
+    fn keys(&self) -> BTreeSet<String> {
+        let (mut keys, mut folders) = (BTreeSet::new(), vec![self.warehouse.clone()]);
+        while let Some(folder) = folders.pop() {
+            for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+                if path.is_dir() {
+                    folders.push(path);
+                } else {
+                    keys.insert(path.strip_prefix(&self.warehouse).unwrap().to_str().unwrap().to_owned());
+                }
+            }
+        }
+        keys
+    }
+
+    /// Lets the delayed requests arrive, and compares the warehouse with what was acknowledged.
+    pub(super) fn audit(mut self, acknowledged: &Stored) -> Result<(), String> {
+        for (nth, envelope) in std::mem::take(&mut self.delayed).into_iter().enumerate() {
+            assert!(self.post(nth % SETTINGS.len(), envelope));
+        }
+        let mut segments = BTreeMap::<u64, TableMap<Vec<RecordBatch>>>::new();
+        for path in self.keys().iter().filter_map(|key| ObjectPath::parse(key)) {
+            let file = std::fs::File::open(self.warehouse.join(path.key())).unwrap();
+            let rows = ParquetRecordBatchReader::try_new(file, 1024).unwrap().map(Result::unwrap);
+            segments.entry(path.segment).or_default()[path.table].extend(rows);
+        }
+        let comparable = |mut stored: Stored| {
+            stored.retain(|_, (payloads, hits)| !payloads.is_empty() || *hits > 0.0);
+            stored.values_mut().for_each(|(payloads, _)| payloads.sort());
+            stored
+        };
+        let found = comparable(segments.iter().map(|(number, rows)| (*number, contents(rows))).collect());
+        match comparable(acknowledged.clone()) {
+            expected if expected == found => Ok(()),
+            expected => Err(format!("the warehouse has {found:?} instead of {expected:?}")),
+        }
+    }
+}
+
+impl World {
+    fn envelope(&mut self, number: u64) -> Vec<u8> {
+        let (outbox, messages) = (&self.pipeline.outbox, self.pipeline.outbox.expected(number));
+        match self.fault {
+            Fault::UnsyncedEnvelope => envelope::pack(&outbox.cold(number).unwrap(), "test", messages).unwrap(),
+            // As if a gateway stored under a name of its own.
+            Fault::GatewaysName if self.random.random_range(0..2) == 0 => {
+                envelope::pack(&outbox.cold(number).unwrap(), "test.0123456789ab", messages).unwrap()
+            }
+            _ => {
+                let envelope = pack(outbox, &self.pipeline.syncer, number, messages).unwrap();
+                self.note_durable();
+                envelope
+            }
+        }
+    }
+
+    /// One attempt through any gateway. Unless it `may_fail`, it succeeds.
+    pub(super) fn forward(&mut self, number: u64, may_fail: bool) -> &'static str {
+        let mut envelope = self.envelope(number);
+        let (random, gateways) = (&mut self.random, self.gateways.as_mut().unwrap());
+        let at = random.random_range(0..SETTINGS.len());
+        match if may_fail { random.random_range(0..8) } else { 7 } {
+            0 => {
+                gateways.delayed.push(envelope);
+                return "request delayed";
+            }
+            1 => {
+                envelope.truncate(random.random_range(0..envelope.len()));
+                assert!(!gateways.post(at, envelope));
+                return "request cut off";
+            }
+            2 => {
+                let byte = random.random_range(0..envelope.len());
+                envelope[byte] ^= 1 << random.random_range(0..8);
+                // A few bits of a frame do not affect its content.
+                if !gateways.post(at, envelope) {
+                    return "request damaged";
+                }
+            }
+            3 => {
+                assert!(gateways.post(at, envelope));
+                return "response lost";
+            }
+            4 => {
+                let before = gateways.keys();
+                assert!(gateways.post(at, envelope));
+                for key in gateways.keys().difference(&before).filter(|_| random.random()) {
+                    std::fs::remove_file(gateways.warehouse.join(key)).unwrap();
+                }
+                if self.fault != Fault::EarlyReceipt {
+                    return "gateway killed";
+                }
+            }
+            _ => assert!(gateways.post(at, envelope)),
+        }
+        self.store.insert(number, self.rows(number, false));
+        self.pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
+        "forwarded"
+    }
+}
+
+fn run(seed: u64, fault: Fault) -> Result<(), String> {
+    run_with(seed, fault, |world| {
+        world.gateways = Some(Gateways::new(&world.data));
+        for _ in 0..super::STEPS {
+            world.step();
+            // Most segments should meet a failure before the end.
+            if world.random.random_range(0..4) == 0 {
+                let name = world.deliver();
+                world.log.push(name.to_owned());
+            }
+        }
+    })
+}
+
+#[test]
+fn each_row_is_stored_once_through_any_gateway() {
+    // Each run writes and reads dozens of objects.
+    for seed in 0..seeds().div_ceil(20) {
+        run(seed, Fault::None).unwrap();
+    }
+}
+
+#[test]
+fn a_response_before_the_last_object_is_found() {
+    assert!((0..100).any(|seed| run(seed, Fault::EarlyReceipt).is_err()));
+}
+
+#[test]
+fn keys_that_depend_on_the_gateway_are_found() {
+    assert!((0..100).any(|seed| run(seed, Fault::GatewaysName).is_err()));
+}
+
+#[test]
+fn a_request_that_outlives_a_power_cut_has_the_same_rows() {
+    let run = |fault| {
+        run_with(0, fault, |world| {
+            while world.pipeline.background.write_once().unwrap() {}
+            world.sync();
+            world.messages();
+            world.pipeline.sealer.seal().unwrap();
+            let envelope = world.envelope(world.pipeline.outbox.next_segment("store").unwrap());
+            world.gateways = Some(Gateways { delayed: vec![envelope], ..Gateways::new(&world.data) });
+            world.kill(true);
+        })
+    };
+    run(Fault::None).unwrap();
+    assert!(run(Fault::UnsyncedEnvelope).is_err());
+}
