@@ -1,4 +1,4 @@
-"""Real hosts that forward to real gateways, with faults between them: each row is stored once, and nothing is hidden."""
+"""Real hosts that forward to real gateways, with faults between them: each row is stored once."""
 
 import hashlib
 import json
@@ -58,7 +58,9 @@ class Site:
 
     def host(self, name, *gateways, token_of=None, urls=None, **options):
         urls = urls or [gateway.proxy.url for gateway in gateways]
-        return self.start(name, forward=f'gateways = {json.dumps(urls)}\ntoken = "{token(token_of or name)}"\n', **options)
+        return self.start(
+            name, forward=f'gateways = {json.dumps(urls)}\ntoken = "{token(token_of or name)}"\n', **options
+        )
 
     def stored(self, table="messages", column="payload"):
         """The values of a column in the objects themselves, by the listener in their names."""
@@ -197,7 +199,9 @@ def test_traces_are_found_whichever_gateways_stored_them(site):
         all_stored(host)
     assert list(site.warehouse.glob("trace_index/web-1-*"))
     assert site.stored("spans", "trace_id") == {"web": traces}
-    indexed = [pyarrow.parquet.read_table(path)["trace_id"].to_pylist() for path in site.warehouse.glob("trace_index/*")]
+    indexed = [
+        pyarrow.parquet.read_table(path)["trace_id"].to_pylist() for path in site.warehouse.glob("trace_index/*")
+    ]
     assert sorted(trace for part in indexed for trace in part) == traces
 
 
@@ -339,7 +343,7 @@ def test_what_no_gateway_will_ever_store_is_set_aside(site):
 
 def test_records_that_an_older_release_set_aside_are_recovered(site):
     gateway = site.gateway()
-    host = site.host("web", gateway, roll="1h", flush="1h")
+    host = site.host("web", gateway, roll="1h", flush="5m")
     send(host, "newer")
     host.send(host.statsd, ["hits:3|c"])
     until("the value arrives", lambda: host.ledger()["received"] == 2)

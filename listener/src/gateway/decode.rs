@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 /// Rows take their own memory, and up to as much again for their order and their encoded object.
 const ROW_COPIES: u64 = 2;
+/// What a segment usually needs in all, as a multiple of its size.
+const USUAL_COPIES: u64 = 5;
 /// A decoded state's size, as a multiple of its file's.
 const STATE_COPIES: u64 = 8;
 /// Approximate memory of a series while its segment is replayed.
@@ -30,6 +32,8 @@ pub fn decode(
     allow(&label)?;
     let input = label.bytes.saturating_add(label.state_bytes.saturating_mul(STATE_COPIES));
     room.reach(input.saturating_add(envelope.capacity() as u64))?;
+    // Otherwise many would begin at once, and take from each other the memory to finish.
+    room.anticipate(label.bytes.saturating_mul(USUAL_COPIES))?;
     let content = opened.content().map_err(Refusal::damaged)?;
     drop(envelope);
     let (state, segment) = content.split_at(label.state_bytes as usize);

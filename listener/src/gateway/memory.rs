@@ -34,6 +34,12 @@ impl Room {
         if bytes <= self.bytes_max { Ok(()) } else { Err(Refusal::TooLarge(self.bytes_max)) }
     }
 
+    /// Grows to a size that is only an estimate, and so no reason to call a segment too large. Some is left for the
+    /// bodies that are arriving, or a large estimate would never be met.
+    pub fn anticipate(&mut self, bytes: u64) -> Result<(), Refusal> {
+        self.reach(bytes.min(self.bytes_max / 4 * 3))
+    }
+
     /// Grows to at least this size.
     pub fn reach(&mut self, bytes: u64) -> Result<(), Refusal> {
         self.check(bytes)?;

@@ -10,7 +10,6 @@ use metlog_schemas::table::Table;
 use metlog_schemas::time::Hour;
 use object_store::ObjectStoreExt;
 use std::collections::HashSet;
-use std::time::Duration;
 use tempfile::{TempDir, tempdir};
 
 const LAST_SEGMENT: u64 = 100;
