@@ -30,7 +30,11 @@ async fn bind(config: &Config, _: &Store) -> Result<Ports, Failure> {
 
 async fn serve(ports: Ports, started: Started<'_>) -> Result<Serving, Failure> {
     let Started { config, listener, warehouse, fleet } = started;
-    let merging = Arc::new(Merging::follow(warehouse, config.warehouse.interval));
+    // A forwarding host cannot see the warehouse; its gateways say so instead.
+    let merging = match config.sinks.forward {
+        Some(_) => Arc::new(Merging::unknown()),
+        None => Arc::new(Merging::follow(warehouse, config.warehouse.interval)),
+    };
     let routes = metlog_http::router(Some(listener), fleet, None, merging);
     let routes = routes.merge(openapi::routes(|| OPENAPI.as_str())).fallback(not_found);
     Ok(Serving { http: ports.addresses(), servers: ports.serve(&routes, None), ..Serving::default() })

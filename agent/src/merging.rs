@@ -22,6 +22,12 @@ pub struct Merging {
 }
 
 impl Merging {
+    /// Reports nothing.
+    pub fn unknown() -> Merging {
+        let (warehouse, merging) = (watch::channel(Default::default()).1, watch::channel(Default::default()).1);
+        Merging { warehouse, merging, is_unattended: Arc::default() }
+    }
+
     /// Looks now and at every `interval`, and logs each time that merging stops. Needs a runtime.
     pub fn follow(store: Store, interval: Duration) -> Merging {
         let is_unattended = Arc::new(AtomicBool::new(false));

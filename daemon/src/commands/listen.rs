@@ -63,7 +63,7 @@ pub fn run<Bound>(
 ) -> Result<(), Failure> {
     config.warn_of_unused();
     let runtime = Runtime::new().map_err(Failure::failed)?;
-    let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
+    let warehouse = sinks::open_warehouse_if_any(&config)?;
     let bound = runtime.block_on(bind(&config, &warehouse))?;
     let sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse.clone()))?;
     let peer_port = runtime.block_on(fleet::bind(&config))?;

@@ -16,7 +16,7 @@ pub fn run(program: Program, options: &ConfigOptions) -> Result<(), Failure> {
     let mut config =
         config::load_for(program, options.config.as_deref(), options.data.as_deref(), &AddressOptions::default())?;
     let runtime = Runtime::new().map_err(Failure::failed)?;
-    let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
+    let warehouse = sinks::open_warehouse_if_any(&config)?;
     let configured_name = config.listener.name.clone();
     let mut others = runtime.block_on(sinks::open_for_writing(&mut config, warehouse))?;
     let mut store = others.remove(0);

@@ -106,6 +106,8 @@ pub struct Options {
     pub kubernetes: Option<KubernetesConfig>,
     /// True if segments are also sealed to keep their rows small, unless input is too fast for that. It makes more objects.
     pub saves_memory: bool,
+    /// With any, the listener is a gateway at its `http` addresses. A token's `loggers` are the names of its hosts.
+    pub gateway_tokens: Vec<submit::SubmitToken>,
 }
 
 /// What to read of systemd's journal.
