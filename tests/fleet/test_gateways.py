@@ -303,6 +303,19 @@ def test_the_fleet_knows_when_a_host_is_behind(site):
     until("its ledger is counted once", lambda: set(listeners(gateway)) == {"gateway", "db"})
 
 
+def test_a_host_that_stays_behind_does_not_keep_results_partial(site):
+    gateway = site.gateway(command="up", extra='[fleet]\ngone_after = "3s"\n')
+    gateway.proxy.fault = lambda: "lose_request"
+    send(site.host("web", gateway), "stuck")
+    until(
+        "it is gone",
+        lambda: (row := listeners(gateway).get("web")) and row["state"] == "gone" and row["ledger"]["held"],
+    )
+    status = run(gateway, "status", "--fleet", "--server", f"127.0.0.1:{gateway.http}")
+    assert status.returncode == 1 and "web is gone, and had 1 unstored message" in status.stdout
+    assert query(gateway, "select payload from messages") == ([], None)
+
+
 def test_damage_on_the_host_is_set_aside_and_the_rest_is_stored(site):
     gateway = site.gateway()
     host = site.host("web", gateway, roll="1h")
