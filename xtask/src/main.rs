@@ -45,6 +45,7 @@ cargo xtask bench [--binary FILE] aged       queries and merging on a week of fi
 cargo xtask bench [--binary FILE] reports    the shipped reports over 10 million messages, beside DuckDB
 cargo xtask bench [--binary FILE] fresh      how long after a send SQL sees the message, beside 100,000 messages a second
 cargo xtask bench [--binary FILE] fleet      the same on `serve` with 20 listeners, and what they add to a query
+cargo xtask bench [--binary FILE] host       a listener idle, under a steady load, and flooded in 64 MiB; needs root
 cargo xtask bench [--binary FILE] stalls     delays of intake at 300,000 messages a second with 100,000 series
 cargo xtask bench [--binary FILE] [--million N] [--batch N] [--lz4] [--victoria-logs FILE] search
                                              six searches in a day of logs, beside ClickHouse and VictoriaLogs

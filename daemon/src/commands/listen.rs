@@ -7,7 +7,7 @@ use crate::output::plural::{counted, grouped, verb};
 use crate::startup::mesh::Mesh;
 use crate::startup::port_owner::{Protocol, not_bound};
 use crate::startup::signals::Signals;
-use crate::startup::{fleet, sinks};
+use crate::startup::{allocator, fleet, sinks};
 use metlog_fleet::Fleet;
 use metlog_listener::config::{At, Listen};
 use metlog_listener::ledger::Ledger;
@@ -62,6 +62,7 @@ pub fn run<Bound>(
     serve: impl AsyncFnOnce(Bound, Started<'_>) -> Result<Serving, Failure>,
 ) -> Result<(), Failure> {
     config.warn_of_unused();
+    allocator::stay_within(&config.listener.budget);
     let runtime = Runtime::new().map_err(Failure::failed)?;
     let warehouse = sinks::open_warehouse_if_any(&config)?;
     let bound = runtime.block_on(bind(&config, &warehouse))?;

@@ -1,20 +1,20 @@
-//! The `[limits]` section: the total memory budget.
-use super::document::Section;
-use super::values;
+//! The `[limits]` section: the total memory budget, and what a small one rules out.
+use super::document::{Document, Section};
+use super::{CompactorHost, Config, Program, program, values};
+use metlog_listener::config::scale::{MEMORY_BYTES_FULL, MEMORY_BYTES_MIN, is_small};
 use metlog_schemas::budget::Budget;
 use std::path::Path;
 
-const MIB: u64 = 1 << 20;
-/// The minimum needed for one query alongside intake.
-const MEMORY_MIN: u64 = 256 * MIB;
 const MEMORY_MAX: u64 = 16 << 40;
 /// The default budget, as a percentage of the machine's or cgroup's memory.
 const DEFAULT_PERCENT: u64 = 75;
+/// In a small budget, rows that wait for the store keep this fraction of it.
+const WAITING_FRACTION: u64 = 8;
 
 /// Reads the section.
 pub fn read(root: &mut Section<'_>) -> Budget {
     let mut section = root.section("limits");
-    let memory = section.read("memory", values::size(MEMORY_MIN..=MEMORY_MAX));
+    let memory = section.read("memory", values::size(MEMORY_BYTES_MIN..=MEMORY_MAX));
     section.finish();
     Budget::new(memory.unwrap_or_else(|| default_bytes(Path::new("/"))))
 }
@@ -22,7 +22,31 @@ pub fn read(root: &mut Section<'_>) -> Budget {
 /// The default on a machine whose file system is at `root`.
 fn default_bytes(root: &Path) -> u64 {
     let there = [cgroup_bytes(root), memory_bytes(root)].into_iter().flatten().min();
-    there.map_or(MEMORY_MAX, |bytes| (bytes / 100 * DEFAULT_PERCENT).max(MEMORY_MIN))
+    match there {
+        None => MEMORY_MAX,
+        // The program itself takes a larger share of so little.
+        Some(bytes @ ..MEMORY_BYTES_FULL) => (bytes / 3 * 2).max(MEMORY_BYTES_MIN),
+        Some(bytes) => (bytes / 100 * DEFAULT_PERCENT).max(MEMORY_BYTES_FULL),
+    }
+}
+
+/// Keeps a listener small where the file leaves room for that.
+pub fn apply(document: &Document<'_>, program: Program, config: &mut Config) {
+    let rolls = ["parquet.roll_after", "parquet.roll_bytes", "forward.roll_after", "forward.roll_bytes"];
+    config.intake.saves_memory = !rolls.iter().any(|key| document.sets(&format!("sink.{key}")));
+    let listener = &mut config.listener;
+    if !is_small(&listener.budget) {
+        return;
+    }
+    listener.memory_bytes = listener.memory_bytes.min((listener.budget.bytes_max() / WAITING_FRACTION) as usize);
+    // Merging takes several times such a limit. A limit that only follows the cgroup must not switch retention off.
+    let would_merge = program == Program::Metlog && config.warehouse.compactor == Some(CompactorHost::Listener);
+    if would_merge && document.sets("limits.memory") {
+        let advice = "a listener with less than 256MiB of `limits.memory` has none: raise that";
+        program::refuse_compacting(document, advice);
+        config.warehouse.compactor = None;
+        config.unused.push("merging the warehouse");
+    }
 }
 
 /// The machine's memory.
@@ -60,6 +84,7 @@ fn cgroup_bytes(root: &Path) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::tests::{config, problems};
 
     #[test]
     fn the_default_is_a_part_of_what_there_is() {
@@ -81,7 +106,28 @@ mod tests {
         assert_eq!(default_bytes(root.path()) >> 20, 1_535);
         write("sys/fs/cgroup/memory/docker/abc/memory.limit_in_bytes", "1073741824\n");
         assert_eq!(default_bytes(root.path()) >> 20, 767);
-        write("sys/fs/cgroup/a/b/memory.max", "1000\n");
-        assert_eq!(default_bytes(root.path()), MEMORY_MIN);
+        for (cgroup, expected) in [(300, 256), (256, 256), (192, 128), (96, 64), (1, 64)] {
+            write("sys/fs/cgroup/a/b/memory.max", &format!("{}\n", cgroup << 20));
+            assert_eq!(default_bytes(root.path()), expected << 20, "in {cgroup} MiB");
+        }
+    }
+
+    #[test]
+    fn a_small_limit_shrinks_the_buffers_and_rules_out_merging() {
+        let of = |text: &str| {
+            let Config { listener, warehouse, .. } = config(&format!("[limits]\nmemory = \"{text}\""));
+            (listener.memory_bytes >> 20, listener.receive_buffer >> 20, warehouse.compactor)
+        };
+        assert_eq!([of("64MiB"), of("256MiB")], [(8, 2, None), (256, 8, Some(CompactorHost::Listener))]);
+        assert!(problems("limits.memory = \"63MiB\"").contains("64MiB"));
+        let expiring = "limits.memory = \"64MiB\"\nwarehouse.max_bytes = \"1GiB\"\n";
+        assert!(problems(expiring).contains("warehouse.max_bytes: needs a compactor"));
+        config(&format!("{expiring}warehouse.compactor = \"serve\""));
+    }
+
+    #[test]
+    fn segments_are_sealed_to_save_memory_only_if_the_file_does_not_say_when() {
+        let texts = ["", "sink.parquet.roll_after = \"60s\"", "sink.parquet.roll_bytes = \"64MiB\""];
+        assert_eq!(texts.map(|text| config(text).intake.saves_memory), [true, false, false]);
     }
 }

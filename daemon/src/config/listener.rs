@@ -5,6 +5,7 @@ use super::{Context, values};
 use crate::arguments::AddressOptions;
 use metlog_http::access::TlsFiles;
 use metlog_listener::SERVERS;
+use metlog_listener::config::scale::scaled;
 use metlog_listener::config::{At, Config, JournalConfig, Listen, Options, Serve, TlsConfig, WindowConfig};
 use metlog_listener::privacy::{Action, Rule, Target};
 use metlog_schemas::budget::{Budget, Use};
@@ -36,6 +37,7 @@ pub fn read(
     let name = section.read("name", listener_name).unwrap_or_else(|| fit(&hostname));
     let budget = super::limits::read(root);
     let (statsd_windows, gauge_deltas) = statsd(document, root, &budget);
+    let receive_buffer = scaled(&budget, 8 * MIB as usize);
     let config = Config {
         name,
         hostname,
@@ -47,7 +49,9 @@ pub fn read(
         servers: servers(&mut section, &context.addresses),
         sampling: super::sampling::read(root, &context.folder),
         workers: section.read("workers", values::integer(1..=64)).unwrap_or(1) as usize,
-        receive_buffer: section.read("receive_buffer", values::size(4096..=GIB)).unwrap_or(8 * MIB) as usize,
+        receive_buffer: section
+            .read("receive_buffer", values::size(4096..=GIB))
+            .map_or(receive_buffer, |it| it as usize),
         replay_window: section
             .read("replay_window", values::duration(Duration::from_secs(1)..=DAY))
             .unwrap_or(Duration::from_secs(15 * 60)),

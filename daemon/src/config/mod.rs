@@ -197,6 +197,7 @@ pub fn from_text(file: &str, text: &str, context: &Context) -> Result<Config, Co
     let document = Document::parse(file, text)?;
     let mut config = read(&document, context);
     forward::apply(&document, &mut config);
+    limits::apply(&document, context.program, &mut config);
     document.finish()?;
     Ok(config)
 }

@@ -1,6 +1,9 @@
 //! When the allocators in `heaps` return free memory to the kernel.
-use super::heaps;
+use super::{footprint, heaps};
 use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t};
+use metlog_listener::config::scale::is_small;
+use metlog_schemas::budget::Budget;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// `mi_option_purge_delay` of `mimalloc.h`, in ms. The bindings do not name it.
@@ -11,7 +14,9 @@ const PURGE_INTERVAL: Duration = Duration::from_secs(5);
 const CHECKS: u32 = 50;
 /// Above this much resident memory, free pages are not kept until the next purge. It is about what a flood needs
 /// with the default configuration.
-const HIGH_BYTES: u64 = 384 << 20;
+static HIGH_BYTES: AtomicU64 = AtomicU64::new(384 << 20);
+/// Below this fraction of that, a check counts for as many: each costs an idle listener more than all else that it does.
+const CALM_FACTOR: u32 = 10;
 /// If that much is really in use, the process may grow by this fraction before the next early purge.
 const GROWTH_FRACTION: u64 = 16;
 /// Far longer than [`PURGE_INTERVAL`], so that it never expires.
@@ -29,36 +34,60 @@ pub fn purge_in_background() -> std::io::Result<()> {
         mi_option_set(PURGE_DELAY, NEVER_MS);
     }
     let repeat = || {
+        purge_when_high();
+        footprint::release_startup_pages();
         loop {
-            let (mut left, mut is_trimmed) = (resident_bytes(), false);
-            for _ in 0..CHECKS {
-                std::thread::sleep(PURGE_INTERVAL / CHECKS);
-                if is_high(resident_bytes(), left) {
-                    purge();
-                    left = resident_bytes();
-                    // Under sustained load the shared heap is never quiet, and would keep the memory of evicted rows.
-                    if left > HIGH_BYTES && !is_trimmed {
-                        is_trimmed = heaps::trim_if_much_is_free();
-                        left = resident_bytes();
-                    }
-                }
-            }
-            purge();
-            heaps::trim_if_quiet();
+            purge_when_high();
         }
     };
     std::thread::Builder::new().name("purge".into()).spawn(repeat).map(drop)
 }
 
-/// Whether to purge early; `left` is what was resident after the last purge.
-fn is_high(resident: u64, left: u64) -> bool {
-    resident > HIGH_BYTES.max(left + left / GROWTH_FRACTION)
+/// Purges earlier in a small budget.
+pub fn stay_within(budget: &Budget) {
+    if is_small(budget) {
+        HIGH_BYTES.store(budget.bytes_max() / 4 * 3, Ordering::Relaxed);
+    }
 }
 
-/// 0 if the kernel does not tell.
+/// Returns all that an idle process can do without.
+pub fn release() {
+    purge();
+    heaps::trim_if_quiet();
+    footprint::release_startup_pages();
+}
+
+/// Watches the process for one [`PURGE_INTERVAL`], and then purges in any case.
+fn purge_when_high() {
+    let (mut resident, high) = (resident_bytes(), HIGH_BYTES.load(Ordering::Relaxed));
+    let (mut left, mut is_trimmed, mut checks) = (resident, false, 0);
+    while checks < CHECKS {
+        let step = if resident < high / u64::from(CALM_FACTOR) { CALM_FACTOR } else { 1 };
+        std::thread::sleep(PURGE_INTERVAL / CHECKS * step);
+        (resident, checks) = (resident_bytes(), checks + step);
+        if is_high(resident, left, high) {
+            purge();
+            left = resident_bytes();
+            // Under sustained load the shared heap is never quiet, and would keep the memory of evicted rows.
+            if left > high && !is_trimmed {
+                is_trimmed = heaps::trim_if_free(high / 6);
+                left = resident_bytes();
+            }
+        }
+    }
+    purge();
+    heaps::trim_if_quiet();
+}
+
+/// Whether to purge early; `left` is what was resident after the last purge.
+fn is_high(resident: u64, left: u64, high: u64) -> bool {
+    resident > high.max(left + left / GROWTH_FRACTION)
+}
+
+/// Without the pages of files, which the kernel can take back. 0 if it does not tell.
 fn resident_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let value = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next());
+    let value = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.split_whitespace().next());
     value.and_then(|kib| kib.parse::<u64>().ok()).unwrap_or(0) << 10
 }
 
@@ -89,7 +118,7 @@ mod tests {
         for (resident, left, expected) in
             [(300, 0, false), (400, 300, true), (1_050, 1_000, false), (1_100, 1_000, true)]
         {
-            assert_eq!(is_high(resident << 20, left << 20), expected, "{resident} MiB after {left}");
+            assert_eq!(is_high(resident << 20, left << 20, 384 << 20), expected, "{resident} MiB after {left}");
         }
         assert!(resident_bytes() > 1 << 20);
     }
@@ -100,7 +129,7 @@ mod tests {
         blocks.truncate(4);
         purge();
         heaps::trim_if_quiet();
-        heaps::trim_if_much_is_free();
+        heaps::trim_if_free(0);
         assert_eq!(blocks.concat(), vec![7; 4 << 20]);
     }
 }

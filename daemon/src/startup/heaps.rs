@@ -20,8 +20,9 @@ const MEDIUM_BYTES_MAX: usize = 512 << 10;
 const MEDIUM_ALIGN_MAX: usize = 16;
 /// The shared heap is quiet if less than this is allocated between two calls of [`trim_if_quiet`].
 const QUIET_BYTES: usize = 64 << 20;
-/// With this much free memory, even a busy shared heap is worth trimming.
-const MUCH_FREE_BYTES: u32 = 64 << 20;
+/// From this size on, zeroed blocks come from glibc too, which maps fresh pages. mimalloc may write the zeros, and so make
+/// all of a receiver's buffer resident.
+const SPARSE_BYTES_MIN: usize = 16 << 20;
 
 struct Heaps {
     /// Medium blocks come from the shared heap. Never cleared.
@@ -57,7 +58,7 @@ impl Heaps {
 #[allow(unsafe_code)]
 fn is_shared(block: *mut u8, size: usize) -> bool {
     // SAFETY: it looks any address up in a table, and does not read from it.
-    is_medium(size) && !unsafe { mi_is_in_heap_region(block.cast_const().cast()) }
+    (is_medium(size) || size >= SPARSE_BYTES_MIN) && !unsafe { mi_is_in_heap_region(block.cast_const().cast()) }
 }
 
 // SAFETY: both allocators uphold the contract, and each block goes back to the one that it came from.
@@ -71,8 +72,11 @@ unsafe impl GlobalAlloc for Heaps {
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        let is_sparse = layout.size() >= SPARSE_BYTES_MIN && self.is_sharing.load(Ordering::Relaxed);
         // SAFETY: as above.
-        unsafe { if self.shares(layout) { System.alloc_zeroed(layout) } else { MiMalloc.alloc_zeroed(layout) } }
+        unsafe {
+            if is_sparse || self.shares(layout) { System.alloc_zeroed(layout) } else { MiMalloc.alloc_zeroed(layout) }
+        }
     }
 
     #[inline]
@@ -89,7 +93,8 @@ unsafe impl GlobalAlloc for Heaps {
 
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        let may_change_heap = (is_medium(layout.size()) || is_medium(size)) && self.is_sharing.load(Ordering::Relaxed);
+        let may_change_heap =
+            self.is_sharing.load(Ordering::Relaxed) && (is_medium(size) || is_shared(block, layout.size()));
         // SAFETY: the caller guarantees that `size` makes a valid layout with the same alignment. The two blocks are
         // distinct, and no more is copied than the smaller one holds.
         unsafe {
@@ -122,9 +127,9 @@ pub fn trim_if_quiet() {
     }
 }
 
-/// Returns the shared heap's free memory to the kernel if there is much of it, however busy it is. True if it did.
-pub fn trim_if_much_is_free() -> bool {
-    let is_much = c::free_bytes() >= MUCH_FREE_BYTES;
+/// Returns the shared heap's free memory to the kernel if there are this many bytes of it, however busy it is. True if it did.
+pub fn trim_if_free(bytes: u64) -> bool {
+    let is_much = u64::from(c::free_bytes()) >= bytes;
     if is_much {
         c::trim();
     }
@@ -195,6 +200,23 @@ mod tests {
     #[test]
     fn the_c_library_accepts_the_thresholds() {
         assert!(keep_c_memory());
+    }
+
+    #[test]
+    #[allow(unsafe_code)]
+    fn a_huge_zeroed_block_is_from_the_c_library_until_it_grows() {
+        let (heaps, layout) = (Heaps::new(), |size| Layout::from_size_align(size, 8).unwrap());
+        heaps.is_sharing.store(true, Ordering::Relaxed);
+        // SAFETY: each call gets the block's size, and the bytes that are used lie within it.
+        unsafe {
+            let block = heaps.alloc_zeroed(layout(SPARSE_BYTES_MIN));
+            assert!(is_shared(block, SPARSE_BYTES_MIN));
+            block.write(7);
+            let block = heaps.realloc(block, layout(SPARSE_BYTES_MIN), 2 * SPARSE_BYTES_MIN);
+            assert!(!is_shared(block, 2 * SPARSE_BYTES_MIN));
+            assert_eq!((*block, *block.add(SPARSE_BYTES_MIN - 1)), (7, 0));
+            heaps.dealloc(block, layout(2 * SPARSE_BYTES_MIN));
+        }
     }
 
     #[test]

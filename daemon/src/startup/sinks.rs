@@ -1,6 +1,7 @@
 //! Builds the concrete sinks from the configuration: the only place that names them.
 use crate::config::{Config, NO_WAREHOUSE, ParquetConfig, variables};
 use crate::failure::Failure;
+use metlog_listener::config::scale::is_small;
 use metlog_listener::{StartError, last_segment, lock_data};
 use metlog_sink::Sink;
 use metlog_sink::forward::{self, Forward};
@@ -8,6 +9,9 @@ use metlog_sink::graphite::Graphite;
 use metlog_sink::http::Http;
 use metlog_sink::parquet::{Owner, Parquet};
 use metlog_store::{Store, open_store, warnings};
+
+/// In a small memory budget, the objects of one merge of the trace index may take this fraction of it.
+const INDEX_FRACTION: u64 = 16;
 
 /// Opens the warehouse's store, with options from the environment. Sends no requests to a remote store.
 ///
@@ -70,7 +74,10 @@ pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<V
     }
     let owner = Owner::settle(&listener.name, &listener.data, last_segment, &warehouse).await.map_err(unusable)?;
     listener.name = owner.name().to_owned();
-    let store = Parquet::new(config.sinks.parquet.objects.clone(), warehouse).owned_by(owner);
+    let mut store = Parquet::new(config.sinks.parquet.objects.clone(), warehouse).owned_by(owner);
+    if is_small(&listener.budget) {
+        store = store.merging_index_up_to(listener.budget.bytes_max() / INDEX_FRACTION);
+    }
     with_others(if config.warehouse.follows_default { store.marking_new_warehouse() } else { store }, config)
 }
 

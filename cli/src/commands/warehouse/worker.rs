@@ -45,6 +45,7 @@ pub fn run() -> Result<(), Failure> {
             Err(error) => Some(with_causes(&error)),
         };
         print(&Event::Pass(error).line())?;
+        metlog_daemon::startup::allocator::release();
         help_until(next, if job.is_server { interval / POLLS } else { interval }, &mut compactor, &runtime);
     }
 }

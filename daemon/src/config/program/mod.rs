@@ -40,15 +40,21 @@ pub fn check(
         let message = "a KAFKA_… variable is set, and metlog-agent has no Kafka client: run `metlog listen` instead";
         document.conflict(&["mesh"], message);
     }
-    // That is also the default, which alone promises too little to refuse the file.
     if warehouse.compactor == Some(CompactorHost::Listener) {
-        let message = "needs a compactor, and metlog-agent has none: run `metlog listen` instead, or set \
-                       `warehouse.compactor = \"serve\"` and run `metlog serve` on some host";
-        for key in OF_DELETION.into_iter().chain(["warehouse.compactor"]).filter(|key| document.sets(key)) {
-            document.conflict(&[key], message);
-        }
+        refuse_compacting(document, "metlog-agent has none: run `metlog listen` instead");
     }
     OF_SERVERS.into_iter().filter(|key| document.sets(key)).collect()
+}
+
+/// Reports the settings that rely on this listener's compactor; `advice` says why it has none. That it runs one is also
+/// the default, which alone promises too little to refuse the file.
+pub fn refuse_compacting(document: &Document<'_>, advice: &str) {
+    let message = format!(
+        "needs a compactor, and {advice}, or set `warehouse.compactor = \"serve\"` and run `metlog serve` on some host"
+    );
+    for key in OF_DELETION.into_iter().chain(["warehouse.compactor"]).filter(|key| document.sets(key)) {
+        document.conflict(&[key], &message);
+    }
 }
 
 #[cfg(test)]
