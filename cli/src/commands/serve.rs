@@ -14,6 +14,7 @@ use tokio::runtime::Runtime;
 pub fn run(options: &ServeOptions) -> Result<(), Failure> {
     let mut config =
         config::load(options.config.config.as_deref(), options.config.data.as_deref(), &options.addresses)?;
+    server::require_memory_for_queries(&config)?;
     if let Some(url) = &options.warehouse {
         config.sinks.parquet = ParquetConfig { url: url.clone(), ..config.sinks.parquet };
     }

@@ -3,6 +3,7 @@ use crate::config::{AlertConfig, CompactorHost, Config, QueryConfig};
 use crate::failure::Failure;
 use metlog_daemon::startup::ports;
 use metlog_listener::Listener;
+use metlog_listener::config::scale::is_small;
 use metlog_query::{Pool, PoolConfig};
 use metlog_reports::alert::{Alerts, NotificationLog, SavedRules};
 use metlog_server::Server;
@@ -26,6 +27,17 @@ pub fn engine_config(config: &QueryConfig) -> metlog_query::Config {
         time_max: config.time_max,
         store_wait: config.store_wait,
         concurrency: config.concurrency,
+    }
+}
+
+/// Fails unless a query has room beside intake.
+///
+/// # Errors
+/// If `limits.memory` is one that only a listener without SQL works in.
+pub fn require_memory_for_queries(config: &Config) -> Result<(), Failure> {
+    match is_small(&config.listener.budget) {
+        true => Err(Failure::usage("limits.memory: queries need at least 256MiB; with less, run `metlog listen`")),
+        false => Ok(()),
     }
 }
 

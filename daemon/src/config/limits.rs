@@ -12,11 +12,13 @@ const DEFAULT_PERCENT: u64 = 75;
 const WAITING_FRACTION: u64 = 8;
 
 /// Reads the section.
-pub fn read(root: &mut Section<'_>) -> Budget {
+pub fn read(root: &mut Section<'_>, program: Program) -> Budget {
     let mut section = root.section("limits");
     let memory = section.read("memory", values::size(MEMORY_BYTES_MIN..=MEMORY_MAX));
     section.finish();
-    Budget::new(memory.unwrap_or_else(|| default_bytes(Path::new("/"))))
+    // `metlog` needs the full buffers for a query beside intake, so it goes below them only if it is told to.
+    let least = if program == Program::Agent { MEMORY_BYTES_MIN } else { MEMORY_BYTES_FULL };
+    Budget::new(memory.unwrap_or_else(|| default_bytes(Path::new("/")).max(least)))
 }
 
 /// The default on a machine whose file system is at `root`.
@@ -39,9 +41,11 @@ pub fn apply(document: &Document<'_>, program: Program, config: &mut Config) {
         return;
     }
     listener.memory_bytes = listener.memory_bytes.min((listener.budget.bytes_max() / WAITING_FRACTION) as usize);
-    // Merging takes several times such a limit. A limit that only follows the cgroup must not switch retention off.
-    let would_merge = program == Program::Metlog && config.warehouse.compactor == Some(CompactorHost::Listener);
-    if would_merge && document.sets("limits.memory") {
+    if !config.intake.gateway_tokens.is_empty() {
+        document.conflict(&["listener.gateway.tokens"], "a gateway needs at least 256MiB of `limits.memory`");
+    }
+    // Merging takes several times such a limit.
+    if program == Program::Metlog && config.warehouse.compactor == Some(CompactorHost::Listener) {
         let advice = "a listener with less than 256MiB of `limits.memory` has none: raise that";
         program::refuse_compacting(document, advice);
         config.warehouse.compactor = None;
@@ -120,6 +124,9 @@ mod tests {
         };
         assert_eq!([of("64MiB"), of("256MiB")], [(8, 2, None), (256, 8, Some(CompactorHost::Listener))]);
         assert!(problems("limits.memory = \"63MiB\"").contains("64MiB"));
+        let gateway =
+            format!("listener.gateway.tokens = [{{ name = 'a', sha256 = '{}', hosts = ['a'] }}]", "0".repeat(64));
+        assert!(problems(&format!("limits.memory = '64MiB'\n{gateway}")).contains("a gateway needs at least 256MiB"));
         let expiring = "limits.memory = \"64MiB\"\nwarehouse.max_bytes = \"1GiB\"\n";
         assert!(problems(expiring).contains("warehouse.max_bytes: needs a compactor"));
         config(&format!("{expiring}warehouse.compactor = \"serve\""));

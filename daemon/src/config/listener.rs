@@ -35,7 +35,7 @@ pub fn read(
     let mut section = root.section("listener");
     let hostname = section.read("hostname", values::text).unwrap_or_else(|| context.hostname.clone());
     let name = section.read("name", listener_name).unwrap_or_else(|| fit(&hostname));
-    let budget = super::limits::read(root);
+    let budget = super::limits::read(root, context.program);
     let (statsd_windows, gauge_deltas) = statsd(document, root, &budget);
     let receive_buffer = scaled(&budget, 8 * MIB as usize);
     let config = Config {

@@ -1,5 +1,5 @@
 //! Reads request bodies within the memory budget.
-use super::submit::{BUSY_WAIT, Room, Submit, Unavailable};
+use super::submit::{BUSY_WAIT, Room, Submit, TOO_LARGE, Unavailable};
 use axum::body::Body;
 use axum::extract::ConnectInfo;
 use axum::http::header;
@@ -35,21 +35,22 @@ impl From<Unavailable> for Unread {
 pub async fn read(submit: &Submit, head: &Parts, body: Body, bytes_max: usize) -> Result<(Vec<u8>, Room), Unread> {
     let length =
         head.headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
-    if length.is_some_and(|length| length > bytes_max) {
-        return Err(Unread::TooLong);
-    }
+    let check = |bytes: usize| match bytes {
+        _ if bytes > bytes_max => Err(Unread::TooLong),
+        _ if bytes > submit.body_bytes_max() => Err(TOO_LARGE.into()),
+        _ => Ok(()),
+    };
+    check(length.unwrap_or_default())?;
     let mut room = submit.begin(FIRST_BYTES)?;
     let mut upload = submit.uploads.begin(head.extensions.get::<ConnectInfo<SocketAddr>>().map(|peer| peer.ip()));
     let mut bytes = Vec::new();
     let mut frames = body.into_data_stream();
     while let Some(frame) = frames.next().await {
         let frame = frame.map_err(|error| Unread::Broken(error.to_string()))?;
-        if bytes.len() + frame.len() > bytes_max {
-            return Err(Unread::TooLong);
-        }
+        check(bytes.len() + frame.len())?;
         if bytes.len() + frame.len() > bytes.capacity() {
             let needed = bytes.len() + frame.len();
-            let capacity = (2 * needed).min(length.unwrap_or(bytes_max)).max(needed);
+            let capacity = (2 * needed).min(length.unwrap_or(bytes_max.min(submit.body_bytes_max()))).max(needed);
             if !upload.resize(capacity) {
                 return Err(Unavailable::Busy(BUSY_WAIT).into());
             }

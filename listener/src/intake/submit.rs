@@ -148,7 +148,8 @@ impl Submit {
         sampling: Arc<Sampling>,
         cors_origins: Origins,
     ) -> Submit {
-        let memory = Arc::new(Semaphore::new(scaled(&pipeline.config.budget, BYTES_MAX)));
+        let bytes_max = scaled(&pipeline.config.budget, BYTES_MAX);
+        let memory = Arc::new(Semaphore::new(bytes_max));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Submit {
             ingest: pipeline.ingest.clone(),
@@ -157,7 +158,7 @@ impl Submit {
             next_worker: Arc::default(),
             memory,
             threads: Arc::new(Semaphore::new((2 * cores).max(THREADS_MIN))),
-            uploads: Arc::default(),
+            uploads: Arc::new(Uploads::new(bytes_max)),
             end,
             sampling,
             reads: Arc::default(),
@@ -335,6 +336,11 @@ impl Submit {
     /// Waits until no requests are in flight.
     pub(crate) async fn finished(&self) {
         let _ = self.memory.acquire_many(self.bytes_max() as u32).await;
+    }
+
+    /// A longer body is [`TOO_LARGE`]: it is in memory as itself, its record and its rows.
+    pub(super) fn body_bytes_max(&self) -> usize {
+        self.bytes_max() / 3
     }
 
     /// [`BYTES_MAX`] within the budget.

@@ -3,12 +3,12 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Mutex;
 
-/// Half of the memory for requests, and more than the largest request.
-const ADDRESS_BYTES_MAX: usize = 32 << 20;
-
 /// Bytes by address; an address without any has no entry.
-#[derive(Debug, Default)]
-pub struct Uploads(Mutex<HashMap<Option<IpAddr>, usize>>);
+#[derive(Debug)]
+pub struct Uploads {
+    bytes: Mutex<HashMap<Option<IpAddr>, usize>>,
+    address_bytes_max: usize,
+}
 
 /// One unfinished body. It stops counting when it is dropped.
 #[derive(Debug)]
@@ -19,6 +19,11 @@ pub struct Upload<'u> {
 }
 
 impl Uploads {
+    /// One address gets half of the memory for requests, which is more than the largest request.
+    pub fn new(requests_bytes: usize) -> Uploads {
+        Uploads { bytes: Mutex::default(), address_bytes_max: requests_bytes / 2 }
+    }
+
     pub fn begin(&self, from: Option<IpAddr>) -> Upload<'_> {
         Upload { uploads: self, from, bytes: 0 }
     }
@@ -27,10 +32,10 @@ impl Uploads {
 impl Upload<'_> {
     /// Sets the body's size; false, and unchanged, if its address would have too much.
     pub fn resize(&mut self, bytes: usize) -> bool {
-        let mut all = crate::lock(&self.uploads.0);
+        let mut all = crate::lock(&self.uploads.bytes);
         match all.get(&self.from).copied().unwrap_or(0) - self.bytes + bytes {
             0 => all.remove(&self.from),
-            total @ ..=ADDRESS_BYTES_MAX => all.insert(self.from, total),
+            total if total <= self.uploads.address_bytes_max => all.insert(self.from, total),
             _ => return false,
         };
         self.bytes = bytes;

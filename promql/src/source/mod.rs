@@ -112,7 +112,7 @@ impl Source {
         let new = || (Samples::new(selection, bytes_max), Metrics::new(selection, has_values, self.now));
         self.gather(scans, new, |(samples, metrics), table, rows| {
             if table == Table::Metrics { metrics.add(rows) } else { samples.add(rows) }?;
-            Ok(samples.memory_bytes() + metrics.memory_bytes())
+            Ok(samples.memory_bytes().max(metrics.memory_bytes()))
         })
     }
 

@@ -39,11 +39,14 @@ fn serve_until_stopped(
     is_demo: bool,
 ) -> Result<(), Failure> {
     let mut config = config::load(options.config.as_deref(), options.data.as_deref(), addresses)?;
-    if has_sql && config.sinks.forward.is_some() {
-        return Err(metlog_daemon::startup::sinks::no_warehouse());
+    if has_sql {
+        if config.sinks.forward.is_some() {
+            return Err(metlog_daemon::startup::sinks::no_warehouse());
+        }
+        server::require_memory_for_queries(&config)?;
+        // Beside the memory of queries, the saving is not worth more objects.
+        config.intake.saves_memory = false;
     }
-    // Beside the memory of queries, the saving is not worth more objects.
-    config.intake.saves_memory &= !has_sql;
     let bind = async |config: &Config, warehouse: &Store| {
         let needs_history = is_demo && demo::history::is_wanted(config, warehouse.folder.as_deref());
         Ok((server::bind(config).await?, needs_history))

@@ -1,6 +1,6 @@
 //! Both ends of forwarding: a host's `[sink.forward]`, and a gateway's `[listener.gateway]`.
 use super::document::{Document, Section};
-use super::{Config, submit, values};
+use super::{CompactorHost, Config, program, submit, values};
 use metlog_listener::{LoggerPattern, SubmitToken};
 use metlog_schemas::object_path::is_listener_name;
 use metlog_sink::forward;
@@ -79,8 +79,20 @@ pub fn apply(document: &Document<'_>, config: &mut Config) {
     if is_gateway {
         document.conflict(&["listener.gateway.tokens"], "a gateway needs the store itself, not [sink.forward]");
     }
-    if document.root().section("sink").section("parquet").has("url") {
-        document.conflict(&["sink.parquet.url"], "cannot be used with [sink.forward]: the gateways have the store");
+    for (keys, why) in [
+        (["sink.parquet.url", "sink.parquet.options"], "the gateways have the store"),
+        (["sink.parquet.roll_after", "sink.parquet.roll_bytes"], "move it there"),
+        (["fleet.listen", "fleet.advertise"], "nobody connects to this host"),
+    ] {
+        // The documented file spells out the default address.
+        let is_default =
+            |key| key == "fleet.listen" && config.fleet.as_ref().is_none_or(|it| it.peers.listen.ip().is_loopback());
+        for key in keys.into_iter().filter(|key| document.sets(key) && !is_default(*key)) {
+            document.conflict(&[key], format!("cannot be used with [sink.forward]: {why}"));
+        }
+    }
+    if config.warehouse.compactor.take_if(|host| *host == CompactorHost::Listener).is_some() {
+        program::refuse_compacting(document, "a host with [sink.forward] has none: move this to a gateway");
     }
     // Its gateways announce it, and nobody connects to it.
     match config.fleet.take() {
@@ -113,6 +125,9 @@ mod tests {
             ("sink.forward = { gateways = ['a:1'], token = 'x' }".to_owned(), "must list URLs"),
             ("sink.forward = { gateways = [], token = 'x' }".to_owned(), "must list URLs"),
             (format!("{HOST}[sink.parquet]\nurl = 'file:///a'"), "the gateways have the store"),
+            (format!("{HOST}[sink.parquet]\nroll_after = '5s'"), "move it there"),
+            (format!("{HOST}[warehouse.retention]\nmessages = '2d'"), "move this to a gateway"),
+            (format!("{HOST}[fleet]\nadvertise = '127.0.0.1:1'"), "nobody connects to this host"),
             (GATEWAY.to_owned(), "hosts: is required"),
             (format!("{GATEWAY}hosts = ['web-1']"), "must be a listener's name"),
             (format!("{GATEWAY}hosts = ['web_*']"), "needs an address in listener.http"),

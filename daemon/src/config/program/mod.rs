@@ -40,7 +40,7 @@ pub fn check(
         let message = "a KAFKA_… variable is set, and metlog-agent has no Kafka client: run `metlog listen` instead";
         document.conflict(&["mesh"], message);
     }
-    if warehouse.compactor == Some(CompactorHost::Listener) {
+    if warehouse.compactor == Some(CompactorHost::Listener) && sinks.forward.is_none() {
         refuse_compacting(document, "metlog-agent has none: run `metlog listen` instead");
     }
     OF_SERVERS.into_iter().filter(|key| document.sets(key)).collect()

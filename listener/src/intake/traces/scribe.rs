@@ -67,6 +67,11 @@ async fn serve(mut stream: Stream, peer: SocketAddr, submit: Submit) -> std::io:
             submit.refuse(LOG.unreadable, Some(peer), b"");
             return Err(std::io::Error::other(format!("a frame of {length} bytes is too long")));
         }
+        if length > submit.body_bytes_max() {
+            let head = timeout(WHOLE, pass(&mut stream, length)).await??;
+            reply(&mut stream, &head, Reply::Exception(PROTOCOL_ERROR, SEND_LESS)).await?;
+            continue;
+        }
         // If there is no memory for the call, skip its bytes, so that replies still match their calls.
         let Ok(mut room) = submit.begin(64 << 10) else {
             let head = timeout(WHOLE, pass(&mut stream, length)).await??;

@@ -15,6 +15,7 @@ use parquet::arrow::arrow_reader::{ArrowPredicateFn, ArrowReaderMetadata, ArrowR
 use parquet::arrow::arrow_reader::{RowSelection, RowSelectionPolicy, RowSelector};
 use parquet::arrow::async_reader::AsyncFileReader;
 use parquet::arrow::{ParquetRecordBatchStreamBuilder, ProjectionMask, parquet_to_arrow_schema};
+use parquet::basic::ConvertedType;
 use parquet::file::metadata::ParquetMetaData;
 use parquet::file::page_index::column_index::ColumnIndexMetaData;
 use parquet::file::statistics::Statistics;
@@ -67,7 +68,9 @@ impl SeriesFilter {
     fn candidates(&self, footer: &ParquetMetaData, group: usize) -> Option<RowSelection> {
         let (chunks, rows) = (footer.row_group(group).columns(), footer.row_group(group).num_rows().max(0) as usize);
         let leaf = |name: &str| chunks.iter().position(|chunk| chunk.column_path().parts() == [name]);
-        if let Some(Statistics::Int64(times)) = leaf(self.time).and_then(|at| chunks[at].statistics())
+        // Another tool may have rewritten the object with another unit.
+        let is_micros = |at: &usize| chunks[*at].column_descr().converted_type() == ConvertedType::TIMESTAMP_MICROS;
+        if let Some(Statistics::Int64(times)) = leaf(self.time).filter(is_micros).and_then(|at| chunks[at].statistics())
             && times.min_opt().zip(times.max_opt()).is_some_and(|(min, max)| *max < self.times.0 || *min > self.times.1)
         {
             return None;
