@@ -62,6 +62,7 @@ pub use recovery::{
     Redelivered, Redelivered as Offered, last_segment, lock as lock_data, redeliver, redeliver as offer_again,
     redeliver_all,
 };
+pub use scheduling::yield_to_intake;
 pub use status::{Health, JournalRow, SinkRow, metric};
 pub use undated::Undated;
 

@@ -6,6 +6,15 @@ use nix::libc;
 const URGENT_SLICE_NANOS: u64 = 500_000;
 /// Five steps give a third of the weight: a busy host slows the thread, but cannot starve it.
 const BACKGROUND_NICENESS: i32 = 5;
+/// Merging gets a tenth of the weight, and the longest slice there is, so that every thread of intake preempts it.
+const BULK_NICENESS: i32 = 10;
+const BULK_SLICE_NANOS: u64 = 100_000_000;
+
+/// Lets intake have the CPU before the calling thread, and before those that it starts later.
+#[doc(hidden)]
+pub fn yield_to_intake() {
+    Urgency::Bulk.apply();
+}
 
 /// How soon a thread needs a core.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,6 +25,8 @@ pub enum Urgency {
     Normal,
     /// It yields to others.
     Background,
+    /// It yields to others at once, and never preempts them.
+    Bulk,
 }
 
 impl Urgency {
@@ -27,6 +38,10 @@ impl Urgency {
             Urgency::Urgent => attributes.sched_runtime = URGENT_SLICE_NANOS,
             Urgency::Normal => return,
             Urgency::Background => attributes.sched_nice += BACKGROUND_NICENESS,
+            Urgency::Bulk => {
+                (attributes.sched_policy, attributes.sched_runtime) = (libc::SCHED_BATCH as u32, BULK_SLICE_NANOS);
+                attributes.sched_nice += BULK_NICENESS;
+            }
         }
         // SAFETY: the kernel reads `attributes.size` bytes, which it has set to at most the size of the struct.
         unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) };
@@ -51,12 +66,12 @@ mod tests {
     fn only_the_calling_thread_changes() {
         let niceness = || current().unwrap().sched_nice;
         let before = niceness();
-        for (urgency, expected) in [(Urgency::Urgent, before), (Urgency::Background, (before + 5).min(19))] {
+        for (urgency, more) in [(Urgency::Urgent, 0), (Urgency::Background, 5), (Urgency::Bulk, 10)] {
             let thread = std::thread::spawn(move || {
                 urgency.apply();
                 niceness()
             });
-            assert_eq!((thread.join().unwrap(), niceness()), (expected, before));
+            assert_eq!((thread.join().unwrap(), niceness()), ((before + more).min(19), before));
         }
     }
 }

@@ -23,7 +23,7 @@ pub fn run() -> Result<(), Failure> {
     let mut line = String::new();
     std::io::stdin().read_line(&mut line).map_err(Failure::failed)?;
     let job: Job = serde_json::from_str(&line).map_err(Failure::failed)?;
-    lower_priority();
+    metlog_listener::yield_to_intake();
     limit_memory(job.config.memory_bytes)?;
     // This may be forbidden, in which case the process keeps an ordinary score.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
@@ -73,23 +73,5 @@ fn help_until(end: Instant, pause: Duration, compactor: &mut Compactor, runtime:
         };
         let pause = if hasty_polls > 0 { pause / HASTE } else { pause };
         std::thread::sleep(pause.min(end.saturating_duration_since(Instant::now())));
-    }
-}
-
-/// Lets intake have the CPU first. Threads that start later inherit this. Returns the new niceness.
-fn lower_priority() -> i32 {
-    // SAFETY: a system call that takes and returns an integer.
-    #[allow(unsafe_code)]
-    unsafe {
-        nix::libc::nice(10)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn worker_lowers_its_priority() {
-        let (first, second) = std::thread::spawn(|| (super::lower_priority(), super::lower_priority())).join().unwrap();
-        assert_eq!(second, (first + 10).min(19));
     }
 }
