@@ -9,10 +9,11 @@ use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(300);
 
-/// Twelve originals in each of two hours, and their payloads.
+/// Twelve originals in each of two hours of one day, and their payloads.
 async fn fill(warehouse: &Warehouse) -> Vec<String> {
     let payloads: Vec<String> = (0..24).map(|nth| format!("{nth:02}")).collect();
-    for (hours_ago, payloads) in [4, 3].into_iter().zip(payloads.chunks(12)) {
+    let is_at_midnight = Hour::of(warehouse.hours_ago(3)).of_day() == 0;
+    for (hours_ago, payloads) in if is_at_midnight { [5, 4] } else { [4, 3] }.into_iter().zip(payloads.chunks(12)) {
         warehouse.store(hours_ago, "app", &payloads.iter().map(String::as_str).collect::<Vec<_>>()).await;
     }
     payloads

@@ -50,7 +50,6 @@ async fn compare(engine: &Engine, reader: &Permissions) -> Vec<usize> {
         for (conditions, sql) in conditions() {
             let (first, last) = (rfc3339(times.0), rfc3339(times.1));
             let sql = format!("select * from metrics where {sql} and timestamp between '{first}' and '{last}'");
-            let expected = engine.query_within(&sql, reader, PATIENCE, true).await.unwrap().collect().await.unwrap();
             let (table, columns, dictionary) = (Table::Metrics, COLUMNS.to_vec(), Some("hostname"));
             let scans = [SeriesScan { table, columns, dictionary, times, conditions, needs_all_rows: true }];
             let add = |all: &mut Vec<_>, _, rows: &RecordBatch| {
@@ -59,6 +58,7 @@ async fn compare(engine: &Engine, reader: &Permissions) -> Vec<usize> {
             };
             let deadline = std::time::Instant::now() + PATIENCE;
             let found = texts(&engine.gather_series(&scans, reader, deadline, Vec::new, add).await.unwrap());
+            let expected = engine.query_within(&sql, reader, PATIENCE, true).await.unwrap().collect().await.unwrap();
             assert_eq!(found, texts(&expected), "{sql}");
             counts.push(found.len());
         }
