@@ -19,7 +19,7 @@ fn main() -> ExitCode {
 fn run() -> Result<(), Failure> {
     let (log_options, command) = arguments::parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
     if let Command::Listen(_) = command {
-        startup::prepare_for_listening()?;
+        startup::prepare_for_listening();
     }
     // Connections use a share of the file descriptors; some must always remain for the journal.
     metlog_listener::raise_descriptor_limit();

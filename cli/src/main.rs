@@ -19,9 +19,7 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     let arguments = Arguments::of_this_process();
     if let Command::Up(_) | Command::Listen(_) = arguments.command {
-        if let Err(failure) = metlog_daemon::startup::prepare_for_listening() {
-            return failure.report();
-        }
+        metlog_daemon::startup::prepare_for_listening();
     } else {
         // A listener leaves reading objects to its child processes.
         heaps::keep_c_memory();

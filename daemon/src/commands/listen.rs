@@ -9,16 +9,24 @@ use crate::startup::port_owner::{Protocol, not_bound};
 use crate::startup::signals::Signals;
 use crate::startup::{allocator, fleet, sinks};
 use metlog_fleet::Fleet;
+use metlog_listener::config::scale::is_small;
 use metlog_listener::config::{At, Listen};
 use metlog_listener::ledger::Ledger;
 use metlog_listener::{Listener, StartError};
+use metlog_schemas::budget::Budget;
 use metlog_schemas::error::with_causes;
 use metlog_schemas::format::Transport;
 use metlog_store::Store;
 use std::any::Any;
 use std::net::SocketAddr;
-use tokio::runtime::Runtime;
+use std::time::Duration;
+use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
+
+/// The runtime's threads in a small memory budget.
+const SMALL_WORKER_THREADS: usize = 2;
+const SMALL_BLOCKING_THREADS: usize = 5;
+const IDLE_THREAD_LIFE: Duration = Duration::from_millis(250);
 
 /// A listener that accepts messages, and is announced.
 pub struct Started<'s> {
@@ -62,8 +70,9 @@ pub fn run<Bound>(
     serve: impl AsyncFnOnce(Bound, Started<'_>) -> Result<Serving, Failure>,
 ) -> Result<(), Failure> {
     config.warn_of_unused();
-    allocator::stay_within(&config.listener.budget);
-    let runtime = Runtime::new().map_err(Failure::failed)?;
+    let budget = &config.listener.budget;
+    let runtime = allocator::purge_in_background(budget).and_then(|()| runtime(budget));
+    let runtime = runtime.map_err(|error| Failure::failed(format!("cannot start a thread: {error}")))?;
     let warehouse = sinks::open_warehouse_if_any(&config)?;
     let bound = runtime.block_on(bind(&config, &warehouse))?;
     let sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse.clone()))?;
@@ -88,6 +97,15 @@ pub fn run<Bound>(
         }
         stopped
     })
+}
+
+/// Each thread that may block keeps pages of its own for as long as it lives, and tasks go to all of them in turn.
+fn runtime(budget: &Budget) -> std::io::Result<Runtime> {
+    let mut builder = Builder::new_multi_thread();
+    if is_small(budget) {
+        builder.worker_threads(SMALL_WORKER_THREADS).max_blocking_threads(SMALL_BLOCKING_THREADS);
+    }
+    builder.thread_keep_alive(IDLE_THREAD_LIFE).enable_all().build()
 }
 
 /// Converts a bound address to one that can be sent to.

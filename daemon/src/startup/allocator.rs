@@ -3,7 +3,6 @@ use super::{footprint, heaps};
 use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t};
 use metlog_listener::config::scale::is_small;
 use metlog_schemas::budget::Budget;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// `mi_option_purge_delay` of `mimalloc.h`, in ms. The bindings do not name it.
@@ -14,7 +13,7 @@ const PURGE_INTERVAL: Duration = Duration::from_secs(5);
 const CHECKS: u32 = 50;
 /// Above this much resident memory, free pages are not kept until the next purge. It is about what a flood needs
 /// with the default configuration.
-static HIGH_BYTES: AtomicU64 = AtomicU64::new(384 << 20);
+const HIGH_BYTES: u64 = 384 << 20;
 /// Below this fraction of that, a check counts for as many: each costs an idle listener more than all else that it does.
 const CALM_FACTOR: u32 = 10;
 /// If that much is really in use, the process may grow by this fraction before the next early purge.
@@ -23,31 +22,26 @@ const GROWTH_FRACTION: u64 = 16;
 const NEVER_MS: std::ffi::c_long = 3_600_000;
 
 /// Returns free memory from a thread of its own. Otherwise any thread that frees something may do it, and so stall intake
-/// for 20 ms while it holds a lock. Call it before starting any other thread.
+/// for 20 ms while it holds a lock. A small budget has no room for what is freed in between, so there it is returned at once.
+/// Call it before starting any other thread.
 ///
 /// # Errors
 /// If the thread cannot be started.
-pub fn purge_in_background() -> std::io::Result<()> {
+pub fn purge_in_background(budget: &Budget) -> std::io::Result<()> {
+    let (delay, high) = if is_small(budget) { (0, budget.bytes_max() / 2) } else { (NEVER_MS, HIGH_BYTES) };
     // SAFETY: it stores an integer, and there are no other threads yet.
     #[allow(unsafe_code)]
     unsafe {
-        mi_option_set(PURGE_DELAY, NEVER_MS);
+        mi_option_set(PURGE_DELAY, delay);
     }
-    let repeat = || {
-        purge_when_high();
+    let repeat = move || {
+        purge_when_high(high);
         footprint::release_startup_pages();
         loop {
-            purge_when_high();
+            purge_when_high(high);
         }
     };
     std::thread::Builder::new().name("purge".into()).spawn(repeat).map(drop)
-}
-
-/// Purges earlier in a small budget.
-pub fn stay_within(budget: &Budget) {
-    if is_small(budget) {
-        HIGH_BYTES.store(budget.bytes_max() / 4 * 3, Ordering::Relaxed);
-    }
 }
 
 /// Returns all that an idle process can do without.
@@ -58,8 +52,8 @@ pub fn release() {
 }
 
 /// Watches the process for one [`PURGE_INTERVAL`], and then purges in any case.
-fn purge_when_high() {
-    let (mut resident, high) = (resident_bytes(), HIGH_BYTES.load(Ordering::Relaxed));
+fn purge_when_high(high: u64) {
+    let mut resident = resident_bytes();
     let (mut left, mut is_trimmed, mut checks) = (resident, false, 0);
     while checks < CHECKS {
         let step = if resident < high / u64::from(CALM_FACTOR) { CALM_FACTOR } else { 1 };
@@ -70,7 +64,8 @@ fn purge_when_high() {
             left = resident_bytes();
             // Under sustained load the shared heap is never quiet, and would keep the memory of evicted rows.
             if left > high && !is_trimmed {
-                is_trimmed = heaps::trim_if_free(high / 6);
+                // A large heap holds up intake while it is trimmed, so once is enough.
+                is_trimmed = heaps::trim_if_free(high / 6) && high == HIGH_BYTES;
                 left = resident_bytes();
             }
         }
@@ -118,7 +113,7 @@ mod tests {
         for (resident, left, expected) in
             [(300, 0, false), (400, 300, true), (1_050, 1_000, false), (1_100, 1_000, true)]
         {
-            assert_eq!(is_high(resident << 20, left << 20, 384 << 20), expected, "{resident} MiB after {left}");
+            assert_eq!(is_high(resident << 20, left << 20, HIGH_BYTES), expected, "{resident} MiB after {left}");
         }
         assert!(resident_bytes() > 1 << 20);
     }

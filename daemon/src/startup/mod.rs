@@ -11,14 +11,8 @@ pub mod signals;
 pub mod sinks;
 pub mod warehouse;
 
-use crate::failure::Failure;
-
 /// Sets up the memory of a process that runs a listener. Call it before starting any thread.
-///
-/// # Errors
-/// If a thread cannot be started.
-pub fn prepare_for_listening() -> Result<(), Failure> {
+pub fn prepare_for_listening() {
     footprint::allow_huge_pages(false);
     heaps::share_medium_blocks();
-    allocator::purge_in_background().map_err(|error| Failure::failed(format!("cannot start a thread: {error}")))
 }

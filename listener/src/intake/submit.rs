@@ -106,7 +106,7 @@ impl Room {
     /// [`Unavailable::Busy`] if the remaining memory is in use.
     pub fn reach(&mut self, bytes: usize) -> Result<(), Unavailable> {
         let (budget, all) = (self.submit.ingest.budget(), self.submit.bytes_max());
-        if bytes as u64 > if is_small(budget) { all as u64 } else { budget.bytes_max() } {
+        if is_small(budget) && bytes > all {
             return Err(TOO_LARGE);
         }
         let counted = if is_small(budget) { bytes } else { bytes.min(ONE_REQUEST_BYTES_MAX) };
@@ -157,7 +157,11 @@ impl Submit {
             first_worker,
             next_worker: Arc::default(),
             memory,
-            threads: Arc::new(Semaphore::new((2 * cores).max(THREADS_MIN))),
+            threads: Arc::new(Semaphore::new(if is_small(&pipeline.config.budget) {
+                WORKERS
+            } else {
+                (2 * cores).max(THREADS_MIN)
+            })),
             uploads: Arc::new(Uploads::new(bytes_max)),
             end,
             sampling,

@@ -24,7 +24,11 @@ impl Activity {
     pub fn rest(&self, at_most: impl FnOnce() -> Duration) {
         self.sleeper.get_or_init(std::thread::current);
         if !self.has_input.swap(false, Ordering::SeqCst) {
-            std::thread::park_timeout(at_most());
+            let at_most = at_most();
+            // Whatever that has called may have used up a wake-up.
+            if !self.has_input.load(Ordering::SeqCst) {
+                std::thread::park_timeout(at_most);
+            }
         }
     }
 }

@@ -17,7 +17,7 @@ const SEAL_AGAIN: i64 = 1_000_000;
 
 /// To save memory, a segment is sealed once its rows take this much and it is this many µs old. So memory follows the
 /// load, and a flood still gets segments of the full size.
-const SMALL_ROWS_BYTES: u64 = 12 << 20;
+const SMALL_ROWS_BYTES: u64 = 8 << 20;
 const SMALL_AGE_MIN: i64 = 5_000_000;
 
 /// Ends the active segment.
