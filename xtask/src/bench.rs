@@ -17,6 +17,7 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("logs", PYTHON, "benches/pipeline/bench_logs.py", &[]),
     ("search", Tool::Python("search"), "benches/query/bench_search.py", &["--binary"]),
     ("series", PYTHON, "benches/query/bench_series.py", &[]),
+    ("shippers", PYTHON, "benches/pipeline/bench_shippers.py", &[]),
     ("syslog", PYTHON, "benches/pipeline/bench_syslog.py", &[]),
     ("lookup", NOTEBOOK, "benches/query/bench_lookup.py", &["--binary"]),
 ];

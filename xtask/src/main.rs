@@ -52,6 +52,7 @@ cargo xtask bench [--binary FILE] [--million N] [--batch N] [--lz4] [--victoria-
 cargo xtask bench [--binary FILE] [--hosts N] [--hours N] [--prometheus FILE] [--victoria-metrics FILE] series
                                              remote write and PromQL, beside Prometheus and VictoriaMetrics
 cargo xtask bench [--binary FILE] logs       a JSON log file into Parquet, beside the same messages by UDP
+cargo xtask bench [--binary FILE] shippers   log lines through Loki's and Elasticsearch's APIs, beside /api/messages
 cargo xtask bench [--binary FILE] syslog     syslog over TCP into Parquet, beside rsyslog writing a file; needs Debian's rsyslog
 cargo xtask bench [--binary FILE] traces     reading traces among 10 million spans
 cargo xtask bench [--binary FILE] lookup     a trace by its id among 100 million spans in 10,000 objects
