@@ -6,7 +6,7 @@ use metlog_schemas::warehouse_status::WarehouseStatus;
 use metlog_store::Store;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 
 /// A compactor may be silent for this long, or for two of its intervals.
@@ -32,9 +32,11 @@ impl Merging {
     pub fn follow(store: Store, interval: Duration) -> Merging {
         let is_unattended = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&is_unattended);
-        let (_, no_passes) = mpsc::channel(1);
+        let ((_, no_passes), started) = (mpsc::channel(1), Instant::now());
         let (warehouse, merging) = warehouse::follow(store, interval, no_passes, move |warehouse, merging| {
-            let is_silent = is_silent(warehouse, merging, interval, chrono::Utc::now().timestamp_micros());
+            // The server of a new warehouse may have started together with this process.
+            let is_early = warehouse.updated_at == 0 && started.elapsed() < 2 * interval;
+            let is_silent = !is_early && is_silent(warehouse, merging, interval, chrono::Utc::now().timestamp_micros());
             if !flag.swap(is_silent, Ordering::Relaxed) && is_silent {
                 tracing::warn!("{NOTICE}");
             }

@@ -170,5 +170,12 @@ def test_says_that_nobody_merges_until_a_server_does(start):
     assert agent.log().count(NOBODY) == 1
 
 
+def test_says_nothing_of_merging_on_a_new_warehouse(start):
+    agent = start("agent", extra=FLEET + '[warehouse]\ncompactor = "serve"\n', roll="100ms")
+    send(agent, "a")
+    all_stored(agent)
+    assert NOBODY not in agent.log() + str(agent.health())
+
+
 def test_version_is_that_of_metlog(binary, agent_binary):
     assert run(agent_binary, "--version").stdout == run(binary, "--version").stdout.replace("metlog", "metlog-agent")

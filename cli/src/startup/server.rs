@@ -36,7 +36,9 @@ pub fn engine_config(config: &QueryConfig) -> metlog_query::Config {
 /// If `limits.memory` is one that only a listener without SQL works in.
 pub fn require_memory_for_queries(config: &Config) -> Result<(), Failure> {
     match is_small(&config.listener.budget) {
-        true => Err(Failure::usage("limits.memory: queries need at least 256MiB; with less, run `metlog listen`")),
+        true => Err(Failure::usage(
+            "limits.memory: queries need at least 256MiB; less is only for `metlog listen` and metlog-agent",
+        )),
         false => Ok(()),
     }
 }
