@@ -36,7 +36,9 @@ def cpu_seconds(binary: str, path: str, bodies: list[bytes]) -> float:
     with running(binary, listener=f'http = "127.0.0.1:{port}"\n', extra='[warehouse]\ncompactor = "none"\n') as metlog:
         before = cpu(metlog.process.pid)
         for body in bodies:
-            request = urllib.request.Request(f"http://127.0.0.1:{port}{path}", body, {"Content-Type": "application/json"})
+            request = urllib.request.Request(
+                f"http://127.0.0.1:{port}{path}", body, {"Content-Type": "application/json"}
+            )
             with urllib.request.urlopen(request) as response:
                 response.read()
         all_stored(metlog)
@@ -53,7 +55,9 @@ def main() -> None:
     turns = [[cpu_seconds(options.binary, *it) for it in bodies.items()] for _ in range(5)]
     print("| path | µs per line, median | ratio |\n|---|---|---|")
     for at, path in enumerate(bodies):
-        seconds, ratio = (statistics.median(turn[at] / (turn[0] if by else 1) for turn in turns) for by in (False, True))
+        seconds, ratio = (
+            statistics.median(turn[at] / (turn[0] if by else 1) for turn in turns) for by in (False, True)
+        )
         print(f"| `{path}` | {seconds / count * 1e6:.1f} | {ratio:.2f} |")
 
 

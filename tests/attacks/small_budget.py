@@ -1,5 +1,5 @@
-"""A listener with the lowest memory limit, in a cgroup of 96 MiB, is flooded on each input while its store is away. It must
-survive, and afterwards store whatever it has acknowledged."""
+"""A listener with the lowest memory limit, in a cgroup of 96 MiB, is flooded on each input while its store is away.
+It must survive, and afterwards store whatever it has acknowledged."""
 
 import subprocess
 import time
@@ -31,9 +31,18 @@ def attack(binary):
         ledger = stored(metlog, 600)
         balanced(ledger)
         # The values of timers in one window have a share of the memory.
-        assert ledger["set_aside"] == ledger["dropped"] == 0 and set(ledger["rejected_by_reason"]) <= {"window_full"}, ledger
+        assert ledger["set_aside"] == ledger["dropped"] == 0 and set(ledger["rejected_by_reason"]) <= {"window_full"}, (
+            ledger
+        )
         for flood, rows in ROWS.items():
-            query = ["query", "--warehouse", metlog.folder / "warehouse", "--format", "csv", f"select count(*) from {rows}"]
+            query = [
+                "query",
+                "--warehouse",
+                metlog.folder / "warehouse",
+                "--format",
+                "csv",
+                f"select count(*) from {rows}",
+            ]
             count = int(subprocess.run([binary, *query], check=True, capture_output=True).stdout.split()[-1])
             assert count == acknowledged[flood] > 0, f"{flood.__name__}: {count} of {acknowledged[flood]} are stored"
         return f"{ledger['stored']} stored from {segments} segments"

@@ -41,7 +41,9 @@ def test_request_that_can_never_fit_is_refused_for_good(binary):
 @pytest.mark.parametrize("command", ["up", "serve"])
 def test_commands_with_sql_refuse_a_small_limit(binary, tmp_path, command):
     (tmp_path / "metlog.toml").write_text(SMALL)
-    ended = subprocess.run([binary, command, "--config", "metlog.toml"], cwd=tmp_path, capture_output=True, text=True, timeout=60)
+    ended = subprocess.run(
+        [binary, command, "--config", "metlog.toml"], cwd=tmp_path, capture_output=True, text=True, timeout=60
+    )
     assert ended.returncode == 2 and "queries need at least 256MiB" in ended.stderr
 
 

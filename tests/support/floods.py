@@ -113,7 +113,9 @@ def post(port: int, path: str, headers: dict[str, str], body: Callable[[int], by
 def wire(metlog: Flooded, deadline: float) -> int:
     messages = [("log", ["a", "b"], text(), {}) for _ in range(100)]
     datagram = wire_datagram(1, 0, time.time_ns() // 1000, 1, "host", "udp", messages)
-    return send(metlog.metlog, socket.SOCK_DGRAM, lambda n: datagram[:15] + struct.pack("<Q", n) + datagram[23:], deadline)
+    return send(
+        metlog.metlog, socket.SOCK_DGRAM, lambda n: datagram[:15] + struct.pack("<Q", n) + datagram[23:], deadline
+    )
 
 
 def statsd(metlog: Flooded, deadline: float) -> int:
@@ -167,7 +169,9 @@ def spans(metlog: Flooded, deadline: float) -> int:
 
 def samples(metlog: Flooded, deadline: float) -> int:
     now = int(time.time())
-    scrape = b"".join(series(f"m{n % 50}", [(now, BITS(20))], job="flood", instance=f"h{n // 50}") for n in range(1_999))
+    scrape = b"".join(
+        series(f"m{n % 50}", [(now, BITS(20))], job="flood", instance=f"h{n // 50}") for n in range(1_999)
+    )
 
     def body(number: int) -> bytes:
         # One sample differs, or it would be taken for a retry.

@@ -13,7 +13,14 @@ const BASE: Description = Description::new(include_str!("base.json"));
 pub fn parts(more: &[Description]) -> Vec<Description> {
     let own = [BASE, crate::access::OPENAPI, crate::monitoring::OPENAPI, crate::status::OPENAPI];
     let live = [crate::fleet::OPENAPI, crate::tail::OPENAPI, filter::OPENAPI];
-    [&own[..], &live, more, &metlog_listener::OPENAPI, &[metlog_listener::SHIPPERS_OPENAPI, metlog_listener::GATEWAY_OPENAPI]].concat()
+    [
+        &own[..],
+        &live,
+        more,
+        &metlog_listener::OPENAPI,
+        &[metlog_listener::SHIPPERS_OPENAPI, metlog_listener::GATEWAY_OPENAPI],
+    ]
+    .concat()
 }
 
 /// One document of all [`parts`], as JSON.
