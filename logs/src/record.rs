@@ -99,13 +99,16 @@ impl Fields {
     }
 
     /// The keys and values, in the order in which they were added.
+    #[inline]
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &str)> + Clone {
         self.spans.iter().map(|&[key, value, end]| (&self.text[key..value], &self.text[value..end]))
     }
 
     /// The first value with this key.
     pub fn get(&self, key: &str) -> Option<&str> {
-        self.iter().find(|(found, _)| *found == key).map(|(_, value)| value)
+        // Every line is searched for several keys, and slicing text would check each boundary.
+        let found = self.spans.iter().find(|&&[start, value, _]| self.text.as_bytes()[start..value] == *key.as_bytes());
+        found.map(|&[_, value, end]| &self.text[value..end])
     }
 
     /// The number of fields.
@@ -119,7 +122,7 @@ impl Fields {
     }
 
     /// Removes the fields whose indexes are among `indexes`.
-    pub(crate) fn remove(&mut self, indexes: &[usize]) {
+    pub(crate) fn remove<const N: usize>(&mut self, indexes: &[usize; N]) {
         let mut all = 0..;
         self.spans.retain(|_| all.next().is_some_and(|at| !indexes.contains(&at)));
     }

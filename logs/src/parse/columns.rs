@@ -147,7 +147,9 @@ pub fn has_any(fields: &Fields) -> bool {
 
 /// A trace or span ID as the table `spans` has it.
 pub fn id(text: &str) -> Option<String> {
-    (matches!(text.len(), 16 | 32) && text.bytes().all(|byte| byte.is_ascii_hexdigit()))
+    // Without branches: digits and letters come at random, so every other one would be mispredicted.
+    let is_hex = |byte: u8| (byte.wrapping_sub(b'0') < 10) | ((byte | 0x20).wrapping_sub(b'a') < 6);
+    (matches!(text.len(), 16 | 32) && text.bytes().fold(true, |all, byte| all & is_hex(byte)))
         .then(|| text.to_ascii_lowercase())
 }
 

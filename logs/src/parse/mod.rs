@@ -212,6 +212,11 @@ impl Parser {
         self.counts.remarks().into_iter().chain(undated).collect()
     }
 
+    /// True if the last line since the previous call had a time without a zone.
+    pub(crate) fn take_was_local(&mut self) -> bool {
+        self.times.take_was_local()
+    }
+
     fn is_verbatim(&self) -> bool {
         self.format == Format::Lines && self.pattern.is_none()
     }
@@ -379,7 +384,7 @@ impl Parser {
             counts.without_time += u64::from(time.is_none());
             (Format::Combined, (time, None))
         } else if format.allows(Format::Syslog)
-            && let Some((stated, layout)) = syslog::read(first, format == Format::Syslog, context, times.zone(), record)
+            && let Some((stated, layout)) = syslog::read(first, format == Format::Syslog, context, times, record)
         {
             *shown = layout;
             (Format::Syslog, stated)

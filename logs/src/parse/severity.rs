@@ -17,8 +17,6 @@ const NAMES: [(Severity, &[&str]); 6] = [
 /// Reads a name with any padding, a syslog number (0 to 7), or a number of pino and bunyan (10 to 60).
 pub fn read(text: &str) -> Option<Severity> {
     let text = text.trim();
-    // Go's slog writes a level between two names as `INFO+2`.
-    let name = text.split_once(['+', '-']).filter(|(_, more)| more.parse::<u8>().is_ok()).map_or(text, |it| it.0);
     match text.parse::<u8>() {
         Ok(10..30) => Some(Severity::DEBUG),
         Ok(30..40) => Some(Severity::INFORMATIONAL),
@@ -26,11 +24,17 @@ pub fn read(text: &str) -> Option<Severity> {
         Ok(50..60) => Some(Severity::ERROR),
         Ok(60) => Some(Severity::CRITICAL),
         Ok(number) => Severity::new(number),
-        Err(_) if name.starts_with(|c: char| c.is_ascii_digit()) => None,
-        Err(_) => Severity::find(name).or_else(|| {
-            NAMES.iter().find(|(_, names)| names.iter().any(|known| known.eq_ignore_ascii_case(name))).map(|row| row.0)
-        }),
+        Err(_) if text.starts_with(|c: char| c.is_ascii_digit()) => None,
+        Err(_) => of_name(text),
     }
+}
+
+fn of_name(text: &str) -> Option<Severity> {
+    // Go's slog writes a level between two names as `INFO+2`.
+    let name = text.split_once(['+', '-']).filter(|(_, more)| more.parse::<u8>().is_ok()).map_or(text, |it| it.0);
+    Severity::find(name).or_else(|| {
+        NAMES.iter().find(|(_, names)| names.iter().any(|known| known.eq_ignore_ascii_case(name))).map(|row| row.0)
+    })
 }
 
 /// Like [`read`], where the text is known to be a severity: also the names that are ordinary words elsewhere.

@@ -1,6 +1,6 @@
 //! Reads the lines of a syslog daemon's file, and tells them from a time that is followed by ordinary words.
 use super::head::Shown;
-use super::time::{self, Zone};
+use super::time::{self, TimeReader};
 use super::{Context, Stated, severity, short};
 use crate::record::Record;
 use metlog_schemas::format::syslog::{self, Line};
@@ -14,7 +14,7 @@ pub fn read(
     line: &str,
     is_certain: bool,
     context: Context,
-    zone: Zone,
+    times: &TimeReader,
     record: &mut Record,
 ) -> Option<(Stated, Shown)> {
     let found = Some(syslog::parse(line)).filter(Line::has_header)?;
@@ -27,7 +27,7 @@ pub fn read(
     record.pid = found.pid();
     found.fields(|key, value| record.fields.push(key, value));
     let stated = found.time.filter(|time| !context.is_in_container || time.utc().is_some());
-    let time = stated.and_then(|stated| time::of_syslog(stated, zone, context.now, context.before));
+    let time = stated.and_then(|stated| times.read_syslog(stated, context.now, context.before));
     Some(((time.and_then(time::storable), found.severity().map(Severity::number)), shown))
 }
 

@@ -117,3 +117,12 @@ fn does_not_take_ordinary_lines_for_another_format() {
     assert_eq!((serilog.timestamp, serilog.severity, serilog.payload.as_str()), (1_741_064_767_000_000, 3, "Paid"));
     assert_eq!(first(Format::Auto, "2025-03-04 05:06:07 PM started").timestamp, 1_741_107_967_000_000);
 }
+
+#[test]
+fn an_id_has_only_hexadecimal_digits() {
+    for last in (0..=127).map(char::from) {
+        let expected = last.is_ascii_hexdigit().then(|| format!("0123456789abcde{}", last.to_ascii_lowercase()));
+        assert_eq!(super::columns::id(&format!("0123456789ABcde{last}")), expected);
+    }
+    assert_eq!(super::columns::id("0123456789abcdé"), None);
+}

@@ -4,6 +4,7 @@ use chrono::{DateTime, Datelike, FixedOffset, MappedLocalTime, NaiveDateTime, Of
 use chrono_tz::Tz;
 use metlog_schemas::format::syslog::{self, zones};
 use std::str::FromStr;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Formats tried if none is given. Each may be followed by a zone.
 const USUAL: [&str; 21] = [
@@ -81,12 +82,14 @@ impl FromStr for Zone {
 }
 
 /// Reads timestamps of one format, or of the usual ones.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(super) struct TimeReader {
     formats: Vec<Vec<Item<'static>>>,
     is_usual: bool,
     /// For timestamps without a zone.
     zone: Zone,
+    /// The last time that was read had no zone. Not a `Cell`, because a parser is `Sync`.
+    was_local: AtomicBool,
 }
 
 impl TimeReader {
@@ -97,7 +100,7 @@ impl TimeReader {
             Some(format) => compile(format).into_iter().collect(),
             None => USUAL.into_iter().filter_map(compile).collect(),
         };
-        TimeReader { formats, is_usual: format.is_none(), zone }
+        TimeReader { formats, is_usual: format.is_none(), zone, was_local: AtomicBool::new(false) }
     }
 
     /// Parses to µs since 1970 UTC; `None` if the text is invalid or a listener would refuse it. `now` supplies a
@@ -113,11 +116,29 @@ impl TimeReader {
         // These two are the most common, and much quicker to read than a format.
         let common = if self.is_usual { since_1970(text).or_else(rfc_3339) } else { None };
         let others = self.formats.iter().filter_map(|format| self.with(format, text, now, previous, better));
-        common.into_iter().chain(others).find_map(storable)
+        let mut all = common.map(|time| (time, false)).into_iter().chain(others);
+        let (time, is_local) = all.find(|(time, _)| storable(*time).is_some())?;
+        self.was_local.store(is_local, Ordering::Relaxed);
+        Some(time)
     }
 
-    pub fn zone(&self) -> Zone {
-        self.zone
+    /// The time of a syslog line, by the rules of [`TimeReader::read`]. Those of a socket assume that it was just sent.
+    pub fn read_syslog(&self, time: syslog::Time, now: i64, previous: Option<i64>) -> Option<i64> {
+        let Some(local) = time.local(now + AHEAD_MICROSECONDS) else { return time.resolve(&Utc, now) };
+        self.was_local.store(true, Ordering::Relaxed);
+        // The first line of a request has none before it, but may have been written just now.
+        let is_fresh = |found: &i64| previous.is_some() || (now - *found).abs() <= DISORDER_MICROSECONDS;
+        let near = |previous| in_zone(local, self.zone, previous);
+        match (near(previous.or(Some(now))).filter(is_fresh).or_else(|| near(None)), self.zone) {
+            // The clocks skipped it.
+            (None, Zone::Named(zone)) => time.resolve(&zone, now),
+            (found, _) => found,
+        }
+    }
+
+    /// True if the last time read since the previous call had no zone, so that the reader's own was assumed.
+    pub fn take_was_local(&mut self) -> bool {
+        std::mem::take(self.was_local.get_mut())
     }
 
     /// The length of a time in the given format at the start of the text; `None` if no format was given.
@@ -126,6 +147,7 @@ impl TimeReader {
         Some(text.len() - fields(format, text)?.2.len()).filter(|length| *length > 0)
     }
 
+    /// The time in one format, and whether the reader's zone was assumed.
     fn with(
         &self,
         format: &[Item<'static>],
@@ -133,7 +155,7 @@ impl TimeReader {
         now: i64,
         previous: Option<i64>,
         better: Option<i64>,
-    ) -> Option<i64> {
+    ) -> Option<(i64, bool)> {
         let (parsed, mut zone, rest) = fields(format, text)?;
         if !rest.is_empty() {
             // Go writes both an offset and an abbreviation.
@@ -145,15 +167,17 @@ impl TimeReader {
             }
         }
         if parsed.timestamp().is_some() {
-            return Some(parsed.to_naive_datetime_with_offset(0).ok()?.and_utc().timestamp_micros());
+            return Some((parsed.to_naive_datetime_with_offset(0).ok()?.and_utc().timestamp_micros(), false));
         }
+        let is_local = parsed.offset().is_none() && zone.is_none() && better.is_none();
         let resolve = |parsed: &Parsed| {
             let local = parsed.to_naive_datetime_with_offset(0).ok()?;
-            match (parsed.offset(), zone) {
+            let time = match (parsed.offset(), zone) {
                 (Some(east), _) => in_zone(local, Zone::Fixed(FixedOffset::east_opt(east)?), None),
                 (None, Some(name)) => self.in_zone_named(local, name, previous),
                 (None, None) => better.or_else(|| in_zone(local, self.zone, previous)),
-            }
+            };
+            Some((time?, is_local))
         };
         if parsed.year().or(parsed.year_mod_100()).or(parsed.isoyear()).is_some() {
             return resolve(&parsed);
@@ -162,7 +186,7 @@ impl TimeReader {
         (0..=YEARS_BACK).find_map(|back| {
             let mut parsed = parsed.clone();
             parsed.set_year(i64::from(latest_year - back)).ok()?;
-            resolve(&parsed).filter(|time| *time <= now + AHEAD_MICROSECONDS)
+            resolve(&parsed).filter(|(time, _)| *time <= now + AHEAD_MICROSECONDS)
         })
     }
 
@@ -179,19 +203,6 @@ impl TimeReader {
             None => name.parse().ok()?,
         };
         in_zone(local, zone, previous)
-    }
-}
-
-/// The time of a syslog line, by the rules of [`TimeReader::read`]. Those of a socket assume that it was just sent.
-pub(super) fn of_syslog(time: syslog::Time, zone: Zone, now: i64, previous: Option<i64>) -> Option<i64> {
-    let Some(local) = time.local(now + AHEAD_MICROSECONDS) else { return time.resolve(&Utc, now) };
-    // The first line of a request has none before it, but may have been written just now.
-    let is_fresh = |found: &i64| previous.is_some() || (now - *found).abs() <= DISORDER_MICROSECONDS;
-    let found = in_zone(local, zone, previous.or(Some(now))).filter(is_fresh).or_else(|| in_zone(local, zone, None));
-    match (found, zone) {
-        // The clocks skipped it.
-        (None, Zone::Named(zone)) => time.resolve(&zone, now),
-        _ => found,
     }
 }
 
@@ -261,8 +272,9 @@ fn since_1970(text: &str) -> Option<i64> {
     if text.as_bytes().get(1) == Some(&b'.') && text.contains(['e', 'E']) {
         return since_1970(&format!("{:.6}", text.parse::<f64>().ok()?));
     }
-    let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, ""));
-    if !whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit()) {
+    let (whole, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
+    let fraction = if rest.is_empty() { rest } else { rest.strip_prefix(['.', ','])? };
+    if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
     let microsecond_digits = match whole.len() {

@@ -6,9 +6,8 @@ mod single;
 mod tests;
 
 use crate::lines::LINE_BYTES_MAX;
-use crate::parse::{Format, Options, Parsed, Zone, short};
+use crate::parse::{Format, Options, Parsed, short};
 use crate::record::Record;
-use chrono::FixedOffset;
 use labels::add_field;
 use metlog_schemas::wire::Severity;
 use serde::de::IgnoredAny;
@@ -30,8 +29,6 @@ pub struct Relay {
     /// Each parser is made when it is first needed.
     lines: Option<Single>,
     documents: Option<Single>,
-    /// Like `lines`, in another zone.
-    shifted: Option<Single>,
     record: Record,
     wrapper: Record,
     truncated: u64,
@@ -46,8 +43,8 @@ impl Default for Relay {
 impl Relay {
     fn new(format: Format, logger: Option<String>) -> Relay {
         let options = Options { format, r#type: "line".to_owned(), logger, ..Options::default() };
-        let (lines, documents, shifted, record, wrapper) = Default::default();
-        Relay { options, lines, documents, shifted, record, wrapper, truncated: 0 }
+        let (lines, documents, record, wrapper) = Default::default();
+        Relay { options, lines, documents, record, wrapper, truncated: 0 }
     }
 
     /// For [`Relay::inside`]. With a logger, the parser leaves the keys that would name one as fields.
@@ -129,17 +126,10 @@ impl Relay {
         let whole = line.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
         let line = &whole[..whole.floor_char_boundary(LINE_BYTES_MAX)];
         self.truncated += u64::from(line.len() < whole.len());
-        let Relay { options, lines, shifted, record, .. } = self;
+        let Relay { options, lines, record, .. } = self;
         let read = lines.get_or_insert_with(|| Single::new(options.clone())).read(line, time, record);
-        if is_dated && ZONE_OFFSETS.contains(&(record.timestamp - time).abs()) {
-            // Either the line is late, or it has a local time: only that changes with the parser's zone.
-            let zone = FixedOffset::east_opt(60).map(Zone::Fixed).unwrap_or_default();
-            let shifted = shifted.get_or_insert_with(|| Single::new(Options { zone, ..options.clone() }));
-            let mut other = Record::default();
-            shifted.read(line, time, &mut other);
-            if other.timestamp != record.timestamp {
-                record.timestamp = time;
-            }
+        if is_dated && read.is_local && ZONE_OFFSETS.contains(&(record.timestamp - time).abs()) {
+            record.timestamp = time;
         }
         read
     }

@@ -15,6 +15,8 @@ pub struct Read {
     pub has_severity: bool,
     /// The payload is the whole line.
     pub is_whole: bool,
+    /// Its time has no zone.
+    pub is_local: bool,
 }
 
 #[derive(Debug)]
@@ -46,6 +48,7 @@ impl Single {
             *record = Record { payload, timestamp: now, ..Record::default() };
         }
         let is_whole = !is_metlog && record.payload == text;
-        Read { is_metlog, is_statistic, has_severity: is_metlog || previous.severity.is_some(), is_whole }
+        let (has_severity, is_local) = (is_metlog || previous.severity.is_some(), self.parser.take_was_local());
+        Read { is_metlog, is_statistic, has_severity, is_whole, is_local }
     }
 }

@@ -89,11 +89,21 @@ fn shippers_time_wins_only_over_a_local_one() {
     for (line, hours) in [
         ("2025-03-04 07:06:07 INFO two zones east", 0),
         (r#"{"time":"2025-03-03 21:06:07","msg":"eight zones west"}"#, 0),
+        ("Mar  4 07:06:07 web-1 sshd[7]: two zones east", 0),
+        (r#"{"date":"2025-03-04T01:06:07Z","time":"2025-03-04 07:06:07","ts":"soon"}"#, 0),
         ("2025-03-04T03:06:07Z INFO late", -2),
+        ("2025-03-04 04:06:07 +0100 INFO late", -2),
+        ("2025-03-04T03:06:07.000000+00:00 web-1 sshd[7]: late", -2),
+        (r#"{"date":"2025-03-04 03:06:07","time":"2025-03-04T03:06:07Z"}"#, -2),
         ("2025-03-02 05:06:07 INFO from an old file", -48),
     ] {
         assert_eq!(labelled(line, &[]).timestamp, TIME + hours * HOUR_MICROSECONDS, "{line}");
     }
+    // A line inherits nothing from the one before it.
+    let mut relay = Relay::default();
+    relay.line("2025-03-04 07:06:07 INFO local", TIME, [].into_iter());
+    let late = r#"{"type":"a","payload":"b","timestamp":"2025-03-04T03:06:07Z"}"#;
+    assert_eq!(record(relay.line(late, TIME, [].into_iter())).timestamp, TIME - 2 * HOUR_MICROSECONDS);
     let undated = r#"{"log":"2025-03-04 03:06:07 INFO no shipper's time"}"#;
     assert_eq!(record(Relay::default().document(undated, "", TIME).unwrap()).timestamp, TIME - 2 * HOUR_MICROSECONDS);
 }
