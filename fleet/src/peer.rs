@@ -56,6 +56,8 @@ struct Failure {
     at: Instant,
     why: String,
     is_timeout: bool,
+    /// It serves no peer at all.
+    is_closed: bool,
 }
 
 /// The start of a response.
@@ -177,14 +179,12 @@ impl Peer {
             }
             Route::Isolated => (State::Isolated, None),
             Route::Blocked(why) => (State::Down, Some(why.clone())),
-            Route::Call(link) => {
-                let why = link.history().failure.as_ref().map(|failure| failure.why.clone());
-                match why {
-                    // Without a fleet token it is no member, and must not make every result partial.
-                    Some(why) if why.contains(crate::service::CLOSED) => (State::Isolated, None),
-                    why => (State::Down, Some(why.unwrap_or_else(|| "no response".to_owned()))),
-                }
-            }
+            Route::Call(link) => match &link.history().failure {
+                // Without a fleet token it is no member, and must not make every result partial.
+                Some(Failure { is_closed: true, .. }) => (State::Isolated, None),
+                Some(Failure { why, .. }) => (State::Down, Some(why.clone())),
+                None => (State::Down, Some("no response".to_owned())),
+            },
         };
         let response = self.link().and_then(|link| link.history().response.clone());
         let announced =
@@ -204,17 +204,18 @@ impl Link {
 
     async fn attempt(self: Arc<Self>, call: Call, permissions: Permissions, limit: Duration) -> Option<Reply> {
         let started = Instant::now();
-        let why = match timeout(limit, self.start(call, &permissions)).await {
+        let (why, is_closed) = match timeout(limit, self.start(call, &permissions)).await {
             Ok(Ok(reply)) => {
                 *self.history() = History { response: Some((now(), reply.summary.report.clone())), failure: None };
                 return Some(reply);
             }
-            Ok(Err(status)) => describe(&status),
-            Err(_) => no_response(limit),
+            // The words are part of the protocol: its code is the same for every refusal.
+            Ok(Err(status)) => (describe(&status), status.message() == crate::service::CLOSED),
+            Err(_) => (no_response(limit), false),
         };
         // Connecting has a timeout of its own.
         let is_timeout = started.elapsed() > limit / 2;
-        self.history().failure = Some(Failure { at: Instant::now(), why, is_timeout });
+        self.history().failure = Some(Failure { at: Instant::now(), why, is_timeout, is_closed });
         None
     }
 

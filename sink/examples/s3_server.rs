@@ -1,6 +1,6 @@
 //! An S3 server that checks signatures (s3s-fs), for tests that need one in a separate process:
 //!
-//!     s3_server FOLDER
+//!     s3_server DIRECTORY
 //!
 //! Its buckets are the folders in FOLDER; `key` and `secret` are its credentials. It prints its address, then a line for
 //! each request, and ends when its standard input does.
@@ -33,7 +33,7 @@ fn frozen() -> MutexGuard<'static, Listings> {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let folder = std::env::args().nth(1).ok_or("s3_server FOLDER")?;
+    let folder = std::env::args().nth(1).ok_or("s3_server DIRECTORY")?;
     let files = FileSystem::new(folder).map_err(|error| format!("{error:?}"))?;
     let mut service = S3ServiceBuilder::new(files);
     service.set_auth(SimpleAuth::from_single("key", "secret"));

@@ -3,6 +3,8 @@
 
 #[doc(hidden)]
 pub use crate::{query::ViewError as Fault, request::RequestContext as Visit};
+pub use metlog_reports::range::{Micros, Range, Zone};
+pub use metlog_reports::saved::Library;
 
 /// The former path of [`crate::request`].
 #[doc(hidden)]

@@ -28,8 +28,6 @@ mod watch;
 pub use compat::*;
 pub use live::compat::{Journal, Ledger, Sender, Sink, Status};
 pub use live::{Live, LiveRows, Rejected, Snapshot};
-pub use metlog_reports::range::{Micros, Range, Zone};
-pub use metlog_reports::saved::Library;
 pub use query::{ResultSet, ViewError};
 pub use request::{RequestContext, Session};
 pub use site::Site;

@@ -1,5 +1,4 @@
 //! A one-word status and, if it is not good, what is wrong, since when, and where to read more.
-use super::REJECTED;
 use super::fleet::PendingStatus;
 use crate::cell::time;
 use crate::live::Snapshot;
@@ -106,11 +105,7 @@ fn judge(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> (S
     let mut wrong: Vec<Wrong> = status
         .problems
         .iter()
-        .map(|problem| Wrong {
-            what: problem.clone(),
-            since: watch.since(problem),
-            read: place_of(request, status, problem),
-        })
+        .map(|problem| Wrong { what: problem.clone(), since: watch.since(problem), read: place_of(status, problem) })
         .collect();
     wrong.extend(missing(fleet));
     for ((count, noun, what, place, title), (total, ..)) in losses(&status.ledger).into_iter().zip(losses(&fleet.total))
@@ -133,14 +128,12 @@ fn judge(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> (S
     (state, wrong)
 }
 
-/// The place on the page that has more about a problem.
-fn place_of(request: &RequestContext, status: &Snapshot, problem: &str) -> (String, &'static str) {
-    let sink = status.sinks.iter().any(|sink| problem.starts_with(&format!("{}: ", sink.sink)));
-    match problem {
-        _ if sink => ("#sinks".to_owned(), "Sinks"),
-        text if text.contains("journal") => ("#journal".to_owned(), "Journal"),
-        text if text.contains("rejected") => (request.link(REJECTED, &[]), "Rejected input"),
-        _ => ("#ledger".to_owned(), "Ledger"),
+/// The card that has more about a problem. It is either a sink's, and labelled with its name, or the intake's.
+fn place_of(status: &Snapshot, problem: &str) -> (String, &'static str) {
+    let label = problem.split_once(": ").map(|(label, _)| label);
+    match status.sinks.iter().any(|sink| label == Some(&sink.sink)) {
+        true => ("#sinks".to_owned(), "Sinks"),
+        false => ("#journal".to_owned(), "Journal and intake"),
     }
 }
 
