@@ -125,10 +125,14 @@ impl<'s> Samples<'s> {
         let (mut start, mut key) = (0, Vec::new());
         while start < keys.len() {
             let name = names.map(|names| names.value(start));
-            let mut end = start + keys[start..].iter().take_while(|key| **key == keys[start]).count();
-            if let Some(names) = names {
-                end = (start + 1..end).find(|row| Some(names.value(*row)) != name).unwrap_or(end);
-            }
+            let rest = &keys[start..];
+            let count = match names {
+                None => rest.iter().position(|key| *key != rest[0]),
+                Some(names) => {
+                    (rest.iter().zip(start..)).position(|(key, row)| *key != rest[0] || Some(names.value(row)) != name)
+                }
+            };
+            let end = start + count.unwrap_or(rest.len());
             key.clear();
             key.extend_from_slice(name.or(self.name.as_deref()).unwrap_or_default().as_bytes());
             key.push(SEPARATOR);
