@@ -28,17 +28,18 @@ const NEVER_MS: std::ffi::c_long = 3_600_000;
 /// # Errors
 /// If the thread cannot be started.
 pub fn purge_in_background(budget: &Budget) -> std::io::Result<()> {
-    let (delay, high) = if is_small(budget) { (0, budget.bytes_max() / 2) } else { (NEVER_MS, HIGH_BYTES) };
+    let is_small = is_small(budget);
+    let (delay, high) = if is_small { (0, budget.bytes_max() / 2) } else { (NEVER_MS, HIGH_BYTES) };
     // SAFETY: it stores an integer, and there are no other threads yet.
     #[allow(unsafe_code)]
     unsafe {
         mi_option_set(PURGE_DELAY, delay);
     }
     let repeat = move || {
-        purge_when_high(high);
+        purge_when_high(high, is_small);
         footprint::release_startup_pages();
         loop {
-            purge_when_high(high);
+            purge_when_high(high, is_small);
         }
     };
     std::thread::Builder::new().name("purge".into()).spawn(repeat).map(drop)
@@ -52,20 +53,21 @@ pub fn release() {
 }
 
 /// Watches the process for one [`PURGE_INTERVAL`], and then purges in any case.
-fn purge_when_high(high: u64) {
+fn purge_when_high(high: u64, is_small: bool) {
     let mut resident = resident_bytes();
     let (mut left, mut is_trimmed, mut checks) = (resident, false, 0);
     while checks < CHECKS {
         let step = if resident < high / u64::from(CALM_FACTOR) { CALM_FACTOR } else { 1 };
         std::thread::sleep(PURGE_INTERVAL / CHECKS * step);
         (resident, checks) = (resident_bytes(), checks + step);
-        if is_high(resident, left, high) {
+        // A small budget cannot afford to grow by a fraction at a time.
+        if is_high(resident, if is_small { 0 } else { left }, high) {
             purge();
             left = resident_bytes();
             // Under sustained load the shared heap is never quiet, and would keep the memory of evicted rows.
             if left > high && !is_trimmed {
                 // A large heap holds up intake while it is trimmed, so once is enough.
-                is_trimmed = heaps::trim_if_free(high / 6) && high == HIGH_BYTES;
+                is_trimmed = heaps::trim_if_free(high / 6) && !is_small;
                 left = resident_bytes();
             }
         }

@@ -7,6 +7,7 @@ use super::rejects::Source;
 use super::windows::{WindowClock, label};
 use super::writer::Writer;
 use crate::clock::{Clock, Now};
+use crate::config::scale::{is_small, scaled};
 use crate::journal::begin::Context;
 use crate::journal::ordered::Ordered;
 use crate::journal::record::Builder;
@@ -128,15 +129,26 @@ impl Active {
         self.slots.iter().for_each(|slot| self.cut_slot(segments, &mut slot.lock()));
     }
 
+    /// Frees the room that empty slots keep for their next record and rows, if the budget is small. It is megabytes for
+    /// each worker and table, and would stay long after a flood on that input has ended.
+    pub(super) fn release_slots(&self) {
+        for slot in self.slots.iter().filter(|_| is_small(&self.outbox.config().budget)) {
+            let mut slot = slot.lock();
+            if slot.decoded.rows.is_empty() {
+                (slot.builder, slot.decoded.rows) = Default::default();
+            }
+        }
+    }
+
     /// Queries and other workers may hold the segments for a while, so this waits for them only if it must.
     pub(super) fn cut_if_full(&self, mut slot: Guard<'_, Slot>) {
-        let bytes = slot.decoded.rows.text_bytes();
-        if slot.decoded.rows.len() < SLOT_ROWS_MAX && bytes < SLOT_BYTES_MAX {
+        let (bytes, budget) = (slot.decoded.rows.text_bytes(), &self.outbox.config().budget);
+        if slot.decoded.rows.len() < scaled(budget, SLOT_ROWS_MAX) && bytes < scaled(budget, SLOT_BYTES_MAX) {
             return;
         }
         if let Some(mut segments) = self.outbox.segments.try_lock() {
             self.cut_slot(&mut segments, &mut slot);
-        } else if bytes >= OVERFULL_BYTES {
+        } else if bytes >= scaled(budget, OVERFULL_BYTES) {
             drop(slot);
             self.cut(&mut self.outbox.segments.lock());
         }

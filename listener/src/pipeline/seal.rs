@@ -98,6 +98,7 @@ impl Sealer {
         let mut segments = outbox.segments.lock();
         let Some(spare) = background.spare.lock().take() else { return Err(io::ErrorKind::WouldBlock.into()) };
         self.active.cut(&mut segments);
+        self.active.release_slots();
         let mut journal = writer.journal.lock();
         let mut ordered = self.active.ordered.lock();
         let begin = Begin {
