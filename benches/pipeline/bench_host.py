@@ -2,6 +2,7 @@
 """What a listener costs its host: idle, under a steady load, and flooded within the lowest memory limit."""
 
 import argparse
+import os
 import socket
 import subprocess
 import tempfile
@@ -9,6 +10,7 @@ import time
 from pathlib import Path
 
 import floods
+import span_floods
 from attack import family, status_kib
 from metlog_process import TRACE_ADDRESSES, free_port
 
@@ -24,8 +26,11 @@ def mebibytes(pid: int) -> float:
 
 
 def cpu_seconds(pid: int) -> float:
-    """Of the threads that still run, which is finer than the process's count of ticks."""
-    return sum(int(path.read_text().split()[0]) for path in Path(f"/proc/{pid}/task").glob("*/schedstat")) / 1e9
+    """Of a process, its living children and those that it has waited for."""
+    # This is `clock_getcpuclockid`, which Python lacks. Ticks are too coarse for an idle process.
+    living = sum(time.clock_gettime(~member << 3 | 2) for member in family(pid))
+    ticks = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[13:15]
+    return float(living + sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK"))
 
 
 def steady(binary: str, directory: Path, seconds: int) -> str:
@@ -79,7 +84,7 @@ def main() -> None:
         with tempfile.TemporaryDirectory() as directory:
             print(steady(binary, Path(directory), options.seconds), flush=True)
     print("\n| flood | accepted per second | with 64 MiB | ratio |\n|---|---|---|---|")
-    for flood in floods.FLOODS:
+    for flood in floods.FLOODS + span_floods.FLOODS:
         usual, small = (rate(options.binary, flood, is_small) for is_small in (False, True))
         print(f"| {flood.__name__} | {usual:,.0f} | {small:,.0f} | {small / usual:.2f} |", flush=True)
 

@@ -5,6 +5,7 @@ import subprocess
 import time
 
 import floods
+import span_floods
 from attack import alive, main, stored
 from metlog_process import balanced
 from outage import store_fails
@@ -13,8 +14,9 @@ SECONDS = 3
 ROWS = {
     floods.messages: "messages where type = 'acknowledged'",
     floods.loki: "messages where logger = 'loki'",
-    floods.spans: "spans",
+    floods.bulk: "messages where logger = 'bulk'",
     floods.samples: "samples",
+    **{flood: f"spans where name = '{flood.__name__}'" for flood in span_floods.ACKNOWLEDGED},
 }
 
 
@@ -22,7 +24,7 @@ def attack(binary):
     with floods.flooded(binary, is_small=True) as metlog:
         store_fails(metlog, True)
         acknowledged = {}
-        for flood in floods.FLOODS:
+        for flood in floods.FLOODS + span_floods.FLOODS:
             acknowledged[flood] = flood(metlog, time.monotonic() + SECONDS)
             alive(metlog)
         segments = len(list(metlog.folder.glob("data/journal/*.mlj")))

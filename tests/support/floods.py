@@ -1,4 +1,4 @@
-"""Floods for each kind of input, and a listener in a memory cgroup to send them to."""
+"""Floods of messages and metrics, and a listener in a memory cgroup to send them to."""
 
 import contextlib
 import http.client
@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from metlog_process import Metlog, free_port
-from remote_write import message, series, varint
+from remote_write import series, snappy
 from wire import wire_datagram
 
 CONNECTIONS = 3
@@ -25,10 +25,12 @@ Flood = Callable[["Flooded", float], int]
 
 
 class Flooded(Metlog):
-    """`metlog listen` with the inputs of `FLOODS`, and default limits."""
+    """`metlog listen` with the inputs of all floods, and default limits."""
 
     def __init__(self, binary: str, directory: Path, group: Path | None, extra: str) -> None:
-        self.ports = {key: free_port() for key in ("http", "otlp_http", "statsd_tcp", "syslog_tcp")}
+        tracers = ("otlp_http", "otlp_grpc", "jaeger_http", "jaeger_grpc", "zipkin", "scribe")
+        self.ports = {key: free_port() for key in ("http", "statsd_tcp", "syslog_tcp", *tracers)}
+        self.ports["jaeger_binary"] = free_port(socket.SOCK_DGRAM)
         keys = "".join(f'{key} = "127.0.0.1:{port}"\n' for key, port in self.ports.items())
         keys += f'files = [{{paths = ["{directory}/*.txt"]}}]\n'
 
@@ -101,7 +103,7 @@ def post(port: int, path: str, headers: dict[str, str], body: Callable[[int], by
                     connection.close()
                     continue
                 reply = response.read()
-                assert response.status in (200, 204, 429, 503), (response.status, reply)
+                assert response.status in (200, 202, 204, 429, 503), (response.status, reply)
                 accepted += response.status < 300
                 time.sleep(0 if response.status < 300 else 0.01)
         return accepted
@@ -156,15 +158,10 @@ def loki(metlog: Flooded, deadline: float) -> int:
     return 5_000 * post(metlog.ports["http"], "/loki/api/v1/push", headers, lambda _: body, deadline)
 
 
-def spans(metlog: Flooded, deadline: float) -> int:
-    def span(number: int) -> bytes:
-        identity = message(1, b"TRACE-ID" + BITS(64).to_bytes(8)) + message(2, (number + 1).to_bytes(8))
-        now = struct.pack("<Q", time.time_ns())
-        return message(2, identity, message(5, text().encode()), b"\x39", now, b"\x41", now)
-
-    request, headers = message(1, message(2, *map(span, range(2_000)))), {"Content-Type": "application/x-protobuf"}
-    port = metlog.ports["otlp_http"]
-    return 2_000 * post(port, "/v1/traces", headers, lambda n: request.replace(b"TRACE-ID", n.to_bytes(8)), deadline)
+def bulk(metlog: Flooded, deadline: float) -> int:
+    body = "".join('{"create":{}}\n' + json.dumps({"message": text()}) + "\n" for _ in range(5_000)).encode()
+    headers = {"Content-Type": "application/x-ndjson"}
+    return 5_000 * post(metlog.ports["http"], "/elasticsearch/bulk/_bulk", headers, lambda _: body, deadline)
 
 
 def samples(metlog: Flooded, deadline: float) -> int:
@@ -175,11 +172,10 @@ def samples(metlog: Flooded, deadline: float) -> int:
 
     def body(number: int) -> bytes:
         # One sample differs, or it would be taken for a retry.
-        request = scrape + series("request", [(now, number)])
-        return varint(len(request)) + bytes([63 << 2]) + (len(request) - 1).to_bytes(4, "little") + request
+        return snappy(scrape + series("request", [(now, number)]))
 
     headers = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"}
     return 2_000 * post(metlog.ports["http"], "/api/v1/write", headers, body, deadline)
 
 
-FLOODS: list[Flood] = [wire, statsd, statsd_tcp, syslog, messages, loki, spans, samples, file]
+FLOODS: list[Flood] = [wire, statsd, statsd_tcp, syslog, messages, loki, bulk, samples, file]

@@ -38,12 +38,15 @@ def series(name, samples, **labels):
     return message(1, encode_labels(name, **labels), *(sample(*it) for it in samples))
 
 
+def snappy(request):
+    """A Snappy block that consists of one literal."""
+    return varint(len(request)) + bytes([63 << 2]) + (len(request) - 1).to_bytes(4, "little") + request
+
+
 def write(port, request, headers=()):
-    """Posts it as a Snappy block that consists of one literal."""
-    body = varint(len(request)) + bytes([63 << 2]) + (len(request) - 1).to_bytes(4, "little") + request
     headers = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy", **dict(headers)}
     url = f"http://127.0.0.1:{port}/api/v1/write"
-    urllib.request.urlopen(urllib.request.Request(url, body, headers), timeout=60).close()
+    urllib.request.urlopen(urllib.request.Request(url, snappy(request), headers), timeout=60).close()
 
 
 def api(url, route, **parameters):

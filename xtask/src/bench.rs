@@ -12,7 +12,7 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("reports", NOTEBOOK, "benches/query/bench_reports.py", &[]),
     ("fresh", PYTHON, "benches/pipeline/bench_fresh.py", &[]),
     ("fleet", PYTHON, "benches/fleet/bench_fleet.py", &[]),
-    ("host", PYTHON, "benches/pipeline/bench_host.py", &[]),
+    ("host", NOTEBOOK, "benches/pipeline/bench_host.py", &[]),
     ("traces", NOTEBOOK, "benches/query/bench_traces.py", &["--binary"]),
     ("logs", PYTHON, "benches/pipeline/bench_logs.py", &[]),
     ("search", Tool::Python("search"), "benches/query/bench_search.py", &["--binary"]),
