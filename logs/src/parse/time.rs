@@ -370,7 +370,8 @@ mod tests {
     #[test]
     fn first_syslog_line_is_in_the_repeated_hour_only_if_it_is_fresh() {
         let time = syslog::parse("Oct 26 02:30:00 vm app: text").time.unwrap();
-        let at = |now: &str| of_syslog(time, "Europe/Berlin".parse().unwrap(), micros(now), None);
+        let berlin = TimeReader::new(None, "Europe/Berlin".parse().unwrap());
+        let at = |now: &str| berlin.read_syslog(time, micros(now), None);
         assert_eq!(at("2025-10-26T00:30:01Z"), Some(micros("2025-10-26T00:30:00Z")));
         assert_eq!(at("2025-10-26T01:30:01Z"), Some(micros("2025-10-26T01:30:00Z")));
         assert_eq!(at("2026-10-20T00:00:00Z"), Some(micros("2025-10-26T00:30:00Z")));
