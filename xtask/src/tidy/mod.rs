@@ -87,7 +87,8 @@ fn document(root: &Path, file: &Path, text: &str, breaches: &mut Vec<String>) {
         let plain = quoted.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte));
         // Relative to the root, or to the package's own folder, as its users see it.
         let is_there = file.ancestors().skip(1).any(|folder| root.join(folder).join(quoted).exists());
-        if named && plain && !quoted.starts_with("data/") && !is_there {
+        let is_generated = ["data/", "target/"].iter().any(|directory| quoted.starts_with(directory));
+        if named && plain && !is_generated && !is_there {
             breaches.push(format!("{}: names `{quoted}`, which is not there", file.display()));
         }
     }
