@@ -112,7 +112,9 @@ test('the longest message fills a UDP datagram', async (t) => {
   while (client.send(['a'], 'x'.repeat(longest)) === 'oversize') longest -= 1
   await client.close()
   await until('the message', () => server.messages().length === 1)
-  assert.deepEqual([server.received[0].length, server.messages()[0].payload.length], [65_507, longest])
+  // A heartbeat may arrive first.
+  const largest = Math.max(...server.received.map((datagram) => datagram.length))
+  assert.deepEqual([largest, server.messages()[0].payload.length], [65_507, longest])
   assert.ok(longest > 65_000)
 })
 
