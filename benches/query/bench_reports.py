@@ -5,8 +5,8 @@ few and with very many objects in the warehouse.
     (with the packages duckdb and pyarrow)
 
 metlog is measured twice: as configured by default, where a repeated report finds its partial aggregates cached, and with
-`cache = false`, which is what the first run of a report costs. DuckDB has no sketches:
-where a report has percentiles, DuckDB is asked for everything but them.
+`cache = false`, which is what the first run of a report costs. DuckDB has no sketches, so reports
+with percentiles are left out.
 """
 import argparse, datetime, json, os, pathlib, re, shutil, statistics, subprocess, tempfile, time, tomllib, urllib.error, urllib.request
 from metlog_process import free_port, running, until
@@ -129,8 +129,8 @@ def filled(report, begin, end):
 
 
 def for_duckdb(sql):
-    sql = re.sub(r",\s*(sketch_quantile\(sketch, [\d.]+\) \* ms|sketch_merge\(sketch\)) as \w+", "", sql)
-    sql = re.sub(r"order by p99 desc", "order by mean desc", sql)
+    # No service is selected, and DuckDB lacks the functions that find a row's.
+    sql = re.sub(r"\('' = '' or (array_has\(services_of\(name, tags\), ''\)|service_of\([^)]*\) = '')\)", "true", sql)
     return sql.replace("octet_length(", "strlen(")
 
 
@@ -160,17 +160,16 @@ def reports(binary, folder, now, turns):
     try:
         for path in sorted(REPORTS.glob("*.toml")):
             report = tomllib.loads(path.read_text())
-            if path.name.startswith("mesh-") or "from senders" in report["sql"]:
+            # DuckDB cannot compute percentiles from sketches.
+            if path.name.startswith("mesh-") or "from senders" in report["sql"] or "sketch" in report["sql"]:
                 continue
             sql = filled(report, now - datetime.timedelta(days=DAYS), now)
             duck = lambda: connection.execute(for_duckdb(sql)).to_arrow_table()
             theirs, ours, first = medians([duck, lambda: default.sql(sql), lambda: uncached.sql(sql)], turns)
-            if "sketch" not in sql:
-                expected = duck()
-                columns = [field.name for field in expected.schema if not (types.is_string(field.type) or types.is_temporal(field.type))]
-                assert numbers(default.sql(sql), columns) == numbers(expected.select(columns).to_pylist(), columns), f"{path.name}: results differ"
-            note = " (DuckDB without percentiles)" if "sketch" in sql else ""
-            print(f"| {report['title']}{note} | {theirs:.0f} | {ours:.0f} | {ours / theirs:.2f} | {first:.0f} | {first / theirs:.2f} |", flush=True)
+            expected = duck()
+            columns = [field.name for field in expected.schema if not (types.is_string(field.type) or types.is_temporal(field.type))]
+            assert numbers(default.sql(sql), columns) == numbers(expected.select(columns).to_pylist(), columns), f"{path.name}: results differ"
+            print(f"| {report['title']} | {theirs:.0f} | {ours:.0f} | {ours / theirs:.2f} | {first:.0f} | {first / theirs:.2f} |", flush=True)
     finally:
         default.process.kill()
         uncached.process.kill()
