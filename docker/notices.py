@@ -35,7 +35,7 @@ def notices(package="metlog-cli"):
         missing = f"The crate has no licence file; see {crate['repository']}. Authors: {', '.join(crate['authors'])}"
         for text in texts(Path(crate["manifest_path"]).parent) or [missing]:
             users[text].add(f"{crate['name']} {crate['version']} ({crate['license']})")
-    for text in texts(ROOT / "web/assets") if package == "metlog-cli" else []:
+    for text in texts(ROOT / "server/web/assets") if package == "metlog-cli" else []:
         users[text].add("scripts of the web page")
     rule = "=" * 80
     return "".join("\n".join([rule, *sorted(names), rule, "", text, "", ""]) for text, names in users.items())

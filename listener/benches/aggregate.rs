@@ -1,9 +1,9 @@
 //! From statsd lines to an open window, and from a window to its rows.
 #![allow(clippy::unwrap_used, missing_docs, reason = "a benchmark that cannot run shall say where")]
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
+use metlog_formats::statsd::{Annotation, Lines, Reason, Sample, parse};
 use metlog_listener::aggregate::{State, Windows};
 use metlog_listener::config::WindowConfig;
-use metlog_schemas::statsd::{Annotation, Lines, Reason, Sample, parse};
 use std::time::Duration;
 
 const LINES: usize = 20_000;

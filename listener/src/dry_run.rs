@@ -1,13 +1,13 @@
 //! Finds out whether a datagram would be rejected, without journaling it or changing any state.
-use metlog_schemas::format::{self, AcceptAll, Decoded, Entry, Scratch};
+use metlog_formats::{AcceptAll, Decoded, Entry, Scratch};
 
 /// The rejection reasons, if no part of a datagram would be accepted; found by decoding it and discarding the output.
 pub fn rejections(code: u8, datagram: &[u8]) -> Option<Vec<(&'static str, u64)>> {
     let (mut scratch, mut decoded) = (Scratch::default(), Decoded::default());
     let at = Entry { index: 0, received_at: 0 };
     scratch.begin();
-    format::enter(code, datagram, at, &mut scratch, &mut AcceptAll, &mut decoded);
-    format::decode(code, datagram, at, &mut scratch, &mut decoded);
+    metlog_formats::enter(code, datagram, at, &mut scratch, &mut AcceptAll, &mut decoded);
+    metlog_formats::decode(code, datagram, at, &mut scratch, &mut decoded);
     decoded.settle(&mut AcceptAll, at);
     (decoded.counts.facts == 0 && !decoded.counts.rejected.is_empty()).then_some(decoded.counts.rejected)
 }

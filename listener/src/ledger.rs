@@ -2,12 +2,12 @@
 //!
 //! `received = rejected + dropped + stored + set_aside + held`, counted in messages, where a statsd value is
 //! one message. `Totals` is counted where things happen; `Ledger` is what users see.
-use metlog_schemas::format::Counts;
+use metlog_formats::Counts;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-pub use metlog_schemas::status::Ledger;
+pub use metlog_model::status::Ledger;
 
 /// Counts since the data folder was created. Written as JSON: fields may be added, and missing ones are 0.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

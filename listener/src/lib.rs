@@ -56,7 +56,7 @@ pub use intake::tls::Tls;
 pub use journal::cold::decode_segment;
 pub use journal::dump::decode;
 pub use live::{Live, LiveEvent, LiveRows};
-pub use metlog_schemas::hot::{ColdSegment, HotRows};
+pub use metlog_model::hot::{ColdSegment, HotRows};
 pub use pipeline::Rejected;
 pub use recovery::{
     Redelivered, Redelivered as Offered, last_segment, lock as lock_data, redeliver, redeliver as offer_again,

@@ -1,7 +1,7 @@
 //! Broadcasts rows as they arrive. Slow readers miss some, and are told how many per table.
 use arrow::array::RecordBatch;
-use metlog_schemas::budget::{Budget, Reservation, Use};
-use metlog_schemas::table::{Table, TableMap};
+use metlog_model::budget::{Budget, Reservation, Use};
+use metlog_model::table::{Table, TableMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::broadcast;
@@ -132,8 +132,8 @@ impl Live {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use metlog_schemas::rows::MessageRows;
-    use metlog_schemas::wire::Message;
+    use metlog_model::rows::MessageRows;
+    use metlog_model::wire::Message;
 
     fn messages(count: usize) -> RecordBatch {
         let mut rows = MessageRows::default();

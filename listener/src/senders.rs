@@ -3,14 +3,14 @@
 //! A gap counts as lost unless the datagram arrives late. The last `SEEN` numbers are remembered individually, to
 //! distinguish out-of-order from duplicate datagrams; an older number is treated as a duplicate, since storing a
 //! message twice would be worse.
-use metlog_schemas::format::Verdict;
-use metlog_schemas::time::SECOND;
-use metlog_schemas::wire::v1::{Header, Heartbeat};
+use metlog_formats::Verdict;
+use metlog_model::time::SECOND;
+use metlog_model::wire::v1::{Header, Heartbeat};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-pub use metlog_schemas::status::SenderRow;
+pub use metlog_model::status::SenderRow;
 
 /// Sequence numbers remembered for each sender. One that is first seen at a later number probably predates this listener,
 /// so its earlier numbers are not reported as lost.

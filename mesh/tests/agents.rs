@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 use metlog_mesh::agent::{Agent, Config, ProbeKind, Probing};
 use metlog_mesh::discovery::{Identity, listed::Listed};
-use metlog_schemas::wire::v1::{Datagram, Frame, Ping};
+use metlog_model::wire::v1::{Datagram, Frame, Ping};
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
 use std::time::Duration;

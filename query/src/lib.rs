@@ -1,42 +1,22 @@
-//! The read side: SQL over hot and stored rows.
+//! The read side: SQL over hot and stored rows, and the APIs that serve it.
 //!
-//! An [`Engine`] plans a query against one snapshot: the rows that a running listener still holds ([`Hot`]), those of
-//! its [`peers`], and the warehouse's objects. A [`Pool`] runs engines in separate processes ([`run_worker`]), which
-//! [`router`] exposes over HTTP. [`output`] serialises results.
-//!
-//! Each module imports only those after it: `api`, `worker`, `engine`, `plan`, `scan`, `functions`, `trace`,
-//! `output`. Permissions, filters and errors are in `metlog-read`.
-//!
-//! **Invariants.** Read-only. Only the given object store is ever opened: no file, environment variable or URL named in
-//! a query. Each query is bounded in time, rows and memory.
-#![cfg_attr(test, allow(clippy::unwrap_used))]
+//! This crate only re-exports `metlog-engine`, `metlog-graphite`, `metlog-traces` and `metlog-read`, which the rest of
+//! the workspace uses directly.
+pub use api::{graphite, jaeger, router, zipkin};
+pub use metlog_engine::api::flight::{BeginSession, flight_router};
+pub use metlog_engine::api::sql::PARTIAL;
+pub use metlog_engine::{Batches, ColdSegment, Condition, Config, Decoder, Engine, HotRows, ObjectCache, ResultRows};
+pub use metlog_engine::{Evaluator, Task, run_worker, run_worker_with};
+pub use metlog_engine::{Launch, Opened, Pool, PoolConfig, Query, StoreOptions, Streamed, memory_within};
+pub use metlog_engine::{SQL_BYTES_MAX, Scanned, SeriesScan, TextCondition, Values};
+pub use metlog_engine::{output, output as format, peers, trace};
+pub use metlog_read::permissions::{Permissions, Permissions as Rights, Role};
+pub use metlog_read::service::OWNER_TAGS;
+pub use metlog_read::{Error, ErrorKind, Hot, decode_cold, filter, service};
 
-pub mod api;
-mod compat;
-mod engine;
-mod functions;
-pub mod output;
-mod plan;
-mod scan;
-#[cfg(test)]
-mod tests;
-pub mod trace;
-mod worker;
-
-use metlog_read::{error, exception, permissions};
-
-pub use api::router;
-pub use compat::*;
-pub use engine::condition::Condition;
-pub use engine::result::ResultRows;
-pub use engine::{Config, Engine};
-pub use metlog_schemas::hot::{ColdSegment, Decoder, HotRows};
-pub use output::Batches;
-pub use plan::prepare::SQL_BYTES_MAX;
-pub use plan::statistics::Scanned;
-pub use scan::peers;
-pub use scan::series::SeriesScan;
-pub use scan::store::cache::ObjectCache;
-pub use scan::text_condition::{TextCondition, Values};
-pub use worker::{Evaluator, Task, run_worker_with};
-pub use worker::{Launch, Opened, Pool, PoolConfig, Query, StoreOptions, Streamed, memory_within, run_worker};
+/// The protocols served over the engine.
+pub mod api {
+    pub use metlog_engine::api::{flight, sql};
+    pub use metlog_graphite as graphite;
+    pub use metlog_traces::{jaeger, router, zipkin};
+}

@@ -4,10 +4,10 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
+use metlog_engine::Permissions;
 use metlog_http::error;
-use metlog_query::Permissions;
+use metlog_model::openapi::Description;
 use metlog_reports::alert::Alerts;
-use metlog_schemas::openapi::Description;
 use serde_json::json;
 use std::sync::Arc;
 

@@ -3,7 +3,7 @@ use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use metlog_listener::config::Config;
 use metlog_listener::{Listener, LiveEvent};
-use metlog_schemas::status::SenderRow;
+use metlog_model::status::SenderRow;
 use metlog_web::{Live, LiveRows, Rejected, Sender, Snapshot, Status};
 use std::sync::Arc;
 

@@ -1,13 +1,14 @@
 //! The HTTP API description of a server: a listener's paths, and those of alerts, SQL, Prometheus, Graphite, Jaeger and Zipkin.
-use metlog_query::api::{graphite, jaeger, sql, zipkin};
-use metlog_schemas::openapi::Description;
+use metlog_engine::api::sql;
+use metlog_model::openapi::Description;
+use metlog_traces::{jaeger, zipkin};
 use std::sync::LazyLock;
 
 const PARTS: &[Description] = &[
     crate::alerts::OPENAPI,
     sql::OPENAPI,
     metlog_promql::OPENAPI,
-    graphite::OPENAPI,
+    metlog_graphite::OPENAPI,
     jaeger::OPENAPI,
     zipkin::OPENAPI,
 ];

@@ -4,24 +4,31 @@ use crate::openapi::openapi_document;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::response::Response;
+use metlog_engine::Pool;
 use metlog_fleet::Fleet;
 use metlog_http::{Process, error, openapi};
 use metlog_listener::Listener;
-use metlog_query::{Pool, graphite};
-use metlog_schemas::merge_status::MergeStatus;
-use metlog_schemas::warehouse_status::WarehouseStatus;
+use metlog_model::merge_status::MergeStatus;
+use metlog_model::warehouse_status::WarehouseStatus;
 use metlog_web::{Site, Watch};
 use std::sync::Arc;
 
 /// All routes: the state's if there is a listener, and the queries' if the site has a pool.
-pub fn router(listener: Option<&Listener>, fleet: Option<Fleet>, site: Site, graphite: graphite::Config) -> Router {
+pub fn router(
+    listener: Option<&Listener>,
+    fleet: Option<Fleet>,
+    site: Site,
+    graphite: metlog_graphite::Config,
+) -> Router {
     // A host without SQL shows only its own messages.
     let peers = fleet.clone().filter(|_| site.pool.is_some());
     let process = Arc::new(Monitored { pool: site.pool.clone(), watch: Arc::clone(&site.watch) });
     let mut api = metlog_http::router(listener, fleet, peers, process);
     api = api.merge(openapi::routes(openapi_document)).merge(alerts::routes(site.alerts.clone()));
     if let Some(pool) = &site.pool {
-        api = api.merge(metlog_query::router(Arc::clone(pool))).merge(graphite::router(Arc::clone(pool), graphite));
+        api = api
+            .merge(metlog_traces::router(Arc::clone(pool)))
+            .merge(metlog_graphite::router(Arc::clone(pool), graphite));
         api = api.merge(metlog_promql::router(Arc::clone(pool)));
     }
     let api = api.fallback(not_found).layer(axum::middleware::map_response(metlog_web::headers::of_api));

@@ -1,11 +1,11 @@
 //! Serves the web UI and the query APIs, beside the routes that every listener has.
 use axum::http::header;
 use axum::response::{Html, IntoResponse, Response};
+use metlog_engine::{Permissions, Pool};
 use metlog_fleet::Fleet;
 use metlog_http::access::{LoginForm, protect};
 use metlog_http::{BindError, Config, Ports};
 use metlog_listener::Listener;
-use metlog_query::{Permissions, Pool, graphite};
 use metlog_web::{LOGIN_POLICY, Library, Notice, Site};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ impl Server {
             tracing::warn!("{address} accepts spans but does not serve queries: configure [access] first");
             return;
         }
-        let routes = metlog_query::zipkin::router(Arc::clone(pool));
+        let routes = metlog_traces::zipkin::router(Arc::clone(pool));
         listener.serve_zipkin_reads(protect(self.ports.access(), routes, *address, false));
     }
 
@@ -64,7 +64,7 @@ impl Server {
         listener: Option<&Listener>,
         site: Site,
         library: Library,
-        graphite: graphite::Config,
+        graphite: metlog_graphite::Config,
     ) -> JoinSet<()> {
         let pool = site.pool.clone();
         if let Some((listener, pool)) = listener.zip(pool.as_ref()) {
@@ -74,7 +74,7 @@ impl Server {
         let flight = pool.map(|pool| {
             let access = Arc::clone(self.ports.access());
             let start_session = Arc::new(move |permissions: &Permissions| access.start_session(permissions.clone()).0);
-            metlog_query::flight_router(pool, start_session)
+            metlog_engine::api::flight::flight_router(pool, start_session)
         });
         self.ports.serve(&routes, flight.as_ref())
     }

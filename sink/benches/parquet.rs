@@ -2,10 +2,10 @@
 //! idle machines agree.
 use criterion::measurement::{Measurement, ValueFormatter, WallTime};
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use metlog_schemas::rows::MessageRows;
-use metlog_schemas::table::{Table, TableMap};
-use metlog_schemas::wire::Severity;
-use metlog_schemas::wire::message::Message;
+use metlog_model::rows::MessageRows;
+use metlog_model::table::{Table, TableMap};
+use metlog_model::wire::Severity;
+use metlog_model::wire::message::Message;
 use metlog_sink::Batch;
 use metlog_sink::parquet::{Config, encode_only};
 use std::hint::black_box;

@@ -18,8 +18,8 @@ pub use compat::store;
 
 use arrow::array::RecordBatch;
 use futures::future::BoxFuture;
-use metlog_schemas::table::{Table, TableMap};
-use metlog_schemas::window::Window;
+use metlog_model::table::{Table, TableMap};
+use metlog_model::window::Window;
 use metlog_store::secret::redact;
 use set_aside::Redelivery;
 use std::fmt::Display;
@@ -32,7 +32,7 @@ pub const STORES: &[&str] = &["parquet", forward::NAME];
 /// The content of one journal segment. The same id always has the same content.
 #[derive(Debug, Clone)]
 pub struct Batch {
-    /// The listener that received it; safe in a path (`metlog_schemas::object_path::is_listener_name`).
+    /// The listener that received it; safe in a path (`metlog_model::object_path::is_listener_name`).
     pub listener: Arc<str>,
     /// The journal segment that it was built from.
     pub segment: u64,

@@ -1,7 +1,7 @@
-"""Writes query/src/api/graphite/vectors.json: what graphite-web makes of times and targets that we chose.
+"""Writes query/graphite/src/vectors.json: what graphite-web makes of times and targets that we chose.
 
 Run by hand, with a Python that has graphite-web and whisper, when a function is added:
-    graphite_vectors.py query/src/api/graphite/vectors.json
+    graphite_vectors.py query/graphite/src/vectors.json
 The test `as_graphite_web` asks the same of ours.
 """
 

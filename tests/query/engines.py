@@ -5,7 +5,7 @@
 No Hive runs here. Hive's own SerDe before version 4 is run by Spark, which is told to leave its own Parquet reader
 alone. For Hive 4, Spark stands in with that dialect's statements and its own reader: that shows that they are good
 Hive DDL and that the declared types fit the files, not that Hive 4's reader takes them. The statements for
-DataFusion are run in `query/src/tests/ddl.rs`.
+DataFusion are run in `query/engine/src/tests/ddl.rs`.
 """
 import json, os, subprocess, sys, types
 from metlog_process import balanced, running, until

@@ -1,6 +1,6 @@
 //! The load: realistic traffic shapes, each with its own rate.
-use metlog_schemas::time::civil_from_days;
-use metlog_schemas::wire::v1::{Draft, Encoder};
+use metlog_model::time::civil_from_days;
+use metlog_model::wire::v1::{Draft, Encoder};
 use std::net::UdpSocket;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 

@@ -15,8 +15,8 @@ pub use warehouse::{CompactOptions, DeleteOptions, WarehouseOptions};
 
 use clap::builder::TypedValueParser;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use metlog_query::format::Format;
-use metlog_schemas::ddl::Engine;
+use metlog_engine::output::Format;
+use metlog_model::ddl::Engine;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 

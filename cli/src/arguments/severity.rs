@@ -1,5 +1,5 @@
 //! Severities by name, as people and logs write them: `warn`, `ERROR`, `crit`, or the number.
-use metlog_schemas::wire::Severity;
+use metlog_model::wire::Severity;
 
 /// Like [`Severity::find`], for the command line.
 ///

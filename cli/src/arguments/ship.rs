@@ -4,7 +4,7 @@ use super::severity;
 use clap::{ArgGroup, Args};
 use metlog_logs::lines::Encoding;
 use metlog_logs::parse::{Format, Multiline, Zone};
-use metlog_schemas::wire::Severity;
+use metlog_model::wire::Severity;
 use regex::Regex;
 use std::path::PathBuf;
 

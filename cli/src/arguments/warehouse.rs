@@ -1,7 +1,7 @@
 //! Options of the commands that change the warehouse.
 use super::{ConfigOptions, warehouse};
 use clap::Args;
-use metlog_schemas::table::Table;
+use metlog_model::table::Table;
 
 pub(super) const COMPACT_HELP: &str = "Examples:
   metlog compact --warehouse s3://logs/metlog

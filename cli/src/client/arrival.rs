@@ -7,7 +7,7 @@ use crate::client::{ApiClient, runtime};
 use crate::config::PORT_QUERY;
 use crate::failure::Failure;
 use crate::output::plural::{counted, verb};
-use metlog_schemas::wire::limits::PORT_METLOG;
+use metlog_model::wire::limits::PORT_METLOG;
 use reqwest::{Response, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

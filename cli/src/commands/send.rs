@@ -6,7 +6,7 @@ use crate::client::transport::Transport;
 use crate::failure::Failure;
 use crate::output::{logs, plural};
 use metlog::{Client, Config, Destination, Outcome};
-use metlog_schemas::wire::v1::Datagram;
+use metlog_model::wire::v1::Datagram;
 use std::borrow::Cow;
 use std::path::Path;
 use std::time::Duration;

@@ -4,8 +4,8 @@ use crate::client::{ApiClient, root_cause, runtime};
 use crate::failure::Failure;
 use crate::output::logs;
 use crate::output::plural::{counted, verb};
-use metlog_query::filter::Filter;
-use metlog_schemas::table::Table;
+use metlog_model::table::Table;
+use metlog_read::filter::Filter;
 use metlog_server::tail::{COUNTS, GAP, MISSED, MISSED_MESSAGES};
 use reqwest::Response;
 use serde_json::Value;
@@ -93,7 +93,7 @@ fn print(lines: &[u8], as_json: bool) -> std::io::Result<()> {
     for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
         let message: Value = serde_json::from_slice(line)?;
         if let Some(gap) = message[GAP].as_str() {
-            logs::say(&format!("({})", metlog_query::format::harmless(gap)));
+            logs::say(&format!("({})", metlog_engine::output::harmless(gap)));
         } else if let Some(missed) = message[MISSED].as_u64() {
             // Readers restricted to some loggers are not told how many messages the others send.
             let (count, noun) = match message[MISSED_MESSAGES].as_u64() {
@@ -131,7 +131,7 @@ fn in_words(message: &Value) -> String {
     for (key, value) in message["fields"].as_object().into_iter().flatten() {
         let _ = write!(line, " {key}={}", value.as_str().unwrap_or_default());
     }
-    metlog_query::format::harmless(&line)
+    metlog_engine::output::harmless(&line)
 }
 
 #[cfg(test)]

@@ -2,10 +2,10 @@
 use super::sinks::open_warehouse;
 use crate::config::{CompactorHost, Config, WarehouseConfig};
 use crate::failure::Failure;
+use metlog_compactor::Step;
 use metlog_daemon::startup::warehouse;
-use metlog_schemas::merge_status::MergeStatus;
-use metlog_schemas::warehouse_status::WarehouseStatus;
-use metlog_warehouse::Step;
+use metlog_model::merge_status::MergeStatus;
+use metlog_model::warehouse_status::WarehouseStatus;
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::process::CommandExt;

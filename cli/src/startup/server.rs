@@ -2,9 +2,9 @@
 use crate::config::{AlertConfig, CompactorHost, Config, QueryConfig};
 use crate::failure::Failure;
 use metlog_daemon::startup::ports;
+use metlog_engine::{Pool, PoolConfig};
 use metlog_listener::Listener;
 use metlog_listener::config::scale::is_small;
-use metlog_query::{Pool, PoolConfig};
 use metlog_reports::alert::{Alerts, NotificationLog, SavedRules};
 use metlog_server::Server;
 use metlog_store::Store;
@@ -19,8 +19,8 @@ const QUERY_BYTES_MIN: usize = 16 << 20;
 const CACHE_FRACTION: usize = 8;
 
 /// The configured engine limits.
-pub fn engine_config(config: &QueryConfig) -> metlog_query::Config {
-    metlog_query::Config {
+pub fn engine_config(config: &QueryConfig) -> metlog_engine::Config {
+    metlog_engine::Config {
         memory_bytes: config.memory_bytes,
         cache_bytes: if config.cache { config.memory_bytes / CACHE_FRACTION } else { 0 },
         rows_max: config.rows_max,
@@ -47,7 +47,7 @@ pub fn require_memory_for_queries(config: &Config) -> Result<(), Failure> {
 pub fn pool_config(config: &Config) -> PoolConfig {
     let budget = config.listener.budget.clone();
     let mut query = engine_config(&config.query);
-    let most = metlog_query::memory_within(budget.bytes_max() / 2).max(QUERY_BYTES_MIN);
+    let most = metlog_engine::memory_within(budget.bytes_max() / 2).max(QUERY_BYTES_MIN);
     if query.memory_bytes > most {
         let [wanted, given] = [query.memory_bytes, most].map(|bytes| bytes >> 20);
         tracing::warn!(
@@ -99,7 +99,7 @@ pub fn serve(
     let live = listener.map(|listener| metlog_server::live_state(listener, &config.listener));
     let site = Site::new(pool, live, config.web.reports.clone(), config.sinks.parquet.url.clone());
     let idle_after = config.listener.statsd_windows.idle_after;
-    let graphite = metlog_query::graphite::Config { naming: config.sinks.naming.clone(), idle_after };
+    let graphite = metlog_graphite::Config { naming: config.sinks.naming.clone(), idle_after };
     site.watch.follow_warehouse(warehouse_status);
     site.watch.follow_merging(merge_status);
     Ok(server.serve(listener, Site { alerts, ..site }, library, graphite))

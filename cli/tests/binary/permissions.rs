@@ -288,7 +288,7 @@ fn files(folder: &str, ends: &str) -> Vec<std::path::PathBuf> {
 
 fn reports() -> Vec<String> {
     let names =
-        files("web", ".toml").into_iter().filter(|path| path.parent().is_some_and(|of| of.ends_with("reports")));
+        files("server/web", ".toml").into_iter().filter(|path| path.parent().is_some_and(|of| of.ends_with("reports")));
     names.map(|path| path.file_stem().unwrap().to_string_lossy().into_owned()).collect()
 }
 
@@ -471,7 +471,7 @@ fn no_method_of_grpc_shows_what_others_sent() {
         ("GetOperations", bytes(1, OTHER.as_bytes()), false),
         ("GetDependencies", [bytes(1, &moment(now - 3_600)), bytes(2, &moment(now + 3_600))].concat(), false),
     ];
-    let routed: BTreeSet<&str> = metlog_query::jaeger::grpc_methods().into_iter().collect();
+    let routed: BTreeSet<&str> = metlog_traces::jaeger::grpc_methods().into_iter().collect();
     assert_eq!(calls.iter().map(|(method, ..)| *method).collect::<BTreeSet<_>>(), routed);
     for (method, message, is_shared) in calls {
         let framed = [&[0], &(message.len() as u32).to_be_bytes()[..], &message].concat();

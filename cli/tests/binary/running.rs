@@ -77,7 +77,7 @@ pub fn signal(process: &Child, which: Signal) {
 
 /// Lines for `[listener]`, with every address they do not mention disabled: many tests run concurrently on one host.
 fn without_defaults(lines: &str) -> String {
-    let sockets = metlog_schemas::format::sockets().into_iter().filter(|socket| socket.yields).map(|socket| socket.key);
+    let sockets = metlog_formats::sockets().into_iter().filter(|socket| socket.yields).map(|socket| socket.key);
     let keys = sockets.chain(metlog_listener::SERVERS.iter().map(|server| server.key));
     let named = |key: &str| lines.lines().any(|line| line.split('=').next().is_some_and(|name| name.trim() == key));
     let off: String = keys.filter(|key| !named(key)).map(|key| format!("{key} = \"\"\n")).collect();

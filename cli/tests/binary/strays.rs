@@ -1,6 +1,6 @@
 //! Messages with widely scattered timestamps produce few objects, and every row is found.
 use crate::running::{Running, stdout_of, until};
-use metlog_schemas::time::{HOUR, Hour, rfc3339};
+use metlog_model::time::{HOUR, Hour, rfc3339};
 use serde_json::json;
 use std::path::Path;
 

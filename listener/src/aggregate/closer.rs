@@ -7,7 +7,7 @@ use super::part::{Data, Part};
 use super::state::{SeriesState, State};
 use super::{Closing, Cut};
 use hashbrown::HashMap;
-use metlog_schemas::window::{Metric, Window};
+use metlog_model::window::{Metric, Window};
 use std::sync::Arc;
 
 /// Every live series, as of the last closed window.

@@ -2,7 +2,7 @@
 //!
 //! Processes with equal resources write the same series, and so do a process and its successor while they overlap. Each
 //! counts from its own start time, so a total is kept for each series and start time: for each *writer*.
-use metlog_schemas::format::{Buckets, Delta, SeriesId, Total};
+use metlog_formats::{Buckets, Delta, SeriesId, Total};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};

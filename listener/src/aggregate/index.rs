@@ -8,8 +8,8 @@
 use super::Refused;
 use super::census::{Census, Load};
 use hashbrown::{DefaultHashBuilder, HashTable};
-use metlog_schemas::statsd::MetricKind;
-use metlog_schemas::wire::short::equal;
+use metlog_formats::statsd::MetricKind;
+use metlog_model::wire::short::equal;
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::{Arc, LazyLock};
 

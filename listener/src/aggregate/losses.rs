@@ -4,9 +4,9 @@
 //! them, and so the ledger does not count them. They are series like any other, within the same limits.
 use super::index::Identity;
 use super::{Aggregator, Refused, overflowed};
-use metlog_schemas::format::Revision;
-use metlog_schemas::statsd::MetricKind;
-use metlog_schemas::window::LOSS_COUNTERS;
+use metlog_formats::Revision;
+use metlog_formats::statsd::MetricKind;
+use metlog_model::window::LOSS_COUNTERS;
 
 impl Aggregator {
     /// Adds to a logger's [`LOSS_COUNTERS`], in their order.

@@ -20,9 +20,9 @@ pub use state::{State, v01};
 use crate::config::WindowConfig;
 use census::Load;
 use index::Index;
-use metlog_schemas::format::Revision;
-use metlog_schemas::statsd::{MetricKind, Reason, Sample, Value};
-use metlog_schemas::window::Window;
+use metlog_formats::Revision;
+use metlog_formats::statsd::{MetricKind, Reason, Sample, Value};
+use metlog_model::window::Window;
 use part::{Data, Part};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -279,7 +279,7 @@ impl Aggregator {
     }
 
     fn admit(&mut self, revision: Revision, kind: MetricKind, name: &[u8], tags: &[u8]) -> Result<u32, Refused> {
-        let (clean, tag_list) = metlog_schemas::statsd::canonical_in(revision, name, tags).map_err(Refused::Name)?;
+        let (clean, tag_list) = metlog_formats::statsd::canonical_in(revision, name, tags).map_err(Refused::Name)?;
         if tag_list.len() > self.config.tags_max {
             overflowed(&mut self.overflow, &clean);
             return Err(Refused::TooManyTags);

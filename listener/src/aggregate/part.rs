@@ -5,8 +5,8 @@
 use super::index::Identity;
 use super::timer::Samples;
 use hashbrown::{HashMap, HashSet};
-use metlog_schemas::statsd::MetricKind;
-use metlog_schemas::window::MetricData;
+use metlog_formats::statsd::MetricKind;
+use metlog_model::window::MetricData;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 use super::Open;
 use super::index::Identity;
 use super::part::Data;
-use metlog_schemas::statsd::MetricKind;
+use metlog_formats::statsd::MetricKind;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Checks windows against Etsy's statsd and a naive model.
 use super::*;
-use metlog_schemas::statsd::{Annotation, Lines, canonical, parse};
-use metlog_schemas::window::{Metric, MetricData};
+use metlog_formats::statsd::{Annotation, Lines, canonical, parse};
+use metlog_model::window::{Metric, MetricData};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;

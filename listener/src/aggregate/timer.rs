@@ -2,7 +2,7 @@
 //!
 //! Samples are kept as sorted runs of equal values, so memory is bounded by the distinct values and not by
 //! the rate. Sums are taken over the sorted values, so they do not depend on the order of arrival.
-use metlog_schemas::window::{Percentile, Timer};
+use metlog_model::window::{Percentile, Timer};
 use serde::{Deserialize, Serialize};
 use sketches_ddsketch::{Config, DDSketch};
 

@@ -5,10 +5,10 @@ pub(crate) mod submit;
 use crate::privacy::Rule;
 use crate::sampling::SamplingConfig;
 use axum::http::HeaderValue;
-use metlog_schemas::budget::Budget;
-use metlog_schemas::format::statsd::GaugeDeltas;
-use metlog_schemas::format::{self, Socket};
-use metlog_schemas::wire::v1::SigningKey;
+use metlog_formats::Socket;
+use metlog_formats::statsd::GaugeDeltas;
+use metlog_model::budget::Budget;
+use metlog_model::wire::v1::SigningKey;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -18,7 +18,7 @@ use submit::SubmitConfig;
 /// The whole configuration of a listener.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// Its name in object paths (`metlog_schemas::object_path::is_listener_name`). Listeners that share a warehouse
+    /// Its name in object paths (`metlog_model::object_path::is_listener_name`). Listeners that share a warehouse
     /// must have different names.
     pub name: String,
     /// The host name in `metrics` rows.
@@ -74,7 +74,7 @@ impl Config {
     /// Replaces the addresses of the socket with this key; false if there is no such socket.
     #[deprecated(note = "change `sockets` instead")]
     pub fn set_addresses(&mut self, key: &str, addresses: Vec<SocketAddr>) -> bool {
-        let Some(socket) = format::sockets().into_iter().find(|socket| socket.key == key) else { return false };
+        let Some(socket) = metlog_formats::sockets().into_iter().find(|socket| socket.key == key) else { return false };
         self.sockets.retain(|listen| listen.socket.key != key);
         if !addresses.is_empty() {
             self.sockets.push(Listen { socket, at: At::Addresses(addresses), is_default: false });

@@ -4,7 +4,7 @@ use super::{Backoff, SinkStates, blocking, note, pass_over, set_aside};
 use crate::journal::envelope;
 use crate::pipeline::{Outbox, Syncer};
 use bytes::Bytes;
-use metlog_schemas::budget::Use;
+use metlog_model::budget::Use;
 use metlog_sink::forward::protocol::Kind;
 use metlog_sink::forward::{Forward, NAME};
 use metlog_sink::{Receipt, SinkError};

@@ -10,8 +10,8 @@ pub use reports::Reports;
 
 use crate::journal::set_aside::Note;
 use crate::pipeline::{ClosedWindows, Outbox, Syncer};
-use metlog_schemas::budget::Use;
-use metlog_schemas::table::{Table, TableMap};
+use metlog_model::budget::Use;
+use metlog_model::table::{Table, TableMap};
 use metlog_sink::{Batch, Next, Receipt, Role, Sink, SinkError};
 use probe::Probe;
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! A forwarding host's reports to the fleet. Nobody can connect to it, so it sends its ledger through its gateways.
 use crate::pipeline::Pipeline;
-use metlog_schemas::fleet::Report;
+use metlog_model::fleet::Report;
 use metlog_sink::forward::{NAME, Reporter};
 use std::sync::Arc;
 use std::time::Duration;

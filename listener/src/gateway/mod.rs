@@ -12,7 +12,7 @@ pub use routes::{OPENAPI, router};
 use crate::config::submit::{SubmitConfig, SubmitToken};
 use crate::lock;
 use memory::{Memory, Room};
-use metlog_schemas::budget::Budget;
+use metlog_model::budget::Budget;
 use metlog_sink::forward::protocol::Kind;
 use metlog_sink::parquet::{Host, Relay};
 use refusal::{KINDS, Refusal};
@@ -94,7 +94,7 @@ impl Gateway {
         *count += 1;
         if logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             *logged = Some(Instant::now());
-            let name: String = name.chars().take(metlog_schemas::object_path::LISTENER_BYTES_MAX).collect();
+            let name: String = name.chars().take(metlog_model::object_path::LISTENER_BYTES_MAX).collect();
             tracing::warn!("gateway: refused a request of {name:?}: {}", refusal.to_string().escape_debug());
         }
     }

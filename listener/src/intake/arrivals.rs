@@ -1,7 +1,7 @@
 //! Puts the time, zone and sender in front of each message, for formats that need them in the journal.
 use crate::pipeline::Source;
 use crate::undated::{Protocol, UndatedSenders};
-use metlog_schemas::format::{Arrival, syslog};
+use metlog_formats::{Arrival, syslog};
 use std::net::IpAddr;
 use std::ops::Range;
 use std::sync::Arc;
@@ -60,7 +60,7 @@ impl Arrivals {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use metlog_schemas::format::describe;
+    use metlog_formats::describe;
 
     #[test]
     fn a_message_without_a_host_gets_its_senders() {

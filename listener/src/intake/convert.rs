@@ -1,8 +1,8 @@
 //! The `format` parameter of `POST /api/messages`: turns a body of log lines into Metlog JSON, with the parsers of files.
 use super::split::{self, Unsplit};
 use super::submit::{Room, Unavailable};
+use metlog_formats::metlog_json;
 use metlog_logs::parse::{Counts, Format, Options, Parser, Remark};
-use metlog_schemas::format::metlog_json;
 use serde::de::IgnoredAny;
 use std::fmt::Display;
 use std::ops::ControlFlow;

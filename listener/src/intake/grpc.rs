@@ -11,7 +11,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
 use hyper::body::{Body as HttpBody, Frame};
-use metlog_schemas::format::otlp::proto::{put_bytes, put_message, put_number};
+use metlog_formats::otlp::proto::{put_bytes, put_message, put_number};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use std::convert::Infallible;
 use std::pin::Pin;

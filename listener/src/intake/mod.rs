@@ -34,7 +34,7 @@ use crate::pipeline::Ingest;
 use arrivals::Arrivals;
 use backlog::Backlog;
 use bind::Bound;
-use metlog_schemas::format::{self, Socket, Transport};
+use metlog_formats::{Socket, Transport};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::thread::JoinHandle;
@@ -90,7 +90,7 @@ fn bind_one(
 ) -> std::io::Result<()> {
     let (socket, unix) = (listen.socket, &options.unix);
     let zone = options.syslog_time_zone.as_deref().unwrap_or("UTC");
-    let arrivals = format::needs_arrival(socket.code).then(|| Arrivals::new(zone, &config.hostname));
+    let arrivals = metlog_formats::needs_arrival(socket.code).then(|| Arrivals::new(zone, &config.hostname));
     let mut add = |address, kind| sources.push(Source { socket, address, kind, arrivals: arrivals.clone() });
     match (&listen.at, socket.transport) {
         (At::Path(path), Transport::UnixLines) => {

@@ -3,7 +3,6 @@ use super::arrivals::Arrivals;
 use super::bind::{self, Bound};
 use crate::config::scale::scaled;
 use crate::pipeline::{Ingest, Source};
-use metlog_schemas::format;
 use nix::cmsg_space;
 use nix::errno::Errno;
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, MultiHeaders, SockaddrStorage, recvmmsg};
@@ -103,7 +102,7 @@ pub fn receive(
         for part in parts.iter().filter(|part| part.is_cut) {
             let start = part.slot * STRIDE_BYTES;
             let bytes = &memory[start..start + part.bytes];
-            ingest.reject("datagram_too_long", format::count(code, bytes), part.source, bytes);
+            ingest.reject("datagram_too_long", metlog_formats::count(code, bytes), part.source, bytes);
         }
         parts.retain(|part| !part.is_cut);
         for record in records(&parts) {

@@ -8,7 +8,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use metlog_schemas::format::otlp::proto::{Cursor, put_bytes, put_fixed64, put_number};
+use metlog_formats::otlp::proto::{Cursor, put_bytes, put_fixed64, put_number};
 
 /// The registry entry.
 pub static SAMPLING: Server = Server {

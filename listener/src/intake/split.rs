@@ -1,5 +1,5 @@
 //! Finds the messages in an HTTP body, without copying them.
-use metlog_schemas::format::metlog_json;
+use metlog_formats::metlog_json;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 

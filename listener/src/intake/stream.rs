@@ -5,9 +5,8 @@ use super::connections::{Limits, TurnedAway};
 use super::submit::TOO_LONG;
 use super::tls::Tls;
 use crate::pipeline::{Ingest, Outcome, Source, Trust};
-use metlog_schemas::budget::Use;
-use metlog_schemas::format;
-use metlog_schemas::format::syslog::{Flow, Frame, Framer};
+use metlog_formats::syslog::{Flow, Frame, Framer};
+use metlog_model::budget::Use;
 use socket2::Socket;
 use std::io::{self, Read};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -42,7 +41,7 @@ const WARN_EVERY: Duration = Duration::from_secs(10);
 pub fn accept(
     ingest: &Arc<Ingest>,
     worker: usize,
-    socket: &format::Socket,
+    socket: &metlog_formats::Socket,
     listener: &Socket,
     end: &Arc<AtomicBool>,
     tls: Option<&Tls>,

@@ -12,7 +12,7 @@ use crate::positions::Positions;
 use crate::retries::DUPLICATE;
 use crate::sampling::Sampling;
 use axum::Router;
-use metlog_schemas::budget::{Reservation, Use};
+use metlog_model::budget::{Reservation, Use};
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};

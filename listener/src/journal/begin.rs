@@ -4,8 +4,8 @@
 //! and senders) is in a separate file next to the segment (`state_file`).
 use crate::config::{Config, WindowConfig};
 use crate::ledger::{Receipts, Totals};
-use metlog_schemas::format::statsd::GaugeDeltas;
-use metlog_schemas::format::{Revision, Scratch};
+use metlog_formats::statsd::GaugeDeltas;
+use metlog_formats::{Revision, Scratch};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::sync::Arc;

@@ -4,7 +4,6 @@ use crate::journal::record::{Framing, Read, Record, code, read};
 use crate::journal::v01;
 use crate::ledger::Totals;
 use crate::positions::Positions;
-use metlog_schemas::format;
 use serde_json::{Value, json};
 use std::io;
 
@@ -16,7 +15,7 @@ pub fn decode(bytes: &[u8], tell: &mut dyn FnMut(Value)) -> io::Result<()> {
     match Framing::of(bytes) {
         Some((framing, start)) => segment(framing, bytes, start, tell),
         None => {
-            let described = format::describe_any(bytes).map_err(|reason| {
+            let described = metlog_formats::describe_any(bytes).map_err(|reason| {
                 let none = "neither a journal segment nor a datagram of a known format";
                 io::Error::new(io::ErrorKind::InvalidData, format!("{none}: {reason}"))
             })?;
@@ -73,7 +72,7 @@ fn describe(at: usize, record: &Record<'_>) -> Value {
         code::TALLY => counts(v01::tally(payload)),
         code::COUNTS => counts(serde_json::from_slice(payload).ok()),
         code::WINDOW => with("window", "end", json!(payload.first_chunk().map(|end| i64::from_le_bytes(*end)))),
-        code => match format::name(code) {
+        code => match metlog_formats::name(code) {
             Some(name) => {
                 with(name, "datagrams", record.datagrams().map(|datagram| datagrams(code, datagram)).collect())
             }
@@ -85,7 +84,7 @@ fn describe(at: usize, record: &Record<'_>) -> Value {
 }
 
 fn datagrams(code: u8, bytes: &[u8]) -> Value {
-    match format::describe(code, bytes) {
+    match metlog_formats::describe(code, bytes) {
         Ok(messages) => messages.into(),
         Err(why) => json!({"refused": why, "bytes": String::from_utf8_lossy(bytes)}),
     }

@@ -2,7 +2,7 @@
 //! and the segment's file. A reader skips unknown fields of that line, and refuses other versions.
 use super::cold::Cold;
 use super::replay::Sealed;
-use metlog_schemas::hot::ColdSegment;
+use metlog_model::hot::ColdSegment;
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Read, Write};
 

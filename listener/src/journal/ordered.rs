@@ -4,9 +4,9 @@ use crate::aggregate::Aggregator;
 use crate::journal::begin::Context;
 use crate::journal::record::Record;
 use crate::senders::Senders;
-use metlog_schemas::format::statsd::Sample;
-use metlog_schemas::format::{self, Decoded, Delta, Entry, InOrder, Revision, Scratch, SeriesId, Total, Verdict};
-use metlog_schemas::wire::v1::{Header, Heartbeat};
+use metlog_formats::statsd::Sample;
+use metlog_formats::{Decoded, Delta, Entry, InOrder, Revision, Scratch, SeriesId, Total, Verdict};
+use metlog_model::wire::v1::{Header, Heartbeat};
 
 /// See the module documentation.
 #[derive(Debug)]
@@ -82,7 +82,7 @@ pub(crate) fn enter_observed(
     }
     for (index, datagram) in record.datagrams().enumerate() {
         let at = Entry { index, received_at: record.received_at };
-        format::enter(record.code, datagram, at, scratch, ordered, decoded);
+        metlog_formats::enter(record.code, datagram, at, scratch, ordered, decoded);
         observe(index, decoded);
     }
 }
@@ -102,7 +102,7 @@ pub(crate) fn decode_observed(
     let record = record.split_files().map_or(*record, |(_, messages)| messages);
     for (index, datagram) in record.datagrams().enumerate() {
         let at = Entry { index, received_at: record.received_at };
-        format::decode(record.code, datagram, at, scratch, decoded);
+        metlog_formats::decode(record.code, datagram, at, scratch, decoded);
         observe(index, decoded);
     }
     !decoded.samples.is_empty()

@@ -9,7 +9,7 @@
 //! are never mistaken for a record, even if the enclosing record is torn.
 
 use crate::retries::Digest;
-use metlog_schemas::metlog_json;
+use metlog_formats::metlog_json;
 
 /// What a record holds.
 pub mod code {

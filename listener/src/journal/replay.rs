@@ -10,9 +10,9 @@ use crate::ledger::Totals;
 use crate::retries::Digest;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
-use metlog_schemas::format::{self, Decoded, Revision, Scratch};
-use metlog_schemas::table::{Table, TableMap, metrics_rows};
-use metlog_schemas::window::Window;
+use metlog_formats::{Decoded, Revision, Scratch};
+use metlog_model::table::{Table, TableMap, metrics_rows};
+use metlog_model::window::Window;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{self, Read, Seek};
@@ -310,7 +310,7 @@ impl<'k> Reading<'k> {
                 let Some(serial) = rest.first_chunk() else { return Ok(()) };
                 return self.window_began(i64::from_le_bytes(*end), u64::from_le_bytes(*serial));
             }
-            code if code != code::FILES && format::name(code).is_none() => {
+            code if code != code::FILES && metlog_formats::name(code).is_none() => {
                 self.replayed.unknown.push(place);
                 return Ok(());
             }

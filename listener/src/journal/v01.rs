@@ -8,7 +8,7 @@ use crate::aggregate;
 use crate::config::WindowConfig;
 use crate::ledger::{Receipts, Totals};
 use crate::senders;
-use metlog_schemas::format::statsd::GaugeDeltas;
+use metlog_formats::statsd::GaugeDeltas;
 use serde::Deserialize;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};

@@ -1,7 +1,7 @@
 //! Lists the pods of a node and then watches them, again and again.
 use super::pods::{Metadata, Pods};
 use crate::config::KubernetesConfig;
-use metlog_schemas::error::with_causes;
+use metlog_model::error::with_causes;
 use reqwest::{Certificate, Client, Response, header};
 use serde::Deserialize;
 use std::path::{Path, PathBuf};

@@ -13,7 +13,7 @@ use crate::journal::ordered::Ordered;
 use crate::journal::record::Builder;
 use crate::journal::segment::Segments;
 use crate::live::{Broadcast, Live};
-use metlog_schemas::format::{self, Decoded, Scratch};
+use metlog_formats::{Decoded, Scratch};
 use std::sync::Arc;
 
 /// Rows stay in their slot until there are this many, or until they are requested. Few enough that they are still in
@@ -66,7 +66,7 @@ impl Slot {
     /// Messages in the record.
     pub fn messages(&self) -> u64 {
         let Some(record) = self.builder.record() else { return 0 };
-        record.datagrams().map(|datagram| format::count(record.code, datagram)).sum()
+        record.datagrams().map(|datagram| metlog_formats::count(record.code, datagram)).sum()
     }
 }
 

@@ -3,8 +3,7 @@
 use crate::config::Config;
 use crate::dry_run;
 use crate::privacy::Rules;
-use metlog_schemas::format;
-use metlog_schemas::wire::v1::SigningKey;
+use metlog_model::wire::v1::SigningKey;
 use std::hash::{BuildHasher, RandomState};
 
 /// The configured checks.
@@ -67,13 +66,13 @@ impl Admission {
     pub fn admit(&self, code: u8, datagram: &[u8], trust: Trust, is_tight: bool) -> Admitted {
         if !self.keys.is_empty()
             && trust == Trust::Signature
-            && let Err(reason) = format::verify(code, datagram, &self.keys)
+            && let Err(reason) = metlog_formats::verify(code, datagram, &self.keys)
         {
-            return Admitted::Refused(vec![(reason, format::count(code, datagram))]);
+            return Admitted::Refused(vec![(reason, metlog_formats::count(code, datagram))]);
         }
         // Requests are validated on arrival, and decoding a large one twice would slow an already slow path.
         if is_tight
-            && !format::is_whole(code)
+            && !metlog_formats::is_whole(code)
             && let Some(reasons) = dry_run::rejections(code, datagram)
         {
             return Admitted::Refused(reasons);
@@ -81,7 +80,7 @@ impl Admission {
         if self.rules.is_empty() {
             return Admitted::AsItIs;
         }
-        let left = format::redact(code, datagram, &self.rules);
+        let left = metlog_formats::redact(code, datagram, &self.rules);
         if left.datagram.is_none() && left.moved.is_empty() {
             return Admitted::Refused(left.rejected);
         }

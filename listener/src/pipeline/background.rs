@@ -10,7 +10,7 @@ use crate::config::Config;
 use crate::journal::Spare;
 use crate::journal::state_file::{self, StateAt};
 use crate::senders::Senders;
-use metlog_schemas::table::metrics_rows;
+use metlog_model::table::metrics_rows;
 use std::collections::VecDeque;
 use std::io;
 use std::path::PathBuf;

@@ -13,10 +13,10 @@ use crate::journal::{Refused, ordered};
 use crate::ledger::Totals;
 use crate::retries::DUPLICATE;
 use crate::undated::UndatedSenders;
+use metlog_formats::Decoded;
+use metlog_formats::metlog_json::RECORD_CODE as METLOG;
 use metlog_logs::fragment::{Fragment, Reassembly};
-use metlog_schemas::budget::Budget;
-use metlog_schemas::format::{self, Decoded};
-use metlog_schemas::metlog_json::RECORD_CODE as METLOG;
+use metlog_model::budget::Budget;
 use std::sync::{Arc, Mutex};
 
 /// Once the journal uses more than one nth of its budget, input that would be rejected anyway is not journaled.
@@ -300,7 +300,7 @@ impl Ingest {
             slot.begin(code);
             slot.items.iter_mut().for_each(Items::end_record);
             // Spans that privacy rules have rewritten. Messages that came with them have no time to tell them apart.
-            if matches!(retry, Retry::Recognised { .. }) && format::is_whole(code) {
+            if matches!(retry, Retry::Recognised { .. }) && metlog_formats::is_whole(code) {
                 slot.builder.mark_unique();
             }
             slot.builder.datagram(&message);

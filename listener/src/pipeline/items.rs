@@ -1,5 +1,5 @@
 //! The outcome of each item of a request, found by watching the one decode that makes its rows.
-use metlog_schemas::format::Decoded;
+use metlog_formats::Decoded;
 
 /// What became of an item so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,8 +4,8 @@ use super::failure::Failure;
 use crate::journal::cold::Cold;
 use crate::ledger::Ledger;
 use arrow::array::RecordBatch;
-use metlog_schemas::hot::{ColdSegment, HotRows};
-use metlog_schemas::table::TableMap;
+use metlog_model::hot::{ColdSegment, HotRows};
+use metlog_model::table::TableMap;
 use std::sync::Arc;
 
 impl Pipeline {

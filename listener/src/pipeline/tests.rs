@@ -17,7 +17,7 @@ pub(super) fn config(data: &Path) -> Config {
         sockets: Vec::new(),
         http: Vec::new(),
         tls: None,
-        budget: metlog_schemas::budget::Budget::default(),
+        budget: metlog_model::budget::Budget::default(),
         submit: crate::SubmitConfig::default(),
         servers: Vec::new(),
         sampling: crate::sampling::SamplingConfig::default(),
@@ -40,7 +40,7 @@ pub(super) fn config(data: &Path) -> Config {
             memory_bytes: Some(1 << 30),
         },
         json_tags: Vec::new(),
-        gauge_deltas: metlog_schemas::format::statsd::GaugeDeltas::Auto,
+        gauge_deltas: metlog_formats::statsd::GaugeDeltas::Auto,
         privacy: Vec::new(),
         memory_bytes: 1 << 20,
     }
@@ -180,7 +180,7 @@ fn messages_are_dropped_and_counted_while_unsealed_rows_take_too_much_memory() {
 fn rows_are_sealed_at_roll_bytes() {
     let folder = tempfile::tempdir().unwrap();
     let mut config = config(folder.path());
-    (config.journal.roll_bytes, config.budget) = (80 << 20, metlog_schemas::budget::Budget::new(4 << 30));
+    (config.journal.roll_bytes, config.budget) = (80 << 20, metlog_model::budget::Budget::new(4 << 30));
     let pipeline = pipeline_with(config);
     assert!(!pipeline.memory.measure(79 << 20));
     assert!(pipeline.memory.measure(80 << 20));

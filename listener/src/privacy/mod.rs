@@ -6,9 +6,9 @@
 mod pattern;
 
 use hmac::{Hmac, KeyInit, Mac};
-use metlog_schemas::format::metlog_json::nested;
-use metlog_schemas::format::{DROPPED, Redactor, UNREADABLE};
-use metlog_schemas::wire::Message;
+use metlog_formats::metlog_json::nested;
+use metlog_formats::{DROPPED, Redactor, UNREADABLE};
+use metlog_model::wire::Message;
 use pattern::{Key, Whole};
 use regex::Regex;
 use sha2::Sha256;

@@ -2,10 +2,9 @@
 mod forms;
 
 use super::*;
-use metlog_schemas::format;
-use metlog_schemas::format::metlog_json::Decoder;
-use metlog_schemas::rows::{MessageRows, Text};
-use metlog_schemas::wire::v1::{Datagram, Draft, Encoder};
+use metlog_formats::metlog_json::Decoder;
+use metlog_model::rows::{MessageRows, Text};
+use metlog_model::wire::v1::{Datagram, Draft, Encoder};
 
 fn rule(target: Target, action: Action) -> Rule {
     Rule { r#type: None, logger: None, target, action }
@@ -76,7 +75,7 @@ fn wire_is_rewritten_under_its_own_number() {
         let fields: Vec<_> = message.fields.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
         encoder.push(5, &draft, message.tokens.iter().map(String::as_str), fields.into_iter()).unwrap();
     }
-    let kept = format::redact(2, encoder.finish(77, 3), &rules());
+    let kept = metlog_formats::redact(2, encoder.finish(77, 3), &rules());
     assert_eq!(kept.rejected, [("privacy", 1)]);
     let bytes = kept.datagram.unwrap();
     let datagram = Datagram::decode(&bytes).unwrap();
@@ -89,7 +88,7 @@ fn wire_is_rewritten_under_its_own_number() {
 #[test]
 fn json_is_rewritten_with_its_time() {
     let (good, secret) = (as_json(&message("a"), Some("1970-01-01T00:00:01Z")), as_json(&message("secret"), None));
-    let kept = format::redact(2, &[good, b"\n{bad\n".to_vec(), secret].concat(), &rules());
+    let kept = metlog_formats::redact(2, &[good, b"\n{bad\n".to_vec(), secret].concat(), &rules());
     assert_eq!(kept.rejected.iter().map(|(_, n)| n).sum::<u64>(), 2);
     let (mut decoder, mut rows) = (Decoder::default(), MessageRows::default());
     let line = kept.datagram.unwrap();
@@ -100,7 +99,8 @@ fn json_is_rewritten_with_its_time() {
 
 #[test]
 fn statsd_tags_are_rewritten_and_values_stay() {
-    let kept = format::redact(3, b"a:1.5|ms|@0.5|#user:jo,z:1\ng:-3|g\ns:x|s\nbad\n_e{1,9}:t|card 1234", &rules());
+    let kept =
+        metlog_formats::redact(3, b"a:1.5|ms|@0.5|#user:jo,z:1\ng:-3|g\ns:x|s\nbad\n_e{1,9}:t|card 1234", &rules());
     assert_eq!(kept.rejected.len(), 1);
     let text = String::from_utf8(kept.datagram.unwrap()).unwrap();
     let lines: Vec<&str> = text.lines().collect();
@@ -113,7 +113,7 @@ fn statsd_tags_are_rewritten_and_values_stay() {
 #[test]
 fn what_cannot_be_read_reaches_no_disk() {
     for bytes in [&b"\xF5MLxxxx"[..], b"", b"hello", b"{\"type\":"] {
-        let kept = format::redact(2, bytes, &rules());
+        let kept = metlog_formats::redact(2, bytes, &rules());
         assert!(kept.datagram.is_none() && kept.rejected.len() == 1, "{bytes:?}");
     }
 }
@@ -121,6 +121,6 @@ fn what_cannot_be_read_reaches_no_disk() {
 #[test]
 fn a_heartbeat_stays_as_it_is() {
     let heartbeat = Encoder::new(1_432, 9, 1, "h", "l", None).heartbeat(5, 300, 2);
-    let kept = format::redact(2, &heartbeat, &rules());
+    let kept = metlog_formats::redact(2, &heartbeat, &rules());
     assert_eq!((kept.datagram, kept.rejected), (Some(heartbeat), vec![]));
 }

@@ -8,7 +8,7 @@ use crate::journal::cold::Cold;
 use crate::journal::set_aside::Note;
 use crate::journal::{self, envelope, receipts, replay, state_file};
 use crate::ledger::Receipts;
-use metlog_schemas::object_path::LISTENER_BYTES_MAX;
+use metlog_model::object_path::LISTENER_BYTES_MAX;
 use metlog_sink::set_aside::Redelivery;
 use metlog_sink::{Batch, Sink, SinkError};
 use std::collections::HashSet;

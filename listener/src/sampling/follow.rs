@@ -5,7 +5,7 @@ use crate::live::{Live, LiveEvent};
 use crate::lock;
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::Float64Type;
-use metlog_schemas::table::Table;
+use metlog_model::table::Table;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -114,7 +114,7 @@ mod tests {
     use crate::sampling::SamplingConfig;
     use crate::sampling::adaptive::Goal;
     use crate::sampling::strategy::Pick;
-    use metlog_schemas::span::{SpanRows, Value};
+    use metlog_model::span::{SpanRows, Value};
 
     fn spans(roots: usize, probability: Option<f64>) -> RecordBatch {
         let mut rows = SpanRows::default();

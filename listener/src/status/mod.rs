@@ -3,7 +3,7 @@
 pub mod metric;
 mod report;
 
-pub use metlog_schemas::status::{Health, JournalRow, SinkRow};
+pub use metlog_model::status::{Health, JournalRow, SinkRow};
 
 use crate::{Listener, lock};
 

@@ -3,7 +3,7 @@ use super::otlp::{gzip, names, post, spans, with_otlp};
 use super::*;
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use metlog_schemas::format::otlp::{Signal, json::to_protobuf};
+use metlog_formats::otlp::{Signal, json::to_protobuf};
 use std::io::Write;
 
 type Compress = fn(&[u8]) -> Vec<u8>;

@@ -1,8 +1,8 @@
 //! Format guarantees in a complete listener: what is sent comes back from the store with its meaning intact.
 use super::privacy::{files_below, holds, objects};
 use super::*;
+use metlog_formats::statsd::GaugeDeltas;
 use metlog_listener::privacy::{Action, Rule, Target};
-use metlog_schemas::format::statsd::GaugeDeltas;
 use regex::Regex;
 use serde_json::{Value, json};
 use std::os::unix::net::UnixDatagram;

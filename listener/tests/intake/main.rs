@@ -25,12 +25,12 @@ mod upgrade;
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::Float64Type;
 use futures::future::BoxFuture;
+use metlog_formats::{Socket, Transport};
 use metlog_listener::config::{At, Config, JournalConfig, Listen, WindowConfig};
 use metlog_listener::metric::Metric;
 use metlog_listener::{ColdSegment, Listener};
-use metlog_schemas::format::{self, Socket, Transport};
-use metlog_schemas::table::{Table, metrics_rows};
-use metlog_schemas::wire::v1::{Draft, Encoder, SigningKey};
+use metlog_model::table::{Table, metrics_rows};
+use metlog_model::wire::v1::{Draft, Encoder, SigningKey};
 use metlog_sink::{Batch, Next, Receipt, Role, Sink, SinkError};
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
@@ -107,7 +107,7 @@ fn sockets(data: &Path) -> Vec<Listen> {
         (_, "statsd") => At::Addresses(vec!["127.0.0.1:0".parse().unwrap(), "[::1]:0".parse().unwrap()]),
         _ => At::Addresses(vec!["127.0.0.1:0".parse().unwrap()]),
     };
-    format::sockets().into_iter().map(|socket| Listen { socket, at: at(socket), is_default: false }).collect()
+    metlog_formats::sockets().into_iter().map(|socket| Listen { socket, at: at(socket), is_default: false }).collect()
 }
 
 fn config(data: &Path) -> Config {
@@ -118,7 +118,7 @@ fn config(data: &Path) -> Config {
         sockets: sockets(data),
         http: Vec::new(),
         tls: None,
-        budget: metlog_schemas::budget::Budget::default(),
+        budget: metlog_model::budget::Budget::default(),
         submit: metlog_listener::SubmitConfig::default(),
         servers: Vec::new(),
         sampling: metlog_listener::sampling::SamplingConfig::default(),
@@ -141,7 +141,7 @@ fn config(data: &Path) -> Config {
             memory_bytes: Some(1 << 30),
         },
         json_tags: Vec::new(),
-        gauge_deltas: metlog_schemas::format::statsd::GaugeDeltas::Auto,
+        gauge_deltas: metlog_formats::statsd::GaugeDeltas::Auto,
         privacy: Vec::new(),
         memory_bytes: 1 << 20,
     }

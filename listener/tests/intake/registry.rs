@@ -1,11 +1,11 @@
 //! Every format of the registry, from intake to the store: a ledger also balances when good data is set aside.
 use super::privacy::objects;
 use super::*;
+use metlog_formats::otlp::{Signal, json as otlp_json};
+use metlog_formats::thrift::write::{Writer, call, code};
+use metlog_formats::{Redactor, scribe, zipkin};
 use metlog_listener::Unavailable;
-use metlog_schemas::format::otlp::{Signal, json as otlp_json};
-use metlog_schemas::format::thrift::write::{Writer, call, code};
-use metlog_schemas::format::{Redactor, scribe, zipkin};
-use metlog_schemas::wire::Message;
+use metlog_model::wire::Message;
 use serde_json::{Value, json};
 
 const START: u64 = 1_700_000_000_000_000_000;
@@ -66,7 +66,7 @@ fn examples(name: &str) -> Vec<Vec<u8>> {
         "jaeger" => vec![jaeger_batch()],
         "zipkin" => vec![zipkin.into()],
         "scribe" => vec![scribe::entries([(&b"app"[..], &b"line"[..])].into_iter())],
-        "spans" => vec![format::redact(zipkin::CODE, zipkin, &NoRules).moved.remove(0).1],
+        "spans" => vec![metlog_formats::redact(zipkin::CODE, zipkin, &NoRules).moved.remove(0).1],
         "otlp_traces" => vec![otlp(Signal::Traces, &json!({"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]}))],
         "otlp_logs" => vec![otlp(Signal::Logs, &json!({"resourceLogs": [{"scopeLogs": [{"logRecords": [{}]}]}]}))],
         "otlp_metrics" => ["gauge", "sum", "histogram", "exponentialHistogram", "summary"]
@@ -75,7 +75,7 @@ fn examples(name: &str) -> Vec<Vec<u8>> {
         "oslo_metrics" => oslo.lines().map(Vec::from).collect(),
         "syslog" => {
             let mut datagram = Vec::new();
-            format::Arrival { time: now(), zone: "UTC", host: "h" }.write(b"<13>text", &mut datagram);
+            metlog_formats::Arrival { time: now(), zone: "UTC", host: "h" }.write(b"<13>text", &mut datagram);
             vec![datagram]
         }
         "remote_write" => vec![super::remote_write::series(&[("__name__", "up")], &[(1, 1.0), (2, 0.0)])],
@@ -97,9 +97,9 @@ async fn stores_everything_received_in_every_format() {
     store.down.store(true, Ordering::Relaxed);
     let listener = start(config(&data), &store);
     let mut sent = 0;
-    for (name, code) in format::all() {
+    for (name, code) in metlog_formats::all() {
         for example in examples(name) {
-            let count = format::count(code, &example);
+            let count = metlog_formats::count(code, &example);
             assert_eq!(submit(&listener, code, example).await, count, "{name}: {:?}", listener.ledger());
             sent += count;
         }

@@ -2,9 +2,9 @@
 use super::damage::killed;
 use super::otlp::{JSON, gzip, names, post, spans, with_otlp};
 use super::*;
+use metlog_formats::scribe;
+use metlog_formats::thrift::write::{Writer, code};
 use metlog_listener::privacy::{Action, Rule, Target};
-use metlog_schemas::format::scribe;
-use metlog_schemas::format::thrift::write::{Writer, code};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 

@@ -5,9 +5,9 @@ use metlog_schemas::metlog_json::{Decoder, objects, statistic};
 use metlog_schemas::rows::MessageRows;
 use metlog_schemas::time::{TIMESTAMP_END, TIMESTAMP_MIN};
 
-#[path = "../../src/format/metlog_json/lexer.rs"]
+#[path = "../../formats/src/metlog_json/lexer.rs"]
 mod lexer;
-#[path = "../../src/format/metlog_json/lexer_oracle.rs"]
+#[path = "../../formats/src/metlog_json/lexer_oracle.rs"]
 mod lexer_oracle;
 
 fuzz_target!(|bytes: &[u8]| {

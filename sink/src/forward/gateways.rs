@@ -5,7 +5,7 @@ use crate::http::header;
 use crate::parquet::owner::{REMOTE_TIMEOUT, Registry};
 use crate::parquet::{ClaimError, Stored};
 use bytes::Bytes;
-use metlog_schemas::error::with_causes;
+use metlog_model::error::with_causes;
 use metlog_store::CONNECT_TIMEOUT;
 use metlog_store::secret::{redact, register};
 use reqwest::header::HeaderMap;

@@ -13,7 +13,7 @@ use crate::{Batch, Receipt, Role, Sink, SinkError};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use gateways::Gateways;
-use metlog_schemas::fleet::Report;
+use metlog_model::fleet::Report;
 use protocol::Kind;
 use std::path::Path;
 use std::time::Duration;

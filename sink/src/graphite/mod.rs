@@ -19,10 +19,10 @@ use crate::{Batch, Receipt, Role, Sink, SinkError};
 use bytes::Bytes;
 use connect::Connection;
 use futures::future::BoxFuture;
-use metlog_schemas::format::statsd::timestamped;
-use metlog_schemas::table::Table;
-use metlog_schemas::time::SECOND;
-use metlog_schemas::window::Window;
+use metlog_formats::statsd::timestamped;
+use metlog_model::table::Table;
+use metlog_model::time::SECOND;
+use metlog_model::window::Window;
 use points::{Flush, Point, pickles, plaintext, points, timestamped_points};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 

@@ -1,14 +1,14 @@
 //! Converts windows to points, and points to carbon's formats. Values follow etsy's statsd (`lib/process_metrics.js`),
-//! as do the names built by `metlog_schemas::carbon`.
+//! as do the names built by `metlog_model::carbon`.
 //!
 //! Deliberately absent: `statsd.timestamp_lag` and `processing_time`, which describe a flush timer and a thread that
 //! clock-aligned windows do not have.
 use super::config::Config;
-use metlog_schemas::carbon::{self, Naming, Number, TIMERS, number, percentile_names};
-use metlog_schemas::format::statsd::timestamped::Timestamped;
-use metlog_schemas::statsd::MetricKind;
-use metlog_schemas::time::SECOND;
-use metlog_schemas::window::{LOSS_COUNTERS, Metric, MetricData, Percentile, Timer, Window};
+use metlog_formats::statsd::timestamped::Timestamped;
+use metlog_model::carbon::{self, Naming, Number, TIMERS, number, percentile_names};
+use metlog_model::time::SECOND;
+use metlog_model::window::MetricKind;
+use metlog_model::window::{LOSS_COUNTERS, Metric, MetricData, Percentile, Timer, Window};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 

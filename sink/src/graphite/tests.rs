@@ -4,9 +4,9 @@ use super::*;
 use crate::Next;
 use crate::conformance::{self, Place, sample_batch};
 use arrow::error::ArrowError;
-use metlog_schemas::carbon::number;
-use metlog_schemas::time::SECOND;
-use metlog_schemas::window::{Metric, MetricData, Percentile, Window};
+use metlog_model::carbon::number;
+use metlog_model::time::SECOND;
+use metlog_model::window::{Metric, MetricData, Percentile, Window};
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -28,7 +28,7 @@ fn lines(window: &Window, config: &Config) -> Vec<String> {
 #[test]
 fn counters_of_losses_are_not_sent() {
     let mut window = (*sample_window()).clone();
-    for name in metlog_schemas::window::LOSS_COUNTERS {
+    for name in metlog_model::window::LOSS_COUNTERS {
         let data = MetricData::Counter { count: 3.0 };
         window.rows.push(Metric { name: name.into(), tags: Arc::default(), fresh: true, data });
     }

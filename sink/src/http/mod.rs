@@ -27,7 +27,7 @@ use crate::set_aside::{Redelivery, set_aside};
 use crate::{Batch, Receipt, Sink, SinkError};
 use documents::{Columns, Document, body, documents, uuid};
 use futures::future::{BoxFuture, join_all};
-use metlog_schemas::table::Table;
+use metlog_model::table::Table;
 use metlog_store::secret::redact;
 use post::{Answer, Parcel, Poster};
 use std::collections::{HashMap, VecDeque};

@@ -1,5 +1,5 @@
 //! The configuration of the Kafka sink: brokers, and which table goes to which topic.
-use metlog_schemas::table::Table;
+use metlog_model::table::Table;
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;

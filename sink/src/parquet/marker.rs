@@ -2,8 +2,8 @@
 use super::put::ObjectWriter;
 use crate::SinkError;
 use bytes::Bytes;
-use metlog_schemas::object_path::ObjectPath;
-use metlog_schemas::table::Table;
+use metlog_model::object_path::ObjectPath;
+use metlog_model::table::Table;
 use metlog_store::ONE_COPY_KEY;
 use metlog_store::late::{COMPACTOR_KEY, key};
 use object_store::ObjectStoreExt;

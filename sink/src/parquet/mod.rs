@@ -1,6 +1,6 @@
 //! The Parquet sink: writes the tables as warehouse objects that any engine can read.
 //!
-//! One object per table and hour in a batch, named after the batch's id (`metlog_schemas::object_path`), so a retried
+//! One object per table and hour in a batch, named after the batch's id (`metlog_model::object_path`), so a retried
 //! batch overwrites itself. Rows are in the table's sort order. A late event goes into an object for its own hour; if
 //! many hours have few rows, they share one object. With the first batch, each table without stored objects gets an
 //! empty one, so that engines can infer its columns from the files.
@@ -31,8 +31,8 @@ pub use relay::{Host, Presence, Relay};
 use crate::{Batch, Receipt, Role, Sink, SinkError, in_background};
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use metlog_schemas::object_path::Partition;
-use metlog_schemas::table::Table;
+use metlog_model::object_path::Partition;
+use metlog_model::table::Table;
 use metlog_store::Store;
 use objects::OrderedRows;
 use probe::Probe;

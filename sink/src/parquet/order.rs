@@ -4,7 +4,7 @@ use arrow::datatypes::TimestampMicrosecondType;
 use arrow::error::ArrowError;
 use arrow::row::{Row, RowConverter, SortField};
 use hashbrown::HashMap;
-use metlog_schemas::time::Hour;
+use metlog_model::time::Hour;
 use metlog_store::parquet::ORDER;
 use std::ops::Range;
 

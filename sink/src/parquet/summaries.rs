@@ -1,4 +1,4 @@
-//! Stored trace summaries (`metlog_schemas::trace_summary`): one object beside each object of `spans` for which it pays.
+//! Stored trace summaries (`metlog_model::trace_summary`): one object beside each object of `spans` for which it pays.
 //!
 //! Queries compute the summaries that are not stored, so leaving one out costs time, never correctness.
 use super::objects::OWN_ROWS_MIN;
@@ -6,9 +6,9 @@ use crate::Batch;
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::Int64Type;
 use bytes::Bytes;
-use metlog_schemas::object_path::ObjectPath;
-use metlog_schemas::table::Table;
-use metlog_schemas::trace_summary::{key, schema, summarize};
+use metlog_model::object_path::ObjectPath;
+use metlog_model::table::Table;
+use metlog_model::trace_summary::{key, schema, summarize};
 use metlog_store::parquet::{Config, summary_properties};
 use parquet::arrow::ArrowWriter;
 use parquet::errors::ParquetError;

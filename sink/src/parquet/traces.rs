@@ -1,4 +1,4 @@
-//! The trace index (`metlog_schemas::trace_index`): written with a batch's objects, and merged afterwards.
+//! The trace index (`metlog_model::trace_index`): written with a batch's objects, and merged afterwards.
 //!
 //! Writing the index object is part of storing a batch: without it the batch is not stored, and is rewritten in full.
 //! Merging is not: a failed merge is retried with the next batch, and until then there are just a few more objects to
@@ -13,8 +13,8 @@ use arrow::datatypes::Int64Type;
 use arrow::error::ArrowError;
 use bytes::Bytes;
 use futures::TryStreamExt;
-use metlog_schemas::table::Table;
-use metlog_schemas::trace_index::{FOLDER, IndexPath, UNKNOWN_HOUR, current, schema, to_merge};
+use metlog_model::table::Table;
+use metlog_model::trace_index::{FOLDER, IndexPath, UNKNOWN_HOUR, current, schema, to_merge};
 use metlog_store::parquet::Config;
 use object_store::{ObjectStore, ObjectStoreExt};
 use parquet::arrow::ArrowWriter;

@@ -13,5 +13,5 @@ pub const NEEDS: &[Tool] = &[BROKER, PYTHON];
 pub fn test(context: &Context) -> Outcome {
     let mut script = context.script(PYTHON, "tests/pipeline/kafka_sink.py");
     script.arg(BROKER.path()).args(&context.arguments.names).arg("--");
-    run(wrap(&mut script, &cargo_test(&["--test", "kafka", "--", "--ignored"])))
+    run(wrap(&mut script, &cargo_test(&["--test", "peers", "kafka::", "--", "--ignored"])))
 }

@@ -108,8 +108,11 @@ fn type_errors<'a>(report: &'a str, source: &[&Path]) -> Vec<&'a str> {
 
 /// The web UI's scripts have rules of their own, which keep its content policy strict.
 fn web_ui() -> Outcome {
-    let scripts = ["web/assets", "web/vendor/editor.js", "web/vendor/vendor.mjs", "tests/page"];
-    run(NODE.command("eslint").args(["--config", "web/eslint.config.mjs", "--max-warnings", "0"]).args(scripts))?;
+    let scripts = ["server/web/assets", "server/web/vendor/editor.js", "server/web/vendor/vendor.mjs", "tests/page"];
+    run(NODE
+        .command("eslint")
+        .args(["--config", "server/web/eslint.config.mjs", "--max-warnings", "0"])
+        .args(scripts))?;
     page::vendor(true)
 }
 

@@ -176,13 +176,24 @@ fn formatting() -> Outcome {
 
 /// The tests with one more table and format than users get; see `xtask/src/tidy/registries.rs`.
 fn toy() -> Outcome {
-    let mut test = cargo(&["test", "--locked", "-p", "metlog-schemas", "-p", "metlog-sink", "-p", "metlog-cli"]);
+    let mut test = cargo(&[
+        "test",
+        "--locked",
+        "-p",
+        "metlog-model",
+        "-p",
+        "metlog-formats",
+        "-p",
+        "metlog-sink",
+        "-p",
+        "metlog-cli",
+    ]);
     test.args(["-p", "metlog-test-features", "--features", "metlog-cli/toy,metlog-sink/toy"]);
     run(test.args(["--lib", "--test", "binary", "toy"]))
 }
 
 fn carbon() -> Outcome {
-    run(cargo_test(&["--test", "carbon", "--", "--ignored"]).env("METLOG_TEST_VENV", GRAPHITE.path()))
+    run(cargo_test(&["--test", "peers", "carbon::", "--", "--ignored"]).env("METLOG_TEST_VENV", GRAPHITE.path()))
 }
 
 fn flight(context: &Context) -> Outcome {

@@ -10,9 +10,9 @@ pub const BROWSER: Tool = Tool::Node("browser");
 const HEADLESS_SHELL: Tool = Tool::System("chromium-headless-shell", "chromium-headless-shell");
 pub const NEEDS: &[Tool] = &[BROWSER, HEADLESS_SHELL];
 
-/// Regenerates or verifies `web/assets/vendor` and its table.
+/// Regenerates or verifies `server/web/assets/vendor` and its table.
 pub fn vendor(is_check: bool) -> Outcome {
-    run(Command::new("node").arg("web/vendor/vendor.mjs").args(is_check.then_some("--check")))
+    run(Command::new("node").arg("server/web/vendor/vendor.mjs").args(is_check.then_some("--check")))
 }
 
 /// Tests the named views, or all, and saves screenshots in the directory that `--shots` names.

@@ -6,8 +6,8 @@ use super::{is_test, without_tests};
 use std::path::Path;
 
 /// The registries, and the files that they list.
-const TABLES: &str = "schemas/src/table";
-const FORMATS: &str = "schemas/src/format";
+const TABLES: &str = "schemas/model/src/table";
+const FORMATS: &str = "schemas/formats/src";
 
 /// Reports every violation in a source file.
 pub fn check(file: &Path, text: &str, breaches: &mut Vec<String>) {
@@ -82,7 +82,7 @@ mod tests {
             0,
         );
         breaches("sink/src/a.rs", "// match on Table::Messages => toy\nTable::ALL.into_iter()", 0);
-        breaches("schemas/src/table/toy.rs", "Table::Toy => toy", 0);
+        breaches("schemas/model/src/table/toy.rs", "Table::Toy => toy", 0);
         breaches("sink/src/parquet/tests.rs", "Table::Messages => toy", 0);
         breaches("sink/src/a.rs", "fn f() {}\n\n#[cfg(test)]\nmod tests {\n    Table::Messages => 1\n}", 0);
     }

@@ -2,7 +2,7 @@
 use crate::arguments::NodeLabelOptions;
 use crate::config::MeshConfig;
 use crate::failure::Failure;
-use metlog_schemas::error::with_causes;
+use metlog_model::error::with_causes;
 use reqwest::{Certificate, Client};
 use serde_json::Value;
 use std::error::Error;

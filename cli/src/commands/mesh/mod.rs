@@ -8,7 +8,7 @@ use crate::output::logs;
 use crate::startup::footprint;
 use crate::startup::mesh::Mesh;
 use crate::startup::signals::Signals;
-use metlog_schemas::wire::limits::PORT_METLOG;
+use metlog_model::wire::limits::PORT_METLOG;
 
 /// Runs until it is told to stop.
 ///

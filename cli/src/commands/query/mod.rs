@@ -19,8 +19,8 @@ use arrow::datatypes::SchemaRef;
 use arrow::error::ArrowError;
 use arrow::ipc::reader::StreamDecoder;
 use console::Term;
-use metlog_query::Engine;
-use metlog_query::format::{Format, Options as Layout, Writer};
+use metlog_engine::Engine;
+use metlog_engine::output::{Format, Options as Layout, Writer};
 use reqwest::Response;
 use serde_json::json;
 use statements::{Statement, statements};
@@ -221,7 +221,7 @@ fn warehouse(url: &str, options: &QueryOptions) -> Result<Engine, Failure> {
     Ok(store.folder.into_iter().fold(engine, Engine::with_directory))
 }
 
-fn refused(error: &metlog_query::Error, place: TextOffset) -> Failure {
+fn refused(error: &metlog_engine::Error, place: TextOffset) -> Failure {
     match error.position {
         Some((line, column)) => Failure::failed(format!("{}: {}", place.plus(line, column), error.message)),
         None => Failure::failed(&error.message),

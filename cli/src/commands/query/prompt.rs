@@ -117,7 +117,7 @@ fn command(typed: &str) -> Option<Command> {
         "\\d" => return Some(Command::Sql(TABLES.to_owned())),
         _ => (),
     }
-    let table = metlog_schemas::sql::string(typed.strip_prefix("\\d ")?.trim());
+    let table = metlog_model::sql::string(typed.strip_prefix("\\d ")?.trim());
     Some(Command::Sql(format!(
         "select column_name, data_type from information_schema.columns \
          where table_schema = 'public' and table_name = {table} order by ordinal_position"

@@ -6,9 +6,9 @@ use crate::failure::Failure;
 use crate::output::logs;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
+use metlog_engine::output::Format;
+use metlog_engine::{Engine, Permissions, Task};
 use metlog_promql::Timing;
-use metlog_query::format::Format;
-use metlog_query::{Engine, Permissions, Task};
 use metlog_reports::range::{Range, moment};
 use std::time::Instant;
 

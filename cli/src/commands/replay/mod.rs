@@ -21,9 +21,9 @@ use metlog_logs::pack::{Batch, Origin, Packer};
 use metlog_logs::parse::{self, Multiline, Parsed, Parser};
 use metlog_logs::record::Record;
 use metlog_logs::stream::Stream;
-use metlog_schemas::rows::MessageRows;
-use metlog_schemas::wire::limits::DATAGRAM_BYTES_MAX;
-use metlog_schemas::wire::v1::{SigningKey, secret};
+use metlog_model::rows::MessageRows;
+use metlog_model::wire::limits::DATAGRAM_BYTES_MAX;
+use metlog_model::wire::v1::{SigningKey, secret};
 use rate_limit::RateLimit;
 use report::Totals;
 use serde_json::{Map, Value, json};
@@ -299,7 +299,7 @@ mod tests {
     use super::*;
     use crate::arguments::ServerOptions;
     use metlog_logs::fragment::{Fragment, Reassembly};
-    use metlog_schemas::wire::v1::Datagram;
+    use metlog_model::wire::v1::Datagram;
     use std::net::UdpSocket;
 
     struct Received {

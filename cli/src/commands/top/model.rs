@@ -2,8 +2,8 @@
 use super::grid::{Cell, Pane, Row, Sort, arranged};
 use super::keys::{self, Action};
 use super::sample::{LINES, Sample};
-use metlog_query::format::harmless;
-use metlog_schemas::status::{Ledger, SenderRow};
+use metlog_engine::output::harmless;
+use metlog_model::status::{Ledger, SenderRow};
 use ratatui::crossterm::event::KeyEvent;
 use ratatui::widgets::TableState;
 use std::collections::{HashMap, VecDeque};

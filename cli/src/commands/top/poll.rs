@@ -4,7 +4,7 @@ use super::model::Event;
 use super::sample::{Sample, parse};
 use crate::client::ApiClient;
 use crate::failure::Failure;
-use metlog_query::format::harmless;
+use metlog_engine::output::harmless;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::sync::mpsc::Sender;

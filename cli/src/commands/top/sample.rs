@@ -1,6 +1,6 @@
 //! The state that the server reports at one moment.
-use metlog_query::format::harmless;
-use metlog_schemas::status::{Health, JournalRow, Ledger, SenderRow, SinkRow};
+use metlog_engine::output::harmless;
+use metlog_model::status::{Health, JournalRow, Ledger, SenderRow, SinkRow};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;

@@ -6,7 +6,7 @@ use super::keys::HELP;
 use super::model::Model;
 use super::sample::{LINES, Sample};
 use crate::output::plural::grouped;
-use metlog_schemas::status::SinkRow;
+use metlog_model::status::SinkRow;
 use ratatui::Frame;
 use ratatui::layout::{Alignment, Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
@@ -184,7 +184,8 @@ fn rows_of(frame: &mut Frame, area: Rect, model: &mut Model, theme: Theme) {
         .title(Line::from(tabs.to_vec()))
         .title(Line::from(format!(" by {} {arrow} ", heads[sort.column].title)).right_aligned());
     if !model.wanted.is_empty() {
-        block = block.title_bottom(Line::from(format!(" with \"{}\" ", metlog_query::format::harmless(&model.wanted))));
+        block =
+            block.title_bottom(Line::from(format!(" with \"{}\" ", metlog_engine::output::harmless(&model.wanted))));
     }
     let rows = match found {
         Ok(rows) if !rows.is_empty() => rows,
@@ -236,7 +237,7 @@ fn rows_of(frame: &mut Frame, area: Rect, model: &mut Model, theme: Theme) {
 fn footer(model: &Model, theme: Theme) -> Line<'static> {
     if model.is_typing {
         return Line::from(vec![
-            Span::styled(format!("/{}", metlog_query::format::harmless(&model.wanted)), theme.strong()),
+            Span::styled(format!("/{}", metlog_engine::output::harmless(&model.wanted)), theme.strong()),
             Span::raw("▏"),
             Span::styled("  Enter: done  Esc: clear", theme.quiet()),
         ]);

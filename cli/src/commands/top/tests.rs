@@ -3,7 +3,7 @@ use super::grid::{Cell, Pane, short, span};
 use super::model::{Event, Model};
 use super::sample::{Sample, parse};
 use super::{once, screen};
-use metlog_schemas::status::{SenderRow, SinkRow};
+use metlog_model::status::{SenderRow, SinkRow};
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};

@@ -6,7 +6,7 @@ use crate::failure::Failure;
 use crate::output::plural::counted;
 use crate::output::warehouse::describe;
 use crate::startup::compactor::{Event, ended, last_step, limited};
-use metlog_warehouse::{Mode, Step, merge_status};
+use metlog_compactor::{Mode, Step, merge_status};
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::Signal;
 use std::fs::{File, OpenOptions};

@@ -7,9 +7,9 @@ use crate::output::plural::counted;
 use arrow::array::{BooleanArray, RecordBatch};
 use arrow::error::ArrowError;
 use arrow::util::display::{ArrayFormatter, FormatOptions};
-use metlog_query::Condition;
-use metlog_query::format::harmless;
-use metlog_warehouse::RowFilter;
+use metlog_compactor::RowFilter;
+use metlog_engine::Condition;
+use metlog_engine::output::harmless;
 use std::cell::RefCell;
 
 const OUT_OF_REACH: &str = "Not erased:

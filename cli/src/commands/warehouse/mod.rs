@@ -10,9 +10,9 @@ use crate::output::logs;
 use crate::output::plural::counted;
 use crate::startup::sinks;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use metlog_schemas::error::with_causes;
+use metlog_compactor::{Compactor, Place, Progress, Report};
+use metlog_model::error::with_causes;
 use metlog_store::Store;
-use metlog_warehouse::{Compactor, Place, Progress, Report};
 use nix::sys::resource::{Resource, setrlimit};
 use std::os::unix::fs::MetadataExt;
 use tokio::runtime::{Builder, Runtime};
@@ -80,7 +80,7 @@ fn open(options: &WarehouseOptions, writes: bool, runtime: &Runtime) -> Result<O
     Ok(Opened { compactor, store, memory_bytes: config.warehouse.memory_bytes, bar, emptiness })
 }
 
-fn failed(error: metlog_warehouse::Error) -> Failure {
+fn failed(error: metlog_compactor::Error) -> Failure {
     Failure::failed(with_causes(&error))
 }
 

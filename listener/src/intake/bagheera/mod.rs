@@ -14,7 +14,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
-use metlog_schemas::format::metlog_json;
+use metlog_formats::metlog_json;
 use percent_encoding::percent_decode_str;
 use repeats::{Begun, Repeats};
 use serde_json::json;

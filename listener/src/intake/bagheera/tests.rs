@@ -1,6 +1,6 @@
 //! Tests `/submit` URLs and messages.
 use super::*;
-use metlog_schemas::rows::MessageRows;
+use metlog_model::rows::MessageRows;
 use proptest::prelude::*;
 
 #[test]

@@ -8,7 +8,7 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Extension, Router};
-use metlog_schemas::format::otlp::Signal;
+use metlog_formats::otlp::Signal;
 use std::net::SocketAddr;
 
 /// The registry entry.

@@ -15,7 +15,7 @@ use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Extension, Router};
-use metlog_schemas::format::otlp::Signal;
+use metlog_formats::otlp::Signal;
 use serde_json::json;
 use std::net::SocketAddr;
 

@@ -10,9 +10,9 @@ pub use http::HTTP;
 use super::inflate::{Encoding, Refused, inflate};
 use super::submit::{Room, Submit, Unavailable, Whole};
 use crate::pipeline::Source;
-use metlog_schemas::format::otlp::proto::put_bytes;
-use metlog_schemas::format::otlp::proto::put_number;
-use metlog_schemas::format::otlp::{self, Signal, json};
+use metlog_formats::otlp::proto::put_bytes;
+use metlog_formats::otlp::proto::put_number;
+use metlog_formats::otlp::{self, Signal, json};
 
 /// Maximum uncompressed request size: what the OpenTelemetry Collector accepts over HTTP.
 pub const REQUEST_BYTES_MAX: usize = 20 << 20;

@@ -1,6 +1,6 @@
 //! Whether an OTLP request can be told from every other by its content, so that an identical one must be a retry.
-use metlog_schemas::format::otlp::Signal;
-use metlog_schemas::format::otlp::proto::{Cursor, Value};
+use metlog_formats::otlp::Signal;
+use metlog_formats::otlp::proto::{Cursor, Value};
 
 /// `time_unix_nano` and `observed_time_unix_nano` of a log record.
 const LOG_TIMES: &[u32] = &[1, 11];

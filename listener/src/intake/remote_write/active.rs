@@ -4,8 +4,8 @@
 //! All are hashes, and only in memory. They decide what is journaled, so a replay does not need them.
 use crate::privacy::Rules;
 use hashbrown::{DefaultHashBuilder, HashMap, HashSet};
-use metlog_schemas::format::Redactor;
-use metlog_schemas::format::prometheus::{Receiver, TOO_MANY_SERIES};
+use metlog_formats::Redactor;
+use metlog_formats::prometheus::{Receiver, TOO_MANY_SERIES};
 use std::hash::BuildHasher;
 use std::sync::Mutex;
 use std::time::Instant;

@@ -16,8 +16,8 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, post};
-use metlog_schemas::format::prometheus::{self, CODE, Invalid, Prepared, ROW_BYTES_MAX, Version};
-use metlog_schemas::format::prometheus::{EXEMPLAR, LABEL_BYTES_MAX, NATIVE_HISTOGRAM, TOO_MANY_SERIES};
+use metlog_formats::prometheus::{self, CODE, Invalid, Prepared, ROW_BYTES_MAX, Version};
+use metlog_formats::prometheus::{EXEMPLAR, LABEL_BYTES_MAX, NATIVE_HISTOGRAM, TOO_MANY_SERIES};
 use std::sync::{Arc, OnceLock};
 
 /// Maximum body size after decompression.
@@ -67,7 +67,7 @@ fn version(headers: &HeaderMap) -> Option<Version> {
 /// Returns the number of samples on disk, and the response.
 async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request) -> Result<(u64, Response), Failed> {
     let unsupported = |why: &str| Failed::Permanent(StatusCode::UNSUPPORTED_MEDIA_TYPE, why.to_owned());
-    if metlog_schemas::format::name(CODE).is_none() {
+    if metlog_formats::name(CODE).is_none() {
         let why = "this program was built without the feature `samples` of metlog-schemas";
         return Err(Failed::Permanent(StatusCode::NOT_FOUND, why.to_owned()));
     }

@@ -7,7 +7,7 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use metlog_schemas::format::jaeger;
+use metlog_formats::jaeger;
 
 /// The registry entry.
 pub static JAEGER_GRPC: Server = Server {

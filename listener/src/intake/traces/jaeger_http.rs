@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use metlog_schemas::format::jaeger;
+use metlog_formats::jaeger;
 
 /// The registry entry.
 pub static JAEGER_HTTP: Server = Server {

@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use metlog_schemas::format::zipkin::{self, request};
+use metlog_formats::zipkin::{self, request};
 use tower::ServiceExt;
 
 /// The registry entry.

@@ -1,10 +1,10 @@
 //! Tests the history of clients' losses: by logger and window, the same after a replay, and outside the ledger.
 use super::{SimulatedClock, open};
 use crate::pipeline::{Outcome, Pipeline};
-use metlog_schemas::metlog_json::RECORD_CODE;
-use metlog_schemas::table::Table;
-use metlog_schemas::time::SECOND;
-use metlog_schemas::window::MetricData;
+use metlog_formats::metlog_json::RECORD_CODE;
+use metlog_model::table::Table;
+use metlog_model::time::SECOND;
+use metlog_model::window::MetricData;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 

@@ -12,7 +12,7 @@ use crate::clock::Now;
 use crate::config::{JournalConfig, WindowConfig};
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::Float64Type;
-use metlog_schemas::table::{Table, TableMap};
+use metlog_model::table::{Table, TableMap};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;

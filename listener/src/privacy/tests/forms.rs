@@ -1,8 +1,8 @@
 //! Every known form of a field, token or payload, each with a matching rule: the secret appears nowhere in the
 //! journaled bytes, and refusals are counted.
 use super::*;
-use metlog_schemas::format::{Entry, Redacted, metlog_json, statsd};
-use metlog_schemas::wire::v1::Encoder;
+use metlog_formats::{Entry, Redacted, metlog_json, statsd};
+use metlog_model::wire::v1::Encoder;
 use serde_json::json;
 
 const SECRET: &str = "hunter2";
@@ -333,16 +333,11 @@ fn lines_that_are_written_again_mean_the_same() {
 fn played(lines: &[u8], deltas: statsd::GaugeDeltas) -> Vec<String> {
     #[derive(Default)]
     struct Played(Vec<String>);
-    impl metlog_schemas::format::InOrder for Played {
-        fn sender(&mut self, _: &metlog_schemas::wire::v1::Header<'_>, _: i64) -> metlog_schemas::format::Verdict {
-            metlog_schemas::format::Verdict::New
+    impl metlog_formats::InOrder for Played {
+        fn sender(&mut self, _: &metlog_model::wire::v1::Header<'_>, _: i64) -> metlog_formats::Verdict {
+            metlog_formats::Verdict::New
         }
-        fn heartbeat(
-            &mut self,
-            _: &metlog_schemas::wire::v1::Header<'_>,
-            _: &metlog_schemas::wire::v1::Heartbeat,
-            _: i64,
-        ) {
+        fn heartbeat(&mut self, _: &metlog_model::wire::v1::Header<'_>, _: &metlog_model::wire::v1::Heartbeat, _: i64) {
         }
         fn add(&mut self, sample: &statsd::Sample<'_>) -> Result<(), &'static str> {
             let identity = statsd::canonical(sample.name, sample.tags);

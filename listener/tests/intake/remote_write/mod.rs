@@ -3,9 +3,9 @@ use super::damage::killed;
 use super::otlp::post;
 use super::privacy::{files_below, objects};
 use super::*;
+use metlog_formats::otlp::proto::{put_bytes, put_fixed64, put_number};
 use metlog_listener::config::Options;
 use metlog_listener::privacy::{Action, Rule, Target};
-use metlog_schemas::format::otlp::proto::{put_bytes, put_fixed64, put_number};
 use serde_json::{Value, json};
 
 const FIRST: &str = "Content-Type: application/x-protobuf\r\nContent-Encoding: snappy";

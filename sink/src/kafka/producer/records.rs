@@ -8,7 +8,7 @@ use arrow::error::ArrowError;
 use arrow::ipc::writer::StreamWriter;
 use arrow::json::writer::{EncoderOptions, make_encoder};
 use arrow::util::display::{ArrayFormatter, FormatOptions};
-use metlog_schemas::time::rfc3339;
+use metlog_model::time::rfc3339;
 use serde_json::Value;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -184,8 +184,8 @@ fn column<'a, A: Array + 'static>(rows: &'a RecordBatch, name: &str) -> Result<&
 mod tests {
     use super::*;
     use crate::conformance::sample_batch;
-    use metlog_schemas::table::{RowBuilder, Table, pings};
-    use metlog_schemas::wire::v1::{Pair, Ping};
+    use metlog_model::table::{RowBuilder, Table, pings};
+    use metlog_model::wire::v1::{Pair, Ping};
 
     fn decode(table: Table, format: Format, value: &[u8]) -> RecordBatch {
         if format == Format::Arrow {

@@ -56,7 +56,7 @@ mod tests {
     use crate::kafka::producer::records::Records;
     use crate::kafka::{Config, Format, Topic, open};
     use crate::set_aside::to_redeliver;
-    use metlog_schemas::table::Table;
+    use metlog_model::table::Table;
     use rdkafka::consumer::{BaseConsumer, Consumer};
     use rdkafka::mocking::MockCluster;
     use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};

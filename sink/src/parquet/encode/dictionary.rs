@@ -1,6 +1,6 @@
 //! The distinct strings of a column chunk, kept in the form of its dictionary page.
 use hashbrown::{DefaultHashBuilder, HashTable};
-use metlog_schemas::wire::short::{append, equal};
+use metlog_model::wire::short::{append, equal};
 use std::hash::{BuildHasher, Hasher};
 
 /// Appends a string in Parquet's `PLAIN` encoding.

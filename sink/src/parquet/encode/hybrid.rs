@@ -1,7 +1,7 @@
 //! Parquet's hybrid of run lengths and bit packing, for levels and dictionary indices.
 //!
 //! Source: <https://parquet.apache.org/docs/file-format/data-pages/encodings/>.
-use metlog_schemas::format::otlp::proto::put_varint;
+use metlog_formats::otlp::proto::put_varint;
 
 /// The lengths of a page's lists, as pairs of a length and its number of consecutive rows.
 #[derive(Default)]

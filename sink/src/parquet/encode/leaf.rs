@@ -1,7 +1,7 @@
 //! One view of the Arrow arrays that hold strings: a plain column, the items of a list, and the keys or values of a map.
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::DataType;
-use metlog_schemas::wire::short::equal;
+use metlog_model::wire::short::equal;
 
 /// The strings of one Parquet leaf in one batch.
 #[derive(Debug)]

@@ -21,7 +21,7 @@ use bytes::Bytes;
 use chunk::{Chunk, DataPage};
 use dictionary::{Dictionary, push_plain};
 use leaf::Cell;
-use metlog_schemas::wire::short::repeat_tail;
+use metlog_model::wire::short::repeat_tail;
 use parquet::column::writer::ColumnCloseResult;
 use parquet::errors::ParquetError;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};

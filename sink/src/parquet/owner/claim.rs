@@ -5,9 +5,9 @@
 use crate::SinkError;
 use crate::parquet::put::ObjectWriter;
 use futures::{TryStreamExt, stream};
-use metlog_schemas::object_path::{ObjectPath, Partition};
-use metlog_schemas::table::Table;
-use metlog_schemas::time::Hour;
+use metlog_model::object_path::{ObjectPath, Partition};
+use metlog_model::table::Table;
+use metlog_model::time::Hour;
 use object_store::{Error, ObjectStore, ObjectStoreExt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -19,7 +19,7 @@ pub(crate) use registry::{REMOTE_TIMEOUT, Registry};
 
 use super::put::ObjectWriter;
 use crate::SinkError;
-use metlog_schemas::object_path::LISTENER_BYTES_MAX;
+use metlog_model::object_path::LISTENER_BYTES_MAX;
 use metlog_store::Store;
 use record::Record;
 use std::io;

@@ -2,7 +2,7 @@
 use super::faulty::{Fault, Faulty, Request};
 use super::traces::{expected, index_of, spans};
 use super::*;
-use metlog_schemas::trace_index::MERGED_AT_ONCE;
+use metlog_model::trace_index::MERGED_AT_ONCE;
 
 #[tokio::test]
 async fn denied_deletes_cost_one_request_a_batch_and_are_made_up_for() {

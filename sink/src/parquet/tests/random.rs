@@ -6,12 +6,12 @@ use ::parquet::file::statistics::Statistics;
 use arrow::array::{Array, ArrayRef};
 use arrow::compute::{SortColumn, filter, is_not_null, lexsort_to_indices, take_record_batch};
 use arrow::datatypes::{DataType, Date32Type, Float64Type, Int32Type, Int64Type};
-use metlog_schemas::table::{ColumnEncoding, Definition};
+use metlog_model::table::{ColumnEncoding, Definition};
 use metlog_store::parquet::ORDER;
 use random_table::{Cell, Random, cell, definition, rows};
 use std::collections::BTreeMap;
 
-#[path = "../../../../schemas/tests/random_table/mod.rs"]
+#[path = "../../../../schemas/tests/contract/random_table/mod.rs"]
 #[allow(dead_code)]
 mod random_table;
 

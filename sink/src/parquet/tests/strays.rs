@@ -1,7 +1,7 @@
 //! However many hours a batch spans, it produces few objects, and every row is in one of them.
 use super::*;
 use crate::parquet::objects::{HOURS_MAX, OWN_ROWS_MIN};
-use metlog_schemas::time::SECOND;
+use metlog_model::time::SECOND;
 use std::collections::BTreeMap;
 
 /// Hours from 1970 to 2099.
@@ -93,7 +93,7 @@ async fn a_table_without_rows_has_an_object_that_shows_its_columns() {
 #[cfg(feature = "toy")]
 mod toy {
     use super::*;
-    use metlog_schemas::table::{RowBuilder, toy};
+    use metlog_model::table::{RowBuilder, toy};
 
     fn rows_of(rows: &RecordBatch) -> Vec<(String, i64)> {
         let names = rows.column_by_name("name").unwrap().as_string::<i32>().clone();

@@ -1,7 +1,7 @@
 //! Trace summaries are stored where they pay, beside their spans, once.
 use super::*;
-use metlog_schemas::span::SpanRows;
-use metlog_schemas::table::Table;
+use metlog_model::span::SpanRows;
+use metlog_model::table::Table;
 
 /// 2,000 spans in the first hour and 100 in the second.
 fn traces_of(spans: u64) -> Batch {

@@ -1,8 +1,8 @@
 //! The trace index: complete from the first object, compact after many, and unchanged by retries.
 use super::*;
-use metlog_schemas::span::SpanRows;
-use metlog_schemas::table::Table;
-use metlog_schemas::trace_index::{self, IndexPath, MERGED_AT_ONCE};
+use metlog_model::span::SpanRows;
+use metlog_model::table::Table;
+use metlog_model::trace_index::{self, IndexPath, MERGED_AT_ONCE};
 use std::collections::BTreeSet;
 
 /// A segment's spans: one trace shared by all segments, across two hours, and two of its own.

@@ -1,7 +1,7 @@
 //! The shop's messages and spans in the wire format, as one sender would send them for all of its services.
 use super::shop::{Log, Request, Service, Span, WEB};
-use metlog_schemas::wire::span::{SpanKind, Status, Value};
-use metlog_schemas::wire::v1::{DoesNotFit, Draft, Encoded, Encoder, SigningKey, SpanDraft};
+use metlog_model::wire::span::{SpanKind, Status, Value};
+use metlog_model::wire::v1::{DoesNotFit, Draft, Encoded, Encoder, SigningKey, SpanDraft};
 
 pub(super) const DATAGRAM_BYTES: usize = 60_000;
 

@@ -1,8 +1,8 @@
 //! The demo's samples: what Prometheus would scrape from node_exporter on the shop's hosts, and send by remote write.
+use metlog_formats::otlp::proto::{put_bytes, put_fixed64, put_number};
+use metlog_formats::prometheus::CODE;
 use metlog_listener::{Submit, Unavailable};
-use metlog_schemas::format::otlp::proto::{put_bytes, put_fixed64, put_number};
-use metlog_schemas::format::prometheus::CODE;
-use metlog_schemas::time::SECOND;
+use metlog_model::time::SECOND;
 use std::f64::consts::TAU;
 
 /// The time between scrapes, in µs.

@@ -1,7 +1,7 @@
 //! The demo mesh: twelve simulated nodes whose results are sent like those of real agents. For three minutes in every
 //! ten, one rack's uplink loses packets, so that there is something to find.
 use super::{LOOK, now, this_host};
-use metlog_schemas::wire::v1::{Encoder, Pair, Ping, SigningKey};
+use metlog_model::wire::v1::{Encoder, Pair, Ping, SigningKey};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use sketches_ddsketch::{Config, DDSketch};

@@ -9,7 +9,7 @@ mod shop;
 use datagrams::Datagrams;
 use metlog_daemon::commands::listen::reachable;
 use metlog_listener::Submit;
-use metlog_schemas::wire::v1::SigningKey;
+use metlog_model::wire::v1::SigningKey;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use shop::{Sample, Shop};
@@ -127,7 +127,7 @@ fn run(metlog: &Socket, statsd: Option<&Socket>, key: Option<SigningKey>, end: &
             _ = statsd.send(request.samples.iter().map(statsd_line).collect::<String>().as_bytes());
         }
         // After the host was suspended, it does not catch up.
-        at = shop.next(at.max(now() - metlog_schemas::time::SECOND));
+        at = shop.next(at.max(now() - metlog_model::time::SECOND));
         request = shop.request(at);
     }
 }

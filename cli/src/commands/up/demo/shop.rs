@@ -1,8 +1,8 @@
 //! What happens in the demo shop: requests, with the messages, spans and metrics that its four services report for each.
 //! The history and the live traffic both come from here, so that one continues the other.
 use crate::output::plural::counted;
-use metlog_schemas::time::{HOUR, SECOND};
-use metlog_schemas::wire::Severity;
+use metlog_model::time::{HOUR, SECOND};
+use metlog_model::wire::Severity;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use std::ops::Range;

@@ -1,5 +1,5 @@
 //! The demo's dashboard, its reports and its alert, saved like those of a user, who can change or delete them.
-use metlog_query::Permissions;
+use metlog_engine::Permissions;
 use metlog_reports::saved::{Error, Kind, Library};
 
 /// Each report's name, file, and whether its panel is wide. The first is also the alert.

@@ -1,0 +1,91 @@
+//! Notices when nobody merges the warehouse, since this program cannot.
+use metlog_daemon::startup::warehouse;
+use metlog_http::Process;
+use metlog_model::merge_status::MergeStatus;
+use metlog_model::warehouse_status::WarehouseStatus;
+use metlog_store::Store;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use tokio::sync::{mpsc, watch};
+
+/// A compactor may be silent for this long, or for two of its intervals.
+const SILENCE_MAX: Duration = Duration::from_secs(30 * 60);
+const NOTICE: &str = "nobody merges the warehouse, so small objects pile up and nothing expires: run `metlog serve` \
+                      with `warehouse.compactor = \"serve\"` on some host, or `metlog compact` regularly";
+
+/// What other processes last did to the warehouse.
+pub struct Merging {
+    warehouse: watch::Receiver<WarehouseStatus>,
+    merging: watch::Receiver<MergeStatus>,
+    is_unattended: Arc<AtomicBool>,
+}
+
+impl Merging {
+    /// Reports nothing.
+    pub fn unknown() -> Merging {
+        let (warehouse, merging) = (watch::channel(Default::default()).1, watch::channel(Default::default()).1);
+        Merging { warehouse, merging, is_unattended: Arc::default() }
+    }
+
+    /// Looks now and at every `interval`, and logs each time that merging stops. Needs a runtime.
+    pub fn follow(store: Store, interval: Duration) -> Merging {
+        let is_unattended = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&is_unattended);
+        let ((_, no_passes), started) = (mpsc::channel(1), Instant::now());
+        let (warehouse, merging) = warehouse::follow(store, interval, no_passes, move |warehouse, merging| {
+            // The server of a new warehouse may have started together with this process.
+            let is_early = warehouse.updated_at == 0 && started.elapsed() < 2 * interval;
+            let is_silent = !is_early && is_silent(warehouse, merging, interval, chrono::Utc::now().timestamp_micros());
+            if !flag.swap(is_silent, Ordering::Relaxed) && is_silent {
+                tracing::warn!("{NOTICE}");
+            }
+        });
+        Merging { warehouse, merging, is_unattended }
+    }
+}
+
+impl Process for Merging {
+    fn warehouse(&self) -> (WarehouseStatus, MergeStatus) {
+        (self.warehouse.borrow().clone(), self.merging.borrow().clone())
+    }
+
+    fn warning(&self) -> Option<String> {
+        self.is_unattended.load(Ordering::Relaxed).then(|| NOTICE.to_owned())
+    }
+}
+
+/// True if no compactor was heard of lately. During a long pass, one reports only its backlogs. `now` is in µs.
+fn is_silent(warehouse: &WarehouseStatus, merging: &MergeStatus, interval: Duration, now: i64) -> bool {
+    let last = merging.backlogs.values().map(|backlog| backlog.updated_at).fold(warehouse.updated_at, i64::max);
+    let silence = Duration::from_micros(u64::try_from(now.saturating_sub(last)).unwrap_or(0));
+    silence > SILENCE_MAX.max(2 * interval)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metlog_model::merge_status::Backlog;
+    use metlog_model::time::SECOND;
+
+    #[test]
+    fn a_compactor_is_missed_after_half_an_hour_or_two_intervals() {
+        let now = 1_800_000_000 * SECOND;
+        let ago = |minutes: i64| now - minutes * 60 * SECOND;
+        for (pass, backlog, interval_minutes, expected) in [
+            (0, None, 5, true),
+            (ago(30), None, 5, false),
+            (ago(31), None, 5, true),
+            (ago(90), None, 60, false),
+            (ago(90), Some(ago(1)), 5, false),
+            (ago(90), Some(ago(31)), 5, true),
+            (ago(-90), None, 5, false),
+        ] {
+            let warehouse = WarehouseStatus { updated_at: pass, ..WarehouseStatus::default() };
+            let mut merging = MergeStatus::default();
+            merging.backlogs.extend(backlog.map(|at| ("spans".to_owned(), Backlog::new(at, 1, 1, 1))));
+            let interval = Duration::from_secs(60 * interval_minutes);
+            assert_eq!(is_silent(&warehouse, &merging, interval, now), expected, "{pass} {backlog:?} {interval:?}");
+        }
+    }
+}

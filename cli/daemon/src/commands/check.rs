@@ -1,0 +1,107 @@
+//! `metlog check`: validates a configuration file, summarises it, and lists what was not checked.
+use super::print;
+use crate::arguments::{AddressOptions, CheckOptions};
+use crate::client::runtime;
+use crate::config::{self, AccessConfig, Config, Program};
+use crate::failure::Failure;
+use crate::output::plural::counted;
+use crate::startup::sinks;
+use metlog_formats::Socket;
+use metlog_listener::SERVERS;
+use metlog_listener::config::At;
+use metlog_sink::probe::probe_all;
+
+/// What can only be checked at run time.
+const NOT_CHECKED: &str = "Not checked: whether the addresses are free, and whether the data directory is writable";
+
+/// Prints every error and exits with 2, or prints a short summary; with `--online`, exits with 1 if a sink is unusable.
+///
+/// # Errors
+/// If a check fails.
+pub fn run(program: Program, options: &CheckOptions) -> Result<(), Failure> {
+    let config = config::load_for(program, Some(&options.config), None, &AddressOptions::default())?;
+    print(&format!("{}: fine\n{}", options.config.display(), summary(&config)))?;
+    config.warn_of_unused();
+    if options.online {
+        let tried = online(&config);
+        return print(&format!("{NOT_CHECKED}.\n")).and(tried);
+    }
+    sinks::report_ignored_credentials(&config.sinks.parquet.url, &config.sinks.parquet.options);
+    print(&format!(
+        "{NOT_CHECKED}; nor whether the store and the other sinks are reachable and accept data (use --online).\n"
+    ))
+}
+
+/// Tries each sink.
+fn online(config: &Config) -> Result<(), Failure> {
+    let warehouse = sinks::open_warehouse_if_any(config)?;
+    let mut sinks = sinks::open(config, warehouse.clone())?;
+    let runtime = runtime()?;
+    let mut tried = runtime.block_on(probe_all(&mut sinks));
+    // The store is the first sink.
+    if let Some((_, usable @ Ok(()))) = tried.first_mut() {
+        let quirks: Vec<_> =
+            runtime.block_on(metlog_store::quirks(&warehouse)).iter().map(ToString::to_string).collect();
+        if !quirks.is_empty() {
+            *usable = Err(metlog_sink::SinkError::retry(quirks.join("; ")));
+        }
+    }
+    let mut broken = Vec::new();
+    for (name, result) in &tried {
+        match result {
+            Ok(()) => print(&format!("sink.{name}: reachable and usable\n"))?,
+            Err(error) => broken.push(format!("sink.{name}: {error}")),
+        }
+    }
+    if broken.is_empty() { Ok(()) } else { Err(Failure::failed(broken.join("; "))) }
+}
+
+/// Describes where a socket listens.
+fn listens(listener: &metlog_listener::config::Config, socket: &Socket) -> String {
+    let listen = listener.sockets.iter().find(|listen| listen.socket.key == socket.key);
+    match listen.map(|listen| &listen.at) {
+        Some(At::Path(path)) => path.display().to_string(),
+        Some(At::Addresses(list)) => list.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
+        None => "nowhere".to_owned(),
+    }
+}
+
+/// Describes where a server listens.
+fn serves(listener: &metlog_listener::config::Config, key: &str) -> String {
+    let serve = listener.servers.iter().find(|serve| serve.key == key);
+    let list = serve.map(|serve| serve.addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));
+    match serve {
+        Some(serve) if serve.is_default => format!("{} if free", list.unwrap_or_default()),
+        _ => list.unwrap_or_else(|| "nowhere".to_owned()),
+    }
+}
+
+fn access(config: &AccessConfig) -> String {
+    match (config.users.len(), config.tokens.len()) {
+        (0, 0) => "anyone who can reach the address".to_owned(),
+        (users, tokens) => format!("{} and {}", counted(users as u64, "user"), counted(tokens as u64, "token")),
+    }
+}
+
+fn summary(config: &Config) -> String {
+    let listener = &config.listener;
+    let sinks = &config.sinks;
+    let mut lines = vec![("listener", listener.name.clone())];
+    lines.extend(metlog_formats::sockets().iter().map(|socket| (socket.key, listens(listener, socket))));
+    lines.extend(SERVERS.iter().map(|server| (server.key, serves(listener, server.key))));
+    lines.extend([
+        ("signatures", if listener.keys.is_empty() { "not required" } else { "required" }.to_owned()),
+        ("privacy rules", listener.privacy.len().to_string()),
+        ("data", listener.data.display().to_string()),
+        ("warehouse", sinks.parquet.url.clone()),
+        ("queries", config.query.listen.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")),
+        ("access", access(&config.access)),
+    ]);
+    lines.extend(sinks.forward.as_ref().map(|forward| ("gateways", forward.gateways.join(", "))));
+    lines.extend(sinks.graphite.as_ref().map(|graphite| ("graphite", graphite.address.clone())));
+    lines.extend(sinks.http.as_ref().map(|http| ("http", format!("{} concurrent documents", http.in_flight))));
+    for topic in &sinks.kafka.topics {
+        lines.push(("kafka", format!("{} to {} at {}", topic.table.name(), topic.name, sinks.kafka.brokers.join(","))));
+    }
+    lines.iter().map(|(name, value)| format!("  {name:<16} {value}\n")).collect()
+}

@@ -1,0 +1,260 @@
+//! The life of a listener, from the first socket to the last batch: `metlog up`, `metlog listen` and `metlog-agent`.
+use super::print;
+use crate::config::{self, Config};
+use crate::failure::Failure;
+use crate::output::logs;
+use crate::output::plural::{counted, grouped, verb};
+use crate::startup::mesh::Mesh;
+use crate::startup::port_owner::{Protocol, not_bound};
+use crate::startup::signals::Signals;
+use crate::startup::{allocator, fleet, sinks};
+use metlog_fleet::Fleet;
+use metlog_formats::Transport;
+use metlog_listener::config::scale::is_small;
+use metlog_listener::config::{At, Listen};
+use metlog_listener::ledger::Ledger;
+use metlog_listener::{Listener, StartError};
+use metlog_model::budget::Budget;
+use metlog_model::error::with_causes;
+use metlog_store::Store;
+use std::any::Any;
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::runtime::{Builder, Runtime};
+use tokio::task::JoinSet;
+
+/// The runtime's threads in a small memory budget.
+const SMALL_WORKER_THREADS: usize = 2;
+const SMALL_BLOCKING_THREADS: usize = 5;
+const IDLE_THREAD_LIFE: Duration = Duration::from_millis(250);
+
+/// A listener that accepts messages, and is announced.
+pub struct Started<'s> {
+    /// The configuration, with the listener's name in the warehouse.
+    pub config: &'s Config,
+    /// The listener.
+    pub listener: &'s Listener,
+    /// Its warehouse.
+    pub warehouse: Store,
+    /// The listeners of that warehouse.
+    pub fleet: Option<Fleet>,
+}
+
+/// What a program runs beside its listener.
+#[derive(Default)]
+pub struct Serving {
+    /// Dropped after the last batch.
+    pub servers: JoinSet<()>,
+    /// Whatever sends to the listener from within this process; dropped at the first signal.
+    pub senders: Option<Box<dyn Any>>,
+    /// The HTTP addresses.
+    pub http: Vec<SocketAddr>,
+    /// The Flight SQL addresses.
+    pub flight: Vec<SocketAddr>,
+    /// True if the web UI is served.
+    pub has_ui: bool,
+    /// True if SQL is served.
+    pub has_sql: bool,
+    /// Lines that end the text at the start.
+    pub hints: String,
+}
+
+/// Runs a listener until it is stopped. `bind` comes first, so that nothing is accepted if an address is in use;
+/// `serve` gets its result once the listener runs.
+///
+/// # Errors
+/// Exit code 2 if the configuration is invalid, 1 if it cannot start or messages remain in the journal.
+pub fn run<Bound>(
+    mut config: Config,
+    bind: impl AsyncFnOnce(&Config, &Store) -> Result<Bound, Failure>,
+    serve: impl AsyncFnOnce(Bound, Started<'_>) -> Result<Serving, Failure>,
+) -> Result<(), Failure> {
+    config.warn_of_unused();
+    let budget = &config.listener.budget;
+    let runtime = allocator::purge_in_background(budget).and_then(|()| runtime(budget));
+    let runtime = runtime.map_err(|error| Failure::failed(format!("cannot start a thread: {error}")))?;
+    let warehouse = sinks::open_warehouse_if_any(&config)?;
+    let bound = runtime.block_on(bind(&config, &warehouse))?;
+    let sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse.clone()))?;
+    let peer_port = runtime.block_on(fleet::bind(&config))?;
+    let listener = Listener::start_with(config.listener.clone(), config.intake.clone(), sinks, runtime.handle())
+        .map_err(|error| not_started(&config, &error))?;
+    runtime.block_on(async {
+        let signals = Signals::new().map_err(Failure::failed)?;
+        let (member, announcer) = fleet::join(peer_port, &config, &listener, &warehouse).await.unzip();
+        // A start that fails must withdraw the announcement too.
+        let serving = async {
+            let fleet = fleet::open(&config, &warehouse, member)?;
+            let mut serving = serve(bound, Started { config: &config, listener: &listener, warehouse, fleet }).await?;
+            let mesh = if config.mesh.is_there { Some(start_mesh(&config, &listener).await?) } else { None };
+            // Stdout may be closed; that is no reason to exit.
+            let _ = print(&start_text(&config, &listener.addresses(), &serving));
+            stop_when_told(listener, signals, serving.senders.take(), mesh).await
+        };
+        let stopped = serving.await;
+        if let Some(announcer) = announcer {
+            announcer.stop().await;
+        }
+        stopped
+    })
+}
+
+/// Each thread that may block keeps pages of its own for as long as it lives, and tasks go to all of them in turn.
+fn runtime(budget: &Budget) -> std::io::Result<Runtime> {
+    let mut builder = Builder::new_multi_thread();
+    if is_small(budget) {
+        builder.worker_threads(SMALL_WORKER_THREADS).max_blocking_threads(SMALL_BLOCKING_THREADS);
+    }
+    builder.thread_keep_alive(IDLE_THREAD_LIFE).enable_all().build()
+}
+
+/// Converts a bound address to one that can be sent to.
+pub fn reachable(bound: &str) -> String {
+    match bound.rsplit_once(':') {
+        _ if bound.starts_with('/') => format!("unix:{bound}"),
+        Some(("0.0.0.0", port)) => format!("127.0.0.1:{port}"),
+        Some(("[::]", port)) => format!("[::1]:{port}"),
+        _ => bound.to_owned(),
+    }
+}
+
+async fn start_mesh(config: &Config, listener: &Listener) -> Result<Mesh, Failure> {
+    let mut mesh = config.mesh.clone();
+    let environment: std::collections::HashMap<String, String> = config::variables().collect();
+    config::with_environment(&mut mesh, |name| environment.get(name).cloned()).map_err(Failure::failed)?;
+    let own = listener.addresses().iter().find(|(bound, _)| bound == "metlog").map(|(_, address)| reachable(address));
+    let to = mesh.to.clone().or(own);
+    let to = to.ok_or_else(|| Failure::failed("mesh.to: is required when listener.metlog is disabled"))?;
+    Mesh::start(&mesh, &to, config.listener.keys.first(), &config.sinks.kafka).await
+}
+
+/// Why the listener did not start; addresses are identified by their key.
+fn not_started(config: &Config, error: &StartError) -> Failure {
+    let in_full = || Failure::failed(with_causes(error));
+    let StartError::Bind(bind) = error else { return in_full() };
+    let text = bind.to_string();
+    for Listen { socket, at, .. } in &config.listener.sockets {
+        let At::Addresses(addresses) = at else { continue };
+        let (name, protocol) = match socket.transport {
+            Transport::Udp => ("UDP", Protocol::Udp),
+            _ => ("TCP", Protocol::Tcp),
+        };
+        let flag = match socket.key {
+            "metlog" => "--metlog",
+            "statsd" => "--statsd",
+            _ => "",
+        };
+        if let Some(address) = addresses.iter().find(|address| text.starts_with(&format!("{name} {address}: "))) {
+            return not_bound(&format!("listener.{}", socket.key), flag, protocol, *address, bind);
+        }
+    }
+    for serve in &config.listener.servers {
+        if let Some(address) = serve.addresses.iter().find(|address| text.starts_with(&format!("TCP {address}: "))) {
+            return not_bound(&format!("listener.{}", serve.key), "", Protocol::Tcp, *address, bind);
+        }
+    }
+    let http = config.listener.http.iter().find(|address| text.starts_with(&format!("TCP {address}: ")));
+    http.map_or_else(in_full, |address| not_bound("listener.http", "", Protocol::Tcp, *address, bind))
+}
+
+/// Waits for a signal, then for the last batch or a second signal. Requests are still served in the meantime.
+async fn stop_when_told(
+    listener: Listener,
+    mut signals: Signals,
+    senders: Option<Box<dyn Any>>,
+    mesh: Option<Mesh>,
+) -> Result<(), Failure> {
+    signals.next().await;
+    drop(senders);
+    // The agent's last results are still accepted.
+    if let Some(mesh) = mesh {
+        mesh.stop().await;
+    }
+    let held = listener.ledger().held;
+    let waiting = match listener.waiting() {
+        none if none.is_empty() => String::new(),
+        sinks => format!(", waiting for {}", sinks.join(" and ")),
+    };
+    let (messages, are) = (counted(held, "message"), verb(held, "is", "are"));
+    logs::say(&format!(
+        "stopping: {messages} {are} yet to be stored{waiting}; interrupt again to leave them in the journal"
+    ));
+    let stopped = listener.stop(signals.next()).await;
+    logs::say(&stopped_text(&listener.ledger()));
+    let sinks = stopped.waiting.join(" and ");
+    match stopped.held {
+        0 if sinks.is_empty() => Ok(()),
+        0 => Err(Failure::failed(format!(
+            "all messages are stored, but delivery to {sinks} is incomplete; the rest is in the journal and will be delivered after the next start"
+        ))),
+        held => {
+            let (messages, are, them) = (counted(held, "message"), verb(held, "is", "are"), verb(held, "it", "them"));
+            Err(Failure::failed(format!("{messages} {are} left in the journal; the next start will store {them}")))
+        }
+    }
+}
+
+/// The final ledger, on one line.
+fn stopped_text(ledger: &Ledger) -> String {
+    let columns = [
+        ("stored", ledger.stored),
+        ("held", ledger.held),
+        ("set aside", ledger.set_aside),
+        ("rejected", ledger.rejected),
+        ("dropped", ledger.dropped),
+    ];
+    let sum: Vec<String> = columns.iter().map(|(name, count)| format!("{} {name}", grouped(*count))).collect();
+    let losses = [
+        ("datagram", "lost", ledger.lost),
+        ("message", "dropped by clients", ledger.dropped_by_clients),
+        ("datagram", "dropped by the kernel", ledger.dropped_by_kernel),
+    ];
+    let losses = losses.iter().filter(|(.., count)| *count > 0);
+    let losses: String = losses.map(|(noun, what, count)| format!("; {} {what}", counted(*count, noun))).collect();
+    format!("stopped: {} received = {}{losses}", counted(ledger.received, "message"), sum.join(" + "))
+}
+
+fn start_text(config: &Config, addresses: &[(String, String)], serving: &Serving) -> String {
+    let Serving { http, flight, has_ui, has_sql, hints, .. } = serving;
+    let mut text = String::from("metlog is up.\n");
+    let mut line = |name: &str, value: &str| text.push_str(&format!("  {name:<14} {value}\n"));
+    for (at, (name, address)) in addresses.iter().enumerate() {
+        // One line per address, not per worker.
+        if !addresses[..at].contains(&(name.clone(), address.clone())) {
+            line(name, address);
+        }
+    }
+    let scheme = if config.access.tls.is_some() { "https" } else { "http" };
+    let first = http.first().copied().unwrap_or(SocketAddr::from(([127, 0, 0, 1], config::PORT_QUERY)));
+    for address in http.iter().filter(|_| *has_ui) {
+        line("web UI", &format!("{scheme}://{address}/"));
+    }
+    line(
+        "http",
+        &format!(
+            "{scheme}://{first}  /health /metrics /api/ledger /api/senders /api/tail{}",
+            if *has_sql { " /api/sql" } else { "" }
+        ),
+    );
+    for address in flight {
+        line("flight", &address.to_string());
+    }
+    line("data", &config.listener.data.display().to_string());
+    line("warehouse", &config.sinks.parquet.url);
+    text + hints
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ledger_at_the_end_is_one_line() {
+        let ledger = Ledger { received: 1, stored: 1, ..Ledger::default() };
+        let text = "stopped: 1 message received = 1 stored + 0 held + 0 set aside + 0 rejected + 0 dropped";
+        assert_eq!(stopped_text(&ledger), text);
+        let ledger = Ledger { received: 1_002, stored: 1_000, rejected: 2, lost: 1, dropped_by_kernel: 3, ..ledger };
+        let text = stopped_text(&ledger);
+        assert!(text.ends_with("+ 0 dropped; 1 datagram lost; 3 datagrams dropped by the kernel"), "{text}");
+    }
+}

@@ -1,0 +1,145 @@
+//! The logs that the listener follows: `[[listener.files]]`, `[listener.journald]` and `[listener.kubernetes]`.
+use super::document::Section;
+use super::values;
+use metlog_listener::config::{JournaldConfig, KubernetesConfig};
+use metlog_logs::files::{Input, Pattern};
+use metlog_logs::parse::{self, Format, Multiline};
+use metlog_model::wire::Severity;
+use std::fmt::Display;
+use std::path::PathBuf;
+use std::str::FromStr;
+use toml::de::DeValue;
+
+/// Reads them, and their services, from `[listener]`.
+pub fn read(listener: &mut Section<'_>) -> (Vec<Input>, Vec<Option<String>>) {
+    listener.sections("files").into_iter().map(input).unzip()
+}
+
+fn input(mut section: Section<'_>) -> (Input, Option<String>) {
+    let paths = section.read("paths", patterns);
+    if !section.has("paths") || paths.as_ref().is_some_and(Vec::is_empty) {
+        section.problem("paths", "is required: a list of files or patterns, such as [\"/var/log/app/*.log\"]");
+    }
+    if section.has("multiline") && section.has("multiline_start") {
+        section.problem("multiline_start", "cannot be combined with `multiline`");
+    }
+    let start = section.read("multiline_start", values::regex).map(Multiline::Start);
+    let input = Input {
+        paths: paths.unwrap_or_default().iter().map(|pattern| PathBuf::from(pattern.as_str())).collect(),
+        exclude: section.read("exclude", patterns).unwrap_or_default(),
+        encoding: section.read("encoding", parsed).unwrap_or_default(),
+        parse: parse::Options {
+            format: section.read("format", parsed).unwrap_or(Format::Auto),
+            multiline: section.read("multiline", parsed).or(start),
+            r#type: section.read("type", values::text).unwrap_or_else(|| "line".to_owned()),
+            logger: section.read("logger", values::text),
+            pattern: section.read("line_regex", values::regex),
+            time_format: section.read("time_format", values::text),
+            zone: section.read("time_zone", parsed).unwrap_or_default(),
+        },
+    };
+    let service = section.read("service", values::text);
+    section.finish();
+    (input, service)
+}
+
+/// Reads `[listener.journald]`, which may be empty.
+pub fn journald(listener: &mut Section<'_>) -> Option<JournaldConfig> {
+    let (is_on, mut section, mut config) =
+        (listener.has("journald"), listener.section("journald"), JournaldConfig::default());
+    config.directory = section.read("directory", values::path);
+    config.selection.units = section.read("units", patterns).unwrap_or_default();
+    config.selection.exclude_units = section.read("exclude_units", patterns).unwrap_or_default();
+    config.selection.priority = section.read("priority", priority);
+    section.finish();
+    is_on.then_some(config)
+}
+
+/// Reads `[listener.kubernetes]`.
+pub fn kubernetes(listener: &mut Section<'_>) -> Option<KubernetesConfig> {
+    let is_on = listener.has("kubernetes");
+    let (mut section, mut config) = (listener.section("kubernetes"), KubernetesConfig::default());
+    if is_on && !section.has("node") {
+        section.problem("node", "is required: the name of the node whose logs are read");
+    }
+    config.node = section.read("node", values::text).unwrap_or_default();
+    config.url = section.read("url", api_url);
+    config.token_file = section.read("token_file", values::path);
+    config.ca_file = section.read("ca_file", values::path);
+    section.finish();
+    if is_on && !listener.has("files") {
+        listener.problem("kubernetes", "needs [[listener.files]] with the logs of containers");
+    }
+    is_on.then_some(config)
+}
+
+fn priority(value: &DeValue<'_>) -> Result<Severity, String> {
+    let text = values::integer(0..=7)(value).map(|number| number.to_string()).or_else(|_| values::text(value));
+    let found = text.ok().and_then(|text| Severity::find(&text));
+    found.ok_or_else(|| "must be a name such as \"warning\", or a number from 0 to 7".to_owned())
+}
+
+fn api_url(value: &DeValue<'_>) -> Result<String, String> {
+    let text = values::text(value)?;
+    let is_valid = |url: reqwest::Url| matches!(url.scheme(), "http" | "https") && !url.authority().contains('@');
+    match text.parse().is_ok_and(is_valid) {
+        true => Ok(text),
+        false => Err("must be a URL without credentials, such as \"https://10.0.0.1:6443\"".to_owned()),
+    }
+}
+
+fn patterns(value: &DeValue<'_>) -> Result<Vec<Pattern>, String> {
+    let pattern = |text: &String| Pattern::new(text).map_err(|error| format!("`{text}`: {}", error.msg));
+    values::texts(value)?.iter().map(pattern).collect()
+}
+
+fn parsed<T: FromStr<Err: Display>>(value: &DeValue<'_>) -> Result<T, String> {
+    values::text(value)?.parse().map_err(|error: T::Err| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::tests::{config, problems};
+
+    #[test]
+    fn format_defaults_to_auto() {
+        let files = config("[[listener.files]]\npaths = [\"/a/*.log\"]\n").intake.files;
+        assert_eq!((files[0].paths.as_slice(), files[0].parse.format), (&["/a/*.log".into()][..], Format::Auto));
+    }
+
+    #[test]
+    fn empty_table_turns_journald_on() {
+        assert!(config("").intake.journald.is_none() && config("[listener.journald]\n").intake.journald.is_some());
+        for priority in ["\"err\"", "3"] {
+            let journald = config(&format!("[listener.journald]\npriority = {priority}\n")).intake.journald.unwrap();
+            assert_eq!(journald.selection.priority, Some(Severity::ERROR));
+        }
+    }
+
+    #[test]
+    fn rejects_invalid_journald_and_kubernetes_settings() {
+        for (text, expected) in [
+            ("[listener.journald]\npriority = 8", "from 0 to 7"),
+            ("[listener.kubernetes]", "listener.kubernetes.node: is required"),
+            ("[listener.kubernetes]\nnode = \"a\"", "needs [[listener.files]]"),
+            ("[listener.kubernetes]\nurl = \"localhost:6443\"", "must be a URL"),
+        ] {
+            assert!(problems(text).contains(expected), "{}", problems(text));
+        }
+    }
+
+    #[test]
+    fn rejects_invalid_inputs_with_their_cause() {
+        for (keys, expected) in [
+            ("", "is required"),
+            ("paths = []", "is required"),
+            ("paths = [\"/a/[\"]", "invalid range pattern"),
+            ("paths = [\"a\"]\nformat = \"xml\"", "expected one of auto, lines, json"),
+            ("paths = [\"a\"]\nmultiline = \"off\"\nmultiline_start = \"x\"", "cannot be combined"),
+        ] {
+            let problems = problems(&format!("[[listener.files]]\n{keys}\n"));
+            assert!(problems.contains(expected), "{problems}");
+        }
+    }
+}

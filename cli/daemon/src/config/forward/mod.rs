@@ -1,0 +1,140 @@
+//! Both ends of forwarding: a host's `[sink.forward]`, and a gateway's `[listener.gateway]`.
+use super::document::{Document, Section};
+use super::{CompactorHost, Config, program, submit, values};
+use metlog_listener::{LoggerPattern, SubmitToken};
+use metlog_model::object_path::is_listener_name;
+use metlog_sink::forward;
+use metlog_sink::http::header;
+use reqwest::Url;
+use std::time::Duration;
+use toml::de::DeValue;
+
+/// The warehouse's URL on a forwarding host.
+pub const NO_WAREHOUSE: &str = "behind the gateways";
+
+const SECOND: Duration = Duration::from_secs(1);
+/// Smaller than the Parquet sink's, since a segment must cross the network in one request and fit into a gateway.
+const ROLL_BYTES: u64 = 16 << 20;
+
+/// Reads `[sink.forward]`. If it has gateways, its roll settings replace those given.
+pub fn read(mut section: Section<'_>, roll_after: &mut Duration, roll_bytes: &mut u64) -> Option<forward::Config> {
+    let gateways = section.read("gateways", gateways);
+    let token = section.read("token", token);
+    let after = section.read("roll_after", values::duration(SECOND / 10..=86_400 * SECOND));
+    let bytes = section.read("roll_bytes", values::size(64 << 10..=1 << 30));
+    let timeout = section.read("timeout", values::duration(SECOND / 10..=3_600 * SECOND));
+    if ["gateways", "token", "roll_after", "roll_bytes", "timeout"].iter().any(|key| section.has(key)) {
+        for key in ["gateways", "token"].into_iter().filter(|key| !section.has(key)) {
+            section.problem(key, "is required");
+        }
+    }
+    section.finish();
+    let mut config = forward::Config::new(gateways?, token?);
+    (*roll_after, *roll_bytes) = (after.unwrap_or(60 * SECOND), bytes.unwrap_or(ROLL_BYTES));
+    config.timeout = timeout.unwrap_or(config.timeout);
+    config.report_interval = Some((*roll_after).clamp(SECOND, 60 * SECOND));
+    Some(config)
+}
+
+fn gateways(value: &DeValue<'_>) -> Result<Vec<String>, String> {
+    let is_plain = |url: Url| {
+        let has_more = !url.username().is_empty() || url.password().or(url.query()).or(url.fragment()).is_some();
+        matches!(url.scheme(), "http" | "https") && !has_more
+    };
+    match values::texts(value)? {
+        urls if !urls.is_empty() && urls.iter().all(|url| Url::parse(url).is_ok_and(is_plain)) => Ok(urls),
+        _ => Err("must list URLs such as \"https://gateway.example.org:5582\", without a user or a query".to_owned()),
+    }
+}
+
+fn token(value: &DeValue<'_>) -> Result<String, String> {
+    let token = values::text(value)?;
+    header("authorization", &token).map_err(|_| "contains a character that is not allowed in a header".to_owned())?;
+    Ok(token)
+}
+
+/// Reads `[listener.gateway]`.
+pub fn gateway_tokens(listener: &mut Section<'_>) -> Vec<SubmitToken> {
+    let mut section = listener.section("gateway");
+    let tokens = submit::tokens(&mut section, "hosts", "the `listener.name` of the host that has the token", hosts);
+    section.finish();
+    tokens
+}
+
+fn hosts(value: &DeValue<'_>) -> Result<Vec<LoggerPattern>, String> {
+    let pattern = |text: &String| match text.strip_suffix('*').unwrap_or(text) {
+        name if is_listener_name(name) || text == "*" => LoggerPattern::parse(text),
+        _ => Err(format!("`{text}` must be a listener's name, of a-z A-Z 0-9 _ and ., or a prefix followed by `*`")),
+    };
+    values::texts(value)?.iter().map(pattern).collect()
+}
+
+/// Checks what concerns several sections, and takes the warehouse away from a forwarding host.
+pub fn apply(document: &Document<'_>, config: &mut Config) {
+    let is_gateway = !config.intake.gateway_tokens.is_empty();
+    if is_gateway && config.listener.http.is_empty() {
+        document.conflict(&["listener.gateway.tokens"], "a gateway needs an address in listener.http");
+    }
+    let Some(forward) = &mut config.sinks.forward else { return };
+    if is_gateway {
+        document.conflict(&["listener.gateway.tokens"], "a gateway needs the store itself, not [sink.forward]");
+    }
+    for (keys, why) in [
+        (["sink.parquet.url", "sink.parquet.options"], "the gateways have the store"),
+        (["sink.parquet.roll_after", "sink.parquet.roll_bytes"], "move it there"),
+        (["fleet.listen", "fleet.advertise"], "nobody connects to this host"),
+    ] {
+        // The documented file spells out the default address.
+        let is_default =
+            |key| key == "fleet.listen" && config.fleet.as_ref().is_none_or(|it| it.peers.listen.ip().is_loopback());
+        for key in keys.into_iter().filter(|key| document.sets(key) && !is_default(*key)) {
+            document.conflict(&[key], format!("cannot be used with [sink.forward]: {why}"));
+        }
+    }
+    if config.warehouse.compactor.take_if(|host| *host == CompactorHost::Listener).is_some() {
+        program::refuse_compacting(document, "a host with [sink.forward] has none: move this to a gateway");
+    }
+    // Its gateways announce it, and nobody connects to it.
+    match config.fleet.take() {
+        Some(fleet) => forward.report_interval = fleet.peers.announce_interval.or(forward.report_interval),
+        None => forward.report_interval = None,
+    }
+    NO_WAREHOUSE.clone_into(&mut config.sinks.parquet.url);
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::tests::{config, problems};
+
+    const HOST: &str = "[sink.forward]\ngateways = ['https://a:1/metlog']\ntoken = 'MARKER-token'\n";
+    const GATEWAY: &str = "[[listener.gateway.tokens]]\nname = 'a'\n\
+                           sha256 = 'ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad'\n";
+
+    #[test]
+    fn a_forwarding_host_has_small_segments_and_no_peers() {
+        let config = config(HOST);
+        assert_eq!((config.listener.journal.roll_bytes, &config.fleet), (16 << 20, &None));
+        assert!(!format!("{config:?}").contains("MARKER"));
+    }
+
+    #[test]
+    fn mistakes_are_named() {
+        for (text, expected) in [
+            ("sink.forward.token = 'x'".to_owned(), "sink.forward.gateways: is required"),
+            ("sink.forward.gateways = ['http://a']".to_owned(), "sink.forward.token: is required"),
+            ("sink.forward = { gateways = ['a:1'], token = 'x' }".to_owned(), "must list URLs"),
+            ("sink.forward = { gateways = [], token = 'x' }".to_owned(), "must list URLs"),
+            (format!("{HOST}[sink.parquet]\nurl = 'file:///a'"), "the gateways have the store"),
+            (format!("{HOST}[sink.parquet]\nroll_after = '5s'"), "move it there"),
+            (format!("{HOST}[warehouse.retention]\nmessages = '2d'"), "move this to a gateway"),
+            (format!("{HOST}[fleet]\nadvertise = '127.0.0.1:1'"), "nobody connects to this host"),
+            (GATEWAY.to_owned(), "hosts: is required"),
+            (format!("{GATEWAY}hosts = ['web-1']"), "must be a listener's name"),
+            (format!("{GATEWAY}hosts = ['web_*']"), "needs an address in listener.http"),
+            (format!("{GATEWAY}hosts = ['a']\n{HOST}"), "needs the store itself"),
+        ] {
+            let found = problems(&text);
+            assert!(found.contains(expected), "{text}: {found}");
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! The keys of `[listener]` about sources: web origins, the permissions of Unix sockets, the zone of syslog, logs.
+use super::document::Section;
+use super::{submit, values};
+use metlog_formats::Arrival;
+use metlog_listener::config::{Options, UnixPermissions};
+use toml::de::DeValue;
+
+/// Reads them from that section.
+pub fn read(listener: &mut Section<'_>) -> Options {
+    let mut options = Options::default();
+    options.cors_origins = listener.read("cors_origins", submit::origins).unwrap_or_default();
+    (options.files, options.file_services) = super::files::read(listener);
+    options.journald = super::files::journald(listener);
+    options.kubernetes = super::files::kubernetes(listener);
+    options.gateway_tokens = super::forward::gateway_tokens(listener);
+    options.unix =
+        UnixPermissions { mode: listener.read("unix_mode", mode), group: listener.read("unix_group", values::text) };
+    options.syslog_time_zone = Some(listener.read("syslog_time_zone", zone).unwrap_or_else(host_zone));
+    let series_max = listener.read("remote_write_series_max", values::integer(1..=100_000_000));
+    options.remote_write_series_max = Some(series_max.unwrap_or(1_000_000) as usize);
+    options
+}
+
+fn zone(value: &DeValue<'_>) -> Result<String, String> {
+    match values::text(value)? {
+        zone if zone.eq_ignore_ascii_case("utc") => Ok("UTC".to_owned()),
+        zone if Arrival::is_zone(&zone) => Ok(zone),
+        _ => Err("must be UTC, an offset such as \"+02:00\", or a name such as \"Europe/Berlin\"".to_owned()),
+    }
+}
+
+/// The zone that programs on this host write their times in; its current offset if it has no name.
+fn host_zone() -> String {
+    let name = std::env::var("TZ").ok().or_else(|| iana_time_zone::get_timezone().ok());
+    let name = name.map(|name| name.trim_start_matches(':').to_owned()).filter(|name| Arrival::is_zone(name));
+    name.unwrap_or_else(|| chrono::Local::now().format("%:z").to_string())
+}
+
+/// A string, since TOML would read 660 as a decimal number.
+fn mode(value: &DeValue<'_>) -> Result<u32, String> {
+    let digits = value.as_str().filter(|text| text.len() >= 3 && !text.starts_with('+'));
+    let mode = digits.and_then(|digits| u32::from_str_radix(digits, 8).ok()).filter(|mode| *mode <= 0o777);
+    mode.ok_or_else(|| "must be a string of octal permissions, such as \"0660\"".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::tests::{config, problems};
+
+    #[test]
+    fn unix_mode_is_an_octal_string() {
+        let unix = config("[listener]\nunix_mode = \"0620\"\nunix_group = \"apps\"\n").intake.unix;
+        assert_eq!((unix.mode, unix.group.as_deref()), (Some(0o620), Some("apps")));
+        for wrong in ["660", "\"\"", "\"6\"", "\"0680\"", "\"1777\"", "\"+666\"", "\"rw-\""] {
+            let problems = problems(&format!("[listener]\nunix_mode = {wrong}\n"));
+            assert!(problems.contains("octal permissions"), "{wrong}: {problems}");
+        }
+    }
+
+    #[test]
+    fn syslog_time_zone_is_an_offset_or_a_name() {
+        for (written, zone) in [("utc", "UTC"), ("-05:00", "-05:00"), ("Europe/Berlin", "Europe/Berlin")] {
+            let options = config(&format!("[listener]\nsyslog_time_zone = \"{written}\"\n")).intake;
+            assert_eq!(options.syslog_time_zone.as_deref(), Some(zone));
+        }
+        assert!(problems("[listener]\nsyslog_time_zone = \"Berlin\"\n").contains("a name such as"));
+    }
+
+    #[test]
+    fn cors_origins_must_be_written_as_browsers_send_them() {
+        assert_eq!(config("[listener]\ncors_origins = [\"http://a:81\"]\n").intake.cors_origins, ["http://a:81"]);
+        assert!(problems("[listener]\ncors_origins = [\"https://a/\"]\n").contains("is not a valid origin"));
+    }
+}

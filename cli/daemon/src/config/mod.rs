@@ -1,0 +1,285 @@
+//! Configuration: resolves the file and command line into effective settings. Afterwards no required value is optional,
+//! and nothing is left to parse.
+//!
+//! `document` is the file as written, `values` parses its values, and one file per section defines its keys and their
+//! defaults. `docker/metlog.toml` documents them all; a test keeps it in sync.
+mod access;
+mod alert;
+mod document;
+mod expand;
+mod files;
+mod fleet;
+mod forward;
+mod intake;
+mod kafka;
+mod limits;
+mod listener;
+mod mesh;
+mod program;
+mod query;
+mod sampling;
+mod services;
+mod sinks;
+mod submit;
+#[cfg(test)]
+mod tests;
+mod values;
+mod warehouse;
+mod web;
+
+pub use alert::AlertConfig;
+pub use document::ConfigError;
+pub use forward::NO_WAREHOUSE;
+pub use kafka::of_agent as kafka_of_agent;
+pub use mesh::{Discovery, MeshConfig, with_environment};
+pub use metlog_http::access::AccessConfig;
+pub use program::Program;
+pub use query::{PORT_QUERY, QueryConfig};
+pub use sinks::{ParquetConfig, SinksConfig};
+pub use warehouse::{CompactorHost, WarehouseConfig};
+pub use web::WebConfig;
+
+use crate::arguments::AddressOptions;
+use document::Document;
+use metlog_formats::Transport;
+use metlog_listener::config::{At, Listen};
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+/// Everything a configuration file can set.
+#[derive(Debug, Clone)]
+pub struct Config {
+    /// Intake, journal, aggregation, privacy.
+    pub listener: metlog_listener::config::Config,
+    /// Who may send to the listener.
+    pub intake: metlog_listener::config::Options,
+    /// Where batches go.
+    pub sinks: SinksConfig,
+    /// Merging and retention.
+    pub warehouse: WarehouseConfig,
+    /// Queries.
+    pub query: QueryConfig,
+    /// Who has access.
+    pub access: AccessConfig,
+    /// The other listeners of the warehouse; `None` if they are ignored.
+    pub fleet: Option<fleet::FleetConfig>,
+    /// The page.
+    pub web: WebConfig,
+    /// Where alert notifications go.
+    pub alert: AlertConfig,
+    /// The mesh agent.
+    pub mesh: MeshConfig,
+    /// The services of loggers and metrics.
+    pub services: metlog_read::service::Rules,
+    /// The keys in the file that only another program acts on.
+    unused: Vec<&'static str>,
+}
+
+impl Config {
+    /// Logs the settings that need a server somewhere else.
+    pub fn warn_of_unused(&self) {
+        if !self.unused.is_empty() {
+            tracing::warn!(
+                "{}: left to `metlog up` or `metlog serve`, which must run elsewhere",
+                self.unused.join(", ")
+            );
+        }
+    }
+}
+
+/// Settings from the machine and the command line.
+#[derive(Debug, Clone)]
+pub struct Context {
+    /// Who reads the file.
+    pub program: Program,
+    /// Name of this host.
+    pub hostname: String,
+    /// `--data`: overrides the file's `data`.
+    pub data: Option<PathBuf>,
+    /// Listen addresses overridden on the command line.
+    pub addresses: AddressOptions,
+    /// The base folder for relative paths.
+    pub folder: PathBuf,
+    /// The environment variables, if the store should be checked: it takes options from them.
+    pub environment: Option<Vec<(String, String)>>,
+}
+
+impl Context {
+    /// The context on this machine.
+    ///
+    /// # Errors
+    /// If the current folder no longer exists.
+    pub fn of_this_process(data: Option<&Path>) -> Result<Context, LoadError> {
+        let unreadable = |source| LoadError::Unreadable { file: "the current directory".into(), source };
+        let folder = std::env::current_dir().map_err(unreadable)?;
+        let hostname = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
+        Ok(Context {
+            program: Program::Metlog,
+            hostname: hostname.unwrap_or_default(),
+            data: data.map(Path::to_owned),
+            addresses: AddressOptions::default(),
+            folder,
+            environment: None,
+        })
+    }
+}
+
+/// The environment variables that are valid Unicode.
+pub fn variables() -> impl Iterator<Item = (String, String)> {
+    std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+}
+
+/// Why the configuration could not be loaded.
+#[derive(Debug, thiserror::Error)]
+pub enum LoadError {
+    /// The file cannot be read at all.
+    #[error("{}: cannot be read: {source}", file.display())]
+    Unreadable {
+        /// The file.
+        file: PathBuf,
+        /// The cause.
+        source: std::io::Error,
+    },
+    /// The file was read but is invalid.
+    #[error(transparent)]
+    Wrong(#[from] ConfigError),
+}
+
+/// Loads the configuration for a process that opens the store: the file, or the defaults if there is none.
+///
+/// # Errors
+/// All problems in the file at once, including anything the store's client would refuse.
+pub fn load(file: Option<&Path>, data: Option<&Path>, addresses: &AddressOptions) -> Result<Config, LoadError> {
+    load_for(Program::Metlog, file, data, addresses)
+}
+
+/// Like [`load`], for either program.
+///
+/// # Errors
+/// Also the settings that `program` cannot honour.
+pub fn load_for(
+    program: Program,
+    file: Option<&Path>,
+    data: Option<&Path>,
+    addresses: &AddressOptions,
+) -> Result<Config, LoadError> {
+    let context = Context::of_this_process(data)?;
+    let environment = Some(variables().collect());
+    read_file(file, &Context { program, environment, addresses: addresses.clone(), ..context })
+}
+
+/// Loads the configuration only to look something up: the environment that the store needs may be set only for the
+/// server.
+///
+/// # Errors
+/// All problems in the file at once.
+pub fn look_into(file: Option<&Path>) -> Result<Config, LoadError> {
+    read_file(file, &Context::of_this_process(None)?)
+}
+
+/// Also makes the file's rules for services those of this process.
+fn read_file(file: Option<&Path>, context: &Context) -> Result<Config, LoadError> {
+    let Some(file) = file else { return Ok(from_text("(defaults)", "", context)?) };
+    let unreadable = |source| LoadError::Unreadable { file: file.to_owned(), source };
+    let text = std::fs::read_to_string(file).map_err(unreadable)?;
+    let config = from_text(&file.display().to_string(), &text, context)?;
+    config.services.clone().install();
+    Ok(config)
+}
+
+/// Makes the configuration of a file's text. Reads only what `${env:…}` and `${file:…}` refer to, and files
+/// with credentials that the options of a
+/// remote store name: whether they can be used is tried.
+///
+/// # Errors
+/// All problems in the text at once.
+pub fn from_text(file: &str, text: &str, context: &Context) -> Result<Config, ConfigError> {
+    let document = Document::parse(file, text)?;
+    let mut config = read(&document, context);
+    forward::apply(&document, &mut config);
+    limits::apply(&document, context.program, &mut config);
+    document.finish()?;
+    Ok(config)
+}
+
+fn read(document: &Document<'_>, context: &Context) -> Config {
+    let mut root = document.root();
+    let typed = root.read("data", values::path);
+    let data = context.data.clone().or(typed).unwrap_or_else(|| PathBuf::from("data"));
+    let data = context.folder.join(data);
+    let mut sink = root.section("sink");
+    let sinks = sinks::read(&mut sink, &data, context.environment.as_deref());
+    sink.finish();
+    let (listener, intake) = listener::read(document, &mut root, data, &sinks.parquet, context);
+    let warehouse = warehouse::read(&mut root, sinks.parquet.merged_compression_level);
+    let query = query::read(&mut root, &context.addresses);
+    let web = web::read(&mut root, &context.folder);
+    let alert = alert::read(&mut root, &query.listen);
+    let mesh = mesh::read(&mut root, &context.hostname, context.addresses.listen_offset);
+    let fleet = fleet::read(&mut root);
+    check_addresses(document, &listener, &query, &mesh, fleet.as_ref());
+    let access = access::read(&mut root);
+    access::check(document, &access, &query);
+    let services = services::read(&mut root);
+    root.finish();
+    let unused = program::check(document, context, &sinks, &warehouse, &mesh);
+    Config { listener, intake, sinks, warehouse, query, access, fleet, web, alert, mesh, services, unused }
+}
+
+/// No two sockets may use the same port.
+fn check_addresses(
+    document: &Document<'_>,
+    listener: &metlog_listener::config::Config,
+    query: &QueryConfig,
+    mesh: &MeshConfig,
+    fleet: Option<&fleet::FleetConfig>,
+) {
+    let (mut udp, mut tcp, mut paths) = (Vec::new(), Vec::new(), Vec::new());
+    // An optional default address is skipped at start-up if something else needs its port.
+    let firm = |listen: &&Listen| !listen.is_default;
+    for Listen { socket, at, .. } in listener.sockets.iter().filter(firm) {
+        let key = format!("listener.{}", socket.key);
+        match at {
+            At::Path(path) => paths.push((key, path)),
+            At::Addresses(list) if socket.transport == Transport::Udp => {
+                udp.extend(list.iter().map(|address| (key.clone(), *address)));
+            }
+            At::Addresses(list) => tcp.extend(list.iter().map(|address| (key.clone(), *address))),
+        }
+    }
+    tcp.extend(listener.http.iter().map(|address| ("listener.http".to_owned(), *address)));
+    for serve in listener.servers.iter().filter(|serve| !serve.is_default) {
+        tcp.extend(serve.addresses.iter().map(|address| (format!("listener.{}", serve.key), *address)));
+    }
+    tcp.extend(query.listen.iter().map(|address| ("query.listen".to_owned(), *address)));
+    tcp.extend(query.flight.iter().map(|address| ("query.flight".to_owned(), *address)));
+    tcp.extend(fleet.map(|fleet| ("fleet.listen".to_owned(), fleet.peers.listen)));
+    if mesh.is_there {
+        tcp.push(("mesh.listen".to_owned(), mesh.listen));
+        udp.push(("mesh.listen".to_owned(), mesh.listen));
+        if mesh.discovery == Discovery::Gossip {
+            udp.push(("mesh.gossip".to_owned(), mesh.gossip));
+        }
+    }
+    for all in [udp, tcp] {
+        for (at, (key, address)) in all.iter().enumerate() {
+            if let Some((other, taken)) = all[..at].iter().find(|(_, before)| meets(before, address)) {
+                document.conflict(&[key, other], format!("{key} ({address}) and {other} ({taken}) use the same port"));
+            }
+        }
+    }
+    for (at, (key, path)) in paths.iter().enumerate() {
+        if let Some((other, _)) = paths[..at].iter().find(|(_, before)| before == path) {
+            document.conflict(&[key], format!("{other} uses the same path"));
+        }
+    }
+}
+
+/// True if two listen addresses for the same protocol conflict. Port 0 always picks a free port.
+fn meets(a: &SocketAddr, b: &SocketAddr) -> bool {
+    let any = |ip: IpAddr| ip.is_unspecified();
+    a.port() == b.port()
+        && a.port() != 0
+        && a.is_ipv4() == b.is_ipv4()
+        && (a.ip() == b.ip() || any(a.ip()) || any(b.ip()))
+}

@@ -1,0 +1,196 @@
+//! The `[sink.graphite]`, `[sink.parquet]` and `[sink.http]` sections. The Parquet sink is enabled unless the host
+//! forwards; the others only if their address is set.
+use super::document::{Section, nearest};
+use super::values;
+use metlog_model::carbon::Naming;
+use metlog_sink::http::{UrlTemplate, header};
+use metlog_sink::{graphite, http, kafka, parquet};
+use metlog_store::secret::without_credentials;
+use metlog_store::{check_option, faults, usual_options};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+use std::path::Path;
+use std::time::Duration;
+use toml::de::DeValue;
+
+const KIB: u64 = 1 << 10;
+const GIB: u64 = 1 << 30;
+/// The folder under `data` for documents that a server refused permanently.
+const HTTP_SET_ASIDE: &str = "set_aside/http";
+/// All characters that must be escaped in a URL path, and some that need not be.
+const ESCAPED_IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'_').remove(b'-').remove(b'~');
+
+/// All sinks.
+#[derive(Debug, Clone)]
+pub struct SinksConfig {
+    /// The Graphite sink, if it has an address.
+    pub graphite: Option<graphite::Config>,
+    /// How series are named in Graphite, whether or not that sink is enabled.
+    pub naming: Naming,
+    /// The warehouse.
+    pub parquet: ParquetConfig,
+    /// The gateways, if they are the store instead.
+    pub forward: Option<metlog_sink::forward::Config>,
+    /// The HTTP document sink, if it has a URL.
+    pub http: Option<http::Config>,
+    /// Kafka; the sink is enabled if it has brokers.
+    pub kafka: kafka::Config,
+}
+
+/// The `parquet` sink and its store.
+#[derive(Clone)]
+pub struct ParquetConfig {
+    /// `file://`, `s3://`, `gs://` or `az://`.
+    pub url: String,
+    /// Store options, named as in the object_store crate.
+    pub options: Vec<(String, String)>,
+    /// A segment is stored when it is this old …
+    pub roll_after: Duration,
+    /// … or this large in bytes.
+    pub roll_bytes: u64,
+    /// How objects are written.
+    pub objects: parquet::Config,
+    /// The `compression_level` of merged objects.
+    pub merged_compression_level: i32,
+}
+
+/// Omits the values of the options, which include credentials.
+impl std::fmt::Debug for ParquetConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let ParquetConfig { url, options, roll_after, roll_bytes, objects, merged_compression_level } = self;
+        let options: Vec<_> = options.iter().map(|(name, _)| name).collect();
+        write!(f, "ParquetConfig{:?}", (url, options, roll_after, roll_bytes, objects, merged_compression_level))
+    }
+}
+
+/// Reads all sinks. The warehouse is in `data` unless a URL is set. `environment` holds the variables for opening a
+/// remote store; without it the store is not checked.
+pub fn read(sink: &mut Section<'_>, data: &Path, environment: Option<&[(String, String)]>) -> SinksConfig {
+    let (graphite, naming) = graphite(sink.section("graphite"));
+    let mut parquet = parquet(sink.section("parquet"), data, environment);
+    SinksConfig {
+        naming,
+        graphite,
+        forward: super::forward::read(sink.section("forward"), &mut parquet.roll_after, &mut parquet.roll_bytes),
+        parquet,
+        http: http(sink.section("http"), data),
+        kafka: super::kafka::read(sink.section("kafka"), data),
+    }
+}
+
+/// The sink, if it has an address, and the naming scheme, which readers share with it.
+fn graphite(mut section: Section<'_>) -> (Option<graphite::Config>, Naming) {
+    const PROTOCOLS: &[(&str, graphite::Protocol)] =
+        &[("plaintext", graphite::Protocol::Plaintext), ("pickle", graphite::Protocol::Pickle)];
+    let address = section.read("address", values::destination);
+    let mut config = graphite::Config::new(address.clone().unwrap_or_default());
+    config.protocol = section.read("protocol", values::choice(PROTOCOLS)).unwrap_or_default();
+    config.prefix = section.read("prefix", graphite_prefix).unwrap_or_default();
+    config.legacy_namespace = section.read("legacy_namespace", values::boolean).unwrap_or(false);
+    section.finish();
+    let naming = Naming { prefix: config.prefix.clone(), legacy_namespace: config.legacy_namespace };
+    (address.map(|_| config), naming)
+}
+
+fn graphite_prefix(value: &DeValue<'_>) -> Result<String, String> {
+    let prefix = values::any_text(value)?;
+    if prefix.contains(|c: char| c.is_whitespace() || c.is_control() || c == ';') {
+        return Err("must not contain spaces or semicolons: it becomes part of a Graphite path".to_owned());
+    }
+    if prefix.replace("{hostname}", "").contains(['{', '}']) {
+        return Err("may contain {hostname} and no other braces".to_owned());
+    }
+    Ok(prefix)
+}
+
+fn parquet(mut section: Section<'_>, data: &Path, environment: Option<&[(String, String)]>) -> ParquetConfig {
+    let roll_bounds = Duration::from_millis(100)..=Duration::from_secs(86_400);
+    let mut objects = parquet::Config::default();
+    let level = section.read("compression_level", values::integer(1..=22));
+    let zstd = level.map_or(objects.compression_level, |level| level as i32);
+    let (snappy, lz4) = (parquet::Config::SNAPPY, parquet::Config::LZ4);
+    // Merged objects are kept for long and searched by their indexes, so LZ4 would only make them larger.
+    let codecs = [("zstd", (zstd, zstd)), ("snappy", (snappy, snappy)), ("lz4", (lz4, zstd))];
+    let (level, merged_compression_level) =
+        section.read("compression", values::choice(&codecs)).unwrap_or((zstd, zstd));
+    objects.compression_level = level;
+    let url = section.read("url", store_url).unwrap_or_else(|| file_url(&data.join("warehouse")));
+    let option = |key: &str, text: &str| {
+        check_option(&url, key).map_err(|error| {
+            let hint = nearest(&key.to_ascii_lowercase(), &usual_options(&url));
+            let hint = hint.map_or_else(String::new, |name| format!(", did you mean `{name}`?"));
+            format!("{error}{hint}")
+        })?;
+        // These go into headers, and the store's client panics on what a header cannot hold.
+        let is_header = ["token", "key_id", "region"].iter().any(|end| key.to_ascii_lowercase().ends_with(end));
+        if is_header && text.contains(char::is_control) {
+            return Err("must not have a line break or another control character".to_owned());
+        }
+        pair(key, text)
+    };
+    let config = ParquetConfig {
+        roll_after: section.read("roll_after", values::duration(roll_bounds)).unwrap_or(Duration::from_secs(60)),
+        roll_bytes: section.read("roll_bytes", values::size(64 * KIB..=GIB)).unwrap_or(64 << 20),
+        options: section.texts("options", option),
+        objects,
+        merged_compression_level,
+        url,
+    };
+    // Problems that only the store's client can detect: unparsable and missing values.
+    let tried = environment.map(|environment| faults(&config.url, &config.options, environment));
+    for fault in tried.unwrap_or_default() {
+        match fault.option {
+            Some(option) => section.problem_in("options", &option, fault.message),
+            None => section.problem("url", fault.message),
+        }
+    }
+    section.finish();
+    config
+}
+
+fn pair(key: &str, text: &str) -> Result<(String, String), String> {
+    Ok((key.to_owned(), text.to_owned()))
+}
+
+/// A folder's URL, with invalid characters escaped.
+fn file_url(folder: &Path) -> String {
+    format!("file://{}", percent_encode(folder.as_os_str().as_encoded_bytes(), ESCAPED_IN_PATH))
+}
+
+fn store_url(value: &DeValue<'_>) -> Result<String, String> {
+    let given = values::text(value)?;
+    let url = without_credentials(&given);
+    if url != given {
+        tracing::warn!("sink.parquet.url: a password or query is ignored; put credentials into [sink.parquet.options]");
+    }
+    match url.split_once("://") {
+        Some(("file", path)) if path.starts_with('/') => Ok(url),
+        Some(("file", _)) => {
+            Err("a file URL needs three slashes and an absolute path: file:///var/lib/metlog".to_owned())
+        }
+        Some(("s3" | "gs" | "az", bucket)) if !bucket.is_empty() && !bucket.starts_with('/') => Ok(url),
+        _ => Err(format!("must be file:///directory, s3://bucket/prefix, gs://… or az://…, not `{url}`")),
+    }
+}
+
+fn http(mut section: Section<'_>, data: &Path) -> Option<http::Config> {
+    let url = section.read("url", |value| UrlTemplate::parse(&values::text(value)?));
+    let nowhere = UrlTemplate::parse("http://localhost/{uuid}").ok()?;
+    let mut config = http::Config::new(url.clone().unwrap_or(nowhere), data.join(HTTP_SET_ASIDE));
+    let timeout_bounds = Duration::from_millis(100)..=Duration::from_secs(600);
+    config.headers = section.texts("headers", |name, value| header(name, value).and_then(|_| pair(name, value)));
+    config.bearer_token = section.read("bearer_token", |value| {
+        let token = values::text(value)?;
+        header("authorization", &token)
+            .map_err(|_| "contains a character that is not allowed in a header".to_owned())?;
+        Ok(token)
+    });
+    config.gzip = section.read("gzip", values::boolean).unwrap_or(config.gzip);
+    let typed = |read: Option<u64>, default: usize| read.map_or(default, |number| number as usize);
+    config.batch_messages =
+        typed(section.read("batch_messages", values::integer(1..=1_000_000)), config.batch_messages);
+    config.batch_bytes = typed(section.read("batch_bytes", values::size(KIB..=GIB)), config.batch_bytes);
+    config.in_flight = typed(section.read("in_flight", values::integer(1..=256)), config.in_flight);
+    config.timeout = section.read("timeout", values::duration(timeout_bounds)).unwrap_or(config.timeout);
+    section.finish();
+    url.map(|_| config)
+}

@@ -1,0 +1,36 @@
+//! The listeners of a warehouse, as text.
+use super::plural::grouped;
+use metlog_model::fleet::{COUNTS, FleetStatus};
+use metlog_model::status::Ledger;
+use metlog_model::time::SECOND;
+use metlog_read::harmless;
+
+const HEADS: [&str; 5] = ["listener", "state", "version", "last_contact", "lag"];
+/// The columns that are aligned left.
+const TEXT_COLUMNS: usize = 3;
+
+/// A table with the sum in its last line, and what needs attention. `now` is in µs.
+pub fn describe(status: &FleetStatus, now: i64) -> String {
+    let mut lines = vec![HEADS.into_iter().chain(COUNTS.map(|(name, _)| name)).map(str::to_owned).collect::<Vec<_>>()];
+    for row in &status.listeners {
+        let ago = format!("{} s ago", grouped((now.saturating_sub(row.last_contact) / SECOND).max(0).unsigned_abs()));
+        let (state, lag) = (row.state.name().to_owned(), format!("{:.0} s", row.report.lag_seconds));
+        lines.push(line([harmless(&row.name), state, harmless(&row.report.version), ago, lag], &row.report.ledger));
+    }
+    lines.push(line(["total", "", "", "", ""].map(str::to_owned), &status.total));
+    let width = |at: usize| lines.iter().map(|line| line[at].chars().count()).max().unwrap_or_default();
+    let widths: Vec<usize> = (0..lines[0].len()).map(width).collect();
+    let mut text = String::new();
+    for line in &lines {
+        let cells = line.iter().zip(&widths).enumerate().map(|(at, (cell, width))| match at < TEXT_COLUMNS {
+            true => format!("{cell:<width$}"),
+            false => format!("{cell:>width$}"),
+        });
+        text += &(cells.collect::<Vec<_>>().join("  ") + "\n");
+    }
+    status.warnings().iter().fold(text, |text, warning| format!("{text}  ! {}\n", harmless(warning)))
+}
+
+fn line(start: [String; 5], ledger: &Ledger) -> Vec<String> {
+    start.into_iter().chain(COUNTS.map(|(_, count)| grouped(count(ledger)))).collect()
+}

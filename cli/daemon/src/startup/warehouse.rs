@@ -1,0 +1,54 @@
+//! Keeps a process's view of the warehouse's status up to date.
+use metlog_model::merge_status::MergeStatus;
+use metlog_model::warehouse_status::WarehouseStatus;
+use metlog_store::Store;
+use metlog_store::secret::redact;
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+
+/// Reads the status at every `interval`, and after each of this process's own `passes`, which send their error.
+/// `on_read` is called whenever the store has responded. Needs a runtime.
+pub fn follow(
+    store: Store,
+    interval: Duration,
+    mut passes: mpsc::Receiver<Option<String>>,
+    mut on_read: impl FnMut(&WarehouseStatus, &MergeStatus) + Send + 'static,
+) -> (watch::Receiver<WarehouseStatus>, watch::Receiver<MergeStatus>) {
+    let (sender, receiver) = watch::channel(WarehouseStatus::default());
+    let (merging, merging_receiver) = watch::channel(MergeStatus::default());
+    tokio::spawn(async move {
+        let (mut stored, mut own_error) = (WarehouseStatus::default(), None);
+        loop {
+            // Whichever process ran the last pass has left it in the warehouse.
+            let found = metlog_compactor::status(&store).await;
+            let is_read = found.is_ok();
+            if let Ok(Some(status)) = found {
+                let error = status.error.as_deref().map(redact);
+                if error != status.error {
+                    tracing::warn!(
+                        "catalog/status.json in the warehouse has shown a credential; replace that credential"
+                    );
+                    // A server need not have permission to write, and the next pass replaces the status anyway.
+                    let _ = metlog_store::redact_stored_status(&store).await;
+                }
+                stored = WarehouseStatus { error, ..status };
+            }
+            if let Ok(status) = metlog_compactor::merge_status(&store).await {
+                if is_read {
+                    on_read(&stored, &status);
+                }
+                merging.send_replace(status);
+            }
+            let status = WarehouseStatus { error: own_error.clone().or(stored.error.clone()), ..stored.clone() };
+            let previous = sender.send_replace(status).error;
+            if let Some(error) = sender.borrow().error.as_ref().filter(|error| previous.as_ref() != Some(error)) {
+                tracing::warn!("compaction failed: {error}");
+            }
+            tokio::select! {
+                Some(error) = passes.recv() => own_error = error,
+                () = tokio::time::sleep(interval) => (),
+            }
+        }
+    });
+    (receiver, merging_receiver)
+}

@@ -1,0 +1,169 @@
+//! Encodes records as datagrams: in numbered batches for a socket, or in bulk for a listener's own journal.
+use crate::fragment;
+use crate::record::{RECORD_BYTES_MAX, Record};
+use metlog_model::wire::Severity;
+use metlog_model::wire::limits::{DATAGRAM_BYTES_DEFAULT, DATAGRAM_BYTES_MAX, MAC_BYTES, NAME_BYTES_MAX};
+use metlog_model::wire::v1::{Draft, Encoder, SigningKey};
+
+/// A datagram's preamble and header, without the text of its names.
+const HEADER_BYTES: usize = 46;
+/// The most that a datagram takes beyond its messages, whatever the host name and key.
+const OVERHEAD_BYTES_MAX: usize = HEADER_BYTES + 2 * NAME_BYTES_MAX + MAC_BYTES;
+/// Messages of this size in all fit a socket's datagram.
+pub(crate) const BATCH_BYTES_MAX: usize = DATAGRAM_BYTES_MAX - OVERHEAD_BYTES_MAX;
+/// The size of a datagram that goes straight into a journal.
+const BULK_BYTES: usize = 256 << 10;
+/// A fragmented datagram's time is a multiple of this many µs, so that attempts to send it have the same fragments.
+const FRAGMENTED_MICROSECONDS: i64 = 10_000_000;
+
+/// The messages of one datagram.
+pub type Batch = Vec<Record>;
+
+/// The sender details in every datagram header.
+#[derive(Debug, Clone, Default)]
+pub struct Origin {
+    /// The sender's identity.
+    pub sender: u64,
+    /// This host.
+    pub hostname: String,
+    /// The sending process.
+    pub pid: u32,
+    /// The signing key, if any.
+    pub key: Option<SigningKey>,
+}
+
+impl Origin {
+    /// An encoder with room for messages of this size in all.
+    fn encoder(&self, bytes: usize) -> Encoder {
+        Encoder::new(bytes + OVERHEAD_BYTES_MAX, self.sender, self.pid, &self.hostname, "", self.key.clone())
+    }
+
+    /// False if the record does not fit.
+    fn put(&self, encoder: &mut Encoder, record: &Record, now: i64) -> bool {
+        let draft = Draft {
+            timestamp: record.timestamp,
+            severity: Severity::new(record.severity).unwrap_or_default(),
+            r#type: &record.r#type,
+            logger: Some(&record.logger),
+            origin: record.origin(&self.hostname),
+            env_version: record.env_version.as_deref(),
+            payload: &record.payload,
+        };
+        encoder.push(now, &draft, record.tokens.iter().map(String::as_str), record.fields.iter()).is_ok()
+    }
+}
+
+/// Assembles batches, and encodes them as datagrams.
+#[derive(Debug)]
+pub struct Packer {
+    encoder: Encoder,
+    origin: Origin,
+    /// What the messages may take in a datagram of the usual size.
+    room: usize,
+    open: Batch,
+    open_bytes: usize,
+}
+
+impl Packer {
+    /// A packer without messages.
+    pub fn new(origin: &Origin) -> Packer {
+        let Origin { hostname, key, .. } = origin;
+        let header = HEADER_BYTES + hostname.len() + key.as_ref().map_or(0, |key| key.id.len() + MAC_BYTES);
+        Packer {
+            encoder: origin.encoder(BATCH_BYTES_MAX),
+            origin: origin.clone(),
+            room: DATAGRAM_BYTES_DEFAULT.saturating_sub(header),
+            open: Vec::new(),
+            open_bytes: 0,
+        }
+    }
+
+    /// Adds a record. Returns the batch before it, if that is full.
+    pub fn push(&mut self, record: Record) -> Option<Batch> {
+        let bytes = record.bytes(self.origin.hostname.len());
+        let full = if self.open_bytes + bytes > self.room { self.close() } else { None };
+        self.open.push(record);
+        self.open_bytes += bytes;
+        full
+    }
+
+    /// Takes the open batch, unless it is empty.
+    pub fn close(&mut self) -> Option<Batch> {
+        self.open_bytes = 0;
+        Some(std::mem::take(&mut self.open)).filter(|batch| !batch.is_empty())
+    }
+
+    /// Encodes and signs a batch, as one datagram or else as its fragments. `None` means that no packer made it.
+    pub fn encode(&mut self, batch: &Batch, sequence: u64, now: i64) -> Option<Vec<Vec<u8>>> {
+        self.encoder.clear();
+        if batch.iter().all(|record| self.origin.put(&mut self.encoder, record, now)) {
+            return Some(vec![self.encoder.finish(sequence, 0).to_vec()]);
+        }
+        let bytes: usize = batch.iter().map(|record| record.bytes(NAME_BYTES_MAX)).sum();
+        let (mut long, now) = (self.origin.encoder(bytes.min(RECORD_BYTES_MAX)), now - now % FRAGMENTED_MICROSECONDS);
+        let fits = batch.iter().all(|record| self.origin.put(&mut long, record, now));
+        fits.then(|| fragment::split(long.finish(sequence, 0), self.origin.sender))
+    }
+
+    /// Tells the server the next sequence number; otherwise the loss of the last datagrams would go unnoticed.
+    pub fn heartbeat(&self, next: u64, now: i64) -> Vec<u8> {
+        self.encoder.heartbeat(now, next, 0)
+    }
+}
+
+/// Collects records in datagrams that need no socket, and so have neither a size limit nor a sequence number.
+#[derive(Debug)]
+pub struct Bulk {
+    encoder: Encoder,
+    origin: Origin,
+    datagrams: Vec<Vec<u8>>,
+    bytes: usize,
+}
+
+impl Bulk {
+    /// For messages of this host.
+    pub fn new(hostname: &str) -> Bulk {
+        let origin = Origin { hostname: hostname.to_owned(), ..Origin::default() };
+        Bulk { encoder: origin.encoder(BULK_BYTES), origin, datagrams: Vec::new(), bytes: 0 }
+    }
+
+    /// Adds a record from a parser.
+    pub fn push(&mut self, record: &Record) {
+        let bytes = record.bytes(self.origin.hostname.len());
+        self.bytes += bytes;
+        if !self.origin.put(&mut self.encoder, record, record.timestamp) {
+            self.close(bytes);
+            let fits = self.origin.put(&mut self.encoder, record, record.timestamp);
+            debug_assert!(fits, "a parser shortens names, and there is room for the rest");
+        }
+    }
+
+    /// Adds a datagram of another format.
+    pub fn push_datagram(&mut self, datagram: &[u8]) {
+        self.bytes += datagram.len();
+        self.datagrams.push(datagram.to_vec());
+    }
+
+    /// About the size of what was added.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Takes all that was added.
+    pub fn take(&mut self) -> Vec<Vec<u8>> {
+        self.close(0);
+        self.bytes = 0;
+        std::mem::take(&mut self.datagrams)
+    }
+
+    /// Starts a datagram with room for at least `bytes`.
+    fn close(&mut self, bytes: usize) {
+        if !self.encoder.is_empty() {
+            self.datagrams.push(self.encoder.finish(0, 0).to_vec());
+        }
+        match bytes.max(BULK_BYTES) {
+            bytes if bytes + OVERHEAD_BYTES_MAX == self.encoder.buffer_bytes() => self.encoder.clear(),
+            bytes => self.encoder = self.origin.encoder(bytes),
+        }
+    }
+}

@@ -1,0 +1,416 @@
+//! Finds the time and severity at the start of a line of text, by the table of layouts.
+use super::layout::{LAYOUTS, Layout, Part};
+use super::severity;
+use super::time::TimeReader;
+use metlog_formats::syslog::zones;
+use metlog_model::wire::Severity;
+use regex::Regex;
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+use std::sync::LazyLock;
+
+/// How much of a message is examined.
+const HEAD_BYTES: usize = 255;
+/// How many columns may come before the severity.
+const COLUMNS_MAX: usize = 8;
+/// The start of a terminal's colour code.
+const ESCAPE: char = '\x1b';
+/// The severities that are rarely anything else, unlike `ALERT` or `FAIL`.
+const COMMON: [&str; 13] = [
+    "TRACE", "DEBUG", "INFO", "NOTICE", "WARN", "WARNING", "ERROR", "SEVERE", "CRITICAL", "FATAL", "INF", "WRN", "ERR",
+];
+/// Those that no logger is named after.
+const USUAL: [&str; 5] = ["debug", "info", "warn", "warning", "error"];
+/// Those that winston and .NET write before a colon.
+const LOWER_CASE: [&str; 12] =
+    ["silly", "verbose", "debug", "info", "warn", "warning", "error", "fatal", "trce", "dbug", "fail", "crit"];
+/// PostgreSQL's labels for the further lines of a message.
+const POSTGRES_SEQUELS: [&str; 7] = ["DETAIL", "HINT", "QUERY", "CONTEXT", "LOCATION", "STATEMENT", "BACKTRACE"];
+
+static TIME: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    let pattern = r"(?x-u) ^(?:
+        (?: \d{4}[-/]\d\d[-/]\d\d(?:T|\x20\x20?) | \d\d[-/\x20][A-Z][a-z]{2}[-/\x20]\d{4}\x20
+          | \d\d\x20[A-Z][a-z]{2}\x20 | [A-Z][a-z]{2}\x20[\x20\d]?\d(?:,\x20\d{4})?\x20
+          | (?:\d{4}|\d\d)?[01]\d[0-3]\d\x20\x20? )
+        \d?\d:\d\d:\d\d (?:[.,]\d+)? (?:(?:\x20|(?u:\x{202f}))[AP]M\b)?
+        (?: Z | [+-]\d\d(?::?\d\d)?\b | \x20[+-]\d\d:?\d\d\b
+          | \x20(?:UTC|GMT)[+-]\d\d?(?::?\d\d)?\b | \x20(?:ZONES)\b
+          | \x20(?:Africa|America|Asia|Atlantic|Australia|Etc|Europe|Indian|Pacific)/[\w/+-]+ )?
+      | [A-Z][a-z]{2}\x20[A-Z][a-z]{2}\x20[\x20\d]\d\x20\d\d:\d\d:\d\d(?:\.\d+)?(?:\x20(?:ZONES))?\x20\d{4}
+      | \d\d[01]\d[0-3]\d\x20[0-2]\d[0-5]\d[0-5]\d\b
+      | \d\d:\d\d:\d\d (?:[.,]\d+)?
+    )";
+    Regex::new(&pattern.replace("ZONES", &Vec::from_iter(zones::abbreviations()).join("|"))).ok()
+});
+
+/// What the start of a line states.
+#[derive(Debug, Clone, Copy)]
+pub struct Head {
+    pub layout: &'static Layout,
+    /// Where its time starts and ends, in [`examined`].
+    time: Option<(usize, usize)>,
+    /// False for a mere time of day.
+    has_date: bool,
+    /// It may be a word of the message: see [`Shown::severity`].
+    pub severity: Option<Severity>,
+    /// How many columns without brackets come before the severity.
+    names: u8,
+    /// How many of those look like words of a sentence.
+    words: u8,
+    /// Go's `log` writes such a time, and nothing between it and the message.
+    is_like_go: bool,
+}
+
+/// The layout that the lines of a file have shown, as far as it decides how a doubtful line is read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Shown {
+    /// No line has started with a time.
+    #[default]
+    Nothing,
+    /// That of a syslog daemon.
+    Syslog,
+    /// Perhaps that, if the next line is from the same host. This is its checksum.
+    Host(u32),
+    /// A time, and a severity after this many names.
+    Names(u8),
+    /// A time and the message.
+    Prose,
+}
+
+impl Shown {
+    /// The severity of a line in such a file; and notes its layout. In `TIME shop ERROR failed`, `shop` may be a logger,
+    /// but in `TIME got ERROR from peer`, `got` is none: only the other lines can tell.
+    pub fn severity(&mut self, head: &Head) -> Option<Severity> {
+        let is_believed = |severity: &Severity| {
+            head.words == 0
+                || *self == Shown::Names(head.names)
+                || (*self == Shown::Nothing && head.words == 1 && !head.is_like_go)
+                || severity.number() >= Severity::INFORMATIONAL.number()
+        };
+        let severity = head.severity.filter(is_believed);
+        match (severity, *self) {
+            _ if !head.has_time() => (),
+            (Some(_), _) => *self = Shown::Names(head.names),
+            // The file of a syslog daemon has lines such as `-- MARK --`, and any other may have a second writer.
+            (None, Shown::Syslog | Shown::Host(_)) => (),
+            (None, Shown::Names(_)) if !head.is_like_go => (),
+            (None, _) => *self = Shown::Prose,
+        }
+        severity
+    }
+}
+
+impl Head {
+    /// By the first layout that matches.
+    pub fn of(lines: &str, times: &TimeReader) -> Option<Head> {
+        if lines.starts_with(['{', '\t']) || ["time=", "ts=", "level="].iter().any(|key| lines.starts_with(key)) {
+            return None;
+        }
+        let text = examined(lines);
+        let first_time = time_at(&text, times);
+        LAYOUTS.iter().find_map(|layout| {
+            let mut head =
+                Head { layout, time: None, has_date: false, severity: None, names: 0, words: 0, is_like_go: false };
+            let mut rest = &*text;
+            for part in layout.parts {
+                let at = text.len() - rest.len();
+                rest = match part {
+                    Part::Time => head.take_time(rest, at, if at == 0 { first_time } else { time_at(rest, times) }?),
+                    part => head.take(*part, rest, at)?,
+                };
+            }
+            Some(head)
+        })
+    }
+
+    /// True even if it lacks the date.
+    pub fn has_time(&self) -> bool {
+        self.time.is_some()
+    }
+
+    /// True if it is a severity and nothing else, as a line in the text of an exception may be too.
+    pub fn is_bare(&self) -> bool {
+        matches!(self.layout.parts, [Part::Level])
+    }
+
+    /// Applies `read` to the date and time in the lines of which this is the head.
+    pub fn read_time<T>(&self, lines: &str, read: impl FnOnce(&str) -> T) -> Option<T> {
+        let (start, end) = self.time.filter(|_| self.has_date)?;
+        examined(lines).get(start..end).map(read)
+    }
+
+    /// True if its line goes on with the message that `first` starts, although it has a time of its own: the details
+    /// of PostgreSQL, after the same prefix, and the stack traces of PHP's Xdebug.
+    pub fn continues(&self, line: &str, first_head: &Head, first: &str) -> bool {
+        let after_time = |head: &Head, line| head.time.and_then(|(_, end)| str::get(line, end..));
+        let (Some(line), Some(first)) = (after_time(self, line), after_time(first_head, first)) else { return false };
+        if let Some(text) = line.strip_prefix("] PHP ") {
+            return text.starts_with(' ') || text.starts_with("Stack trace:");
+        }
+        let is_postgres = matches!(self.layout.parts, [.., Part::PostgresLevel]);
+        let label = is_postgres
+            .then(|| postgres_label(line))
+            .flatten()
+            .filter(|(_, label, _)| POSTGRES_SEQUELS.contains(label));
+        label.is_some_and(|(prefix, ..)| postgres_label(first).is_some_and(|(same, ..)| same == prefix))
+    }
+
+    /// `text` is at the offset `at`, and has a time from `start` to `end`.
+    fn take_time<'t>(&mut self, text: &'t str, at: usize, (start, end): (usize, usize)) -> &'t str {
+        let time = &text.as_bytes()[start..end];
+        self.time = Some((at + start, at + end));
+        self.has_date = time.get(2) != Some(&b':') || time.iter().any(|byte| b" /-".contains(byte));
+        self.is_like_go = time.get(4) == Some(&b'/');
+        &text[end..]
+    }
+
+    /// What follows a part at the start of `text`, which is at the offset `at`.
+    fn take<'t>(&mut self, part: Part, text: &'t str, at: usize) -> Option<&'t str> {
+        let some = |rest: &'t str| Some(rest).filter(|rest| rest.len() < text.len());
+        let (severity, rest) = match part {
+            Part::Text(expected) => return text.strip_prefix(expected),
+            Part::Space => return some(skip(text, |byte| matches!(byte, b' ' | b'\t'))),
+            Part::Number => return some(skip(text, |byte| byte.is_ascii_digit())),
+            Part::Word => return some(skip(text, |byte| !byte.is_ascii_whitespace())),
+            Part::Gap => return Some(after_gap(text)),
+            Part::NameBefore(end) => {
+                let is_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-.".contains(byte);
+                let length = text.bytes().take_while(is_name).count();
+                let at = if text[length..].starts_with(end) { Some(length) } else { text[..length].rfind(end) };
+                return at.filter(|at| *at > 0).map(|at| &text[at + 1..]);
+            }
+            Part::ClassName => {
+                let rest = skip(text, |byte| !byte.is_ascii_whitespace());
+                let name = text[..text.len() - rest.len()].strip_suffix(':')?;
+                return name.contains(|c: char| c.is_ascii_uppercase()).then_some(rest);
+            }
+            Part::Time => return None,
+            Part::TimeLike(shape) => return is_like(text, shape).then(|| self.take_time(text, at, (0, shape.len()))),
+            Part::Capitals => in_capitals(text)?,
+            Part::OneOf(names) => names.iter().find_map(|(name, level)| Some((*level, text.strip_prefix(name)?)))?,
+            Part::Level => level_after_brackets(text)?,
+            Part::LevelAfterColumns(words_max) => self.level_after_columns(text, words_max)?,
+            Part::CsvLevel => (csv_level(text)?, ""),
+            Part::PostgresLevel => {
+                let (_, label, rest) = postgres_label(text)?;
+                let sequel = POSTGRES_SEQUELS.contains(&label).then_some(Severity::INFORMATIONAL);
+                (sequel.or_else(|| severity::of_field(label))?, rest)
+            }
+        };
+        self.severity = Some(severity);
+        Some(rest)
+    }
+
+    fn level_after_columns<'t>(&mut self, mut text: &'t str, words_max: u8) -> Option<(Severity, &'t str)> {
+        for _ in 0..COLUMNS_MAX {
+            text = skip(text, is_separator);
+            if let Some((severity, rest)) = in_brackets(text).or_else(|| bare_level(text)) {
+                let column = &text[..text.len() - rest.len()];
+                return level_after_namesake(column, rest).or_else(|| self.believe(column).then_some((severity, rest)));
+            }
+            if let Some(rest) = after_brackets(text) {
+                text = rest;
+                continue;
+            }
+            let rest = skip(text, |byte| !matches!(byte, b' ' | b'\t' | b'\n' | b'|' | b':' | b'[' | b'"'));
+            let word = &text[..text.len() - rest.len()];
+            let is_delimited = ["- ", "|", "\t"].iter().any(|it| rest.trim_start_matches(' ').starts_with(it))
+                || rest.starts_with('[')
+                || (rest.starts_with(':') && !rest.starts_with(": "));
+            let is_qualified = word.trim_end_matches('.').contains(['.', '_', '/', '@', '=', '-', '#'])
+                || word.as_bytes().windows(2).any(|pair| pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase());
+            self.words += u8::from(!is_delimited && (!is_qualified || self.is_like_go));
+            if word.is_empty() || self.words > words_max {
+                return None;
+            }
+            // The line number after the name of a file.
+            let number = rest.strip_prefix(':').map(|rest| rest.trim_start_matches(|c: char| c.is_ascii_digit()));
+            (text, self.names) = (number.unwrap_or(rest), self.names + 1);
+        }
+        None
+    }
+
+    /// False if a column that names a severity cannot be meant as one here. Otherwise notes how doubtful it is.
+    fn believe(&mut self, column: &str) -> bool {
+        let name = column.trim_start_matches("level=").trim_matches(|c: char| !c.is_ascii_alphabetic());
+        let (is_common, is_bracketed) = (COMMON.contains(&name), column.starts_with(['[', '<']));
+        match (self.names, self.words) {
+            // Brackets are enough to tell it from the word before.
+            (_, 1) if is_common && is_bracketed => self.words = 0,
+            // `ALERT sent`
+            (0, _) if self.is_like_go && !is_common && column == name => self.words = 1,
+            _ => (),
+        }
+        let is_marked = is_bracketed || (self.words == 0 && !column.starts_with(['(', '{']));
+        let last = name.rsplit([':', '/']).next().unwrap_or(name);
+        self.names == 0
+            || is_common
+            || (is_bracketed && self.words == 0)
+            || (is_marked && COMMON.iter().any(|common| common.eq_ignore_ascii_case(last)))
+    }
+}
+
+/// The severity after a column that is rather a logger with the name of one, as in `[alert] INFO`.
+fn level_after_namesake<'t>(column: &str, rest: &'t str) -> Option<(Severity, &'t str)> {
+    let name = column.trim_matches(|c: char| !c.is_ascii_alphabetic());
+    if !name.contains(|c: char| c.is_ascii_lowercase()) || USUAL.iter().any(|usual| usual.eq_ignore_ascii_case(name)) {
+        return None;
+    }
+    let next = skip(rest, is_separator);
+    in_capitals(next).filter(|(_, after)| COMMON.contains(&&next[..next.len() - after.len()]))
+}
+
+/// The start of a message, without padding and colours.
+fn examined(lines: &str) -> Cow<'_, str> {
+    let start = &lines[..lines.floor_char_boundary(HEAD_BYTES)];
+    match without_colours(start) {
+        Cow::Borrowed(text) => text.trim_start_matches(' ').into(),
+        Cow::Owned(text) => text.trim_start_matches(' ').to_owned().into(),
+    }
+}
+
+/// Removes a terminal's colour codes.
+pub fn without_colours(text: &str) -> Cow<'_, str> {
+    fn after_code(text: &str) -> Option<&str> {
+        text.strip_prefix('[')?.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').strip_prefix('m')
+    }
+    match memchr::memchr(ESCAPE as u8, text.as_bytes()).map(|at| (&text[..at], &text[at + 1..])) {
+        None => text.into(),
+        Some((start, rest)) => {
+            let parts = rest.split(ESCAPE).map(|part| after_code(part).unwrap_or(part));
+            String::from_iter(std::iter::once(start).chain(parts)).into()
+        }
+    }
+}
+
+/// True if the start of a line has a time of day anywhere.
+pub fn has_clock(line: &str) -> bool {
+    let mut colons = memchr::memchr_iter(b':', &line.as_bytes()[..line.len().min(HEAD_BYTES / 2)]);
+    colons.any(|at| line.get(at.saturating_sub(1)..).is_some_and(|it| is_like(it, "9:99:99")))
+}
+
+/// The text after its first bytes that match. `matches` must treat all bytes beyond ASCII alike.
+fn skip(text: &str, matches: impl Fn(u8) -> bool) -> &str {
+    &text[text.bytes().position(|byte| !matches(byte)).unwrap_or(text.len())..]
+}
+
+fn is_separator(byte: u8) -> bool {
+    matches!(byte, b' ' | b'\t' | b']' | b':' | b'|' | b',' | b'-')
+}
+
+fn is_like(text: &str, shape: &str) -> bool {
+    let fits = |(byte, shape): (u8, u8)| if shape == b'9' { byte.is_ascii_digit() } else { byte == shape };
+    text.len() >= shape.len() && text.bytes().zip(shape.bytes()).all(fits)
+}
+
+/// Where a time at the start of the text, or after its first bracket, starts and ends.
+fn time_at(text: &str, times: &TimeReader) -> Option<(usize, usize)> {
+    let start = usize::from(text.starts_with('['));
+    let own = |start: usize| Some((start, start + times.length_of_own(&text[start..])?));
+    own(0).or_else(|| own(start)).or_else(|| {
+        let pattern = TIME.as_ref().filter(|_| text[start..].starts_with(|c: char| matches!(c, '0'..='9' | 'A'..='Z')));
+        let time = pattern?.find(&text[start..])?.as_str();
+        let offset = time.rsplit_once(' ').filter(|(_, zone)| zone.starts_with(['+', '-']));
+        let clock_end = start + offset.map_or(time.len(), |(clock, _)| clock.len());
+        Some((start, if has_postgres_offset(&text[clock_end..]) { clock_end + 4 } else { start + time.len() }))
+    })
+}
+
+/// ` -03` after a time could be any number, or the start of `-03:30`, so the rest must look like PostgreSQL's prefix.
+fn has_postgres_offset(text: &str) -> bool {
+    (is_like(text, " +99") || is_like(text, " -99")) && {
+        let rest = &text[4..];
+        rest.starts_with(" [") || (!is_like(rest, "9") && !is_like(rest, ":99 ") && postgres_label(rest).is_some())
+    }
+}
+
+fn after_gap(mut text: &str) -> &str {
+    loop {
+        text = skip(text, is_separator);
+        match after_brackets(text) {
+            Some(rest) if !has_clock(&text[..text.len() - rest.len()]) => text = rest,
+            _ => return text,
+        }
+    }
+}
+
+/// What follows a group in brackets, which may have more of them inside.
+fn after_brackets(text: &str) -> Option<&str> {
+    let (open, close) = match text.as_bytes().first()? {
+        b'[' => (b'[', b']'),
+        b'(' => (b'(', b')'),
+        b'{' => (b'{', b'}'),
+        b'<' => (b'<', b'>'),
+        _ => return None,
+    };
+    let mut depth = 0;
+    let end = text.bytes().position(|byte| {
+        depth += i32::from(byte == open) - i32::from(byte == close);
+        depth == 0
+    })?;
+    Some(&text[end + 1..])
+}
+
+fn level_after_brackets(mut text: &str) -> Option<(Severity, &str)> {
+    loop {
+        if let Some(found) = in_brackets(text).or_else(|| bare_level(text).filter(|_| !text.starts_with("level="))) {
+            return Some(found);
+        }
+        text = after_brackets(text).filter(|_| text.starts_with('['))?.trim_start_matches(' ');
+    }
+}
+
+fn split_letters(text: &str) -> (&str, &str) {
+    text.split_at(text.bytes().take_while(u8::is_ascii_alphabetic).count())
+}
+
+/// `WARN`, but not the start of `WARN_LIMIT`, `WARN.md` or `WARN = 1`.
+fn in_capitals(text: &str) -> Option<(Severity, &str)> {
+    let (name, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_uppercase).count());
+    let is_whole = rest.bytes().next().is_none_or(|byte| is_separator(byte) || matches!(byte, b'[' | b'/' | b'\n'));
+    let is_code = rest.starts_with(" = ") || rest.starts_with("[\"") || rest.starts_with("['");
+    (name.len() >= 3 && is_whole && !is_code).then(|| Some((severity::read(name)?, rest)))?
+}
+
+/// `WARN`, `warn:`, `level=warn`, or any case in a column that a tab or `|` ends.
+fn bare_level(text: &str) -> Option<(Severity, &str)> {
+    in_capitals(text).or_else(|| {
+        let value = text.strip_prefix("level=");
+        let (name, rest) = split_letters(value.unwrap_or(text));
+        let is_marked = value.is_some()
+            || rest.trim_start_matches(' ').starts_with(['\t', '|'])
+            || (rest.starts_with(':') && LOWER_CASE.contains(&name));
+        (name.len() >= 3 && is_marked).then(|| Some((severity::read(name)?, rest)))?
+    })
+}
+
+/// `[warn ]`, `<warn>`, `[core:warn]`, `[main/WARN]` or `[WARN main]`.
+fn in_brackets(text: &str) -> Option<(Severity, &str)> {
+    let rest = after_brackets(text)?;
+    let inside = text[1..text.len() - rest.len() - 1].trim_ascii();
+    let last = inside.rsplit([':', '/']).next().filter(|_| !inside.starts_with('/') && !inside.contains("//"));
+    let last = last.filter(|name| name.len() >= 3 && split_letters(name).1.is_empty());
+    // A thread or a logger may have such a name.
+    let last = last.filter(|name| !matches!(*name, "config" | "exception")).and_then(severity::read);
+    let first = || in_capitals(inside).filter(|(_, more)| more.starts_with([' ', '/'])).map(|(severity, _)| severity);
+    Some((last.or_else(first)?, rest))
+}
+
+/// The text before, in and after a label such as `ERROR:  `, which has two spaces.
+fn postgres_label(text: &str) -> Option<(&str, &str, &str)> {
+    let start = &text.as_bytes()[..text.len().min(HEAD_BYTES)];
+    let colon = memchr::memchr_iter(b':', start).find(|at| start[*at..].starts_with(b":  "))?;
+    let prefix = text[..colon].trim_end_matches(|c: char| c.is_ascii_uppercase());
+    let label = &text[prefix.len()..colon];
+    (label.len() >= 3 && !prefix.contains('\n')).then_some((prefix, label, &text[colon..]))
+}
+
+/// PostgreSQL's CSV has the severity before the five characters of an SQLSTATE, and the message after them.
+fn csv_level(text: &str) -> Option<Severity> {
+    let columns = Vec::from_iter(text.strip_prefix(',')?.split(','));
+    let is_state = |state: &str| state.len() == 5 && state.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    let is_label = |label: &str| label.starts_with(|c: char| c.is_ascii_uppercase());
+    let found = columns.windows(3).find(|it| is_label(it[0]) && is_state(it[1]) && it[2].starts_with('"'))?;
+    severity::of_field(found[0])
+}

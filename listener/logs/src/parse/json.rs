@@ -1,0 +1,88 @@
+//! Flattens a JSON object into fields, with the keys that Metlog JSON would give them: `a.b`, `list[0]`.
+use crate::record::Fields;
+use jiter::{Jiter, Peek};
+use metlog_formats::metlog_json::{DEPTH_MAX, FIELDS_MAX, PATH_BYTES_MAX, without_lone_surrogates};
+use std::fmt::Write;
+
+/// Replaces `fields` with the members of an object; `None` if the text is anything else. `path` is scratch space.
+pub fn flatten(text: &str, path: &mut String, fields: &mut Fields) -> Option<()> {
+    flatten_valid(text, path, fields).or_else(|| flatten_valid(&without_lone_surrogates(text)?, path, fields))
+}
+
+fn flatten_valid(text: &str, path: &mut String, fields: &mut Fields) -> Option<()> {
+    let mut attempt = |depth| {
+        path.clear();
+        fields.clear();
+        let mut reading = Reading { text, jiter: Jiter::new(text.as_bytes()).with_allow_inf_nan(), path, fields };
+        let first = reading.jiter.next_object().ok()?.map(|key| reading.path.push_str(key));
+        let read = reading.members(first.is_some(), 0, depth).and_then(|()| reading.jiter.finish().ok());
+        Some((read, reading.fields.len() > FIELDS_MAX))
+    };
+    match attempt(DEPTH_MAX)? {
+        // Nested values stay JSON text, so that a short line cannot become a huge row.
+        (_, true) => attempt(0)?.0,
+        (read, false) => read,
+    }
+}
+
+struct Reading<'t, 'b> {
+    text: &'t str,
+    jiter: Jiter<'t>,
+    /// The key of the current value.
+    path: &'b mut String,
+    fields: &'b mut Fields,
+}
+
+impl Reading<'_, '_> {
+    /// The members of an object whose first key, if it has one, is in the path from `key_at`.
+    fn members(&mut self, mut has_more: bool, key_at: usize, depth: usize) -> Option<()> {
+        while has_more {
+            let peek = self.jiter.peek().ok()?;
+            self.value(peek, depth)?;
+            self.path.truncate(key_at);
+            has_more = self.jiter.next_key().ok()?.map(|key| self.path.push_str(key)).is_some();
+        }
+        Some(())
+    }
+
+    /// Adds the current value, flattening `depth` more levels.
+    fn value(&mut self, peek: Peek, depth: usize) -> Option<()> {
+        let (length, opens) = (self.path.len(), depth > 0 && self.path.len() <= PATH_BYTES_MAX);
+        match peek {
+            Peek::String => self.fields.push(self.path, self.jiter.known_str().ok()?),
+            Peek::Object if opens => match self.jiter.known_object().ok()? {
+                None => self.fields.push(self.path, "{}"),
+                Some(key) => {
+                    self.path.extend([".", key]);
+                    self.members(true, length + 1, depth - 1)?;
+                }
+            },
+            // journald writes a message as its bytes if it has control characters, such as colours.
+            Peek::Array if self.path == "MESSAGE" => {
+                let start = self.jiter.current_index();
+                self.jiter.known_skip(peek).ok()?;
+                let array = self.text.get(start..self.jiter.current_index())?;
+                let bytes = serde_json::from_str::<Vec<u8>>(array).unwrap_or_else(|_| array.into());
+                self.fields.push(self.path, &String::from_utf8_lossy(&bytes));
+            }
+            Peek::Array if opens => {
+                let (mut next, mut index) = (self.jiter.known_array().ok()?, 0);
+                if next.is_none() {
+                    self.fields.push(self.path, "[]");
+                }
+                while let Some(peek) = next {
+                    self.path.truncate(length);
+                    write!(self.path, "[{index}]").ok()?;
+                    self.value(peek, depth - 1)?;
+                    (next, index) = (self.jiter.array_step().ok()?, index + 1);
+                }
+            }
+            _ => {
+                let start = self.jiter.current_index();
+                self.jiter.known_skip(peek).ok()?;
+                self.fields.push(self.path, self.text.get(start..self.jiter.current_index())?);
+            }
+        }
+        (self.fields.len() <= FIELDS_MAX).then_some(())
+    }
+}

@@ -1,0 +1,111 @@
+//! The table of layouts: how the lines of known loggers start. `head` matches lines with it.
+use Part::*;
+use metlog_model::wire::Severity;
+
+/// A way to start a line.
+#[derive(Debug)]
+pub struct Layout {
+    #[cfg_attr(not(test), expect(dead_code, reason = "tests and debug output name the layout"))]
+    pub name: &'static str,
+    pub parts: &'static [Part],
+    pub sequel: Sequel,
+}
+
+/// What the lines after such a line are, if they have no layout and are no stack trace.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Sequel {
+    /// They may be more of the message, or another program's output.
+    Unknown,
+    /// More of the message: the program starts every message this way.
+    Joined,
+    /// Other messages.
+    Apart,
+}
+
+/// A part of a layout. It takes what it can, and gives nothing back.
+#[derive(Debug, Clone, Copy)]
+pub enum Part {
+    /// Exactly this.
+    Text(&'static str),
+    /// One or more spaces or tabs.
+    Space,
+    /// Any spaces and punctuation between columns, and any groups in brackets that are no time.
+    Gap,
+    /// One or more digits.
+    Number,
+    /// Anything up to white space.
+    Word,
+    /// Letters, digits, `_`, `-` and `.`, up to the last place where this follows.
+    NameBefore(char),
+    /// A word with a capital in it, and `:` at its end.
+    ClassName,
+    /// A time, with or without a date, perhaps after `[`.
+    Time,
+    /// A time of this shape, in which `9` stands for a digit.
+    TimeLike(&'static str),
+    /// A severity in capitals.
+    Capitals,
+    /// The first of these that is there.
+    OneOf(&'static [(&'static str, Severity)]),
+    /// A severity that looks like one (`WARN`, `[warn]`, `warn:`), after nothing but groups in brackets.
+    Level,
+    /// The same after any columns, such as a thread or a logger. This many of them may look like words of a sentence.
+    LevelAfterColumns(u8),
+    /// Any prefix, and the severity with which PostgreSQL ends it.
+    PostgresLevel,
+    /// The columns of PostgreSQL's CSV, one of which is the severity.
+    CsvLevel,
+}
+
+const CRITICAL: Severity = Severity::CRITICAL;
+const ERROR: Severity = Severity::ERROR;
+const WARNING: Severity = Severity::WARNING;
+const NOTICE: Severity = Severity::NOTICE;
+const INFO: Severity = Severity::INFORMATIONAL;
+const DEBUG: Severity = Severity::DEBUG;
+
+const LETTER: Part = OneOf(&[("D", DEBUG), ("I", INFO), ("W", WARNING), ("E", ERROR), ("F", CRITICAL), ("A", INFO)]);
+/// As Redis itself maps them to syslog.
+const REDIS: Part = OneOf(&[(". ", DEBUG), ("- ", INFO), ("* ", NOTICE), ("# ", WARNING)]);
+const MYSQL: Part = OneOf(&[("[Note]", INFO), ("[System]", INFO), ("[Warning]", WARNING), ("[ERROR]", ERROR)]);
+const PHP: Part = OneOf(&[
+    ("Fatal error:", ERROR),
+    ("Parse error:", ERROR),
+    ("Recoverable fatal error:", ERROR),
+    ("Warning:", WARNING),
+    ("Notice:", NOTICE),
+    ("Deprecated:", NOTICE),
+]);
+
+const fn layout(name: &'static str, sequel: Sequel, parts: &'static [Part]) -> Layout {
+    Layout { name, parts, sequel }
+}
+
+/// The first that matches wins.
+#[rustfmt::skip]
+pub static LAYOUTS: [Layout; 24] = [
+    layout("Monolog",           Sequel::Joined,  &[Time, Text("] "), NameBefore('.'), Capitals, Text(":")]),
+    layout("Celery",            Sequel::Joined,  &[Time, Text(": "), Capitals, Text("/")]),
+    layout("PHP's log",         Sequel::Joined,  &[Time, Text("] PHP "), PHP]),
+    layout("MySQL",             Sequel::Joined,  &[Time, Space, Number, Space, MYSQL]),
+    layout("MongoDB before 4.4", Sequel::Joined, &[Time, Space, LETTER, Space, Word, Space, Text("[")]),
+    layout("java.util.logging", Sequel::Joined,  &[Time, Space, Word, Space, Word, Text("\n"), Capitals, Text(":")]),
+    layout("PostgreSQL's CSV",  Sequel::Joined,  &[Time, CsvLevel]),
+    layout("time and severity", Sequel::Unknown, &[Time, LevelAfterColumns(0)]),
+    layout("syslog",            Sequel::Unknown, &[Time, Space, Word, Space, NameBefore('['), Number, Text("]:")]),
+    layout("PostgreSQL",        Sequel::Joined,  &[Time, PostgresLevel]),
+    layout("time, names and severity", Sequel::Unknown, &[Time, LevelAfterColumns(3)]),
+    layout("time",              Sequel::Unknown, &[Time]),
+    layout("glog",              Sequel::Unknown, &[LETTER, Time]),
+    layout("Ruby",              Sequel::Joined,  &[LETTER, Text(", "), Time]),
+    layout("Redis",             Sequel::Joined,  &[Number, Text(":"), Word, Space, Time, Space, REDIS]),
+    layout("Redis on a signal", Sequel::Joined,  &[Number, Text(":signal-handler ("), TimeLike("9999999999")]),
+    layout("Spark",             Sequel::Unknown, &[TimeLike("99/99/99 99:99:99"), Space, Capitals, Space, ClassName]),
+    layout("severity and time", Sequel::Unknown, &[Level, Gap, Time]),
+    layout("Python",            Sequel::Unknown, &[Capitals, Text(":"), NameBefore(':')]),
+    layout(".NET",              Sequel::Unknown, &[Level, Text(": "), NameBefore('['), Number, Text("]")]),
+    layout("PHP's console",     Sequel::Unknown, &[Text("PHP "), PHP]),
+    layout("severity",          Sequel::Unknown, &[Level]),
+    layout("Rails",             Sequel::Apart,   &[Gap, Text("Started "), Word, Space, Word, Text(" for "), Word, Text(" at "), Time]),
+    layout("source, time and severity", Sequel::Unknown, &[Word, Gap, Time, LevelAfterColumns(1)]),
+];

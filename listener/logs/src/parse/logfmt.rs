@@ -1,0 +1,59 @@
+//! Reads logfmt: `key=value` pairs, with values quoted as Go does it.
+use crate::record::Fields;
+use metlog_formats::metlog_json::FIELDS_MAX;
+
+/// Adds the pairs of a line; `None` if it has none, or is malformed. A key without a value is `true` if `allows_flags`,
+/// unless the line begins with it, as prose does.
+pub fn read(line: &str, allows_flags: bool, value: &mut String, fields: &mut Fields) -> Option<()> {
+    let (mut rest, mut has_pair) = (line.trim_ascii(), false);
+    while !rest.is_empty() {
+        let (key, after) = rest.split_at(rest.find(['=', ' ', '\t', '"']).unwrap_or(rest.len()));
+        rest = match after.strip_prefix('=') {
+            _ if key.is_empty() || fields.len() >= FIELDS_MAX => return None,
+            Some(after) => {
+                has_pair = true;
+                let after = if after.starts_with('"') { unquote(after, value)? } else { word(after, value) };
+                fields.push(key, value);
+                after
+            }
+            None if allows_flags && has_pair => {
+                fields.push(key, "true");
+                after
+            }
+            None => return None,
+        }
+        .trim_ascii_start();
+    }
+    has_pair.then_some(())
+}
+
+fn word<'t>(text: &'t str, value: &mut String) -> &'t str {
+    let (word, rest) = text.split_at(text.find([' ', '\t']).unwrap_or(text.len()));
+    word.clone_into(value);
+    rest
+}
+
+/// Reads a string in double quotes into `value`, and returns the text after it. An escape that stands for no character
+/// on its own, such as a byte of UTF-8, is kept as it is.
+pub fn unquote<'t>(text: &'t str, value: &mut String) -> Option<&'t str> {
+    let mut rest = text.strip_prefix('"')?;
+    value.clear();
+    loop {
+        let at = memchr::memchr2(b'"', b'\\', rest.as_bytes())?;
+        value.push_str(&rest[..at]);
+        let Some(escape) = rest[at..].strip_prefix('\\') else { return Some(&rest[at + 1..]) };
+        let code = |digits: usize| char::from_u32(u32::from_str_radix(escape.get(1..=digits)?, 16).ok()?);
+        let (character, length) = match escape.bytes().next()? {
+            byte @ (b'"' | b'\\') => (Some(char::from(byte)), 1),
+            b'n' => (Some('\n'), 1),
+            b'r' => (Some('\r'), 1),
+            b't' => (Some('\t'), 1),
+            b'x' => (code(2).filter(char::is_ascii), 3),
+            b'u' => (code(4), 5),
+            b'U' => (code(8), 9),
+            _ => (None, 0),
+        };
+        value.push(character.unwrap_or('\\'));
+        rest = &escape[character.map_or(0, |_| length)..];
+    }
+}

@@ -1,0 +1,54 @@
+//! Severities as logging libraries write them.
+use metlog_model::wire::Severity;
+
+/// Names and abbreviations beyond [`Severity::NAMES`].
+const NAMES: [(Severity, &[&str]); 6] = [
+    (Severity::EMERGENCY, &["pnc"]),
+    (Severity::CRITICAL, &["ftl", "crt", "fata", "dpanic", "f", "c"]),
+    (Severity::ERROR, &["erro", "eror", "fail", "exception", "e"]),
+    (Severity::WARNING, &["wrn", "w"]),
+    (Severity::INFORMATIONAL, &["inf", "config", "i"]),
+    (
+        Severity::DEBUG,
+        &["dbg", "debu", "dbug", "trc", "trac", "trce", "vrb", "verbose", "silly", "finer", "finest", "d", "v"],
+    ),
+];
+
+/// Reads a name with any padding, a syslog number (0 to 7), or a number of pino and bunyan (10 to 60).
+pub fn read(text: &str) -> Option<Severity> {
+    let text = text.trim();
+    match text.parse::<u8>() {
+        Ok(10..30) => Some(Severity::DEBUG),
+        Ok(30..40) => Some(Severity::INFORMATIONAL),
+        Ok(40..50) => Some(Severity::WARNING),
+        Ok(50..60) => Some(Severity::ERROR),
+        Ok(60) => Some(Severity::CRITICAL),
+        Ok(number) => Severity::new(number),
+        Err(_) if text.starts_with(|c: char| c.is_ascii_digit()) => None,
+        Err(_) => of_name(text),
+    }
+}
+
+fn of_name(text: &str) -> Option<Severity> {
+    // Go's slog writes a level between two names as `INFO+2`.
+    let name = text.split_once(['+', '-']).filter(|(_, more)| more.parse::<u8>().is_ok()).map_or(text, |it| it.0);
+    Severity::find(name).or_else(|| {
+        NAMES.iter().find(|(_, names)| names.iter().any(|known| known.eq_ignore_ascii_case(name))).map(|row| row.0)
+    })
+}
+
+/// Like [`read`], where the text is known to be a severity: also the names that are ordinary words elsewhere.
+pub fn of_field(text: &str) -> Option<Severity> {
+    read(text).or_else(|| match text.trim_end_matches(|c: char| c.is_ascii_digit()) {
+        "LOG" | "http" | "SUCCESS" => Some(Severity::INFORMATIONAL),
+        // PostgreSQL and MongoDB number their levels for debugging.
+        "DEBUG" | "D" => Some(Severity::DEBUG),
+        _ => None,
+    })
+}
+
+/// Nextcloud counts from 0 for debugging to 4 for fatal errors.
+pub fn of_nextcloud(text: &str) -> Option<Severity> {
+    let all = [Severity::DEBUG, Severity::INFORMATIONAL, Severity::WARNING, Severity::ERROR, Severity::CRITICAL];
+    all.get(text.parse::<usize>().ok()?).copied()
+}

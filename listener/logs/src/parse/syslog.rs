@@ -1,0 +1,59 @@
+//! Reads the lines of a syslog daemon's file, and tells them from a time that is followed by ordinary words.
+use super::head::Shown;
+use super::time::{self, TimeReader};
+use super::{Context, Stated, severity, short};
+use crate::record::Record;
+use metlog_formats::syslog::{self, Line};
+use metlog_model::wire::Severity;
+
+/// Programs that log without their process ID.
+const TAGS: [&str; 7] = ["kernel", "rsyslogd", "syslogd", "sudo", "su", "root", "systemd"];
+
+/// Without `is_certain`, only a line that can hardly be anything else is taken. Also says what the file has now shown.
+pub fn read(
+    line: &str,
+    is_certain: bool,
+    context: Context,
+    times: &TimeReader,
+    record: &mut Record,
+) -> Option<(Stated, Shown)> {
+    let found = Some(syslog::parse(line)).filter(Line::has_header)?;
+    let shown = if is_certain || found.priority.is_some() { Shown::Syslog } else { of_daemon(line, &found, context)? };
+    found.text.clone_into(&mut record.payload);
+    if !found.application.is_empty() {
+        short(found.application).clone_into(&mut record.logger);
+    }
+    record.hostname = Some(short(found.hostname).to_owned()).filter(|name| !name.is_empty());
+    record.pid = found.pid();
+    found.fields(|key, value| record.fields.push(key, value));
+    let stated = found.time.filter(|time| !context.is_in_container || time.utc().is_some());
+    let time = stated.and_then(|stated| times.read_syslog(stated, context.now, context.before));
+    Some(((time.and_then(time::storable), found.severity().map(Severity::number)), shown))
+}
+
+/// `TIME host tag: text` has the shape of `TIME cache miss: user 7`, so it takes more evidence.
+fn of_daemon(line: &str, found: &Line<'_>, context: Context) -> Option<Shown> {
+    let has_tag = line.strip_suffix(found.text).is_some_and(|header| header.trim_ascii_end().ends_with(':'));
+    if !has_tag || context.is_in_container || !found.hostname.starts_with(|c: char| c.is_ascii_alphanumeric()) {
+        return None;
+    }
+    let is_traditional = !found.timestamp.starts_with(|c: char| c.is_ascii_digit());
+    // rsyslog writes microseconds and a zone.
+    let fraction = found.timestamp.split_once('.').map(|(_, rest)| rest.bytes().take_while(u8::is_ascii_digit).count());
+    let is_precise = fraction == Some(6) && found.time.is_some_and(|time| time.utc().is_some());
+    let has_pid = found.pid().is_some();
+    let is_like_host = found.hostname.contains(|c: char| !c.is_ascii_alphabetic());
+    let is_known = TAGS.contains(&found.application);
+    // Applications write milliseconds, and daemons do not.
+    let has_daemons_time = is_precise || (is_traditional && fraction.is_none_or(|digits| digits == 6));
+    let host = || Shown::Host(crc32c::crc32c(found.hostname.to_ascii_lowercase().as_bytes()));
+    let shown = match context.shown {
+        Shown::Syslog => Shown::Syslog,
+        same if same == host() => Shown::Syslog,
+        _ if has_pid && (is_traditional || is_precise) => Shown::Syslog,
+        Shown::Nothing | Shown::Host(_) if is_known || (is_like_host && (has_daemons_time || has_pid)) => Shown::Syslog,
+        Shown::Nothing if has_pid || (is_traditional && has_daemons_time) => host(),
+        _ => return None,
+    };
+    (severity::read(found.hostname).is_none() && severity::read(found.application).is_none()).then_some(shown)
+}

@@ -1,0 +1,155 @@
+//! A message made from a log. A parser reuses one, so that most lines need no allocation.
+use metlog_model::wire::message::ENV_VERSION_WIRE;
+use metlog_model::wire::{Message, Severity};
+use serde::{Deserialize, Serialize};
+
+/// The most that a record may take on the wire. A line grows when it is decoded, and when groups repeat it.
+pub const RECORD_BYTES_MAX: usize = 7 << 20;
+
+/// A message to send.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Record {
+    /// µs since 1970 UTC.
+    pub timestamp: i64,
+    /// Its type.
+    pub r#type: String,
+    /// Its logger.
+    pub logger: String,
+    /// 0 to 7.
+    pub severity: u8,
+    /// `None` for the sender's own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hostname: Option<String>,
+    /// `None` for the sender's own, or for 0 if there is a host name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pid: Option<i64>,
+    /// `None` for that of the wire format.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub env_version: Option<String>,
+    /// Its tokens.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tokens: Vec<String>,
+    /// Its text.
+    pub payload: String,
+    /// Its fields.
+    #[serde(skip_serializing_if = "Fields::is_empty")]
+    pub fields: Fields,
+}
+
+impl Record {
+    /// The host name and pid, unless both are the sender's.
+    pub fn origin<'r>(&'r self, own_hostname: &'r str) -> Option<(&'r str, i64)> {
+        (self.hostname.is_some() || self.pid.is_some())
+            .then(|| (self.hostname.as_deref().unwrap_or(own_hostname), self.pid.unwrap_or(0)))
+    }
+
+    /// As a message whose sender has no host name and no pid.
+    pub fn to_message(&self) -> Message {
+        Message {
+            timestamp: self.timestamp,
+            r#type: self.r#type.clone(),
+            logger: self.logger.clone(),
+            severity: Severity::new(self.severity).unwrap_or_default(),
+            hostname: self.hostname.clone().unwrap_or_default(),
+            pid: self.pid.unwrap_or(0),
+            tokens: self.tokens.clone(),
+            payload: self.payload.clone(),
+            fields: self.fields.clone().into(),
+            env_version: self.env_version.as_deref().unwrap_or(ENV_VERSION_WIRE).to_owned(),
+        }
+    }
+
+    /// An upper bound of its size on the wire, whenever it is sent.
+    pub(crate) fn bytes(&self, own_hostname_bytes: usize) -> usize {
+        let text = |length: usize| length + if length < 128 { 1 } else { 4 };
+        let origin = self.origin("").map_or(0, |_| 11 + self.hostname.as_ref().map_or(own_hostname_bytes, String::len));
+        let texts =
+            [&self.r#type, &self.logger, &self.payload].into_iter().chain(&self.env_version).chain(&self.tokens);
+        let fields = self.fields.spans.iter().map(|[key, value, end]| text(value - key) + text(end - value));
+        // The length, flags, timestamp and two counts.
+        23 + origin + texts.map(|it| text(it.len())).chain(fields).sum::<usize>()
+    }
+}
+
+/// Keys and values, in one buffer.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(from = "Vec<(String, String)>", into = "Vec<(String, String)>")]
+pub struct Fields {
+    text: String,
+    /// Where each key starts, where its value starts, and where that ends.
+    spans: Vec<[usize; 3]>,
+}
+
+impl Fields {
+    /// Adds a field.
+    #[inline]
+    pub fn push(&mut self, key: &str, value: &str) {
+        let start = self.text.len();
+        self.text.push_str(key);
+        self.text.push_str(value);
+        self.spans.push([start, start + key.len(), self.text.len()]);
+    }
+
+    /// Adds a field that keeps its key even if an earlier one has the same.
+    pub(crate) fn push_preferred(&mut self, key: &str, value: &str) {
+        let (same, last) = (self.iter().position(|(found, _)| found == key), self.len());
+        self.push(key, value);
+        self.spans.swap(same.unwrap_or(last), last);
+    }
+
+    /// The keys and values, in the order in which they were added.
+    #[inline]
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &str)> + Clone {
+        self.spans.iter().map(|&[key, value, end]| (&self.text[key..value], &self.text[value..end]))
+    }
+
+    /// The first value with this key.
+    pub fn get(&self, key: &str) -> Option<&str> {
+        // Every line is searched for several keys, and slicing text would check each boundary.
+        let found = self.spans.iter().find(|&&[start, value, _]| self.text.as_bytes()[start..value] == *key.as_bytes());
+        found.map(|&[_, value, end]| &self.text[value..end])
+    }
+
+    /// The number of fields.
+    pub fn len(&self) -> usize {
+        self.spans.len()
+    }
+
+    /// True if there are none.
+    pub fn is_empty(&self) -> bool {
+        self.spans.is_empty()
+    }
+
+    /// Removes the fields whose indexes are among `indexes`.
+    pub(crate) fn remove<const N: usize>(&mut self, indexes: &[usize; N]) {
+        let mut all = 0..;
+        self.spans.retain(|_| all.next().is_some_and(|at| !indexes.contains(&at)));
+    }
+
+    /// Removes all fields, and keeps the buffer.
+    pub fn clear(&mut self) {
+        self.text.clear();
+        self.spans.clear();
+    }
+}
+
+impl PartialEq for Fields {
+    fn eq(&self, other: &Fields) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
+
+impl From<Vec<(String, String)>> for Fields {
+    fn from(pairs: Vec<(String, String)>) -> Fields {
+        let mut fields = Fields::default();
+        pairs.iter().for_each(|(key, value)| fields.push(key, value));
+        fields
+    }
+}
+
+impl From<Fields> for Vec<(String, String)> {
+    fn from(fields: Fields) -> Vec<(String, String)> {
+        fields.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    }
+}

@@ -1,0 +1,187 @@
+//! Turns log files into windows of numbered batches, so that no kill skips or repeats a line.
+//!
+//! A window is stored together with the positions after it, before any of it is sent. After a kill the same batches
+//! are sent with the same numbers, and the server accepts each number once.
+#[cfg(test)]
+mod model;
+mod state;
+#[cfg(test)]
+mod tests;
+
+use crate::files::{self, Follower};
+use crate::pack::{BATCH_BYTES_MAX, Batch, Origin, Packer};
+use crate::parse::Parsed;
+use crate::record::Record;
+use metlog_model::wire::limits::NAME_BYTES_MAX;
+use serde::{Deserialize, Serialize};
+use state::{PartV1, StateFile};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+/// A window is closed at this many datagrams, far below the 1,024 sequence numbers that a listener remembers …
+const WINDOW_DATAGRAMS: usize = 64;
+/// … or at this many bytes, which only long lines reach.
+const WINDOW_BYTES: usize = 1 << 20;
+
+/// Why shipping cannot go on.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The state file cannot be locked, read or written.
+    #[error("{}: {error}", path.display())]
+    State {
+        /// Its path.
+        path: PathBuf,
+        /// The cause.
+        error: io::Error,
+    },
+    /// A state file of version 1 has unconfirmed lines of a log that is not among the paths.
+    #[error("{} is partly sent: include it in the file list", .0.display())]
+    PartlySent(PathBuf),
+    /// A directory cannot be read.
+    #[error(transparent)]
+    Scan(io::Error),
+}
+
+/// Messages that are delivered together.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Window {
+    /// The sequence number of the first batch.
+    pub sequence: u64,
+    /// One for each datagram.
+    pub batches: Vec<Batch>,
+    /// Counters and timers in Metlog JSON, which cannot carry a sequence number.
+    pub unnumbered: Vec<String>,
+    /// An earlier process may have sent some of it.
+    #[serde(skip)]
+    pub is_resumed: bool,
+}
+
+/// The current time.
+#[derive(Debug, Clone, Copy)]
+pub struct Now {
+    /// µs since 1970 UTC.
+    pub wall: i64,
+    /// For measuring how long a file has been idle.
+    pub monotonic: Instant,
+}
+
+/// Reads logs, and keeps a state file.
+pub struct Shipper {
+    /// The source of the lines.
+    pub follower: Follower,
+    /// With the sender ID from the state file.
+    pub origin: Origin,
+    packer: Packer,
+    path: PathBuf,
+    file: StateFile,
+    window: Window,
+    parts_v1: Vec<(PartV1, PathBuf)>,
+}
+
+impl Shipper {
+    /// Locks and reads the state file.
+    ///
+    /// # Errors
+    /// If the state file is in use, unreadable, or from a newer version.
+    pub fn open(path: &Path, mut files: files::Options, mut origin: Origin) -> Result<Shipper, Error> {
+        let (file, state) = StateFile::open(path).map_err(|error| Error::State { path: path.to_owned(), error })?;
+        origin.sender = state.sender.unwrap_or(origin.sender);
+        files.excluded.extend(StateFile::paths(path));
+        let (follower, packer) = (Follower::new(files, state.tracked), Packer::new(&origin));
+        let (path, window, parts_v1) = (path.to_owned(), Window { is_resumed: true, ..state.window }, state.parts_v1);
+        Ok(Shipper { follower, origin, packer, path, file, window, parts_v1 })
+    }
+
+    /// The window to deliver, which stays the same until [`Shipper::confirm`]; `None` if there are no new lines.
+    ///
+    /// # Errors
+    /// If the state file cannot be written, or a directory cannot be read.
+    pub fn next_window(&mut self, now: Now) -> Result<Option<&Window>, Error> {
+        if !self.parts_v1.is_empty() {
+            self.rebuild_v1(now)?;
+        }
+        if self.window.batches.is_empty() {
+            self.window.is_resumed = false;
+            self.gather(now.wall);
+        }
+        while self.window.batches.is_empty() {
+            self.follower.scan(now.monotonic).map_err(Error::Scan)?;
+            self.gather(now.wall);
+            if !self.follower.has_more() {
+                break;
+            }
+        }
+        let saved = self.file.save(self.origin.sender, &self.window, self.follower.tracked());
+        saved.map_err(|error| Error::State { path: self.path.clone(), error })?;
+        Ok(Some(&self.window).filter(|window| !window.batches.is_empty()))
+    }
+
+    /// Notes that the server has the window.
+    pub fn confirm(&mut self) {
+        self.window = Window { sequence: self.window.sequence + self.window.batches.len() as u64, ..Window::default() };
+    }
+
+    /// The sequence number of the first unconfirmed datagram.
+    pub fn sequence(&self) -> u64 {
+        self.window.sequence
+    }
+
+    fn gather(&mut self, now: i64) {
+        let (window, mut bytes) = (&mut self.window, 0);
+        // Lines without a time of their own keep their order.
+        for now in now.. {
+            let has_more = self.follower.step(now, &mut |parsed| {
+                let Some(record) = record(parsed, &mut window.unnumbered) else { return };
+                bytes += record.bytes(0);
+                window.batches.extend(self.packer.push(record));
+            });
+            if !has_more || bytes >= WINDOW_BYTES || window.batches.len() + window.unnumbered.len() >= WINDOW_DATAGRAMS
+            {
+                break;
+            }
+        }
+        window.batches.extend(self.packer.close());
+        // An empty datagram at least shows that the server is there to receive the others.
+        if window.batches.is_empty() && !window.unnumbered.is_empty() {
+            window.batches.push(Batch::new());
+        }
+    }
+
+    /// Version 1 stored ranges of the files instead of batches.
+    fn rebuild_v1(&mut self, now: Now) -> Result<(), Error> {
+        self.follower.scan(now.monotonic).map_err(Error::Scan)?;
+        let (window, mut never_sent) = (&mut self.window, Vec::new());
+        for (part, path) in std::mem::take(&mut self.parts_v1) {
+            let (mut batch, mut bytes) = (Batch::new(), 0);
+            let is_named = self.follower.read_imported(part.file, part.end, now.wall, &mut |parsed| {
+                let Some(record) = record(parsed, &mut window.unnumbered) else { return };
+                let more = record.bytes(NAME_BYTES_MAX);
+                // Version 1 skipped what was too large for a datagram.
+                if bytes + more > BATCH_BYTES_MAX {
+                    never_sent.push(vec![record]);
+                } else {
+                    bytes += more;
+                    batch.push(record);
+                }
+            });
+            if !is_named {
+                return Err(Error::PartlySent(path));
+            }
+            window.batches.push(batch);
+        }
+        window.batches.extend(never_sent);
+        Ok(())
+    }
+}
+
+/// A counter or timer goes to `unnumbered` instead.
+fn record(parsed: Parsed<'_>, unnumbered: &mut Vec<String>) -> Option<Record> {
+    match parsed {
+        Parsed::Text(record) | Parsed::Json(record, _) => Some(record.clone()),
+        Parsed::Statistic(text) => {
+            unnumbered.push(text.to_owned());
+            None
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Reads one source from its start to its end, without keeping positions.
+use crate::lines::{Encoding, Lines};
+use crate::parse::{Joiner, Parsed, Parser, Previous, Settled};
+use metlog_formats::metlog_json::as_json;
+use std::io::{self, Cursor, Read};
+use std::ops::ControlFlow;
+use std::path::Path;
+
+/// The messages of one source.
+pub struct Stream {
+    lines: Lines,
+    joiner: Joiner<()>,
+    previous: Previous,
+    number: u64,
+}
+
+impl Stream {
+    /// `path` names the source, for its logger.
+    ///
+    /// # Errors
+    /// As for [`Lines::open`].
+    pub fn open(source: impl Read + Send + 'static, path: &Path, encoding: Encoding) -> io::Result<Stream> {
+        let (lines, joiner) = (Lines::open(source, encoding)?, Joiner::new(path));
+        Ok(Stream { lines, joiner, previous: Previous::default(), number: 0 })
+    }
+
+    /// Makes each message carry the path of its file, in the field `log.file.path`.
+    pub fn add_path(&mut self, path: &Path) {
+        self.joiner.add_path(&crate::files::resolved(path));
+    }
+
+    /// True if the next step may block.
+    pub fn is_drained(&self) -> bool {
+        self.lines.is_drained()
+    }
+
+    /// Reads a line, and passes on the messages that it completes. False at the end. `now` is in µs since 1970 UTC.
+    ///
+    /// # Errors
+    /// If the source cannot be read or decompressed. All that came before has been passed on.
+    pub fn step(&mut self, parser: &mut Parser, now: i64, each: &mut dyn FnMut(Parsed<'_>)) -> io::Result<bool> {
+        let mut output = parser.output(&mut self.previous, now, each);
+        match self.lines.read(|_| ()) {
+            Ok(Some(line)) => {
+                self.number += 1;
+                self.joiner.push(line, (), self.number, &mut output);
+                Ok(true)
+            }
+            end => {
+                self.joiner.flush(Settled::ALL, &mut output);
+                end.map(|_| false)
+            }
+        }
+    }
+}
+
+/// Passes on each message of a text in memory as Metlog JSON, until `each` breaks.
+///
+/// # Errors
+/// If the text is compressed in a way that is invalid or not supported.
+pub fn to_metlog_json(
+    text: Vec<u8>,
+    parser: &mut Parser,
+    now: i64,
+    mut each: impl FnMut(Vec<u8>) -> ControlFlow<()>,
+) -> io::Result<()> {
+    let mut stream = Stream::open(Cursor::new(text), Path::new(""), Encoding::Utf8)?;
+    let (mut items, mut has_more) = (Vec::new(), true);
+    while has_more {
+        has_more = stream.step(parser, now, &mut |parsed| {
+            items.push(match parsed {
+                Parsed::Text(record) => as_json(&record.to_message(), Some(record.timestamp)),
+                Parsed::Json(_, text) | Parsed::Statistic(text) => text.into(),
+            });
+        })? & items.drain(..).try_for_each(&mut each).is_continue();
+    }
+    Ok(())
+}

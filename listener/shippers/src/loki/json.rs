@@ -1,0 +1,107 @@
+//! Reads `{"streams": [{"stream": {LABELS}, "values": [[NANOSECONDS, LINE, {METADATA}]]}]}`.
+use super::{Labels, Push, Time};
+use crate::batch::text_of_body;
+use crate::{Batch, Error};
+use jiter::{Jiter, JiterError, Peek};
+use metlog_formats::metlog_json::without_lone_surrogates;
+
+impl From<JiterError> for Error {
+    fn from(error: JiterError) -> Error {
+        Error::Unreadable(error.to_string())
+    }
+}
+
+/// Adds the entries of a request in JSON.
+///
+/// # Errors
+/// [`Error`].
+pub fn read(body: &[u8], batch: &mut Batch<'_>) -> Result<(), Error> {
+    let text = text_of_body(body);
+    let text = without_lone_surrogates(&text).map_or(text, Into::into);
+    let (mut jiter, mut push, mut has_streams) = (Jiter::new(text.as_bytes()), Push::new(batch), false);
+    let mut next = jiter.next_object()?.map(|key| key == "streams");
+    while let Some(is_streams) = next {
+        match is_streams {
+            true => elements(&mut jiter, |jiter| stream(jiter, &mut push))?,
+            false => jiter.next_skip()?,
+        }
+        has_streams |= is_streams;
+        next = jiter.next_key()?.map(|key| key == "streams");
+    }
+    jiter.finish()?;
+    has_streams.then_some(()).ok_or_else(|| Error::Unreadable("it has no `streams`".to_owned()))
+}
+
+/// Go writes an empty list as null.
+fn elements<'j>(jiter: &mut Jiter<'j>, mut each: impl FnMut(&mut Jiter<'j>) -> Result<(), Error>) -> Result<(), Error> {
+    if jiter.peek()? == Peek::Null {
+        return Ok(jiter.known_null()?);
+    }
+    let mut next = jiter.next_array()?;
+    while next.is_some() {
+        each(jiter)?;
+        next = jiter.array_step()?;
+    }
+    Ok(())
+}
+
+fn stream(jiter: &mut Jiter<'_>, push: &mut Push<'_, '_>) -> Result<(), Error> {
+    let kind_of = |key: &str| (key == "stream", key == "values");
+    let (mut has_labels, mut has_values, mut early, mut line) = (false, false, Vec::new(), String::new());
+    push.labels.clear();
+    let mut next = jiter.next_object()?.map(kind_of);
+    while let Some((is_labels, is_values)) = next {
+        if is_labels {
+            labels(jiter, &mut push.labels)?;
+        } else if is_values && has_labels {
+            elements(jiter, |jiter| entry(jiter, push, &mut line))?;
+        } else {
+            let start = jiter.current_index();
+            jiter.next_skip()?;
+            early.extend(is_values.then(|| jiter.slice_to_current(start)));
+        }
+        (has_labels, has_values) = (has_labels || is_labels, has_values || is_values);
+        next = jiter.next_key()?.map(kind_of);
+    }
+    for values in early {
+        elements(&mut Jiter::new(values), |jiter| entry(jiter, push, &mut line))?;
+    }
+    has_values.then_some(()).ok_or_else(|| Error::Unreadable("a stream has no `values`".to_owned()))
+}
+
+/// `line` is scratch space.
+fn entry(jiter: &mut Jiter<'_>, push: &mut Push<'_, '_>, line: &mut String) -> Result<(), Error> {
+    let wrong = || Error::Unreadable("an entry must be [timestamp, line] or [timestamp, line, metadata]".to_owned());
+    jiter.next_array()?.ok_or_else(wrong)?;
+    let nanoseconds = text(jiter)?.parse::<i64>().ok().filter(|nanoseconds| *nanoseconds >= 0);
+    jiter.array_step()?.ok_or_else(wrong)?;
+    jiter.next_str()?.clone_into(line);
+    push.metadata.clear();
+    if jiter.array_step()?.is_some() {
+        labels(jiter, &mut push.metadata)?;
+        jiter.array_step()?.is_none().then_some(()).ok_or_else(wrong)?;
+    }
+    push.entry(nanoseconds.map_or(Time::Invalid, |nanoseconds| Time::At(nanoseconds / 1_000)), line)
+}
+
+fn labels(jiter: &mut Jiter<'_>, labels: &mut Labels) -> Result<(), Error> {
+    if jiter.peek()? == Peek::Null {
+        return Ok(jiter.known_null()?);
+    }
+    let mut next = jiter.next_object()?.map(str::to_owned);
+    while let Some(name) = next {
+        labels.push(&name, text(jiter)?);
+        next = jiter.next_key()?.map(str::to_owned);
+    }
+    Ok(())
+}
+
+/// A string, or any other value as it is written: senders copy numbers into labels. Null is empty.
+fn text<'j>(jiter: &'j mut Jiter<'_>) -> Result<&'j str, JiterError> {
+    let (peek, start) = (jiter.peek()?, jiter.current_index());
+    if peek == Peek::String {
+        return jiter.known_str();
+    }
+    jiter.known_skip(peek)?;
+    Ok(str::from_utf8(jiter.slice_to_current(start)).ok().filter(|_| peek != Peek::Null).unwrap_or_default())
+}

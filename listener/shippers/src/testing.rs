@@ -1,0 +1,57 @@
+//! What the tests of both protocols share: running a decoder, and damaging its input.
+use crate::{Batch, Error};
+use metlog_model::wire::Message;
+use metlog_model::wire::v1::{Datagram, Frame};
+use proptest::prelude::*;
+use proptest::sample::Index;
+
+/// 2025-03-04T05:06:07Z.
+pub const NOW: i64 = 1_741_064_767_000_000;
+
+/// What a request gave.
+#[derive(Debug, PartialEq)]
+pub struct Outcome<T> {
+    pub messages: Vec<Message>,
+    pub rejected: Vec<(&'static str, u64)>,
+    pub response: T,
+}
+
+/// Runs a decoder, and reads its datagrams as a listener does, which must accept each message.
+pub fn decode<T>(read: impl FnOnce(&mut Batch<'_>) -> Result<T, Error>) -> Result<Outcome<T>, Error> {
+    let mut reserve = |_| true;
+    let mut batch = Batch::new(NOW, &mut reserve);
+    let response = read(&mut batch)?;
+    let (decoded, mut messages) = (batch.finish(), Vec::new());
+    for datagram in &decoded.datagrams {
+        for frame in Datagram::decode(datagram).unwrap().frames() {
+            let Ok(Frame::Message(message)) = frame else { panic!("a frame is no message") };
+            assert!((0..253_402_300_800_000_000).contains(&message.timestamp));
+            messages.push(message.to_message());
+        }
+    }
+    let rejected = decoded.rejected.iter().map(|rejection| (rejection.reason, rejection.count)).collect();
+    Ok(Outcome { messages, rejected, response })
+}
+
+pub fn fields(message: &Message) -> Vec<(&str, &str)> {
+    message.fields.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect()
+}
+
+/// The body after a few bytes were replaced, added or removed, or its end was cut off.
+pub fn damaged(body: Vec<u8>) -> impl Strategy<Value = Vec<u8>> {
+    let byte = prop_oneof![any::<u8>(), prop::sample::select(b"\"\\{}[],:=\n-9u\0\x7f\x80\xff".to_vec())];
+    prop::collection::vec((any::<Index>(), byte, 0..10), 1..4).prop_map(move |edits| {
+        let mut body = body.clone();
+        for (at, byte, kind) in edits {
+            let at = at.index(body.len() + 1);
+            let end = (at + 1).min(body.len());
+            match kind {
+                0 => body.truncate(at),
+                1..3 => body.insert(at, byte),
+                3..5 => drop(body.drain(at..end)),
+                _ => body[at..end].fill(byte),
+            }
+        }
+        body
+    })
+}

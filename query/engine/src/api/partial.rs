@@ -1,0 +1,33 @@
+//! Marks a response as partial, over HTTP and gRPC.
+//!
+//! A response is marked where its readers lose nothing by overlooking that (lists of names) or are shown the reason (SQL,
+//! Jaeger's envelope). Every other endpoint fails with 503 instead.
+use crate::output::{MaybePartial, harmless};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use axum::response::{IntoResponse, Response};
+use tonic::metadata::MetadataMap;
+
+/// The header with a human-readable reason why a result is partial.
+pub const PARTIAL: HeaderName = HeaderName::from_static("metlog-partial");
+
+/// Adds the reason, and forbids caching.
+pub(super) fn mark(headers: &mut HeaderMap, reason: &str) {
+    let reason = HeaderValue::from_str(&harmless(reason).replace(|c: char| !c.is_ascii(), "?"));
+    headers.insert(PARTIAL, reason.unwrap_or(HeaderValue::from_static("the store could not be read")));
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+}
+
+impl<T: IntoResponse> IntoResponse for MaybePartial<T> {
+    fn into_response(self) -> Response {
+        let mut headers = HeaderMap::new();
+        let body = self.report(|reason| mark(&mut headers, reason));
+        (headers, body).into_response()
+    }
+}
+
+/// A gRPC response with the reason in its metadata.
+pub fn grpc_response<T>(message: MaybePartial<T>) -> tonic::Response<T> {
+    let mut headers = HeaderMap::new();
+    let message = message.report(|reason| mark(&mut headers, reason));
+    tonic::Response::from_parts(MetadataMap::from_headers(headers), message, tonic::Extensions::new())
+}

@@ -1,0 +1,176 @@
+//! `POST /api/sql`: a query in JSON, its result in the form that `Accept` or `?format=` asks for, errors always in JSON.
+//! `GET /api/sql?query=…` is the same for links.
+//!
+//! A short result is complete before its first byte is sent, so that errors get a status code. A longer one is
+//! streamed; if it fails, the transfer is aborted so that the client can tell it is incomplete. Status 200 with a
+//! complete body means the whole result.
+mod frames;
+mod negotiate;
+
+use crate::error::{Error, ErrorKind};
+use crate::output::Format;
+use crate::permissions::Permissions;
+use crate::worker::Pool;
+use crate::worker::{Query, Reply};
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::extract::rejection::{BytesRejection, QueryRejection};
+use axum::extract::{DefaultBodyLimit, Query as Parsed, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Version, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use futures::stream;
+use metlog_model::openapi::Description;
+use negotiate::{Form, negotiate};
+use serde::Deserialize;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// Maximum body size: the longest query with every byte escaped.
+const BODY_BYTES_MAX: usize = 8 * crate::plan::prepare::SQL_BYTES_MAX;
+
+pub use super::partial::PARTIAL;
+
+/// The `/api/sql` route.
+pub fn router(pool: Arc<Pool>) -> Router {
+    let methods = get(link).post(run).fallback(|| async {
+        let error = Error::new(ErrorKind::Request, "POST a query: {\"query\": \"select 1\"}");
+        (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET, HEAD, POST")], axum::Json(error.to_json()))
+            .into_response()
+    });
+    let router = OPENAPI.register(Router::new(), Router::route, [("/api/sql", methods)]);
+    router.layer(DefaultBodyLimit::max(BODY_BYTES_MAX)).with_state(pool)
+}
+
+/// The description of the routes.
+pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Request {
+    query: String,
+    /// True if a partial result is not acceptable.
+    #[serde(default)]
+    strict: bool,
+}
+
+/// The URL parameters.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Parameters {
+    query: Option<String>,
+    strict: Option<bool>,
+    /// Takes precedence over `Accept`.
+    format: Option<String>,
+}
+
+/// Handles a link, with the query in the URL; nothing may be cached along the way.
+async fn link(
+    State(pool): State<Arc<Pool>>,
+    permissions: Permissions,
+    version: Version,
+    headers: HeaderMap,
+    parameters: Result<Parsed<Parameters>, QueryRejection>,
+) -> Result<Response, ApiError> {
+    let Parsed(parameters) = parameters.map_err(unreadable_address)?;
+    let form = form(&parameters, &headers)?;
+    let missing = || Error::new(ErrorKind::Request, "a query is required: /api/sql?query=select+1, or a POST");
+    let request =
+        Request { query: parameters.query.ok_or_else(missing)?, strict: parameters.strict.unwrap_or_default() };
+    let mut response = answer(&pool, permissions, version, request, form).await?;
+    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    Ok(response)
+}
+
+async fn run(
+    State(pool): State<Arc<Pool>>,
+    permissions: Permissions,
+    version: Version,
+    headers: HeaderMap,
+    parameters: Result<Parsed<Parameters>, QueryRejection>,
+    body: Result<Bytes, BytesRejection>,
+) -> Result<Response, ApiError> {
+    let Parsed(parameters) = parameters.map_err(unreadable_address)?;
+    let form = form(&parameters, &headers)?;
+    if parameters.query.is_some() || parameters.strict.is_some() {
+        return Err(Error::new(ErrorKind::Request, "a POST must have its query in the body, not in the URL").into());
+    }
+    let body = body.map_err(|rejection| {
+        ApiError(rejection.status(), Error::new(ErrorKind::Request, format!("invalid body: {}", rejection.body_text())))
+    })?;
+    let request: Request = serde_json::from_slice(&body).map_err(|error| {
+        Error::new(ErrorKind::Request, format!("the body is not {{\"query\": \"…\"}} in JSON: {error}"))
+    })?;
+    answer(&pool, permissions, version, request, form).await
+}
+
+fn form(parameters: &Parameters, headers: &HeaderMap) -> Result<Form, ApiError> {
+    match &parameters.format {
+        Some(name) => Ok(Form::of_name(name)?),
+        None => negotiate(headers),
+    }
+}
+
+fn unreadable_address(rejection: QueryRejection) -> ApiError {
+    Error::new(ErrorKind::Request, format!("invalid URL: {}", rejection.body_text())).into()
+}
+
+async fn answer(
+    pool: &Arc<Pool>,
+    permissions: Permissions,
+    version: Version,
+    request: Request,
+    form: Form,
+) -> Result<Response, ApiError> {
+    let Form::Plain(format) = form else {
+        let mut query = Query::streamed(request.query, &permissions);
+        query.is_strict = request.strict;
+        return Ok(frames::respond(pool, query).await?);
+    };
+    // Before HTTP/1.1, a client cannot detect an aborted result unless its length is known.
+    let is_whole = version < Version::HTTP_11;
+    let reply = pool.submit(Query::new(request.query, permissions, format, request.strict, is_whole)).await?;
+    Ok(response(reply, format))
+}
+
+fn response(reply: Reply, format: Format) -> Response {
+    let (length, partial) = (reply.begin.length, reply.begin.partial.clone());
+    let chunks = stream::unfold(Some(reply), |reply| async {
+        let mut reply = reply?;
+        match reply.chunks.recv().await {
+            Some(chunk) => Some((Ok(Bytes::from(chunk)), Some(reply))),
+            None if reply.is_complete.load(Ordering::Acquire) => None,
+            None => Some((Err(io::Error::other("the result is truncated")), None)),
+        }
+    });
+    let mut response = ([(header::CONTENT_TYPE, format.media_type())], Body::from_stream(chunks)).into_response();
+    let headers = response.headers_mut();
+    headers.extend(length.map(|length| (header::CONTENT_LENGTH, HeaderValue::from(length))));
+    if let Some(reason) = partial {
+        super::partial::mark(headers, &reason);
+    }
+    response
+}
+
+/// An error and its HTTP status.
+struct ApiError(StatusCode, Error);
+
+impl From<Error> for ApiError {
+    fn from(error: Error) -> ApiError {
+        let status = match error.kind {
+            ErrorKind::Sql | ErrorKind::Request | ErrorKind::Limit => StatusCode::BAD_REQUEST,
+            ErrorKind::ReadOnly | ErrorKind::Forbidden => StatusCode::FORBIDDEN,
+            ErrorKind::Timeout => StatusCode::GATEWAY_TIMEOUT,
+            ErrorKind::Storage => StatusCode::SERVICE_UNAVAILABLE,
+            ErrorKind::Internal => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        ApiError(status, error)
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        (self.0, axum::Json(self.1.to_json())).into_response()
+    }
+}

@@ -1,0 +1,98 @@
+//! An SQL condition on one table's rows, evaluated outside of a query.
+use crate::error::{Error, ErrorKind};
+use crate::functions::short_circuit;
+use crate::plan::{corrections, depth, dialect};
+use arrow::array::{ArrayRef, AsArray, BooleanArray, Int32Array, RecordBatch, StringArray};
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimestampMicrosecondType};
+use datafusion::common::DFSchema;
+use datafusion::common::tree_node::TreeNode;
+use datafusion::error::DataFusionError;
+use datafusion::logical_expr::simplify::SimplifyContext;
+use datafusion::logical_expr::{Expr, ExprSchemable};
+use datafusion::optimizer::simplify_expressions::ExprSimplifier;
+use datafusion::physical_plan::PhysicalExpr;
+use metlog_model::table::{PARTITION_COLUMNS, Table};
+use metlog_model::time::Hour;
+use std::sync::Arc;
+
+/// What follows `where` in a query of one table, without subqueries.
+#[derive(Debug)]
+pub struct Condition {
+    table: Table,
+    /// The table's columns and those of its partitions.
+    schema: SchemaRef,
+    expression: Arc<dyn PhysicalExpr>,
+}
+
+impl Condition {
+    /// Parses a condition. `now()` is the time of this call.
+    ///
+    /// # Errors
+    /// Unless the text is exactly one boolean expression that always gives the same result for a row.
+    pub fn new(table: Table, sql: &str) -> Result<Condition, Error> {
+        depth::check_text(sql)?;
+        let state = super::state(Arc::default())?;
+        let partition = PARTITION_COLUMNS.map(|(name, kind)| Arc::new(Field::new(name, kind, false)));
+        let schema = Arc::new(Schema::new([&table.schema().fields()[..], &partition].concat()));
+        let columns = Arc::new(DFSchema::try_from_qualified_schema(table.name(), &schema)?);
+        let invalid = |message: &str| Err(Error::new(ErrorKind::Sql, message));
+        let parsed = dialect::expression(sql)?;
+        corrections::syntax::check(&parsed.expr)?;
+        if let Some(word) = &parsed.alias {
+            return invalid(&format!("unexpected `{word}` after the condition"));
+        }
+        let expression: Expr = state.create_logical_expr_from_sql_expr(parsed, &columns)?;
+        if expression.exists(|part| Ok(is_subquery(part)))? {
+            return invalid("the condition cannot have a subquery; list its values instead");
+        }
+        if expression.is_volatile() {
+            return invalid("the condition must give the same result every time");
+        }
+        let context = SimplifyContext::builder()
+            .with_schema(Arc::clone(&columns))
+            .with_config_options(Arc::clone(state.config_options()))
+            .with_current_time();
+        let simplifier = ExprSimplifier::new(context.build());
+        let expression = corrections::expression(simplifier.coerce(expression, &columns)?, &columns)?.data;
+        let expression = simplifier.simplify(expression)?;
+        if expression.get_type(columns.as_ref())? != DataType::Boolean {
+            return invalid("the condition must be true or false for each row");
+        }
+        let expression = short_circuit::protect(&state.create_physical_expr(expression, &columns)?, &schema, true)?;
+        Ok(Condition { table, schema, expression })
+    }
+
+    /// True for the rows that match, and false or null for the others. They have the columns of [`Table::schema`].
+    ///
+    /// # Errors
+    /// If it fails for a row, as a cast can, and its other parts do not decide that row.
+    pub fn evaluate(&self, rows: &RecordBatch) -> Result<BooleanArray, Error> {
+        let internal = |message| Error::new(ErrorKind::Internal, message);
+        let times = rows.column_by_name(self.table.definition().time);
+        let times = times.and_then(|times| times.as_primitive_opt::<TimestampMicrosecondType>());
+        let hours = times.ok_or_else(|| internal("rows without times"))?.values().iter().map(|time| Hour::of(*time));
+        let partition: [ArrayRef; 2] = [
+            Arc::new(StringArray::from_iter_values(hours.clone().map(Hour::date))),
+            Arc::new(Int32Array::from_iter_values(hours.map(|hour| hour.of_day() as i32))),
+        ];
+        let rows = RecordBatch::try_new(Arc::clone(&self.schema), [rows.columns(), &partition].concat());
+        let rows = rows.map_err(DataFusionError::from)?;
+        let values = self.expression.evaluate(&rows)?.into_array(rows.num_rows())?;
+        values.as_boolean_opt().cloned().ok_or_else(|| internal("the condition is not boolean"))
+    }
+}
+
+fn is_subquery(expr: &Expr) -> bool {
+    matches!(expr, Expr::Exists(_) | Expr::InSubquery(_) | Expr::SetComparison(_) | Expr::ScalarSubquery(_))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejects_a_subquery_in_plain_words() {
+        let error = Condition::new(Table::Messages, "pid = 1 or payload in (select 'a')").unwrap_err();
+        assert_eq!(error.message, "the condition cannot have a subquery; list its values instead");
+    }
+}

@@ -1,0 +1,84 @@
+//! Runs scans of series, for an evaluator that gathers all their rows before it uses any.
+use super::{Engine, RESTARTS_MAX};
+use crate::error::{Error, too_late};
+use crate::permissions::Permissions;
+use crate::scan::series::SeriesScan;
+use crate::scan::snapshot::Sources;
+use crate::scan::store::Gaps;
+use arrow::array::RecordBatch;
+use datafusion::error::DataFusionError;
+use datafusion::execution::TaskContext;
+use datafusion::execution::memory_pool::GreedyMemoryPool;
+use datafusion::execution::runtime_env::RuntimeEnv;
+use futures::future::{BoxFuture, try_join_all};
+use futures::stream::{BoxStream, TryStreamExt, select_all};
+use metlog_model::table::Table;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+type ScannedRows = BoxStream<'static, Result<(Table, RecordBatch), DataFusionError>>;
+
+impl Engine {
+    /// Runs scans side by side on one snapshot, and adds their rows to what `new` returns. If an object is replaced in
+    /// the meantime, it starts again with a new one.
+    ///
+    /// # Errors
+    /// Those of `add`, and of a strict query: partial data is an error.
+    pub async fn gather_series<G>(
+        &self,
+        scans: &[SeriesScan],
+        permissions: &Permissions,
+        deadline: Instant,
+        new: impl Fn() -> G,
+        add: impl Fn(&mut G, Table, &RecordBatch) -> Result<(), Error>,
+    ) -> Result<G, Error> {
+        let (gaps, mut restarts) = (Gaps::new(true), RESTARTS_MAX);
+        let gather = async {
+            loop {
+                let (mut gathered, mut rows) = (new(), self.start_scans_boxed(scans, permissions, &gaps).await?);
+                loop {
+                    match rows.try_next().await {
+                        Ok(Some((table, rows))) => add(&mut gathered, table, &rows)?,
+                        Ok(None) => return Ok(gathered),
+                        Err(error) => break self.prepare_restart(error, &gaps, &mut restarts)?,
+                    }
+                }
+            }
+        };
+        tokio::time::timeout_at(deadline.into(), gather).await.map_err(|_| too_late(self.config.time_max))?
+    }
+
+    /// Keeps the scans from being compiled again in each caller of the generic [`Engine::gather_series`].
+    #[inline(never)]
+    fn start_scans_boxed<'a>(
+        &'a self,
+        scans: &'a [SeriesScan],
+        permissions: &'a Permissions,
+        gaps: &'a Gaps,
+    ) -> BoxFuture<'a, Result<ScannedRows, DataFusionError>> {
+        Box::pin(self.start_scans(scans, permissions, gaps))
+    }
+
+    async fn start_scans(
+        &self,
+        scans: &[SeriesScan],
+        permissions: &Permissions,
+        gaps: &Gaps,
+    ) -> Result<ScannedRows, DataFusionError> {
+        let store = self.store.for_query(self.config.store_wait, self.config.memory_bytes, gaps.clone());
+        let sources = Sources::new(store, self.source.clone(), self.peers.clone(), permissions);
+        sources.end_at(scans.iter().map(|scan| scan.times.1).max().unwrap_or(i64::MIN));
+        let memory_pool = Arc::new(GreedyMemoryPool::new(self.config.memory_bytes));
+        let runtime = Arc::new(RuntimeEnv { memory_pool, ..self.state.runtime_env().as_ref().clone() });
+        // These plans call no function, so the session's lists of them are not copied.
+        let (scalar, higher, aggregate, window) = (HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new());
+        let config = self.state.config().clone();
+        let context =
+            Arc::new(TaskContext::new(None, String::new(), config, scalar, higher, aggregate, window, runtime));
+        let started = scans.iter().map(|scan| scan.rows(self.state.as_ref(), &sources, permissions, &context));
+        let tables: Vec<Table> = scans.iter().map(|scan| scan.table).collect();
+        let streams = try_join_all(started).await?.into_iter().zip(tables);
+        Ok(Box::pin(select_all(streams.map(|(rows, table)| rows.map_ok(move |rows| (table, rows))))))
+    }
+}

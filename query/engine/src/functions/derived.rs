@@ -1,0 +1,35 @@
+//! The values that filters treat as columns, although they are not stored: patterns, exceptions and services.
+use super::simple;
+use crate::{exception, service};
+use arrow::datatypes::DataType::Utf8;
+use datafusion::common::cast::as_string_array;
+use datafusion::logical_expr::ScalarUDF;
+use metlog_catalog::search::pattern::patterns;
+use metlog_model::table::{list_type, map_type};
+use std::sync::Arc;
+
+/// A message with its numbers, IDs and addresses masked, by which similar messages are grouped.
+pub(super) fn pattern() -> ScalarUDF {
+    simple::function("log_pattern", vec![Utf8], Utf8, |arguments| {
+        Ok(Arc::new(patterns(as_string_array(&arguments[0])?)))
+    })
+}
+
+pub(super) fn exception() -> ScalarUDF {
+    simple::function("exception_of", vec![Utf8, map_type()], Utf8, |arguments| {
+        Ok(Arc::new(exception::of_messages(as_string_array(&arguments[0])?, &arguments[1])?))
+    })
+}
+
+/// Takes the field rather than the map, so that a scan can get it from the search index.
+pub(super) fn service() -> ScalarUDF {
+    simple::function("service_of", vec![Utf8, Utf8], Utf8, |arguments| {
+        Ok(Arc::new(service::of_messages(as_string_array(&arguments[0])?, as_string_array(&arguments[1])?.iter())))
+    })
+}
+
+pub(super) fn services() -> ScalarUDF {
+    simple::function("services_of", vec![Utf8, map_type()], list_type(), |arguments| {
+        Ok(Arc::new(service::of_all_series(as_string_array(&arguments[0])?, &arguments[1])?))
+    })
+}

@@ -1,0 +1,198 @@
+//! Calls between services from rows of `trace_summaries`.
+//!
+//! A trace that has one row is counted by its shape alone, and each distinct shape is resolved once. The rows of any other
+//! trace are joined by their span ids, so a call is counted wherever and whenever its two ends were stored.
+use super::State;
+use super::calls::{Call, Calls};
+use arrow::array::ArrayRef;
+use datafusion::common::cast::{as_binary_array, as_string_array};
+use datafusion::common::{Result, exec_datafusion_err};
+use hashbrown::HashMap;
+use metlog_model::trace_summary::outline::{self, CLIENT, ERROR, SERVER};
+
+/// Rows are dealt out by trace, so that each bucket is sorted within the processor's cache.
+const BUCKETS: usize = 256;
+/// Ids are kept in blocks of this many, so that they are never copied to make room.
+const BLOCK_IDS: usize = 32 * 1024;
+
+/// A span. `Id` is its id, or within a shape the position of it.
+#[derive(Debug, Clone, Copy)]
+struct Span<Id> {
+    id: Id,
+    parent: Option<Id>,
+    service: u32,
+    flags: u8,
+}
+
+#[derive(Debug)]
+struct Shape {
+    spans: Vec<Span<u8>>,
+    /// How many ids a row of this shape has.
+    ids: usize,
+}
+
+#[derive(Debug)]
+struct Row {
+    trace: [u64; 2],
+    shape: u32,
+    /// Where its ids begin, counted over all blocks.
+    ids: u32,
+}
+
+impl Row {
+    fn ids<'b>(&self, blocks: &'b [Vec<[u8; 8]>]) -> &'b [[u8; 8]] {
+        &blocks[self.ids as usize / BLOCK_IDS][self.ids as usize % BLOCK_IDS..]
+    }
+}
+
+/// Summaries of any traces: 24 bytes a row and 8 bytes a span, besides the distinct shapes.
+#[derive(Debug, Default)]
+pub(super) struct Summaries {
+    buckets: Vec<Vec<Row>>,
+    blocks: Vec<Vec<[u8; 8]>>,
+    shapes: Vec<Shape>,
+    shape_numbers: HashMap<Vec<u8>, u32>,
+    services: HashMap<String, u32>,
+    shape_bytes: usize,
+}
+
+impl Summaries {
+    /// Adds a row; `None` if it is not one of the table.
+    pub(super) fn push(&mut self, trace: u128, shape: &[u8], ids: &[u8]) -> Option<()> {
+        let shape = self.shape_numbers.get(shape).copied().or_else(|| self.new_shape(shape))?;
+        let ids = ids.as_chunks().0.get(..self.shapes[shape as usize].ids)?;
+        self.buckets.resize_with(BUCKETS, Vec::new);
+        let trace = [(trace >> 64) as u64, trace as u64];
+        let mixed = (trace[0] ^ trace[1]).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56;
+        if self.blocks.last().is_none_or(|block| block.len() + ids.len() >= BLOCK_IDS) {
+            self.blocks.push(Vec::with_capacity(if self.blocks.is_empty() { 0 } else { BLOCK_IDS }));
+        }
+        let (block, full) = self.blocks.split_last_mut()?;
+        let first = u32::try_from(full.len() * BLOCK_IDS + block.len()).ok()?;
+        block.extend_from_slice(ids);
+        self.buckets[mixed as usize % BUCKETS].push(Row { trace, shape, ids: first });
+        Some(())
+    }
+
+    fn new_shape(&mut self, bytes: &[u8]) -> Option<u32> {
+        let mut shape = Shape { spans: Vec::new(), ids: 0 };
+        for node in outline::read(bytes)? {
+            let next = u32::try_from(self.services.len()).ok()?;
+            let service = *self.services.entry_ref(node.service).or_insert(next);
+            self.shape_bytes += if service == next { node.service.len() + 64 } else { 0 };
+            shape.ids = shape.ids.max(usize::from(node.id.max(node.parent.unwrap_or(0))) + 1);
+            shape.spans.push(Span { id: node.id, parent: node.parent, service, flags: node.flags });
+        }
+        let number = u32::try_from(self.shapes.len()).ok()?;
+        self.shape_bytes += bytes.len() + shape.spans.capacity() * size_of::<Span<u8>>() + 128;
+        self.shapes.push(shape);
+        self.shape_numbers.insert(bytes.to_vec(), number);
+        Some(number)
+    }
+}
+
+impl State for Summaries {
+    fn add(&mut self, values: &[ArrayRef]) -> Result<()> {
+        let misused = || exec_datafusion_err!("summary_calls takes trace_id, shape and span_ids of trace_summaries");
+        let [traces, shapes, ids] = values else { return Err(misused()) };
+        for row in as_string_array(traces)?.iter().zip(as_binary_array(shapes)?).zip(as_binary_array(ids)?) {
+            if let ((Some(trace), Some(shape)), Some(ids)) = row {
+                trace_number(trace).and_then(|trace| self.push(trace, shape, ids)).ok_or_else(misused)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn bytes(&self) -> usize {
+        let rows: usize = self.buckets.iter().map(|rows| (1 + rows.capacity()) * size_of::<Row>()).sum();
+        self.shape_bytes + rows + self.blocks.iter().map(|ids| ids.capacity() * 8).sum::<usize>()
+    }
+
+    fn written(self) -> Vec<u8> {
+        let (shapes, mut out) = (by_number(self.shape_numbers), Vec::new());
+        for bucket in self.buckets {
+            for row in &bucket {
+                let ids = &row.ids(&self.blocks)[..self.shapes[row.shape as usize].ids];
+                out.extend_from_slice(row.trace.map(u64::to_be_bytes).as_flattened());
+                for bytes in [shapes[row.shape as usize].as_slice(), ids.as_flattened()] {
+                    out.extend_from_slice(&(bytes.len() as u32).to_le_bytes());
+                    out.extend_from_slice(bytes);
+                }
+            }
+        }
+        out
+    }
+
+    fn read(&mut self, mut bytes: &[u8]) -> Option<()> {
+        fn sized<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
+            let length = u32::from_le_bytes(bytes.split_off(..4)?.try_into().ok()?);
+            bytes.split_off(..length as usize)
+        }
+        while !bytes.is_empty() {
+            let trace = u128::from_be_bytes(bytes.split_off(..16)?.try_into().ok()?);
+            self.push(trace, sized(&mut bytes)?, sized(&mut bytes)?)?;
+        }
+        Some(())
+    }
+
+    fn calls(self) -> Calls {
+        let (mut counted, mut spans) = (HashMap::new(), Vec::new());
+        let mut whole_traces = vec![0; self.shapes.len()];
+        for mut rows in self.buckets {
+            rows.sort_unstable_by_key(|row| row.trace);
+            for rows in rows.chunk_by(|a, b| a.trace == b.trace) {
+                if let [only] = rows {
+                    whole_traces[only.shape as usize] += 1;
+                    continue;
+                }
+                spans.clear();
+                for row in rows {
+                    let id = |at: u8| u64::from_ne_bytes(row.ids(&self.blocks)[usize::from(at)]);
+                    let with_ids = |of: &Span<u8>| Span {
+                        id: id(of.id),
+                        parent: of.parent.map(id),
+                        service: of.service,
+                        flags: of.flags,
+                    };
+                    spans.extend(self.shapes[row.shape as usize].spans.iter().map(with_ids));
+                }
+                count(&mut spans, 1, &mut counted);
+            }
+        }
+        for (mut shape, traces) in self.shapes.into_iter().zip(whole_traces).filter(|(_, traces)| *traces > 0) {
+            count(&mut shape.spans, traces, &mut counted);
+        }
+        super::calls::named(counted, &by_number(self.services))
+    }
+}
+
+/// Without a branch for each digit, unlike `from_str_radix`: those of random ids cannot be predicted.
+fn trace_number(hex: &str) -> Option<u128> {
+    let (high, low) = hex.split_at_checked(16).filter(|(_, low)| low.len() == 16)?;
+    let is_hex = hex.bytes().fold(true, |is_hex, digit| is_hex & digit.is_ascii_hexdigit());
+    is_hex.then(|| u128::from(outline::id_number(high)) << 64 | u128::from(outline::id_number(low)))
+}
+
+fn by_number<T>(numbered: HashMap<T, u32>) -> Vec<T> {
+    let mut items: Vec<(T, u32)> = numbered.into_iter().collect();
+    items.sort_unstable_by_key(|(_, number)| *number);
+    items.into_iter().map(|(item, _)| item).collect()
+}
+
+/// Counts the calls within one trace, `times` over.
+fn count<Id: Ord + Copy>(spans: &mut [Span<Id>], times: u64, counted: &mut HashMap<(u32, u32), Call>) {
+    // Of spans that share an id, the first is the parent of that id's children, and a client is last.
+    spans.sort_unstable_by_key(|span| (span.id, span.flags & CLIENT));
+    let spans = &*spans;
+    let find = |id: Id| spans.get(spans.partition_point(|span| span.id < id)).filter(|span| span.id == id);
+    for same in spans.chunk_by(|a, b| a.id == b.id) {
+        for span in same {
+            let client = same.last().filter(|last| span.flags & SERVER != 0 && last.flags & CLIENT != 0);
+            if let Some(caller) = client.or_else(|| find(span.parent.filter(|parent| *parent != span.id)?)) {
+                let call = counted.entry((caller.service, span.service)).or_default();
+                call.count += times;
+                call.errors += if span.flags & ERROR != 0 { times } else { 0 };
+            }
+        }
+    }
+}

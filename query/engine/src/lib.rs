@@ -1,0 +1,41 @@
+//! The engine: SQL over hot and stored rows.
+//!
+//! An [`Engine`] plans a query against one snapshot: the rows that a running listener still holds ([`Hot`]), those of
+//! its [`peers`], and the warehouse's objects. A [`Pool`] runs engines in separate processes ([`run_worker`]), which
+//! [`api`] exposes over HTTP. [`output`] serialises results.
+//!
+//! Each module imports only those after it: `api`, `worker`, `engine`, `plan`, `scan`, `functions`, `trace`,
+//! `output`. Permissions, filters and errors are in `metlog-read`.
+//!
+//! **Invariants.** Read-only. Only the given object store is ever opened: no file, environment variable or URL named in
+//! a query. Each query is bounded in time, rows and memory.
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+pub mod api;
+mod engine;
+mod functions;
+pub mod output;
+mod plan;
+mod scan;
+#[cfg(test)]
+mod tests;
+pub mod trace;
+mod worker;
+
+use metlog_read::{error, exception, filter, permissions, service};
+
+pub use engine::condition::Condition;
+pub use engine::result::ResultRows;
+pub use engine::{Config, Engine};
+pub use metlog_model::hot::{ColdSegment, Decoder, HotRows};
+pub use metlog_read::{Error, ErrorKind, Hot, Permissions};
+pub use output::Batches;
+pub use plan::prepare::SQL_BYTES_MAX;
+pub use plan::statistics::Scanned;
+pub use scan::peers;
+pub use scan::series::SeriesScan;
+pub use scan::snapshot::SERIES;
+pub use scan::store::cache::ObjectCache;
+pub use scan::text_condition::{TextCondition, Values};
+pub use worker::{Evaluator, Task, run_worker_with};
+pub use worker::{Launch, Opened, Pool, PoolConfig, Query, StoreOptions, Streamed, memory_within, run_worker};

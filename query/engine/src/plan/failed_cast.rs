@@ -1,0 +1,190 @@
+//! Adds the key of an offending row to the error of a failed cast.
+//!
+//! By the time a cast fails, the key columns have usually been projected away. So the cast's operand is traced back to
+//! its table, and a second query looks for a row with the reported value. It reuses the table scans of the first one,
+//! and therefore its snapshot and its permissions.
+use crate::error::Error;
+use crate::error::{message, predicate};
+use arrow::datatypes::DataType;
+use arrow::util::display::array_value_to_string;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::error::{DataFusionError, Result};
+use datafusion::execution::session_state::SessionState;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::functions::expr_fn::{btrim, lower};
+use datafusion::logical_expr::utils::{conjunction, split_conjunction};
+use datafusion::logical_expr::{Cast, Expr, LogicalPlan, LogicalPlanBuilder, cast, ident, lit, try_cast};
+use datafusion::physical_plan::collect;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::{StreamExt, stream};
+use metlog_model::sql;
+use metlog_model::table::Table;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+/// How long the search may delay the error.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(5);
+/// Limits the number of casts that are traced, and of lookups that are run.
+const LOOKUPS_MAX: usize = 16;
+/// Limits the size of a traced condition, which can double with each subquery.
+const NODES_MAX: usize = 200;
+
+/// What the search needs of the original query.
+pub(crate) struct RowSearch {
+    pub(crate) state: SessionState,
+    pub(crate) plan: LogicalPlan,
+    pub(crate) context: Arc<TaskContext>,
+    /// The query's deadline.
+    pub(crate) until: Instant,
+}
+
+impl RowSearch {
+    /// Passes `rows` through, and searches only if they end in a failed cast.
+    pub(crate) fn watch(self, rows: SendableRecordBatchStream) -> SendableRecordBatchStream {
+        let schema = rows.schema();
+        let watched = stream::unfold(Some((Box::new(self), rows)), |running| async {
+            let (search, mut rows) = running?;
+            match rows.next().await? {
+                Ok(batch) => Some((Ok(batch), Some((search, rows)))),
+                Err(error) => {
+                    // Releases the query's memory for the search.
+                    drop(rows);
+                    Some((Err(Box::pin(search.explain(error)).await), None))
+                }
+            }
+        });
+        Box::pin(RecordBatchStreamAdapter::new(schema, watched.fuse()))
+    }
+
+    async fn explain(&self, error: DataFusionError) -> DataFusionError {
+        let Some(value) = reported_value(&error) else { return error };
+        // The search must not turn the error into a timeout.
+        let time = SEARCH_TIME_MAX.min(self.until.saturating_duration_since(Instant::now()) / 2);
+        let Ok(Some(row)) = timeout(time, self.find(&value)).await else { return error };
+        let error = Error::from(error);
+        DataFusionError::External(Box::new(Error { message: format!("{}; found in {row}", error.message), ..error }))
+    }
+
+    async fn find(&self, value: &str) -> Option<String> {
+        for (table, lookup) in self.lookups(value).ok()? {
+            if let Some(key) = self.first_key(&lookup).await {
+                return Some(format!("{} where {key}", table.name()));
+            }
+        }
+        None
+    }
+
+    /// One query per cast and source table, for the key of a row where that cast fails on `value`.
+    fn lookups(&self, value: &str) -> Result<Vec<(Table, LogicalPlan)>> {
+        // The analyzer inserts the implicit casts.
+        let plan =
+            self.state.analyzer().execute_and_check(self.plan.clone(), self.state.config_options(), |_, _| ())?;
+        let (mut lookups, mut traced) = (Vec::new(), 0);
+        plan.apply_with_subqueries(|node| {
+            node.apply_expressions(|root| {
+                root.apply(|expr| {
+                    if let Expr::Cast(failed) = expr
+                        && expr.any_column_refs()
+                    {
+                        traced += 1;
+                        let mut conditions = vec![fails_on(failed, value)];
+                        conditions.extend(filters(node, expr));
+                        for input in node.inputs() {
+                            trace(input, expr, &conditions, &mut lookups);
+                        }
+                    }
+                    Ok(if traced < LOOKUPS_MAX { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
+                })
+            })
+        })?;
+        Ok(lookups)
+    }
+
+    /// The first row of a lookup, as an SQL condition.
+    async fn first_key(&self, lookup: &LogicalPlan) -> Option<String> {
+        let plan = self.state.create_physical_plan(lookup).await.ok()?;
+        let batches = collect(plan, Arc::clone(&self.context)).await.ok()?;
+        let row = batches.iter().find(|batch| batch.num_rows() > 0)?;
+        let terms = row.schema_ref().fields().iter().zip(row.columns()).map(|(field, column)| {
+            let value = message::shortened(&array_value_to_string(column, 0).ok()?);
+            let literal = if field.data_type().is_numeric() { value } else { sql::string(&value) };
+            Some(format!("{} = {literal}", field.name()))
+        });
+        Some(terms.collect::<Option<Vec<_>>>()?.join(" and "))
+    }
+}
+
+fn reported_value(error: &DataFusionError) -> Option<String> {
+    let root = message::root_of(error);
+    let recovered = predicate::recover(root);
+    let text = recovered.as_ref().unwrap_or(root).message();
+    let unparsed = || text.split_once("Error parsing timestamp from '")?.1.rsplit_once("': ");
+    message::failed_cast(&text).or_else(unparsed).map(|(value, _)| value.to_owned())
+}
+
+fn fails_on(failed: &Cast, value: &str) -> Expr {
+    let (operand, target) = (failed.expr.as_ref(), failed.field.data_type());
+    let text = cast(operand.clone(), DataType::Utf8);
+    // Arrow normalises a would-be boolean before it reports it.
+    let text = if *target == DataType::Boolean { lower(btrim(vec![text])) } else { text };
+    text.eq(lit(value)).and(try_cast(operand.clone(), target.clone()).is_null())
+}
+
+/// The node's WHERE conditions, except those that depend on the failed cast or on another query.
+fn filters(node: &LogicalPlan, failed: &Expr) -> Vec<Expr> {
+    let LogicalPlan::Filter(filter) = node else { return Vec::new() };
+    let is_unusable = |expr: &Expr| {
+        use Expr::{Exists, InSubquery, OuterReferenceColumn, ScalarSubquery};
+        Ok(expr == failed || matches!(expr, Exists(_) | InSubquery(_) | ScalarSubquery(_) | OuterReferenceColumn(..)))
+    };
+    let terms = split_conjunction(&filter.predicate).into_iter();
+    terms.filter(|term| matches!(term.exists(is_unusable), Ok(false))).cloned().collect()
+}
+
+/// Follows conditions on the output of `node` down to table scans. The first condition is essential; the others only
+/// narrow the search, and are dropped if they cannot follow.
+fn trace(node: &LogicalPlan, failed: &Expr, conditions: &[Expr], lookups: &mut Vec<(Table, LogicalPlan)>) {
+    let applies = |expr: &&Expr| expr.column_refs().iter().all(|column| node.schema().has_column(column));
+    let Some(essential) = conditions.first().filter(applies).filter(|_| lookups.len() < LOOKUPS_MAX) else { return };
+    let others: Vec<Expr> = conditions[1..].iter().filter(applies).cloned().chain(filters(node, failed)).collect();
+    if let LogicalPlan::TableScan(scan) = node
+        && let Some(table) = Table::from_name(scan.table_name.table())
+    {
+        let condition = conjunction(others).unwrap_or(lit(true)).and(essential.clone());
+        lookups.extend(lookup(node, table, condition).ok().map(|plan| (table, plan)));
+        return;
+    }
+    for input in node.inputs() {
+        let Some(essential) = on_input(essential, node, input) else { continue };
+        let mut below = vec![essential];
+        below.extend(others.iter().filter_map(|other| on_input(other, node, input)));
+        trace(input, failed, &below, lookups);
+    }
+}
+
+/// Rewrites a condition on the output of `node` in terms of one of its inputs; `None` if it becomes too large.
+fn on_input(condition: &Expr, node: &LogicalPlan, input: &LogicalPlan) -> Option<Expr> {
+    let rewritten = condition.clone().transform_up(|expr| {
+        let Expr::Column(column) = &expr else { return Ok(Transformed::no(expr)) };
+        let at = node.schema().index_of_column(column)?;
+        let source = match node {
+            LogicalPlan::Projection(projection) => projection.expr.get(at).cloned(),
+            LogicalPlan::Aggregate(aggregate) => aggregate.group_expr.get(at).cloned(),
+            LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) => input.schema().iter().nth(at).map(Expr::from),
+            _ => None,
+        };
+        Ok(Transformed::yes(source.map_or(expr, Expr::unalias)))
+    });
+    let (rewritten, mut nodes) = (rewritten.ok()?.data, 0);
+    let is_too_large = rewritten.exists(|_| {
+        nodes += 1;
+        Ok(nodes > NODES_MAX)
+    });
+    (!is_too_large.ok()?).then_some(rewritten)
+}
+
+fn lookup(scan: &LogicalPlan, table: Table, condition: Expr) -> Result<LogicalPlan> {
+    let key = table.definition().key.iter().map(|name| ident(*name));
+    LogicalPlanBuilder::from(scan.clone()).filter(condition)?.project(key)?.limit(0, Some(1))?.build()
+}

@@ -1,0 +1,329 @@
+//! `order by timestamp desc limit n` without reading, or even listing, the older hours.
+//!
+//! The sort's input is replaced by a node that runs the same sort over one [window](HourWindow) of stored hours after
+//! another, newest first and each as long as the rate of matches so far suggests. It stops once `n` rows are newer than
+//! all that is left. The windows cover all time, so where they are cut affects only the cost.
+use crate::scan::forward::forward_scan;
+use crate::scan::partition::{HourWindow, Hours, Pruning};
+use crate::scan::snapshot::Sources;
+use crate::scan::time_range::Times;
+use crate::scan::unpartitioned::file_schema;
+use crate::scan::{trace_index, wanted};
+use arrow::array::{AsArray, RecordBatch};
+use arrow::datatypes::{SchemaRef, TimestampMicrosecondType};
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::{Column, internal_datafusion_err};
+use datafusion::datasource::provider_as_source;
+use datafusion::error::Result;
+use datafusion::execution::session_state::SessionState;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::expr_rewriter::unnormalize_cols;
+use datafusion::logical_expr::{Expr, LogicalPlan, Sort, TableScan, TableType};
+use datafusion::physical_expr::{EquivalenceProperties, Partitioning, PhysicalExpr};
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions, execute_stream,
+};
+use futures::future::try_join_all;
+use futures::{TryStreamExt, stream};
+use metlog_model::table::Table;
+use metlog_model::time::{HOUR, Hour};
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// With a higher limit, sorting twice costs more than the hours that may be skipped.
+const LIMIT_MAX: usize = 100_000;
+
+/// The newest days, whose hours are listed so that the first windows are not empty.
+const DAYS_BY_HOUR: usize = 2;
+
+/// Since matches may come in bursts, a window has at most this many times the hours of all before it, or else
+/// [`SHORT_HOURS`].
+const GROWTH_MAX: usize = 4;
+const SHORT_HOURS: usize = 32;
+
+/// Rewrites the sorts of an optimised plan that want the newest rows of a table.
+///
+/// # Errors
+/// Only if DataFusion rejects a rebuilt node, which would be a defect.
+pub(crate) fn apply(plan: LogicalPlan, state: &SessionState, sources: &Arc<Sources>) -> Result<LogicalPlan> {
+    let rewritten = plan.transform_down(|node| {
+        let sort = match &node {
+            // EXPLAIN shows one plan, and a recursive query may call its own rows by the name of a table.
+            LogicalPlan::Explain(_) | LogicalPlan::Analyze(_) | LogicalPlan::RecursiveQuery(_) => {
+                return Ok(Transformed::new(node, false, TreeNodeRecursion::Jump));
+            }
+            LogicalPlan::Sort(sort) => sort,
+            _ => return Ok(Transformed::no(node)),
+        };
+        let Some(newest) = NewestRows::of(sort, state, sources) else { return Ok(Transformed::no(node)) };
+        let scan = TableScan {
+            table_name: newest.table.name().into(),
+            source: provider_as_source(Arc::new(newest)),
+            projection: None,
+            projected_schema: Arc::clone(sort.input.schema()),
+            filters: Vec::new(),
+            fetch: None,
+            statistics_requests: Default::default(),
+        };
+        let sort = Sort { input: Arc::new(LogicalPlan::TableScan(scan)), ..sort.clone() };
+        Ok(Transformed::new(LogicalPlan::Sort(sort), true, TreeNodeRecursion::Jump))
+    });
+    rewritten.map(|rewritten| rewritten.data)
+}
+
+/// The scan that a column comes from unchanged, with its name there, if every node in between treats each row by itself.
+fn origin<'p>(plan: &'p LogicalPlan, column: &Column) -> Option<(&'p TableScan, String)> {
+    let at = plan.schema().maybe_index_of_column(column)?;
+    let mut has_subquery = false;
+    let visit = |_: &LogicalPlan| {
+        has_subquery = true;
+        Ok(TreeNodeRecursion::Stop)
+    };
+    plan.apply_subqueries(visit).ok()?;
+    match plan {
+        _ if has_subquery => None,
+        LogicalPlan::TableScan(scan) => Some((scan, column.name.clone())),
+        LogicalPlan::Filter(filter) => origin(&filter.input, column),
+        LogicalPlan::SubqueryAlias(alias) => origin(&alias.input, &alias.input.schema().qualified_field(at).into()),
+        LogicalPlan::Projection(projection) => {
+            origin(&projection.input, projection.expr[at].clone().unalias().try_as_col()?)
+        }
+        _ => None,
+    }
+}
+
+/// Some rows of a sort's input, among them all that the sort keeps.
+#[derive(Debug, Clone)]
+struct NewestRows {
+    sort: Sort,
+    limit: usize,
+    table: Table,
+    filters: Vec<Expr>,
+    /// The place of the time among the sort's columns.
+    time: usize,
+    state: Arc<SessionState>,
+    sources: Arc<Sources>,
+}
+
+impl NewestRows {
+    fn of(sort: &Sort, state: &SessionState, sources: &Arc<Sources>) -> Option<NewestRows> {
+        let limit = sort.fetch.filter(|limit| *limit <= LIMIT_MAX)?;
+        let column = sort.expr.first().filter(|key| !key.asc)?.expr.try_as_col()?;
+        let (scan, name) = origin(&sort.input, column)?;
+        let table = Table::from_name(scan.table_name.table())?;
+        let filters = unnormalize_cols(scan.filters.iter().cloned());
+        // The trace index finds fewer objects than any window.
+        if name != table.definition().time || scan.fetch.is_some() || trace_index::wanted(&filters).is_some() {
+            return None;
+        }
+        let time = sort.input.schema().maybe_index_of_column(column)?;
+        let (state, sources) = (Arc::new(state.clone()), Arc::clone(sources));
+        Some(NewestRows { sort: sort.clone(), limit, table, filters, time, state, sources })
+    }
+
+    async fn windows(&self) -> Result<Windows> {
+        let (_, warehouse) = self.sources.get().await?;
+        let pruning = Pruning::new(self.state.as_ref(), file_schema(self.table).table_schema(), &self.filters);
+        let mut periods = warehouse.days(self.table, &pruning).await?;
+        let newest = periods.split_off(periods.len().saturating_sub(DAYS_BY_HOUR));
+        periods
+            .extend(try_join_all(newest.iter().map(|day| warehouse.hours(self.table, *day, &pruning))).await?.concat());
+        let allowed = Times::of(self.table.definition().time, &self.filters).range();
+        let end = allowed.map_or(i64::MAX, |(_, last)| last).min(chrono::Utc::now().timestamp_micros());
+        let is_search = !wanted::clauses(&self.filters).is_empty();
+        Ok(Windows { unread: periods, hours_read: 0, from: None, end, is_search })
+    }
+
+    async fn plan(&self, window: HourWindow) -> Result<Plan> {
+        let mut state = SessionState::clone(&self.state);
+        state.config_mut().set_extension(Arc::new(window));
+        state.query_planner().create_physical_plan(&LogicalPlan::Sort(self.sort.clone()), &state).await
+    }
+}
+
+/// Cuts all time into windows, newest first.
+#[derive(Debug, Clone)]
+struct Windows {
+    /// The stored periods that no window has had, oldest first.
+    unread: Vec<Hours>,
+    hours_read: usize,
+    /// Where the last window starts.
+    from: Option<Hour>,
+    /// The latest time at which rows are expected.
+    end: i64,
+    /// True if rows must have some value, which indexes can look up.
+    is_search: bool,
+}
+
+impl Windows {
+    /// The next window, which has at least this many stored hours, or all that are left.
+    fn next(&mut self, hours: usize) -> HourWindow {
+        let (before, wanted) = (self.from, self.hours_read + hours);
+        while self.hours_read < wanted
+            && let Some(period) = self.unread.pop()
+        {
+            (self.from, self.hours_read) = (Some(period.first), self.hours_read + period.iter().count());
+        }
+        self.from = self.from.filter(|_| !self.unread.is_empty());
+        HourWindow { from: self.from, before }
+    }
+
+    /// The next window, unless rows with these times are enough. Each window costs a plan and a round of requests.
+    fn after(&mut self, times: &[i64], limit: usize) -> Option<HourWindow> {
+        let start = self.from?.start();
+        let found = times.iter().filter(|at| **at >= start).count();
+        let missing = limit.checked_sub(found).filter(|missing| *missing > 0)?;
+        // The newest hour may just have begun.
+        let hours_seen = (self.end.saturating_sub(start) as f64 / HOUR as f64).min(self.hours_read as f64);
+        let hours = match found {
+            // A value that was not found is probably rare. Other rows, such as a logger's, may have ended recently.
+            0 if !self.is_search => GROWTH_MAX * (self.hours_read - 1),
+            _ => (hours_seen * missing as f64 / found.max(1) as f64).ceil() as usize,
+        };
+        Some(self.next(hours.clamp(self.hours_read, SHORT_HOURS.max(GROWTH_MAX * self.hours_read))))
+    }
+}
+
+impl TableProvider for NewestRows {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(self.sort.input.schema().inner())
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Temporary
+    }
+
+    forward_scan!(NewestRows::plan_scan);
+}
+
+impl NewestRows {
+    async fn plan_scan(&self, _: &dyn Session, _: Option<&Vec<usize>>, _: &[Expr], _: Option<usize>) -> Result<Plan> {
+        let mut windows = self.windows().await?;
+        // Planned now, so that a mistake in the query or a failing store is known before the result starts.
+        let first = self.plan(windows.next(1)).await?;
+        let properties = Arc::new(PlanProperties::new(
+            EquivalenceProperties::new(first.schema()),
+            Partitioning::UnknownPartitioning(1),
+            EmissionType::Incremental,
+            Boundedness::Bounded,
+        ));
+        let plans = Arc::new(Mutex::new(vec![first]));
+        Ok(Arc::new(NewestFirstExec { rows: Arc::new(self.clone()), windows, plans, properties }))
+    }
+}
+
+/// Returns the newest rows of each window until there are enough.
+#[derive(Debug, Clone)]
+pub(crate) struct NewestFirstExec {
+    rows: Arc<NewestRows>,
+    /// Those after the first.
+    windows: Windows,
+    plans: Arc<Mutex<Vec<Plan>>>,
+    properties: Arc<PlanProperties>,
+}
+
+impl NewestFirstExec {
+    /// The plans of the windows that have been reached.
+    pub(crate) fn plans(&self) -> Vec<Plan> {
+        self.plans.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
+struct Progress {
+    node: NewestFirstExec,
+    context: Arc<TaskContext>,
+    rows: SendableRecordBatchStream,
+    /// Those of the rows returned so far. Hot rows come with the first window, but may be of any age.
+    times: Vec<i64>,
+}
+
+impl Progress {
+    async fn advance(mut self) -> Result<Option<(RecordBatch, Progress)>> {
+        loop {
+            if let Some(batch) = self.rows.try_next().await? {
+                let times = batch.column(self.node.rows.time).as_primitive_opt::<TimestampMicrosecondType>();
+                self.times.extend(times.ok_or_else(|| internal_datafusion_err!("unexpected time type"))?.values());
+                return Ok(Some((batch, self)));
+            }
+            let Some(window) = self.node.windows.after(&self.times, self.node.rows.limit) else { return Ok(None) };
+            let plan = self.node.rows.plan(window).await?;
+            self.node.plans.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::clone(&plan));
+            self.rows = execute_stream(plan, Arc::clone(&self.context))?;
+        }
+    }
+}
+
+impl DisplayAs for NewestFirstExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for NewestFirstExec {
+    fn name(&self) -> &str {
+        "NewestFirstExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        Vec::new()
+    }
+
+    fn replace_children(self: Arc<Self>, _: Vec<Plan>, _: ReplaceChildrenOptions) -> Result<Plan> {
+        Ok(self)
+    }
+
+    fn with_new_children(self: Arc<Self>, _: Vec<Plan>) -> Result<Plan> {
+        Ok(self)
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn execute(&self, _: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let rows = execute_stream(self.plans().swap_remove(0), Arc::clone(&context))?;
+        let progress = Progress { node: self.clone(), context, rows, times: Vec::new() };
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream::try_unfold(progress, Progress::advance))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The hours of the windows after the first, given its minutes so far, and its rows for a limit of 100. No other
+    /// window has any.
+    fn lengths(minutes: i64, found: usize, is_search: bool) -> Vec<i64> {
+        let (unread, start) = ((0..=1_000).map(|hour| Hours::of_object(Hour(hour))).collect(), Hour(1_000).start());
+        let mut windows = Windows { unread, hours_read: 0, from: None, end: start + minutes * HOUR / 60, is_search };
+        assert_eq!(windows.next(1), HourWindow { from: Some(Hour(1_000)), before: None });
+        let length = |window: HourWindow| window.before.unwrap().0 - window.from.map_or(0, |from| from.0);
+        std::iter::from_fn(|| windows.after(&vec![start; found], 100)).map(length).collect()
+    }
+
+    #[test]
+    fn a_window_is_as_long_as_the_rate_of_matches_suggests() {
+        assert_eq!(lengths(30, 100, false), [0; 0]);
+        assert_eq!([50, 10, 1].map(|found| lengths(30, found, false)[0]), [1, 5, 32]);
+        // The hour has just begun, lies in the future, or ended long ago.
+        assert_eq!([1, -600, 6_000].map(|minutes| lengths(minutes, 10, false)[0]), [1, 1, 9]);
+    }
+
+    #[test]
+    fn without_matches_windows_grow_in_bounded_steps() {
+        assert_eq!(lengths(30, 0, false), [1, 4, 20, 100, 500, 375]);
+        assert_eq!(lengths(30, 0, true), [32, 132, 660, 176]);
+    }
+}

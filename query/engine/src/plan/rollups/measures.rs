@@ -1,0 +1,84 @@
+//! Which aggregates of rows follow from a rollup, and how.
+use super::uniform::is_uniform;
+use super::{TIME, column_name};
+use crate::plan::corrections::WIDE;
+use arrow::datatypes::DataType;
+use datafusion::functions_aggregate::sum::sum_udaf;
+use datafusion::logical_expr::expr::AggregateFunction;
+use datafusion::logical_expr::{Expr, cast, ident, lit, when};
+use metlog_catalog::rollup::{Combine, MEASURES, ROWS, Resolution};
+
+/// Collects the aggregates of a rollup that a query needs.
+pub(super) struct Outputs {
+    resolution: Resolution,
+    pub(super) aggregates: Vec<Expr>,
+}
+
+impl Outputs {
+    pub(super) fn new(resolution: Resolution) -> Outputs {
+        Outputs { resolution, aggregates: Vec::new() }
+    }
+
+    /// The value of an aggregate of rows, in terms of [`Outputs::aggregates`]; `None` if the rollup cannot give it.
+    pub(super) fn value_of(&mut self, expr: &Expr) -> Option<Expr> {
+        let Expr::AggregateFunction(call) = expr else { return None };
+        let ([argument], params) = (call.params.args.as_slice(), &call.params) else { return None };
+        if !params.order_by.is_empty() || !params.filter.iter().all(|filter| is_uniform(filter, self.resolution)) {
+            return None;
+        }
+        let function = call.func.name();
+        let ignores_duplicates =
+            matches!(function, "min" | "max") || (params.distinct && matches!(function, "count" | "array_agg"));
+        if ignores_duplicates && is_uniform(argument, self.resolution) {
+            return Some(self.add(call.clone(), argument.clone()));
+        }
+        let sum = || AggregateFunction { func: sum_udaf(), params: params.clone() };
+        // A sum of integers is computed in decimals, against overflow.
+        let column = match argument {
+            Expr::Cast(cast) if function == "sum" && *cast.field.data_type() == WIDE => column_name(&cast.expr),
+            other => column_name(other),
+        };
+        let combine = match (function, column) {
+            _ if params.distinct => return None,
+            ("sum", Some("samples")) | ("max", Some(TIME)) => return Some(self.add(call.clone(), argument.clone())),
+            ("sketch_merge", Some("sketch")) if self.resolution == Resolution::Hour => {
+                return Some(self.add(call.clone(), argument.clone()));
+            }
+            ("avg", _) => {
+                let (total, count) = (stored(argument, Combine::Sum)?, stored(argument, Combine::Count)?);
+                return Some(self.add(sum(), total) / self.add(sum(), count));
+            }
+            ("count", _) => {
+                let is_every_row = argument.as_literal().is_some_and(|constant| !constant.is_null());
+                let counts = if is_every_row { ident(ROWS.name) } else { stored(argument, Combine::Count)? };
+                let count = self.add(sum(), cast(counts, DataType::Int64));
+                return when(count.clone().is_not_null(), count).otherwise(lit(0_i64)).ok();
+            }
+            ("sum", _) => Combine::Sum,
+            ("min", _) => Combine::Min,
+            ("max", _) => Combine::Max,
+            _ => return None,
+        };
+        Some(self.add(call.clone(), stored(argument, combine)?))
+    }
+
+    /// Adds the call with another argument, and returns its column.
+    fn add(&mut self, mut call: AggregateFunction, argument: Expr) -> Expr {
+        call.params.args = vec![argument];
+        let name = format!("aggregate{}", self.aggregates.len());
+        self.aggregates.push(Expr::AggregateFunction(call).alias(&name));
+        ident(name)
+    }
+}
+
+/// Where a rollup has the values of an expression, combined in this way.
+fn stored(argument: &Expr, combine: Combine) -> Option<Expr> {
+    if let Expr::ScalarFunction(call) = argument
+        && let ("get_field", [map, key]) = (call.name(), call.args.as_slice())
+        && column_name(map) == Some("percentiles")
+    {
+        return (Combine::of_percentile(key.as_literal()?.try_as_str()??) == combine).then(|| argument.clone());
+    }
+    let source = column_name(argument)?;
+    MEASURES.iter().find(|it| it.source == source && it.combine == combine).map(|it| ident(it.name))
+}

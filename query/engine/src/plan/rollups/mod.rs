@@ -1,0 +1,147 @@
+//! Aggregates of `metrics` read rollups instead of rows, where that gives the same result.
+//!
+//! That takes two things: no filter or group may tell apart the rows that a rollup combines ([`uniform`]), and each
+//! aggregate must follow from what the rollup holds ([`measures`]). Any other query is left as it is.
+mod measures;
+mod uniform;
+
+use crate::permissions::Permissions;
+use crate::scan::restricted::Filtered;
+use crate::scan::rollups::Rollups;
+use crate::scan::snapshot::Sources;
+use crate::scan::time_range;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::datasource::provider_as_source;
+use datafusion::error::Result;
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::expr_rewriter::unnormalize_cols;
+use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
+use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, LogicalPlanBuilder, TableType, ident};
+use measures::Outputs;
+use metlog_catalog::rollup::Resolution;
+use metlog_model::table::Table;
+use std::sync::Arc;
+use uniform::is_uniform;
+
+const TIME: &str = "timestamp";
+/// Nodes that inlining may add to an expression. Nested projections could otherwise multiply them.
+const INLINED_NODES_MAX: usize = 1_000;
+
+/// Rewrites the aggregates of an optimised plan.
+///
+/// # Errors
+/// Only if DataFusion rejects a rebuilt node, which would be a defect.
+pub(crate) fn apply(
+    plan: LogicalPlan,
+    state: &SessionState,
+    sources: &Arc<Sources>,
+    permissions: &Permissions,
+) -> Result<LogicalPlan> {
+    let rewritten = plan.transform_up(|node| {
+        let LogicalPlan::Aggregate(aggregate) = &node else { return Ok(Transformed::no(node)) };
+        let rewrite = |resolution| rewrite(aggregate, resolution, state, sources, permissions);
+        Ok(match [Resolution::Hour, Resolution::Minute].into_iter().find_map(rewrite) {
+            Some(plan) => Transformed::yes(plan),
+            None => Transformed::no(node),
+        })
+    });
+    rewritten.map(|rewritten| rewritten.data)
+}
+
+fn rewrite(
+    aggregate: &Aggregate,
+    resolution: Resolution,
+    state: &SessionState,
+    sources: &Arc<Sources>,
+    permissions: &Permissions,
+) -> Option<LogicalPlan> {
+    let input = Input::of(&aggregate.input)?;
+    let (groups, functions) = (input.inline_all(&aggregate.group_expr)?, input.inline_all(&aggregate.aggr_expr)?);
+    let (times, filters): (Vec<_>, Vec<_>) = input.filters.into_iter().partition(|it| time_range::is_exact(TIME, it));
+    if !groups.iter().chain(&filters).all(|expr| is_uniform(expr, resolution)) {
+        return None;
+    }
+    let mut outputs = Outputs::new(resolution);
+    let values = functions.iter().map(|function| outputs.value_of(function)).collect::<Option<Vec<_>>>()?;
+    let group_name = |at: usize| format!("group{at}");
+    let columns = (0..groups.len()).map(group_name).map(ident).chain(values).zip(aggregate.schema.iter());
+    let columns = columns.map(|(value, (table, field))| value.alias_qualified(table.cloned(), field.name()));
+    let groups = groups.into_iter().enumerate().map(|(at, group)| group.alias(group_name(at)));
+
+    let rollups = Arc::new(Rollups::new(resolution, Arc::clone(sources)));
+    let source = provider_as_source(Filtered::of(Table::Metrics, rollups, &Arc::new(permissions.clone()))?);
+    // The scan must have the time range, because it decides which rollups can be used.
+    let mut plan = LogicalPlanBuilder::scan_with_filters("metric_rollups", source, None, times).ok()?;
+    if let Some(filter) = conjunction(filters) {
+        plan = plan.filter(filter).ok()?;
+    }
+    let plan = plan.aggregate(groups, outputs.aggregates).ok()?.project(columns).ok()?.build().ok()?;
+    // The nodes above keep their schemas.
+    state.optimize(&plan).ok().filter(|plan| plan.schema().fields() == aggregate.schema.fields())
+}
+
+/// A plan that filters and projects `metrics`, in terms of the table's own columns.
+struct Input<'p> {
+    plan: &'p LogicalPlan,
+    columns: Vec<Expr>,
+    filters: Vec<Expr>,
+}
+
+impl<'p> Input<'p> {
+    fn of(plan: &'p LogicalPlan) -> Option<Input<'p>> {
+        let input = match plan {
+            LogicalPlan::TableScan(scan) => {
+                // A recursive query may call its own rows by the name of a table.
+                let is_table = scan.source.table_type() == TableType::Base;
+                if !is_table || scan.table_name.table() != Table::Metrics.name() || scan.fetch.is_some() {
+                    return None;
+                }
+                let columns = scan.projected_schema.fields().iter().map(|field| ident(field.name())).collect();
+                Input { plan, columns, filters: unnormalize_cols(scan.filters.iter().cloned()) }
+            }
+            LogicalPlan::Filter(filter) => {
+                let mut input = Input::of(&filter.input)?;
+                for condition in split_conjunction_owned(input.inline(&filter.predicate)?) {
+                    if !input.filters.contains(&condition) {
+                        input.filters.push(condition);
+                    }
+                }
+                input
+            }
+            LogicalPlan::Projection(projection) => {
+                let input = Input::of(&projection.input)?;
+                Input { columns: input.inline_all(&projection.expr)?, ..input }
+            }
+            LogicalPlan::SubqueryAlias(alias) => Input::of(&alias.input)?,
+            _ => return None,
+        };
+        Some(Input { plan, ..input })
+    }
+
+    fn inline_all(&self, exprs: &[Expr]) -> Option<Vec<Expr>> {
+        exprs.iter().map(|expr| self.inline(expr)).collect()
+    }
+
+    /// An expression over the plan's output as one over the table, without aliases.
+    fn inline(&self, expr: &Expr) -> Option<Expr> {
+        let mut nodes = 0;
+        let inlined = expr.clone().transform_up(|expr| match expr {
+            Expr::Alias(alias) => Ok(Transformed::yes(*alias.expr)),
+            Expr::Column(column) if nodes <= INLINED_NODES_MAX => {
+                let value = &self.columns[self.plan.schema().index_of_column(&column)?];
+                value.apply(|_| {
+                    nodes += 1;
+                    Ok(TreeNodeRecursion::Continue)
+                })?;
+                Ok(Transformed::yes(value.clone()))
+            }
+            other => Ok(Transformed::no(other)),
+        });
+        inlined.ok().filter(|_| nodes <= INLINED_NODES_MAX).map(|inlined| inlined.data)
+    }
+}
+
+/// The name of the column that an expression is.
+fn column_name(expr: &Expr) -> Option<&str> {
+    Some(&expr.try_as_col()?.name)
+}

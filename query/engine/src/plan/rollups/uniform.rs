@@ -1,0 +1,71 @@
+//! Which expressions have one value for all the rows that a row of a rollup combines.
+use super::{TIME, column_name};
+use arrow::datatypes::{DataType, IntervalMonthDayNano, TimeUnit};
+use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
+use metlog_catalog::rollup::{KEYS, Resolution};
+use metlog_model::table::PARTITION_COLUMNS;
+
+/// The units of `date_trunc` that are whole hours.
+const WHOLE_HOURS: [&str; 6] = ["hour", "day", "week", "month", "quarter", "year"];
+
+/// True if an expression depends only on a row's series and interval.
+pub(super) fn is_uniform(expr: &Expr, resolution: Resolution) -> bool {
+    let is_key = |name: &str| KEYS.contains(&name) || PARTITION_COLUMNS.iter().any(|(column, _)| *column == name);
+    let outcome = expr.apply(|expr| {
+        Ok(match expr {
+            _ if is_bucket(expr, resolution) => TreeNodeRecursion::Jump,
+            _ if expr.is_volatile_node() => TreeNodeRecursion::Stop,
+            Expr::Column(column) if !is_key(&column.name) => TreeNodeRecursion::Stop,
+            Expr::Exists(_)
+            | Expr::InSubquery(_)
+            | Expr::SetComparison(_)
+            | Expr::ScalarSubquery(_)
+            | Expr::OuterReferenceColumn(..)
+            | Expr::GroupingSet(_) => TreeNodeRecursion::Stop,
+            _ => TreeNodeRecursion::Continue,
+        })
+    });
+    outcome.is_ok_and(|outcome| outcome != TreeNodeRecursion::Stop)
+}
+
+/// True for a call that rounds the time down to a multiple of the resolution.
+fn is_bucket(expr: &Expr, resolution: Resolution) -> bool {
+    let Expr::ScalarFunction(call) = expr else { return false };
+    let [Expr::Literal(length, _), time] = call.args.as_slice() else { return false };
+    let is_multiple = match (call.name(), length) {
+        ("date_bin" | "time_bucket", ScalarValue::IntervalMonthDayNano(Some(length))) => {
+            length.nanoseconds % (resolution.micros() * 1_000) == 0
+        }
+        ("date_trunc", unit) => unit.try_as_str().flatten().map(str::to_lowercase).is_some_and(|unit| {
+            WHOLE_HOURS.contains(&unit.as_str()) || (unit == "minute" && resolution == Resolution::Minute)
+        }),
+        _ => false,
+    };
+    is_multiple && (is_time(time) || (resolution == Resolution::Hour && is_end_of_window(time)))
+}
+
+/// Sees through the casts that change neither a time nor its zone, whose hours may start at half past.
+fn uncast(expr: &Expr) -> &Expr {
+    let Expr::Cast(cast) = expr else { return expr };
+    match cast.field.data_type() {
+        DataType::Timestamp(TimeUnit::Microsecond | TimeUnit::Nanosecond, zone)
+            if matches!(zone.as_deref(), None | Some("UTC" | "+00:00")) =>
+        {
+            uncast(&cast.expr)
+        }
+        _ => expr,
+    }
+}
+
+fn is_time(expr: &Expr) -> bool {
+    column_name(uncast(expr)) == Some(TIME)
+}
+
+/// True for `timestamp - interval '1 microsecond'`, the last instant of a row's window.
+fn is_end_of_window(expr: &Expr) -> bool {
+    let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Minus, right }) = uncast(expr) else { return false };
+    let microsecond = ScalarValue::IntervalMonthDayNano(Some(IntervalMonthDayNano::new(0, 0, 1_000)));
+    is_time(left) && right.as_literal() == Some(&microsecond)
+}

@@ -1,0 +1,127 @@
+//! Rows that are not stored yet: the view that a plan reads them through ([`HotSnapshot`]),
+//! which is the same whether they are in this process or fetched from the server.
+mod lookup;
+pub(crate) mod plan;
+
+pub(crate) use lookup::Lookup;
+pub(crate) use metlog_read::hot::{Hot, chunk, decode_cold};
+
+use arrow::array::RecordBatch;
+use arrow::error::ArrowError;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use metlog_model::hot::{Decoder, HotRows};
+use metlog_model::table::{Table, TableMap};
+use std::sync::Arc;
+
+/// Rows of all tables.
+pub(crate) type TableRows = TableMap<Vec<RecordBatch>>;
+
+/// Where an engine gets hot rows from.
+pub(crate) trait Source: Send + Sync {
+    /// Takes a snapshot of the hot rows.
+    fn take(&self) -> BoxFuture<'_, Result<Arc<dyn HotSnapshot>, ArrowError>>;
+    /// One row per sender.
+    fn senders(&self) -> BoxFuture<'_, Result<RecordBatch, ArrowError>>;
+}
+
+/// A snapshot of the hot rows, to be read piece by piece.
+pub(crate) trait HotSnapshot: Send + Sync {
+    /// The listener that these rows belong to.
+    fn listener(&self) -> &str;
+    /// See [`HotRows::first_segment`].
+    fn first_segment(&self) -> u64;
+    /// The number of rows in each batch of a table.
+    fn batches(&self, table: Table) -> Vec<usize>;
+    /// How many segments are cold.
+    fn cold(&self) -> usize;
+    /// The given columns for a slice of a batch: between one and `rows_max` rows, starting at row `from`.
+    fn rows(&self, place: RowRange, columns: Arc<[usize]>) -> BoxFuture<'_, Result<RecordBatch, ArrowError>>;
+    /// See [`Lookup::apply`].
+    fn look_up(&self, lookup: Lookup) -> BoxFuture<'_, Result<Option<RecordBatch>, ArrowError>>;
+    /// All rows of a cold segment.
+    fn decode(&self, cold: usize) -> BoxFuture<'_, Result<TableRows, ArrowError>>;
+}
+
+/// A range of rows in a batch.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RowRange {
+    pub(crate) table: Table,
+    pub(crate) batch: usize,
+    pub(crate) from: usize,
+    pub(crate) rows_max: usize,
+}
+
+/// Hot rows in this process.
+pub(crate) struct LocalSource {
+    pub(crate) hot: Arc<dyn Hot>,
+    pub(crate) decoder: Decoder,
+}
+
+impl Source for LocalSource {
+    fn take(&self) -> BoxFuture<'_, Result<Arc<dyn HotSnapshot>, ArrowError>> {
+        async move {
+            let snapshot = LocalSnapshot { rows: self.hot.rows().await?, decoder: Arc::clone(&self.decoder) };
+            Ok(Arc::new(snapshot) as Arc<dyn HotSnapshot>)
+        }
+        .boxed()
+    }
+
+    fn senders(&self) -> BoxFuture<'_, Result<RecordBatch, ArrowError>> {
+        futures::future::ready(self.hot.senders()).boxed()
+    }
+}
+
+struct LocalSnapshot {
+    rows: HotRows,
+    decoder: Decoder,
+}
+
+impl HotSnapshot for LocalSnapshot {
+    fn listener(&self) -> &str {
+        &self.rows.listener
+    }
+
+    fn first_segment(&self) -> u64 {
+        self.rows.first_segment
+    }
+
+    fn batches(&self, table: Table) -> Vec<usize> {
+        self.rows.batches[table].iter().map(RecordBatch::num_rows).collect()
+    }
+
+    fn cold(&self) -> usize {
+        self.rows.cold.len()
+    }
+
+    fn rows(&self, place: RowRange, columns: Arc<[usize]>) -> BoxFuture<'_, Result<RecordBatch, ArrowError>> {
+        futures::future::ready(cut(&self.rows, place, &columns)).boxed()
+    }
+
+    fn look_up(&self, lookup: Lookup) -> BoxFuture<'_, Result<Option<RecordBatch>, ArrowError>> {
+        futures::future::ready(lookup.apply(&self.rows)).boxed()
+    }
+
+    fn decode(&self, cold: usize) -> BoxFuture<'_, Result<TableRows, ArrowError>> {
+        let segment = self.rows.cold.get(cold).cloned();
+        let decoder = Arc::clone(&self.decoder);
+        async move {
+            let segment = segment.ok_or_else(|| missing("segment"))?;
+            // Keep this off the threads that serve requests.
+            let decoded = tokio::task::spawn_blocking(move || decode_cold(&*segment, &decoder));
+            decoded.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))?
+        }
+        .boxed()
+    }
+}
+
+pub(crate) fn missing(what: &str) -> ArrowError {
+    ArrowError::InvalidArgumentError(format!("no such {what} among the hot rows"))
+}
+
+/// Slices rows from a batch.
+pub(crate) fn cut(rows: &HotRows, place: RowRange, columns: &[usize]) -> Result<RecordBatch, ArrowError> {
+    let batch = rows.batches[place.table].get(place.batch).ok_or_else(|| missing("batch"))?;
+    let left = batch.num_rows().checked_sub(place.from).ok_or_else(|| missing("row"))?;
+    batch.project(columns).map(|batch| batch.slice(place.from, left.min(place.rows_max)))
+}

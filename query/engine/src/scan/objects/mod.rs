@@ -1,0 +1,290 @@
+//! The plan node that reads stored objects.
+//!
+//! DataFusion's own scan opens one file at a time in each partition, copies its list of files at every step of
+//! planning, and stops at the first file that fails. This one leaves filters, projections and decoding to DataFusion,
+//! and takes over the rest: which objects are open ([`stream`]), and how their bytes are fetched ([`reader`]).
+//! Conditions on texts and maps are applied before DataFusion decodes anything ([`search`]).
+pub(crate) mod metrics;
+mod piece;
+pub(crate) mod reader;
+pub(crate) mod search;
+pub(crate) mod series;
+mod stream;
+
+use crate::functions::short_circuit::fallible::can_fail_physical;
+use crate::functions::short_circuit::lenient;
+use crate::scan::store::{Gaps, QueryStore};
+use crate::scan::wanted::Clause;
+use datafusion::common::config::{ConfigOptions, TableParquetOptions};
+use datafusion::common::tree_node::{TreeNodeIterator, TreeNodeRecursion};
+use datafusion::common::{Statistics, internal_datafusion_err};
+use datafusion::datasource::listing::PartitionedFile;
+use datafusion::datasource::physical_plan::parquet::ParquetAccessPlan;
+use datafusion::datasource::physical_plan::{FileGroup, FileScanConfig, FileScanConfigBuilder, ParquetSource};
+use datafusion::datasource::source::{DataSource, DataSourceExec, OpenArgs};
+use datafusion::datasource::table_schema::TableSchema;
+use datafusion::error::Result;
+use datafusion::execution::object_store::{ObjectStoreRegistry, ObjectStoreUrl};
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::projection::ProjectionExprs;
+use datafusion::physical_expr::utils::reassign_expr_columns;
+use datafusion::physical_expr::{EquivalenceProperties, Partitioning, PhysicalExpr};
+use datafusion::physical_plan::coop::cooperative;
+use datafusion::physical_plan::execution_plan::SchedulingType;
+use datafusion::physical_plan::filter_pushdown::{FilterPushdownPropagation, PushedDown};
+use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
+use datafusion::physical_plan::{DisplayFormatType, ExecutionPlan};
+use metlog_catalog::Side;
+use metlog_model::object_path::ObjectPath;
+use metrics::ScanMetrics;
+use object_store::{ObjectMeta, ObjectStore};
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+use stream::{ObjectStream, Queue};
+use url::Url;
+
+/// The only URL that plans use; see [`OnlyStore`].
+const URL: &str = "metlog://warehouse";
+
+/// Objects that `explain verbose` names.
+const NAMED_MAX: usize = 1_000;
+
+/// A stored object, shared by the listing and the scans that have it.
+pub(crate) type Object = Arc<metlog_catalog::Object>;
+
+/// An object's summary or rollup, if it has one that the query can read, as an object with the same partition and name.
+pub(crate) fn summary_of(object: &Object, summary: Option<&ObjectMeta>, gaps: &Gaps) -> Option<Object> {
+    let meta = summary.filter(|meta| gaps.sides.allows(&meta.location))?.clone();
+    Some(Arc::new(metlog_catalog::Object { path: object.path.clone(), meta, sides: Vec::new(), is_summary: true }))
+}
+
+/// What to read from objects, and how.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Reading {
+    /// Column indices; `None` means all.
+    pub(crate) projection: Option<Vec<usize>>,
+    /// The number of rows after which the scan may stop.
+    pub(crate) limit: Option<usize>,
+    /// Reads filter columns first, then only the matching parts of the others. This costs an extra request per
+    /// condition and large object, but decodes only ten of 131,072 rows for a trace.
+    pub(crate) filters_first: bool,
+    /// True if few rows are wanted, so that the page index is worth loading.
+    pub(crate) is_selective: bool,
+    /// What the filters require a row to contain.
+    pub(crate) wanted: Arc<[Clause]>,
+    /// The time column, and the first and last µs that the filters allow.
+    pub(crate) times: Option<(&'static str, (i64, i64))>,
+    /// The rows to read, for the objects of which not all are wanted.
+    pub(crate) rows: Arc<BTreeMap<ObjectPath, ParquetAccessPlan>>,
+    /// The time column, if the newest rows are wanted: they are read first, so that the others can be skipped.
+    pub(crate) newest_first_by: Option<&'static str>,
+    /// The only rows to return, in a scan that is not part of a query.
+    pub(crate) series: Option<Arc<series::SeriesFilter>>,
+}
+
+/// A scan of objects, in no particular order.
+#[derive(Debug, Clone)]
+pub(crate) struct ObjectScan {
+    /// Columns, filter and limit. It has no files.
+    config: FileScanConfig,
+    /// Further filters, on the table's columns: those on maps, which DataFusion's reader does not take, and those that can fail.
+    conditions: Vec<Arc<dyn PhysicalExpr>>,
+    reading: Reading,
+    store: Arc<QueryStore>,
+    listed: Arc<[Object]>,
+    /// Those of `listed` that this scan reads.
+    share: Range<usize>,
+    partitions: usize,
+    metrics: Arc<ScanMetrics>,
+}
+
+impl ObjectScan {
+    /// The plan that reads these objects. Partition columns, if `schema` has them, come from their paths.
+    ///
+    /// # Errors
+    /// If the projection names a column that the schema lacks.
+    pub(crate) fn plan(
+        options: &ConfigOptions,
+        store: Arc<QueryStore>,
+        schema: TableSchema,
+        objects: Vec<Object>,
+        reading: Reading,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let mut global = options.execution.parquet.clone();
+        global.pushdown_filters = reading.filters_first;
+        let source = ParquetSource::new(schema)
+            .with_table_parquet_options(TableParquetOptions { global, ..TableParquetOptions::default() });
+        let config = FileScanConfigBuilder::new(ObjectStoreUrl::parse(URL)?, Arc::new(source))
+            .with_projection_indices(reading.projection.clone())?
+            .with_limit(reading.limit)
+            .build();
+        let partitions = stream::count_pieces(&objects).clamp(1, options.execution.target_partitions);
+        let (share, listed, metrics) = (0..objects.len(), objects.into(), Arc::default());
+        let conditions = Vec::new();
+        Ok(DataSourceExec::from_data_source(ObjectScan {
+            config,
+            conditions,
+            reading,
+            store,
+            listed,
+            share,
+            partitions,
+            metrics,
+        }))
+    }
+
+    /// The scan that a node of a plan is, if any.
+    pub(crate) fn of(plan: &Arc<dyn ExecutionPlan>) -> Option<&ObjectScan> {
+        plan.downcast_ref::<DataSourceExec>()?.data_source().downcast_ref()
+    }
+
+    /// Its columns, filter and limit.
+    pub(crate) fn config(&self) -> &FileScanConfig {
+        &self.config
+    }
+
+    /// The filters that it applies besides that of [`ObjectScan::config`].
+    pub(crate) fn conditions(&self) -> &[Arc<dyn PhysicalExpr>] {
+        &self.conditions
+    }
+
+    /// Its objects, oldest hour first.
+    pub(crate) fn objects(&self) -> &[Object] {
+        &self.listed[self.share.clone()]
+    }
+
+    /// The same scan of some of its objects, in one partition.
+    pub(crate) fn of_objects(&self, objects: Range<usize>) -> Arc<dyn ExecutionPlan> {
+        let share = self.share.start + objects.start..self.share.start + objects.end;
+        DataSourceExec::from_data_source(ObjectScan { share, partitions: 1, metrics: Arc::default(), ..self.clone() })
+    }
+
+    /// The same scan with what DataFusion has made of its configuration.
+    fn with_config(&self, config: &Arc<dyn DataSource>) -> Result<ObjectScan> {
+        let config = config.downcast_ref::<FileScanConfig>().ok_or_else(|| internal_datafusion_err!("not a scan"))?;
+        Ok(ObjectScan { config: config.clone(), ..self.clone() })
+    }
+}
+
+impl DataSource for ObjectScan {
+    fn open(&self, _: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        Err(internal_datafusion_err!("a scan of objects needs the queue that its partitions share"))
+    }
+
+    fn create_sibling_state(&self, _: &ConfigOptions) -> Option<Arc<dyn Any + Send + Sync>> {
+        Some(Arc::new(Queue::new(self)))
+    }
+
+    fn open_with_args(&self, args: OpenArgs) -> Result<SendableRecordBatchStream> {
+        let Some(queue) = args.sibling_state.and_then(|queue| queue.downcast::<Queue>().ok()) else {
+            return self.open(args.partition, args.context);
+        };
+        Ok(Box::pin(cooperative(ObjectStream::new(self.clone(), queue, &args.context)?)))
+    }
+
+    fn fmt_as(&self, format: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
+        let separator = if format == DisplayFormatType::TreeRender { "\n" } else { ", " };
+        write!(f, "objects={}{separator}", self.objects().len())?;
+        self.conditions.iter().try_for_each(|condition| write!(f, "condition={condition}{separator}"))?;
+        let indexed = self.objects().iter().filter(|object| object.side(Side::Search).is_some()).count();
+        if indexed > 0 {
+            write!(f, "search_indexes={indexed}{separator}")?;
+        }
+        let named = self.objects().iter().take(NAMED_MAX);
+        let mut config = self.config.clone();
+        config.file_groups =
+            vec![FileGroup::new(named.map(|object| PartitionedFile::new_from_meta(object.meta.clone())).collect())];
+        DataSource::fmt_as(&config, format, f)
+    }
+
+    fn output_partitioning(&self) -> Partitioning {
+        Partitioning::UnknownPartitioning(self.partitions)
+    }
+
+    fn eq_properties(&self) -> EquivalenceProperties {
+        self.config.eq_properties()
+    }
+
+    fn scheduling_type(&self) -> SchedulingType {
+        SchedulingType::Cooperative
+    }
+
+    fn partition_statistics(&self, _: Option<usize>) -> Result<Arc<Statistics>> {
+        Ok(Arc::new(Statistics::new_unknown(self.config.projected_schema()?.as_ref())))
+    }
+
+    fn with_fetch(&self, limit: Option<usize>) -> Option<Arc<dyn DataSource>> {
+        Some(Arc::new(self.with_config(&self.config.with_fetch(limit)?).ok()?))
+    }
+
+    fn fetch(&self) -> Option<usize> {
+        self.config.limit
+    }
+
+    fn metrics(&self) -> ExecutionPlanMetricsSet {
+        self.metrics.totals().into()
+    }
+
+    fn try_swapping_with_projection(&self, projection: &ProjectionExprs) -> Result<Option<Arc<dyn DataSource>>> {
+        let Some(config) = self.config.try_swapping_with_projection(projection)? else { return Ok(None) };
+        Ok(Some(Arc::new(self.with_config(&config)?)))
+    }
+
+    fn try_pushdown_filters(
+        &self,
+        filters: Vec<Arc<dyn PhysicalExpr>>,
+        options: &ConfigOptions,
+    ) -> Result<FilterPushdownPropagation<Arc<dyn DataSource>>> {
+        let source = &self.config.file_source;
+        let (columns, table) = (source.projection(), source.table_schema().table_schema());
+        let on_table = |filter: &Arc<dyn PhysicalExpr>| match columns {
+            Some(columns) => reassign_expr_columns(columns.unproject_expr(filter)?, table),
+            None => Ok(Arc::clone(filter)),
+        };
+        let unprojected = filters.iter().map(on_table).collect::<Result<Vec<_>>>()?;
+        // DataFusion's reader could apply a filter that can fail before those that guard it.
+        let fallible: Vec<bool> = unprojected.iter().map(|filter| can_fail_physical(filter, table)).collect();
+        let offered =
+            filters.into_iter().zip(&fallible).map(|(it, can_fail)| if *can_fail { lenient(&it) } else { it });
+        let mut pushed = self.config.try_pushdown_filters(offered.collect(), options)?;
+        let mut scan = pushed.updated_node.as_ref().map(|config| self.with_config(config)).transpose()?;
+        let takes_more = self.reading.filters_first && self.reading.rows.is_empty() && self.config.limit.is_none();
+        for ((filter, can_fail), outcome) in unprojected.into_iter().zip(fallible).zip(&mut pushed.filters) {
+            if can_fail || matches!(outcome, PushedDown::No) {
+                *outcome = PushedDown::No;
+                if takes_more && search::depends_only_on_row(&filter) {
+                    scan.get_or_insert_with(|| self.clone()).conditions.push(filter);
+                    *outcome = PushedDown::Yes;
+                }
+            }
+        }
+        Ok(FilterPushdownPropagation { updated_node: scan.map(|scan| Arc::new(scan) as _), ..pushed })
+    }
+
+    fn apply_expressions(
+        &self,
+        visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        self.conditions.iter().apply_until_stop(&mut *visit)?.visit_sibling(|| self.config.apply_expressions(visit))
+    }
+}
+
+/// The only store that DataFusion can reach: no other URL is available, not even for local files.
+#[derive(Debug)]
+pub(crate) struct OnlyStore(pub(crate) Arc<dyn ObjectStore>);
+
+impl ObjectStoreRegistry for OnlyStore {
+    fn register_store(&self, _url: &Url, store: Arc<dyn ObjectStore>) -> Option<Arc<dyn ObjectStore>> {
+        Some(store)
+    }
+
+    fn get_store(&self, url: &Url) -> Result<Arc<dyn ObjectStore>> {
+        match url.as_str().trim_end_matches('/') {
+            URL => Ok(Arc::clone(&self.0)),
+            other => datafusion::common::plan_err!("`{other}` cannot be read: only the warehouse can"),
+        }
+    }
+}

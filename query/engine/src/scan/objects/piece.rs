@@ -1,0 +1,138 @@
+//! A piece of an object, and DataFusion's decoder for it.
+use super::metrics::Rows;
+use super::reader::{Allowance, OpenObject, ReaderFactory};
+use super::{Object, ObjectScan};
+use arrow::datatypes::{DataType, Field};
+use datafusion::common::{ScalarValue, internal_datafusion_err};
+use datafusion::datasource::listing::PartitionedFile;
+use datafusion::datasource::physical_plan::parquet::ParquetAccessPlan;
+use datafusion::datasource::physical_plan::{FileScanConfigBuilder, FileSource, FileStreamBuilder, ParquetSource};
+use datafusion::datasource::table_schema::TableSchema;
+use datafusion::error::Result;
+use datafusion::physical_expr::expressions::col;
+use datafusion::physical_expr::projection::ProjectionExprs;
+use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr, PhysicalSortExpr};
+use datafusion::physical_plan::SortOrderPushdownResult;
+use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
+use metlog_catalog::search::Directory;
+use object_store::ObjectStore;
+use parquet::arrow::RowNumber;
+use std::ops::Range;
+use std::sync::Arc;
+use tokio::sync::OnceCell;
+
+/// What one partition of a scan reads its pieces with.
+pub(super) struct Partition {
+    pub(super) scan: ObjectScan,
+    /// DataFusion requires it, but reads through [`ReaderFactory`].
+    pub(super) store: Arc<dyn ObjectStore>,
+    pub(super) batch_rows: usize,
+    pub(super) allowance: Allowance,
+}
+
+/// The row groups, or sections of the search index, that start in some bytes of an object.
+pub(super) struct Piece {
+    pub(super) object: Object,
+    pub(super) open: Arc<OpenObject>,
+    /// Shared by the object's pieces, which must agree on how its rows are divided.
+    pub(super) index: Arc<OnceCell<Option<Arc<Directory>>>>,
+    pub(super) bytes: Range<u64>,
+}
+
+/// What to decode.
+pub(super) struct Request {
+    /// A search chooses its rows itself, whichever piece their row groups start in.
+    pub(super) is_of_search: bool,
+    /// `None` for all.
+    pub(super) rows: Option<ParquetAccessPlan>,
+    pub(super) filter: Option<Arc<dyn PhysicalExpr>>,
+    /// May refer to one column after the table's: each row's place in the object.
+    pub(super) columns: ProjectionExprs,
+    pub(super) limit: Option<usize>,
+    pub(super) needs_page_index: bool,
+}
+
+/// The name of that column.
+pub(super) const ROW_NUMBER: &str = "row number";
+
+impl Partition {
+    fn planned(&self) -> Result<&ParquetSource> {
+        self.scan.config.file_source.downcast_ref().ok_or_else(|| internal_datafusion_err!("not Parquet"))
+    }
+
+    pub(super) fn readers(&self, piece: &Piece, needs_page_index: bool) -> ReaderFactory {
+        ReaderFactory { object: Arc::clone(&piece.open), allowance: self.allowance.clone(), needs_page_index }
+    }
+
+    /// The request for a piece as the scan was planned.
+    pub(super) fn request(&self, piece: &Piece) -> Result<Request> {
+        let (planned, reading) = (self.planned()?, &self.scan.reading);
+        Ok(Request {
+            is_of_search: false,
+            rows: reading.rows.get(&piece.object.path).cloned(),
+            filter: planned.filter(),
+            columns: planned.projection().cloned().ok_or_else(|| internal_datafusion_err!("a scan without columns"))?,
+            limit: self.scan.config.limit,
+            needs_page_index: reading.is_selective,
+        })
+    }
+
+    /// Decodes rows of a piece's object.
+    pub(super) fn decode(&self, piece: &Piece, request: Request) -> Result<Rows> {
+        let (object, source) = (&piece.object, self.source(piece, &request)?);
+        let mut file = PartitionedFile::new_from_meta(object.meta.clone());
+        if !request.is_of_search && piece.bytes != (0..object.meta.size) {
+            file = file.with_range(piece.bytes.start.cast_signed(), piece.bytes.end.cast_signed());
+        }
+        if let Some(rows) = request.rows {
+            file = file.with_extension(rows);
+        }
+        if let Some(hour) = object.path.partition.hour()
+            && !source.table_schema().table_partition_cols().is_empty()
+        {
+            file.partition_values = vec![ScalarValue::from(hour.date()), ScalarValue::from(hour.of_day() as i32)];
+        }
+        let config = FileScanConfigBuilder::new(self.scan.config.object_store_url.clone(), Arc::clone(&source))
+            .with_file(file)
+            .with_limit(request.limit)
+            .build();
+        // A search counts the rows that pass all its conditions instead.
+        let uncounted = ExecutionPlanMetricsSet::new();
+        let rows = FileStreamBuilder::new(&config)
+            .with_partition(0)
+            .with_morselizer(source.create_morselizer(Arc::clone(&self.store), &config, 0)?)
+            .with_metrics(if request.is_of_search { &uncounted } else { source.metrics() })
+            .build()?;
+        Ok(self.scan.metrics.track(source.metrics().clone()).during(rows))
+    }
+
+    /// The scan's source for one object. It is built anew, since a clone would share the metrics of the original.
+    fn source(&self, piece: &Piece, request: &Request) -> Result<Arc<dyn FileSource>> {
+        let planned = self.planned()?;
+        let mut schema = planned.table_schema().clone();
+        if request.columns.column_indices().contains(&schema.table_schema().fields().len()) {
+            let row_number = Field::new(ROW_NUMBER, DataType::Int64, false).with_extension_type(RowNumber);
+            schema = TableSchema::builder(Arc::clone(schema.file_schema()))
+                .with_table_partition_cols(schema.table_partition_cols().clone())
+                .with_virtual_columns(vec![row_number])
+                .build();
+        }
+        let mut source = ParquetSource::new(schema.clone())
+            .with_table_parquet_options(planned.table_parquet_options().clone())
+            .with_parquet_file_reader_factory(Arc::new(self.readers(piece, request.needs_page_index)));
+        if let Some(filter) = request.filter.clone() {
+            source = source.with_predicate(filter);
+        }
+        let projected = source.try_pushdown_projection(&request.columns)?;
+        let mut source = projected.ok_or_else(|| internal_datafusion_err!("Parquet takes no projection"))?;
+        if let Some(time) = self.scan.reading.newest_first_by {
+            let schema = schema.table_schema();
+            let order = [PhysicalSortExpr::new_default(col(time, schema)?).desc()];
+            let sorted = source.try_pushdown_sort(&order, &EquivalenceProperties::new(Arc::clone(schema)))?;
+            if let SortOrderPushdownResult::Inexact { inner } = sorted {
+                source = inner;
+            }
+        }
+        Ok(source.with_batch_size(self.batch_rows))
+    }
+}

@@ -1,0 +1,243 @@
+//! Reads one Parquet object with few requests: a small one with a single request, a large one with one for its footer
+//! and one for each group of nearby ranges.
+//!
+//! Requests run as tasks of their own, so they proceed, and do not time out, while the scan is busy with another object.
+use super::metrics::BYTES_SCANNED;
+use crate::scan::store::QueryStore;
+use bytes::Bytes;
+use datafusion::common::runtime::SpawnedTask;
+use datafusion::datasource::listing::PartitionedFile;
+use datafusion::datasource::physical_plan::ParquetFileReaderFactory;
+use datafusion::datasource::physical_plan::parquet::CachedParquetMetaData;
+use datafusion::execution::cache::cache_manager::CachedFileMetadataEntry;
+use datafusion::physical_plan::metrics::{Count, ExecutionPlanMetricsSet, MetricBuilder};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use metlog_catalog::{Object, Side};
+use metlog_model::table::Table;
+use object_store::ObjectMeta;
+use parquet::arrow::arrow_reader::ArrowReaderOptions;
+use parquet::arrow::async_reader::{AsyncFileReader, MetadataFetch};
+use parquet::errors::{ParquetError, Result};
+use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, ParquetMetaDataReader};
+use std::ops::Range;
+use std::sync::Arc;
+use tokio::sync::{Mutex, OnceCell, OwnedSemaphorePermit, Semaphore};
+
+/// An object of up to this size is fetched whole: a further request would take longer than the unwanted columns.
+const SMALL_BYTES_MAX: u64 = 1 << 20;
+
+/// The same for a daily object, which takes two requests at this size.
+const DAILY_BYTES_MAX: u64 = 8 << 20;
+
+/// The end of a larger object that is fetched for its footer and page index.
+const FOOTER_BYTES: u64 = 128 << 10;
+
+/// The bytes that opening an object of this size fetches.
+fn tail_bytes(size: u64) -> u64 {
+    if size <= SMALL_BYTES_MAX { size } else { FOOTER_BYTES }
+}
+
+/// What all readers of one object share.
+#[derive(Debug)]
+pub(crate) struct OpenObject {
+    store: Arc<QueryStore>,
+    meta: ObjectMeta,
+    tail_bytes: u64,
+    tail: OnceCell<Bytes>,
+    /// Held while the footer is loaded, so that the other readers find it in the cache.
+    loading: Mutex<()>,
+}
+
+impl OpenObject {
+    /// Makes no request yet.
+    pub(crate) fn new(store: Arc<QueryStore>, meta: ObjectMeta) -> Arc<OpenObject> {
+        OpenObject::with_tail(store, tail_bytes(meta.size), meta)
+    }
+
+    /// The same for a scan. A remote daily object is fetched whole, as its parts would be, unless it is large or sorted
+    /// by name: a search would otherwise make a request for each column of each row group.
+    pub(super) fn for_scan(store: Arc<QueryStore>, object: &Object) -> Arc<OpenObject> {
+        let size = object.meta.size;
+        let is_by_time = object.path.table != Table::Metrics && object.side(Side::Search).is_some();
+        let is_whole = object.is_daily() && is_by_time && size <= DAILY_BYTES_MAX && !store.shared.is_local;
+        OpenObject::with_tail(store, if is_whole { size } else { tail_bytes(size) }, object.meta.clone())
+    }
+
+    fn with_tail(store: Arc<QueryStore>, tail_bytes: u64, meta: ObjectMeta) -> Arc<OpenObject> {
+        Arc::new(OpenObject { store, meta, tail_bytes, tail: OnceCell::new(), loading: Mutex::new(()) })
+    }
+
+    /// The bytes that opening it fetches.
+    pub(super) fn tail_bytes(&self) -> u64 {
+        self.tail_bytes
+    }
+
+    /// A reader outside of a plan.
+    pub(crate) fn reader(self: &Arc<Self>) -> Box<dyn AsyncFileReader + Send> {
+        let object = Arc::clone(self);
+        Box::new(Reader { object, allowance: None, held: None, bytes_scanned: Count::new(), needs_page_index: false })
+    }
+
+    fn tail_start(&self) -> u64 {
+        self.meta.size - self.tail_bytes
+    }
+
+    fn is_in_tail(&self, ranges: &[Range<u64>]) -> bool {
+        ranges.iter().all(|range| range.start >= self.tail_start())
+    }
+
+    async fn read(&self, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
+        // Ranges come from the footer, which may be damaged.
+        if ranges.iter().any(|range| range.start > range.end || range.end > self.meta.size) {
+            return Err(ParquetError::EOF(format!("{} is shorter than its footer says", self.meta.location)));
+        }
+        let external = |error| ParquetError::External(Box::new(error));
+        if !self.is_in_tail(ranges) {
+            return self.store.read_ranges(&self.meta, ranges).await.map_err(external);
+        }
+        let start = self.tail_start();
+        let tail = self.tail.get_or_try_init(|| self.store.read(&self.meta, start..self.meta.size));
+        let tail = tail.await.map_err(external)?;
+        Ok(ranges
+            .iter()
+            .map(|range| tail.slice((range.start - start) as usize..(range.end - start) as usize))
+            .collect())
+    }
+
+    async fn footer(&self, page_index: PageIndexPolicy) -> Result<Arc<ParquetMetaData>> {
+        let _loading = self.loading.lock().await;
+        let cache = &self.store.shared.footers;
+        let cached = cache.get(&self.meta.location).filter(|entry| entry.meta == self.meta).and_then(|entry| {
+            let footer = entry.file_metadata.as_any().downcast_ref::<CachedParquetMetaData>()?;
+            Some(Arc::clone(footer.parquet_metadata()))
+        });
+        let is_enough = |footer: &Arc<ParquetMetaData>| {
+            page_index == PageIndexPolicy::Skip || footer.offset_index().is_some() || !has_page_index(footer)
+        };
+        if let Some(footer) = cached.filter(is_enough) {
+            return Ok(footer);
+        }
+        let reader = ParquetMetaDataReader::new().with_page_index_policy(page_index);
+        let footer = Arc::new(reader.load_and_finish(self, self.meta.size).await.map_err(|error| match error {
+            ParquetError::External(_) => error,
+            other => ParquetError::General(format!("{} is damaged: {other}", self.meta.location)),
+        })?);
+        let entry = Arc::new(CachedParquetMetaData::new(Arc::clone(&footer)));
+        cache.put(&self.meta.location, CachedFileMetadataEntry::new(self.meta.clone(), entry));
+        Ok(footer)
+    }
+}
+
+fn has_page_index(footer: &ParquetMetaData) -> bool {
+    footer.row_groups().iter().flat_map(|group| group.columns()).any(|chunk| chunk.offset_index_offset().is_some())
+}
+
+impl MetadataFetch for &OpenObject {
+    fn fetch(&mut self, range: Range<u64>) -> BoxFuture<'_, Result<Bytes>> {
+        async move { Ok(self.read(&[range]).await?.swap_remove(0)) }.boxed()
+    }
+}
+
+/// The bytes that the readers of one partition of a scan may have fetched and not yet decoded.
+#[derive(Debug, Clone)]
+pub(super) struct Allowance {
+    left: Arc<Semaphore>,
+    bytes_max: u32,
+}
+
+impl Allowance {
+    pub(super) fn new(bytes_max: u64) -> Allowance {
+        let bytes_max = bytes_max.clamp(1, 1 << 28) as u32;
+        Allowance { left: Arc::new(Semaphore::new(bytes_max as usize)), bytes_max }
+    }
+
+    /// A read that is larger than the allowance waits until it is the only one.
+    async fn take(self, bytes: u64) -> Option<OwnedSemaphorePermit> {
+        self.left.acquire_many_owned(bytes.min(self.bytes_max.into()) as u32).await.ok()
+    }
+}
+
+/// Gives DataFusion readers of one object.
+#[derive(Debug)]
+pub(super) struct ReaderFactory {
+    pub(super) object: Arc<OpenObject>,
+    pub(super) allowance: Allowance,
+    /// DataFusion loads the page index anew for each query, and only when a filter can use it; but it is also what lets
+    /// the reader skip the pages between a few selected rows. Requested here, it is cached with the footer.
+    pub(super) needs_page_index: bool,
+}
+
+impl ReaderFactory {
+    pub(super) fn reader(&self, bytes_scanned: Count) -> Box<dyn AsyncFileReader + Send> {
+        let (object, allowance) = (Arc::clone(&self.object), Some(self.allowance.clone()));
+        Box::new(Reader { object, allowance, held: None, bytes_scanned, needs_page_index: self.needs_page_index })
+    }
+}
+
+impl ParquetFileReaderFactory for ReaderFactory {
+    fn create_reader(
+        &self,
+        partition: usize,
+        _: PartitionedFile,
+        _: Option<usize>,
+        metrics: &ExecutionPlanMetricsSet,
+    ) -> datafusion::error::Result<Box<dyn AsyncFileReader + Send>> {
+        Ok(self.reader(MetricBuilder::new(metrics).counter(BYTES_SCANNED, partition)))
+    }
+}
+
+struct Reader {
+    object: Arc<OpenObject>,
+    allowance: Option<Allowance>,
+    /// For the bytes of the last read, which are being decoded.
+    held: Option<OwnedSemaphorePermit>,
+    bytes_scanned: Count,
+    needs_page_index: bool,
+}
+
+pub(super) async fn spawned<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
+    SpawnedTask::spawn(work).join_unwind().await.map_err(|error| ParquetError::External(Box::new(error)))?
+}
+
+impl AsyncFileReader for Reader {
+    fn get_bytes(&mut self, range: Range<u64>) -> BoxFuture<'_, Result<Bytes>> {
+        async move { Ok(self.get_byte_ranges(vec![range]).await?.swap_remove(0)) }.boxed()
+    }
+
+    fn get_byte_ranges(&mut self, ranges: Vec<Range<u64>>) -> BoxFuture<'_, Result<Vec<Bytes>>> {
+        let bytes = ranges.iter().map(|range| range.end.saturating_sub(range.start)).fold(0, u64::saturating_add);
+        self.bytes_scanned.add(bytes as usize);
+        // Readers that waited while holding a part of the allowance could wait for each other.
+        self.held = None;
+        async move {
+            let is_in_tail = self.object.is_in_tail(&ranges);
+            if is_in_tail && self.object.tail.initialized() {
+                return self.object.read(&ranges).await;
+            }
+            let (object, allowance) = (Arc::clone(&self.object), self.allowance.clone().filter(|_| !is_in_tail));
+            let read = spawned(async move {
+                let held = match allowance {
+                    Some(allowance) => allowance.take(bytes).await,
+                    None => None,
+                };
+                Ok((object.read(&ranges).await?, held))
+            });
+            let (fetched, held) = read.await?;
+            self.held = held;
+            Ok(fetched)
+        }
+        .boxed()
+    }
+
+    /// Without options, the footer comes with its page index.
+    fn get_metadata<'a>(
+        &'a mut self,
+        options: Option<&'a ArrowReaderOptions>,
+    ) -> BoxFuture<'a, Result<Arc<ParquetMetaData>>> {
+        let options = options.filter(|_| !self.needs_page_index);
+        let page_index = options.map_or(PageIndexPolicy::Optional, ArrowReaderOptions::column_index_policy);
+        let object = Arc::clone(&self.object);
+        spawned(async move { object.footer(page_index).await }).boxed()
+    }
+}

@@ -1,0 +1,77 @@
+//! Turns what a scan wants into keys of the index. Some terms name no key of their map, so the map's keys are taken
+//! from the index or, if an earlier release wrote that, from the object's dictionaries.
+use super::index::KeySets;
+use super::pages;
+use super::rows::{Reader, Stretch};
+use super::selection::Selection;
+use crate::scan::wanted::{Clause, Lookup, Term};
+use arrow::buffer::BooleanBuffer;
+use datafusion::error::Result;
+use metlog_catalog::search::fields::{is_exception_key, is_id};
+use metlog_catalog::search::keys::Keys;
+use std::collections::BTreeSet;
+
+/// Each lookup may select a block by mistake, so more than these would rule out little.
+const LOOKUPS_MAX: usize = 256;
+
+impl Reader {
+    /// The clauses for which a section of an index has keys.
+    pub(super) async fn key_sets(
+        &self,
+        wanted: &[Clause],
+        indexed: &[String],
+        stretch: &Stretch,
+    ) -> Result<Vec<KeySets>> {
+        let mut clauses = Vec::new();
+        'clauses: for terms in wanted {
+            if !terms.iter().all(|term| indexed.contains(&term.column)) {
+                continue;
+            }
+            let mut sets = KeySets::new();
+            for term in terms {
+                let Some(own) = self.key_sets_of(term, stretch).await? else { continue 'clauses };
+                sets.extend(own);
+            }
+            clauses.push(sets);
+        }
+        Ok(clauses)
+    }
+
+    /// `None` if any block may have the term.
+    async fn key_sets_of(&self, term: &Term, stretch: &Stretch) -> Result<Option<KeySets>> {
+        let summary = stretch.section().and_then(|section| section.map(&term.column));
+        let all_rows = || Selection { first: stretch.rows.start, bits: BooleanBuffer::new_set(stretch.rows.len()) };
+        Ok(match &term.lookup {
+            Lookup::Keys(keys) => Some(vec![keys.clone()]),
+            Lookup::Exception(keys) if summary.is_some() => Some(vec![keys.clone()]),
+            Lookup::Exception(_) => self.lacks_exceptions(&term.column, stretch, &all_rows()).await?.then(Vec::new),
+            Lookup::AnyKey => {
+                let (keys, value) = (Keys::of(&term.column), term.map_value.as_deref().unwrap_or_default());
+                let names = match summary.and_then(|map| map.id_keys.clone()).filter(|_| is_id(value)) {
+                    Some(names) => Some(names),
+                    None => self.map_keys(&term.column, &all_rows()).await?.filter(|names| names.len() <= LOOKUPS_MAX),
+                };
+                names.map(|names| names.iter().map(|name| vec![keys.entry(name, value)]).collect())
+            }
+        })
+    }
+
+    /// True if it is known that no selected row has an exception in this map.
+    pub(super) async fn lacks_exceptions(
+        &self,
+        column: &str,
+        stretch: &Stretch,
+        selection: &Selection,
+    ) -> Result<bool> {
+        if let Some(summary) = stretch.section().and_then(|section| section.map(column)) {
+            return Ok(!summary.has_exceptions);
+        }
+        let keys = self.map_keys(column, selection).await?;
+        Ok(keys.is_some_and(|keys| !keys.iter().any(|key| is_exception_key(key.as_bytes()))))
+    }
+
+    async fn map_keys(&self, column: &str, selection: &Selection) -> Result<Option<BTreeSet<String>>> {
+        let footer = self.footer(None).await?;
+        Ok(pages::keys(&mut self.file(), &footer, column, selection).await?)
+    }
+}

@@ -1,0 +1,179 @@
+//! Finds the rows that conditions on texts, maps and labels select, before anything is decoded.
+//!
+//! 1. The search [`index`] rules out blocks of rows. Without one, pages that lack a wanted map value are skipped.
+//! 2. Each [`condition`] that can be is tested on a dictionary, from the index's columns or from the object's [`pages`].
+//! 3. The remaining rows are decoded, unless the [`output`] needs nothing more: by DataFusion if it has conditions left to
+//!    apply, or else [directly](decode).
+//!
+//! **Invariant.** Steps 1 and 2 are optional: whatever they cannot do is left to step 3, with the same result.
+mod condition;
+mod decode;
+mod index;
+mod inputs;
+mod lookup;
+mod output;
+mod pages;
+mod rows;
+mod selection;
+
+use super::ObjectScan;
+use super::metrics::{BYTES_SCANNED, GROUPS_PRUNED, GROUPS_SEARCHED, ROWS_PRUNED_INDEX, ROWS_PRUNED_VALUES, Rows};
+use super::piece::{Partition, Piece};
+use arrow::datatypes::{Schema, SchemaRef};
+use condition::{Expression, Input, Leaf, Test, relocate};
+use datafusion::error::Result;
+use datafusion::physical_expr::split_conjunction;
+use datafusion::physical_expr::utils::collect_columns;
+use datafusion::physical_expr_common::physical_expr::{is_volatile, snapshot_generation};
+use datafusion::physical_plan::metrics::{Count, ExecutionPlanMetricsSet, MetricBuilder};
+use futures::{TryStreamExt, stream};
+use metlog_model::table::Table;
+use rows::Reader;
+use std::sync::Arc;
+
+/// The columns of `messages` that are tested on their dictionaries. In other tables such columns give the rows their order,
+/// and DataFusion skips more by their bounds.
+const LABELS: [&str; 4] = ["logger", "type", "severity", "hostname"];
+
+/// False for `random()`, and for the filters that sorts and joins tighten while they run.
+pub(super) fn depends_only_on_row(expr: &Expression) -> bool {
+    !is_volatile(expr) && snapshot_generation(expr) == 0
+}
+
+/// The fields that expressions take from maps, except from those maps that they also need whole.
+fn fields_of(expressions: &[Expression], schema: &Schema) -> Result<Vec<Input>> {
+    let (mut fields, mut whole) = (Vec::new(), Vec::new());
+    for expr in expressions {
+        relocate(expr, schema, |leaf| {
+            match leaf {
+                Ok(field) => fields.extend((!fields.contains(&field)).then_some(field)),
+                Err(column) => whole.push(column.name().to_owned()),
+            }
+            Some(0)
+        })?;
+    }
+    fields.retain(|field| whole.iter().all(|column| column != field.column()));
+    Ok(fields)
+}
+
+/// True if a scan that evaluates these expressions may be spared decoding a map.
+pub(crate) fn takes_fields(expressions: &[Expression], schema: &Schema) -> Result<bool> {
+    Ok(!fields_of(expressions, schema)?.is_empty())
+}
+
+struct Condition {
+    expr: Expression,
+    test: Option<Test>,
+    /// True if DataFusion's reader can apply it.
+    is_of_decoder: bool,
+}
+
+impl Condition {
+    fn leaves(&self) -> impl Iterator<Item = &Leaf> {
+        self.test.iter().flat_map(Test::leaves)
+    }
+
+    /// The rank of its most costly input, from 0 for labels. `None` if it has no test.
+    fn cost(&self) -> Option<u8> {
+        let cost = |leaf: &Leaf| match leaf.input {
+            Input::Label { .. } => 0,
+            Input::Field { .. } | Input::Number { .. } | Input::Pattern { .. } | Input::Exceptions { .. } => 1,
+            Input::Text { .. } | Input::HasValue { .. } => 2,
+        };
+        self.leaves().map(cost).max()
+    }
+}
+
+/// What a scan searches for.
+pub(super) struct Search {
+    conditions: Vec<Condition>,
+    projection: Vec<Expression>,
+    /// The fields that the projection needs.
+    fields: Vec<Input>,
+    /// False if an index would only cost requests.
+    uses_index: bool,
+    /// The schemas that expressions refer to, and of the output.
+    table: SchemaRef,
+    schema: SchemaRef,
+}
+
+struct Counters {
+    output_rows: Count,
+    bytes_scanned: Count,
+    groups_pruned: Count,
+    groups_searched: Count,
+    rows_pruned_index: Count,
+    rows_pruned_values: Count,
+}
+
+impl Search {
+    /// `None` if DataFusion does as well by itself.
+    pub(super) fn of(scan: &ObjectScan) -> Result<Option<Search>> {
+        let source = &scan.config.file_source;
+        let table = Arc::clone(source.table_schema().table_schema());
+        let stored = scan.objects().first().map(|object| object.path.table);
+        let (filter, labels) = (source.filter(), if stored == Some(Table::Messages) { &LABELS[..] } else { &[] });
+        let of_decoder = filter.iter().flat_map(split_conjunction).map(|expr| (expr, true));
+        let condition = |(expr, is_of_decoder): (&Expression, bool)| {
+            let test = depends_only_on_row(expr).then(|| Test::of(expr, &table, labels)).flatten();
+            Condition { expr: Arc::clone(expr), test, is_of_decoder }
+        };
+        let mut conditions: Vec<_> =
+            of_decoder.chain(scan.conditions.iter().map(|expr| (expr, false))).map(condition).collect();
+        conditions.sort_by_key(|condition| condition.cost().unwrap_or(u8::MAX));
+        let projection: Vec<_> = source.projection().into_iter().flat_map(|columns| columns.expr_iter()).collect();
+        let fields = fields_of(&projection, &table)?;
+        let is_helped = |condition: &Condition| condition.cost().is_some_and(|cost| cost > 0);
+        let is_searched = conditions.iter().any(is_helped) || !scan.reading.wanted.is_empty() || !fields.is_empty();
+        // Metrics are sorted by name, whose bounds rule out more than the index does.
+        let is_by_name = stored == Some(Table::Metrics)
+            && filter.iter().flat_map(collect_columns).any(|column| column.name() == "name");
+        let uses_index = is_searched && !is_by_name;
+        let is_needed = is_searched || conditions.iter().any(|it| it.test.is_some() || !it.is_of_decoder);
+        let schema = scan.config.projected_schema()?;
+        Ok((is_needed && scan.reading.rows.is_empty()).then_some(Search {
+            conditions,
+            projection,
+            fields,
+            uses_index,
+            table,
+            schema,
+        }))
+    }
+
+    /// True if the projection, or a condition from this one on, needs an input.
+    fn needs(&self, input: &Input, first_condition: usize) -> bool {
+        let mut leaves = self.conditions[first_condition..].iter().flat_map(Condition::leaves);
+        self.fields.contains(input)
+            || leaves.any(|leaf| leaf.input == *input || leaf.of_number.as_ref().is_some_and(|it| it.input == *input))
+    }
+
+    /// True if a piece may hold whole columns while it waits for the store.
+    pub(super) fn holds_columns(&self) -> bool {
+        !self.fields.is_empty()
+    }
+
+    /// The matching rows of a piece.
+    pub(super) fn read(self: &Arc<Self>, partition: &Arc<Partition>, piece: Piece) -> Rows {
+        let metrics = ExecutionPlanMetricsSet::new();
+        let counter = |name: &'static str| MetricBuilder::new(&metrics).counter(name, 0);
+        let counters = Counters {
+            output_rows: MetricBuilder::new(&metrics).output_rows(0),
+            bytes_scanned: counter(BYTES_SCANNED),
+            groups_pruned: counter(GROUPS_PRUNED),
+            groups_searched: counter(GROUPS_SEARCHED),
+            rows_pruned_index: counter(ROWS_PRUNED_INDEX),
+            rows_pruned_values: counter(ROWS_PRUNED_VALUES),
+        };
+        let output_rows = counters.output_rows.clone();
+        let reader = Arc::new(Reader::new(Arc::clone(self), Arc::clone(partition), piece, counters));
+        let stretches = stream::once(Arc::clone(&reader).stretches());
+        let stretches = stretches.map_ok(|all| stream::iter(all.into_iter().map(Result::Ok))).try_flatten();
+        let batches = stretches.and_then(move |stretch| Arc::clone(&reader).read(stretch)).try_flatten();
+        let batches = batches.try_filter(move |batch| {
+            output_rows.add(batch.num_rows());
+            std::future::ready(batch.num_rows() > 0)
+        });
+        partition.scan.metrics.track(metrics).during(batches)
+    }
+}

@@ -1,0 +1,130 @@
+//! Makes a scan's output from decoded columns and from the fields that a search has at hand.
+use super::condition::{Columns, Expression, Input, relocate};
+use crate::functions::short_circuit::guards_first;
+use crate::scan::objects::piece::ROW_NUMBER;
+use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, UInt32Array};
+use arrow::buffer::BooleanBuffer;
+use arrow::compute::{filter_record_batch, take};
+use arrow::datatypes::{DataType, Field, Int64Type, Schema, SchemaRef};
+use datafusion::common::cast::as_boolean_array;
+use datafusion::error::Result;
+use datafusion::physical_expr::expressions::Column as ColumnExpr;
+use datafusion::physical_expr::projection::{ProjectionExpr, ProjectionExprs};
+use metlog_catalog::search::Column;
+use std::sync::Arc;
+
+/// Where a column that the expressions need comes from.
+#[derive(PartialEq)]
+enum Source {
+    /// A column of the table, by its index.
+    Decoded(usize),
+    Field(Input),
+}
+
+pub(super) struct Output {
+    /// These and `projection` refer to `sources`.
+    conditions: Vec<Expression>,
+    projection: Vec<Expression>,
+    sources: Vec<Source>,
+    columns: Columns,
+    /// The place in the object of the first row of `columns`.
+    first_row: usize,
+    table: SchemaRef,
+    schema: SchemaRef,
+}
+
+fn batch(schema: SchemaRef, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
+    Ok(RecordBatch::try_new_with_options(schema, columns, &RecordBatchOptions::new().with_row_count(Some(rows)))?)
+}
+
+impl Output {
+    /// `conditions` are those that are still to be applied to decoded rows.
+    pub(super) fn new(
+        search: &super::Search,
+        conditions: &[&Expression],
+        mut columns: Columns,
+        first_row: usize,
+    ) -> Result<Output> {
+        let mut sources = Vec::new();
+        let mut relocated = |expr: &Expression| {
+            relocate(expr, &search.table, |leaf| {
+                let source = match leaf {
+                    Ok(input) => columns.contains_key(&input).then_some(Source::Field(input))?,
+                    Err(column) => Source::Decoded(column.index()),
+                };
+                sources.iter().position(|known| *known == source).or_else(|| {
+                    sources.push(source);
+                    Some(sources.len() - 1)
+                })
+            })
+        };
+        let (guards, fallible) = guards_first(conditions.iter().copied(), &search.table)?;
+        let conditions = guards.iter().chain(&fallible).map(&mut relocated).collect::<Result<_>>()?;
+        let projection = search.projection.iter().map(relocated).collect::<Result<_>>()?;
+        columns.retain(|input, _| sources.iter().any(|source| matches!(source, Source::Field(it) if it == input)));
+        let (table, schema) = (Arc::clone(&search.table), Arc::clone(&search.schema));
+        Ok(Output { conditions, projection, sources, columns, first_row, table, schema })
+    }
+
+    /// The columns of the table that are to be decoded.
+    pub(super) fn decoded(&self) -> impl Iterator<Item = usize> {
+        self.sources.iter().filter_map(|source| if let Source::Decoded(at) = source { Some(*at) } else { None })
+    }
+
+    /// The columns that [`Output::of_numbered`] takes.
+    pub(super) fn to_decode(&self) -> ProjectionExprs {
+        let decoded = self.decoded().map(|at| (self.table.field(at).name().as_str(), at));
+        let row_number = (!self.columns.is_empty()).then(|| (ROW_NUMBER, self.table.fields().len()));
+        let column = |(name, at)| ProjectionExpr::new(Arc::new(ColumnExpr::new(name, at)), name);
+        ProjectionExprs::new(decoded.chain(row_number).map(column))
+    }
+
+    pub(super) fn of_numbered(&self, decoded: &RecordBatch) -> Result<RecordBatch> {
+        let numbers = decoded.column_by_name(ROW_NUMBER).and_then(|numbers| numbers.as_primitive_opt::<Int64Type>());
+        let rows = numbers.into_iter().flat_map(|numbers| numbers.values()).map(|row| *row as usize - self.first_row);
+        self.combine(decoded.columns(), &rows.collect::<Vec<_>>(), decoded.num_rows())
+    }
+
+    /// The output for the next `count` of the `selected` rows, given their [`Output::decoded`] columns. Takes those rows
+    /// off `selected`, which starts as all rows of the columns at hand, if it has to look at them.
+    pub(super) fn of_next(
+        &self,
+        decoded: &[ArrayRef],
+        count: usize,
+        selected: &mut BooleanBuffer,
+    ) -> Result<RecordBatch> {
+        let Some(length) = self.columns.values().next().map(|column| column.codes.len()) else {
+            return self.combine(decoded, &[], count);
+        };
+        let first = length - selected.len();
+        let rows: Vec<usize> = selected.set_indices().take(count).map(|at| first + at).collect();
+        let end = rows.last().map_or(first, |last| last + 1);
+        *selected = selected.slice(end - first, length - end);
+        self.combine(decoded, &rows, count)
+    }
+
+    fn combine(&self, decoded: &[ArrayRef], rows: &[usize], count: usize) -> Result<RecordBatch> {
+        let (mut decoded, mut arrays, mut fields) = (decoded.iter(), Vec::new(), Vec::new());
+        for (at, source) in self.sources.iter().enumerate() {
+            let (data_type, array) = match source {
+                Source::Decoded(column) => (self.table.field(*column).data_type().clone(), decoded.next().cloned()),
+                Source::Field(input) => {
+                    let Column { values, codes } = &self.columns[input];
+                    let codes = UInt32Array::from_iter_values(rows.iter().map(|row| codes[*row]));
+                    (DataType::Utf8, Some(take(values, &codes, None)?))
+                }
+            };
+            fields.push(Field::new(at.to_string(), data_type, true));
+            arrays.extend(array);
+        }
+        let mut input = batch(Arc::new(Schema::new(fields)), arrays, count)?;
+        for condition in &self.conditions {
+            if input.num_rows() > 0 {
+                let outcomes = condition.evaluate(&input)?.into_array(input.num_rows())?;
+                input = filter_record_batch(&input, as_boolean_array(&outcomes)?)?;
+            }
+        }
+        let evaluate = |expr: &Expression| expr.evaluate(&input)?.into_array(input.num_rows());
+        batch(Arc::clone(&self.schema), self.projection.iter().map(evaluate).collect::<Result<_>>()?, input.num_rows())
+    }
+}

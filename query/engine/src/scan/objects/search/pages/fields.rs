@@ -1,0 +1,170 @@
+//! Takes some fields from the pages of a map.
+use super::Fetched;
+use super::chunks::{Values, map_texts, next_text, read};
+use crate::scan::objects::search::selection::Selection;
+use arrow::array::{ArrayBuilder, BinaryBuilder, StringArray};
+use bytes::Bytes;
+use hashbrown::DefaultHashBuilder;
+use metlog_catalog::search::Column;
+use metlog_catalog::search::fields::{SEPARATOR, is_exception_key};
+use std::hash::BuildHasher;
+use std::sync::Arc;
+
+/// Longer columns are decoded a batch at a time instead.
+const TEXT_BYTES_MAX: usize = 16 << 20;
+/// The values that a column remembers, so as not to repeat them.
+const RECENT_MAX: usize = 16 << 10;
+
+/// The fields that become columns.
+pub(in super::super) enum Wanted<'k> {
+    /// A column for each, with a row's first value.
+    Keys(Vec<&'k str>),
+    /// One column, with all of a row's exception fields.
+    Exceptions,
+}
+
+/// An entry of a map that has a wanted key.
+struct Pick {
+    /// From the start of the selection's range.
+    row: u32,
+    /// Its place in the map.
+    entry: u32,
+    key: u32,
+}
+
+/// The columns, which are null in the rows that are not selected.
+pub(super) fn find(
+    of_keys: Fetched<'_>,
+    of_values: Fetched<'_>,
+    wanted: &Wanted<'_>,
+    selection: &Selection,
+) -> Option<Vec<Column>> {
+    let (picks, count) = match wanted {
+        Wanted::Keys(keys) => {
+            let column = |text: &[u8]| keys.iter().position(|key| key.as_bytes() == text);
+            (pick(of_keys, column, Some(keys.len()), selection)?, keys.len())
+        }
+        Wanted::Exceptions => (pick(of_keys, |key| is_exception_key(key).then_some(0), None, selection)?, 1),
+    };
+    let mut columns: Vec<_> = (0..count).map(|_| Builder::new(selection.bits.len(), picks.len())).collect();
+    if !picks.is_empty() {
+        take(of_values, &picks, selection.first, &mut columns)?;
+    }
+    columns.into_iter().map(Builder::finish).collect()
+}
+
+/// The entries of the selected rows whose keys have a `column`. Given the number of `distinct` keys, only a row's first
+/// entry with each.
+fn pick(
+    parts: Fetched<'_>,
+    column: impl Fn(&[u8]) -> Option<usize>,
+    distinct: Option<usize>,
+    selection: &Selection,
+) -> Option<Vec<Pick>> {
+    let wanted = |page: &[u8]| map_texts(page, &column);
+    let mut picks: Vec<Pick> = Vec::new();
+    read(
+        parts,
+        |dictionary| wanted(dictionary),
+        |page| {
+            let in_page = if let Values::Plain(texts) = page.values { wanted(texts)? } else { Vec::new() };
+            let first = selection.clip(&page.rows).start;
+            for row in selection.slice(&page.rows).set_indices().map(|at| first + at) {
+                let first_pick = picks.len();
+                for (entry, level) in page.levels(row).enumerate() {
+                    let Some(place) = page.place(level) else { continue };
+                    let key = match page.values {
+                        Values::Coded(codes, dictionary) => dictionary.get(codes[place] as usize)?,
+                        Values::Plain(_) => in_page.get(place)?,
+                    };
+                    if let Some(key) = key.map(|key| key as u32)
+                        && (distinct.is_none() || picks[first_pick..].iter().all(|pick| pick.key != key))
+                    {
+                        picks.push(Pick { row: (row - selection.first) as u32, entry: entry as u32, key });
+                        if distinct == Some(picks.len() - first_pick) {
+                            break;
+                        }
+                    }
+                }
+            }
+            Some(())
+        },
+    )?;
+    Some(picks)
+}
+
+/// Enters the values of the picked entries in their columns, joined where a row has several for one.
+fn take(parts: Fetched<'_>, mut picks: &[Pick], first_row: usize, columns: &mut [Builder]) -> Option<()> {
+    let of_dictionary = |page: &Bytes| {
+        let range = |text: &[u8]| {
+            let start = text.as_ptr().addr() - page.as_ptr().addr();
+            start..start + text.len()
+        };
+        Some((page.clone(), map_texts(page, range)?))
+    };
+    read(parts, of_dictionary, |page| {
+        let own;
+        (own, picks) = picks.split_at(picks.partition_point(|pick| first_row + (pick.row as usize) < page.rows.end));
+        (own.first().is_none_or(|pick| first_row + pick.row as usize >= page.rows.start)).then_some(())?;
+        let (mut rest, mut next_place) = (if let Values::Plain(texts) = page.values { texts } else { &[] }, 0);
+        let mut joined: Option<Vec<u8>> = None;
+        for (at, pick) in own.iter().enumerate() {
+            let level = page.levels(first_row + pick.row as usize).nth(pick.entry as usize)?;
+            let is_last = own.get(at + 1).is_none_or(|next| (next.row, next.key) != (pick.row, pick.key));
+            let Some(place) = page.place(level) else {
+                // metlog writes no nulls, so joining around them is left to the decoder.
+                (is_last && joined.is_none()).then_some(())?;
+                continue;
+            };
+            let text = match page.values {
+                Values::Coded(codes, (texts, ranges)) => &texts[ranges.get(codes[place] as usize)?.clone()],
+                Values::Plain(_) => {
+                    (std::mem::replace(&mut next_place, place + 1)..place)
+                        .try_for_each(|_| next_text(&mut rest).map(drop))?;
+                    next_text(&mut rest)?
+                }
+            };
+            if !is_last {
+                joined.get_or_insert_default().extend(text.iter().chain(SEPARATOR.as_bytes()));
+            } else if let Some(before) = joined.take() {
+                columns[pick.key as usize].set(pick.row, &[&before[..], text].concat());
+            } else {
+                columns[pick.key as usize].set(pick.row, text);
+            }
+        }
+        (columns.iter().map(|column| column.values.values_slice().len()).sum::<usize>() <= TEXT_BYTES_MAX).then_some(())
+    })?;
+    picks.is_empty().then_some(())
+}
+
+/// A column whose dictionary has few repetitions. Having none would cost too much for keys whose values are IDs.
+struct Builder {
+    values: BinaryBuilder,
+    codes: Vec<u32>,
+    /// Codes by the hash of their value; 0 for none.
+    recent: Vec<u32>,
+    hasher: DefaultHashBuilder,
+}
+
+impl Builder {
+    fn new(rows: usize, values_max: usize) -> Builder {
+        let mut values = BinaryBuilder::new();
+        values.append_null();
+        let recent = vec![0; values_max.next_power_of_two().min(RECENT_MAX)];
+        Builder { values, codes: vec![0; rows], recent, hasher: DefaultHashBuilder::default() }
+    }
+
+    fn set(&mut self, row: u32, text: &[u8]) {
+        let slot = self.hasher.hash_one(text) as usize & (self.recent.len() - 1);
+        let (code, offsets) = (self.recent[slot] as usize, self.values.offsets_slice());
+        if code == 0 || self.values.values_slice()[offsets[code] as usize..offsets[code + 1] as usize] != *text {
+            self.recent[slot] = self.values.len() as u32;
+            self.values.append_value(text);
+        }
+        self.codes[row as usize] = self.recent[slot];
+    }
+
+    fn finish(mut self) -> Option<Column> {
+        Some(Column { values: Arc::new(StringArray::try_from_binary(self.values.finish()).ok()?), codes: self.codes })
+    }
+}

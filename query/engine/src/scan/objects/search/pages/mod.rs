@@ -1,0 +1,246 @@
+//! Takes what a search needs straight from the pages that hold its selected rows: which texts have a substring, which
+//! maps have a value, some fields of a map, or a column's dictionary and codes. That costs little more than decompressing them.
+//!
+//! Only the encodings that metlog writes are understood. Anything else, and damage to what is parsed, gives `None`:
+//! DataFusion then decodes the rows, or reports why it cannot.
+mod chunks;
+mod fields;
+mod hybrid;
+
+use super::condition::Input;
+use super::selection::Selection;
+use crate::scan::wanted::Needle;
+use arrow::array::{ArrayBuilder, ArrayRef, BinaryBuilder, BooleanArray, Int32Builder, StringArray};
+use bytes::Bytes;
+use chunks::{Page, Part, Values, decompress_dictionary, map_texts, next_text, read};
+use fields::Wanted;
+use memchr::memmem::Finder;
+use metlog_catalog::search::Column;
+use parquet::arrow::async_reader::AsyncFileReader;
+use parquet::basic::{ConvertedType, Encoding, Type};
+use parquet::errors::Result;
+use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
+use parquet::schema::types::ColumnDescriptor;
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// Parts of one leaf column, with their bytes.
+type Fetched<'f> = Vec<(Part<'f>, Bytes)>;
+
+/// What to take from the pages of a column.
+pub(super) enum Request<'i> {
+    /// Some fields of a map.
+    Fields(Wanted<'i>),
+    /// Which maps have it, under any key.
+    Value(&'i str),
+    /// Which texts have it.
+    Substring(&'i Needle),
+    /// All values, which are texts or else 32-bit integers.
+    Labels { is_text: bool },
+}
+
+impl<'i> Request<'i> {
+    /// For one input, or several fields of a map. `None` if pages do not have them.
+    pub(super) fn of(inputs: &[&'i Input]) -> Option<Request<'i>> {
+        let key = |input: &&'i Input| if let Input::Field { key, .. } = input { Some(key.as_str()) } else { None };
+        match inputs {
+            [Input::Text { needle, .. }] => needle.as_ref().map(Request::Substring),
+            [Input::Exceptions { .. }] => Some(Request::Fields(Wanted::Exceptions)),
+            [Input::HasValue { value, .. }] => Some(Request::Value(value)),
+            [Input::Label { is_text, .. }] => Some(Request::Labels { is_text: *is_text }),
+            _ => inputs.iter().map(key).collect::<Option<_>>().map(|keys| Request::Fields(Wanted::Keys(keys))),
+        }
+    }
+}
+
+/// One column, or one for each requested field. Only the selected rows have their right values.
+pub(super) async fn load(
+    file: &mut impl AsyncFileReader,
+    footer: &ParquetMetaData,
+    column: &str,
+    request: &Request<'_>,
+    selection: &Selection,
+) -> Result<Option<Vec<Column>>> {
+    let Some(mut parts) = parts(footer, column, request, selection) else { return Ok(None) };
+    if let Request::Value(_) = request {
+        // A map's keys are its first leaf.
+        parts.remove(0);
+    }
+    let ranges = parts.iter().flatten().map(|part| part.bytes.clone()).collect();
+    let mut bytes = file.get_byte_ranges(ranges).await?.into_iter();
+    let mut leaves = parts.into_iter().map(|parts| parts.into_iter().zip(&mut bytes).collect::<Fetched<'_>>());
+    let (first, second) = (leaves.next().unwrap_or_default(), leaves.next().unwrap_or_default());
+    Ok(match request {
+        Request::Fields(wanted) => fields::find(first, second, wanted, selection),
+        Request::Value(value) => find_value(first, value, selection).map(|it| vec![it]),
+        Request::Substring(needle) => find_substring(first, needle, selection).map(|it| vec![it]),
+        Request::Labels { is_text } => find_labels(first, *is_text, selection).map(|it| vec![it]),
+    })
+}
+
+/// The keys of a map in the row groups that have selected rows; `None` unless their dictionaries have them all.
+pub(super) async fn keys(
+    file: &mut impl AsyncFileReader,
+    footer: &ParquetMetaData,
+    column: &str,
+    selection: &Selection,
+) -> Result<Option<BTreeSet<String>>> {
+    let of_map = parts(footer, column, &Request::Fields(Wanted::Exceptions), selection);
+    let Some(mut parts) = of_map.and_then(|leaves| leaves.into_iter().next()) else { return Ok(None) };
+    parts.dedup_by(|later, first| std::ptr::eq(later.chunk, first.chunk));
+    let is_all_coded =
+        |part: &Part<'_>| part.chunk.page_encoding_stats_mask().is_some_and(|it| it.is_only(Encoding::RLE_DICTIONARY));
+    if !parts.iter().all(|part| part.rows.is_none() && is_all_coded(part)) {
+        return Ok(None);
+    }
+    let bytes = file.get_byte_ranges(parts.iter().map(|part| part.bytes.clone()).collect()).await?;
+    let keys = |part: (Part<'_>, Bytes)| {
+        map_texts(&decompress_dictionary(&part)?, |key| String::from_utf8_lossy(key).into_owned())
+    };
+    let keys: Option<Vec<_>> = parts.into_iter().zip(bytes).map(keys).collect();
+    Ok(keys.map(|keys| keys.into_iter().flatten().collect()))
+}
+
+/// What to fetch of a column, or of the keys and of the values of a map.
+fn parts<'f>(
+    footer: &'f ParquetMetaData,
+    column: &str,
+    request: &Request<'_>,
+    selection: &Selection,
+) -> Option<Vec<Vec<Part<'f>>>> {
+    let is_map = matches!(request, Request::Fields(_) | Request::Value(_));
+    let physical = if let Request::Labels { is_text: false } = request { Type::INT32 } else { Type::BYTE_ARRAY };
+    let is_understood = |leaf: &ColumnDescriptor| {
+        leaf.physical_type() == physical
+            && leaf.max_rep_level() == i16::from(is_map)
+            && matches!(leaf.converted_type(), ConvertedType::NONE | ConvertedType::UTF8 | ConvertedType::INT_32)
+    };
+    let leaves = footer.file_metadata().schema_descr().columns().iter().enumerate();
+    let leaves = leaves.filter(|(_, leaf)| leaf.path().parts().first().is_some_and(|name| name == column));
+    let of_leaf = |(at, leaf): (usize, &Arc<ColumnDescriptor>)| {
+        is_understood(leaf).then(|| chunks::parts(footer, at, selection)).flatten()
+    };
+    let parts: Vec<_> = leaves.map(of_leaf).collect::<Option<_>>()?;
+    let may_be_coded = |chunk: &ColumnChunkMetaData| {
+        chunk.page_encoding_stats_mask().is_none_or(|mask| mask.is_only(Encoding::RLE_DICTIONARY))
+    };
+    let is_usable =
+        !matches!(request, Request::Labels { .. }) || parts.iter().flatten().all(|it| may_be_coded(it.chunk));
+    (is_usable && parts.len() == 1 + usize::from(is_map)).then_some(parts)
+}
+
+/// Sets the codes of a page's rows in a column without maps, given the code for each place among its values.
+fn set_codes<D>(codes: &mut [u32], selection: &Selection, page: &Page<'_, D>, code: impl Fn(usize) -> u32) {
+    let rows = selection.clip(&page.rows);
+    let own = &mut codes[rows.start - selection.first..rows.end - selection.first];
+    for (level, slot) in (rows.start.saturating_sub(page.rows.start)..).zip(own) {
+        *slot = page.place(level).map_or(0, &code);
+    }
+}
+
+/// For each row, a stand-in for its text: the substring if the text has it, or else the empty text.
+fn find_substring(parts: Fetched<'_>, needle: &Needle, selection: &Selection) -> Option<Column> {
+    let finder = Finder::new(&needle.text);
+    let regex = if needle.ignores_case { Some(needle.regex(false)?) } else { None };
+    let at_start = if needle.starts_word { Some(needle.regex(true)?) } else { None };
+    let find = |bytes: &[u8]| match &regex {
+        Some(regex) => regex.find(bytes).map(|found| found.range()),
+        None => finder.find(bytes).map(|at| at..at + needle.text.len()),
+    };
+    let matches = |page: &[u8]| matches(page, find, |text| at_start.as_ref().is_none_or(|it| it.is_match(text)));
+    let mut codes = vec![0; selection.bits.len()];
+    let code = |matches: &[bool], place: usize| 1 + u32::from(matches.get(place) == Some(&true));
+    read(
+        parts,
+        |dictionary| matches(dictionary),
+        |page| {
+            match page.values {
+                Values::Plain(texts) => {
+                    let matches = matches(texts)?;
+                    set_codes(&mut codes, selection, &page, |place| code(&matches, place));
+                }
+                Values::Coded(coded, matches) => {
+                    set_codes(&mut codes, selection, &page, |place| code(matches, coded[place] as usize));
+                }
+            }
+            Some(())
+        },
+    )?;
+    Some(Column { values: Arc::new(StringArray::from(vec![None, Some(""), Some(needle.text.as_str())])), codes })
+}
+
+/// Which texts of a page have a match and pass a test, up to the last that may. The page is searched as a whole.
+fn matches(
+    page: &[u8],
+    find: impl Fn(&[u8]) -> Option<Range<usize>>,
+    passes: impl Fn(&[u8]) -> bool,
+) -> Option<Vec<bool>> {
+    let (mut matches, mut rest) = (Vec::new(), page);
+    while let Some(found) = find(rest) {
+        let left_at_match = rest.len() - found.start;
+        let mut text = next_text(&mut rest)?;
+        while rest.len() >= left_at_match {
+            matches.push(false);
+            text = next_text(&mut rest)?;
+        }
+        // A match that takes in a length belongs to no text.
+        let is_within = (found.len()..=text.len()).contains(&(left_at_match - rest.len()));
+        matches.push((is_within || find(text).is_some()) && passes(text));
+    }
+    Some(matches)
+}
+
+/// For each row, whether its map has the value.
+fn find_value(parts: Fetched<'_>, value: &str, selection: &Selection) -> Option<Column> {
+    // With its length in front, a value is found only whole.
+    let stored = [&(value.len() as u32).to_le_bytes(), value.as_bytes()].concat();
+    let (finder, mut codes) = (Finder::new(&stored), vec![0; selection.bits.len()]);
+    let equal = |page: &[u8]| match finder.find(page) {
+        Some(_) => map_texts(page, |text| text == value.as_bytes()),
+        None => Some(Vec::new()),
+    };
+    read(
+        parts,
+        |dictionary| equal(dictionary),
+        |page| {
+            let in_page = if let Values::Plain(texts) = page.values { equal(texts)? } else { Vec::new() };
+            let (equal, coded) = match page.values {
+                Values::Plain(_) => (&in_page, None),
+                Values::Coded(coded, equal) => (equal, Some(coded)),
+            };
+            let is_equal = |place: usize| equal.get(coded.map_or(place, |it| it[place] as usize)) == Some(&true);
+            for row in if equal.is_empty() { 0..0 } else { selection.clip(&page.rows) } {
+                let mut places = page.levels(row).filter_map(|level| page.place(level));
+                codes[row - selection.first] = u32::from(places.any(is_equal));
+            }
+            Some(())
+        },
+    )?;
+    Some(Column { values: Arc::new(BooleanArray::from(vec![false, true])), codes })
+}
+
+/// A column all of whose pages refer to dictionaries.
+fn find_labels(parts: Fetched<'_>, is_text: bool, selection: &Selection) -> Option<Column> {
+    let (mut texts, mut numbers, mut codes) =
+        (BinaryBuilder::new(), Int32Builder::new(), vec![0; selection.bits.len()]);
+    texts.append_null();
+    numbers.append_null();
+    let of_dictionary = |page: &Bytes| {
+        let first = texts.len().max(numbers.len());
+        match is_text {
+            true => drop(map_texts(page, |text| texts.append_value(text))?),
+            false => numbers.extend(page.as_chunks().0.iter().map(|bytes| Some(i32::from_le_bytes(*bytes)))),
+        }
+        Some(first as u32..texts.len().max(numbers.len()) as u32)
+    };
+    read(parts, of_dictionary, |page| {
+        let Values::Coded(coded, own) = page.values else { return None };
+        ((coded.iter().copied().fold(0, u32::max) as usize) < own.len()).then_some(())?;
+        set_codes(&mut codes, selection, &page, |place| own.start + coded[place]);
+        Some(())
+    })?;
+    let values: ArrayRef =
+        if is_text { Arc::new(StringArray::try_from_binary(texts.finish()).ok()?) } else { Arc::new(numbers.finish()) };
+    Some(Column { values, codes })
+}

@@ -1,0 +1,249 @@
+//! Searches one piece, a stretch of rows at a time.
+use super::condition::{Columns, Expression};
+use super::index::Index;
+use super::output::Output;
+use super::selection::{Selection, groups};
+use super::{Counters, Search, decode};
+use crate::scan::objects::metrics::Rows;
+use crate::scan::objects::piece::{Partition, Piece, Request};
+use crate::scan::{footers, map_values};
+use arrow::array::BooleanBufferBuilder;
+use arrow::buffer::BooleanBuffer;
+use datafusion::common::ScalarValue;
+use datafusion::datasource::physical_plan::parquet::{ParquetAccessPlan, RowGroupAccess};
+use datafusion::error::Result;
+use datafusion::physical_expr::conjunction_opt;
+use datafusion::physical_expr::expressions::Literal;
+use datafusion::physical_expr::utils::collect_columns;
+use datafusion::physical_expr_common::physical_expr::snapshot_physical_expr;
+use futures::{StreamExt, stream};
+use metlog_catalog::Side;
+use metlog_catalog::search::{BLOCK_ROWS, Directory, Section};
+use parquet::arrow::arrow_reader::ArrowReaderOptions;
+use parquet::arrow::async_reader::AsyncFileReader;
+use parquet::errors::ParquetError;
+use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// So few rows are not worth preparing DataFusion's reader for a sort's filter that may tighten in the meantime.
+const UNFILTERED_ROWS_MAX: usize = 256;
+
+/// Consecutive rows of an object: a section of its index, or else some row groups.
+pub(super) struct Stretch {
+    pub(super) rows: Range<usize>,
+    section: Option<(Arc<Directory>, usize)>,
+}
+
+impl Stretch {
+    pub(super) fn section(&self) -> Option<&Section> {
+        self.section.as_ref().map(|(directory, at)| &directory.sections[*at])
+    }
+}
+
+pub(super) struct Reader {
+    pub(super) search: Arc<Search>,
+    partition: Arc<Partition>,
+    piece: Piece,
+    pub(super) index: Option<Index>,
+    counters: Counters,
+}
+
+impl Reader {
+    pub(super) fn new(search: Arc<Search>, partition: Arc<Partition>, piece: Piece, counters: Counters) -> Reader {
+        let index = piece.object.side(Side::Search).filter(|_| search.uses_index).map(|meta| Index {
+            store: Arc::clone(&partition.scan.store),
+            meta: meta.clone(),
+            bytes_scanned: counters.bytes_scanned.clone(),
+        });
+        Reader { search, partition, piece, index, counters }
+    }
+
+    pub(super) fn file(&self) -> Box<dyn AsyncFileReader> {
+        self.partition.readers(&self.piece, false).reader(self.counters.bytes_scanned.clone())
+    }
+
+    /// The footer for reading some rows of a stretch, or for choosing them. Only skipping pages needs the page index.
+    pub(super) async fn footer(&self, wanted: Option<(&Stretch, &Selection)>) -> Result<Arc<ParquetMetaData>> {
+        let directory = wanted.and_then(|(stretch, _)| stretch.section.as_ref()).map(|(directory, _)| directory);
+        let skips_pages = wanted.is_some_and(|(stretch, selection)| selection.has_gaps_in(&stretch.rows))
+            || directory.is_some_and(|directory| directory.sections.len() != 1);
+        let without_page_index = (!skips_pages).then(ArrowReaderOptions::new);
+        let footer = self.file().get_metadata(without_page_index.as_ref()).await?;
+        let indexed_rows = directory.and_then(|directory| directory.sections.last()).map(|last| last.rows.end as i64);
+        if indexed_rows.is_some_and(|rows| rows != footer.file_metadata().num_rows()) {
+            // It was rewritten after the catalog was read, so the query must look again.
+            let (path, source) = (self.piece.object.meta.location.to_string(), "its index has other rows".into());
+            return Err(ParquetError::External(Box::new(object_store::Error::NotFound { path, source })).into());
+        }
+        Ok(footer)
+    }
+
+    pub(super) async fn stretches(self: Arc<Self>) -> Result<Vec<Stretch>> {
+        let Piece { object, bytes, .. } = &self.piece;
+        let directory = self.piece.index.get_or_init(|| async { self.index.as_ref()?.directory().await }).await;
+        let mut stretches: Vec<Stretch> = Vec::new();
+        if let Some(directory) = directory {
+            for (at, section) in directory.sections.iter().enumerate() {
+                if bytes.contains(&(at as u64 * object.meta.size / directory.sections.len() as u64)) {
+                    stretches.push(Stretch { rows: section.rows.clone(), section: Some((Arc::clone(directory), at)) });
+                }
+            }
+        } else {
+            let (footer, reads_pages) = (self.footer(None).await?, self.may_read_pages());
+            for (group, rows) in groups(&footer) {
+                let Some(first) = group.columns().first() else { continue };
+                if !bytes.contains(&first.byte_range().0.min(object.meta.size - 1)) {
+                    continue;
+                }
+                // Each stretch costs a decoder, so row groups are kept apart only to bound what is taken from pages.
+                let is_apart = reads_pages && rows.len() >= BLOCK_ROWS;
+                match stretches.last_mut().filter(|last| last.rows.end == rows.start && !is_apart) {
+                    Some(last) => last.rows.end = rows.end,
+                    None => stretches.push(Stretch { rows, section: None }),
+                }
+            }
+        }
+        if self.partition.scan.reading.newest_first_by.is_some() {
+            stretches.reverse();
+        }
+        Ok(stretches)
+    }
+
+    /// False if DataFusion has conditions by which it may skip most pages.
+    pub(super) fn may_read_pages(&self) -> bool {
+        let time = self.partition.scan.reading.times.map(|(time, _)| time);
+        self.search.conditions.iter().filter(|it| it.is_of_decoder && it.test.is_none()).all(|condition| {
+            let Ok(current) = snapshot_physical_expr(Arc::clone(&condition.expr)) else { return false };
+            let is_fixed = super::depends_only_on_row(&condition.expr);
+            collect_columns(&current).iter().all(|column| is_fixed && Some(column.name()) == time)
+        })
+    }
+
+    /// The share of a row group's time that the scan wants; `None` if it wants no row.
+    pub(super) fn share_in_time(&self, group: &RowGroupMetaData) -> Option<f64> {
+        let Some((time, (from, to))) = self.partition.scan.reading.times else { return Some(1.0) };
+        let Some((first, last)) = footers::bounds(group, time) else { return Some(1.0) };
+        let length = |from: i64, to: i64| to.abs_diff(from) as f64 + 1.0;
+        (first <= to && from <= last).then(|| length(from.max(first), to.min(last)) / length(first, last))
+    }
+
+    /// The rows that may match.
+    async fn candidates(&self, stretch: &Stretch) -> Result<Selection> {
+        let (wanted, first, rows) = (&self.partition.scan.reading.wanted, stretch.rows.start, stretch.rows.len());
+        if let Some((index, (directory, at))) = self.index.as_ref().zip(stretch.section.as_ref()) {
+            let clauses = self.key_sets(wanted, &directory.indexed, stretch).await?;
+            let found = index.candidates(&directory.sections[*at], &clauses).await;
+            let found = found.unwrap_or_else(|| Selection { first, bits: BooleanBuffer::new_set(rows) });
+            self.counters.rows_pruned_index.add(rows - found.count());
+            self.counters.groups_pruned.add(usize::from(found.bits.is_empty()));
+            return Ok(found);
+        }
+        let (footer, mut file, mut found) = (self.footer(None).await?, self.file(), BooleanBufferBuilder::new(rows));
+        for (at, (group, of_group)) in groups(&footer).enumerate() {
+            if of_group.start < stretch.rows.start || of_group.end > stretch.rows.end {
+                continue;
+            }
+            let may_match = match self.share_in_time(group) {
+                Some(_) => map_values::rows_with(wanted, &footer, at, &mut file).await?,
+                None => BooleanBuffer::new_unset(of_group.len()),
+            };
+            self.counters.groups_pruned.add(usize::from(may_match.count_set_bits() == 0));
+            found.append_buffer(&may_match);
+        }
+        Ok(Selection { first, bits: found.finish() })
+    }
+
+    /// The matching rows of a stretch.
+    pub(super) async fn read(self: Arc<Self>, stretch: Stretch) -> Result<Rows> {
+        let mut selection = self.candidates(&stretch).await?;
+        let (mut count, mut columns) = (selection.count(), Columns::new());
+        if count == 0 {
+            return Ok(stream::empty().boxed());
+        }
+        let (mut of_decoder, mut others) = (Vec::new(), Vec::new());
+        for (at, condition) in self.search.conditions.iter().enumerate() {
+            let passed = match &condition.test {
+                Some(test) => self.apply(test, &stretch, &selection, &mut columns).await?,
+                None => None,
+            };
+            match passed {
+                Some(passed) => selection.bits = passed,
+                None if condition.is_of_decoder => of_decoder.push(Arc::clone(&condition.expr)),
+                None => others.push(&condition.expr),
+            }
+            columns.retain(|input, _| self.search.needs(input, at + 1));
+            self.counters.rows_pruned_values.add(std::mem::replace(&mut count, selection.count()) - count);
+            if count == 0 {
+                self.counters.groups_searched.add(1);
+                return Ok(stream::empty().boxed());
+            }
+        }
+        // The other conditions need the maps anyway.
+        if others.is_empty() {
+            for field in &self.search.fields {
+                self.load(field, &stretch, &selection, &mut columns).await?;
+            }
+        }
+        if count <= UNFILTERED_ROWS_MAX {
+            of_decoder.retain(|condition| !passes_all(condition));
+        }
+        let output = Output::new(&self.search, &others, columns, selection.first)?;
+        self.decode(&stretch, selection, of_decoder, output).await
+    }
+
+    /// The output for the selected rows that pass the conditions.
+    async fn decode(
+        &self,
+        stretch: &Stretch,
+        selection: Selection,
+        conditions: Vec<Expression>,
+        output: Output,
+    ) -> Result<Rows> {
+        let columns: Vec<_> = output.decoded().map(|at| &self.search.table.fields()[at]).collect();
+        let (mut left, batch_rows) = (selection.bits.clone(), self.partition.batch_rows);
+        if conditions.is_empty() && columns.is_empty() {
+            self.counters.groups_searched.add(1);
+            let count = selection.count();
+            let batch = move |start: usize| output.of_next(&[], batch_rows.min(count - start), &mut left);
+            return Ok(stream::iter((0..count).step_by(batch_rows).map(batch)).boxed());
+        }
+        let footer = self.footer(Some((stretch, &selection))).await?;
+        if conditions.is_empty()
+            && let Some(rows) = decode::rows(self.file(), Arc::clone(&footer), &columns, &selection, batch_rows)
+        {
+            self.counters.groups_searched.add(1);
+            let rows =
+                rows.map(move |rows| rows.and_then(|rows| output.of_next(rows.columns(), rows.num_rows(), &mut left)));
+            return Ok(rows.boxed());
+        }
+        let request = Request {
+            is_of_search: true,
+            needs_page_index: self.partition.scan.reading.is_selective || footer.offset_index().is_some(),
+            rows: Some(access_plan(&footer, &selection)),
+            filter: conjunction_opt(conditions),
+            columns: output.to_decode(),
+            limit: None,
+        };
+        Ok(self.partition.decode(&self.piece, request)?.map(move |batch| output.of_numbered(&batch?)).boxed())
+    }
+}
+
+/// True for the filter of a sort that has not seen enough rows yet.
+fn passes_all(condition: &Expression) -> bool {
+    let is_true = |literal: &Literal| *literal.value() == ScalarValue::Boolean(Some(true));
+    snapshot_physical_expr(Arc::clone(condition)).is_ok_and(|current| current.downcast_ref().is_some_and(is_true))
+}
+
+fn access_plan(footer: &ParquetMetaData, selection: &Selection) -> ParquetAccessPlan {
+    let access = |(_, rows): (_, Range<usize>)| match selection.slice(&rows).count_set_bits() {
+        0 => RowGroupAccess::Skip,
+        count if count == rows.len() => RowGroupAccess::Scan,
+        _ => {
+            let mut bits = BooleanBufferBuilder::new(rows.len());
+            selection.append_to(&mut bits, &rows);
+            RowGroupAccess::Selection(bits.finish().into())
+        }
+    };
+    ParquetAccessPlan::new(groups(footer).map(access).collect())
+}

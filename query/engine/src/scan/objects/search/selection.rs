@@ -1,0 +1,75 @@
+//! The rows of an object that a search has not ruled out yet.
+use arrow::array::BooleanBufferBuilder;
+use arrow::buffer::BooleanBuffer;
+use metlog_catalog::search::BLOCK_ROWS;
+use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
+use std::ops::Range;
+
+/// Some of a range of rows. Rows are named by their places in the object.
+pub(super) struct Selection {
+    pub(super) first: usize,
+    /// One for each row of the range.
+    pub(super) bits: BooleanBuffer,
+}
+
+/// The row groups, each with its rows.
+pub(super) fn groups(footer: &ParquetMetaData) -> impl Iterator<Item = (&RowGroupMetaData, Range<usize>)> {
+    footer.row_groups().iter().scan(0, |end: &mut usize, group| {
+        let start = std::mem::replace(end, end.saturating_add(group.num_rows().max(0) as usize));
+        Some((group, start..*end))
+    })
+}
+
+impl Selection {
+    /// The rows of some blocks of a section. The range ends where they do, since much of a search's work grows with it.
+    pub(super) fn of_blocks(section: &Range<usize>, is_selected: &[bool]) -> Selection {
+        let start = is_selected.iter().position(|it| *it).unwrap_or(0);
+        let end = is_selected.iter().rposition(|it| *it).map_or(0, |last| last + 1);
+        let (first, mut bits) = (section.start + start * BLOCK_ROWS, BooleanBufferBuilder::new(0));
+        is_selected[start..end].iter().for_each(|is_selected| bits.append_n(BLOCK_ROWS, *is_selected));
+        bits.truncate(section.end - first);
+        Selection { first, bits: bits.finish() }
+    }
+
+    fn range(&self) -> Range<usize> {
+        self.first..self.first + self.bits.len()
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.bits.count_set_bits()
+    }
+
+    /// Those of these rows that are in the range.
+    pub(super) fn clip(&self, rows: &Range<usize>) -> Range<usize> {
+        let clamp = |row: usize| row.clamp(self.first, self.first + self.bits.len());
+        clamp(rows.start)..clamp(rows.end)
+    }
+
+    /// The bits of [`Selection::clip`].
+    pub(super) fn slice(&self, rows: &Range<usize>) -> BooleanBuffer {
+        let rows = self.clip(rows);
+        self.bits.slice(rows.start - self.first, rows.len())
+    }
+
+    pub(super) fn has_any(&self, rows: &Range<usize>) -> bool {
+        !self.clip(rows).is_empty() && self.slice(rows).has_true()
+    }
+
+    /// Appends a bit for each of these rows, some of which are in the range.
+    pub(super) fn append_to(&self, bits: &mut BooleanBufferBuilder, rows: &Range<usize>) {
+        let clipped = self.clip(rows);
+        bits.append_n(clipped.start - rows.start, false);
+        bits.append_buffer(&self.slice(rows));
+        bits.append_n(rows.end - clipped.end, false);
+    }
+
+    /// The number of blocks that have a selected row.
+    pub(super) fn blocks(&self) -> usize {
+        self.range().step_by(BLOCK_ROWS).filter(|start| self.has_any(&(*start..start + BLOCK_ROWS))).count()
+    }
+
+    /// True if it leaves out enough consecutive ones of these rows, which include its range, to skip a page.
+    pub(super) fn has_gaps_in(&self, rows: &Range<usize>) -> bool {
+        self.blocks() < rows.len().div_ceil(BLOCK_ROWS)
+    }
+}

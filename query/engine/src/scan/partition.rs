@@ -1,0 +1,191 @@
+//! Partition pruning: checks filters against paths to find the days and hours that can hold matching rows.
+use arrow::array::{ArrayRef, BooleanArray, Int32Array, StringArray, TimestampMicrosecondArray};
+use arrow::datatypes::SchemaRef;
+use datafusion::common::pruning::PruningStatistics;
+use datafusion::common::{Column, DFSchema, ScalarValue};
+use datafusion::error::Result;
+use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::utils::conjunction;
+use datafusion::physical_optimizer::pruning::{PruningPredicate, PruningPredicateBuilder};
+use metlog_model::object_path::Partition;
+use metlog_model::time::{HOUR, Hour};
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// The range of valid hours: 1970 to 9999.
+const ALL: Hours = Hours { first: Hour(0), last: Hour(70_389_527) };
+
+/// How many parts a time range is split into at each step of the search for hours.
+const PARTS: i64 = 32;
+
+/// Consecutive hours: 24 for a `dt=` folder, one for an object.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Hours {
+    pub(crate) first: Hour,
+    pub(crate) last: Hour,
+}
+
+impl Hours {
+    pub(crate) fn of_object(hour: Hour) -> Hours {
+        Hours { first: hour, last: hour }
+    }
+
+    /// The hours that the rows of a partition may be from.
+    pub(crate) fn of_partition(partition: Partition) -> Hours {
+        partition.hour().map_or(ALL, Hours::of_object)
+    }
+
+    /// Each of them.
+    pub(crate) fn iter(self) -> impl Iterator<Item = Hour> {
+        (self.first.0..=self.last.0).map(Hour)
+    }
+
+    /// Splits the range into at most [`PARTS`] parts.
+    fn parts(self) -> impl Iterator<Item = Hours> {
+        let step = (self.last.0 - self.first.0 + 1 + PARTS - 1) / PARTS;
+        let firsts = (self.first.0..=self.last.0).step_by(step.max(1) as usize);
+        firsts.map(move |first| Hours { first: Hour(first), last: Hour((first + step - 1).min(self.last.0)) })
+    }
+
+    /// The hour of this day that a folder such as `hour=03` covers; `None` for any other name.
+    pub(crate) fn of_folder_in(self, name: &str) -> Option<Hours> {
+        let of_day = name.strip_prefix("hour=").filter(|digits| digits.len() == 2)?.parse::<i64>().ok()?;
+        let hour = Hour(self.first.0 + of_day);
+        (self.first.0..=self.last.0).contains(&hour.0).then(|| Hours::of_object(hour))
+    }
+
+    /// The whole day that a folder such as `dt=2026-01-02` covers; `None` for any other name.
+    pub(crate) fn of_folder(name: &str) -> Option<Hours> {
+        let date = name.strip_prefix("dt=")?;
+        let mut parts = date.splitn(3, '-').map(|part| part.parse::<i64>().ok());
+        let days = metlog_model::time::days_from_civil(parts.next()??, parts.next()??, parts.next()??);
+        let first = Hour(days.checked_mul(24)?);
+        (first.date() == date).then_some(Hours { first, last: Hour(first.0 + 23) })
+    }
+}
+
+/// As an extension of the session, restricts scans to some stored hours; `None` is an open end. The rows that belong to
+/// no stored hour, which are the hot and the unpartitioned ones, are in the newest window.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct HourWindow {
+    pub(crate) from: Option<Hour>,
+    pub(crate) before: Option<Hour>,
+}
+
+impl HourWindow {
+    fn overlaps(self, hours: Hours) -> bool {
+        self.from.is_none_or(|from| from <= hours.last) && self.before.is_none_or(|before| hours.first < before)
+    }
+}
+
+/// The hours that a scan's filters and window leave. Without either, everything is kept.
+pub(crate) struct Pruning {
+    predicate: Option<PruningPredicate>,
+    window: Option<HourWindow>,
+    /// Nothing outside of them is kept.
+    range: Option<Hours>,
+}
+
+impl Pruning {
+    /// `filters` refer to `schema`, which includes the partition columns. An unsupported filter prunes nothing; it is
+    /// applied to the rows later anyway.
+    pub(crate) fn new(state: &dyn datafusion::catalog::Session, schema: &SchemaRef, filters: &[Expr]) -> Pruning {
+        let predicate = conjunction(filters.to_vec()).and_then(|filter| {
+            let columns = DFSchema::try_from(Arc::clone(schema)).ok()?;
+            let expression = state.create_physical_expr(filter, &columns).ok()?;
+            PruningPredicateBuilder::new().with_file_schema(Arc::clone(schema)).try_build(expression).ok()
+        });
+        let window = state.config().get_extension::<HourWindow>().map(|window| *window);
+        Pruning { predicate: predicate.filter(|predicate| !predicate.always_true()), window, range: None }
+    }
+
+    /// Keeps the hours from the first µs to the last.
+    pub(crate) fn between((first, last): (i64, i64)) -> Pruning {
+        Pruning { predicate: None, window: None, range: Some(Hours { first: Hour::of(first), last: Hour::of(last) }) }
+    }
+
+    /// True if the scan is one of several that go through the table from its newest rows on.
+    pub(crate) fn has_window(&self) -> bool {
+        self.window.is_some()
+    }
+
+    /// True if the scan includes the rows that belong to no stored hour.
+    pub(crate) fn keeps_unpartitioned(&self) -> bool {
+        self.window.is_none_or(|window| window.before.is_none())
+    }
+
+    /// The hours that survive pruning, if there are at most `hours_max`.
+    pub(crate) fn few_hours(&self, hours_max: usize) -> Result<Option<Vec<Hour>>> {
+        let mut stretches = vec![ALL];
+        while stretches.len() <= hours_max {
+            if stretches.iter().all(|hours| hours.first == hours.last) {
+                return Ok(Some(stretches.into_iter().map(|hours| hours.first).collect()));
+            }
+            stretches = self.keep(stretches.into_iter().flat_map(Hours::parts).collect(), |hours| *hours)?;
+        }
+        Ok(None)
+    }
+
+    /// The items whose hours may hold matching rows, in order.
+    pub(crate) fn keep<T>(&self, mut items: Vec<T>, hours: impl Fn(&T) -> Hours) -> Result<Vec<T>> {
+        items.retain(|item| self.window.is_none_or(|window| window.overlaps(hours(item))));
+        items.retain(|item| self.range.is_none_or(|it| it.first <= hours(item).last && hours(item).first <= it.last));
+        let Some(predicate) = self.predicate.as_ref().filter(|_| !items.is_empty()) else { return Ok(items) };
+        let kept = predicate.prune(&Statistics(items.iter().map(hours).collect()))?;
+        Ok(items.into_iter().zip(kept).filter(|(_, kept)| *kept).map(|(item, _)| item).collect())
+    }
+}
+
+struct Statistics(Vec<Hours>);
+
+impl Statistics {
+    /// `whole` is the bound for `hour` if the range crosses midnight.
+    fn bound(&self, column: &Column, end: impl Fn(&Hours) -> Hour, extra: i64, whole: i32) -> Option<ArrayRef> {
+        let hours = self.0.iter().map(&end);
+        let of_day = |hours: &Hours| match hours.first.days() == hours.last.days() {
+            true => end(hours).of_day() as i32,
+            false => whole,
+        };
+        match column.name.as_str() {
+            "dt" => Some(Arc::new(StringArray::from_iter_values(hours.map(Hour::date)))),
+            "hour" => Some(Arc::new(Int32Array::from_iter_values(self.0.iter().map(of_day)))),
+            "timestamp" => {
+                let times = TimestampMicrosecondArray::from_iter_values(hours.map(|hour| hour.start() + extra));
+                Some(Arc::new(times.with_timezone("UTC")))
+            }
+            _ => None,
+        }
+    }
+}
+
+impl PruningStatistics for Statistics {
+    fn min_values(&self, column: &Column) -> Option<ArrayRef> {
+        self.bound(column, |hours| hours.first, 0, 0)
+    }
+
+    fn max_values(&self, column: &Column) -> Option<ArrayRef> {
+        self.bound(column, |hours| hours.last, HOUR - 1, 23)
+    }
+
+    fn num_containers(&self) -> usize {
+        self.0.len()
+    }
+
+    fn null_counts(&self, _column: &Column) -> Option<ArrayRef> {
+        None
+    }
+
+    fn row_counts(&self) -> Option<ArrayRef> {
+        None
+    }
+
+    /// Called for long `IN` lists.
+    fn contained(&self, column: &Column, values: &HashSet<ScalarValue>) -> Option<BooleanArray> {
+        let value_of = |hours: &Hours| match column.name.as_str() {
+            "dt" if hours.first.days() == hours.last.days() => Some(ScalarValue::from(hours.first.date())),
+            "hour" if hours.first == hours.last => Some(ScalarValue::from(hours.first.of_day() as i32)),
+            _ => None,
+        };
+        Some(self.0.iter().map(|hours| value_of(hours).map(|value| values.contains(&value))).collect())
+    }
+}

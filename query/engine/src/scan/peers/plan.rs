@@ -1,0 +1,128 @@
+//! The plan that reads peers' rows. A peer that fails on the way leaves a gap in the result.
+use super::{Coverage, PeerRows, PeerSnapshot, Piece, Selection, pushdown};
+use crate::error::HotError;
+use crate::scan::hot::plan::Columns;
+use crate::scan::store::Gaps;
+use crate::scan::time_range::Times;
+use arrow::array::{RecordBatch, RecordBatchOptions, new_null_array};
+use arrow::datatypes::{Schema, SchemaRef};
+use arrow::error::ArrowError;
+use arrow_flight::utils::flight_data_to_arrow_batch;
+use datafusion::error::Result;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::Expr;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
+use futures::future::ready;
+use futures::{Stream, StreamExt, TryStreamExt};
+use metlog_model::table::Table;
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::Arc;
+
+/// The peers' rows as one query sees them.
+pub(crate) struct PeerView {
+    pub(crate) coverage: Coverage,
+    rows: Arc<dyn PeerRows>,
+    gaps: Gaps,
+}
+
+impl PeerView {
+    /// Records the peers that are missing from the snapshot.
+    ///
+    /// # Errors
+    /// If any are, and the query is strict.
+    pub(crate) fn new(PeerSnapshot { coverage, rows }: PeerSnapshot, gaps: Gaps) -> Result<Arc<PeerView>> {
+        gaps.miss_listeners(coverage.missing.clone(), coverage.discovery_error.clone())?;
+        Ok(Arc::new(PeerView { coverage, rows, gaps }))
+    }
+
+    /// The plan that reads at least the rows that `filters` keep; `schema` has the table and partition columns. `None` if
+    /// no peer has rows of the table.
+    pub(crate) fn scan(
+        self: &Arc<Self>,
+        table: Table,
+        schema: &SchemaRef,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+    ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+        if !self.coverage.tables.contains(table.name()) {
+            return Ok(None);
+        }
+        let columns = Arc::new(Columns::new(table, schema, projection)?);
+        let selection = Selection {
+            table: table.name().to_owned(),
+            times: Times::of(table.definition().time, filters).range(),
+            filters: pushdown::filters(table, filters),
+            ..Selection::default()
+        };
+        let (read, schema) = (Arc::new(table.schema().project(&columns.read)?), Arc::clone(&columns.schema));
+        let partition = Arc::new(Partition { view: Arc::clone(self), selection, read, columns });
+        Ok(Some(Arc::new(StreamingTableExec::try_new(schema, vec![partition], None, None, false, None)?)))
+    }
+
+    /// The selected rows, with the columns of `schema`.
+    pub(crate) fn read(
+        &self,
+        selection: Selection,
+        schema: SchemaRef,
+    ) -> impl Stream<Item = Result<RecordBatch>> + use<> {
+        let columns = schema.fields().iter().map(|field| field.name().clone()).collect();
+        let (gaps, mut schemas) = (self.gaps.clone(), HashMap::new());
+        let pieces = self.rows.read(Selection { columns, ..selection }).map_err(|error| HotError(error).into());
+        pieces.try_filter_map(move |piece| {
+            ready(decode(&piece, &mut schemas, &schema).or_else(|error| {
+                let why = if piece.data.is_none() { piece.failure } else { format!("its rows are invalid: {error}") };
+                gaps.miss_listeners([(piece.listener, why)], None).map(|()| None)
+            }))
+        })
+    }
+}
+
+/// The rows of a message; `None` for the first of a peer, which is its schema.
+fn decode(
+    piece: &Piece,
+    schemas: &mut HashMap<String, SchemaRef>,
+    wanted: &SchemaRef,
+) -> Result<Option<RecordBatch>, ArrowError> {
+    let data = piece.data.as_ref().ok_or_else(|| ArrowError::IpcError("no data".to_owned()))?;
+    let Some(schema) = schemas.get(&piece.listener) else {
+        schemas.insert(piece.listener.clone(), Arc::new(Schema::try_from(data)?));
+        return Ok(None);
+    };
+    let batch = flight_data_to_arrow_batch(data, Arc::clone(schema), &HashMap::new())?;
+    let columns = wanted.fields().iter().map(|field| {
+        let column = batch.column_by_name(field.name()).cloned();
+        column.unwrap_or_else(|| new_null_array(field.data_type(), batch.num_rows()))
+    });
+    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+    RecordBatch::try_new_with_options(Arc::clone(wanted), columns.collect(), &options).map(Some)
+}
+
+struct Partition {
+    view: Arc<PeerView>,
+    selection: Selection,
+    /// The columns that are fetched.
+    read: SchemaRef,
+    columns: Arc<Columns>,
+}
+
+impl fmt::Debug for Partition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Peers").field(&self.selection).finish()
+    }
+}
+
+impl PartitionStream for Partition {
+    fn schema(&self) -> &SchemaRef {
+        &self.columns.schema
+    }
+
+    fn execute(&self, _: Arc<TaskContext>) -> SendableRecordBatchStream {
+        let columns = Arc::clone(&self.columns);
+        let rows = self.view.read(self.selection.clone(), Arc::clone(&self.read));
+        let rows = rows.map(move |batch| columns.finish(&batch?));
+        Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.columns.schema), rows))
+    }
+}

@@ -1,0 +1,158 @@
+//! Tables as seen by a reader restricted to some loggers.
+//!
+//! Rows are filtered in a node of the plan that lets nothing through: no statistics (which would say how many rows
+//! others have, and between which values), no limit, and none of the user's conditions, which may fail or take long on a
+//! row of somebody else. Only comparisons of times, trace ids and the series of samples with constants choose below it
+//! what is read: they cannot fail.
+use crate::permissions::{Permissions, columns_of};
+use crate::scan::forward::forward_scan;
+use crate::scan::pass_through::PassThrough;
+use crate::scan::time_range::compares_with_constants;
+use arrow::datatypes::SchemaRef;
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::DFSchema;
+use datafusion::error::Result;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::expr_rewriter::unnormalize_cols;
+use datafusion::logical_expr::utils::conjunction;
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, TableProviderFilterPushDown, TableType};
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{ExecutionPlan, PhysicalExpr};
+use futures::StreamExt;
+use metlog_model::table::{Owner, PARTITION_COLUMNS, Table};
+use std::fmt;
+use std::sync::Arc;
+
+/// A table restricted to the rows that a reader may see.
+pub(crate) struct Filtered {
+    table: Table,
+    owner: Owner,
+    inner: Arc<dyn TableProvider>,
+    permissions: Arc<Permissions>,
+}
+
+impl Filtered {
+    /// The table as these permissions allow; `None` if they allow no access.
+    pub(crate) fn of(
+        table: Table,
+        inner: Arc<dyn TableProvider>,
+        permissions: &Arc<Permissions>,
+    ) -> Option<Arc<dyn TableProvider>> {
+        if !permissions.is_restricted() {
+            return Some(inner);
+        }
+        let owner = table.definition().owner?;
+        Some(Arc::new(Filtered { table, owner, inner, permissions: Arc::clone(permissions) }))
+    }
+}
+
+impl fmt::Debug for Filtered {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Filtered").field(&self.table.name()).finish()
+    }
+}
+
+impl TableProvider for Filtered {
+    fn schema(&self) -> SchemaRef {
+        self.inner.schema()
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
+        let of = |filter: &&Expr| match is_harmless(self.table, filter) {
+            true => TableProviderFilterPushDown::Inexact,
+            false => TableProviderFilterPushDown::Unsupported,
+        };
+        Ok(filters.iter().map(of).collect())
+    }
+
+    forward_scan!(Filtered::plan_scan);
+}
+
+impl Filtered {
+    async fn plan_scan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        _limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let schema = self.schema();
+        let wanted = projection.cloned().unwrap_or_else(|| (0..schema.fields().len()).collect());
+        let filters: Vec<Expr> = filters.iter().filter(|filter| is_harmless(self.table, filter)).cloned().collect();
+        let mut read = wanted.clone();
+        let mut add = |name: &str| -> Result<()> {
+            let at = schema.index_of(name)?;
+            if !read.contains(&at) {
+                read.push(at);
+            }
+            Ok(())
+        };
+        columns_of(self.table, self.owner).into_iter().try_for_each(&mut add)?;
+        filters.iter().flat_map(Expr::column_refs).try_for_each(|column| add(&column.name))?;
+        let mut plan = self.inner.scan(state, Some(&read), &filters, None).await?;
+        if let Some(filter) = conjunction(unnormalize_cols(filters)) {
+            let columns = DFSchema::try_from(plan.schema())?;
+            plan = Arc::new(FilterExec::try_new(state.create_physical_expr(filter, &columns)?, plan)?);
+        }
+        let (table, permissions) = (self.table, Arc::clone(&self.permissions));
+        let through =
+            move |rows: SendableRecordBatchStream, _: &TaskContext| filter(rows, table, Arc::clone(&permissions));
+        let plan = PassThrough::over("Permissions", plan, Arc::new(through));
+        if read.len() == wanted.len() {
+            return Ok(plan);
+        }
+        let names = plan.schema();
+        let columns = (0..wanted.len()).map(|at| {
+            let name = names.field(at).name();
+            (Arc::new(Column::new(name, at)) as Arc<dyn PhysicalExpr>, name.clone())
+        });
+        Ok(Arc::new(ProjectionExec::try_new(columns.collect::<Vec<_>>(), plan)?))
+    }
+}
+
+fn filter(rows: SendableRecordBatchStream, table: Table, permissions: Arc<Permissions>) -> SendableRecordBatchStream {
+    let schema = rows.schema();
+    let rows = rows.map(move |batch| Ok(permissions.filter(table, &batch?)?));
+    Box::pin(RecordBatchStreamAdapter::new(schema, rows))
+}
+
+/// True for a condition that may choose what is read. Without trace ids among them, opening a trace would read all spans.
+fn is_harmless(table: Table, filter: &Expr) -> bool {
+    is_of_times(table, filter) || crate::scan::trace_index::is_only_ids(filter) || is_of_series(table, filter)
+}
+
+/// True for a comparison of constants with the sort columns of a table of series. Without those, each PromQL selector
+/// would read all samples.
+fn is_of_series(table: Table, filter: &Expr) -> bool {
+    let definition = table.definition();
+    let is_sorted = |expr: &Expr| expr.try_as_col().is_some_and(|it| definition.order.contains(&it.name.as_str()));
+    match filter {
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::And | Operator::Or, right }) => {
+            is_of_series(table, left) && is_of_series(table, right)
+        }
+        comparison => definition.series().is_some() && compares_with_constants(comparison, is_sorted),
+    }
+}
+
+/// True for a comparison of a row's time or partition with constants: it reveals nothing about a row but its time, and
+/// never fails.
+pub(crate) fn is_of_times(table: Table, filter: &Expr) -> bool {
+    let is_time = |expr: &Expr| {
+        let Expr::Column(column) = expr else { return false };
+        let partition = PARTITION_COLUMNS.iter().any(|(name, _)| *name == column.name);
+        partition || column.name == table.definition().time
+    };
+    match filter {
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::And | Operator::Or, right }) => {
+            is_of_times(table, left) && is_of_times(table, right)
+        }
+        comparison => compares_with_constants(comparison, is_time),
+    }
+}

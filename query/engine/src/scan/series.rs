@@ -1,0 +1,110 @@
+//! The rows of some series, read without SQL. A chart makes many small scans, and planning each as a query takes several
+//! times as long as reading it.
+//!
+//! The snapshot, the objects and the permissions are those of [`super::table`].
+use crate::permissions::{Permissions, columns_of};
+use crate::scan::hot;
+use crate::scan::objects::series::{SeriesFilter, as_dictionary};
+use crate::scan::objects::{Reading, summary_of};
+use crate::scan::partition::Pruning;
+use crate::scan::snapshot::Sources;
+use crate::scan::text_condition::TextCondition;
+use crate::scan::time_range::Times;
+use arrow::array::RecordBatch;
+use arrow::datatypes::{Schema, SchemaRef};
+use datafusion::catalog::Session;
+use datafusion::datasource::table_schema::TableSchema;
+use datafusion::error::Result;
+use datafusion::execution::TaskContext;
+use datafusion::physical_plan::execute_stream;
+use futures::stream::{BoxStream, select_all};
+use futures::{StreamExt, TryStreamExt};
+use metlog_catalog::Side;
+use metlog_model::table::Table;
+use std::sync::Arc;
+
+/// What to read from `samples` or `metrics`.
+#[derive(Debug, Clone)]
+pub struct SeriesScan {
+    /// The table.
+    pub table: Table,
+    /// The rows have these columns and their time, and may have others.
+    pub columns: Vec<&'static str>,
+    /// The one of them, if any, that comes as a dictionary with 32-bit keys.
+    pub dictionary: Option<&'static str>,
+    /// The first and last µs.
+    pub times: (i64, i64),
+    /// Each row meets all of them.
+    pub conditions: Vec<TextCondition>,
+    /// False if one row for each series and hour is enough.
+    pub needs_all_rows: bool,
+}
+
+impl SeriesScan {
+    /// The table's columns, with the types that the scan returns.
+    fn schema(&self) -> SchemaRef {
+        let schema = self.table.schema();
+        let fields = schema.fields().iter().map(|field| match Some(field.name().as_str()) == self.dictionary {
+            true => as_dictionary(field),
+            false => Arc::clone(field),
+        });
+        Arc::new(Schema::new(fields.collect::<Vec<_>>()))
+    }
+
+    /// The rows that the reader may see, in no particular order.
+    pub(crate) async fn rows(
+        &self,
+        state: &dyn Session,
+        sources: &Sources,
+        permissions: &Permissions,
+        context: &Arc<TaskContext>,
+    ) -> Result<BoxStream<'static, Result<RecordBatch>>> {
+        let (table, definition) = (self.table, self.table.definition());
+        if !permissions.sees_table(table) || self.times.0 > self.times.1 {
+            return Ok(futures::stream::empty().boxed());
+        }
+        let (plain, schema, time) = (table.schema(), self.schema(), definition.time);
+        let owner = definition.owner.filter(|_| permissions.is_restricted()).map(|owner| columns_of(table, owner));
+        let mut names = [&self.columns[..], &[time], &owner.unwrap_or_default()].concat();
+        let places = |names: &[&str]| -> Vec<usize> {
+            (0..plain.fields().len()).filter(|at| names.contains(&plain.field(*at).name().as_str())).collect()
+        };
+        let returned = places(&names);
+        names.extend(self.conditions.iter().map(|condition| condition.column));
+        let tested = places(&names);
+        let filter = Arc::new(SeriesFilter { time, times: self.times, conditions: self.conditions.clone() });
+
+        let (hot, warehouse) = sources.get().await?;
+        let times = Times::between(time, self.times);
+        let filters: Vec<_> = times.filters().chain(self.conditions.iter().filter_map(TextCondition::filter)).collect();
+        let mut unstored = Vec::new();
+        if let Some(hot) = hot {
+            let partitions = state.config().target_partitions();
+            unstored.extend(hot::plan::scan(hot, table, &plain, Some(&tested), &filters, None, partitions).await?);
+        }
+        if let Some(peers) = sources.peers().await? {
+            unstored.extend(peers.scan(table, &plain, Some(&tested), &filters)?);
+        }
+        let mut streams = Vec::new();
+        for plan in unstored {
+            let (filter, output) = (Arc::clone(&filter), Arc::new(schema.project(&returned)?));
+            let rows = execute_stream(plan, Arc::clone(context))?;
+            streams.push(rows.map(move |batch| filter.select(&batch?, &filter.conditions, &output)).boxed());
+        }
+
+        let mut objects = warehouse.list(table, &Pruning::between(self.times)).await?;
+        for object in objects.iter_mut().filter(|it| !self.needs_all_rows && times.hold_throughout(it.path.partition)) {
+            if let Some(summary) = summary_of(object, object.side(Side::Summary), warehouse.gaps()) {
+                *object = summary;
+            }
+        }
+        if !objects.is_empty() {
+            let reading = Reading { projection: Some(returned), series: Some(filter), ..Reading::default() };
+            let plan = warehouse.read(state, TableSchema::from(schema), objects, reading)?;
+            streams.push(execute_stream(plan, Arc::clone(context))?.boxed());
+        }
+        let permissions = permissions.clone();
+        let visible = move |batch| std::future::ready(permissions.filter(table, &batch).map_err(Into::into));
+        Ok(select_all(streams).and_then(visible).boxed())
+    }
+}

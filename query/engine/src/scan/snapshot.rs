@@ -1,0 +1,205 @@
+//! A query's snapshot: the table names, each resolving to the same rows wherever the query uses it.
+use crate::error::HotError;
+use crate::permissions::Permissions;
+use crate::scan::hot::Source;
+use crate::scan::hot::plan::HotView;
+use crate::scan::peers::plan::PeerView;
+use crate::scan::peers::{Peers, SENDERS, latest_time};
+use crate::scan::restricted::Filtered;
+use crate::scan::status_tables::{LISTENERS, StatusTable};
+use crate::scan::store::listings::Progress;
+use crate::scan::store::{Gaps, QueryStore};
+use crate::scan::table::FactTable;
+use crate::scan::trace_summaries::Summaries;
+use crate::scan::warehouse::Warehouse;
+use async_trait::async_trait;
+use datafusion::catalog::{
+    CatalogProvider, CatalogProviderList, MemoryCatalogProvider, MemoryCatalogProviderList, SchemaProvider, Session,
+    TableProvider,
+};
+use datafusion::common::plan_err;
+use datafusion::error::Result;
+use datafusion::logical_expr::LogicalPlan;
+use futures::future::{OptionFuture, join};
+use metlog_model::status::SenderRow;
+use metlog_model::table::Table;
+use metlog_model::trace_summary;
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+use tokio::sync::OnceCell;
+
+/// The catalog's name in `information_schema`.
+pub(crate) const CATALOG: &str = "metlog";
+/// The schema's name in `information_schema`.
+pub(crate) const SCHEMA: &str = "public";
+/// What Graphite's names are looked up in: see [`FactTable::of_series`]. It is not listed among the tables.
+pub const SERIES: &str = "metric_series";
+/// Such unlisted names, each with its table.
+const SERIES_OF: [(&str, &str); 2] = [(SERIES, "metrics"), ("sample_series", "samples")];
+
+/// Where all tables of a query get their rows, at the point in time at which the first of them is scanned.
+pub(crate) struct Sources {
+    store: Arc<QueryStore>,
+    listener: Option<Arc<dyn Source>>,
+    peers: Option<Arc<dyn Peers>>,
+    permissions: Arc<Permissions>,
+    /// No scan wants rows from after this time.
+    latest: OnceLock<i64>,
+    taken: OnceCell<Taken>,
+}
+
+struct Taken {
+    hot: Option<Arc<HotView>>,
+    peers: Option<Arc<PeerView>>,
+    warehouse: Warehouse,
+}
+
+impl Sources {
+    pub(crate) fn new(
+        store: Arc<QueryStore>,
+        listener: Option<Arc<dyn Source>>,
+        peers: Option<Arc<dyn Peers>>,
+        permissions: &Permissions,
+    ) -> Arc<Sources> {
+        let permissions = Arc::new(permissions.clone());
+        Arc::new(Sources { store, listener, peers, permissions, latest: OnceLock::new(), taken: OnceCell::new() })
+    }
+
+    /// Leaves out the peers that hold only rows which no scan of this optimised plan wants.
+    pub(crate) fn narrow_to(&self, plan: &LogicalPlan, state: &dyn Session) -> Result<()> {
+        if self.peers.is_some() {
+            self.end_at(latest_time(plan, state)?);
+        }
+        Ok(())
+    }
+
+    /// Leaves out the peers that hold only rows from after this time, in µs.
+    pub(crate) fn end_at(&self, latest: i64) {
+        let _ = self.latest.set(latest);
+    }
+
+    /// The hot rows, and the warehouse without them and those of peers. It cannot be listed before they are taken.
+    pub(crate) async fn get(&self) -> Result<(Option<&Arc<HotView>>, &Warehouse)> {
+        let taken = self.taken.get_or_try_init(|| self.take()).await?;
+        Ok((taken.hot.as_ref(), &taken.warehouse))
+    }
+
+    /// The hot rows of other listeners.
+    pub(crate) async fn peers(&self) -> Result<Option<&Arc<PeerView>>> {
+        Ok(self.taken.get_or_try_init(|| self.take()).await?.peers.as_ref())
+    }
+
+    pub(crate) fn gaps(&self) -> &Gaps {
+        &self.store.gaps
+    }
+
+    async fn take(&self) -> Result<Taken> {
+        let latest = self.latest.get().copied().unwrap_or(i64::MAX);
+        let hot = OptionFuture::from(self.listener.as_ref().map(|listener| listener.take()));
+        let peers = self.peers.as_ref().map(|peers| peers.snapshot(latest, Permissions::clone(&self.permissions)));
+        let (hot, peers) = join(hot, OptionFuture::from(peers)).await;
+        let hot = hot.transpose().map_err(HotError)?.map(|hot| Arc::new(HotView::new(hot)));
+        let peers = peers.transpose().map_err(HotError)?;
+        let peers = peers.map(|peers| PeerView::new(peers, self.gaps().clone())).transpose()?;
+        let own = hot.as_ref().map(|hot| (hot.snapshot.listener().to_owned(), hot.snapshot.first_segment()));
+        let first_segments = peers.iter().flat_map(|peers| peers.coverage.first_segments.clone());
+        let progress = Progress::new(own, first_segments, peers.as_ref().map_or(0, |peers| peers.coverage.others));
+        Ok(Taken { hot, peers, warehouse: Warehouse::new(Arc::clone(&self.store), progress) })
+    }
+}
+
+impl fmt::Debug for Sources {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sources").field("store", &self.store).finish_non_exhaustive()
+    }
+}
+
+pub(crate) struct Snapshot {
+    /// The tables visible to the user.
+    tables: Vec<(&'static str, Arc<dyn TableProvider>)>,
+    sources: Arc<Sources>,
+    permissions: Arc<Permissions>,
+}
+
+impl Snapshot {
+    fn names(&self) -> impl Iterator<Item = &'static str> {
+        let has_peers = self.sources.peers.is_some();
+        let senders = (has_peers || self.sources.listener.is_some()).then_some(SENDERS);
+        // A ledger counts the messages of all loggers.
+        let listeners = (has_peers && !self.permissions.is_restricted()).then_some(LISTENERS);
+        self.tables.iter().map(|(table, _)| *table).chain(senders).chain(listeners)
+    }
+
+    /// A catalog for one query, restricted to its permissions.
+    ///
+    /// # Errors
+    /// None that external input can cause.
+    pub(crate) fn catalogs(sources: &Arc<Sources>) -> Result<Arc<dyn CatalogProviderList>> {
+        let permissions = Arc::clone(&sources.permissions);
+        let seen = |table: Table| {
+            let rows = Arc::new(FactTable::new(table, Arc::clone(sources)));
+            Some((table.name(), Filtered::of(table, rows, &permissions)?))
+        };
+        let summaries = seen(Table::Spans).map(|(_, spans)| {
+            let stored = (!permissions.is_restricted()).then(|| Arc::clone(sources));
+            (trace_summary::NAME, Arc::new(Summaries { spans, stored }) as Arc<dyn TableProvider>)
+        });
+        let tables = Table::ALL.into_iter().filter_map(seen).chain(summaries).collect();
+        let catalog = MemoryCatalogProvider::new();
+        catalog.register_schema(
+            SCHEMA,
+            Arc::new(Snapshot { tables, sources: Arc::clone(sources), permissions: Arc::clone(&permissions) }),
+        )?;
+        let catalogs = MemoryCatalogProviderList::new();
+        catalogs.register_catalog(CATALOG.to_owned(), Arc::new(catalog));
+        Ok(Arc::new(catalogs))
+    }
+}
+
+impl fmt::Debug for Snapshot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Snapshot").field("tables", &self.tables).finish_non_exhaustive()
+    }
+}
+
+#[async_trait]
+impl SchemaProvider for Snapshot {
+    fn table_names(&self) -> Vec<String> {
+        self.names().map(str::to_owned).collect()
+    }
+
+    fn table_exist(&self, name: &str) -> bool {
+        self.names().any(|table| table == name)
+    }
+
+    async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>> {
+        if let Some((_, table)) = self.tables.iter().find(|(table, _)| *table == name) {
+            return Ok(Some(Arc::clone(table)));
+        }
+        if let Some(table) = SERIES_OF.iter().find(|(series, _)| *series == name).and_then(|it| Table::from_name(it.1))
+        {
+            let rows = Arc::new(FactTable::of_series(table, Arc::clone(&self.sources)));
+            return Ok(Filtered::of(table, rows, &self.permissions));
+        }
+        let sources = Arc::clone(&self.sources);
+        let table = match (name, &self.sources.listener, &self.sources.peers) {
+            (SENDERS | LISTENERS, None, None) => {
+                return plan_err!(
+                    "`{name}` is only available from a running listener or server, not from the warehouse"
+                );
+            }
+            (SENDERS, listener, _) => {
+                let own = match listener {
+                    Some(listener) => listener.senders().await.map_err(HotError)?,
+                    None => SenderRow::batch(&[])?,
+                };
+                StatusTable::senders(own, sources, Arc::clone(&self.permissions))
+            }
+            (LISTENERS, _, Some(peers)) if self.table_exist(name) => {
+                StatusTable::listeners(Arc::clone(peers), sources)?
+            }
+            _ => return Ok(None),
+        };
+        Ok(Some(Arc::new(table)))
+    }
+}

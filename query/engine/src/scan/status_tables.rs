@@ -1,0 +1,93 @@
+//! `senders` and `listeners`: small tables that describe running listeners. Peers are contacted only when one is scanned,
+//! not when its columns are looked up.
+use crate::error::HotError;
+use crate::permissions::Permissions;
+use crate::scan::forward::forward_scan;
+use crate::scan::peers::{Peers, SENDERS, Selection};
+use crate::scan::snapshot::Sources;
+use arrow::array::RecordBatch;
+use arrow::datatypes::SchemaRef;
+use datafusion::catalog::{MemTable, Session, TableProvider};
+use datafusion::error::Result;
+use datafusion::logical_expr::{Expr, TableType};
+use datafusion::physical_plan::ExecutionPlan;
+use futures::TryStreamExt;
+use metlog_model::fleet::FleetStatus;
+use std::fmt;
+use std::sync::Arc;
+
+/// The table of a warehouse's listeners.
+pub(crate) const LISTENERS: &str = "listeners";
+
+/// One of the two tables.
+pub(crate) struct StatusTable {
+    /// The rows that are known without contacting anybody.
+    own: RecordBatch,
+    kind: Kind,
+    sources: Arc<Sources>,
+}
+
+enum Kind {
+    Senders(Arc<Permissions>),
+    Listeners(Arc<dyn Peers>),
+}
+
+impl StatusTable {
+    /// This listener's senders, and those of its peers.
+    pub(crate) fn senders(own: RecordBatch, sources: Arc<Sources>, permissions: Arc<Permissions>) -> StatusTable {
+        StatusTable { own, kind: Kind::Senders(permissions), sources }
+    }
+
+    pub(crate) fn listeners(peers: Arc<dyn Peers>, sources: Arc<Sources>) -> Result<StatusTable> {
+        Ok(StatusTable { own: FleetStatus::default().batch()?, kind: Kind::Listeners(peers), sources })
+    }
+
+    async fn rows(&self) -> Result<Vec<RecordBatch>> {
+        match &self.kind {
+            Kind::Listeners(peers) => {
+                let status = peers.status().await.map_err(HotError)?;
+                self.sources.gaps().miss_listeners([], status.error.clone())?;
+                Ok(vec![status.batch()?])
+            }
+            Kind::Senders(permissions) => {
+                let selection = Selection { table: SENDERS.to_owned(), ..Selection::default() };
+                let mut batches: Vec<RecordBatch> = match self.sources.peers().await? {
+                    Some(peers) => peers.read(selection, self.schema()).try_collect().await?,
+                    None => Vec::new(),
+                };
+                batches.push(self.own.clone());
+                batches.into_iter().map(|batch| Ok(permissions.filter_senders(&batch)?)).collect()
+            }
+        }
+    }
+}
+
+impl fmt::Debug for StatusTable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("StatusTable")
+    }
+}
+
+impl TableProvider for StatusTable {
+    fn schema(&self) -> SchemaRef {
+        self.own.schema()
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    forward_scan!(StatusTable::plan_scan);
+}
+
+impl StatusTable {
+    async fn plan_scan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        MemTable::try_new(self.schema(), vec![self.rows().await?])?.scan(state, projection, filters, limit).await
+    }
+}

@@ -1,0 +1,218 @@
+//! Bytes of stored objects, kept from one query to the next in memory and optionally on disk.
+//!
+//! **Invariant.** Nothing here is ever stale: a key names one range of one version of an object, and queries learn of
+//! versions from listings and manifests, never from this cache.
+use async_trait::async_trait;
+use bytes::Bytes;
+use datafusion::execution::cache::lru_queue::LruQueue;
+use metlog_model::budget::{Budget, Reservation, Use};
+use object_store::ObjectMeta;
+use sha2::{Digest, Sha256};
+use std::collections::{HashMap, VecDeque};
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The longest range that is cached.
+pub(crate) const ENTRY_BYTES_MAX: usize = 4 << 20;
+
+/// The memory that an entry takes besides its bytes.
+const ENTRY_OVERHEAD_BYTES: u64 = 256;
+
+/// An entry takes at least this much of the file, which keeps the index in memory below 1 % of the file's size.
+const SLOT_BYTES: u64 = 16 << 10;
+
+/// Identifies a range of a version of an object.
+pub(crate) type Key = [u8; 32];
+
+/// Adds what identifies a version of an object: a retried or recovered segment overwrites its objects.
+pub(crate) fn digest_version(digest: &mut Sha256, object: &ObjectMeta) {
+    for text in [object.location.as_ref(), object.e_tag.as_deref().unwrap_or_default()] {
+        digest.update(text.len().to_le_bytes());
+        digest.update(text);
+    }
+    digest.update(object.size.to_le_bytes());
+    digest.update(object.last_modified.timestamp_micros().to_le_bytes());
+}
+
+pub(super) fn key(object: &ObjectMeta, range: &Range<u64>) -> Key {
+    let mut digest = Sha256::new();
+    digest_version(&mut digest, object);
+    digest.update(range.start.to_le_bytes());
+    digest.update(range.end.to_le_bytes());
+    digest.finalize().into()
+}
+
+/// An [`ObjectCache`], in this process or in the server. A cache that fails only misses.
+#[async_trait]
+pub(crate) trait RangeCache: Send + Sync {
+    async fn get(&self, key: Key) -> Option<Bytes>;
+    async fn put(&self, key: Key, bytes: Bytes);
+}
+
+/// What the workers of a [`crate::Pool`] have fetched from a remote store.
+pub struct ObjectCache {
+    memory: Mutex<Memory>,
+    memory_bytes_max: u64,
+    budget: Budget,
+    disk: Option<Arc<Disk>>,
+}
+
+struct Memory {
+    entries: LruQueue<Key, (Bytes, Reservation)>,
+    bytes: u64,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl ObjectCache {
+    /// Keeps the most recently used `bytes_max` in memory, and charges them to `budget`.
+    pub fn in_memory(bytes_max: u64, budget: Budget) -> ObjectCache {
+        let memory = Mutex::new(Memory { entries: LruQueue::new(), bytes: 0 });
+        ObjectCache { memory, memory_bytes_max: bytes_max, budget, disk: None }
+    }
+
+    /// Also keeps the last `bytes_max` that were fetched in a file of this directory. The file has no name, so no copy
+    /// of the warehouse's rows outlives the process.
+    ///
+    /// # Errors
+    /// If no file can be created there.
+    pub fn with_disk(self, directory: &std::path::Path, bytes_max: u64) -> io::Result<ObjectCache> {
+        let disk = Disk { file: tempfile::tempfile_in(directory)?, bytes_max, index: Mutex::default() };
+        Ok(ObjectCache { disk: Some(Arc::new(disk)), ..self })
+    }
+
+    /// What it has charged to the budget.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        lock(&self.memory).bytes
+    }
+
+    fn keep_in_memory(&self, key: Key, bytes: Bytes) {
+        let size = bytes.len() as u64 + ENTRY_OVERHEAD_BYTES;
+        let mut memory = lock(&self.memory);
+        if size > self.memory_bytes_max || memory.entries.contains_key(&key) {
+            return;
+        }
+        while memory.bytes + size > self.memory_bytes_max
+            && let Some((_, (_, evicted))) = memory.entries.pop()
+        {
+            memory.bytes -= evicted.bytes();
+        }
+        memory.bytes += size;
+        memory.entries.put(key, (bytes, self.budget.charge(Use::Queries, size)));
+    }
+}
+
+#[async_trait]
+impl RangeCache for ObjectCache {
+    async fn get(&self, key: Key) -> Option<Bytes> {
+        let in_memory = lock(&self.memory).entries.get(&key).map(|(bytes, _)| bytes.clone());
+        if in_memory.is_some() {
+            return in_memory;
+        }
+        let disk = Arc::clone(self.disk.as_ref()?);
+        let bytes = tokio::task::spawn_blocking(move || disk.get(&key)).await.ok()??;
+        self.keep_in_memory(key, bytes.clone());
+        Some(bytes)
+    }
+
+    async fn put(&self, key: Key, bytes: Bytes) {
+        self.keep_in_memory(key, bytes.clone());
+        if let Some(disk) = self.disk.clone()
+            && let Ok(Err(error)) = tokio::task::spawn_blocking(move || disk.put(key, &bytes)).await
+        {
+            tracing::debug!(%error, "cannot write to the disk cache");
+        }
+    }
+}
+
+/// A file that is written round and round, so the oldest entries are overwritten first.
+struct Disk {
+    file: File,
+    bytes_max: u64,
+    /// Also held while the file is used, so that no entry is overwritten while it is read.
+    index: Mutex<Index>,
+}
+
+/// Positions count all bytes since the start; an entry is in the file at its position modulo the file's size.
+#[derive(Default)]
+struct Index {
+    entries: HashMap<Key, (u64, usize)>,
+    oldest_first: VecDeque<(u64, Key)>,
+    end: u64,
+}
+
+impl Disk {
+    fn get(&self, key: &Key) -> Option<Bytes> {
+        let index = lock(&self.index);
+        let (position, length) = *index.entries.get(key)?;
+        let mut bytes = vec![0; length];
+        self.file.read_exact_at(&mut bytes, position % self.bytes_max).ok()?;
+        Some(bytes.into())
+    }
+
+    fn put(&self, key: Key, bytes: &[u8]) -> io::Result<()> {
+        let size = SLOT_BYTES.max(bytes.len() as u64);
+        let mut index = lock(&self.index);
+        if size > self.bytes_max || index.entries.contains_key(&key) {
+            return Ok(());
+        }
+        let fits = index.end % self.bytes_max + size <= self.bytes_max;
+        let position = if fits { index.end } else { index.end.next_multiple_of(self.bytes_max) };
+        index.end = position + size;
+        while let Some(&(oldest, key)) = index.oldest_first.front()
+            && oldest + self.bytes_max < index.end
+        {
+            index.oldest_first.pop_front();
+            index.entries.remove(&key);
+        }
+        self.file.write_all_at(bytes, position % self.bytes_max)?;
+        index.oldest_first.push_back((position, key));
+        index.entries.insert(key, (position, bytes.len()));
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(n: u8) -> (Key, Bytes) {
+        ([n; 32], vec![n; 1_000 + usize::from(n) * 7_919 % 40_000].into())
+    }
+
+    #[tokio::test]
+    async fn memory_evicts_the_least_recently_used_within_its_budget() {
+        let budget = Budget::default();
+        let cache = ObjectCache::in_memory(3 * (1_000 + ENTRY_OVERHEAD_BYTES), budget.clone());
+        for n in 0..4 {
+            cache.put([n; 32], vec![n; 1_000].into()).await;
+            assert!(cache.get([0; 32]).await.is_some());
+        }
+        assert_eq!(cache.get([1; 32]).await, None);
+        assert_eq!(cache.get([2; 32]).await, Some(vec![2; 1_000].into()));
+        assert_eq!(budget.used_by(Use::Queries), 3 * (1_000 + ENTRY_OVERHEAD_BYTES));
+    }
+
+    #[tokio::test]
+    async fn disk_stays_within_its_budget_and_never_returns_overwritten_bytes() {
+        let directory = tempfile::tempdir().unwrap();
+        let cache = ObjectCache::in_memory(0, Budget::default()).with_disk(directory.path(), 200_000).unwrap();
+        for newest in 0..60 {
+            let (key, bytes) = entry(newest);
+            cache.put(key, bytes).await;
+            for (n, (key, bytes)) in (0..=newest).map(|n| (n, entry(n))) {
+                match cache.get(key).await {
+                    Some(found) => assert!(found == bytes, "{n} after {newest}"),
+                    None => assert!(newest - n >= 3, "{n} after {newest}"),
+                }
+            }
+        }
+        assert!(cache.disk.unwrap().file.metadata().unwrap().len() <= 200_000);
+        assert_eq!(directory.path().read_dir().unwrap().count(), 0);
+    }
+}

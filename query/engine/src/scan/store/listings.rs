@@ -1,0 +1,187 @@
+//! A short-lived cache of store listings.
+//!
+//! When can a listing be reused? A listener's hot rows start at some segment, and all its earlier segments are in the
+//! store. A listing made after those rows were taken includes the objects of all earlier segments, so it is complete
+//! for any query whose hot rows start at the same segments of the same listeners. When one of them stores another
+//! segment, the listing is refreshed. Other listeners' objects can appear at any time, and become visible within
+//! [`FRESH_TIME`]. Without a listener in this process nothing is reused unless the store fails: then a stale listing is
+//! better than none, and the result says so.
+use metlog_catalog::{DailyPart, Hot, Object};
+use metlog_model::object_path::Partition;
+use metlog_model::table::Table;
+use object_store::ObjectMeta;
+use object_store::path::Path;
+use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a listing is reused.
+const FRESH_TIME: Duration = Duration::from_secs(5);
+
+/// Maximum number of cached objects and directories across all listings.
+const ENTRIES_MAX: usize = 100_000;
+
+/// What a listing covers.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) enum Of {
+    /// The directories in a directory.
+    Directories(Path),
+    /// All objects under a directory.
+    Files(Path),
+    /// The objects that the catalog chooses for a partition.
+    Partition(Table, Partition),
+}
+
+/// The entries found; which kind depends on [`Of`].
+#[derive(Debug, Default)]
+pub(crate) struct Listing {
+    pub(crate) directories: Vec<Path>,
+    pub(crate) files: Vec<ObjectMeta>,
+    pub(crate) objects: Vec<Arc<Object>>,
+    /// Those of `objects`, and of their side objects, that daily objects repeat.
+    pub(crate) daily: Vec<DailyPart>,
+}
+
+impl Listing {
+    /// An empty listing takes room too.
+    fn entries(&self) -> usize {
+        1 + self.directories.len() + self.files.len() + self.objects.len()
+    }
+}
+
+/// What a query knows about the listeners' progress before it lists anything.
+#[derive(Debug)]
+pub(crate) struct Progress {
+    /// The rows that it takes from listeners instead of the store.
+    pub(crate) hot: Hot,
+    /// Equal for queries that may share listings; `None` if this one shares none.
+    digest: Option<u64>,
+}
+
+impl Progress {
+    /// `own` is the listener of this process, and `others` is [`crate::peers::Coverage::others`].
+    pub(crate) fn new(
+        own: Option<(String, u64)>,
+        peers: impl Iterator<Item = (String, u64)>,
+        others: u64,
+    ) -> Arc<Self> {
+        let has_own = own.is_some();
+        let hot: Hot = peers.chain(own).collect();
+        let digest = has_own.then(|| BuildHasherDefault::<DefaultHasher>::default().hash_one((&hot, others)));
+        Arc::new(Progress { hot, digest })
+    }
+}
+
+#[derive(Debug)]
+struct Kept {
+    made: Instant,
+    /// At the time of listing.
+    progress: Arc<Progress>,
+    listing: Arc<Listing>,
+}
+
+#[derive(Debug, Default)]
+struct All {
+    listings: HashMap<Of, Kept>,
+    entries: usize,
+}
+
+/// All cached listings.
+#[derive(Debug, Default)]
+pub(crate) struct Listings(Mutex<All>);
+
+impl Listings {
+    fn kept(&self) -> std::sync::MutexGuard<'_, All> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A listing that is still fresh for a query that has seen this progress.
+    pub(crate) fn fresh(&self, of: &Of, progress: &Progress, now: Instant) -> Option<Arc<Listing>> {
+        let kept = self.kept();
+        let found = kept.listings.get(of)?;
+        let is_fresh = progress.digest.is_some() && found.progress.digest == progress.digest;
+        (is_fresh && now.duration_since(found.made) < FRESH_TIME).then(|| Arc::clone(&found.listing))
+    }
+
+    /// The latest listing, however old, unless it may have rows that are hot for this query.
+    pub(crate) fn last(&self, of: &Of, progress: &Progress) -> Option<Arc<Listing>> {
+        let kept = self.kept();
+        let found = kept.listings.get(of).filter(|found| found.progress.hot.includes(&progress.hot))?;
+        Some(Arc::clone(&found.listing))
+    }
+
+    /// Caches a listing that was started at `made`, after the hot rows were taken.
+    pub(crate) fn keep(&self, of: Of, made: Instant, progress: &Arc<Progress>, listing: Listing) -> Arc<Listing> {
+        let listing = Arc::new(listing);
+        let mut kept = self.kept();
+        kept.entries -= kept.listings.remove(&of).map_or(0, |old| old.listing.entries());
+        if kept.entries + listing.entries() > ENTRIES_MAX {
+            *kept = All::default();
+        }
+        if listing.entries() <= ENTRIES_MAX {
+            kept.entries += listing.entries();
+            kept.listings.insert(of, Kept { made, progress: Arc::clone(progress), listing: Arc::clone(&listing) });
+        }
+        listing
+    }
+
+    /// Clears the cache because a listed object no longer exists.
+    pub(crate) fn clear(&self) {
+        *self.kept() = All::default();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn own(first_segment: Option<u64>) -> Arc<Progress> {
+        Progress::new(first_segment.map(|first| ("a".to_owned(), first)), std::iter::empty(), 0)
+    }
+
+    #[test]
+    fn a_listing_is_not_reused_after_a_peer_has_changed() {
+        let (listings, of, made) = (Listings::default(), Of::Directories(Path::from("messages")), Instant::now());
+        let with = |peers: &[(&str, u64)], others| {
+            let peers = peers.iter().map(|(name, first)| ((*name).to_owned(), *first));
+            Progress::new(Some(("a".to_owned(), 7)), peers, others)
+        };
+        listings.keep(of.clone(), made, &with(&[("b", 3)], 0), Listing::default());
+        assert!(listings.fresh(&of, &with(&[("b", 3)], 0), made).is_some());
+        for changed in [with(&[("b", 4)], 0), with(&[], 0), with(&[("b", 3), ("c", 1)], 0), with(&[("b", 3)], 1)] {
+            assert!(listings.fresh(&of, &changed, made).is_none(), "{changed:?}");
+        }
+        assert!(listings.last(&of, &with(&[("b", 4)], 0)).is_some());
+        assert!(listings.last(&of, &with(&[("c", 1)], 0)).is_none(), "it may have rows that now come from c");
+    }
+
+    #[test]
+    fn a_listing_is_used_again_while_it_is_complete() {
+        let (listings, of, made) = (Listings::default(), Of::Directories(Path::from("messages")), Instant::now());
+        let kept = |first_segment, now| listings.fresh(&of, &own(first_segment), now).is_some();
+        listings.keep(of.clone(), made, &own(Some(7)), Listing::default());
+        assert!(kept(Some(7), made));
+        assert!(!kept(Some(8), made), "one more is stored");
+        assert!(!kept(None, made), "nobody knows what is stored");
+        assert!(!kept(Some(7), made + FRESH_TIME), "others may have stored something");
+        assert!(listings.last(&of, &own(Some(8))).is_some());
+        assert!(listings.last(&of, &own(Some(6))).is_none(), "it may have rows that are hot again");
+        listings.clear();
+        assert!(listings.last(&of, &own(Some(8))).is_none());
+    }
+
+    #[test]
+    fn what_is_kept_is_bounded() {
+        let listings = Listings::default();
+        let many = |n| Listing { directories: vec![Path::default(); n], ..Listing::default() };
+        for (name, entries) in
+            [("a", ENTRIES_MAX / 2 - 1), ("b", ENTRIES_MAX / 2 - 1), ("c", 1), ("d", ENTRIES_MAX + 1)]
+        {
+            listings.keep(Of::Directories(Path::from(name)), Instant::now(), &own(None), many(entries));
+            let kept: usize = listings.kept().listings.values().map(|kept| kept.listing.entries()).sum();
+            assert!(kept <= ENTRIES_MAX, "{name}: {kept}");
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! A table: the union of its hot and stored rows, with each message appearing once.
+//!
+//! This relies on taking the hot rows first and listing the store second. A segment stored in between appears in both,
+//! and its objects are hidden; one stored earlier is in the listing, whatever the listener releases afterwards.
+use crate::scan::forward::forward_scan;
+use crate::scan::hot;
+use crate::scan::objects::{Object, Reading, summary_of};
+use crate::scan::partition::{Hours, Pruning};
+use crate::scan::restricted::is_of_times;
+use crate::scan::snapshot::Sources;
+use crate::scan::time_range::{self, Times};
+use crate::scan::trace_index;
+use crate::scan::unpartitioned::file_schema;
+use crate::scan::wanted;
+use arrow::datatypes::SchemaRef;
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::error::Result;
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::empty::EmptyExec;
+use datafusion::physical_plan::union::UnionExec;
+use metlog_catalog::Side;
+use metlog_model::object_path::ObjectPath;
+use metlog_model::table::Table;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+
+/// A table as one query sees it.
+pub(crate) struct FactTable {
+    table: Table,
+    schema: SchemaRef,
+    sources: Arc<Sources>,
+    /// Objects that are not read.
+    left_out: BTreeSet<ObjectPath>,
+    /// True if an object may be represented by its summary.
+    takes_summaries: bool,
+}
+
+impl FactTable {
+    pub(crate) fn new(table: Table, sources: Arc<Sources>) -> FactTable {
+        let schema = Arc::clone(file_schema(table).table_schema());
+        FactTable { table, schema, sources, left_out: BTreeSet::new(), takes_summaries: false }
+    }
+
+    /// Rows of `metrics` or `samples`, at least one for each series and hour: a merged object that is wanted whole is represented by
+    /// its summary.
+    pub(crate) fn of_series(table: Table, sources: Arc<Sources>) -> FactTable {
+        FactTable { takes_summaries: true, ..FactTable::new(table, sources) }
+    }
+
+    /// The same without the rows of these objects.
+    pub(crate) fn without(self, objects: impl Iterator<Item = ObjectPath>) -> FactTable {
+        FactTable { left_out: objects.collect(), ..self }
+    }
+}
+
+impl fmt::Debug for FactTable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("FactTable").field(&self.table.name()).finish()
+    }
+}
+
+impl TableProvider for FactTable {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    /// Time ranges are applied here. Other filters prune objects, row groups and pages; the rows are filtered higher up
+    /// in the plan.
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
+        let time = self.table.definition().time;
+        let of = |filter: &&Expr| match time_range::is_exact(time, filter) {
+            true => TableProviderFilterPushDown::Exact,
+            false => TableProviderFilterPushDown::Inexact,
+        };
+        Ok(filters.iter().map(of).collect())
+    }
+
+    forward_scan!(FactTable::plan_scan);
+}
+
+impl FactTable {
+    async fn plan_scan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let (hot, warehouse) = self.sources.get().await?;
+        let pruning = Pruning::new(state, &self.schema, filters);
+        let indexed = match trace_index::wanted(filters).filter(|_| self.table == Table::Spans) {
+            Some(ids) => warehouse.with_traces(state, &ids).await?,
+            None => None,
+        };
+        let is_lookup = indexed.is_some() && filters.iter().all(trace_index::is_only_ids);
+        let mut objects = match indexed {
+            Some(objects) => pruning.keep(objects, |object| Hours::of_partition(object.path.partition))?,
+            None => warehouse.list(self.table, &pruning).await?,
+        };
+        objects.retain(|object| !self.left_out.contains(&object.path));
+        let time = self.table.definition().time;
+        let times = Times::of(time, filters);
+        let reading = Reading {
+            // Most rows in the remaining objects fall within the requested time range.
+            filters_first: !filters.iter().all(|filter| is_of_times(self.table, filter)),
+            is_selective: (self.table == Table::Spans || self.table.definition().series().is_some())
+                && !filters.is_empty(),
+            wanted: wanted::clauses(filters).into(),
+            times: times.range().map(|range| (time, range)),
+            newest_first_by: pruning.has_window().then_some(time),
+            ..Reading::default()
+        };
+        let columns = times.columns(&self.schema, time, projection)?;
+        // The limit counts rows that pass the filter, not rows read.
+        let limit_below = limit.filter(|_| times.is_empty());
+        let mut inputs: Vec<Arc<dyn ExecutionPlan>> = Vec::new();
+        if let Some(hot) = hot.filter(|_| pruning.keeps_unpartitioned()) {
+            let partitions = state.config().target_partitions();
+            let rows =
+                hot::plan::scan(hot, self.table, &self.schema, columns.as_ref(), filters, limit_below, partitions);
+            inputs.extend(rows.await?);
+        }
+        if let Some(peers) = self.sources.peers().await?.filter(|_| pruning.keeps_unpartitioned()) {
+            inputs.extend(peers.scan(self.table, &self.schema, columns.as_ref(), filters)?);
+        }
+        let (mut within, others): (Vec<Object>, Vec<Object>) =
+            objects.into_iter().partition(|object| times.hold_throughout(object.path.partition));
+        if self.takes_summaries {
+            within = within
+                .into_iter()
+                .map(|object| summary_of(&object, object.side(Side::Summary), warehouse.gaps()).unwrap_or(object))
+                .collect();
+        }
+        if !others.is_empty() {
+            let reading = Reading { projection: columns, limit: limit_below, ..reading.clone() };
+            inputs.push(warehouse.scan(state, self.table, others, reading)?);
+        }
+        if !inputs.is_empty() {
+            let width = projection.map(Vec::len);
+            inputs = vec![times.apply(state, UnionExec::try_new(inputs)?, width)?];
+        }
+        if !within.is_empty() {
+            let reading = Reading { projection: projection.cloned(), limit, ..reading };
+            inputs.push(match trace_index::wanted(filters).filter(|_| is_lookup) {
+                Some(ids) => warehouse.scan_traces(state, within, ids, reading).await?,
+                None => warehouse.scan(state, self.table, within, reading)?,
+            });
+        }
+        match inputs.len() {
+            0 => {
+                let schema = projection.map_or_else(|| Ok(self.schema()), |p| self.schema.project(p).map(Arc::new))?;
+                Ok(Arc::new(EmptyExec::new(schema)))
+            }
+            _ => UnionExec::try_new(inputs),
+        }
+    }
+}

@@ -1,0 +1,246 @@
+//! Finds the `spans` objects that contain a trace, using the index stored alongside them. This avoids listing the table
+//! and reading unrelated objects.
+mod digest;
+mod rows;
+
+use crate::scan::objects::Object;
+use crate::scan::time_range::compares_with_constants;
+use crate::scan::warehouse::Warehouse;
+use arrow::array::AsArray;
+use arrow::datatypes::Int64Type;
+use datafusion::catalog::Session;
+use datafusion::common::runtime::SpawnedTask;
+use datafusion::common::{ScalarValue, exec_datafusion_err};
+use datafusion::error::{DataFusionError, Result};
+use datafusion::logical_expr::{Expr, Operator};
+use digest::Digest;
+use futures::{StreamExt, TryStreamExt};
+use metlog_model::object_path::{ObjectPath, Partition};
+use metlog_model::table::Table;
+use metlog_model::time::Hour;
+use metlog_model::trace_index::{self, IndexPath, UNKNOWN_HOUR};
+use object_store::ObjectMeta;
+use parquet::arrow::ParquetRecordBatchStreamBuilder;
+use parquet::arrow::arrow_reader::{
+    ArrowReaderMetadata, ArrowReaderOptions, RowSelection, RowSelectionPolicy, RowSelector,
+};
+use parquet::arrow::async_reader::AsyncFileReader;
+use parquet::file::metadata::ParquetMetaData;
+use parquet::file::page_index::column_index::ColumnIndexMetaData;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+const COLUMN: &str = "trace_id";
+/// An index object of up to this many rows is read whole, for its digest, by a lookup that needs a quarter of it anyway.
+const DIGEST_ROWS_MAX: usize = 128 * 1024;
+/// Index rows decoded at a time; the rest of a page is left once the last id has been passed.
+const BATCH_ROWS: usize = 512;
+/// Maximum number of traces to look up; beyond that, the table is listed.
+const TRACES_MAX: usize = 1_000;
+/// Maximum number of concurrent object requests.
+const REQUESTS_AT_ONCE: usize = 32;
+
+/// The traces that the filters restrict rows to, if any: `trace_id = '…'` or `trace_id in (…)`.
+pub(crate) fn wanted(filters: &[Expr]) -> Option<BTreeSet<String>> {
+    filters.iter().find_map(of_filter).filter(|ids| ids.len() <= TRACES_MAX)
+}
+
+/// True for a filter that does nothing but name traces, and so cannot fail.
+pub(crate) fn is_only_ids(filter: &Expr) -> bool {
+    match filter {
+        Expr::BinaryExpr(both) if both.op == Operator::Or => is_only_ids(&both.left) && is_only_ids(&both.right),
+        other => of_filter(other).is_some() && compares_with_constants(other, |of| matches!(of, Expr::Column(_))),
+    }
+}
+
+fn of_filter(filter: &Expr) -> Option<BTreeSet<String>> {
+    match filter {
+        Expr::BinaryExpr(both) => match both.op {
+            Operator::Eq if is_column(&both.left) => Some(BTreeSet::from([text(&both.right)?])),
+            Operator::Eq if is_column(&both.right) => Some(BTreeSet::from([text(&both.left)?])),
+            Operator::Or => {
+                let mut ids = of_filter(&both.left)?;
+                ids.append(&mut of_filter(&both.right)?);
+                Some(ids)
+            }
+            Operator::And => of_filter(&both.left).or_else(|| of_filter(&both.right)),
+            _ => None,
+        },
+        Expr::InList(list) if !list.negated && is_column(&list.expr) => list.list.iter().map(text).collect(),
+        _ => None,
+    }
+}
+
+fn is_column(of: &Expr) -> bool {
+    match of {
+        Expr::Column(column) => column.name == COLUMN,
+        Expr::Cast(cast) => is_column(&cast.expr),
+        _ => false,
+    }
+}
+
+fn text(of: &Expr) -> Option<String> {
+    match of {
+        Expr::Literal(
+            ScalarValue::Utf8(Some(text)) | ScalarValue::Utf8View(Some(text)) | ScalarValue::LargeUtf8(Some(text)),
+            _,
+        ) => Some(text.clone()),
+        _ => None,
+    }
+}
+
+impl Warehouse {
+    /// The objects with spans from these traces; `None` if the index is missing or unreadable.
+    ///
+    /// # Errors
+    /// Store errors, if the query is strict.
+    pub(crate) async fn with_traces(&self, state: &dyn Session, ids: &BTreeSet<String>) -> Result<Option<Vec<Object>>> {
+        let mut is_last_try = false;
+        loop {
+            let listed = self.indexes().await?;
+            if listed.is_empty() {
+                return Ok(None);
+            }
+            let found = async { self.locate(self.look_up(state, listed, ids).await?).await };
+            match found.await {
+                Ok(objects) => return Ok(Some(objects)),
+                // Objects are deleted after being merged, so the next listing has their replacement.
+                Err(_) if !is_last_try => {
+                    self.forget_files(trace_index::FOLDER);
+                    is_last_try = true;
+                }
+                Err(error) if self.gaps().is_strict() => return Err(error),
+                Err(_) => return Ok(None),
+            }
+        }
+    }
+
+    /// The index objects to read.
+    async fn indexes(&self) -> Result<Vec<(IndexPath, ObjectMeta)>> {
+        let files = self.files(&[trace_index::FOLDER.to_owned()]).await?;
+        let parsed = files.iter().filter_map(|meta| {
+            let name = meta.location.filename()?;
+            Some((IndexPath::parse(&format!("{}/{name}", trace_index::FOLDER))?, meta.clone()))
+        });
+        Ok(trace_index::current(parsed.collect(), |(path, _): &(IndexPath, ObjectMeta)| path).0)
+    }
+
+    async fn look_up(
+        &self,
+        state: &dyn Session,
+        indexes: Vec<(IndexPath, ObjectMeta)>,
+        ids: &BTreeSet<String>,
+    ) -> Result<BTreeSet<ObjectPath>> {
+        let ids: Arc<[String]> = ids.iter().cloned().collect();
+        let mut searches = Vec::new();
+        for (path, meta) in indexes {
+            let digest =
+                Digest { cache: state.runtime_env().cache_manager.get_file_metadata_cache(), object: meta.clone() };
+            let (ids, digest) = match digest.candidates(&ids) {
+                Some(candidates) => (candidates, None),
+                None => (Arc::clone(&ids), Some(digest)),
+            };
+            if !ids.is_empty() {
+                searches.push(spawned(search(path, self.open(meta).reader(), ids, digest)));
+            }
+        }
+        let found = futures::stream::iter(searches).buffer_unordered(REQUESTS_AT_ONCE).try_concat().await?;
+        Ok(found.into_iter().collect())
+    }
+}
+
+/// The objects that one index object names for these sorted ids. Only pages whose bounds include an id are read.
+async fn search(
+    index: IndexPath,
+    mut file: Box<dyn AsyncFileReader>,
+    ids: Arc<[String]>,
+    digest: Option<Digest>,
+) -> Result<Vec<ObjectPath>> {
+    let footer = file.get_metadata(None).await?;
+    let selection = (0..footer.num_row_groups()).flat_map(|group| {
+        pages_with(&footer, group, &ids)
+            .unwrap_or_else(|| vec![RowSelector::select(footer.row_group(group).num_rows() as usize)])
+    });
+    let selection: RowSelection = selection.collect();
+    let all = selection.row_count() + selection.skipped_row_count();
+    let digest = digest.filter(|_| all <= DIGEST_ROWS_MAX.min(4 * selection.row_count()));
+    let selection = if digest.is_some() { vec![RowSelector::select(all)].into() } else { selection };
+    let footer = ArrowReaderMetadata::try_new(footer, ArrowReaderOptions::new().with_skip_arrow_metadata(true))?;
+    if !footer.schema().fields().starts_with(trace_index::schema().fields()) {
+        return Err(exec_datafusion_err!("{} does not have the columns of the trace index", index.key()));
+    }
+    let mut batches = ParquetRecordBatchStreamBuilder::new_with_metadata(file, footer)
+        .with_batch_size(BATCH_ROWS)
+        .with_row_selection(selection)
+        .with_row_selection_policy(RowSelectionPolicy::Selectors)
+        .build()?;
+    let (mut found, mut endings, mut left) = (Vec::new(), Vec::new(), &ids[..]);
+    while (digest.is_some() || !left.is_empty())
+        && let Some(rows) = batches.try_next().await?
+    {
+        let number = |column: usize, row| rows.column(column).as_primitive::<Int64Type>().value(row);
+        for (row, id) in rows.column(0).as_string::<i32>().iter().flatten().enumerate() {
+            // Both are sorted.
+            left = &left[left.iter().take_while(|wanted| wanted.as_str() < id).count()..];
+            endings.extend(digest.is_some().then(|| digest::ending(id)));
+            if left.first().is_some_and(|next| next == id) {
+                let partition = match number(2, row) {
+                    UNKNOWN_HOUR => Partition::Unknown,
+                    hour => Partition::Hour(Hour(hour)),
+                };
+                let (listener, segment) = (index.listener.clone(), number(1, row).cast_unsigned());
+                found.push(ObjectPath { table: Table::Spans, partition, listener, segment });
+            }
+        }
+    }
+    if let Some(digest) = digest {
+        digest.keep(endings);
+    }
+    Ok(found)
+}
+
+/// Runs work on any thread of the query, from when it is first polled until it is dropped.
+async fn spawned<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
+    SpawnedTask::spawn(work).await.map_err(|error| DataFusionError::ExecutionJoin(error.into()))?
+}
+
+/// For each page of a row group, whether it may hold one of the sorted ids; `None` without a page index.
+fn pages_with(footer: &ParquetMetaData, group: usize, ids: &[String]) -> Option<Vec<RowSelector>> {
+    let ColumnIndexMetaData::BYTE_ARRAY(bounds) = footer.column_index()?.get(group)?.first()? else { return None };
+    let pages = footer.offset_index()?.get(group)?.first()?.page_locations();
+    let selector = |page: usize| {
+        let end = pages.get(page + 1).map_or(footer.row_group(group).num_rows(), |next| next.first_row_index);
+        let (min, max) = (bounds.min_value(page)?, bounds.max_value(page)?);
+        let next = ids.get(ids.partition_point(|id| id.as_bytes() < min));
+        let row_count = usize::try_from(end - pages[page].first_row_index).ok()?;
+        Some(RowSelector { row_count, skip: next.is_none_or(|id| id.as_bytes() > max) })
+    };
+    (0..pages.len()).map(selector).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use datafusion::logical_expr::{col, lit};
+
+    #[test]
+    fn filters_that_name_traces_are_found() {
+        let is = |id: &str| col(COLUMN).eq(lit(id));
+        let ids = |of: &[&str]| Some(of.iter().map(|id| (*id).to_owned()).collect::<BTreeSet<_>>());
+        let other = || col("name").eq(lit("x"));
+        for (filters, expected) in [
+            (vec![other(), is("a")], ids(&["a"])),
+            (vec![lit("a").eq(col(COLUMN))], ids(&["a"])),
+            (vec![is("a").or(is("b"))], ids(&["a", "b"])),
+            (vec![is("a").and(other())], ids(&["a"])),
+            (vec![col(COLUMN).in_list(vec![lit("a"), lit("b")], false)], ids(&["a", "b"])),
+            (vec![is("a").or(other())], None),
+            (vec![col(COLUMN).in_list(vec![lit("a")], true)], None),
+            (vec![col(COLUMN).not_eq(lit("a"))], None),
+            (vec![col(COLUMN).eq(col("name"))], None),
+            (vec![], None),
+        ] {
+            assert_eq!(wanted(&filters), expected, "{filters:?}");
+        }
+    }
+}

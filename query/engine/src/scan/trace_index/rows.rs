@@ -1,0 +1,90 @@
+//! The rows of some traces within objects of `spans`, found before the scan, which then needs no predicate.
+//!
+//! A pushed-down `trace_id in (…)` copies and hashes the id of every row, and is planned again for each file. Here ids are
+//! views into their dictionary page, and their last digits rule out nearly all of them.
+use super::spawned;
+use crate::scan::objects::{Object, Reading};
+use crate::scan::pass_through::PassThrough;
+use crate::scan::text_set::TextSet;
+use crate::scan::warehouse::Warehouse;
+use arrow::array::{AsArray, BooleanArray};
+use arrow::datatypes::{DataType, Field, Fields, Schema};
+use datafusion::catalog::Session;
+use datafusion::datasource::physical_plan::parquet::{ParquetAccessPlan, RowGroupAccess};
+use datafusion::error::Result;
+use datafusion::physical_plan::ExecutionPlan;
+use futures::{StreamExt, TryStreamExt, stream};
+use metlog_model::table::Table;
+use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions, RowSelection};
+use parquet::arrow::async_reader::AsyncFileReader;
+use parquet::arrow::{ParquetRecordBatchStreamBuilder, ProjectionMask};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+const OBJECTS_AT_ONCE: usize = 8;
+const ROW_GROUPS_AT_ONCE: usize = 2;
+const BATCH_ROWS: usize = 8 * 1024;
+
+impl Warehouse {
+    /// The plan that reads the rows of these traces. An object in which they cannot be located is scanned whole, which
+    /// reports any failure of the store; so the rows must still be filtered.
+    pub(crate) async fn scan_traces(
+        &self,
+        state: &dyn Session,
+        objects: Vec<Object>,
+        ids: BTreeSet<String>,
+        reading: Reading,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let ids = &Arc::new(TextSet::new(ids));
+        let mut selections = Vec::new();
+        for object in &objects {
+            selections.push(async move { Some((object.path.clone(), self.rows_of(object, ids).await.ok()?)) });
+        }
+        let selections: Vec<_> = stream::iter(selections).buffer_unordered(OBJECTS_AT_ONCE).collect().await;
+        let reading = Reading { rows: Arc::new(selections.into_iter().flatten().collect()), ..reading };
+        // This node keeps the filter from being pushed into the scan.
+        let scan = self.scan(state, Table::Spans, objects, reading)?;
+        Ok(PassThrough::over("TraceRows", scan, Arc::new(|rows, _| rows)))
+    }
+
+    async fn rows_of(&self, object: &Object, ids: &Arc<TextSet>) -> Result<ParquetAccessPlan> {
+        let object = self.open(object.meta.clone());
+        let footer = object.reader().get_metadata(None).await?;
+        let footer = ArrowReaderMetadata::try_new(footer, ids_as_views())?;
+        let mut groups = Vec::new();
+        for group in 0..footer.metadata().num_row_groups() {
+            groups.push(spawned(in_group(object.reader(), footer.clone(), group, Arc::clone(ids))));
+        }
+        Ok(ParquetAccessPlan::new(stream::iter(groups).buffered(ROW_GROUPS_AT_ONCE).try_collect().await?))
+    }
+}
+
+fn ids_as_views() -> ArrowReaderOptions {
+    let field = |field: &Arc<Field>| match field.name() == super::COLUMN {
+        true => Arc::new(Field::new(super::COLUMN, DataType::Utf8View, false)),
+        false => Arc::clone(field),
+    };
+    let fields: Fields = Table::Spans.schema().fields().iter().map(field).collect();
+    ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields)))
+}
+
+async fn in_group(
+    file: Box<dyn AsyncFileReader>,
+    footer: ArrowReaderMetadata,
+    group: usize,
+    ids: Arc<TextSet>,
+) -> Result<RowGroupAccess> {
+    let column = ProjectionMask::roots(footer.parquet_schema(), [footer.schema().index_of(super::COLUMN)?]);
+    let mut batches = ParquetRecordBatchStreamBuilder::new_with_metadata(file, footer)
+        .with_row_groups(vec![group])
+        .with_projection(column)
+        .with_batch_size(BATCH_ROWS)
+        .build()?;
+    let mut matches = Vec::new();
+    while let Some(rows) = batches.try_next().await? {
+        let is_wanted = |id: &str| ids.contains(id);
+        matches.push(BooleanArray::from_unary(rows.column(0).as_string_view(), is_wanted));
+    }
+    let selection = RowSelection::from_filters(&matches);
+    Ok(if selection.selects_any() { RowGroupAccess::Selection(selection) } else { RowGroupAccess::Skip })
+}

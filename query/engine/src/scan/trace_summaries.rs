@@ -1,0 +1,176 @@
+//! The table `trace_summaries`: stored summaries where they exist, and summaries computed from all other spans.
+//!
+//! **Invariant.** It covers exactly the spans that the same query sees in `spans`. A stored summary is only ever read in
+//! place of its object of `spans`, and only if the query wants all of that object. Hot rows, objects without a summary,
+//! objects that the time range cuts through, and everything that a restricted reader sees are summarised on the way.
+use crate::scan::forward::forward_scan;
+use crate::scan::objects::{Object, Reading, summary_of};
+use crate::scan::partition::Pruning;
+use crate::scan::pass_through::PassThrough;
+use crate::scan::snapshot::Sources;
+use crate::scan::store::REQUESTS_MAX;
+use crate::scan::table::FactTable;
+use crate::scan::time_range::{self, Times};
+use crate::scan::warehouse::Warehouse;
+use crate::scan::{footers, trace_index};
+use arrow::array::RecordBatch;
+use arrow::datatypes::SchemaRef;
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::datasource::provider_as_source;
+use datafusion::error::Result;
+use datafusion::execution::memory_pool::MemoryLimit;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::expr_rewriter::unnormalize_cols;
+use datafusion::logical_expr::{Expr, LogicalPlanBuilder, TableProviderFilterPushDown, TableType, col};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
+use metlog_catalog::Side;
+use metlog_model::table::Table;
+use metlog_model::trace_summary::{self, NAME, SPAN_COLUMNS};
+use std::collections::{BTreeSet, HashMap};
+use std::fmt;
+use std::sync::Arc;
+
+const TIME: &str = "timestamp";
+/// Most bytes of spans that one partition summarises at a time. The more, the fewer rows a trace has.
+const CHUNK_BYTES_MAX: usize = 32 << 20;
+
+/// The table as one query sees it.
+pub(crate) struct Summaries {
+    /// `spans`, as far as the user may see it.
+    pub(crate) spans: Arc<dyn TableProvider>,
+    /// `None` for a restricted reader: stored summaries cover all services.
+    pub(crate) stored: Option<Arc<Sources>>,
+}
+
+impl fmt::Debug for Summaries {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(NAME)
+    }
+}
+
+impl TableProvider for Summaries {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(trace_summary::schema())
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    /// Time ranges and conditions on trace ids select the spans that are summarised.
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
+        let is_of_ids = |filter: &Expr| filter.column_refs().iter().map(|column| &*column.name).eq(["trace_id"]);
+        let of = |filter: &&Expr| match (time_range::is_exact(TIME, filter), is_of_ids(filter)) {
+            (true, _) => TableProviderFilterPushDown::Exact,
+            (_, true) => TableProviderFilterPushDown::Inexact,
+            _ => TableProviderFilterPushDown::Unsupported,
+        };
+        Ok(filters.iter().map(of).collect())
+    }
+
+    forward_scan!(Summaries::plan_scan);
+}
+
+impl Summaries {
+    async fn plan_scan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        _limit: Option<usize>,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let columns = projection.cloned().unwrap_or_else(|| (0..self.schema().fields().len()).collect());
+        let Some(sources) = self.stored.as_ref().filter(|_| trace_index::wanted(filters).is_none()) else {
+            return computed(state, Arc::clone(&self.spans), filters, columns).await;
+        };
+        let (_, warehouse) = sources.get().await?;
+        let objects = warehouse.list(Table::Spans, &Pruning::new(state, &self.spans.schema(), filters)).await?;
+        let stored = warehouse.summaries(objects, &Times::of(TIME, filters)).await?;
+        let rest = FactTable::new(Table::Spans, Arc::clone(sources)).without(stored.iter().map(|of| of.path.clone()));
+        let mut plans = vec![computed(state, Arc::new(rest), filters, columns.clone()).await?];
+        if !stored.is_empty() {
+            let reading = Reading { projection: Some(columns), ..Reading::default() };
+            plans.push(warehouse.read(state, self.schema().into(), stored, reading)?);
+        }
+        UnionExec::try_new(plans)
+    }
+}
+
+impl Warehouse {
+    /// The stored summaries of those objects that lie wholly within the time range, each under its object's path.
+    async fn summaries(&self, objects: Vec<Object>, times: &Times) -> Result<Vec<Object>> {
+        let originals = objects.iter().filter(|object| !object.is_merged());
+        let days: BTreeSet<String> = originals.filter_map(|of| Some(of.path.partition.hour()?.date())).collect();
+        let directories: Vec<String> = days.iter().map(|day| format!("{NAME}/dt={day}")).collect();
+        let listed = self.files(&directories).await?.into_iter().map(|meta| (meta.location.clone(), meta));
+        let mut listed: HashMap<_, _> = listed.collect();
+        let (mut summaries, mut checks) = (Vec::new(), Vec::new());
+        for object in objects {
+            let summary = match object.is_merged() {
+                true => object.side(Side::Summary).cloned(),
+                false => listed.remove(&self.path(&trace_summary::key(&object.path))),
+            };
+            let Some(summary) = summary_of(&object, summary.as_ref(), self.gaps()) else { continue };
+            // A check takes more memory than a listed object, and only the hours at the ends of the range need one.
+            match times.hold_throughout(object.path.partition) {
+                true => summaries.push(summary),
+                false => checks.push(async move { self.is_within(&object, times).await.then_some(summary) }),
+            }
+        }
+        let checked: Vec<_> = stream::iter(checks).buffered(REQUESTS_MAX).collect().await;
+        summaries.extend(checked.into_iter().flatten());
+        summaries.sort_unstable_by(|a, b| a.path.cmp(&b.path));
+        Ok(summaries)
+    }
+
+    /// False also if the footer cannot be read: the scan of the object then reports why.
+    async fn is_within(&self, object: &Object, times: &Times) -> bool {
+        let Ok(footer) = self.open(object.meta.clone()).reader().get_metadata(None).await else { return false };
+        let mut bounds = footer.row_groups().iter().map(|group| footers::bounds(group, TIME));
+        bounds.all(|bounds| bounds.zip(times.range()).is_some_and(|(is, wanted)| wanted.0 <= is.0 && is.1 <= wanted.1))
+    }
+}
+
+/// The plan that summarises the spans for which `filters` hold.
+async fn computed(
+    state: &dyn Session,
+    spans: Arc<dyn TableProvider>,
+    filters: &[Expr],
+    columns: Vec<usize>,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    let scan = LogicalPlanBuilder::scan(Table::Spans.name(), provider_as_source(spans), None)?;
+    let wanted = unnormalize_cols(filters.to_vec()).into_iter().try_fold(scan, LogicalPlanBuilder::filter)?;
+    let plan = wanted.project(SPAN_COLUMNS.map(col))?.build()?;
+    let input = state.create_physical_plan(&plan).await?;
+    let partitions = input.output_partitioning().partition_count().max(1);
+    let schema = Arc::new(trace_summary::schema().project(&columns)?);
+    let output = Arc::clone(&schema);
+    let through = move |spans: SendableRecordBatchStream, context: &TaskContext| -> SendableRecordBatchStream {
+        let chunk_bytes = match context.memory_pool().memory_limit() {
+            MemoryLimit::Finite(bytes) => CHUNK_BYTES_MAX.min(bytes / 4 / partitions),
+            MemoryLimit::Infinite | MemoryLimit::Unknown => CHUNK_BYTES_MAX,
+        };
+        let columns = columns.clone();
+        let rows = summarized(spans, chunk_bytes).map(move |rows| Ok(rows?.project(&columns)?));
+        Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&output), rows))
+    };
+    Ok(PassThrough::reshaping("SummarizeTraces", input, schema, Arc::new(through)))
+}
+
+fn summarized(spans: SendableRecordBatchStream, chunk_bytes: usize) -> impl Stream<Item = Result<RecordBatch>> {
+    let chunks = stream::try_unfold(spans.fuse(), move |mut spans| async move {
+        let (mut chunk, mut bytes) = (Vec::new(), 0);
+        while bytes <= chunk_bytes
+            && let Some(batch) = spans.try_next().await?
+        {
+            bytes += batch.get_array_memory_size();
+            chunk.push(batch);
+        }
+        let rows: Vec<Result<_>> = trace_summary::summarize(&chunk)?.into_iter().map(|(_, rows)| Ok(rows)).collect();
+        Result::<_>::Ok((!chunk.is_empty()).then(|| (stream::iter(rows), spans)))
+    });
+    chunks.try_flatten()
+}

@@ -1,0 +1,295 @@
+//! Which stored objects a query reads: the hours that its filters leave, and the catalog's objects for each of them.
+//!
+//! **Invariant.** A query looks at each hour once, after it has taken the hot rows. All its scans therefore agree, even
+//! while objects are being merged or replaced.
+use crate::scan::daily;
+use crate::scan::objects::reader::OpenObject;
+use crate::scan::objects::{Object, ObjectScan, Reading};
+use crate::scan::partition::{Hours, Pruning};
+use crate::scan::store::listings::{Listing, Of, Progress};
+use crate::scan::store::{Bounded, Gaps, QueryStore};
+use crate::scan::unpartitioned::{self, file_schema};
+use datafusion::catalog::Session;
+use datafusion::datasource::table_schema::TableSchema;
+use datafusion::error::Result;
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::union::UnionExec;
+use futures::future::{join, try_join_all};
+use futures::{StreamExt, TryStreamExt, stream};
+use metlog_catalog::{Substitute, TableView, substitute_daily};
+use metlog_model::object_path::{ObjectPath, Partition};
+use metlog_model::table::{Table, TableMap};
+use metlog_model::time::Hour;
+use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStore};
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::OnceCell;
+use tokio::time::Instant;
+
+/// Maximum number of days that are listed concurrently.
+pub(crate) const DAYS_AT_ONCE: usize = 32;
+
+/// Up to this many hours are listed without first checking which days exist.
+const FEW_HOURS: usize = 12;
+
+/// One query's view of the warehouse.
+#[derive(Debug)]
+pub(crate) struct Warehouse {
+    store: Arc<QueryStore>,
+    progress: Arc<Progress>,
+    tables: TableMap<OnceCell<TableView>>,
+    seen: Mutex<HashMap<Of, Arc<Listing>>>,
+}
+
+impl Warehouse {
+    /// The view of a query that has taken its hot rows.
+    pub(crate) fn new(store: Arc<QueryStore>, progress: Arc<Progress>) -> Warehouse {
+        Warehouse { store, progress, tables: TableMap::default(), seen: Mutex::default() }
+    }
+
+    /// What the query could not see.
+    pub(crate) fn gaps(&self) -> &Gaps {
+        &self.store.gaps
+    }
+
+    fn bounded(&self) -> Arc<dyn ObjectStore> {
+        Arc::new(Bounded(Arc::clone(&self.store)))
+    }
+
+    /// A table's objects that may hold matching rows, oldest hour first, without those whose rows are hot.
+    ///
+    /// # Errors
+    /// Store errors, if the query is strict.
+    pub(crate) async fn list(&self, table: Table, pruning: &Pruning) -> Result<Vec<Object>> {
+        let hours = match pruning.few_hours(FEW_HOURS)? {
+            Some(hours) if hours.is_empty() && !pruning.has_window() => return Ok(Vec::new()),
+            Some(hours) => hours,
+            None => {
+                let days = self.days(table, pruning).await?;
+                pruning.keep(days.into_iter().flat_map(Hours::iter).collect(), |hour| Hours::of_object(*hour))?
+            }
+        };
+        let unknown = pruning.keeps_unpartitioned().then_some(Partition::Unknown);
+        let partitions: Vec<Partition> = hours.into_iter().map(Partition::Hour).chain(unknown).collect();
+        let is_missing = |partition: &Partition| self.known(&Of::Partition(table, *partition)).is_none();
+        let missing: Vec<Partition> = partitions.iter().copied().filter(is_missing).collect();
+        if !missing.is_empty() {
+            self.resolve_or_skip(table, &missing).await?;
+        }
+        let seen = self.seen();
+        let listings = partitions.into_iter().filter_map(|partition| seen.get(&Of::Partition(table, partition)));
+        Ok(listings.flat_map(|listing| listing.objects.iter().cloned()).collect())
+    }
+
+    /// The days of a table that exist and may hold matching rows, oldest first.
+    pub(crate) async fn days(&self, table: Table, pruning: &Pruning) -> Result<Vec<Hours>> {
+        let days = self.listing(Of::Directories(self.path(table.name())));
+        // The catalog is needed next, unless the cache has the hours as well. Its failure is reported then.
+        let listing = match self.known(&Of::Directories(self.path(table.name()))) {
+            Some(listing) => listing,
+            None => join(days, self.view(table)).await.0?,
+        };
+        let mut days: Vec<Hours> =
+            listing.directories.iter().filter_map(|day| Hours::of_folder(day.filename()?)).collect();
+        days.sort_unstable_by_key(|day| day.first);
+        pruning.keep(days, |day| *day)
+    }
+
+    /// The hours of a day that exist and may hold matching rows, oldest first.
+    pub(crate) async fn hours(&self, table: Table, day: Hours, pruning: &Pruning) -> Result<Vec<Hours>> {
+        let directory = self.path(&format!("{}/dt={}", table.name(), day.first.date()));
+        let listing = self.listing(Of::Directories(directory)).await?;
+        let mut hours: Vec<Hours> =
+            listing.directories.iter().filter_map(|hour| day.of_folder_in(hour.filename()?)).collect();
+        hours.sort_unstable_by_key(|hour| hour.first);
+        pruning.keep(hours, |hour| *hour)
+    }
+
+    async fn view(&self, table: Table) -> Result<&TableView, metlog_catalog::Error> {
+        let now = chrono::Utc::now().timestamp_micros();
+        let view = || self.store.shared.catalog.table(self.bounded(), table, Some(self.progress.hot.clone()), now);
+        self.tables[table].get_or_try_init(view).await
+    }
+
+    /// Finds the objects of these partitions. A day whose manifest cannot be read costs only its own rows.
+    async fn resolve_or_skip(&self, table: Table, partitions: &[Partition]) -> Result<()> {
+        let Err(error) = self.resolve(table, partitions).await else { return Ok(()) };
+        self.store.check_listed()?;
+        if self.gaps().is_strict() {
+            return Err(store_error(error).into());
+        }
+        let day = |partition: &Partition| partition.hour().map(Hour::days);
+        let mut attempts = Vec::new();
+        for day in partitions.chunk_by(|a, b| day(a) == day(b)) {
+            attempts.push(async move {
+                let Err(error) = self.resolve(table, day).await else { return };
+                self.gaps().note_cause(&error);
+                for partition in day {
+                    self.fall_back(Of::Partition(table, *partition));
+                }
+            });
+        }
+        stream::iter(attempts).buffer_unordered(DAYS_AT_ONCE).collect::<()>().await;
+        Ok(())
+    }
+
+    async fn resolve(&self, table: Table, partitions: &[Partition]) -> Result<(), metlog_catalog::Error> {
+        let made = Instant::now();
+        let mut found: HashMap<Partition, Listing> = partitions.iter().map(|at| (*at, Listing::default())).collect();
+        let view = self.view(table).await?;
+        let objects = view.objects(partitions).await?;
+        for part in view.daily_parts(&objects).await {
+            found.entry(part.hour().into()).or_default().daily.push(part);
+        }
+        for object in objects {
+            found.entry(object.path.partition).or_default().objects.push(Arc::new(object));
+        }
+        for (partition, listing) in found {
+            self.keep(Of::Partition(table, partition), made, listing);
+        }
+        Ok(())
+    }
+
+    /// The objects that hold the rows of these originals, as far as they still exist and are not hot.
+    pub(crate) async fn locate(&self, originals: BTreeSet<ObjectPath>) -> Result<Vec<Object>> {
+        let found = self.store.shared.catalog.locate(self.bounded(), originals, Some(&self.progress.hot)).await;
+        Ok(found.map_err(store_error)?.into_iter().map(Arc::new).collect())
+    }
+
+    /// All objects in these directories, which are not those of a table.
+    pub(crate) async fn files(&self, directories: &[String]) -> Result<Vec<ObjectMeta>> {
+        let mut files = Vec::new();
+        for some in directories.chunks(DAYS_AT_ONCE) {
+            let listings = try_join_all(some.iter().map(|name| self.listing(Of::Files(self.path(name))))).await?;
+            files.extend(listings.iter().flat_map(|listing| &listing.files).filter(|meta| meta.size > 0).cloned());
+        }
+        Ok(files)
+    }
+
+    /// Makes the next call of [`Warehouse::files`] list this directory again.
+    pub(crate) fn forget_files(&self, directory: &str) {
+        self.seen().remove(&Of::Files(self.path(directory)));
+        self.store.shared.listings.clear();
+    }
+
+    async fn listing(&self, of: Of) -> Result<Arc<Listing>> {
+        if let Some(listing) = self.known(&of) {
+            return Ok(listing);
+        }
+        let (made, store, mut listing) = (Instant::now(), self.bounded(), Listing::default());
+        let listed = match &of {
+            Of::Directories(path) => {
+                store.list_with_delimiter(Some(path)).await.map(|found| listing.directories = found.common_prefixes)
+            }
+            Of::Files(path) => store.list(Some(path)).try_collect().await.map(|files| listing.files = files),
+            Of::Partition(..) => return datafusion::common::internal_err!("partitions are listed by the catalog"),
+        };
+        self.store.check_listed()?;
+        match listed {
+            Ok(()) => Ok(self.keep(of, made, listing)),
+            Err(error) if self.gaps().is_strict() => Err(error.into()),
+            Err(_) => Ok(self.fall_back(of)),
+        }
+    }
+
+    fn seen(&self) -> MutexGuard<'_, HashMap<Of, Arc<Listing>>> {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The first listing that the query sees is the one that it keeps.
+    fn see(&self, of: Of, listing: Arc<Listing>) -> Arc<Listing> {
+        Arc::clone(self.seen().entry(of).or_insert(listing))
+    }
+
+    /// A listing of this query, or one of an earlier query that is still fresh.
+    fn known(&self, of: &Of) -> Option<Arc<Listing>> {
+        let seen = self.seen().get(of).cloned();
+        let fresh = || self.store.shared.listings.fresh(of, &self.progress, Instant::now());
+        seen.or_else(|| Some(self.see(of.clone(), fresh()?)))
+    }
+
+    fn keep(&self, of: Of, made: Instant, listing: Listing) -> Arc<Listing> {
+        self.see(of.clone(), self.store.shared.listings.keep(of, made, &self.progress, listing))
+    }
+
+    /// When the store fails, the previous listing is better than none, and the result says so.
+    fn fall_back(&self, of: Of) -> Arc<Listing> {
+        let last = self.store.shared.listings.last(&of, &self.progress);
+        self.gaps().leave_out(match last {
+            Some(_) => "recently stored rows may be missing",
+            None => "stored rows are missing",
+        });
+        self.see(of, last.unwrap_or_default())
+    }
+
+    /// The path of a key below the warehouse.
+    pub(crate) fn path(&self, below: &str) -> Path {
+        Path::from_iter(self.store.shared.prefix.parts().chain(Path::from(below).parts()))
+    }
+
+    /// An object to read outside of a plan.
+    pub(crate) fn open(&self, meta: ObjectMeta) -> Arc<OpenObject> {
+        OpenObject::new(Arc::clone(&self.store), meta)
+    }
+
+    /// The plan that reads these objects of a table; the partition columns come from their paths.
+    ///
+    /// # Errors
+    /// If the projection names a column that the table lacks.
+    pub(crate) fn scan(
+        &self,
+        state: &dyn Session,
+        table: Table,
+        objects: Vec<Object>,
+        reading: Reading,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        let (of_hours, others): (Vec<_>, Vec<_>) =
+            objects.into_iter().partition(|object| object.path.partition.hour().is_some());
+        let mut plans = Vec::new();
+        if !others.is_empty() {
+            plans.push(unpartitioned::scan(
+                &file_schema(table),
+                table.definition().time,
+                reading.projection.as_deref(),
+                |schema, columns| {
+                    self.read(state, schema, others, Reading { projection: Some(columns), ..reading.clone() })
+                },
+            )?);
+        }
+        if !of_hours.is_empty() {
+            plans.push(self.read(state, file_schema(table), of_hours, reading)?);
+        }
+        UnionExec::try_new(plans)
+    }
+
+    /// The plan that reads objects with this schema, or the daily objects that repeat them.
+    pub(crate) fn read(
+        &self,
+        state: &dyn Session,
+        schema: TableSchema,
+        mut objects: Vec<Object>,
+        reading: Reading,
+    ) -> Result<Arc<dyn ExecutionPlan>> {
+        // Rows that were chosen beforehand have other places in a daily object.
+        let substitutes = if reading.rows.is_empty() { self.substitute(&mut objects) } else { Vec::new() };
+        daily::plan(state, &schema, objects, substitutes, reading, &|schema, objects, reading| {
+            ObjectScan::plan(state.config_options(), Arc::clone(&self.store), schema, objects, reading)
+        })
+    }
+
+    fn substitute(&self, objects: &mut Vec<Object>) -> Vec<Substitute> {
+        let seen = self.seen();
+        substitute_daily(objects, |object| {
+            let parts = &seen.get(&Of::Partition(object.path.table, object.path.partition))?.daily;
+            parts.iter().find(|it| it.daily_for(object).is_some_and(|it| self.gaps().sides.allows(&it.meta.location)))
+        })
+    }
+}
+
+fn store_error(error: metlog_catalog::Error) -> object_store::Error {
+    match error {
+        metlog_catalog::Error::Store(error) => error,
+        other => object_store::Error::Generic { store: "warehouse", source: Box::new(other) },
+    }
+}

@@ -1,0 +1,339 @@
+//! Searches give what a plain scan gives, whatever the state of the objects and their indexes.
+mod skipping;
+mod typed;
+
+use super::fake_store::FakeStore;
+use super::merged::{compact, keys, store_segment, warehouse};
+use super::*;
+use crate::tests::permissions::ask_as;
+use crate::{Condition, Permissions};
+use arrow::array::BooleanArray;
+use arrow::datatypes::{DataType, Schema, TimeUnit};
+use metlog_catalog::search::{BLOCK_ROWS, Directory};
+use metlog_compactor::{Compactor, RowFilter, Settings};
+use metlog_model::wire::message::Severity;
+use proptest::prelude::Rng;
+use proptest::test_runner::{RngAlgorithm, TestRng};
+use serde_json::json;
+use std::time::Duration;
+
+const ROWS: usize = 4_500;
+const SECTION_ROWS: usize = 256 * BLOCK_ROWS;
+const LINES: [&str; 7] = [
+    "Failed password for user # from 10.0.#.7",
+    "error: 100% of disk_# is full, see C:\\logs\\dead#beef\\all_of_them",
+    "Größe überschritten: Straße # ÉCHEC de la connexion 数据库连接失败",
+    "the \u{212a}elvin \u{17f}cale stops at # degrees, \u{212a}abc1",
+    "cache face#face added\nsecond line of the error",
+    "#error#",
+    "",
+];
+
+fn id(row: usize) -> String {
+    format!("{:016x}", (row as u64 + 1).wrapping_mul(0xd6e8_feb8_6659_fd93))
+}
+
+fn payload(row: usize) -> String {
+    // Each line is missing from some blocks.
+    let line = LINES[(row % 4 + row / 1_024) % LINES.len()].replace('#', &(row % 300).to_string());
+    if line.is_empty() { line } else { format!("{line} request={}", id(row)) }
+}
+
+fn message(row: usize) -> Message {
+    let fields = [
+        ("trace", Some(id(row + ROWS))),
+        ("status", (!row.is_multiple_of(9)).then(|| ["200", "500", "", "Ünknown"][row % 13 % 4].to_owned())),
+        ("ms", (!row.is_multiple_of(5)).then(|| (row % 400).to_string())),
+        ("took", (!row.is_multiple_of(7)).then(|| (row as f64 / 7.0 - 100.0).to_string())),
+        ("rare", row.is_multiple_of(997).then(|| "yes".to_owned())),
+        ("status#2", (row % 50 == 1).then(|| "404".to_owned())),
+    ];
+    let fields =
+        fields.into_iter().filter(|_| !row.is_multiple_of(41)).filter_map(|(key, value)| Some((key.into(), value?)));
+    Message {
+        timestamp: HOUR.start() + row as i64 * 500_000,
+        logger: ["app", "sync"][row % 3 % 2].into(),
+        severity: [Severity::INFORMATIONAL, Severity::ERROR, Severity::DEBUG][row / 4 % 3],
+        pid: row as _,
+        payload: payload(row),
+        tokens: vec![format!("t{}", row / 700)],
+        fields: fields.collect(),
+        ..Message::default()
+    }
+}
+
+fn rows(places: impl Iterator<Item = usize>) -> RecordBatch {
+    let mut rows = MessageRows::default();
+    for row in places {
+        rows.push_message(&message(row), 1);
+    }
+    rows.finish().unwrap()
+}
+
+/// Rows for two sections of an index. To be quick, most of the first one's are blank, except around its end.
+fn rows_of_two_sections() -> RecordBatch {
+    let mut rows = MessageRows::default();
+    for place in 0..SECTION_ROWS + 3_000 {
+        let content = match place.is_multiple_of(61) || place + 1_500 >= SECTION_ROWS {
+            true => message(place % ROWS),
+            false => Message { payload: "nothing to tell".into(), ..Message::default() },
+        };
+        rows.push_message(&Message { timestamp: HOUR.start() + place as i64 * 10_000, pid: place as _, ..content }, 1);
+    }
+    rows.finish().unwrap()
+}
+
+/// Two objects with interleaved rows.
+async fn stored() -> Arc<FakeStore> {
+    let store = FakeStore::new(Arc::default());
+    for segment in 0..2 {
+        store_segment(&store, "b", segment as u64, vec![(Table::Messages, rows((segment..ROWS).step_by(2)))]).await;
+    }
+    store
+}
+
+struct Queries(TestRng);
+
+impl Queries {
+    fn below(&mut self, end: usize) -> usize {
+        self.0.next_u32() as usize % end
+    }
+
+    fn pick(&mut self, texts: &[&str]) -> String {
+        texts[self.below(texts.len())].to_owned()
+    }
+
+    fn substring(&mut self) -> String {
+        let text: Vec<char> = payload(self.below(ROWS)).chars().collect();
+        let start = self.below(text.len() + 1);
+        text[start..].iter().take([3, 6, 17, 30][self.below(4)]).collect()
+    }
+
+    fn term(&mut self) -> String {
+        let escaped = |text: String| text.replace('\\', r"\\").replace('%', r"\%").replace('_', r"\_");
+        match self.below(11) {
+            0 => format!("contains(payload, '{}')", self.substring()),
+            1 => format!("payload like '%{}%'", escaped(self.substring())),
+            2 => format!("payload like '%{}%{}%'", self.substring(), self.substring()),
+            3 => format!(
+                "payload ilike '%{}%'",
+                escaped(self.substring().to_lowercase().to_uppercase().replace("SS", "ß"))
+            ),
+            4 => format!("fields['trace'] = '{}'", id(ROWS + self.below(ROWS))),
+            5 => format!("try_cast(fields['ms'] as double) > {}", self.below(400)),
+            6 => format!("array_has(tokens, 't{}')", self.below(8)),
+            7 => self.pick(&["logger = 'app'", "timestamp > '2026-03-04T05:20:00Z'", "pid % 2 = 0", "hour = 5"]),
+            8 => {
+                self.pick(&["severity <= 3", "logger like 's%'", "logger in ('sync', 'x', 'y', 'z')", "type = 'none'"])
+            }
+            9 => format!("cast(fields['took'] as double) {} {}", self.pick(&["<", ">=", "="]), self.below(700)),
+            _ => self.pick(&FIXED),
+        }
+    }
+
+    fn condition(&mut self) -> String {
+        let (a, b) = (self.term(), self.term());
+        match self.below(6) {
+            0 => format!("{a} and {b}"),
+            1 => format!("{a} or {b}"),
+            2 => format!("not ({a} {} {b})", self.pick(&["and", "or"])),
+            _ => a,
+        }
+    }
+
+    fn query(&mut self, condition: &str) -> String {
+        let form = self.pick(&[
+            "select count(*) as n from messages where ?",
+            "select pid, fields['status'] as s, fields['trace'] as t, dt from messages where ? order by pid",
+            "select fields['status'] as s, count(*) as n, count(fields['ms']) as m from messages where ? group by 1 order by 1",
+            "select pid, payload, fields['ms'] as m from messages where ? order by timestamp desc limit 7",
+            "select payload, severity, pid, fields['took'] as t, fields['ms'] as m from messages where ? order by pid",
+            "select p, count(*) as n from (select log_pattern(payload) as p from messages where ?) group by 1 order by 1",
+            "select count(*) as n from (select fields from messages where ? limit 1500)",
+        ]);
+        form.replace('?', condition)
+    }
+}
+
+const FIXED: [&str; 22] = [
+    "payload like '%error%'",
+    "payload like '%dead%' or payload like '%face added%'",
+    "payload like 'Failed%user%' or payload like '%request=_0%'",
+    r"payload like '%100\% of disk\_%' and payload like '%C:\\logs\\dead1%'",
+    "payload ilike '%THE KELVIN SCALE STOPS%' and payload ilike '%kabc%'",
+    "payload ilike '%GRÖßE ÜBERSCHRITTEN%échec de la connexion%'",
+    "payload not like '%连接%' and payload != ''",
+    "payload ~ 'password for user 1'",
+    "fields['status'] = '500'",
+    "fields['status'] = '' or fields['status'] = '404'",
+    "fields['status'] != '200'",
+    "fields['status'] is null",
+    "coalesce(fields['absent'], 'x') = 'x' and fields['rare'] in ('yes', 'a', 'b', 'c')",
+    "array_has(attribute_values(fields, 'status'), '404')",
+    "cast(fields['ms'] as int) between 10 and 20",
+    "fields['ms'] < fields['status']",
+    "logger = 'sync' and severity <= 3 and payload like '%error%'",
+    "not (try_cast(fields['took'] as double) > 0 or logger = 'app')",
+    "cast(fields['ms'] as double) >= 399 or cast(fields['took'] as double) < -99.8",
+    "cast(fields['ms'] as double) > 399",
+    "log_pattern(payload) like 'Failed%<*>' or log_pattern(logger) = 'sync'",
+    "cast(fields['took'] as double) <= -99.85714285714286",
+];
+
+struct Erased(Condition);
+
+impl RowFilter for Erased {
+    fn matches(&self, rows: &RecordBatch) -> Result<BooleanArray, ArrowError> {
+        Ok(self.0.evaluate(rows).unwrap())
+    }
+}
+
+/// Compares the store with a listener that holds these rows: its rows are scanned by DataFusion alone.
+async fn compare(store: &Arc<FakeStore>, rows: RecordBatch, queries: &[String], stage: &str) {
+    let (plain, engine) =
+        (engine(&Arc::default(), Some(FakeHot::new(0, vec![rows]))), store.engine(Config::default(), None));
+    let users = [Permissions::reader("ann", Some(vec!["sync".into()])), Permissions::everything()];
+    for (at, sql) in queries.iter().enumerate() {
+        let user = &users[usize::from(at % 8 != 7 || at < FIXED.len())];
+        let expected = ask_as(user, &plain, sql).await.unwrap();
+        assert!(ask_as(user, &engine, sql).await.unwrap() == expected, "{stage}: {sql}");
+    }
+}
+
+fn queries(seed: u8, fixed: &[&str], random: usize) -> Vec<String> {
+    let mut queries = Queries(TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]));
+    let random: Vec<String> = (0..random).map(|_| queries.condition()).collect();
+    fixed.iter().copied().chain(random.iter().map(String::as_str)).map(|condition| queries.query(condition)).collect()
+}
+
+/// More with `METLOG_SEARCH_QUERIES`.
+fn random_count() -> usize {
+    std::env::var("METLOG_SEARCH_QUERIES").map_or(24, |count| count.parse().unwrap())
+}
+
+#[tokio::test]
+async fn unmerged_objects_give_the_results_of_a_plain_scan() {
+    compare(&stored().await, rows(0..ROWS), &queries(1, &FIXED, random_count()), "as the sink writes").await;
+    let store = FakeStore::new(Arc::default());
+    let layout = WriterProperties::builder()
+        .set_max_row_group_row_count(Some(2_000))
+        .set_dictionary_page_size_limit(9_000)
+        .set_write_batch_size(100)
+        .set_data_page_row_count_limit(300);
+    put_as(&*store.inner, &key(Table::Messages, HOUR, "b", 1), &rows(0..ROWS), layout.build()).await;
+    compare(&store, rows(0..ROWS), &queries(2, &FIXED, 0), "in small pages").await;
+}
+
+#[tokio::test]
+async fn indexed_objects_give_the_results_of_a_plain_scan() {
+    let store = stored().await;
+    compact(&store, 0, None).await;
+    compare(&store, rows(0..ROWS), &queries(3, &FIXED, 2 * random_count()), "indexed").await;
+}
+
+#[tokio::test]
+async fn columns_of_the_index_line_up_with_candidates_in_later_blocks() {
+    let store = stored().await;
+    compact(&store, 0, None).await;
+    let trace = id(ROWS + 3_001);
+    let queries = [
+        // The second condition is left to DataFusion.
+        "select pid, fields['ms'] as m from messages where array_has(tokens, 't3') and pid % 2 = 0 order by pid".into(),
+        format!("select pid from messages where fields['trace'] = '{trace}' and cast(fields['took'] as double) > 328"),
+    ];
+    compare(&store, rows(0..ROWS), &queries, "later blocks").await;
+}
+
+#[tokio::test]
+async fn sections_that_cut_across_row_groups_and_pieces_give_the_results_of_a_plain_scan() {
+    let (store, rows) = (FakeStore::new(Arc::default()), rows_of_two_sections());
+    put(&*store.inner, &key(Table::Messages, HOUR, "b", 1), &rows).await;
+    compact(&store, 8, Some(Duration::from_secs(3_600))).await;
+    let index = Path::from(keys(&store, "merged/message_search").await.remove(0));
+    let index = store.inner.get(&index).await.unwrap().bytes().await.unwrap();
+    let place = Directory::locate(&index, index.len() as u64).unwrap();
+    let directory = Directory::decode(&index[place.start as usize..place.end as usize], place.start).unwrap();
+    assert_eq!(directory.sections.iter().map(|it| it.rows.len()).collect::<Vec<_>>(), [SECTION_ROWS, 3_000]);
+
+    // The last row of the first section, and the first of the second.
+    let [last, first] = [SECTION_ROWS - 1, SECTION_ROWS].map(|place| id(ROWS + place % ROWS));
+    let at_the_cut = format!("fields['trace'] in ('{last}', '{first}')");
+    let mut sql = vec![format!("select pid, payload, fields['ms'] as m from messages where {at_the_cut} order by pid")];
+    let others = queries(6, &[FIXED[0], FIXED[3], FIXED[8], FIXED[11], FIXED[14]], random_count() / 4);
+    sql.extend(others.iter().map(|query| query.replace("order by pid", "order by pid desc limit 5000")));
+    compare(&store, rows.clone(), &sql[..3], "a row group for each section").await;
+
+    // An index knows only the places of rows, so it also serves a replacement that has them in another layout.
+    let object = keys(&store, "messages").await.remove(0);
+    let layout = WriterProperties::builder().set_max_row_group_row_count(Some(50_001)).set_dictionary_enabled(false);
+    put_as(&*store.inner, &object, &rows, layout.build()).await;
+    let size = store.inner.head(&Path::from(object)).await.unwrap().size;
+    assert!(size > 8 << 20, "{size} bytes are too few for the sections to fall into different pieces");
+    let plan = ask(&store.engine(Config::default(), None), &format!("explain analyze {}", sql[0])).await.unwrap();
+    assert!(plan.to_string().contains("search_indexes=1"), "{plan}");
+    compare(&store, rows, &sql, "sections across row groups").await;
+}
+
+#[tokio::test]
+async fn damaged_or_missing_index_changes_no_result() {
+    let store = stored().await;
+    compact(&store, 0, None).await;
+    let path = Path::from(keys(&store, "merged/message_search").await.remove(0));
+    let intact = store.inner.get(&path).await.unwrap().bytes().await.unwrap();
+    let queries = queries(4, &[FIXED[0], FIXED[4], FIXED[8]], 3);
+    let end = intact.len();
+    for (stage, damaged) in
+        [("buckets", 0..end / 2), ("columns", end / 2..end - 1_000), ("directory", end - 30..end - 29)]
+    {
+        let mut bytes = intact.to_vec();
+        bytes[damaged].iter_mut().step_by(20).for_each(|byte| *byte ^= 4);
+        store.inner.put(&path, bytes.into()).await.unwrap();
+        compare(&store, rows(0..ROWS), &queries, stage).await;
+    }
+    store.inner.put(&path, intact.slice(..end / 2).into()).await.unwrap();
+    compare(&store, rows(0..ROWS), &queries, "truncated").await;
+    store.inner.delete(&path).await.unwrap();
+    compare(&store, rows(0..ROWS), &queries, "deleted").await;
+}
+
+#[tokio::test]
+async fn erased_rows_leave_the_index_of_a_replacement() {
+    let (store, replace_after) = (stored().await, Some(Duration::from_secs(3_600)));
+    compact(&store, 8, replace_after).await;
+    assert_eq!((keys(&store, "messages").await.len(), keys(&store, "merged/message_search").await.len()), (1, 1));
+    let erased = Erased(Condition::new(Table::Messages, "pid % 7 = 3").unwrap());
+    Compactor::new(warehouse(&store), Settings::default()).erase(Table::Messages, &erased).await.unwrap();
+    let (left, queries) = (rows((0..ROWS).filter(|row| row % 7 != 3)), queries(5, &[FIXED[0], FIXED[8], FIXED[14]], 3));
+    for indexes in 0..2 {
+        assert_eq!(keys(&store, "merged/message_search").await.len(), indexes);
+        compare(&store, left.clone(), &queries, "erased").await;
+        compact(&store, 9, replace_after).await;
+    }
+}
+
+#[tokio::test]
+async fn cast_fails_only_for_rows_that_other_conditions_keep() {
+    let store = stored().await;
+    for _ in 0..2 {
+        let engine = store.engine(Config::default(), None);
+        let count = |condition| {
+            format!("select count(*) > 0 as any from messages where {condition} cast(fields['status'] as int) > 300")
+        };
+        check(ask(&engine, &count("fields['status'] like '_00' and")).await, json!([{"any": true}]));
+        assert!(ask(&engine, &count("")).await.unwrap_err().message.contains("found in messages where"));
+        compact(&store, 0, None).await;
+    }
+}
+
+#[tokio::test]
+async fn times_in_another_unit_are_converted() {
+    let (store, rows) = (FakeStore::new(Arc::default()), rows(0..10));
+    let in_nanos = DataType::Timestamp(TimeUnit::Nanosecond, None);
+    let (mut fields, mut columns) = (rows.schema().fields().to_vec(), rows.columns().to_vec());
+    columns[0] = arrow::compute::cast(&columns[0], &in_nanos).unwrap();
+    fields[0] = Arc::new(fields[0].as_ref().clone().with_data_type(in_nanos));
+    let foreign = RecordBatch::try_new(Arc::new(Schema::new(fields)), columns).unwrap();
+    put(&*store.inner, &key(Table::Messages, HOUR, "b", 1), &foreign).await;
+    let sql = "select timestamp from messages where logger = 'app' order by 1";
+    compare(&store, rows, &[sql.to_owned()], "nanoseconds").await;
+}

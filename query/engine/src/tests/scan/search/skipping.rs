@@ -1,0 +1,170 @@
+//! Searches skip what indexes, bounds and pages rule out.
+use super::*;
+use crate::Scanned;
+use crate::tests::fake_store::Behavior;
+use crate::trace::find::Search;
+use crate::trace::tests::{rows::batch, span};
+use crate::trace::{Attribute, Event, Span};
+use metlog_model::window::{Metric, MetricData};
+
+/// The number of rows, and what was read for them.
+pub(super) async fn scan(engine: &Engine, sql: &str) -> (usize, Scanned) {
+    let rows = engine.query(sql).await.unwrap();
+    let plan = rows.plan();
+    let count =
+        rows.collect().await.unwrap_or_else(|error| panic!("{sql}: {error}")).iter().map(RecordBatch::num_rows).sum();
+    (count, crate::plan::statistics::scanned(&plan))
+}
+
+#[tokio::test]
+async fn index_answers_without_reading_the_object() {
+    let store = stored().await;
+    compact(&store, 0, None).await;
+    let object = keys(&store, "merged/messages").await.remove(0);
+    store.reading_of.lock().unwrap().insert(object, Behavior::Failing);
+    let engine = store.engine(Config::default(), Some(FakeHot::new(0, vec![messages(HOUR, &["hot"])])));
+    let [errors, failures] =
+        ["error", "Failed"].map(|word| (0..ROWS).filter(|row| payload(*row).contains(word)).count());
+    for condition in ["payload like '%0123456789abcde#%'", "fields['trace'] = '#' or array_has(tokens, '#')"] {
+        // Each key is a false positive once in 32 lookups.
+        let mut skipped = 0;
+        for absent in 0..8 {
+            let sql = format!("select * from messages where {}", condition.replace('#', &absent.to_string()));
+            skipped += usize::from(ask(&engine, &sql).await == Ok(json!([])));
+        }
+        assert!(skipped >= 3, "{condition}");
+    }
+    for (sql, count) in [
+        ("select 1 from messages where payload ilike '%ERROR%'", errors),
+        ("select fields['status'], count(*) from messages where cast(fields['ms'] as double) > 9 group by 1", 5),
+        ("select fields['status'], count(*) from messages group by 1", 5),
+        ("select log_pattern(payload) from messages where log_pattern(payload) like 'Failed%'", failures),
+        ("select 1 from messages where cast(fields['took'] as double) < -99.5", 3),
+    ] {
+        assert_eq!(scan(&engine, sql).await.0, count, "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn few_rows_in_many_blocks_take_their_fields_from_the_index() {
+    let store = FakeStore::new(Arc::default());
+    for segment in 0..2 {
+        let mut rows = MessageRows::default();
+        for row in segment * 15_000..(segment + 1) * 15_000 {
+            let status = if row % 1_000 == 0 { "500" } else { "200" };
+            let fields = [("status".into(), status.into()), ("path".into(), id(row * row)[..3].into())];
+            let timestamp = HOUR.start() + row as i64;
+            rows.push_message(&Message { timestamp, fields: fields.into_iter().collect(), ..Message::default() }, 1);
+        }
+        store_segment(&store, "b", segment as u64, vec![(Table::Messages, rows.finish().unwrap())]).await;
+    }
+    compact(&store, 0, None).await;
+    let object = keys(&store, "merged/messages").await.remove(0);
+    store.reading_of.lock().unwrap().insert(object, Behavior::Failing);
+    let sql = "select count(fields['path']) as n from messages where fields['status'] = '500'";
+    check(ask(&store.engine(Config::default(), None), sql).await, json!([{"n": 30}]));
+}
+
+#[tokio::test]
+async fn field_is_read_from_the_pages_of_its_rows_only() {
+    let store = FakeStore::new(Arc::default());
+    let layout = WriterProperties::builder()
+        .set_dictionary_page_size_limit(1_000)
+        .set_write_batch_size(100)
+        .set_data_page_row_count_limit(100);
+    put_as(&*store.inner, &key(Table::Messages, HOUR, "b", 1), &rows(0..ROWS), layout.build()).await;
+    let engine = store.engine(Config::default(), None);
+    let bytes = async |condition: &str| {
+        let (count, scanned) = scan(&engine, &format!("select fields['ms'] from messages where {condition}")).await;
+        assert_eq!(count, 1, "{condition}");
+        scanned.bytes
+    };
+    let trace = id(ROWS + 3_001);
+    let (of_all, of_one) = (
+        bytes(&format!("upper(fields['trace']) = upper('{trace}')")).await,
+        bytes(&format!("fields['trace'] = '{trace}'")).await,
+    );
+    // The values are searched once in either case.
+    assert!(of_one < of_all * 11 / 10, "{of_one} bytes against {of_all}");
+}
+
+#[tokio::test]
+async fn bounds_of_a_field_spare_reading_its_column() {
+    let store = stored().await;
+    compact(&store, 0, None).await;
+    let engine = store.engine(Config::default(), None);
+    let above = async |ms: u32| {
+        scan(&engine, &format!("select 1 from messages where cast(fields['ms'] as double) > {ms}")).await
+    };
+    assert_eq!(above(398).await.0, 10);
+    let (count, scanned) = above(399).await;
+    assert_eq!((count, scanned.bytes), (0, 0));
+}
+
+#[tokio::test]
+async fn bounds_of_a_label_spare_reading_its_column() {
+    let engine = stored().await.engine(Config::default(), None);
+    for (condition, count) in [("severity < 3", 0), ("type in ('a', 'b')", 0), ("severity < 4", 1_500)] {
+        let (found, scanned) = scan(&engine, &format!("select pid from messages where {condition}")).await;
+        assert_eq!((found, scanned.bytes > 0), (count, count > 0), "{condition}");
+    }
+}
+
+#[tokio::test]
+async fn index_of_metrics_answers_for_tags() {
+    let store = FakeStore::new(Arc::default());
+    let series = |n: usize| {
+        let tags = [("pod".to_owned(), format!("p{}", n % 500))].into_iter().collect();
+        Metric { name: format!("hits.{n}").into(), tags, fresh: true, data: MetricData::Counter { count: n as f64 } }
+    };
+    let (end, rows) = (HOUR.start() + 10_000_000, (0..3_000).map(series).collect());
+    let window =
+        Window { end, length: 10_000_000, hostname: "b".into(), values: 0, bad_lines: 0, packets: 0, lines: 0, rows };
+    store_segment(&store, "b", 0, vec![(Table::Metrics, metrics_rows([&window]).unwrap())]).await;
+    compact(&store, 0, None).await;
+    let (engine, sql) =
+        (store.engine(Config::default(), None), "select count from metrics where tags['pod'] = 'p7' order by 1");
+    check(ask(&engine, sql).await, (0..6).map(|n| json!({"count": f64::from(500 * n + 7)})).collect());
+    let plan = ask(&engine, &format!("explain analyze {sql}")).await.unwrap().to_string();
+    assert!(plan.contains("search_indexes=1"), "{plan}");
+}
+
+#[tokio::test]
+async fn explain_shows_the_rows_that_the_index_skipped() {
+    let store = stored().await;
+    compact(&store, 0, None).await;
+    let sql = format!("explain analyze select pid from messages where contains(payload, 'request={}')", id(1_500));
+    let plan = ask(&store.engine(Config::default(), None), &sql).await.unwrap().to_string();
+    assert!(plan.contains("search_indexes=1") && plan.contains("rows_pruned_search_index=3.48 K"), "{plan}");
+}
+
+#[tokio::test]
+async fn trace_search_uses_the_index_of_span_attributes() {
+    let (store, start) = (FakeStore::new(Arc::default()), HOUR.start().unsigned_abs() * 1_000);
+    let of = |n: u64| Span {
+        attributes: vec![Attribute::text("user", format!("u{n}"))],
+        events: vec![Event { attributes: vec![Attribute::text("k", format!("e{n}"))], ..Event::default() }],
+        ..span(n + 1, 0, start + n, start + n)
+    };
+    for segment in 0..2 {
+        let spans = batch(&(segment * 1_100..(segment + 1) * 1_100).map(of).collect::<Vec<_>>());
+        store_segment(&store, "b", segment, vec![(Table::Spans, spans)]).await;
+    }
+    compact(&store, 0, None).await;
+    let engine = store.engine(Config::default(), None);
+    let tagged = async |key: &str, value: &str| {
+        let search = Search { tags: vec![(key.into(), value.into())], until: start * 2, ..Search::default() };
+        scan(&engine, &format!("select span_id from spans where {}", search.condition())).await
+    };
+    for (key, value, count) in [("user", "u7", 1), ("k", "e2100", 1), ("service.name", "shop", 2_200)] {
+        assert_eq!(tagged(key, value).await.0, count, "{key}={value}");
+    }
+    // Pages are searched for values only, so they would not rule out a value of another key.
+    let mut skipped = 0;
+    for user in 0..8 {
+        let (found, scanned) = tagged("k", &format!("u{user}")).await;
+        assert_eq!(found, 0);
+        skipped += scanned.row_groups_pruned;
+    }
+    assert!(skipped > 0);
+}

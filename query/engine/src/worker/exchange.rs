@@ -1,0 +1,345 @@
+//! Runs one query on one worker: serves its requests for hot rows, and forwards its result as fast as it is read.
+use super::frame::{Frame, FrameKind};
+use super::messages::{Begin, BytesOf, Done, Failed, RowsOf, Taken, to_ipc};
+use super::peers::PeerSession;
+use super::pool::Pool;
+use super::process::Worker;
+use super::scheduler::Permit;
+use crate::error::{Error, ErrorKind, too_late};
+use crate::output::batch_bytes;
+use crate::permissions::Permissions;
+use crate::plan::statistics::Scanned;
+use crate::scan::hot::{self, Lookup, RowRange, chunk, missing};
+use crate::scan::store::cache::RangeCache;
+use arrow::array::RecordBatch;
+use arrow::error::ArrowError;
+use bytes::Bytes;
+use metlog_model::hot::HotRows;
+use metlog_model::table::Table;
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// Grace period for a query to notice its own timeout.
+const GRACE: Duration = Duration::from_millis(500);
+
+/// Result chunks that the server buffers, besides the one it is about to forward.
+const CHUNKS_MAX: usize = 2;
+
+/// A reader stalled for this long no longer holds up others.
+const STALL_TIME: Duration = Duration::from_secs(1);
+
+/// Maximum transfer time for a result, counted from the query's start, on top of the query's own time limit.
+const TRANSFER_TIME_MAX: Duration = Duration::from_secs(600);
+
+/// Approximate bytes of hot rows per reply.
+const REPLY_BYTES: usize = 1 << 20;
+
+/// A query's streaming result.
+pub(crate) struct Reply {
+    pub(crate) begin: Begin,
+    pub(crate) chunks: mpsc::Receiver<Vec<u8>>,
+    /// True once the last chunk has been queued.
+    pub(crate) is_complete: Arc<AtomicBool>,
+    /// Why it was cut off, if known; available once there are no more chunks.
+    pub(crate) failure: Arc<OnceLock<Error>>,
+}
+
+/// Runs the exchange in its own task, and waits for the result to start.
+///
+/// # Errors
+/// If there is no result.
+pub(crate) async fn start(
+    pool: Arc<Pool>,
+    worker: Worker,
+    permit: Permit,
+    until: Instant,
+    permissions: Permissions,
+    progress: watch::Sender<Scanned>,
+) -> Result<Reply, Error> {
+    let (body, chunks) = mpsc::channel(CHUNKS_MAX);
+    let (head, begun) = oneshot::channel();
+    let is_complete = Arc::new(AtomicBool::new(false));
+    let failure = Arc::new(OnceLock::new());
+    let exchange = Exchange {
+        peers: pool.peers().map(|peers| PeerSession::new(Arc::clone(peers), permissions)),
+        pool,
+        worker,
+        permit,
+        until: until + GRACE,
+        given_up: until + TRANSFER_TIME_MAX,
+        head: Some(head),
+        body,
+        is_complete: Arc::clone(&is_complete),
+        failure: Arc::clone(&failure),
+        progress,
+        left: None,
+        hot: None,
+    };
+    tokio::spawn(exchange.run());
+    // If this future is dropped, so is `chunks`, which ends the exchange.
+    match begun.await {
+        Ok(begin) => Ok(Reply { begin: begin?, chunks, is_complete, failure }),
+        Err(_) => Err(Error::new(ErrorKind::Internal, "the query was never started")),
+    }
+}
+
+struct Exchange {
+    pool: Arc<Pool>,
+    worker: Worker,
+    permit: Permit,
+    /// The deadline for killing the worker. Time spent waiting for the reader does not count.
+    until: Instant,
+    given_up: Instant,
+    head: Option<oneshot::Sender<Result<Begin, Error>>>,
+    body: mpsc::Sender<Vec<u8>>,
+    is_complete: Arc<AtomicBool>,
+    failure: Arc<OnceLock<Error>>,
+    progress: watch::Sender<Scanned>,
+    /// Result bytes still to forward, if the length is known. The client stops reading after the last one.
+    left: Option<u64>,
+    /// The rows that the query sees.
+    hot: Option<Arc<HotRows>>,
+    peers: Option<PeerSession>,
+}
+
+/// How an exchange ended.
+enum Outcome {
+    /// The worker has finished; true if it can take another query.
+    Answered(bool),
+    /// The worker reported an error; true if it can take another query.
+    Failed(Error, bool),
+    /// The channel is closed or sent invalid data.
+    Broken(io::Error),
+    /// It took too long.
+    TooLate,
+    /// Nobody is waiting for the result any more.
+    Left,
+    /// The reader has stopped reading.
+    Stalled,
+}
+
+impl Exchange {
+    async fn run(mut self) {
+        let outcome = self.serve().await;
+        let counts = &self.pool.counts;
+        let count = |count: &AtomicU64| {
+            count.fetch_add(1, Ordering::Relaxed);
+        };
+        let mut is_clean = false;
+        let error = match outcome {
+            Outcome::Answered(clean) => {
+                is_clean = clean;
+                self.is_complete.store(true, Ordering::Release);
+                None
+            }
+            Outcome::Failed(error, clean) => {
+                is_clean = clean;
+                Some(error)
+            }
+            Outcome::Broken(error) => {
+                tracing::debug!(%error, "the channel to a worker");
+                let error = self.worker.why_it_ended().await;
+                count(if error.kind == ErrorKind::Limit { &counts.over_memory } else { &counts.broken });
+                let pool = Arc::clone(&self.pool);
+                fail(self.head, &self.failure, error);
+                return pool.keep_one_ready();
+            }
+            Outcome::TooLate => {
+                count(&counts.timed_out);
+                Some(too_late(self.pool.config.query.time_max))
+            }
+            Outcome::Left => {
+                count(&counts.left);
+                None
+            }
+            Outcome::Stalled => {
+                count(&counts.readers_dropped);
+                tracing::warn!("result discarded: the client stopped reading");
+                None
+            }
+        };
+        let is_broken = error.as_ref().is_some_and(|error| error.kind == ErrorKind::Internal);
+        if let Some(error) = error {
+            fail(self.head, &self.failure, error);
+        }
+        if is_clean {
+            return self.pool.give_back(self.worker);
+        }
+        if is_broken {
+            count(&self.pool.counts.broken);
+            self.worker.end_broken().await;
+        } else {
+            drop(self.worker);
+        }
+        self.pool.keep_one_ready();
+    }
+
+    async fn serve(&mut self) -> Outcome {
+        loop {
+            let frame = tokio::select! {
+                biased;
+                () = self.body.closed(), if self.left != Some(0) => return Outcome::Left,
+                frame = timeout_at(self.until, self.worker.receive()) => frame,
+            };
+            let frame = match frame {
+                Err(_) => return Outcome::TooLate,
+                Ok(Err(error)) => return Outcome::Broken(error),
+                Ok(Ok(frame)) => frame,
+            };
+            let outcome = match frame.kind {
+                FrameKind::Begin => frame.value().map(|begin: Begin| {
+                    self.left = begin.length;
+                    if let Some(head) = self.head.take() {
+                        // The caller may be gone by now.
+                        let _ = head.send(Ok(begin));
+                    }
+                    None
+                }),
+                FrameKind::Progress => frame.value().map(|scanned: Scanned| {
+                    self.progress.send_replace(scanned);
+                    None
+                }),
+                FrameKind::Body => Ok(self.pass_on(frame.payload).await),
+                FrameKind::Done => frame.value::<Done>().map(|done| Some(Outcome::Answered(done.is_clean))),
+                FrameKind::Failed => frame.value::<Failed>().map(|failed| {
+                    let is_clean = failed.is_clean;
+                    Some(Outcome::Failed(failed.error(), is_clean))
+                }),
+                FrameKind::CacheGet | FrameKind::CachePut => self.use_cache(frame).await.map(|()| None),
+                _ => self.reply(&frame).await.map(|()| None),
+            };
+            match outcome {
+                Ok(None) => (),
+                Ok(Some(outcome)) => return outcome,
+                Err(error) => return Outcome::Broken(error),
+            }
+        }
+    }
+
+    /// Forwards a chunk once there is room for it.
+    async fn pass_on(&mut self, chunk: Vec<u8>) -> Option<Outcome> {
+        let began = Instant::now();
+        let permit = match timeout(STALL_TIME, self.body.reserve()).await {
+            Ok(permit) => permit,
+            Err(_) => {
+                self.permit.give_back(self.worker.memory_bytes());
+                let last = (began + self.pool.config.reader_wait).min(self.given_up);
+                tokio::select! {
+                    permit = timeout_at(last, self.body.reserve()) => match permit {
+                        Ok(permit) => permit,
+                        Err(_) => return Some(Outcome::Stalled),
+                    },
+                    () = self.permit.evicted.notified() => return Some(Outcome::Stalled),
+                }
+            }
+        };
+        let Ok(permit) = permit else { return Some(Outcome::Left) };
+        self.left = self.left.map(|left| left.saturating_sub(chunk.len() as u64));
+        permit.send(chunk);
+        self.until += began.elapsed();
+        None
+    }
+
+    async fn use_cache(&mut self, frame: Frame) -> io::Result<()> {
+        let key = *frame.payload.first_chunk().ok_or(io::ErrorKind::InvalidData)?;
+        let Some(cache) = self.pool.options.cache.clone() else { return Err(io::ErrorKind::InvalidData.into()) };
+        if frame.kind == FrameKind::CachePut {
+            cache.put(key, Bytes::from(frame.payload).slice(key.len()..)).await;
+            return Ok(());
+        }
+        let found = cache.get(key).await.unwrap_or_default();
+        self.worker.send(&Frame::new(FrameKind::Reply, frame.id, found.into())).await
+    }
+
+    /// Answers a request from the worker.
+    async fn reply(&mut self, frame: &Frame) -> io::Result<()> {
+        let reply = match self.requested(frame).await {
+            Ok(payload) => Frame::new(FrameKind::Reply, frame.id, payload),
+            Err(error) => Frame::new(FrameKind::Refusal, frame.id, error.to_string().into_bytes()),
+        };
+        self.worker.send(&reply).await
+    }
+
+    async fn requested(&mut self, frame: &Frame) -> Result<Vec<u8>, ArrowError> {
+        if let (FrameKind::Peers, Some(peers)) = (frame.kind, &mut self.peers) {
+            let reply = timeout_at(self.until, peers.reply(frame.value()?)).await;
+            return reply.map_err(io::Error::from)?;
+        }
+        let hot = self.pool.hot.clone().ok_or_else(|| missing("listener"))?;
+        match frame.kind {
+            FrameKind::Take => {
+                // Run in a separate task, so that a panic becomes an error too.
+                let taken = tokio::spawn(async move {
+                    let rows = hot.rows().await?;
+                    // This accesses files, so keep it off the threads that serve connections.
+                    let described = tokio::task::spawn_blocking(move || (describe(&rows), rows));
+                    described.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))
+                });
+                let taken = taken.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))?;
+                let (description, taken) = taken?;
+                self.hot = Some(Arc::new(taken));
+                serde_json::to_vec(&description).map_err(|error| ArrowError::JsonError(error.to_string()))
+            }
+            FrameKind::Rows => {
+                let rows: RowsOf = frame.value()?;
+                let hot = self.hot.as_ref().ok_or_else(|| missing("snapshot"))?;
+                to_ipc(&cut(hot, &rows)?)
+            }
+            FrameKind::Lookup => {
+                let (lookup, hot) = (frame.value::<Lookup>()?, self.hot.clone().ok_or_else(|| missing("snapshot"))?);
+                let found =
+                    tokio::task::spawn_blocking(move || lookup.apply(&hot)?.as_ref().map_or(Ok(Vec::new()), to_ipc));
+                found.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))?
+            }
+            FrameKind::Bytes => {
+                let BytesOf { segment, offset } = frame.value()?;
+                let hot = self.hot.as_ref().ok_or_else(|| missing("snapshot"))?;
+                let segment = hot.cold.get(segment).cloned().ok_or_else(|| missing("segment"))?;
+                let read = tokio::task::spawn_blocking(move || chunk(&*segment, offset));
+                Ok(read.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))??)
+            }
+            FrameKind::Senders => {
+                let senders = tokio::task::spawn_blocking(move || to_ipc(&hot.senders()?));
+                senders.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))?
+            }
+            _ => Err(missing("request")),
+        }
+    }
+}
+
+/// Reports the error to the caller. After the first byte, the result is cut off and the reason is kept for callers that
+/// check.
+fn fail(head: Option<oneshot::Sender<Result<Begin, Error>>>, failure: &OnceLock<Error>, error: Error) {
+    match head {
+        Some(head) => drop(head.send(Err(error))),
+        None => {
+            tracing::warn!(error = ?error.to_string(), "result truncated");
+            let _ = failure.set(error);
+        }
+    }
+}
+
+fn describe(hot: &HotRows) -> Taken {
+    let rows = |table: Table| hot.batches[table].iter().map(RecordBatch::num_rows).collect();
+    Taken {
+        listener: hot.listener.to_string(),
+        first_segment: hot.first_segment,
+        tables: Table::ALL.into_iter().map(|table| (table.name().to_owned(), rows(table))).collect(),
+        cold: hot.cold.iter().map(|segment| segment.description()).collect(),
+    }
+}
+
+/// The requested rows, or only the first ones if they are large.
+fn cut(hot: &HotRows, rows: &RowsOf) -> Result<RecordBatch, ArrowError> {
+    let table = Table::from_name(&rows.table).ok_or_else(|| missing("table"))?;
+    let place = RowRange { table, batch: rows.batch, from: rows.from, rows_max: rows.rows_max };
+    let mut batch = hot::cut(hot, place, &rows.columns)?;
+    while batch.num_rows() > 1 && batch_bytes(&batch) > REPLY_BYTES {
+        batch = batch.slice(0, batch.num_rows().div_ceil(2));
+    }
+    Ok(batch)
+}

@@ -1,0 +1,317 @@
+//! A server's workers: started on demand and kept while needed, with one always ready.
+use super::affinity::Template;
+use super::exchange::{self, Reply};
+use super::frame::{Frame, FrameKind};
+use super::messages::{Failed, Query, Setup};
+use super::process::Worker;
+use super::scheduler::Scheduler;
+use crate::engine::Config;
+use crate::error::{Error, ErrorKind, too_late};
+use crate::plan::statistics::Scanned;
+use crate::scan::hot::Hot;
+use crate::scan::peers::Peers;
+use crate::scan::store::cache::ObjectCache;
+use metlog_model::budget::{Budget, Reservation, Use};
+use serde_json::Value;
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// Worker start-up timeout.
+const START_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// A worker idle for this long is stopped, unless it is the last.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// How often a waiting query checks for available memory.
+const MEMORY_AGAIN: Duration = Duration::from_millis(50);
+
+/// What a query may use beyond twice its memory limit: process overhead and its result in flight.
+const PROCESS_BYTES: u64 = 64 << 20;
+
+/// A query's reservation in the memory budget, given its own limit of `memory_bytes`.
+pub(crate) fn reserved_bytes(memory_bytes: usize) -> u64 {
+    2 * memory_bytes as u64 + PROCESS_BYTES
+}
+
+/// The largest [`Config::memory_bytes`] at which one query reserves at most `bytes` of the budget.
+pub fn memory_within(bytes: u64) -> usize {
+    usize::try_from(bytes.saturating_sub(PROCESS_BYTES) / 2).unwrap_or(usize::MAX)
+}
+
+/// How often idle workers are checked.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How to start a worker.
+#[derive(Debug, Clone)]
+pub struct Launch {
+    /// The program, which then calls [`super::run_worker`].
+    pub program: PathBuf,
+    /// Its arguments. Everybody on the machine can read them.
+    pub arguments: Vec<OsString>,
+    /// Environment variables in addition to the server's.
+    pub environment: Vec<(String, String)>,
+    /// What it needs to open the store; sent over the channel.
+    pub store: Value,
+}
+
+/// A pool's limits.
+#[derive(Debug, Clone)]
+pub struct PoolConfig {
+    /// Per-query limits, and how many queries run concurrently.
+    pub query: Config,
+    /// A reader that reads none of its result for this long is dropped.
+    pub reader_wait: Duration,
+    /// The budget that query processes share with the rest of the server.
+    pub budget: Budget,
+}
+
+impl Default for PoolConfig {
+    fn default() -> PoolConfig {
+        PoolConfig { query: Config::default(), reader_wait: Duration::from_secs(30), budget: Budget::default() }
+    }
+}
+
+/// What a pool knows of its store besides how to open it.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct StoreOptions {
+    /// The warehouse's directory, if it is local: see [`crate::Engine::with_directory`].
+    pub directory: Option<PathBuf>,
+    /// Where its workers keep what they fetch. Not used for a directory.
+    pub cache: Option<Arc<ObjectCache>>,
+    /// The other listeners that write to it.
+    pub peers: Option<Arc<dyn Peers>>,
+}
+
+/// Counts since start-up.
+#[derive(Debug, Default)]
+pub(crate) struct Counts {
+    pub(crate) started: AtomicU64,
+    pub(crate) timed_out: AtomicU64,
+    pub(crate) over_memory: AtomicU64,
+    pub(crate) broken: AtomicU64,
+    pub(crate) left: AtomicU64,
+    pub(crate) readers_dropped: AtomicU64,
+}
+
+/// Runs SQL in separate processes.
+pub struct Pool {
+    pub(crate) config: PoolConfig,
+    launch: Launch,
+    pub(crate) options: StoreOptions,
+    pub(crate) hot: Option<Arc<dyn Hot>>,
+    idle: Mutex<Vec<Worker>>,
+    scheduler: Arc<Scheduler>,
+    pub(crate) counts: Counts,
+}
+
+impl Pool {
+    /// Creates a pool and immediately starts its first worker in the background. Must be called in the runtime it will
+    /// run on.
+    pub fn new(config: PoolConfig, launch: Launch, hot: Option<Arc<dyn Hot>>) -> Arc<Pool> {
+        Pool::with_options(config, launch, hot, StoreOptions::default())
+    }
+
+    /// The same, with more about the store.
+    pub fn with_options(
+        config: PoolConfig,
+        launch: Launch,
+        hot: Option<Arc<dyn Hot>>,
+        options: StoreOptions,
+    ) -> Arc<Pool> {
+        // Queries waiting for readers may together hold as much memory as one query may use.
+        let scheduler = Scheduler::new(config.query.concurrency, config.query.memory_bytes as u64);
+        let pool = Arc::new(Pool {
+            config,
+            launch,
+            options,
+            hot,
+            idle: Mutex::default(),
+            scheduler,
+            counts: Counts::default(),
+        });
+        pool.keep_one_ready();
+        tokio::spawn(stop_idle_workers(Arc::downgrade(&pool)));
+        pool
+    }
+
+    /// Its limits.
+    pub fn config(&self) -> &PoolConfig {
+        &self.config
+    }
+
+    /// See [`StoreOptions::peers`].
+    pub fn peers(&self) -> Option<&Arc<dyn Peers>> {
+        self.options.peers.as_ref()
+    }
+
+    /// The counts in Prometheus text format.
+    pub fn metrics_text(&self) -> String {
+        let count = |count: &AtomicU64| count.load(Ordering::Relaxed);
+        let Counts { started, timed_out, over_memory, broken, left, readers_dropped } = &self.counts;
+        let mut text = format!(
+            "# TYPE metlog_query_workers_started_total counter\nmetlog_query_workers_started_total {}\n",
+            count(started)
+        );
+        text.push_str("# TYPE metlog_query_workers_ended_total counter\n");
+        for (reason, ended) in [("time", timed_out), ("memory", over_memory), ("broken", broken), ("left", left)] {
+            text.push_str(&format!("metlog_query_workers_ended_total{{reason=\"{reason}\"}} {}\n", count(ended)));
+        }
+        text.push_str(&format!(
+            "# TYPE metlog_query_readers_dropped_total counter\nmetlog_query_readers_dropped_total {}\n",
+            count(readers_dropped)
+        ));
+        text
+    }
+
+    /// Starts a query. Dropping the reply or this future cancels it.
+    ///
+    /// # Errors
+    /// Any kind.
+    pub(crate) async fn submit(self: &Arc<Pool>, query: Query) -> Result<Reply, Error> {
+        self.submit_watched(query, watch::Sender::default()).await
+    }
+
+    /// Starts a query and reports scan statistics to `progress`.
+    ///
+    /// # Errors
+    /// Any kind.
+    pub(crate) async fn submit_watched(
+        self: &Arc<Pool>,
+        mut query: Query,
+        progress: watch::Sender<Scanned>,
+    ) -> Result<Reply, Error> {
+        let time_max = self.config.query.time_max;
+        let until = Instant::now() + time_max;
+        let mut permit = self.scheduler.take(until).await.ok_or_else(|| too_late(time_max))?;
+        permit.held = Some(self.memory(until).await.ok_or_else(no_memory)?);
+        let template = Template::of(&query.sql);
+        let mut worker = timeout_at(until, self.worker(template)).await.map_err(|_| too_late(time_max))??;
+        worker.recent.note(template);
+        worker.spare = None;
+        query.time = until.saturating_duration_since(Instant::now());
+        let sent = match Frame::json(FrameKind::Query, 0, &query) {
+            Ok(frame) => worker.send(&frame).await,
+            Err(error) => Err(error),
+        };
+        sent.map_err(|error| internal(&format!("a query worker is not responding: {error}")))?;
+        exchange::start(Arc::clone(self), worker, permit, until, query.permissions, progress).await
+    }
+
+    /// Waits for memory; `None` on timeout.
+    async fn memory(&self, until: Instant) -> Option<Reservation> {
+        let bytes = reserved_bytes(self.config.query.memory_bytes);
+        loop {
+            if let Some(reserved) = self.try_memory(bytes) {
+                return Some(reserved);
+            }
+            timeout_at(until, tokio::time::sleep(MEMORY_AGAIN)).await.ok()?;
+        }
+    }
+
+    /// An idle worker, or a new one.
+    async fn worker(&self, template: Template) -> Result<Worker, Error> {
+        while let Some(worker) = self.pop(template) {
+            if !worker.has_ended() {
+                return Ok(worker);
+            }
+        }
+        self.start().await
+    }
+
+    /// If memory is short, spare workers go first. One query may always run, so that senders cannot stop all SQL.
+    fn try_memory(&self, bytes: u64) -> Option<Reservation> {
+        let (budget, mut idle) = (&self.config.budget, self.idle.lock().unwrap_or_else(PoisonError::into_inner));
+        if budget.committed().saturating_add(bytes) > budget.bytes_max() {
+            idle.retain(|worker| worker.spare.is_none());
+        }
+        let cached = || self.options.cache.as_ref().map_or(0, |cache| cache.memory_bytes());
+        match budget.used_by(Use::Queries).saturating_sub(cached()) {
+            0 => Some(budget.charge(Use::Queries, bytes)),
+            _ => budget.reserve(Use::Queries, bytes),
+        }
+    }
+
+    fn pop(&self, template: Template) -> Option<Worker> {
+        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        match idle.iter().rposition(|worker| worker.recent.contains(template)) {
+            Some(at) => Some(idle.remove(at)),
+            None => idle.pop(),
+        }
+    }
+
+    /// Returns a worker to the pool once its query has left nothing behind.
+    pub(crate) fn give_back(&self, mut worker: Worker) {
+        worker.idle_since = Instant::now();
+        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        if idle.iter().any(|worker| worker.spare.is_none()) {
+            worker.spare = Some(self.config.budget.charge(Use::Queries, worker.memory_bytes()));
+        }
+        idle.push(worker);
+    }
+
+    /// Starts a worker in the background if none is idle.
+    pub(crate) fn keep_one_ready(self: &Arc<Pool>) {
+        let pool = Arc::clone(self);
+        tokio::spawn(async move {
+            if !pool.idle.lock().unwrap_or_else(PoisonError::into_inner).is_empty() {
+                return;
+            }
+            match pool.start().await {
+                Ok(worker) => pool.give_back(worker),
+                Err(error) => tracing::warn!(%error, "cannot start a query worker"),
+            }
+        });
+    }
+
+    async fn start(&self) -> Result<Worker, Error> {
+        let start = async {
+            let mut worker = Worker::start(&self.launch).await.map_err(|error| not_started(&error))?;
+            let setup = Setup::new(&self.config.query, self.launch.store.clone(), self.hot.is_some(), &self.options);
+            let setup = Frame::json(FrameKind::Setup, 0, &setup).map_err(|error| not_started(&error))?;
+            worker.send(&setup).await.map_err(|error| not_started(&error))?;
+            match worker.receive().await {
+                Ok(frame) if frame.kind == FrameKind::Ready => Ok(worker),
+                Ok(frame) => match frame.value::<Failed>() {
+                    Ok(failed) => Err(failed.error()),
+                    Err(error) => Err(not_started(&error)),
+                },
+                Err(_) => Err(worker.why_it_ended().await),
+            }
+        };
+        self.counts.started.fetch_add(1, Ordering::Relaxed);
+        timeout(START_TIME_MAX, start).await.map_err(|_| internal("a worker did not start in time"))?
+    }
+}
+
+fn no_memory() -> Error {
+    let message = "not enough memory for another query: retry later, or raise `memory` in [limits]";
+    Error::new(ErrorKind::Timeout, message)
+}
+
+fn not_started(error: &std::io::Error) -> Error {
+    internal(&format!("cannot start a process for the query: {error}"))
+}
+
+fn internal(message: &str) -> Error {
+    Error::new(ErrorKind::Internal, message)
+}
+
+/// Stops long-idle workers, except the last.
+async fn stop_idle_workers(pool: std::sync::Weak<Pool>) {
+    loop {
+        tokio::time::sleep(IDLE_CHECK_INTERVAL).await;
+        let Some(pool) = pool.upgrade() else { return };
+        let mut idle = pool.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        idle.retain(|worker| !worker.has_ended());
+        // The first ones are the least recently used.
+        while idle.len() > 1 && idle[0].idle_since.elapsed() > IDLE_TIME_MAX {
+            drop(idle.remove(0));
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! One worker as the server sees it: a process, its end of the channel, and how it exited.
+use super::affinity::Recent;
+use super::confine;
+use super::frame::{self, BYTES_MAX_TO_SERVER, Frame};
+use super::pool::Launch;
+use crate::error::{Error, ErrorKind};
+use metlog_model::budget::Reservation;
+use nix::sys::signal::Signal;
+use std::io::{self, Read};
+use std::os::fd::OwnedFd;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::io::BufReader;
+use tokio::net::UnixStream;
+use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, timeout};
+
+/// How much of a worker's final stderr output is kept.
+const WORDS_BYTES_MAX: usize = 4 << 10;
+
+/// How long to wait for a worker to exit after its channel closes.
+const END_WAIT: Duration = Duration::from_secs(10);
+
+/// How a worker exited.
+#[derive(Debug, Clone)]
+struct End {
+    status: Option<ExitStatus>,
+    /// The tail of its stderr.
+    words: String,
+}
+
+/// A worker. Dropping it kills the process.
+pub(crate) struct Worker {
+    channel: BufReader<UnixStream>,
+    /// Its process id.
+    process: u32,
+    child: Arc<Mutex<Child>>,
+    end: watch::Receiver<Option<End>>,
+    /// When it became idle.
+    pub(crate) idle_since: Instant,
+    pub(crate) recent: Recent,
+    /// Its memory, while it is idle beside another idle worker.
+    pub(crate) spare: Option<Reservation>,
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        // It may already have exited.
+        let _ = self.child.lock().unwrap_or_else(PoisonError::into_inner).kill();
+    }
+}
+
+impl Worker {
+    /// Starts a process; it is not ready yet.
+    ///
+    /// # Errors
+    /// If the system lacks the resources for it.
+    pub(crate) async fn start(launch: &Launch) -> io::Result<Worker> {
+        let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
+        ours.set_nonblocking(true)?;
+        let mut command = Command::new(&launch.program);
+        command.args(&launch.arguments).envs(launch.environment.iter().cloned());
+        // When memory runs out, there is none left for loading symbols.
+        command.env("RUST_BACKTRACE", "0");
+        command.stdin(Stdio::from(OwnedFd::from(theirs))).stdout(Stdio::null()).stderr(Stdio::piped());
+        // Terminal signals meant for the server must not reach its workers.
+        command.arg0("metlog").process_group(0);
+        let (started, is_started) = oneshot::channel();
+        let (ended, end) = watch::channel(None);
+        // The process dies with the thread that spawned it, so that thread lives as long as the process.
+        std::thread::Builder::new().name("query-worker".into()).spawn(move || watch_over(command, started, &ended))?;
+        let child = is_started.await.map_err(|_| io::Error::other("a worker's thread exited"))??;
+        let channel = BufReader::new(UnixStream::from_std(ours)?);
+        let process = child.lock().unwrap_or_else(PoisonError::into_inner).id();
+        Ok(Worker { channel, process, child, end, idle_since: Instant::now(), recent: Recent::default(), spare: None })
+    }
+
+    pub(crate) async fn send(&mut self, frame: &Frame) -> io::Result<()> {
+        frame::send(&mut self.channel, frame).await
+    }
+
+    /// The next frame. Cancelling this leaves the worker unusable.
+    pub(crate) async fn receive(&mut self) -> io::Result<Frame> {
+        frame::receive(&mut self.channel, BYTES_MAX_TO_SERVER).await
+    }
+
+    /// Its private memory (`RssAnon`) in bytes; 0 if it has exited.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        confine::status_bytes(&self.process.to_string(), "RssAnon").unwrap_or_default()
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.end.borrow().is_some()
+    }
+
+    async fn wait(&mut self) -> End {
+        let end = timeout(END_WAIT, self.end.wait_for(Option::is_some)).await;
+        let end = end.ok().and_then(|end| end.ok()?.clone());
+        end.unwrap_or(End { status: None, words: String::new() })
+    }
+
+    /// Kills it and logs its final output, after a query hit a bug.
+    pub(crate) async fn end_broken(mut self) {
+        let _ = self.child.lock().unwrap_or_else(PoisonError::into_inner).kill();
+        let words = self.wait().await.words;
+        tracing::error!(words, "a query failed unexpectedly");
+    }
+
+    /// Why its channel closed, as an error for the waiting caller.
+    pub(crate) async fn why_it_ended(mut self) -> Error {
+        let End { status, words } = self.wait().await;
+        let is_killed = status.and_then(|status| status.signal()) == Some(Signal::SIGKILL as i32);
+        let status = status.map_or_else(|| "it did not exit".to_owned(), |status| status.to_string());
+        let (kind, message) = match () {
+            () if words.contains("memory allocation of") || words.contains("Cannot allocate memory") || is_killed => {
+                (ErrorKind::Limit, "the query exceeded its memory limit: select less data")
+            }
+            () if words.contains("overflowed its stack") => (ErrorKind::Limit, "the query is nested too deeply"),
+            () => (ErrorKind::Internal, "the query crashed its worker process; see the server's log"),
+        };
+        match kind {
+            ErrorKind::Internal => tracing::error!(status, words, "a query crashed its worker process"),
+            _ => tracing::info!(status, words, "a query crashed its worker process"),
+        }
+        Error::new(kind, message)
+    }
+}
+
+/// Starts the process, keeps the tail of its output, and waits for it to exit.
+fn watch_over(
+    mut command: Command,
+    started: oneshot::Sender<io::Result<Arc<Mutex<Child>>>>,
+    ended: &watch::Sender<Option<End>>,
+) {
+    let spawned = command.spawn();
+    // The worker's end of the channel is also open here; unless we close it, the worker's death would go unnoticed.
+    drop(command);
+    let mut child = match spawned {
+        Ok(child) => child,
+        Err(error) => return drop(started.send(Err(error))),
+    };
+    let stderr = child.stderr.take();
+    let child = Arc::new(Mutex::new(child));
+    if started.send(Ok(Arc::clone(&child))).is_err() {
+        // Nobody is waiting for it any more.
+        let _ = child.lock().unwrap_or_else(PoisonError::into_inner).kill();
+    }
+    let words = stderr.map(last_words).unwrap_or_default();
+    let status = child.lock().unwrap_or_else(PoisonError::into_inner).wait().ok();
+    ended.send_replace(Some(End { status, words }));
+}
+
+/// Reads to the end, keeping only the tail.
+fn last_words(mut stderr: impl Read) -> String {
+    let mut words: Vec<u8> = Vec::new();
+    let mut more = [0; WORDS_BYTES_MAX];
+    while let Ok(read @ 1..) = stderr.read(&mut more) {
+        words.extend_from_slice(&more[..read]);
+        let surplus = words.len().saturating_sub(WORDS_BYTES_MAX);
+        words.drain(..surplus);
+    }
+    String::from_utf8_lossy(&words).trim().to_owned()
+}

@@ -1,0 +1,165 @@
+//! The worker's view of the hot rows and the object cache: they stay in the server, and come over the channel as the
+//! plan reads them.
+//!
+//! Segments that are only in the journal arrive as bytes and are decoded here, so that decoding cannot bloat the
+//! server.
+use super::frame::{Frame, FrameKind};
+use super::messages::{BytesOf, RowsOf, Taken, from_ipc};
+use crate::scan::hot::{HotSnapshot, Lookup, RowRange, Source, TableRows, missing};
+use crate::scan::store::cache::{Key, RangeCache};
+use arrow::array::RecordBatch;
+use arrow::error::ArrowError;
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use metlog_model::hot::Decoder;
+use metlog_model::table::Table;
+use std::collections::HashMap;
+use std::io;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use tokio::sync::{mpsc, oneshot};
+
+/// A waiter for a reply's payload or error.
+type Waiting = oneshot::Sender<Result<Vec<u8>, String>>;
+
+/// The worker's end of the channel.
+pub(crate) struct Channel {
+    out: mpsc::Sender<Frame>,
+    requests: Mutex<HashMap<u32, Waiting>>,
+    next: AtomicU32,
+}
+
+impl Channel {
+    pub(crate) fn new(out: mpsc::Sender<Frame>) -> Channel {
+        Channel { out, requests: Mutex::default(), next: AtomicU32::new(1) }
+    }
+
+    /// Waits until there is room.
+    ///
+    /// # Errors
+    /// If the server is gone.
+    pub(crate) async fn send(&self, frame: Frame) -> io::Result<()> {
+        self.out.send(frame).await.map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+
+    /// Passes a reply to its waiter.
+    pub(crate) fn settle(&self, frame: Frame) {
+        let waiting = self.requests.lock().unwrap_or_else(PoisonError::into_inner).remove(&frame.id);
+        let Some(waiting) = waiting else { return };
+        let reply = match frame.kind {
+            FrameKind::Reply => Ok(frame.payload),
+            _ => Err(String::from_utf8_lossy(&frame.payload).into_owned()),
+        };
+        // It may have been cancelled.
+        let _ = waiting.send(reply);
+    }
+
+    pub(super) async fn request(&self, kind: FrameKind, value: &impl serde::Serialize) -> Result<Vec<u8>, ArrowError> {
+        self.exchange(Frame::json(kind, 0, value)?).await
+    }
+
+    async fn exchange(&self, request: Frame) -> Result<Vec<u8>, ArrowError> {
+        let id = self.next.fetch_add(1, Ordering::Relaxed);
+        let (sender, reply) = oneshot::channel();
+        self.requests.lock().unwrap_or_else(PoisonError::into_inner).insert(id, sender);
+        self.send(Frame { id, ..request }).await?;
+        let gone = |_| ArrowError::from(io::Error::from(io::ErrorKind::BrokenPipe));
+        reply.await.map_err(gone)?.map_err(ArrowError::ComputeError)
+    }
+}
+
+#[async_trait]
+impl RangeCache for Channel {
+    async fn get(&self, key: Key) -> Option<Bytes> {
+        let reply = self.exchange(Frame::new(FrameKind::CacheGet, 0, key.to_vec())).await;
+        reply.ok().filter(|bytes| !bytes.is_empty()).map(Bytes::from)
+    }
+
+    async fn put(&self, key: Key, bytes: Bytes) {
+        // If the server is gone, this process is about to end.
+        let _ = self.send(Frame::new(FrameKind::CachePut, 0, [&key[..], &bytes].concat())).await;
+    }
+}
+
+/// The server's hot rows.
+pub(crate) struct Remote {
+    pub(crate) line: Arc<Channel>,
+    pub(crate) decoder: Decoder,
+}
+
+impl Source for Remote {
+    fn take(&self) -> BoxFuture<'_, Result<Arc<dyn HotSnapshot>, ArrowError>> {
+        async move {
+            let taken = self.line.request(FrameKind::Take, &()).await?;
+            let taken = serde_json::from_slice(&taken).map_err(|error| ArrowError::JsonError(error.to_string()))?;
+            let snapshot = RemoteSnapshot { line: Arc::clone(&self.line), decoder: Arc::clone(&self.decoder), taken };
+            Ok(Arc::new(snapshot) as Arc<dyn HotSnapshot>)
+        }
+        .boxed()
+    }
+
+    fn senders(&self) -> BoxFuture<'_, Result<RecordBatch, ArrowError>> {
+        async move { from_ipc(&self.line.request(FrameKind::Senders, &()).await?) }.boxed()
+    }
+}
+
+struct RemoteSnapshot {
+    line: Arc<Channel>,
+    decoder: Decoder,
+    taken: Taken,
+}
+
+impl HotSnapshot for RemoteSnapshot {
+    fn listener(&self) -> &str {
+        &self.taken.listener
+    }
+
+    fn first_segment(&self) -> u64 {
+        self.taken.first_segment
+    }
+
+    fn batches(&self, table: Table) -> Vec<usize> {
+        let found = self.taken.tables.iter().find(|(name, _)| name == table.name());
+        found.map(|(_, batches)| batches.clone()).unwrap_or_default()
+    }
+
+    fn cold(&self) -> usize {
+        self.taken.cold.len()
+    }
+
+    fn rows(&self, place: RowRange, columns: Arc<[usize]>) -> BoxFuture<'_, Result<RecordBatch, ArrowError>> {
+        let RowRange { table, batch, from, rows_max } = place;
+        let rows = RowsOf { table: table.name().to_owned(), batch, from, rows_max, columns: columns.to_vec() };
+        async move { from_ipc(&self.line.request(FrameKind::Rows, &rows).await?) }.boxed()
+    }
+
+    fn look_up(&self, lookup: Lookup) -> BoxFuture<'_, Result<Option<RecordBatch>, ArrowError>> {
+        async move {
+            let found = self.line.request(FrameKind::Lookup, &lookup).await?;
+            (!found.is_empty()).then(|| from_ipc(&found)).transpose()
+        }
+        .boxed()
+    }
+
+    fn decode(&self, cold: usize) -> BoxFuture<'_, Result<TableRows, ArrowError>> {
+        async move {
+            let description = self.taken.cold.get(cold).cloned().ok_or_else(|| missing("segment"))?;
+            let mut bytes = Vec::new();
+            loop {
+                let request = BytesOf { segment: cold, offset: bytes.len() as u64 };
+                let chunk = self.line.request(FrameKind::Bytes, &request).await?;
+                if chunk.is_empty() {
+                    break;
+                }
+                bytes.extend_from_slice(&chunk);
+            }
+            let decoder = Arc::clone(&self.decoder);
+            // Keep this off the threads that serve requests.
+            let decoded = tokio::task::spawn_blocking(move || decoder(&description, &bytes));
+            decoded.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))?
+        }
+        .boxed()
+    }
+}

@@ -1,0 +1,242 @@
+//! The worker process, from start-up to its last query.
+use super::evaluator::{Evaluator, evaluate};
+use super::frame::{self, BYTES_MAX_TO_WORKER, Frame, FrameKind};
+use super::messages::{Done, Failed, Query, Setup};
+use super::peers::RemotePeers;
+use super::remote::{Channel, Remote};
+use super::{confine, text};
+use crate::engine::Engine;
+use crate::engine::result::ResultRows;
+use crate::error::{Error, ErrorKind};
+use crate::plan::statistics::scanned;
+use crate::scan::hot::Source;
+use metlog_model::hot::Decoder;
+use object_store::ObjectStore;
+use object_store::path::Path;
+use serde_json::Value;
+use std::io::{self, BufReader, BufWriter, Write};
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Runtime;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::MissedTickBehavior;
+
+/// Maximum number of frames waiting to be written.
+const FRAMES_MAX: usize = 4;
+
+/// Maximum number of threads for planning and running a query.
+const THREADS_MAX: usize = 8;
+
+/// How often scan progress is reported.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long a worker waits after a query for its remaining tasks to stop.
+const QUIET_WAIT: Duration = Duration::from_millis(100);
+
+/// A store, and the location of the table folders in it.
+pub struct Opened {
+    /// The store.
+    pub store: Arc<dyn ObjectStore>,
+    /// The path prefix within the store.
+    pub prefix: Path,
+}
+
+/// Runs this process as a worker until the server is gone; standard input is the channel to the server. `open` builds a
+/// store from its description in [`super::Launch`]. Call this first, before any other threads exist.
+///
+/// # Errors
+/// If the process was not started by a server, or cannot be confined.
+pub fn run_worker(open: impl FnOnce(&Value) -> Result<Opened, String>, decoder: Decoder) -> io::Result<()> {
+    run_worker_with(open, decoder, None)
+}
+
+/// The same, with an evaluator for queries that are not SQL.
+///
+/// # Errors
+/// Same as [`run_worker`].
+pub fn run_worker_with(
+    open: impl FnOnce(&Value) -> Result<Opened, String>,
+    decoder: Decoder,
+    evaluator: Option<Evaluator>,
+) -> io::Result<()> {
+    confine::begin()?;
+    let channel = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let mut input = BufReader::new(channel.try_clone()?);
+    let setup: Setup = frame::read(&mut input, BYTES_MAX_TO_WORKER)?.value()?;
+    let config = setup.config();
+    setup.services.install();
+    let runtime = runtime()?;
+    let _inside = runtime.enter();
+    let (out, frames) = mpsc::channel(FRAMES_MAX);
+    let line = Arc::new(Channel::new(out));
+    spawn("channel-out", move || end(write_frames(channel, frames)))?;
+    let source = setup.has_hot.then(|| Arc::new(Remote { line: Arc::clone(&line), decoder }) as Arc<dyn Source>);
+    let opened = open(&setup.store).map_err(|message| Error::new(ErrorKind::Storage, message));
+    let engine = opened.and_then(|Opened { store, prefix }| Engine::with_source(config.clone(), store, prefix, source));
+    let peers = setup.has_peers.then(|| Arc::new(RemotePeers(Arc::clone(&line))) as _);
+    let engine = engine.map(|engine| engine.with_peers(peers)).map(|engine| match setup.directory {
+        Some(directory) => engine.with_directory(directory.into()),
+        None if setup.has_cache => engine.with_cache(Arc::clone(&line) as _),
+        None => engine,
+    });
+    let little = confine::cap(config.memory_bytes)?;
+    let (queries, received) = mpsc::unbounded_channel();
+    let settled = Arc::clone(&line);
+    spawn("channel-in", move || end(read_frames(input, &settled, &queries)))?;
+    runtime.block_on(serve(engine.map(Arc::new), evaluator, received, &line, little))
+}
+
+fn runtime() -> io::Result<Runtime> {
+    let threads = std::thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX);
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(threads)
+        .max_blocking_threads(confine::BLOCKING_THREADS_MAX)
+        .thread_stack_size(confine::STACK_BYTES)
+        .thread_name("query")
+        .enable_all()
+        .build()
+}
+
+fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    std::thread::Builder::new().name(name.to_owned()).spawn(run).map(drop)
+}
+
+/// The channel is closed, so nobody is waiting for whatever is still running.
+fn end(_: io::Result<()>) {
+    std::process::exit(0);
+}
+
+fn write_frames(channel: UnixStream, mut frames: mpsc::Receiver<Frame>) -> io::Result<()> {
+    let mut out = BufWriter::new(channel);
+    while let Some(frame) = frames.blocking_recv() {
+        frame::write(&mut out, &frame)?;
+        if frames.is_empty() {
+            out.flush()?;
+        }
+    }
+    Ok(())
+}
+
+fn read_frames(mut input: impl io::Read, line: &Channel, queries: &mpsc::UnboundedSender<Query>) -> io::Result<()> {
+    loop {
+        let frame = frame::read(&mut input, BYTES_MAX_TO_WORKER)?;
+        match frame.kind {
+            FrameKind::Query => queries.send(frame.value()?).map_err(|_| io::ErrorKind::BrokenPipe)?,
+            _ => line.settle(frame),
+        }
+    }
+}
+
+async fn serve(
+    engine: Result<Arc<Engine>, Error>,
+    evaluator: Option<Evaluator>,
+    mut received: mpsc::UnboundedReceiver<Query>,
+    line: &Arc<Channel>,
+    little: u64,
+) -> io::Result<()> {
+    let engine = match engine {
+        Ok(engine) => engine,
+        Err(error) => {
+            line.send(Frame::json(FrameKind::Failed, 0, &Failed::new(error, false))?).await?;
+            // The server terminates it.
+            return std::future::pending().await;
+        }
+    };
+    line.send(Frame::new(FrameKind::Ready, 0, Vec::new())).await?;
+    while let Some(query) = received.recv().await {
+        let (outcome, has_run) = run(&engine, evaluator, query, line).await;
+        // Exiting the process cleans up anything that is still running, holds a lot of memory or is broken.
+        let is_broken = outcome.as_ref().is_err_and(|error| error.kind == ErrorKind::Internal);
+        let is_calm = !has_run || (is_quiet() && confine::data_bytes()? <= little);
+        let is_clean = is_calm && !is_broken;
+        let last = match outcome {
+            Ok(()) => Frame::json(FrameKind::Done, 0, &Done { is_clean })?,
+            Err(error) => Frame::json(FrameKind::Failed, 0, &Failed::new(error, is_clean))?,
+        };
+        line.send(last).await?;
+    }
+    Ok(())
+}
+
+/// Runs a query in its own task, so that a panic becomes an error. Also returns whether it may have left work running.
+async fn run(
+    engine: &Arc<Engine>,
+    evaluator: Option<Evaluator>,
+    query: Query,
+    line: &Arc<Channel>,
+) -> (Result<(), Error>, bool) {
+    let (engine, line) = (Arc::clone(engine), Arc::clone(line));
+    let mut task = JoinSet::new();
+    task.spawn(async move {
+        let rows = match query.is_for_evaluator {
+            true => evaluate(evaluator, &engine, &query).await,
+            false => engine.query_within(&query.sql, &query.permissions, query.time, query.is_strict).await,
+        };
+        match rows {
+            Ok(mut rows) if query.is_only_planned => {
+                rows.leave_out_rows();
+                (write(rows, &query, engine.config().memory_bytes, &line).await, true)
+            }
+            Ok(rows) => (write(rows, &query, engine.config().memory_bytes, &line).await, true),
+            Err(error) => {
+                let has_run = query.is_for_evaluator || error.kind == ErrorKind::Timeout;
+                (Err(error), has_run)
+            }
+        }
+    });
+    let broken = || Error::new(ErrorKind::Internal, "the query failed inside the server; see its log");
+    match task.join_next().await {
+        Some(Ok(outcome)) => outcome,
+        // Its message went to stderr, which the server captures.
+        Some(Err(_)) | None => (Err(broken()), true),
+    }
+}
+
+/// Writes a query's rows and, if requested, its scan progress.
+async fn write(rows: ResultRows, query: &Query, bytes_max: usize, line: &Channel) -> Result<(), Error> {
+    // Pruning depends on rows that a user restricted to some loggers cannot see.
+    if !query.is_live || query.permissions.is_restricted() {
+        return text::write(rows, query, bytes_max, line).await;
+    }
+    let plan = rows.plan();
+    let tell = async || {
+        let frame = Frame::json(FrameKind::Progress, 0, &scanned(&plan));
+        let sent = match frame {
+            Ok(frame) => line.send(frame).await,
+            Err(error) => Err(error),
+        };
+        sent.map_err(|error| Error::new(ErrorKind::Internal, format!("the server is gone: {error}")))
+    };
+    let mut writing = std::pin::pin!(text::write(rows, query, bytes_max, line));
+    let mut ticks = tokio::time::interval(PROGRESS_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            written = &mut writing => {
+                tell().await?;
+                return written;
+            }
+            _ = ticks.tick() => tell().await?,
+        }
+    }
+}
+
+/// Waits briefly for all runtime threads to go idle. Blocking is fine, since the main thread has nothing else to do.
+/// The store client's connections remain as idle tasks.
+fn is_quiet() -> bool {
+    let metrics = tokio::runtime::Handle::current().metrics();
+    // Odd while a thread is parked.
+    let is_parked = |thread| metrics.worker_park_unpark_count(thread) % 2 == 1;
+    let began = std::time::Instant::now();
+    while !(0..metrics.num_workers()).all(is_parked) {
+        if began.elapsed() > QUIET_WAIT {
+            return false;
+        }
+        // They nearly always park at once, and every query waits for this.
+        std::thread::sleep(began.elapsed().min(Duration::from_millis(1)));
+    }
+    true
+}

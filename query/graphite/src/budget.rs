@@ -1,0 +1,93 @@
+//! Bounds the series that one request holds and computes, since functions can multiply what was fetched.
+//!
+//! Sizes are in points of 16 bytes; names and tags are converted.
+use super::fetch::POINTS_MAX;
+use super::series::Series;
+use metlog_read::error::{Error, ErrorKind};
+
+/// Maximum size held at once: the largest fetch and a second range of it, each cached and in use, and one result.
+const HELD_MAX: usize = 5 * POINTS_MAX as usize;
+/// Maximum size of all intermediate results together.
+const COMPUTED_MAX: usize = 25 * POINTS_MAX as usize;
+/// The size of an empty series.
+const OVERHEAD_POINTS: usize = 32;
+const POINT_BYTES: usize = size_of::<Option<f64>>();
+
+/// What a request has used.
+#[derive(Debug, Default)]
+pub struct Budget {
+    cached: usize,
+    /// Arguments of unfinished calls, and results of finished targets.
+    held: usize,
+    computed: usize,
+}
+
+/// What was held before a call's arguments were evaluated.
+#[derive(Debug, Clone, Copy)]
+pub struct Mark(usize);
+
+impl Budget {
+    /// Marks the start of a call.
+    pub fn mark(&self) -> Mark {
+        Mark(self.held)
+    }
+
+    /// Counts series that stay until the request ends.
+    pub fn cache(&mut self, series: &[Series]) -> Result<(), Error> {
+        self.cached += size(series);
+        self.check_room(0)
+    }
+
+    /// Counts a result, which replaces everything held since the mark.
+    pub fn hold(&mut self, since: Mark, series: &[Series]) -> Result<(), Error> {
+        let size = size(series);
+        self.held = since.0 + size;
+        self.computed += size;
+        if self.computed > COMPUTED_MAX {
+            return Err(exceeded(&format!("compute more than {COMPUTED_MAX} points")));
+        }
+        self.check_room(0)
+    }
+
+    /// Checks that a call may add this many bytes to each of this many series.
+    pub fn check_text(&self, series: usize, bytes: usize) -> Result<(), Error> {
+        // In the name, the expression and a tag.
+        self.check_room(series.saturating_mul(3 * bytes / POINT_BYTES))
+    }
+
+    /// Checks that this many more points fit.
+    pub fn check_room(&self, points: usize) -> Result<(), Error> {
+        if points.saturating_add(self.cached + self.held) > HELD_MAX {
+            return Err(exceeded(&format!("need more than {HELD_MAX} points at once")));
+        }
+        Ok(())
+    }
+}
+
+fn exceeded(what: &str) -> Error {
+    Error::new(ErrorKind::Limit, format!("the targets {what}: select fewer series or a shorter range"))
+}
+
+fn size(series: &[Series]) -> usize {
+    let one = |series: &Series| {
+        let tags: usize = series.tags.iter().map(|(tag, value)| tag.len() + value.len()).sum();
+        OVERHEAD_POINTS + series.values.len() + (series.name.len() + series.expression.len() + tags) / POINT_BYTES
+    };
+    series.iter().map(one).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limits_points_held_at_once_and_computed_in_total() {
+        let series = [Series::new("a", (0, 1, 1), vec![None; 1_000_000 - OVERHEAD_POINTS])];
+        let mut budget = Budget::default();
+        let held = (0..).take_while(|_| budget.hold(budget.mark(), &series).is_ok()).count();
+        let mut budget = Budget::default();
+        let start = budget.mark();
+        let computed = (0..).take_while(|_| budget.hold(start, &series).is_ok()).count();
+        assert_eq!((held, computed), (40, 200));
+    }
+}

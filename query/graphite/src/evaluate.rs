@@ -1,0 +1,338 @@
+//! Evaluates targets into series: looks up names, fetches all points at once, and calls functions innermost first.
+use super::budget::Budget;
+use super::events;
+use super::fetch::{Points, Span, fetch};
+use super::functions::{self, Args, Context, Read, RequestState, Spec, Value};
+use super::names::{FIND_HOURS, Names, RENDER_HOURS_MAX};
+use super::rows::MetricSource;
+use super::series::Series;
+use super::tags::Tagged;
+use super::target::{self, Call, Expression};
+use super::tree::Leaf;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use metlog_read::error::{Error, ErrorKind};
+use std::collections::HashMap;
+use std::sync::{Mutex, PoisonError};
+
+/// Maximum series per request, before functions are applied.
+const LEAVES_MAX: usize = 20_000;
+/// Maximum reads of other ranges, other targets and events.
+const READS_MAX: usize = 64;
+/// Maximum nesting of calls, including those of targets that functions build.
+const DEPTH_MAX: usize = 64;
+
+/// A fetch: its time range, the length that determines its step, whether it keeps empty series, and its expression.
+type Key = (i64, i64, i64, bool, String);
+
+#[derive(Default)]
+struct State {
+    fetched: HashMap<Key, Vec<Series>>,
+    reads: usize,
+    budget: Budget,
+    request: RequestState,
+}
+
+/// What an expression is evaluated with.
+#[derive(Clone, Copy)]
+struct Scope<'s> {
+    context: &'s Context,
+    templates: &'s [(String, String)],
+    /// The number of calls around it.
+    depth: usize,
+}
+
+/// Evaluates the targets of one request.
+pub struct Evaluator<'r> {
+    pub(super) rows: &'r dyn MetricSource,
+    pub(super) names: &'r Names,
+    /// See [`Span::idle_after`].
+    pub(super) idle_after: i64,
+    /// The request's values for template variables.
+    pub(super) templates: Vec<(String, String)>,
+    state: Mutex<State>,
+}
+
+fn mistake(message: impl Into<String>) -> Error {
+    Error::new(ErrorKind::Request, message)
+}
+
+impl<'r> Evaluator<'r> {
+    /// An evaluator for one request.
+    pub fn new(
+        rows: &'r dyn MetricSource,
+        names: &'r Names,
+        idle_after: i64,
+        templates: Vec<(String, String)>,
+    ) -> Evaluator<'r> {
+        Evaluator { rows, names, idle_after, templates, state: Mutex::default() }
+    }
+
+    /// The series of all targets.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Request`] if a target is invalid; query errors.
+    pub async fn targets(&self, context: &Context, targets: &[String]) -> Result<Vec<Series>, Error> {
+        let targets = targets.iter().filter(|target| !target.trim().is_empty());
+        let expressions = targets.map(|target| parse(target)).collect::<Result<Vec<_>, _>>()?;
+        let scope = Scope { context, templates: &self.templates, depth: 0 };
+        Ok(self.all(scope, expressions.iter().collect()).await?.into_iter().flatten().collect())
+    }
+
+    /// The series of each expression.
+    async fn all(&self, scope: Scope<'_>, expressions: Vec<&Expression>) -> Result<Vec<Vec<Series>>, Error> {
+        let mut paths = Vec::new();
+        expressions.iter().for_each(|expression| target::paths(expression, scope.templates, &mut paths));
+        self.prefetch(scope.context, paths).await?;
+        let mut all = Vec::new();
+        for expression in expressions {
+            match self.evaluate(scope, expression).await? {
+                Value::Series(series) => all.push(series),
+                _ => return Err(mistake("a target must be a path or a call that returns series")),
+            }
+        }
+        Ok(all)
+    }
+
+    fn state(&self) -> std::sync::MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Fetches everything not yet cached, in one query.
+    async fn prefetch(&self, context: &Context, mut paths: Vec<String>) -> Result<(), Error> {
+        paths.sort_unstable();
+        paths.dedup();
+        paths.retain(|path| !self.state().fetched.contains_key(&key(context, path.clone())));
+        if paths.is_empty() {
+            return Ok(());
+        }
+        let remembered = if context.keeps_empty { self.idle_after.max(FIND_HOURS * 3_600) } else { self.idle_after };
+        let first = (context.from - remembered).max(context.until - RENDER_HOURS_MAX * 3_600);
+        let last = if context.keeps_empty { context.now.min(context.until + remembered) } else { context.until };
+        let tree = self.names.tree_for(&paths, self.rows, first, last, context.now).await?;
+        let mut found: Vec<(String, Vec<Leaf>)> = Vec::new();
+        for path in paths {
+            let leaves: Vec<Leaf> = if path.starts_with("seriesByTag(") {
+                Tagged::of_call(&path).and_then(|tagged| tagged.find(&tree)).map_err(mistake)?
+            } else {
+                let found = tree.find(&path, LEAVES_MAX).map_err(mistake)?;
+                found.into_iter().filter_map(|found| found.leaf).collect()
+            };
+            found.push((path, leaves));
+        }
+        let mut leaves: Vec<Leaf> = found.iter().flat_map(|(_, leaves)| leaves.iter().cloned()).collect();
+        leaves.sort_by(|a, b| a.path.cmp(&b.path));
+        leaves.dedup_by(|a, b| a.path == b.path);
+        if leaves.len() > LEAVES_MAX {
+            let message = format!("the targets match more than {LEAVES_MAX} series; narrow them");
+            return Err(Error::new(ErrorKind::Limit, message));
+        }
+        let span = Span {
+            from: context.from,
+            until: context.until,
+            now: context.now,
+            idle_after: self.idle_after,
+            step_range: context.step_range,
+        };
+        let mut points = fetch(self.rows, &leaves, span, self.names.naming().names_hosts()).await?;
+        if context.keeps_empty {
+            leaves.retain(|leaf| !points.contains_key(&leaf.path));
+            points.extend(leaves.iter().filter_map(|leaf| Some((leaf.path.clone(), span.nulls(leaf)?))));
+        }
+        let mut state = self.state();
+        for (path, leaves) in found {
+            let series = leaves.iter().filter_map(|leaf| Some(series(&path, leaf, points.get(&leaf.path)?)));
+            let mut series: Vec<Series> = series.collect();
+            series.sort_by(|a, b| a.name.cmp(&b.name));
+            state.budget.cache(&series)?;
+            state.fetched.insert(key(context, path), series);
+        }
+        Ok(())
+    }
+
+    fn evaluate<'e>(&'e self, scope: Scope<'e>, expression: &'e Expression) -> BoxFuture<'e, Result<Value, Error>> {
+        let Scope { context, templates, .. } = scope;
+        async move {
+            match expression {
+                Expression::Integer(number) => Ok(Value::Integer(*number)),
+                Expression::Float(number) => Ok(Value::Float(*number)),
+                Expression::Text(text) => Ok(Value::Text(text.clone())),
+                Expression::Boolean(truth) => Ok(Value::Boolean(*truth)),
+                Expression::None => Ok(Value::None),
+                Expression::Path(path) => {
+                    // A whole argument may be a template's number or text.
+                    let own = path.strip_prefix('$').and_then(|name| templates.iter().find(|(key, _)| key == name));
+                    match own {
+                        Some((_, value)) => Ok(value.parse().map_or_else(|_| Value::Text(value.clone()), Value::Float)),
+                        None => self.fetched(context, target::replaced(path, templates)).await,
+                    }
+                }
+                Expression::Template(inner, own) => {
+                    let merged = target::merged(own, &self.templates);
+                    self.evaluate(Scope { templates: &merged, depth: scope.depth + 1, ..scope }, inner).await
+                }
+                Expression::Call(call) if call.function == "seriesByTag" => {
+                    self.fetched(context, call.raw.clone()).await
+                }
+                Expression::Call(call) => self.call(scope, call).await,
+            }
+        }
+        .boxed()
+    }
+
+    async fn fetched(&self, context: &Context, path: String) -> Result<Value, Error> {
+        self.prefetch(context, vec![path.clone()]).await?;
+        let mut state = self.state();
+        let mut found = state.fetched.get(&key(context, path)).cloned().unwrap_or_default();
+        let factor = state.request.x_files_factor.unwrap_or(context.x_files_factor);
+        found.iter_mut().for_each(|series| series.x_files_factor = factor);
+        let mark = state.budget.mark();
+        state.budget.hold(mark, &found)?;
+        Ok(Value::Series(found))
+    }
+
+    async fn call(&self, scope: Scope<'_>, call: &Call) -> Result<Value, Error> {
+        let spec = functions::find(&call.function).ok_or_else(|| unknown(&call.function))?;
+        if scope.depth >= DEPTH_MAX {
+            return Err(Error::new(ErrorKind::Limit, format!("calls are nested more than {DEPTH_MAX} deep")));
+        }
+        let keeps_empty = scope.context.keeps_empty || call.pairs_by_position();
+        let context = &Context { keeps_empty, ..scope.context.clone() };
+        let (mark, scope) = (self.state().budget.mark(), Scope { context, depth: scope.depth + 1, ..scope });
+        if call.pairs_by_position() {
+            let mut paths = Vec::new();
+            call.arguments.iter().for_each(|argument| target::paths(argument, scope.templates, &mut paths));
+            self.prefetch(context, paths).await?;
+        }
+        let (mut by_place, mut by_name) = (Vec::new(), Vec::new());
+        for argument in &call.arguments {
+            by_place.push(self.evaluate(scope, argument).await?);
+        }
+        for (name, argument) in &call.named {
+            by_name.push((name.clone(), self.evaluate(scope, argument).await?));
+        }
+        let mut args = spec.bind(by_place, by_name)?;
+        self.check_room(spec, &args)?;
+        if let Some(again) = spec.again
+            && let Some(other) = again(scope.context, &args).map_err(|why| spec.failed(&why))?
+        {
+            args.again = self.read(scope, spec, call, vec![Read::Range(other)]).await?.pop();
+        }
+        if let Some(reads) = spec.reads {
+            let reads = reads(scope.context, &args).map_err(|why| spec.failed(&why))?;
+            args.reads = self.read(scope, spec, call, reads).await?;
+            self.check_room(spec, &args)?;
+        }
+        let mut state = self.state();
+        let x_files_factor = state.request.x_files_factor.unwrap_or(scope.context.x_files_factor);
+        args.request = std::mem::take(&mut state.request);
+        let result = spec.call(&Context { x_files_factor, ..scope.context.clone() }, &mut args)?;
+        state.request = args.request;
+        state.budget.hold(mark, &result)?;
+        Ok(Value::Series(result))
+    }
+
+    /// Rejects a call whose result could be far larger than its arguments.
+    fn check_room(&self, spec: &Spec, args: &Args) -> Result<(), Error> {
+        let (state, count) = (self.state(), args.all_series().count());
+        if spec.aligns_series() {
+            let longest = args.all_series().map(|series| series.values.len()).max().unwrap_or_default();
+            let total: usize = args.all_series().map(|series| series.values.len()).sum();
+            state.budget.check_room(count * longest - total)?;
+        }
+        state.budget.check_text(count, args.text_bytes())
+    }
+
+    /// The series of each read. Other targets are fetched together, and count as one.
+    fn read<'e>(
+        &'e self,
+        scope: Scope<'e>,
+        spec: &'e Spec,
+        call: &'e Call,
+        reads: Vec<Read>,
+    ) -> BoxFuture<'e, Result<Vec<Vec<Series>>, Error>> {
+        async move {
+            let (mut targets, mut found) = (Vec::new(), Vec::new());
+            for read in reads {
+                match read {
+                    Read::Target(target) => targets.push(parse(&target)?),
+                    Read::Range(context) => {
+                        let named = call.named.iter().find(|(name, _)| name == spec.first_parameter());
+                        let first = call.arguments.first().or(named.map(|(_, argument)| argument));
+                        self.count_read()?;
+                        // The argument has been stacked once already.
+                        let stacks = std::mem::take(&mut self.state().request.stacks);
+                        found.extend(self.all(Scope { context: &context, ..scope }, Vec::from_iter(first)).await?);
+                        self.state().request.stacks = stacks;
+                    }
+                    Read::Events(tags) => {
+                        self.count_read()?;
+                        found.push(vec![
+                            events::count(self.rows, scope.context.from, scope.context.until, &tags).await?,
+                        ]);
+                    }
+                }
+            }
+            if !targets.is_empty() {
+                self.count_read()?;
+                found.extend(self.all(scope, targets.iter().collect()).await?);
+            }
+            Ok(found)
+        }
+        .boxed()
+    }
+
+    fn count_read(&self) -> Result<(), Error> {
+        let mut state = self.state();
+        state.reads += 1;
+        if state.reads > READS_MAX {
+            let message = format!("more than {READS_MAX} calls need data from other time ranges or targets");
+            return Err(Error::new(ErrorKind::Limit, message));
+        }
+        Ok(())
+    }
+}
+
+fn key(context: &Context, path: String) -> Key {
+    // A range that determines its own step is the same fetch, whether or not that is spelled out.
+    (context.from, context.until, context.step_range.unwrap_or(context.until - context.from), context.keeps_empty, path)
+}
+
+/// Parses a target, and checks that its functions exist before anything is read.
+fn parse(target: &str) -> Result<Expression, Error> {
+    let expression = target::parse(target).map_err(|error| mistake(format!("target `{}`: {error}", shown(target))))?;
+    check(&expression)?;
+    Ok(expression)
+}
+
+/// The start of a long target.
+fn shown(target: &str) -> String {
+    let end = target.floor_char_boundary(200);
+    if end < target.len() { format!("{}…", &target[..end]) } else { target.to_owned() }
+}
+
+fn unknown(name: &str) -> Error {
+    let mut names: Vec<&str> = functions::all().map(|spec| spec.name).chain(["seriesByTag", "template"]).collect();
+    names.sort_unstable();
+    mistake(format!("unknown function `{}`; available: {}", shown(name), names.join(", ")))
+}
+
+/// Checks that every called function exists.
+fn check(expression: &Expression) -> Result<(), Error> {
+    match expression {
+        Expression::Template(inner, _) => check(inner),
+        Expression::Call(call) if call.function == "seriesByTag" => Ok(()),
+        Expression::Call(call) => {
+            functions::find(&call.function).ok_or_else(|| unknown(&call.function))?;
+            let named = call.named.iter().map(|(_, argument)| argument);
+            call.arguments.iter().chain(named).try_for_each(check)
+        }
+        _ => Ok(()),
+    }
+}
+
+fn series(expression: &str, leaf: &Leaf, (start, step, values): &Points) -> Series {
+    let end = start + step * values.len() as i64;
+    let made = Series::new(leaf.path.clone(), (*start, end, *step), values.clone());
+    Series { expression: expression.to_owned(), ..made }
+}

@@ -1,0 +1,441 @@
+//! Graphite's functions: one file per kind, and one registry that `/functions` lists and targets are checked against.
+//!
+//! Each is a pure function from series and arguments to series. Those that need points outside the requested range
+//! ([`Spec::again`]) declare the range they need, and receive those points. [`Spec::reads`] does the same for
+//! several ranges, other targets and events.
+mod args;
+mod change;
+mod combine;
+mod drawing;
+mod forecast;
+mod legend;
+mod make;
+mod math;
+mod outliers;
+mod pairs;
+mod rename;
+mod select;
+mod sequence;
+mod subqueries;
+mod windows;
+
+pub use args::{Args, RequestState, Value};
+pub(super) use rename::compile;
+
+use super::series::Series;
+use arrow::array::timezone::Tz;
+use metlog_read::error::{Error, ErrorKind};
+
+/// The context available to a function besides its arguments.
+#[derive(Debug, Clone)]
+pub struct Context {
+    /// Start of the requested range, in seconds since 1970 UTC.
+    pub from: i64,
+    /// Its end.
+    pub until: i64,
+    /// The time of the request.
+    pub now: i64,
+    /// The time zone that defines days.
+    pub zone: Tz,
+    /// The fraction of values that must be present.
+    pub x_files_factor: f64,
+    /// The length of the range that determines the step, if it is not this one.
+    pub step_range: Option<i64>,
+    /// Known series without values in the range are kept, as nulls, so that the others keep their positions.
+    pub keeps_empty: bool,
+}
+
+impl Context {
+    /// A range that starts earlier but keeps its step, so that counts per step stay comparable.
+    fn with_history(&self, seconds: i64) -> Context {
+        let step_range = self.step_range.or(Some(self.until - self.from));
+        Context { from: self.from - seconds, step_range, ..self.clone() }
+    }
+
+    /// A new series with the request's `xFilesFactor`.
+    fn series(&self, name: String, times: (i64, i64, i64), values: Vec<Option<f64>>) -> Series {
+        Series { x_files_factor: self.x_files_factor, ..Series::new(name, times, values) }
+    }
+}
+
+/// Why a function cannot be applied to its arguments.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct CallError(String);
+
+impl From<String> for CallError {
+    fn from(message: String) -> CallError {
+        CallError(message)
+    }
+}
+
+impl From<&str> for CallError {
+    fn from(message: &str) -> CallError {
+        CallError(message.to_owned())
+    }
+}
+
+impl From<CallError> for Error {
+    fn from(error: CallError) -> Error {
+        Error::new(ErrorKind::Request, error.0)
+    }
+}
+
+/// Series that a function needs besides its arguments.
+#[derive(Debug)]
+pub enum Read {
+    /// Its first argument, over another range.
+    Range(Context),
+    /// Another target.
+    Target(String),
+    /// The number of events per second that have these tags.
+    Events(Vec<String>),
+}
+
+/// An argument type; Grafana offers an editor for each.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Type {
+    SeriesList,
+    /// Each argument is a list, and they are concatenated.
+    SeriesLists,
+    Float,
+    Integer,
+    /// An integer or a float, which names show as it was given.
+    Number,
+    /// A time, in the formats of `from`.
+    Date,
+    Text,
+    Boolean,
+    Interval,
+    /// A count of points, or an interval.
+    IntOrInterval,
+    IntOrInf,
+    Node,
+    NodeOrTag,
+    Tag,
+    Aggregation,
+    /// A series list or a number.
+    Any,
+}
+
+impl Type {
+    const fn name(self) -> &'static str {
+        match self {
+            Type::SeriesList => "seriesList",
+            Type::SeriesLists => "seriesLists",
+            Type::Float | Type::Number => "float",
+            Type::Date => "date",
+            Type::Integer => "integer",
+            Type::Text => "string",
+            Type::Boolean => "boolean",
+            Type::Interval => "interval",
+            Type::IntOrInterval => "intOrInterval",
+            Type::IntOrInf => "intOrInf",
+            Type::Node => "node",
+            Type::NodeOrTag => "nodeOrTag",
+            Type::Tag => "tag",
+            Type::Aggregation => "aggFunc",
+            Type::Any => "any",
+        }
+    }
+}
+
+/// A parameter.
+#[derive(Debug, Clone, Copy)]
+pub struct Param {
+    name: &'static str,
+    r#type: Type,
+    /// Its default value as JSON; `None` if it is required.
+    default: Option<&'static str>,
+    is_multiple: bool,
+}
+
+/// A required parameter.
+const fn needed(name: &'static str, r#type: Type) -> Param {
+    Param { name, r#type, default: None, is_multiple: false }
+}
+
+/// An optional parameter.
+const fn optional(name: &'static str, r#type: Type, default: &'static str) -> Param {
+    Param { name, r#type, default: Some(default), is_multiple: false }
+}
+
+/// A variadic parameter that takes the remaining arguments, at least one.
+const fn many(name: &'static str, r#type: Type) -> Param {
+    Param { name, r#type, default: None, is_multiple: true }
+}
+
+/// A variadic parameter that may be empty.
+const fn any(name: &'static str, r#type: Type) -> Param {
+    Param { name, r#type, default: Some("null"), is_multiple: true }
+}
+
+const SERIES: Param = needed("seriesList", Type::SeriesList);
+
+/// A function's implementation.
+type Run = fn(&Context, &mut Args) -> Result<Vec<Series>, CallError>;
+
+/// The time range for which a function needs its first argument, if not the requested one.
+type Again = fn(&Context, &Args) -> Result<Option<Context>, CallError>;
+
+/// What else a function needs to read.
+type Reads = fn(&Context, &Args) -> Result<Vec<Read>, CallError>;
+
+/// A function.
+#[derive(Clone, Copy)]
+pub struct Spec {
+    /// Its name in targets.
+    pub name: &'static str,
+    /// Where Grafana lists it.
+    pub group: &'static str,
+    /// A one-sentence description.
+    pub description: &'static str,
+    /// Its parameters.
+    pub params: &'static [Param],
+    /// See [`Again`].
+    pub again: Option<Again>,
+    /// See [`Reads`].
+    pub reads: Option<Reads>,
+    run: Run,
+}
+
+const fn spec(
+    name: &'static str,
+    group: &'static str,
+    description: &'static str,
+    params: &'static [Param],
+    run: Run,
+) -> Spec {
+    Spec { name, group, description, params, again: None, reads: None, run }
+}
+
+const fn with_reads(spec: Spec, reads: Reads) -> Spec {
+    Spec { reads: Some(reads), ..spec }
+}
+
+const fn with_again(spec: Spec, again: Again) -> Spec {
+    Spec { again: Some(again), ..spec }
+}
+
+/// All functions, in file order.
+pub fn all() -> impl Iterator<Item = &'static Spec> {
+    [
+        combine::ALL,
+        change::ALL,
+        select::ALL,
+        rename::ALL,
+        windows::ALL,
+        make::ALL,
+        math::ALL,
+        sequence::ALL,
+        pairs::ALL,
+        outliers::ALL,
+        forecast::ALL,
+        legend::ALL,
+        drawing::ALL,
+        subqueries::ALL,
+    ]
+    .into_iter()
+    .flatten()
+}
+
+/// The function with this name.
+pub fn find(name: &str) -> Option<&'static Spec> {
+    all().find(|spec| spec.name == name)
+}
+
+impl Spec {
+    /// Binds arguments to parameters, converting their types.
+    ///
+    /// # Errors
+    /// A message if an argument is missing or has the wrong type, or there are too many.
+    pub fn bind(&self, by_place: Vec<Value>, by_name: Vec<(String, Value)>) -> Result<Args, CallError> {
+        let mut values: Vec<Vec<Value>> = vec![Vec::new(); self.params.len()];
+        let count = by_place.len();
+        for (nth, value) in by_place.into_iter().enumerate() {
+            let place = nth.min(self.params.len().saturating_sub(1));
+            match self.params.get(place) {
+                Some(param) if nth == place || param.is_multiple => values[place].push(param.typed(self.name, value)?),
+                _ => return Err(format!("{} takes {} arguments, not {count}", self.name, self.params.len()).into()),
+            }
+        }
+        for (name, value) in by_name {
+            let found = self.params.iter().position(|param| param.name == name);
+            let place = found.ok_or_else(|| format!("{} has no parameter `{name}`", self.name))?;
+            if !values[place].is_empty() {
+                return Err(format!("{}: `{name}` is given twice", self.name).into());
+            }
+            values[place].push(self.params[place].typed(self.name, value)?);
+        }
+        for (param, values) in self.params.iter().zip(&values) {
+            if values.is_empty() && param.default.is_none() {
+                return Err(format!("{}: `{}` is required", self.name, param.name).into());
+            }
+        }
+        Ok(Args::new(values))
+    }
+
+    /// Calls it.
+    ///
+    /// # Errors
+    /// If its arguments are invalid.
+    pub fn call(&self, context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
+        (self.run)(context, args).map_err(|why| self.failed(&why))
+    }
+
+    /// The name of its first parameter.
+    pub fn first_parameter(&self) -> &'static str {
+        self.params.first().map_or("", |param| param.name)
+    }
+
+    /// Adds its name to an error.
+    pub fn failed(&self, why: &CallError) -> CallError {
+        format!("{}: {why}", self.name).into()
+    }
+
+    /// True if it may pad every series to the length of the longest.
+    pub fn aligns_series(&self) -> bool {
+        (self.group == "Combine" && self.name != "group")
+            || ["transformNull", "removeBetweenPercentile"].contains(&self.name)
+    }
+
+    /// Its description for `/functions`.
+    pub fn described(&self) -> serde_json::Value {
+        let params = self.params.iter().map(|param| {
+            let mut json = serde_json::json!({
+                "name": param.name, "type": param.r#type.name(), "required": param.default.is_none(),
+            });
+            if param.is_multiple {
+                json["multiple"] = true.into();
+            }
+            if let Some(default) = param.default.and_then(|json| serde_json::from_str::<serde_json::Value>(json).ok()) {
+                json["default"] = default;
+            }
+            if param.r#type == Type::Aggregation {
+                json["options"] = super::aggregate::NAMES.to_vec().into();
+            }
+            json
+        });
+        let names: Vec<&str> = self.params.iter().map(|param| param.name).collect();
+        serde_json::json!({
+            "name": self.name, "function": format!("{}({})", self.name, names.join(", ")),
+            "description": self.description, "module": "metlog", "group": self.group,
+            "params": params.collect::<Vec<_>>(),
+        })
+    }
+}
+
+impl Param {
+    /// Converts a value to the parameter's type, as graphite-web does.
+    fn typed(&self, function: &str, value: Value) -> Result<Value, CallError> {
+        let wrong = |value: &Value| {
+            let what = match value {
+                Value::Series(_) => "series".to_owned(),
+                Value::Integer(number) => format!("the number {number}"),
+                Value::Float(number) => format!("the number {}", super::number::shortest(*number)),
+                Value::Text(text) => format!("the string \"{text}\""),
+                Value::Boolean(truth) => format!("{truth}"),
+                Value::None => "none".to_owned(),
+            };
+            CallError(format!("{function}: `{}` must be of type {}, not {what}", self.name, self.r#type.name()))
+        };
+        let typed = match (self.r#type, value) {
+            (_, Value::None) if self.default.is_some() => Value::None,
+            (Type::SeriesList | Type::SeriesLists | Type::Any, Value::Series(series)) => Value::Series(series),
+            (Type::Float, Value::Integer(number)) => Value::Float(number as f64),
+            (Type::Float | Type::Number, Value::Float(number)) => Value::Float(number),
+            (Type::Number, Value::Integer(number)) => Value::Integer(number),
+            (Type::Number, Value::Text(text)) if text.trim().parse::<i64>().is_ok() => {
+                Value::Integer(text.trim().parse().unwrap_or_default())
+            }
+            (Type::Date, value @ (Value::Text(_) | Value::Integer(_))) => Value::Text(value.shown()),
+            (Type::IntOrInf, Value::Text(text)) if text.eq_ignore_ascii_case("inf") => Value::Float(f64::INFINITY),
+            (Type::Float | Type::Number, Value::Text(text)) => match text.trim().parse::<f64>() {
+                Ok(number) => Value::Float(number),
+                Err(_) => return Err(wrong(&Value::Text(text))),
+            },
+            (Type::Integer | Type::Node | Type::IntOrInf, Value::Integer(number)) => Value::Integer(number),
+            (Type::IntOrInf, Value::Float(number)) if number == f64::INFINITY => Value::Float(number),
+            (Type::Integer | Type::Node | Type::IntOrInf, Value::Text(text)) => match text.trim().parse::<i64>() {
+                Ok(number) => Value::Integer(number),
+                Err(_) => return Err(wrong(&Value::Text(text))),
+            },
+            (Type::Boolean, Value::Boolean(truth)) => Value::Boolean(truth),
+            (Type::Boolean, Value::Integer(number @ 0..=1)) => Value::Boolean(number == 1),
+            (Type::Boolean, Value::Text(text)) => match text.to_ascii_lowercase().as_str() {
+                "true" => Value::Boolean(true),
+                "false" => Value::Boolean(false),
+                _ => return Err(wrong(&Value::Text(text))),
+            },
+            (Type::Interval, Value::Text(text)) => {
+                super::attime::parse_offset(&text).map_err(|why| format!("{function}: {why}"))?;
+                Value::Text(text)
+            }
+            (Type::Text | Type::Tag | Type::IntOrInterval | Type::NodeOrTag, Value::Text(text)) => Value::Text(text),
+            (Type::IntOrInterval | Type::NodeOrTag | Type::Any | Type::Text, Value::Integer(number)) => {
+                Value::Integer(number)
+            }
+            (Type::Any, value @ (Value::Float(_) | Value::Boolean(_) | Value::Text(_))) => value,
+            (Type::Aggregation, Value::Text(text)) => {
+                super::aggregate::Aggregation::from_name(&text)
+                    .ok_or_else(|| format!("{function}: unsupported aggregation `{text}`"))?;
+                Value::Text(text)
+            }
+            (_, value) => return Err(wrong(&value)),
+        };
+        Ok(typed)
+    }
+}
+
+impl std::fmt::Debug for Spec {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_name_is_taken_twice_and_defaults_are_json() {
+        let mut names: Vec<_> = all().map(|spec| spec.name).collect();
+        let count = names.len();
+        names.sort_unstable();
+        names.dedup();
+        assert_eq!(names.len(), count);
+        for spec in all() {
+            for param in spec.params {
+                let json = param.default.map(serde_json::from_str::<serde_json::Value>);
+                assert!(json.is_none_or(|json| json.is_ok()), "{}.{}", spec.name, param.name);
+            }
+        }
+    }
+
+    #[test]
+    fn arguments_are_put_at_their_places() {
+        let spec = find("summarize").unwrap();
+        let text = |text: &str| Value::Text(text.to_owned());
+        let series = || Value::Series(Vec::new());
+        let args = spec.bind(vec![series(), text("1h")], vec![("alignToFrom".into(), text("TRUE"))]).unwrap();
+        assert!(args.is_true(3) && args.text(2).is_none());
+        for (by_place, by_name, why) in [
+            (vec![], vec![], "summarize: `seriesList` is required"),
+            (vec![series(), text("1x")], vec![], "summarize: invalid unit `x`; available: s, min, h, d, w, mon and y"),
+            (
+                vec![series(), Value::Integer(3)],
+                vec![],
+                "summarize: `intervalString` must be of type interval, not the number 3",
+            ),
+            (
+                vec![series(), text("1h"), text("sum"), text("true"), text("x")],
+                vec![],
+                "summarize takes 4 arguments, not 5",
+            ),
+            (vec![series(), text("1h"), text("mode")], vec![], "summarize: unsupported aggregation `mode`"),
+            (vec![series(), text("1h")], vec![("x".into(), text("y"))], "summarize has no parameter `x`"),
+        ] {
+            assert_eq!(spec.bind(by_place, by_name).map(drop), Err(why.into()));
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Graphite's HTTP API over the `metrics` table: `/render`, `/metrics/find`, `/tags`, `/functions` and whatever else
+//! Grafana's Graphite data source requests, so that dashboards built on carbon keep working.
+//!
+//! Names are those that the Graphite sink sends (`metlog_model::carbon`), looked up in an index (`names`, `tree`,
+//! `tags`). Targets are parsed (`target`), their points fetched in one query (`fetch`), and functions applied
+//! (`evaluate`, `functions`). `docs/graphite.md` lists all known differences from carbon and graphite-web.
+//!
+//! **Invariants.** Everything that a request can inflate is bounded: targets, depth, names, points and refetched
+//! ranges. Anything unsupported is an explicit error, never an empty result. So is a partial read, which Graphite's
+//! clients would draw, and alert on, as if it were complete.
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod aggregate;
+mod attime;
+mod budget;
+mod evaluate;
+mod events;
+mod fetch;
+mod find;
+mod functions;
+mod names;
+mod number;
+mod pattern;
+mod render;
+mod request;
+mod rows;
+mod series;
+mod tag_views;
+mod tags;
+mod target;
+#[cfg(test)]
+mod tests;
+mod tree;
+
+use axum::Router;
+use axum::extract::DefaultBodyLimit;
+use axum::handler::Handler;
+use axum::routing::{MethodRouter, get};
+use metlog_engine::Pool;
+use metlog_model::carbon::Naming;
+use metlog_model::openapi::Description;
+use metlog_read::permissions::Permissions;
+use names::Names;
+use request::BODY_BYTES_MAX;
+use rows::{MetricSource, OfPool};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// How names are built, and how long carbon keeps receiving idle series.
+#[derive(Debug, Clone)]
+pub struct Config {
+    /// Same as the Graphite sink's.
+    pub naming: Naming,
+    /// Same as `statsd.idle_after`.
+    pub idle_after: Duration,
+}
+
+/// What all requests share.
+#[derive(Clone)]
+pub(crate) struct Graphite {
+    pool: Arc<Pool>,
+    names: Arc<Names>,
+    idle_after: i64,
+}
+
+impl Graphite {
+    /// The rows that the user may see.
+    fn rows(&self, permissions: Permissions) -> impl MetricSource + use<> {
+        OfPool::new(Arc::clone(&self.pool), permissions)
+    }
+}
+
+/// Seconds since 1970 UTC.
+fn seconds_now() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs() as i64)
+}
+
+/// A route that takes its parameters from the URL or a form.
+fn asked<T: 'static>(answer: impl Handler<T, Graphite>) -> MethodRouter<Graphite> {
+    get(answer.clone()).post(answer)
+}
+
+/// The description of the routes.
+pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
+
+/// Graphite's API routes. Those that end in neither a parameter nor a file name also take a trailing slash.
+pub fn router(pool: Arc<Pool>, config: Config) -> Router {
+    let idle_after = config.idle_after.as_secs() as i64;
+    let state = Graphite { pool, names: Arc::new(Names::new(config.naming)), idle_after };
+    let routes = [
+        ("/metrics/index.json", asked(find::index)),
+        ("/functions/{name}", get(find::function)),
+        ("/tags/{tag}", get(tag_views::tag)),
+        ("/render", asked(render::render)),
+        ("/metrics/find", asked(find::find)),
+        ("/metrics/expand", asked(find::expand)),
+        ("/functions", get(find::functions)),
+        ("/version", get(find::version)),
+        ("/tags", get(tag_views::tags)),
+        ("/tags/findSeries", asked(tag_views::find_series)),
+        ("/tags/autoComplete/tags", asked(tag_views::complete_tags)),
+        ("/tags/autoComplete/values", asked(tag_views::complete_values)),
+        ("/events/get_data", asked(events::get_data)),
+    ];
+    let add = |router: Router<Graphite>, path: &str, methods: MethodRouter<Graphite>| match path.contains(['{', '.']) {
+        true => router.route(path, methods),
+        false => router.route(path, methods.clone()).route(&format!("{path}/"), methods),
+    };
+    OPENAPI.register(Router::new(), add, routes).layer(DefaultBodyLimit::max(BODY_BYTES_MAX)).with_state(state)
+}

@@ -1,0 +1,321 @@
+//! An in-memory index of series and their Graphite names, so that a name search reads only hours not yet requested.
+//!
+//! It records the series in each hour. An hour is read once (from its summary, once it is merged), then again at
+//! intervals that grow with its age ([`is_fresh`]), since objects may arrive late. A name search covers
+//! [`FIND_HOURS`] hours unless it specifies a range; fetching points uses names from at most [`RENDER_HOURS_MAX`] hours.
+use super::rows::{MetricSource, list_of, text_of};
+use super::tree::Tree;
+use arrow::array::AsArray;
+use arrow::datatypes::{Float64Type, TimestampMicrosecondType};
+use metlog_engine::SERIES;
+use metlog_model::carbon::{self, Naming};
+use metlog_model::time::{HOUR, Hour, SECOND};
+use metlog_model::window::MetricKind;
+use metlog_read::error::{Error, ErrorKind};
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// Hours covered by a name search that specifies no range.
+pub const FIND_HOURS: i64 = 7 * 24;
+/// Maximum hours of names consulted when fetching points.
+pub const RENDER_HOURS_MAX: i64 = 31 * 24;
+/// Maximum series in the index.
+pub const SERIES_MAX: usize = 1_000_000;
+/// Hours that one query reads while the number of series is unknown: the default range, and the partial hours around it.
+const HOURS_AT_FIRST: i64 = 26;
+/// Later queries read as many hours as should give this many rows.
+const ROWS_AT_ONCE: i64 = 100_000;
+/// Maximum number of readers with different permissions whose names are kept separately.
+const READERS_MAX: usize = 16;
+
+/// A series in the `metrics` table.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Identity {
+    /// Its name in the table.
+    pub name: String,
+    /// Its kind.
+    pub kind: MetricKind,
+    /// Its tags in Graphite form: `;key=value` for each, in order.
+    pub tags: String,
+    /// The key that identifies its rows.
+    pub key: String,
+    /// The prefix of its names.
+    pub prefix: String,
+    /// The names of its percentiles.
+    pub percentiles: Vec<String>,
+    /// Length of the longest window of its latest hour, in seconds.
+    pub seconds: f64,
+}
+
+impl Identity {
+    /// The step in seconds, at least one.
+    pub fn step(&self) -> i64 {
+        (self.seconds.round() as i64).max(1)
+    }
+}
+
+/// The key shared by all rows of a series.
+pub fn key_of<'t>(name: &str, kind: &str, host: &str, tags: impl Iterator<Item = (&'t str, &'t str)>) -> String {
+    let mut key = [name, "\u{1f}", kind, "\u{1f}", host].concat();
+    for (tag, value) in tags {
+        key.extend(["\u{1f}", tag, "\u{1e}", value]);
+    }
+    key
+}
+
+/// Parses a value from the `kind` column.
+pub fn kind_of(word: &str) -> Option<MetricKind> {
+    [MetricKind::Counter, MetricKind::Gauge, MetricKind::Timer, MetricKind::Set]
+        .into_iter()
+        .find(|kind| kind.name() == word)
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    series: Vec<Arc<Identity>>,
+    /// By key, a series' place in `series`, and the latest hour in which it was found.
+    places: HashMap<String, (u32, i64)>,
+    hours: BTreeMap<i64, Read>,
+    /// Changes whenever anything here does.
+    version: u64,
+    tree: Option<(i64, i64, u64, Arc<Tree>)>,
+}
+
+#[derive(Debug)]
+struct Read {
+    series: BTreeSet<u32>,
+    /// Seconds since 1970 UTC.
+    at: i64,
+}
+
+/// The index, kept separately for readers with different permissions.
+#[derive(Debug)]
+pub struct Names {
+    naming: Naming,
+    known: Mutex<HashMap<String, Known>>,
+    /// A per-reader lock that serialises loading, since a dashboard's panels query concurrently.
+    turns: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
+}
+
+/// True if an hour read at that time need not be read again. Recent hours still receive rows, and other listeners'
+/// objects may arrive late; for older hours that is rare.
+fn is_fresh(hour: i64, read_at: i64, now: i64) -> bool {
+    let age = now - (hour + 1) * 3_600;
+    let wait = match age {
+        ..7_200 => 10,
+        7_200..93_600 => 600,
+        _ => 6 * 3_600,
+    };
+    now - read_at < wait
+}
+
+impl Names {
+    /// An empty index.
+    pub fn new(naming: Naming) -> Names {
+        Names { naming, known: Mutex::default(), turns: Mutex::default() }
+    }
+
+    /// How names are built.
+    pub fn naming(&self) -> &Naming {
+        &self.naming
+    }
+
+    fn known(&self) -> std::sync::MutexGuard<'_, HashMap<String, Known>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Names of series with values in a time range, in seconds since 1970 UTC. Loads any missing hours.
+    ///
+    /// # Errors
+    /// Query errors, and [`ErrorKind::Limit`] if there are more than [`SERIES_MAX`] series.
+    pub async fn tree(&self, rows: &dyn MetricSource, from: i64, until: i64, now: i64) -> Result<Arc<Tree>, Error> {
+        let (first, last) = (from.div_euclid(3_600), until.min(now + 3_600).div_euclid(3_600));
+        let first = first.min(last);
+        if self.missing(rows.reader(), first, last, now, 1).is_some() {
+            let turn = self.turn(rows.reader());
+            let _turn = turn.lock().await;
+            // The missing hours may have been read in the meantime.
+            let (mut newest, mut hours) = (last, HOURS_AT_FIRST);
+            while let Some((begin, end)) = self.missing(rows.reader(), first, newest, now, hours) {
+                let found = rows.rows(query(begin, end)).await?.complete()?;
+                self.keep(rows.reader(), begin, end, &found, now)?;
+                newest = begin - 1;
+                hours = rows_per_hour(&found).map_or(hours, |rows| (ROWS_AT_ONCE / rows).clamp(1, FIND_HOURS));
+            }
+        }
+        let mut known = self.known();
+        let Some(known) = known.get_mut(rows.reader()) else { return Ok(Arc::new(Tree::default())) };
+        match &known.tree {
+            Some((f, l, version, tree)) if (*f, *l, *version) == (first, last, known.version) => Ok(Arc::clone(tree)),
+            _ => {
+                let places: BTreeSet<u32> =
+                    known.hours.range(first..=last).flat_map(|(_, read)| read.series.iter().copied()).collect();
+                let series = places.iter().filter_map(|place| known.series.get(*place as usize));
+                let tree = Arc::new(Tree::new(&self.naming, series.cloned()));
+                known.tree = Some((first, last, known.version, Arc::clone(&tree)));
+                Ok(tree)
+            }
+        }
+    }
+
+    /// As much of [`Names::tree`] as these paths need. Older hours add nothing to a path without wildcards that names a
+    /// series of the range's last hour, so they are not read for it.
+    ///
+    /// # Errors
+    /// Same as [`Names::tree`].
+    pub async fn tree_for(
+        &self,
+        paths: &[String],
+        rows: &dyn MetricSource,
+        from: i64,
+        until: i64,
+        now: i64,
+    ) -> Result<Arc<Tree>, Error> {
+        let recent = until.min(now) - 3_600;
+        let older = self.missing(rows.reader(), from.div_euclid(3_600), recent.div_euclid(3_600) - 1, now, 1);
+        if older.is_some() && !paths.iter().any(|path| path.contains(['*', '?', '[', '{', '('])) {
+            let tree = self.tree(rows, recent, until, now).await?;
+            let is_series = |path: &String| tree.find(path, 2).is_ok_and(|it| it.iter().any(|it| it.leaf.is_some()));
+            if paths.iter().all(is_series) {
+                return Ok(tree);
+            }
+        }
+        self.tree(rows, from, until, now).await
+    }
+
+    fn turn(&self, reader: &str) -> Arc<tokio::sync::Mutex<()>> {
+        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        if turns.len() >= READERS_MAX && !turns.contains_key(reader) {
+            turns.clear();
+        }
+        Arc::clone(turns.entry(reader.to_owned()).or_default())
+    }
+
+    /// The newest inclusive range of hours that must be read, up to this length.
+    fn missing(&self, reader: &str, first: i64, last: i64, now: i64, length: i64) -> Option<(i64, i64)> {
+        let known = self.known();
+        let hours = known.get(reader).map(|known| &known.hours);
+        let is_known =
+            |hour: i64| hours.and_then(|hours| hours.get(&hour)).is_some_and(|read| is_fresh(hour, read.at, now));
+        let end = (first..=last).rev().find(|hour| !is_known(*hour))?;
+        let begin = (first.max(end + 1 - length)..=end).rev().take_while(|hour| !is_known(*hour)).last()?;
+        Some((begin, end))
+    }
+
+    fn keep(
+        &self,
+        reader: &str,
+        begin: i64,
+        end: i64,
+        found: &[arrow::array::RecordBatch],
+        now: i64,
+    ) -> Result<(), Error> {
+        let mut all = self.known();
+        if all.len() >= READERS_MAX && !all.contains_key(reader) {
+            all.clear();
+        }
+        let known = all.entry(reader.to_owned()).or_default();
+        let mut hours: BTreeMap<i64, BTreeSet<u32>> = (begin..=end).map(|hour| (hour, BTreeSet::new())).collect();
+        for batch in found {
+            self.keep_batch(known, batch, &mut hours)
+                .ok_or_else(|| Error::new(ErrorKind::Internal, "the series name query returned unexpected columns"))?;
+            if known.series.len() > SERIES_MAX {
+                all.remove(reader);
+                let message = format!("there are more than {SERIES_MAX} series; choose a shorter time range");
+                return Err(Error::new(ErrorKind::Limit, message));
+            }
+        }
+        for (hour, series) in hours {
+            let is_same = known.hours.get(&hour).is_some_and(|read| read.series == series);
+            known.version += u64::from(!is_same);
+            known.hours.insert(hour, Read { series, at: now });
+        }
+        Ok(())
+    }
+
+    fn keep_batch(
+        &self,
+        known: &mut Known,
+        batch: &arrow::array::RecordBatch,
+        hours: &mut BTreeMap<i64, BTreeSet<u32>>,
+    ) -> Option<()> {
+        let column = |name: &str| batch.column_by_name(name);
+        let hour = column("h")?.as_primitive_opt::<TimestampMicrosecondType>()?;
+        let seconds = column("seconds")?.as_primitive_opt::<Float64Type>()?;
+        let [name, kind, host] = ["name", "kind", "hostname"].map(|name| column(name).and_then(text_of));
+        let [keys, values, parts] = ["k", "v", "p"].map(|name| column(name).and_then(list_of));
+        let (name, kind, host, keys, values, parts) = (name?, kind?, host?, keys?, values?, parts?);
+        for row in 0..batch.num_rows() {
+            let Some(kind) = kind_of(kind.value(row)) else { continue };
+            let (tag_names, tag_values) = (keys.texts(row), values.texts(row));
+            let tags = || tag_names.iter().map(String::as_str).zip(tag_values.iter().map(String::as_str));
+            let host = if self.naming.names_hosts() { host.value(row) } else { "" };
+            let key = key_of(name.value(row), kind.name(), host, tags());
+            let hour = hour.value(row).div_euclid(HOUR);
+            let (place, latest) = known.places.entry(key.clone()).or_insert_with(|| {
+                known.version += 1;
+                known.series.push(Arc::new(Identity {
+                    name: name.value(row).to_owned(),
+                    kind,
+                    tags: sorted_tags(tags()),
+                    key,
+                    prefix: self.naming.prefix_of(host),
+                    percentiles: Vec::new(),
+                    seconds: 0.0,
+                }));
+                ((known.series.len() - 1) as u32, hour)
+            });
+            let identity = known.series.get_mut(*place as usize)?;
+            // Hours are read in any order.
+            let seconds = match hour.cmp(latest) {
+                Ordering::Less => identity.seconds,
+                Ordering::Equal => identity.seconds.max(seconds.value(row)),
+                Ordering::Greater => seconds.value(row),
+            };
+            *latest = hour.max(*latest);
+            let percentiles = parts.texts(row);
+            if identity.seconds != seconds || percentiles.iter().any(|p| !identity.percentiles.contains(p)) {
+                known.version += 1;
+                let identity = Arc::make_mut(identity);
+                identity.seconds = seconds;
+                identity.percentiles.extend(percentiles);
+                identity.percentiles.sort_unstable();
+                identity.percentiles.dedup();
+            }
+            if let Some(series) = hours.get_mut(&hour) {
+                series.insert(*place);
+            }
+        }
+        Some(())
+    }
+}
+
+/// The most rows that any hour has in the result of a [`query`]; `None` if it is empty.
+fn rows_per_hour(found: &[arrow::array::RecordBatch]) -> Option<i64> {
+    let mut rows: HashMap<i64, i64> = HashMap::new();
+    let columns = found.iter().filter_map(|it| it.column_by_name("h")?.as_primitive_opt::<TimestampMicrosecondType>());
+    columns.flat_map(|hours| hours.values()).for_each(|hour| *rows.entry(*hour).or_default() += 1);
+    rows.into_values().max()
+}
+
+/// Sorted as in Graphite: by the whole string.
+fn sorted_tags<'t>(tags: impl Iterator<Item = (&'t str, &'t str)>) -> String {
+    let mut each: Vec<String> = tags.map(|tag| carbon::tags([tag])).collect();
+    each.sort_unstable();
+    each.concat()
+}
+
+/// The query for the series in an inclusive range of hours.
+fn query(begin: i64, end: i64) -> String {
+    let time = |hour: i64| format!("to_timestamp_micros({})", hour * 3_600 * SECOND);
+    let (first, last) = (Hour(begin).date(), Hour(end).date());
+    format!(
+        "select date_trunc('hour', timestamp) as h, name, kind, map_keys(tags) as k, map_values(tags) as v, hostname, \
+         map_keys(percentiles) as p, max(window_seconds) as seconds from {SERIES} \
+         where dt >= '{first}' and dt <= '{last}' and timestamp >= {} and timestamp < {} \
+         group by 1, 2, 3, 4, 5, 6, 7",
+        time(begin),
+        time(end + 1)
+    )
+}

@@ -1,0 +1,112 @@
+//! Tests the API on fixture rows, and functions against graphite-web's results for the same series (`vectors.json`,
+//! written by `tests/graphite/graphite_vectors.py`).
+mod api;
+mod functions;
+mod points;
+mod vectors;
+
+use super::evaluate::Evaluator;
+use super::names::Names;
+use super::render::RenderRequest;
+use super::request::{ApiError, Parameters};
+use super::rows::MetricSource;
+use arrow::array::RecordBatch;
+use arrow::error::ArrowError;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use metlog_engine::output::MaybePartial;
+use metlog_engine::{Config, Decoder, Engine, Error, Hot, HotRows};
+use metlog_model::carbon::Naming;
+use metlog_model::table::{Table, TableMap, metrics_rows};
+use metlog_model::window::{Metric, MetricData, Window};
+use object_store::memory::InMemory;
+use object_store::path::Path;
+use serde_json::Value;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+/// A listener with these windows.
+struct Windows(RecordBatch);
+
+impl Hot for Windows {
+    fn rows(&self) -> BoxFuture<'_, Result<HotRows, ArrowError>> {
+        let mut batches = TableMap::default();
+        batches[Table::Metrics] = vec![self.0.clone()];
+        async { Ok(HotRows { listener: "a".into(), first_segment: 1, batches, cold: Vec::new() }) }.boxed()
+    }
+
+    fn senders(&self) -> Result<RecordBatch, ArrowError> {
+        Ok(RecordBatch::new_empty(Arc::new(arrow::datatypes::Schema::empty())))
+    }
+}
+
+/// Rows from an engine, with a query count.
+struct Fixture {
+    engine: Engine,
+    names: Names,
+    idle_after: i64,
+    queries: AtomicUsize,
+    /// If set, results are empty and partial.
+    is_store_down: AtomicBool,
+    /// See [`MetricSource::reader`].
+    reader: &'static str,
+}
+
+impl Fixture {
+    fn new(windows: &[Window], naming: Naming, idle_after: i64) -> Fixture {
+        let hot: Arc<dyn Hot> = Arc::new(Windows(metrics_rows(windows).unwrap()));
+        let decoder: Decoder = Arc::new(|_, _| Ok(TableMap::default()));
+        let store = Arc::new(InMemory::new());
+        let engine = Engine::new(Config::default(), store, Path::default(), Some((hot, decoder))).unwrap();
+        Fixture {
+            engine,
+            names: Names::new(naming),
+            idle_after,
+            queries: AtomicUsize::default(),
+            is_store_down: false.into(),
+            reader: "",
+        }
+    }
+
+    async fn render(&self, parameters: &[(&str, &str)], now: i64) -> Result<Value, String> {
+        let parameters = Parameters::of(parameters);
+        let request = RenderRequest::read(&parameters, now).map_err(|ApiError(_, why)| why)?;
+        let evaluator = Evaluator::new(self, &self.names, self.idle_after, parameters.templates());
+        let series = evaluator.targets(&request.context, request.targets()).await.map_err(|error| error.message)?;
+        Ok(serde_json::from_str(&request.write(series).1).unwrap())
+    }
+}
+
+impl MetricSource for Fixture {
+    fn rows(&self, sql: String) -> BoxFuture<'_, Result<MaybePartial<Vec<RecordBatch>>, Error>> {
+        self.queries.fetch_add(1, Ordering::Relaxed);
+        if self.is_store_down.load(Ordering::Relaxed) {
+            return async { Ok(MaybePartial::new(Vec::new(), Some("the store is down".to_owned()))) }.boxed();
+        }
+        async move { Ok(MaybePartial::new(self.engine.query(&sql).await?.collect().await?, None)) }.boxed()
+    }
+
+    fn reader(&self) -> &str {
+        self.reader
+    }
+}
+
+/// A ten-second window.
+fn window(end: i64, hostname: &str, rows: Vec<Metric>) -> Window {
+    let length = 10_000_000;
+    Window {
+        end: end * 1_000_000,
+        length,
+        hostname: hostname.into(),
+        values: 1,
+        bad_lines: 0,
+        packets: 1,
+        lines: 1,
+        rows,
+    }
+}
+
+fn metric(name: &str, tags: &[(&str, &str)], data: MetricData) -> Metric {
+    let tags = tags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    Metric { name: name.into(), tags, fresh: true, data }
+}

@@ -1,0 +1,184 @@
+//! Prometheus's HTTP API, below `/prometheus`: queries, labels, metadata, and what Grafana's data source probes.
+//!
+//! The server only reads parameters and forwards the body that a worker wrote.
+mod parameters;
+
+use crate::request::{Evaluation, Request};
+use arrow::array::AsArray;
+use axum::Router;
+use axum::body::Bytes;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{DefaultBodyLimit, FromRequest, FromRequestParts, Path};
+use axum::http::{Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use metlog_engine::output::{Format, Writer};
+use metlog_engine::{Batches, Error, ErrorKind, Permissions, Pool, Query, SQL_BYTES_MAX};
+use metlog_model::openapi::Description;
+use parameters::Parameters;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The release of Prometheus whose language and API these are. Clients choose features by it.
+const PROMETHEUS_VERSION: &str = "3.14.0";
+
+/// Maximum size of a form: the longest expression with every byte escaped, and the other parameters.
+const BODY_BYTES_MAX: usize = 4 * SQL_BYTES_MAX;
+
+/// The description of the routes.
+pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
+
+/// The routes. The pool's workers must run [`crate::evaluate`].
+pub fn router(pool: Arc<Pool>) -> Router {
+    let routes = [
+        ("/prometheus/", get(build_info)),
+        ("/prometheus/api/v1/query", get(instant).post(instant)),
+        ("/prometheus/api/v1/query_range", get(range).post(range)),
+        ("/prometheus/api/v1/series", get(series).post(series)),
+        ("/prometheus/api/v1/labels", get(label_names).post(label_names)),
+        ("/prometheus/api/v1/label/{name}/values", get(label_values)),
+        ("/prometheus/api/v1/metadata", get(metadata)),
+        ("/prometheus/api/v1/status/buildinfo", get(build_info)),
+        ("/prometheus/api/v1/rules", get(rules)),
+        ("/prometheus/api/v1/query_exemplars", get(exemplars).post(exemplars)),
+    ];
+    OPENAPI.register(Router::new(), Router::route, routes).layer(DefaultBodyLimit::max(BODY_BYTES_MAX)).with_state(pool)
+}
+
+/// A request that a worker will answer.
+struct Call {
+    pool: Arc<Pool>,
+    permissions: Permissions,
+    parameters: Parameters,
+    /// True if the client takes a result as a table, as `metlog query` does.
+    wants_rows: bool,
+}
+
+impl FromRequest<Arc<Pool>> for Call {
+    type Rejection = Response;
+
+    async fn from_request(request: axum::extract::Request, pool: &Arc<Pool>) -> Result<Call, Response> {
+        let (mut parts, body) = request.into_parts();
+        let permissions = Permissions::from_request_parts(&mut parts, pool).await?;
+        let wants_rows = parts.headers.get(header::ACCEPT).is_some_and(|accept| accept == Format::Arrow.media_type());
+        let (query, has_form) = (parts.uri.query().unwrap_or_default().to_owned(), parts.method == Method::POST);
+        let form =
+            Bytes::from_request(axum::extract::Request::from_parts(parts, body), pool).await.map_err(|rejection| {
+                ApiError(Error::new(ErrorKind::Request, format!("invalid form: {}", rejection.body_text())))
+                    .into_response()
+            })?;
+        let parameters = Parameters::new(if has_form { &form } else { &[] }, &query);
+        Ok(Call { pool: Arc::clone(pool), permissions, parameters, wants_rows })
+    }
+}
+
+impl Call {
+    async fn run(&self, request: Request) -> Result<Batches, Error> {
+        let running = self.pool.query(Query::batches(request.encode(), &self.permissions).for_evaluator());
+        let Some(timeout) = self.parameters.duration("timeout")?.filter(|timeout| *timeout > 0) else {
+            return running.await?.complete();
+        };
+        let timeout = Duration::from_millis(timeout.unsigned_abs());
+        let late = |_| Error::new(ErrorKind::Timeout, format!("the query timed out after {timeout:?}"));
+        tokio::time::timeout(timeout, running).await.map_err(late)??.complete()
+    }
+
+    async fn json(&self, request: Request) -> Result<Response, ApiError> {
+        let result = self.run(request).await?;
+        let body =
+            result.batches.first().and_then(|batch| batch.columns().first()?.as_string_opt::<i32>()?.iter().next()?);
+        let body = body.ok_or_else(|| Error::new(ErrorKind::Internal, "the worker sent no response"))?;
+        Ok(([(header::CONTENT_TYPE, "application/json")], body.to_owned()).into_response())
+    }
+
+    async fn evaluate(&self, evaluation: Evaluation) -> Result<Response, ApiError> {
+        if !self.wants_rows {
+            return self.json(Request::Query(evaluation)).await;
+        }
+        let Batches { schema, batches, .. } = self.run(Request::Rows(evaluation)).await?;
+        let body = Writer::new(Format::Arrow, &schema, Vec::new()).and_then(|mut writer| {
+            batches.iter().try_for_each(|batch| writer.write(batch))?;
+            writer.finish()
+        });
+        let body = body.map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))?;
+        Ok(([(header::CONTENT_TYPE, Format::Arrow.media_type())], body).into_response())
+    }
+}
+
+async fn instant(call: Call) -> Result<Response, ApiError> {
+    call.evaluate(call.parameters.instant()?).await
+}
+
+async fn range(call: Call) -> Result<Response, ApiError> {
+    call.evaluate(call.parameters.range()?).await
+}
+
+async fn series(call: Call) -> Result<Response, ApiError> {
+    call.json(Request::Series(call.parameters.lookup(true)?)).await
+}
+
+async fn label_names(call: Call) -> Result<Response, ApiError> {
+    call.json(Request::LabelNames(call.parameters.lookup(false)?)).await
+}
+
+async fn label_values(name: Result<Path<String>, PathRejection>, call: Call) -> Result<Response, ApiError> {
+    let Path(name) = name.map_err(|_| Error::new(ErrorKind::Request, "the label's name is not valid UTF-8"))?;
+    call.json(Request::LabelValues(parameters::label_name(&name), call.parameters.lookup(false)?)).await
+}
+
+async fn metadata(call: Call) -> Result<Response, ApiError> {
+    let limit = call.parameters.signed_limit("limit")?;
+    let limit_per_metric = call.parameters.signed_limit("limit_per_metric")?.filter(|limit| *limit > 0);
+    let metric = call.parameters.get("metric").map(str::to_owned);
+    call.json(Request::Metadata { metric, limit, limit_per_metric }).await
+}
+
+fn success(data: Value) -> Response {
+    axum::Json(json!({ "status": "success", "data": data })).into_response()
+}
+
+/// With `features`, Grafana would take the server for Mimir.
+async fn build_info(_: Permissions) -> Response {
+    let revision = concat!("metlog ", env!("CARGO_PKG_VERSION"));
+    success(json!({
+        "version": PROMETHEUS_VERSION, "revision": revision, "branch": "", "buildUser": "", "buildDate": "", "goVersion": "",
+    }))
+}
+
+/// Rule files stay with Prometheus.
+async fn rules(_: Permissions) -> Response {
+    success(json!({ "groups": [] }))
+}
+
+/// Exemplars are not stored.
+async fn exemplars(_: Permissions) -> Response {
+    success(json!([]))
+}
+
+struct ApiError(Error);
+
+impl From<Error> for ApiError {
+    fn from(error: Error) -> ApiError {
+        ApiError(error)
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let Error { kind, message, position } = self.0;
+        let (status, kind) = match kind {
+            ErrorKind::Request => (StatusCode::BAD_REQUEST, "bad_data"),
+            ErrorKind::Sql | ErrorKind::Limit => (StatusCode::UNPROCESSABLE_ENTITY, "execution"),
+            ErrorKind::ReadOnly | ErrorKind::Forbidden => (StatusCode::FORBIDDEN, "forbidden"),
+            ErrorKind::Timeout => (StatusCode::SERVICE_UNAVAILABLE, "timeout"),
+            ErrorKind::Storage => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+            ErrorKind::Internal => (StatusCode::INTERNAL_SERVER_ERROR, "internal"),
+        };
+        let message = match position {
+            Some((line, column)) => format!("{line}:{column}: parse error: {message}"),
+            None => message,
+        };
+        (status, axum::Json(json!({ "status": "error", "errorType": kind, "error": message }))).into_response()
+    }
+}

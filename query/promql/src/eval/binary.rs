@@ -1,0 +1,157 @@
+//! Binary operators with a vector on at least one side.
+use super::Evaluator;
+use super::series::{ABSENT, Sink, Table, is_present, present, update};
+use crate::labels::Labels;
+use crate::timing::Timing;
+use crate::tree::{Grouping, Join, Operation, Scalar, SetOperator, Vector};
+use metlog_engine::{Error, ErrorKind};
+
+/// In place of the position of a series.
+const NONE: u32 = u32::MAX;
+
+/// The result for two values. A filter lets `kept` pass, or nothing.
+fn apply(operation: Operation, left: f64, right: f64, kept: f64) -> Option<f64> {
+    let result = operation.operator.apply(left, right);
+    if operation.is_filter() { (result == 1.0).then_some(kept) } else { Some(result) }
+}
+
+/// Marks the steps at which a series has a value. True if one was marked already.
+fn mark(steps: &mut [bool], marked: impl Iterator<Item = usize>) -> bool {
+    let mut is_repeated = false;
+    marked.for_each(|step| is_repeated |= std::mem::replace(&mut steps[step], true));
+    is_repeated
+}
+
+fn steps_of(values: &[f64]) -> impl Iterator<Item = usize> {
+    present(values).map(|(step, _)| step)
+}
+
+impl Evaluator<'_> {
+    pub(super) fn with_scalar(
+        &self,
+        operation: Operation,
+        vector: &Vector,
+        scalar: &Scalar,
+        is_scalar_left: bool,
+        timing: Timing,
+        sink: Sink<'_>,
+    ) -> Result<(), Error> {
+        let scalar = self.scalar(scalar, timing)?;
+        let change = |step: usize, value: f64| match is_scalar_left {
+            true => apply(operation, scalar[step], value, value),
+            false => apply(operation, value, scalar[step], value),
+        };
+        if !operation.is_filter() {
+            return self.map(vector, timing, sink, change);
+        }
+        self.vector(vector, timing, &mut |labels, values| {
+            update(values, change);
+            sink(labels, values)
+        })
+    }
+
+    pub(super) fn set(
+        &self,
+        operator: SetOperator,
+        matching: &Grouping,
+        [left, right]: [&Vector; 2],
+        timing: Timing,
+        sink: Sink<'_>,
+    ) -> Result<(), Error> {
+        let mut seen = self.table(timing, false);
+        // Keeps the values whose match was seen, or those whose match was not.
+        let keep = |seen: &Table<'_, bool>, labels: &Labels, values: &mut [f64], wanted: bool| {
+            let steps = seen.get(&matching.of(labels));
+            update(values, |step, value| (steps.is_some_and(|steps| steps[step]) == wanted).then_some(value));
+        };
+        if operator != SetOperator::Or {
+            self.vector(right, timing, &mut |labels, values| {
+                mark(seen.row(matching.of(&labels))?, steps_of(values));
+                Ok(())
+            })?;
+            return self.vector(left, timing, &mut |labels, values| {
+                keep(&seen, &labels, values, operator == SetOperator::And);
+                sink(labels, values)
+            });
+        }
+        let mut union = self.table(timing, ABSENT);
+        self.vector(left, timing, &mut |labels, values| {
+            mark(seen.row(matching.of(&labels))?, steps_of(values));
+            union.merge(labels, values)
+        })?;
+        self.vector(right, timing, &mut |labels, values| {
+            keep(&seen, &labels, values, false);
+            union.merge(labels, values)
+        })?;
+        union.emit(sink)
+    }
+
+    /// Series come and go, so matches need only be unique at each step: a match group has a partner for each step.
+    pub(super) fn join(&self, join: &Join, timing: Timing, sink: Sink<'_>) -> Result<(), Error> {
+        let ones = self.collect(&join.one, timing)?;
+        let mut partners = self.table(timing, NONE);
+        // Two series of one match group are an error, at steps where the other side has any series.
+        let mut clashes = std::collections::BTreeMap::new();
+        for (at, (labels, values)) in ones.rows.iter().enumerate() {
+            let partners = partners.row(join.matching.of(labels))?;
+            for step in steps_of(values) {
+                match std::mem::replace(&mut partners[step], at as u32) {
+                    NONE => (),
+                    other => _ = clashes.insert(step, [other as usize, at]),
+                }
+            }
+        }
+        let (mut results, mut matched) = (self.table(timing, ABSENT), self.table(timing, false));
+        let mut out = self.filled(timing, ABSENT)?;
+        self.vector(&join.many, timing, &mut |labels, values| {
+            if let Some((_, clash)) = clashes.iter().find(|(step, _)| is_present(values[**step])) {
+                return Err(many_to_many(join, clash.map(|at| &ones.rows[at].0)));
+            }
+            let group = join.matching.of(&labels);
+            let Some(partners) = partners.get(&group) else { return Ok(()) };
+            let paired = || steps_of(values).filter(|step| partners[*step] != NONE);
+            if join.group.is_none() && mark(matched.row(group.clone())?, paired()) {
+                let message = format!(
+                    "multiple matches for labels {group}: many-to-one matching must be explicit (group_left/group_right)"
+                );
+                return Err(Error::new(ErrorKind::Sql, message));
+            }
+            let mut distinct: Vec<u32> = paired().map(|step| partners[step]).collect();
+            distinct.dedup();
+            distinct.sort_unstable();
+            distinct.dedup();
+            for partner in distinct {
+                self.limits.work(values.len())?;
+                let (other_labels, others) = &ones.rows[partner as usize];
+                out.values.copy_from_slice(values);
+                update(&mut out.values, |step, value| {
+                    let other = (partners[step] == partner).then(|| others[step])?;
+                    let (left, right) = if join.is_many_left { (value, other) } else { (other, value) };
+                    apply(join.operation, left, right, left)
+                });
+                results.merge(result_labels(join, &labels, other_labels), &out)?;
+            }
+            Ok(())
+        })?;
+        results.emit(sink)
+    }
+}
+
+fn result_labels(join: &Join, many: &Labels, one: &Labels) -> Labels {
+    let labels = if join.operation.operator.is_comparison() { many.clone() } else { many.without_name() };
+    let labels = match (&join.group, &join.matching) {
+        (Some(copied), _) => copied.iter().fold(labels, |labels, name| labels.with(name, one.get(name))),
+        (None, Grouping::Only(_)) => join.matching.of(&labels),
+        (None, Grouping::Except(ignored)) => labels.filter(|name| ignored.iter().all(|ignored| ignored != name)),
+    };
+    if join.operation.is_bool { labels.without_name() } else { labels }
+}
+
+fn many_to_many(join: &Join, [first, second]: [&Labels; 2]) -> Error {
+    let (group, side) = (join.matching.of(first), if join.is_many_left { "right" } else { "left" });
+    let message = format!(
+        "many-to-many matching not allowed: found duplicate series for the match group {group} on the {side} side: \
+         {first} and {second}"
+    );
+    Error::new(ErrorKind::Sql, message)
+}

@@ -1,0 +1,326 @@
+//! Evaluates an expression for all steps at once.
+//!
+//! A series is an array with a place for each step. It flows from its selector up through the operators, which change
+//! it in place, until an aggregation absorbs it; so `sum(rate(…))` holds one series and the sums. Labels are looked at
+//! once for each series, never for each step.
+//!
+//! `select` turns samples into such arrays; `aggregate`, `binary` and `histogram` combine them.
+//!
+//! **Invariant.** The series that a node emits have distinct labels.
+mod aggregate;
+mod binary;
+mod histogram;
+mod limits;
+mod select;
+mod series;
+
+pub(crate) use limits::{Limits, SERIES_MAX};
+
+use crate::functions::statistics::invalid_quantile;
+use crate::labels::Labels;
+use crate::number;
+use crate::storage::Storage;
+use crate::syntax::Parsed;
+use crate::timing::{Timing, seconds};
+use crate::tree::{Expression, Relabelling, Scalar, Vector};
+use hashbrown::HashSet;
+use limits::Memory;
+use metlog_engine::{Error, ErrorKind};
+use series::{ABSENT, Sink, Table, present, same_labels, update};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::hash::BuildHasher;
+
+/// How far back a selector looks for a sample, unless the request says otherwise.
+pub(crate) const LOOKBACK: i64 = 300_000;
+
+/// Maximum number of warnings, and of infos.
+const NOTES_MAX: usize = 10;
+
+/// The type of a result.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Shape {
+    /// One series without labels, with one sample.
+    Scalar,
+    /// No series.
+    Text(String),
+    /// Series with one sample each.
+    Vector,
+    Matrix,
+}
+
+/// A series of a result; it has at least one sample.
+#[derive(Debug, Clone)]
+pub(crate) struct Series {
+    pub(crate) labels: Labels,
+    pub(crate) times: Vec<i64>,
+    pub(crate) values: Vec<f64>,
+}
+
+/// Remarks on a result.
+#[derive(Debug, Default)]
+pub(crate) struct Notes {
+    pub(crate) warnings: BTreeSet<String>,
+    /// These may be false alarms.
+    pub(crate) infos: BTreeSet<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Outcome {
+    pub(crate) shape: Shape,
+    pub(crate) series: Vec<Series>,
+    pub(crate) notes: Notes,
+}
+
+/// Evaluates an expression that was parsed for these times.
+///
+/// # Errors
+/// If the data does not suit the expression, a limit is reached, or storage fails.
+pub(crate) fn evaluate(
+    parsed: &Parsed,
+    timing: Timing,
+    lookback: i64,
+    storage: &dyn Storage,
+    limits: &Limits,
+) -> Result<Outcome, Error> {
+    let evaluator = Evaluator { storage, limits, lookback, notes: RefCell::default() };
+    let (mut series, mut memory) = (Vec::new(), limits.memory());
+    let mut keep = |labels: Labels, times: &[i64], values: &[f64]| -> Result<(), Error> {
+        if !times.is_empty() {
+            memory.grow(labels.bytes() + size_of_val(times) + size_of_val(values))?;
+            series.push(Series { labels, times: times.to_vec(), values: values.to_vec() });
+        }
+        Ok(())
+    };
+    let shape = match &parsed.expression {
+        Expression::Text(_) | Expression::Range(_) if !timing.is_instant() => {
+            let message = "a range query needs a scalar or an instant vector, not a range vector or a string";
+            return Err(Error::new(ErrorKind::Request, message));
+        }
+        Expression::Text(text) => Shape::Text(text.clone()),
+        Expression::Range(range) => evaluator.samples(range, None, timing, &mut keep).map(|()| Shape::Matrix)?,
+        Expression::Vector(vector) => evaluator.as_samples(vector, timing, &mut keep).map(|()| Shape::Vector)?,
+        Expression::Scalar(scalar) => {
+            let times: Vec<i64> = (0..timing.count()).map(|step| timing.at(step)).collect();
+            keep(Labels::default(), &times, &evaluator.scalar(scalar, timing)?)?;
+            Shape::Scalar
+        }
+    };
+    let shape = if timing.is_instant() { shape } else { Shape::Matrix };
+    if !(parsed.is_ordered && shape == Shape::Vector) {
+        series.sort_unstable_by(|a, b| a.labels.cmp(&b.labels));
+    }
+    let mut notes = evaluator.notes.into_inner();
+    notes.warnings.extend(storage.warnings());
+    Ok(Outcome { shape, series, notes })
+}
+
+struct Evaluator<'e> {
+    storage: &'e dyn Storage,
+    limits: &'e Limits,
+    lookback: i64,
+    notes: RefCell<Notes>,
+}
+
+/// A scalar's value for each step.
+struct Numbers<'e> {
+    values: Vec<f64>,
+    _memory: Memory<'e>,
+}
+
+impl std::ops::Deref for Numbers<'_> {
+    type Target = [f64];
+
+    fn deref(&self) -> &[f64] {
+        &self.values
+    }
+}
+
+impl<'e> Evaluator<'e> {
+    fn warn(&self, message: &str) {
+        note(&mut self.notes.borrow_mut().warnings, format!("PromQL warning: {message}"));
+    }
+
+    fn inform(&self, message: &str) {
+        note(&mut self.notes.borrow_mut().infos, format!("PromQL info: {message}"));
+    }
+
+    fn check_quantiles(&self, quantiles: &[f64]) {
+        if let Some(invalid) = quantiles.iter().find(|quantile| invalid_quantile(**quantile).is_some()) {
+            self.warn(&format!("quantile value should be between 0 and 1, got {}", number::plain(*invalid)));
+        }
+    }
+
+    /// An array with this value at each step.
+    fn filled(&self, timing: Timing, value: f64) -> Result<Numbers<'e>, Error> {
+        let memory = self.limits.reserve(timing.count())?;
+        self.limits.work(timing.count())?;
+        Ok(Numbers { values: vec![value; timing.count()], _memory: memory })
+    }
+
+    fn table<T: Clone>(&self, timing: Timing, blank: T) -> Table<'e, T> {
+        Table::new(self.limits, timing.count(), blank)
+    }
+
+    fn scalar(&self, scalar: &Scalar, timing: Timing) -> Result<Numbers<'e>, Error> {
+        match scalar {
+            Scalar::Number(number) => self.filled(timing, *number),
+            Scalar::Time => {
+                let mut times = self.filled(timing, 0.0)?;
+                update(&mut times.values, |step, _| Some(seconds(timing.at(step))));
+                Ok(times)
+            }
+            Scalar::Only(vector) => {
+                let mut only = self.filled(timing, ABSENT)?;
+                self.vector(vector, timing, &mut |_, values| {
+                    for (step, value) in present(values) {
+                        only.values[step] = if series::is_present(only[step]) { f64::NAN } else { value };
+                    }
+                    Ok(())
+                })?;
+                only.values.iter_mut().filter(|value| value.is_nan()).for_each(|value| *value = f64::NAN);
+                Ok(only)
+            }
+            Scalar::Binary(operator, left, right) => {
+                let (mut left, right) = (self.scalar(left, timing)?, self.scalar(right, timing)?);
+                update(&mut left.values, |step, value| Some(operator.apply(value, right[step])));
+                Ok(left)
+            }
+        }
+    }
+
+    fn scalars(&self, scalars: &[Scalar], timing: Timing) -> Result<Vec<Numbers<'e>>, Error> {
+        scalars.iter().map(|scalar| self.scalar(scalar, timing)).collect()
+    }
+
+    /// Emits each series of a vector that has a value.
+    fn vector(&self, vector: &Vector, timing: Timing, sink: Sink<'_>) -> Result<(), Error> {
+        let sink: Sink<'_> = &mut |labels, values| {
+            self.limits.work(values.len())?;
+            if present(values).next().is_some() { sink(labels, values) } else { Ok(()) }
+        };
+        match vector {
+            Vector::Select(matchers, shift) => self.latest(matchers, *shift, timing, |_, value| value, sink),
+            Vector::Constant(scalar) => sink(Labels::default(), &mut self.scalar(scalar, timing)?.values),
+            Vector::Timestamp(input) => match &**input {
+                Vector::Select(matchers, shift) => self.without_names(input.may_mix_names(), timing, sink, &|sink| {
+                    self.latest(matchers, *shift, timing, |time, _| seconds(time), sink)
+                }),
+                _ => self.map(input, timing, sink, |step, _| Some(seconds(timing.at(step)))),
+            },
+            Vector::Map(function, input, scalars) => {
+                let scalars = self.scalars(scalars, timing)?;
+                let arguments = |step: usize| [0, 1].map(|at| scalars.get(at).map_or(0.0, |scalar| scalar[step]));
+                self.map(input, timing, sink, |step, value| function(value, arguments(step)))
+            }
+            Vector::Window(function, range, scalars) => self.over_windows(function, range, scalars, timing, sink),
+            Vector::WithScalar { operation, vector, scalar, is_scalar_left } => {
+                self.with_scalar(*operation, vector, scalar, *is_scalar_left, timing, sink)
+            }
+            Vector::Join(join) => self.join(join, timing, sink),
+            Vector::Set { operator, matching, left, right } => {
+                self.set(*operator, matching, [left, right], timing, sink)
+            }
+            Vector::Aggregate(aggregation, grouping, input) => {
+                self.aggregate(aggregation, grouping, input, timing, sink)
+            }
+            Vector::Histogram(function, input) => self.histogram(function, input, timing, sink),
+            Vector::Absent(input, labels) => {
+                let mut absent = self.filled(timing, 1.0)?;
+                self.vector(input, timing, &mut |_, values| {
+                    present(values).for_each(|(step, _)| absent.values[step] = ABSENT);
+                    Ok(())
+                })?;
+                sink(labels.clone(), &mut absent.values)
+            }
+            Vector::Relabel(input, label, relabelling) => {
+                let mut merged = self.table(timing, ABSENT);
+                self.vector(input, timing, &mut |labels, values| {
+                    merged.merge(relabel(&labels, label, relabelling), values)
+                })?;
+                merged.emit(sink)
+            }
+            Vector::Sort(input, order) if timing.is_instant() => {
+                let mut all = self.collect(input, timing)?;
+                all.rows.sort_by(|a, b| order.compare(a.1[0], b.1[0]));
+                all.emit(sink)
+            }
+            Vector::Sort(input, _) => {
+                self.warn("sort is ineffective for range queries since results are always ordered by labels");
+                self.vector(input, timing, sink)
+            }
+            Vector::OfNativeHistograms(name, input) => {
+                self.inform(&format!("{name} finds nothing, because native histograms are not stored"));
+                self.vector(input, timing, &mut |_, _| Ok(()))
+            }
+        }
+    }
+
+    /// All series of a vector, sorted by their labels.
+    fn collect(&self, vector: &Vector, timing: Timing) -> Result<Table<'e, f64>, Error> {
+        let mut all = self.table(timing, ABSENT);
+        self.vector(vector, timing, &mut |labels, values| all.merge(labels, values))?;
+        Ok(all.sorted())
+    }
+
+    /// Emits a vector with new values, and so without names.
+    fn map(
+        &self,
+        input: &Vector,
+        timing: Timing,
+        sink: Sink<'_>,
+        change: impl Fn(usize, f64) -> Option<f64>,
+    ) -> Result<(), Error> {
+        self.without_names(input.may_mix_names(), timing, sink, &|sink| {
+            self.vector(input, timing, &mut |labels, values| {
+                update(values, &change);
+                sink(labels, values)
+            })
+        })
+    }
+
+    /// Emits what `source` emits, without names. Only series that may differ in nothing else are held back.
+    fn without_names(
+        &self,
+        may_mix_names: bool,
+        timing: Timing,
+        sink: Sink<'_>,
+        source: &dyn Fn(Sink<'_>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        if may_mix_names {
+            let mut merged = self.table(timing, ABSENT);
+            source(&mut |labels, values| merged.merge(labels.without_name(), values))?;
+            return merged.emit(sink);
+        }
+        // Series of one name may still differ only in `__type__` or `__unit__`.
+        let mut seen: HashSet<u64> = HashSet::new();
+        source(&mut |labels, values| {
+            let labels = labels.without_name();
+            let hash = seen.hasher().hash_one(&labels);
+            if present(values).next().is_some() && !seen.insert(hash) {
+                return Err(same_labels(&labels));
+            }
+            sink(labels, values)
+        })
+    }
+}
+
+fn note(notes: &mut BTreeSet<String>, note: String) {
+    if notes.len() < NOTES_MAX {
+        notes.insert(note);
+    }
+}
+
+fn relabel(labels: &Labels, label: &str, relabelling: &Relabelling) -> Labels {
+    let mut value = String::new();
+    match relabelling {
+        Relabelling::Replace { source, pattern, replacement } => match pattern.captures(labels.get(source)) {
+            Some(captures) => captures.expand(replacement, &mut value),
+            None => return labels.clone(),
+        },
+        Relabelling::Join { sources, separator } => {
+            value = sources.iter().map(|source| labels.get(source)).collect::<Vec<_>>().join(separator);
+        }
+    }
+    labels.with(label, &value)
+}

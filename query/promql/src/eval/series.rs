@@ -1,0 +1,94 @@
+//! Series as arrays with a place for each step, and maps from labels to such arrays.
+use super::limits::{Limits, Memory};
+use crate::labels::Labels;
+use crate::storage::{STALE, is_stale};
+use hashbrown::HashMap;
+use hashbrown::hash_map::Entry;
+use metlog_engine::{Error, ErrorKind};
+
+/// In the place of a step that has no value. A staleness marker is never a value, and no arithmetic results in one.
+pub(super) const ABSENT: f64 = STALE;
+
+pub(super) fn is_present(value: f64) -> bool {
+    !is_stale(value)
+}
+
+/// The steps that have a value, and their values.
+pub(super) fn present(values: &[f64]) -> impl Iterator<Item = (usize, f64)> {
+    values.iter().copied().enumerate().filter(|(_, value)| is_present(*value))
+}
+
+/// Replaces each value with a function of its step and itself; `None` removes it.
+pub(super) fn update(values: &mut [f64], mut change: impl FnMut(usize, f64) -> Option<f64>) {
+    for (step, value) in values.iter_mut().enumerate().filter(|(_, value)| is_present(**value)) {
+        *value = change(step, *value).unwrap_or(ABSENT);
+    }
+}
+
+/// Takes the series of a vector one by one. It may overwrite the values, so that operators work in place.
+pub(super) type Sink<'a> = &'a mut dyn FnMut(Labels, &mut [f64]) -> Result<(), Error>;
+
+/// For each set of labels, one `T` for each step. Sets stay in the order in which they were first seen.
+pub(super) struct Table<'l, T> {
+    pub(super) rows: Vec<(Labels, Vec<T>)>,
+    places: HashMap<Labels, usize>,
+    steps: usize,
+    /// What a new row is filled with.
+    blank: T,
+    memory: Memory<'l>,
+}
+
+impl<'l, T: Clone> Table<'l, T> {
+    pub(super) fn new(limits: &'l Limits, steps: usize, blank: T) -> Table<'l, T> {
+        Table { rows: Vec::new(), places: HashMap::new(), steps, blank, memory: limits.memory() }
+    }
+
+    pub(super) fn get(&self, labels: &Labels) -> Option<&[T]> {
+        self.places.get(labels).map(|place| self.rows[*place].1.as_slice())
+    }
+
+    /// The row for these labels, which is added if there is none.
+    pub(super) fn row(&mut self, labels: Labels) -> Result<&mut [T], Error> {
+        let place = match self.places.entry(labels) {
+            Entry::Occupied(known) => *known.get(),
+            Entry::Vacant(new) => {
+                self.memory.grow(new.key().bytes() + self.steps * size_of::<T>())?;
+                self.rows.push((new.key().clone(), vec![self.blank.clone(); self.steps]));
+                *new.insert(self.rows.len() - 1)
+            }
+        };
+        Ok(&mut self.rows[place].1)
+    }
+
+    /// Sorts the rows by their labels, so that no result depends on the order of storage. Lookups then find nothing.
+    pub(super) fn sorted(mut self) -> Self {
+        self.places.clear();
+        self.rows.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+        self
+    }
+}
+
+impl Table<'_, f64> {
+    /// Adds a series. Series with the same labels become one, unless they have values at the same step.
+    pub(super) fn merge(&mut self, labels: Labels, values: &[f64]) -> Result<(), Error> {
+        if present(values).next().is_none() {
+            return Ok(());
+        }
+        let row = self.row(labels.clone())?;
+        for (step, value) in present(values) {
+            if is_present(std::mem::replace(&mut row[step], value)) {
+                return Err(same_labels(&labels));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn emit(mut self, sink: Sink<'_>) -> Result<(), Error> {
+        self.rows.drain(..).try_for_each(|(labels, mut values)| sink(labels, &mut values))
+    }
+}
+
+/// In Prometheus's words, which users search for.
+pub(super) fn same_labels(labels: &Labels) -> Error {
+    Error::new(ErrorKind::Sql, format!("vector cannot contain metrics with the same labelset: {labels}"))
+}

@@ -1,0 +1,90 @@
+//! Answers a request from storage. This runs in a query worker.
+use crate::eval::{self, LOOKBACK, Limits, Notes, Outcome, SERIES_MAX};
+use crate::request::{Evaluation, Limit, Lookup, Request};
+use crate::storage::{Metadata, Selection, Storage};
+use crate::{json, rows, syntax};
+use arrow::array::{ArrayRef, RecordBatch, StringArray};
+use metlog_engine::{Config, Error, ErrorKind};
+use serde::Serialize;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Instant;
+
+/// A table for [`Request::Rows`]; otherwise one cell with the body of the response.
+///
+/// # Errors
+/// Any kind: [`ErrorKind::Request`] for an expression that does not parse, and [`ErrorKind::Sql`] for one that cannot
+/// be evaluated.
+pub(crate) fn respond(
+    request: &Request,
+    storage: &dyn Storage,
+    config: &Config,
+    deadline: Instant,
+) -> Result<RecordBatch, Error> {
+    let limits = Limits::new(deadline, config.memory_bytes);
+    let body = match request {
+        Request::Rows(evaluation) => return rows::of_outcome(&evaluate(evaluation, storage, &limits)?, config),
+        Request::Query(evaluation) => {
+            json::of_outcome(&evaluate(evaluation, storage, &limits)?, evaluation.timing.start)?
+        }
+        Request::Series(lookup) => look_up(lookup, |selection| storage.series(selection))?,
+        Request::LabelNames(lookup) => look_up(lookup, |selection| storage.label_names(selection))?,
+        Request::LabelValues(name, lookup) => look_up(lookup, |selection| storage.label_values(name, selection))?,
+        Request::Metadata { metric, limit, limit_per_metric } => {
+            metadata(storage.metadata(metric.as_deref())?, *limit, *limit_per_metric)?
+        }
+    };
+    RecordBatch::try_from_iter([("body", Arc::new(StringArray::from(vec![body])) as ArrayRef)])
+        .map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))
+}
+
+fn evaluate(evaluation: &Evaluation, storage: &dyn Storage, limits: &Limits) -> Result<Outcome, Error> {
+    let Evaluation { expression, timing, lookback, limit } = evaluation;
+    let parsed = syntax::parse(expression, *timing)?;
+    let mut outcome = eval::evaluate(&parsed, *timing, lookback.unwrap_or(LOOKBACK), storage, limits)?;
+    truncate(&mut outcome.series, *limit, &mut outcome.notes);
+    Ok(outcome)
+}
+
+fn truncate<T>(items: &mut Vec<T>, limit: Limit, notes: &mut Notes) {
+    if let Some(limit) = limit.filter(|limit| *limit < items.len()) {
+        items.truncate(limit);
+        notes.warnings.insert("results truncated due to limit".to_owned());
+    }
+}
+
+/// What `find` returns for any of the selectors, sorted.
+fn look_up<T: Ord + Serialize>(
+    lookup: &Lookup,
+    find: impl Fn(&Selection<'_>) -> Result<Vec<T>, Error>,
+) -> Result<String, Error> {
+    let mut selectors =
+        lookup.selectors.iter().map(|text| syntax::parse_selector(text)).collect::<Result<Vec<_>, _>>()?;
+    if selectors.is_empty() {
+        selectors.push(Vec::new());
+    }
+    let mut found = BTreeSet::new();
+    for matchers in &selectors {
+        found.extend(find(&Selection { matchers, start: lookup.start, end: lookup.end, function: None })?);
+        if found.len() > SERIES_MAX {
+            let message = format!("there are more than {SERIES_MAX} matches: narrow `match[]` or the time range");
+            return Err(Error::new(ErrorKind::Limit, message));
+        }
+    }
+    let (mut found, mut notes) = (Vec::from_iter(found), Notes::default());
+    truncate(&mut found, lookup.limit, &mut notes);
+    json::of_data(&found, &notes)
+}
+
+fn metadata(found: Vec<Metadata>, limit: Limit, limit_per_metric: Limit) -> Result<String, Error> {
+    let mut by_name = BTreeMap::<String, Vec<Value>>::new();
+    for Metadata { name, kind, help, unit } in BTreeSet::from_iter(found) {
+        let entries = by_name.entry(name).or_default();
+        if limit_per_metric.is_none_or(|limit| entries.len() < limit) {
+            entries.push(serde_json::json!({ "type": kind, "help": help, "unit": unit }));
+        }
+    }
+    let shown: BTreeMap<_, _> = by_name.into_iter().take(limit.unwrap_or(usize::MAX)).collect();
+    json::of_data(&shown, &Notes::default())
+}

@@ -1,0 +1,86 @@
+//! The conditions that choose what a selection reads. Each keeps at least the rows that its matchers do.
+use crate::labels::{Comparison, Matcher};
+use crate::storage::Selection;
+use metlog_engine::Values;
+use metlog_model::time::{TIMESTAMP_END, TIMESTAMP_MIN};
+
+/// A longer matcher chooses nothing: each of its values would be compared with each name and page.
+const MATCHER_BYTES_MAX: usize = 8 << 10;
+
+/// The µs from the start of one millisecond to the end of another, as far as rows can have them.
+pub(super) fn times(start: i64, end: i64) -> (i64, i64) {
+    let (first, last) = (start.saturating_mul(1_000), end.saturating_mul(1_000).saturating_add(999));
+    (first.max(TIMESTAMP_MIN), last.min(TIMESTAMP_END - 1))
+}
+
+/// Values among which are all that a selection accepts for a label; `None` if they could be any.
+pub(super) fn values(selection: &Selection<'_>, label: &str) -> Option<Vec<Values>> {
+    let of_label = selection.matchers.iter().filter(|matcher| matcher.name == label);
+    of_label.filter_map(accepted).min_by_key(|values| values.iter().any(|it| matches!(it, Values::StartingWith(_))))
+}
+
+fn accepted(matcher: &Matcher) -> Option<Vec<Values>> {
+    let pattern = Some(matcher.value.as_str()).filter(|value| value.len() <= MATCHER_BYTES_MAX)?;
+    match matcher.comparison {
+        Comparison::Equal => Some(vec![Values::Exactly(pattern.to_owned())]),
+        Comparison::Matches => {
+            // Grafana writes the values of a variable as `(a|b\.c)`.
+            let group = pattern.strip_prefix('(').and_then(|rest| rest.strip_suffix(')'));
+            let pattern = group.filter(|inner| !inner.contains(['(', ')'])).unwrap_or(pattern);
+            let hides_bars = pattern.contains(['(', '[']) || pattern.contains("\\|") || pattern.contains("\\Q");
+            (!hides_bars || !pattern.contains('|')).then(|| pattern.split('|').map(alternative).collect())?
+        }
+        _ => None,
+    }
+}
+
+/// What a pattern without alternatives starts with.
+fn alternative(pattern: &str) -> Option<Values> {
+    let (mut text, mut letters) = (String::new(), pattern.chars().peekable());
+    while let Some(letter) = letters.next() {
+        let literal = match letter {
+            '\\' => letters.next_if(char::is_ascii_punctuation),
+            _ => Some(letter).filter(|letter| !".+*?()[]{}^$".contains(*letter)),
+        };
+        let Some(literal) = literal else {
+            // What came before may be optional, also by way of flags or an empty quotation: `a(?i)*`.
+            if letter != '.' && letter != '[' {
+                text.pop();
+            }
+            return (!text.is_empty()).then_some(Values::StartingWith(text));
+        };
+        text.push(literal);
+    }
+    Some(Values::Exactly(text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of_pattern(pattern: &str) -> Option<Vec<Values>> {
+        accepted(&Matcher::new("a", Comparison::Matches, pattern).ok()?)
+    }
+
+    #[test]
+    fn patterns_of_dashboards_choose_what_is_read() {
+        let exactly = |text: &str| Values::Exactly(text.to_owned());
+        assert_eq!(of_pattern(r"(10\.0\.0\.1:9100|it's)").unwrap(), ["10.0.0.1:9100", "it's"].map(exactly));
+        assert_eq!(of_pattern("node_.*|up").unwrap(), [Values::StartingWith("node_".into()), exactly("up")]);
+        assert_eq!([".+", "a|.*", "(?i)a"].map(of_pattern), [None, None, None]);
+    }
+
+    #[test]
+    fn no_accepted_value_is_left_out() {
+        let pieces = ["a", "b", "|", "(", ")", "*", "?", ".", r"\.", r"\|", "[a|]", "{0}", "(?i)", r"\d", r"\Q", r"\\"];
+        let texts = ["", "a", "b", "A", "ab", "aa", "ba", "a.", ".", "|", "a|", "a|b", "a1", "\\", "a\\"];
+        for number in 0..pieces.len().pow(3) {
+            let pattern: String = (0..3).map(|place| pieces[number / pieces.len().pow(place) % pieces.len()]).collect();
+            let Some(values) = of_pattern(&pattern) else { continue };
+            let matcher = Matcher::new("a", Comparison::Matches, &pattern).unwrap();
+            for text in texts.into_iter().filter(|text| matcher.accepts(text)) {
+                assert!(values.iter().any(|it| it.contains(text)), "{pattern} accepts {text:?}, but gives {values:?}");
+            }
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! [`Storage`] on the query engine. A selector is a scan of `samples` and of `metrics` on one snapshot, which brings
+//! permissions, hot rows, peers and pruning.
+//!
+//! Rows come in no order, so a scan's series are gathered whole, within the query's memory, before any is visited.
+mod conditions;
+mod metrics;
+mod packed;
+mod samples;
+#[cfg(test)]
+mod tests;
+
+use crate::labels::{BOUND, Comparison, Labels, Matcher, NAME};
+use crate::storage::{Metadata, Selection, Storage, Visit, VisitIncrements};
+use arrow::array::{AsArray, Int32DictionaryArray, RecordBatch, StringArray};
+use hashbrown::HashSet;
+use metlog_engine::{Engine, Error, ErrorKind, Permissions, SeriesScan};
+use metlog_model::table::Table;
+use metlog_model::time::rfc3339;
+use metrics::{Counters, Metrics, SharedSteps};
+use samples::Samples;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+const HOUR_MILLISECONDS: i64 = 3_600_000;
+/// Metadata is that of the last day. A sender's is stored again each hour.
+const METADATA_MILLISECONDS: i64 = 24 * HOUR_MILLISECONDS;
+/// The functions whose results do not depend on where a counter starts.
+const OF_DIFFERENCES: [&str; 8] = ["rate", "increase", "irate", "delta", "idelta", "deriv", "changes", "resets"];
+const RUNNING_TOTALS: &str = "statsd and OTLP counters are stored as increments, so their totals here start at 0 shortly \
+    before the queried range: use rate() or increase()";
+
+const MIXED_BUCKETS: &str = "some of these buckets are from remote write and others from statsd or OTLP, with other bounds: \
+    select one kind, for instance by `job`, before you add them up";
+
+/// The series that one request sees.
+pub(crate) struct Source {
+    engine: Engine,
+    permissions: Permissions,
+    deadline: Instant,
+    now: i64,
+    /// The selection that `select` was last given, and the counters that it left for `select_increments`.
+    increments: RefCell<Option<(String, Counters, Distinct)>>,
+    steps: RefCell<SharedSteps>,
+    warnings: RefCell<BTreeSet<&'static str>>,
+}
+
+/// The labels that a selection has given so far; `None` if all its series are from `samples`, and so differ.
+struct Distinct(Option<HashSet<Labels>>);
+
+impl Distinct {
+    fn check(&mut self, labels: Labels) -> Result<Labels, Error> {
+        if self.0.as_mut().is_none_or(|seen| seen.insert(labels.clone())) {
+            return Ok(labels);
+        }
+        let why = "it was sent as metrics of different kinds, or both by remote write and as statsd or OTLP";
+        Err(Error::new(ErrorKind::Sql, format!("two series have the labels {labels}: {why}")))
+    }
+}
+
+fn column<'r, A: 'static>(rows: &'r RecordBatch, name: &str) -> Result<&'r A, Error> {
+    let column = rows.column_by_name(name).and_then(|column| column.as_any().downcast_ref());
+    column
+        .ok_or_else(|| Error::new(ErrorKind::Internal, format!("the column `{name}` is missing, or has another type")))
+}
+
+fn block_on<T>(work: impl Future<Output = T>) -> T {
+    tokio::runtime::Handle::current().block_on(work)
+}
+
+impl Source {
+    pub(crate) fn new(engine: Engine, permissions: Permissions, deadline: Instant) -> Source {
+        let (now, (increments, steps, warnings)) = (chrono::Utc::now().timestamp_millis(), Default::default());
+        Source { engine, permissions, deadline, now, increments, steps, warnings }
+    }
+
+    /// True, once, if the selectors so far got different buckets. From then on they get the same.
+    pub(crate) fn needs_another_evaluation(&self) -> bool {
+        self.steps.borrow_mut().settle()
+    }
+
+    fn gather<G>(
+        &self,
+        scans: impl IntoIterator<Item = SeriesScan>,
+        new: impl Fn() -> G,
+        add: impl Fn(&mut G, Table, &RecordBatch) -> Result<usize, Error>,
+    ) -> Result<G, Error> {
+        let bytes_max = self.engine.config().memory_bytes;
+        let add = |gathered: &mut G, table, rows: &RecordBatch| {
+            if add(gathered, table, rows)? <= bytes_max {
+                return Ok(());
+            }
+            let message = format!(
+                "a selector's samples take more than {} MiB: add label matchers, shorten the range, or raise `memory` \
+                 in [query]",
+                bytes_max >> 20
+            );
+            Err(Error::new(ErrorKind::Limit, message))
+        };
+        block_on(self.engine.gather_series(&Vec::from_iter(scans), &self.permissions, self.deadline, new, add))
+    }
+
+    /// The series of `metrics`, without their values.
+    fn metrics<'s>(&self, selection: &Selection<'s>) -> Result<Metrics<'s>, Error> {
+        let new = || Metrics::new(selection, false, self.now);
+        self.gather([Metrics::scan(selection, false)], new, |all, _, rows| all.add(rows).map(|()| all.memory_bytes()))
+    }
+
+    fn both<'s>(&self, selection: &Selection<'s>, has_values: bool) -> Result<(Samples<'s>, Metrics<'s>), Error> {
+        let scans = samples::scan(selection, has_values).into_iter().chain([Metrics::scan(selection, has_values)]);
+        let bytes_max = self.engine.config().memory_bytes;
+        let new = || (Samples::new(selection, bytes_max), Metrics::new(selection, has_values, self.now));
+        self.gather(scans, new, |(samples, metrics), table, rows| {
+            if table == Table::Metrics { metrics.add(rows) } else { samples.add(rows) }?;
+            Ok(samples.memory_bytes().max(metrics.memory_bytes()))
+        })
+    }
+
+    /// The names in `samples` that a selection may want. Completion asks for all, which needs no labels.
+    fn sample_names(&self, selection: &Selection<'_>) -> Result<HashSet<String>, Error> {
+        let scan = samples::scan(selection, false);
+        let scan = scan.map(|scan| SeriesScan { columns: vec!["name"], dictionary: Some("name"), ..scan });
+        let gathered = self.gather(scan, <(HashSet<String>, usize)>::default, |(names, bytes), _, rows| {
+            let column = column::<Int32DictionaryArray>(rows, "name")?;
+            for run in column.keys().values().chunk_by(|a, b| a == b) {
+                names.get_or_insert_with(column.values().as_string::<i32>().value(run[0] as usize), |name| {
+                    *bytes += name.len() + size_of::<String>();
+                    name.to_owned()
+                });
+            }
+            Ok(*bytes)
+        });
+        Ok(gathered?.0)
+    }
+
+    fn each_series(&self, selection: &Selection<'_>, mut visit: impl FnMut(Labels)) -> Result<(), Error> {
+        let (samples, metrics) = self.both(selection, false)?;
+        metrics.into_series().for_each(&mut visit);
+        samples.finish(&mut |labels, _, _| {
+            visit(labels);
+            Ok(())
+        })
+    }
+
+    /// The distinct texts that `add` finds in the selected series.
+    fn texts(
+        &self,
+        selection: &Selection<'_>,
+        add: impl Fn(&Labels, &mut dyn FnMut(&str)),
+    ) -> Result<Vec<String>, Error> {
+        let mut texts = HashSet::new();
+        self.each_series(selection, |labels| {
+            add(&labels, &mut |text| {
+                texts.get_or_insert_with(text, str::to_owned);
+            });
+        })?;
+        Ok(texts.into_iter().filter(|text| !text.is_empty()).collect())
+    }
+
+    /// What senders have said since a time; nothing if the program or the reader lacks that table.
+    fn sample_metadata(&self, name: Option<&str>, start: i64) -> Result<Vec<RecordBatch>, Error> {
+        if !Table::from_name("sample_metadata").is_some_and(|table| self.permissions.sees_table(table)) {
+            return Ok(Vec::new());
+        }
+        let named = name.map(|name| format!(" and name = {}", metlog_model::sql::string(name))).unwrap_or_default();
+        let since = rfc3339(start * 1_000);
+        let sql =
+            format!("select distinct name, type, help, unit from sample_metadata where timestamp >= '{since}'{named}");
+        let time = self.deadline.saturating_duration_since(Instant::now());
+        block_on(async { self.engine.query_within(&sql, &self.permissions, time, true).await?.collect().await })
+    }
+}
+
+/// The same over whole hours, which the summaries of merged objects can answer. Prometheus, too, looks up labels by block.
+fn whole_hours<'s>(selection: &Selection<'s>) -> Selection<'s> {
+    let floor = |time: i64| time.saturating_sub(time.rem_euclid(HOUR_MILLISECONDS));
+    Selection {
+        start: floor(selection.start),
+        end: floor(selection.end).saturating_add(HOUR_MILLISECONDS - 1),
+        ..*selection
+    }
+}
+
+impl Storage for Source {
+    fn select(&self, selection: &Selection<'_>, visit: Visit<'_>) -> Result<(), Error> {
+        let (samples, mut metrics) = self.both(selection, true)?;
+        metrics.share_steps(&mut self.steps.borrow_mut());
+        let mut distinct = Distinct((!metrics.is_empty()).then(HashSet::new));
+        samples.finish(&mut |labels, times, values| {
+            if metrics.has_buckets() && !labels.get(BOUND).is_empty() {
+                self.warnings.borrow_mut().insert(MIXED_BUCKETS);
+            }
+            visit(distinct.check(labels)?, times, values)
+        })?;
+        let counters =
+            metrics.visit_gauges(&mut |labels, times, values| visit(distinct.check(labels)?, times, values))?;
+        if matches!(selection.function, Some("rate" | "increase")) {
+            self.increments.replace(Some((format!("{selection:?}"), counters, distinct)));
+            return Ok(());
+        }
+        counters.visit(selection, true, &mut |labels, times, values, _| {
+            if !selection.function.is_some_and(|function| OF_DIFFERENCES.contains(&function)) {
+                self.warnings.borrow_mut().insert(RUNNING_TOTALS);
+            }
+            visit(distinct.check(labels)?, times, values)
+        })
+    }
+
+    fn select_increments(&self, selection: &Selection<'_>, visit: VisitIncrements<'_>) -> Result<(), Error> {
+        let left = self.increments.take().filter(|(of, ..)| *of == format!("{selection:?}"));
+        let (_, counters, mut distinct) =
+            left.ok_or_else(|| Error::new(ErrorKind::Internal, "increments were selected before their samples"))?;
+        counters.visit(selection, false, &mut |labels, times, values, starts| {
+            visit(distinct.check(labels)?, times, values, starts)
+        })
+    }
+
+    fn series(&self, selection: &Selection<'_>) -> Result<Vec<Labels>, Error> {
+        let mut series = Vec::new();
+        self.each_series(selection, |labels| series.push(labels)).map(|()| series)
+    }
+
+    fn label_names(&self, selection: &Selection<'_>) -> Result<Vec<String>, Error> {
+        self.texts(&whole_hours(selection), |labels, add| labels.iter().for_each(|(name, _)| add(name)))
+    }
+
+    fn label_values(&self, name: &str, selection: &Selection<'_>) -> Result<Vec<String>, Error> {
+        let selection = &whole_hours(selection);
+        if name != NAME || selection.matchers.iter().any(|matcher| matcher.name != NAME) {
+            return self.texts(selection, |labels, add| add(labels.get(name)));
+        }
+        let series = self.metrics(selection)?.into_series();
+        let mut names: Vec<String> = series.map(|labels| labels.get(NAME).to_owned()).collect();
+        let is_wanted = |name: &String| selection.matchers.iter().all(|matcher| matcher.accepts(name));
+        names.extend(self.sample_names(selection)?.into_iter().filter(is_wanted));
+        Ok(names)
+    }
+
+    fn metadata(&self, name: Option<&str>) -> Result<Vec<Metadata>, Error> {
+        let start = self.now - METADATA_MILLISECONDS;
+        // This selects no series, so no sketch is decoded.
+        let matchers = &[Matcher::new(NAME, Comparison::Equal, "")?];
+        let selection = whole_hours(&Selection { matchers, start, end: self.now, function: None });
+        let mut found = self.metrics(&selection)?.metadata;
+        found.retain(|metadata| name.is_none_or(|name| name == metadata.name));
+        for rows in self.sample_metadata(name, start)? {
+            let text = |name: &str, row| column::<StringArray>(&rows, name).map(|texts| texts.value(row).to_owned());
+            for row in 0..rows.num_rows() {
+                let (name, kind) = (text("name", row)?, text("type", row)?);
+                found.insert(Metadata { name, kind, help: text("help", row)?, unit: text("unit", row)? });
+            }
+        }
+        Ok(found.into_iter().collect())
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        self.warnings.borrow().iter().map(|warning| (*warning).to_owned()).collect()
+    }
+}

@@ -1,0 +1,292 @@
+//! Selections from an engine whose listener holds the rows. `tests/prometheus` has stored and merged ones.
+use super::*;
+use crate::eval::{LOOKBACK, Limits};
+use crate::storage::is_stale;
+use crate::timing::Timing;
+use arrow::array::{ArrayRef, Float64Array, TimestampMicrosecondArray, UInt32Array};
+use arrow::compute::take_record_batch;
+use arrow::error::ArrowError;
+use futures::future::BoxFuture;
+use metlog_engine::{Config, Hot, HotRows};
+use metlog_model::table::metrics::{MetricRows, Row};
+use metlog_model::table::{RowBuilder, Table, TableMap};
+use sketches_ddsketch::DDSketch;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+type Found = BTreeMap<String, Vec<(i64, f64)>>;
+
+struct Listener(TableMap<Vec<RecordBatch>>);
+
+impl Hot for Listener {
+    fn rows(&self) -> BoxFuture<'_, Result<HotRows, ArrowError>> {
+        Box::pin(async {
+            Ok(HotRows { listener: "a".into(), first_segment: 1, batches: self.0.clone(), cold: Vec::new() })
+        })
+    }
+
+    fn senders(&self) -> Result<RecordBatch, ArrowError> {
+        metlog_model::status::SenderRow::batch(&[])
+    }
+}
+
+/// Runs a test on a thread that may block.
+fn with_source(table: Table, rows: RecordBatch, config: Config, permissions: Permissions, test: impl FnOnce(&Source)) {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let (_entered, mut tables) = (runtime.enter(), TableMap::default());
+    // Copied into small batches, as a listener holds them.
+    let batch = |first: usize| UInt32Array::from_iter_values(first as u32..rows.num_rows().min(first + 4_096) as u32);
+    tables[table] =
+        (0..rows.num_rows()).step_by(4_096).map(|first| take_record_batch(&rows, &batch(first)).unwrap()).collect();
+    let hot: (Arc<dyn Hot>, metlog_engine::Decoder) =
+        (Arc::new(Listener(tables)), Arc::new(|_, _| Ok(TableMap::default())));
+    let store = Arc::new(object_store::memory::InMemory::new());
+    let engine = Engine::new(config, store, Default::default(), Some(hot)).unwrap();
+    test(&Source::new(engine, permissions, Instant::now() + Duration::from_secs(600)));
+}
+
+fn with_metrics(rows: &[Row<'_>], test: impl FnOnce(&Source)) {
+    let mut builder = MetricRows::default();
+    rows.iter().for_each(|row| builder.push_row(row));
+    with_source(Table::Metrics, builder.finish().unwrap(), Config::default(), Permissions::everything(), test);
+}
+
+/// Rows with a name, a job that is also the instance, a time in ms and a value.
+fn samples(rows: &[(&str, &str, i64, Option<f64>)]) -> RecordBatch {
+    let text = |of: fn(&str, &str) -> String| -> ArrayRef {
+        Arc::new(StringArray::from_iter_values(rows.iter().map(|row| of(row.0, row.1))))
+    };
+    let times = TimestampMicrosecondArray::from_iter_values(rows.iter().map(|row| row.2 * 1_000)).with_timezone("UTC");
+    let (name, job) = (text(|name, _| name.into()), text(|_, job| job.into()));
+    let labels = text(|_, job| serde_json::json!({"instance": job, "job": job}).to_string());
+    let values = Arc::new(Float64Array::from_iter(rows.iter().map(|row| row.3)));
+    RecordBatch::try_new(Table::Samples.schema(), vec![Arc::new(times), name, job.clone(), job, labels, values])
+        .unwrap()
+}
+
+/// Each is `label=value` or `label~pattern`.
+fn matchers(texts: &[&str]) -> Vec<Matcher> {
+    let matcher = |text: &&str| {
+        let (name, value) = text.split_once(['=', '~']).unwrap();
+        Matcher::new(name, if text.contains('~') { Comparison::Matches } else { Comparison::Equal }, value).unwrap()
+    };
+    texts.iter().map(matcher).collect()
+}
+
+fn select(source: &Source, texts: &[&str], (start, end): (i64, i64), function: Option<&'static str>) -> Found {
+    let (selection, mut found) = (Selection { matchers: &matchers(texts), start, end, function }, Found::new());
+    let mut visit = |labels: Labels, times: &[i64], values: &[f64]| {
+        let samples = times.iter().copied().zip(values.iter().copied()).collect();
+        assert!(found.insert(labels.to_string(), samples).is_none() && times.is_sorted_by(|a, b| a < b), "{labels}");
+        Ok(())
+    };
+    source.select(&selection, &mut visit).unwrap();
+    if function == Some("increase") {
+        source.select_increments(&selection, &mut |labels, times, values, _| visit(labels, times, values)).unwrap();
+    }
+    found
+}
+
+#[test]
+fn samples_come_by_series_in_order_and_once() {
+    let rows =
+        [("up", "a", 3, None), ("up", "it's", 2, Some(5.0)), ("up", "a", 1, Some(1.0)), ("load", "a", 2, Some(7.0))];
+    with_source(Table::Samples, samples(&rows.repeat(2)), Config::default(), Permissions::everything(), |source| {
+        let up = select(source, &["__name__=up", "job=a"], (1, 3), None).into_values().next().unwrap();
+        assert!(up.len() == 2 && up[0] == (1, 1.0) && up[1].0 == 3 && is_stale(up[1].1));
+        let names = |texts: &[&str]| select(source, texts, (2, 2), None).into_keys().collect::<Vec<_>>();
+        assert_eq!(names(&["instance~it's|b"]), [r#"up{instance="it's", job="it's"}"#]);
+        assert_eq!(names(&["__name__~l.*", "absent="]), [r#"load{instance="a", job="a"}"#]);
+        assert_eq!(select(source, &["job~.+"], (i64::MIN, -1), None), Found::new());
+        let all = Selection { matchers: &[], start: i64::MIN, end: i64::MAX, function: None };
+        let sorted = |texts: Result<Vec<String>, Error>| texts.unwrap().into_iter().collect::<BTreeSet<_>>();
+        assert_eq!(Vec::from_iter(sorted(source.label_values(NAME, &all))), ["load", "up"]);
+        assert_eq!(Vec::from_iter(sorted(source.label_values("job", &all))), ["a", "it's"]);
+        assert_eq!(Vec::from_iter(sorted(source.label_names(&all))), [NAME, "instance", "job"]);
+        assert_eq!(source.series(&Selection { start: 3, ..all }).unwrap().len(), 1);
+    });
+}
+
+#[test]
+fn a_restricted_reader_sees_the_samples_of_its_jobs() {
+    let rows =
+        samples(&[("up", "own", 1, Some(1.0)), ("up", "other", 1, Some(2.0)), ("secret", "other", 1, Some(3.0))]);
+    with_source(
+        Table::Samples,
+        rows,
+        Config::default(),
+        Permissions::reader("r", Some(vec!["own".into()])),
+        |source| {
+            assert_eq!(
+                Vec::from_iter(select(source, &["__name__~up|secret"], (0, 9), None).into_values()),
+                [[(1, 1.0)]]
+            );
+            let all = Selection { matchers: &[], start: 0, end: 9, function: None };
+            assert_eq!(source.label_values(NAME, &all).unwrap(), ["up"]);
+            assert_eq!(source.metadata(None).unwrap(), []);
+        },
+    );
+}
+
+#[test]
+fn samples_beyond_the_memory_are_an_error() {
+    let rows: Vec<_> = (0..1_000_000).map(|nth| ("up", "a", nth, Some((nth as f64).sqrt()))).collect();
+    let config = Config { memory_bytes: 6 << 20, ..Config::default() };
+    with_source(Table::Samples, samples(&rows), config, Permissions::everything(), |source| {
+        let all = Selection { matchers: &[], start: 0, end: i64::MAX, function: None };
+        let error = source.select(&all, &mut |_, _, _| Ok(())).unwrap_err();
+        assert!(error.kind == ErrorKind::Limit && error.message.contains("6 MiB"), "{error}");
+    });
+}
+
+/// A statsd window of ten seconds that ends at this second.
+fn window<'a>(name: &'a str, kind: &'static str, hostname: &'a str, end: i64) -> Row<'a> {
+    Row { time: end * 1_000_000, start: (end - 10) * 1_000_000, name, kind, hostname, ..Row::default() }
+}
+
+#[test]
+fn counters_are_increments_for_increase_and_otherwise_totals_with_a_warning() {
+    let counter = |end, count| Row { count: Some(count), ..window("shop.orders", "counter", "h", end) };
+    let others = [Row { value: Some(4.0), ..window("shop.orders.open", "gauge", "h", 1_010) }];
+    let rows = [&[counter(1_040, 5.0), counter(1_010, 2.0), counter(1_040, 1.0)], &others[..]].concat();
+    with_metrics(&rows, |source| {
+        let values = |range, function| -> Vec<(i64, f64)> {
+            let found = select(source, &["__name__=shop_orders"], range, function);
+            found.into_values().flatten().map(|(time, value)| (time / 1_000, value)).collect()
+        };
+        let increments = [(1_000, 0.0), (1_010, 2.0), (1_020, 0.0), (1_030, 0.0), (1_040, 6.0), (1_050, 0.0)];
+        assert_eq!(values((0, 1_050_000), Some("increase")), increments);
+        assert_eq!(values((1_335_000, 9_000_000), Some("increase")), [(1_340, 0.0)], "idle, then gone");
+        assert_eq!(values((1_030_000, 1_050_000), Some("irate")), [(1_030, 2.0), (1_040, 8.0), (1_050, 8.0)]);
+        assert!(source.warnings().is_empty());
+        values((0, 1_050_000), None);
+        assert_eq!(source.warnings(), [RUNNING_TOTALS]);
+        let gauge = select(source, &["__name__=shop_orders_open"], (0, 9_000_000), None);
+        assert_eq!(gauge[r#"shop_orders_open{instance="h"}"#], [(1_010_000, 4.0)]);
+    });
+}
+
+#[test]
+fn timers_of_all_hosts_share_their_bounds() {
+    // Each was sampled at a rate of one half.
+    let timer = |hostname, values: &[f64]| {
+        let mut sketch = DDSketch::new(sketches_ddsketch::Config::defaults());
+        values.iter().for_each(|value| sketch.add_with_count(*value, 2));
+        let (count, sum) = (Some(2.0 * values.len() as f64), Some(values.iter().sum()));
+        let (samples, sketch) = (Some(values.len() as i64), Some(sketch.to_java_bytes()));
+        Row { count, sum, samples, sketch, ..window("wait", "timer", hostname, 1_010) }
+    };
+    with_metrics(&[timer("a", &[250.0]), timer("b", &[42.0, 42.0, 3_100.0])], |source| {
+        let at_end = |texts: &[&str]| -> Vec<(String, f64)> {
+            let found = select(source, texts, (1_010_000, 1_010_000), None);
+            found.into_iter().map(|(labels, samples)| (labels.replace('"', ""), samples[0].1)).collect()
+        };
+        let expected = |name: &str, series: &[(&str, f64)]| -> Vec<(String, f64)> {
+            series.iter().map(|(labels, value)| (format!("{name}{{instance={labels}}}"), *value)).collect()
+        };
+        let buckets = at_end(&["__name__=wait_bucket"]);
+        let bounds = ["+Inf", "0.044", "0.04", "0.24", "0.25", "3", "3.3"];
+        for (host, counts) in [("a", [2, 0, 0, 0, 2, 2, 2]), ("b", [6, 4, 0, 4, 4, 4, 6])] {
+            for (bound, count) in bounds.into_iter().zip(counts) {
+                let bucket = (format!("wait_bucket{{instance={host}, le={bound}}}"), f64::from(count));
+                assert!(buckets.contains(&bucket), "{bucket:?} in {buckets:?}");
+            }
+        }
+        assert_eq!(buckets.len(), 2 * bounds.len());
+        let named = [("a, le=0.123", 0.0), ("b, le=0.123", 4.0)];
+        assert_eq!(at_end(&["__name__=wait_bucket", "le=0.123"]), expected("wait_bucket", &named));
+        assert_eq!(at_end(&["__name__=wait_count"]), expected("wait_count", &[("a", 2.0), ("b", 6.0)]));
+        assert_eq!(at_end(&["__name__=wait_sum"]), expected("wait_sum", &[("a", 0.5), ("b", 6.368)]));
+        assert_eq!(
+            at_end(&["__name__=wait", "quantile=0.5", "instance=a"]),
+            expected("wait", &[("a, quantile=0.5", 0.25)])
+        );
+        let all = Selection { matchers: &[], start: 0, end: i64::MAX, function: None };
+        let names: BTreeSet<_> = source.label_values(NAME, &all).unwrap().into_iter().collect();
+        assert_eq!(Vec::from_iter(names), ["wait", "wait_bucket", "wait_count", "wait_sum"]);
+    });
+}
+
+/// The values of an expression's only series, as a worker evaluates it.
+fn values(source: &Source, expression: &str, timing: Timing) -> Result<Vec<f64>, Error> {
+    let (parsed, limits) = (crate::syntax::parse(expression, timing)?, Limits::new(source.deadline, 64 << 20));
+    let evaluate = || crate::eval::evaluate(&parsed, timing, LOOKBACK, source, &limits);
+    let first = evaluate();
+    let mut series = if source.needs_another_evaluation() { evaluate() } else { first }?.series;
+    assert_eq!(series.len(), 1, "{expression}");
+    Ok(series.remove(0).values)
+}
+
+fn timer<'a>(name: &'a str, values: &[(f64, u64)]) -> Row<'a> {
+    let mut sketch = DDSketch::new(sketches_ddsketch::Config::defaults());
+    values.iter().for_each(|(value, count)| sketch.add_with_count(*value, *count));
+    Row {
+        count: Some(sketch.count() as f64),
+        sketch: Some(sketch.to_java_bytes()),
+        ..window(name, "timer", "h", 1_010)
+    }
+}
+
+#[test]
+fn buckets_of_different_selectors_can_be_added() {
+    with_metrics(&[timer("a", &[(10.0, 50)]), timer("b", &[(10.0, 10), (1_000.0, 40)])], |source| {
+        let expression = "histogram_quantile(0.9, increase(a_bucket[1m]) + increase(b_bucket[1m]))";
+        let quantile = values(source, expression, Timing::instant(1_010_000).unwrap()).unwrap()[0];
+        assert!((0.9..=1.0).contains(&quantile), "{quantile}");
+    });
+}
+
+#[test]
+fn patterns_name_bounds_as_well() {
+    with_metrics(&[timer("a", &[(10.0, 50), (700.0, 5)])], |source| {
+        for (pattern, expected) in [("0.5", 50.0), ("0.123|none", 50.0), (r"1(\.0)?", 55.0), (r"1\.0", 55.0)] {
+            let expression = format!("increase(a_bucket{{le=~`{pattern}`}}[1m])");
+            assert_eq!(values(source, &expression, Timing::instant(1_010_000).unwrap()).unwrap(), [expected]);
+        }
+    });
+}
+
+#[test]
+fn steady_counter_has_a_steady_rate_whatever_its_windows() {
+    let point = |start: i64, end: i64| Row {
+        start: start * 1_000_000,
+        count: Some((end - start) as f64),
+        ..window("sent", "counter", "h", end)
+    };
+    // The first point of a counter that has been running for a hundred days, and then one every minute.
+    let (first, minutes) = (8_640_000, (0..10).map(|minute| 8_640_000 + 60 * minute));
+    let rows: Vec<_> = [point(0, first)].into_iter().chain(minutes.map(|start| point(start, start + 60))).collect();
+    with_metrics(&rows, |source| {
+        let timing = Timing::range(first * 1_000, (first + 600) * 1_000, 15_000).unwrap();
+        for range in ["1m", "75s", "5m"] {
+            assert_eq!(values(source, &format!("rate(sent[{range}])"), timing).unwrap(), [1.0; 41], "{range}");
+        }
+    });
+    with_metrics(&[Row { count: Some(6.0), ..window("rare", "counter", "h", 1_000) }], |source| {
+        let timing = Timing::range(1_000_000, 1_500_000, 500_000).unwrap();
+        assert_eq!(values(source, "rate(rare[10m])", timing).unwrap(), [0.01; 2]);
+    });
+}
+
+#[test]
+fn metrics_of_two_kinds_with_one_name_are_an_error() {
+    let gauge = Row { value: Some(9.0), ..window("same", "gauge", "h", 1_010) };
+    with_metrics(&[Row { count: Some(1.0), ..window("same", "counter", "h", 1_010) }, gauge], |source| {
+        for expression in ["sum(same)", "sum(rate(same[1m]))"] {
+            let error = values(source, expression, Timing::instant(1_010_000).unwrap()).unwrap_err();
+            assert!(error.message.starts_with("two series have the labels same"), "{error}");
+        }
+    });
+}
+
+#[test]
+fn otlp_series_are_found_under_their_translated_names() {
+    let tags = [("service.name", "cart"), ("unit", "By")].map(|(key, value)| (key.to_owned(), value.to_owned()));
+    with_metrics(&[Row { count: Some(9.0), tags: &tags, ..window("net.io.total", "counter", "", 1_010) }], |source| {
+        for matcher in ["__name__=net_io_bytes_total", "__name__~net_io_b.*", "__name__~.*_total", "job=cart"] {
+            let found = select(source, &[matcher], (1_010_000, 1_010_000), Some("increase"));
+            assert_eq!(found[r#"net_io_bytes_total{job="cart"}"#], [(1_010_000, 9.0)], "{matcher}");
+        }
+    });
+}

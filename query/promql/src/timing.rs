@@ -1,0 +1,89 @@
+//! The times at which an expression is evaluated.
+use metlog_engine::{Error, ErrorKind};
+use serde::{Deserialize, Serialize};
+
+/// Maximum steps after the first in a range query, as in Prometheus.
+const STEPS_MAX: i64 = 11_000;
+
+/// Maximum distance of a time from 1970, in milliseconds: about 30,000 years, so that no sum of times overflows.
+pub(crate) const TIME_MAX: i64 = 1_000_000_000_000_000;
+
+/// Evenly spaced times, in milliseconds since 1970 UTC.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Timing {
+    pub(crate) start: i64,
+    /// As requested; the last step may be earlier.
+    pub(crate) end: i64,
+    /// 0 for an instant query.
+    pub(crate) step: i64,
+}
+
+impl Timing {
+    /// One time.
+    ///
+    /// # Errors
+    /// If it is out of range.
+    pub fn instant(at: i64) -> Result<Timing, Error> {
+        Ok(Timing { step: 0, ..Timing::range(at, at, 1)? })
+    }
+
+    /// From `start` up to and including `end`.
+    ///
+    /// # Errors
+    /// If these make no steps, or too many.
+    pub fn range(start: i64, end: i64, step: i64) -> Result<Timing, Error> {
+        let problem = if [start, end, step].iter().any(|time| !(-TIME_MAX..=TIME_MAX).contains(time)) {
+            "the time is out of range"
+        } else if end < start {
+            "the end must not be before the start"
+        } else if step <= 0 {
+            "the step must be at least a millisecond"
+        } else if (end - start) / step > STEPS_MAX {
+            "a series would have more than 11,000 points: choose a longer step"
+        } else {
+            return Ok(Timing { start, end, step });
+        };
+        Err(Error::new(ErrorKind::Request, problem))
+    }
+
+    pub(crate) fn is_instant(self) -> bool {
+        self.step == 0
+    }
+
+    /// The number of times.
+    pub(crate) fn count(self) -> usize {
+        if self.is_instant() { 1 } else { ((self.end - self.start) / self.step) as usize + 1 }
+    }
+
+    /// One of the times, counted from 0.
+    pub(crate) fn at(self, index: usize) -> i64 {
+        self.start + index as i64 * self.step
+    }
+
+    pub(crate) fn last(self) -> i64 {
+        self.at(self.count() - 1)
+    }
+}
+
+pub(crate) fn seconds(milliseconds: i64) -> f64 {
+    milliseconds as f64 / 1e3
+}
+
+/// The milliseconds of a duration such as `1h30m`: whole numbers with units, the longest first.
+pub fn duration(text: &str) -> Option<i64> {
+    const DAY: i64 = 86_400_000;
+    let mut units =
+        [("y", 365 * DAY), ("w", 7 * DAY), ("d", DAY), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)]
+            .into_iter();
+    let (mut rest, mut sum) = (text, 0_i64);
+    loop {
+        let (count, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
+        let (unit, after) = after.split_at(after.find(|c: char| c.is_ascii_digit()).unwrap_or(after.len()));
+        let (_, length) = units.find(|(name, _)| *name == unit)?;
+        sum = sum.checked_add(count.parse::<i64>().ok()?.checked_mul(length)?)?;
+        rest = after;
+        if rest.is_empty() {
+            return Some(sum);
+        }
+    }
+}

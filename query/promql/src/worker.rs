@@ -1,0 +1,22 @@
+//! The entry point in a query worker.
+use crate::respond::respond;
+use crate::source::Source;
+use arrow::array::RecordBatch;
+use metlog_engine::{Engine, Error, ErrorKind, Task};
+
+/// The [`metlog_engine::Evaluator`] for PromQL. It blocks, and needs a runtime that other threads drive.
+///
+/// # Errors
+/// Any kind. Partial data is an error.
+pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
+    let request =
+        serde_json::from_str(&task.request).map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))?;
+    let config = engine.config().clone();
+    let source = Source::new(engine, task.permissions, task.deadline);
+    let response = respond(&request, &source, &config, task.deadline);
+    if !source.needs_another_evaluation() {
+        return response;
+    }
+    drop(response);
+    respond(&request, &source, &config, task.deadline)
+}

@@ -1,0 +1,139 @@
+//! The two terms that search several columns at once: `text`, which ignores case and includes a row's exception, and
+//! `any_field`, which finds a value under whichever key.
+use super::column::{self, Column, ColumnType};
+use super::text::term;
+use arrow::array::{Array, AsArray, BooleanArray, RecordBatch, StringArray};
+use arrow::buffer::BooleanBuffer;
+use arrow::error::ArrowError;
+use metlog_catalog::search::fields::exception_texts;
+use metlog_model::sql;
+use metlog_model::table::Table;
+use regex::Regex;
+
+pub(super) const TEXT: &str = "text";
+pub(super) const ANY_FIELD: &str = "any_field";
+
+/// The columns that `text` searches, in the tables that have them: as they are, and for exceptions.
+const TEXTS: [&str; 3] = ["payload", "name", "status_message"];
+const EXCEPTIONS: [&str; 2] = ["fields", "events"];
+
+/// One of these terms.
+#[derive(Debug, Clone)]
+pub(super) struct Anywhere {
+    /// As it was written.
+    value: String,
+    kind: Kind,
+    /// At least one.
+    sources: Vec<Source>,
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum Kind {
+    /// `text=value`, with an expression that finds the value.
+    Contains(Regex),
+    /// `text~value`, with `(?i)` before the value.
+    Matches(Regex),
+    /// `any_field=value`.
+    Field,
+}
+
+/// What is searched in a column. None of these is ever null.
+#[derive(Debug, Clone)]
+enum Source {
+    Text(String),
+    Exceptions(String),
+    Values(String),
+}
+
+impl Anywhere {
+    /// `None` if the table has nothing to search.
+    pub(super) fn new(table: Table, kind: Kind, value: &str) -> Option<Anywhere> {
+        let sources: Vec<Source> = if let Kind::Field = kind {
+            column::maps(table).into_iter().filter(|map| is_required(table, map)).map(Source::Values).collect()
+        } else {
+            let is_text = |column: &Column| column.kind == ColumnType::Text && !column.is_nullable;
+            let texts = TEXTS.into_iter().filter_map(|name| column::find(table, name)).filter(is_text);
+            let exceptions = EXCEPTIONS.into_iter().filter(|name| is_required(table, name));
+            let exceptions = exceptions.map(|name| Source::Exceptions(name.to_owned()));
+            texts.map(|column| Source::Text(column.name)).chain(exceptions).collect()
+        };
+        (!sources.is_empty()).then(|| Anywhere { value: value.to_owned(), kind, sources })
+    }
+
+    /// What it searches a column's text for.
+    pub(super) fn pattern(&self, column: &str) -> Option<&Regex> {
+        let (Kind::Contains(pattern) | Kind::Matches(pattern)) = &self.kind else { return None };
+        self.sources.iter().any(|source| matches!(source, Source::Text(name) if name == column)).then_some(pattern)
+    }
+
+    /// The term in the filter language.
+    pub(super) fn written(&self) -> String {
+        match self.kind {
+            Kind::Contains(_) => term(TEXT, "=", &self.value),
+            Kind::Matches(_) => term(TEXT, "~", &self.value),
+            Kind::Field => term(ANY_FIELD, "=", &self.value),
+        }
+    }
+
+    /// The term or its negation, in the forms that scans look up in the search index.
+    pub(super) fn sql(&self, is_wanted: bool) -> String {
+        let (not, operator, with) = if is_wanted { ("", "~", " or ") } else { ("not ", "!~", " and ") };
+        let of_source = |source: &Source| {
+            let searched = match source {
+                Source::Text(name) => name.clone(),
+                Source::Exceptions(name) => format!("exception_text({name})"),
+                Source::Values(name) => format!("map_values({name})"),
+            };
+            match &self.kind {
+                Kind::Contains(_) => {
+                    let literal = self.value.replace('\\', r"\\").replace('%', r"\%").replace('_', r"\_");
+                    format!("{searched} {not}ilike {}", sql::string(&format!("%{literal}%")))
+                }
+                Kind::Matches(pattern) => format!("{searched} {operator} {}", sql::string(pattern.as_str())),
+                Kind::Field => format!("{not}array_has({searched}, {})", sql::string(&self.value)),
+            }
+        };
+        self.sources.iter().map(of_source).collect::<Vec<_>>().join(with)
+    }
+
+    /// True or false for each row, never null.
+    pub(super) fn select(&self, batch: &RecordBatch) -> Result<BooleanArray, ArrowError> {
+        let mut found = BooleanBuffer::new_unset(batch.num_rows());
+        for source in &self.sources {
+            let (Source::Text(name) | Source::Exceptions(name) | Source::Values(name)) = source;
+            let own = batch.column_by_name(name).and_then(|column| self.select_in(source, column));
+            let missing = || ArrowError::SchemaError(format!("these rows have no column `{name}` to search"));
+            found = &found | &own.ok_or_else(missing)?;
+        }
+        Ok(BooleanArray::new(found, None))
+    }
+
+    fn select_in(&self, source: &Source, column: &dyn Array) -> Option<BooleanBuffer> {
+        let passes = |text: Option<&str>| match &self.kind {
+            Kind::Contains(pattern) | Kind::Matches(pattern) => text.is_some_and(|text| pattern.is_match(text)),
+            Kind::Field => text == Some(self.value.as_str()),
+        };
+        let of_texts = |texts: &StringArray| texts.iter().map(passes).collect::<BooleanBuffer>();
+        Some(match source {
+            Source::Text(_) => of_texts(column.as_string_opt()?),
+            Source::Exceptions(_) => of_texts(&exception_texts(column)?),
+            Source::Values(_) => {
+                let maps = column.as_map_opt()?;
+                let values = of_texts(maps.values().as_string_opt()?);
+                maps.value_offsets()
+                    .windows(2)
+                    .map(|ends| (ends[0]..ends[1]).any(|at| values.value(at as usize)))
+                    .collect()
+            }
+        })
+    }
+}
+
+/// False for a character that matches only itself when case is ignored, as those of Chinese do.
+pub fn has_case(letter: char) -> bool {
+    letter.to_lowercase().ne([letter]) || letter.to_uppercase().ne([letter])
+}
+
+fn is_required(table: Table, name: &str) -> bool {
+    table.schema().field_with_name(name).is_ok_and(|field| !field.is_nullable())
+}

@@ -1,0 +1,123 @@
+//! The columns that a filter can name, derived from the table's definition.
+use crate::error::nearest;
+use arrow::datatypes::{DataType, Field};
+use metlog_model::table::Table;
+
+/// Not a stored column: the pattern of a message's payload.
+pub(super) const PATTERN: &str = "pattern";
+
+/// Not a stored column of messages and metrics: see [`crate::service`].
+pub(super) const SERVICE: &str = "service";
+/// Not a stored column: see [`crate::exception`].
+pub(super) const EXCEPTION: &str = "exception";
+
+/// Where a value is found in a row.
+#[derive(Debug, Clone)]
+pub(super) struct Column {
+    pub(super) name: String,
+    /// The key, for a map.
+    pub(super) key: Option<String>,
+    pub(super) kind: ColumnType,
+    /// True if a row may have no value.
+    pub(super) is_nullable: bool,
+    /// True for the [`EXCEPTION`] and [`SERVICE`] of a message, which are text, and the list of a series' services.
+    pub(super) is_derived: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ColumnType {
+    Text,
+    Whole,
+    Number,
+    Time,
+    Truth,
+    /// A list of strings.
+    List,
+    /// A map from strings to strings.
+    Map,
+}
+
+impl ColumnType {
+    /// Its name for use in a sentence.
+    pub(super) fn noun(self) -> &'static str {
+        match self {
+            ColumnType::Text | ColumnType::Map => "text",
+            ColumnType::Whole => "an integer",
+            ColumnType::Number => "a number",
+            ColumnType::Time => "a time",
+            ColumnType::Truth => "true or false",
+            ColumnType::List => "a list of strings",
+        }
+    }
+
+    fn of(r#type: &DataType) -> Option<ColumnType> {
+        let is_text = |field: &Field| *field.data_type() == DataType::Utf8;
+        match r#type {
+            DataType::Utf8 => Some(ColumnType::Text),
+            DataType::Int8 | DataType::Int16 | DataType::Int32 | DataType::Int64 => Some(ColumnType::Whole),
+            DataType::Float32 | DataType::Float64 => Some(ColumnType::Number),
+            DataType::Timestamp(..) => Some(ColumnType::Time),
+            DataType::Boolean => Some(ColumnType::Truth),
+            DataType::List(item) if is_text(item) => Some(ColumnType::List),
+            DataType::Map(entries, _) => match entries.data_type() {
+                DataType::Struct(parts) if parts.iter().all(|part| is_text(part)) => Some(ColumnType::Map),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+}
+
+/// Finds a column by name; a list also by its singular. A map is returned without a key.
+pub(super) fn find(table: Table, name: &str) -> Option<Column> {
+    if name == PATTERN {
+        return find(table, "payload").map(|payload| Column { name: PATTERN.to_owned(), ..payload });
+    }
+    if matches!((table, name), (Table::Messages, SERVICE | EXCEPTION) | (Table::Metrics, SERVICE)) {
+        let kind = if table == Table::Messages { ColumnType::Text } else { ColumnType::List };
+        return Some(Column { name: name.to_owned(), key: None, kind, is_nullable: false, is_derived: true });
+    }
+    let schema = table.schema();
+    let plural = format!("{name}s");
+    let field = schema.field_with_name(name).ok().or_else(|| {
+        let list = schema.field_with_name(&plural).ok()?;
+        (ColumnType::of(list.data_type()) == Some(ColumnType::List)).then_some(list)
+    })?;
+    let kind = ColumnType::of(field.data_type())?;
+    let is_nullable = field.is_nullable() || kind == ColumnType::Map;
+    Some(Column { name: field.name().clone(), key: None, kind, is_nullable, is_derived: false })
+}
+
+/// The names of the maps of texts.
+pub(super) fn maps(table: Table) -> Vec<String> {
+    let schema = table.schema();
+    let maps = schema.fields().iter().filter(|field| ColumnType::of(field.data_type()) == Some(ColumnType::Map));
+    maps.map(|field| field.name().clone()).collect()
+}
+
+/// The column searched by bare words.
+pub(super) fn searched(table: Table) -> Option<Column> {
+    ["payload", "name"].into_iter().filter_map(|name| find(table, name)).find(|column| column.kind == ColumnType::Text)
+}
+
+/// Every column as it is written in a filter: `type`, `token`, `fields.<key>`.
+pub(super) fn names(table: Table) -> Vec<String> {
+    let schema = table.schema();
+    let name = |field: &Field| match ColumnType::of(field.data_type())? {
+        ColumnType::Map => Some(format!("{}.<key>", field.name())),
+        ColumnType::List => Some(field.name().strip_suffix('s').unwrap_or(field.name()).to_owned()),
+        _ => Some(field.name().clone()),
+    };
+    let pattern = find(table, PATTERN).map(|column| column.name);
+    let derived = [SERVICE, EXCEPTION].into_iter().filter_map(|name| find(table, name));
+    let derived = derived.filter(|column| column.is_derived).map(|column| column.name);
+    schema.fields().iter().filter_map(|field| name(field)).chain(pattern).chain(derived).collect()
+}
+
+/// The column that was probably meant by a name; a map without its key.
+pub(super) fn nearest(table: Table, name: &str) -> Option<String> {
+    let names = names(table);
+    let names: Vec<&str> = names.iter().map(|name| name.trim_end_matches(".<key>")).collect();
+    let elsewhere = nearest::called_elsewhere(name).filter(|ours| names.contains(ours));
+    elsewhere.or_else(|| nearest::nearest(name, names.into_iter())).map(str::to_owned)
+}

@@ -1,0 +1,124 @@
+//! A filter as an SQL `where` condition, with every value as a literal.
+//!
+//! In SQL, a comparison with a missing value is neither true nor false, and the same goes for its negation. Here it is
+//! false, and its negation true. So negations are pushed down to the terms, where `is null` is added if a value may be
+//! missing.
+use super::column::{Column, ColumnType, EXCEPTION, PATTERN, SERVICE};
+use super::expression::{Expression, Literal, Test};
+use metlog_model::sql;
+use metlog_model::time::rfc3339;
+
+/// Longer chains are split in halves: a chain in SQL is as deep as it is long.
+const CHAIN_MAX: usize = 8;
+
+pub(super) fn condition(expression: &Expression) -> String {
+    stated(expression, true)
+}
+
+fn stated(expression: &Expression, is_wanted: bool) -> String {
+    match expression {
+        Expression::Not(inner) => stated(inner, !is_wanted),
+        Expression::Is(column, test)
+            if column.is_derived && column.name == SERVICE && column.kind == ColumnType::Text =>
+        {
+            of_service(column, test, is_wanted)
+        }
+        Expression::Is(column, test) if is_wanted => term(column, test),
+        Expression::Is(column, test) => negated(column, test),
+        Expression::Anywhere(search) => search.sql(is_wanted),
+        Expression::And(parts) => joined(parts, is_wanted, if is_wanted { " and " } else { " or " }),
+        Expression::Or(parts) => joined(parts, is_wanted, if is_wanted { " or " } else { " and " }),
+    }
+}
+
+/// A test of a message's service, as one of the field and one of the logger. The search index and the dictionaries
+/// answer each of those, but not a test of both together.
+fn of_service(column: &Column, test: &Test, is_wanted: bool) -> String {
+    let field = format!("coalesce(fields[{}], '')", sql::string(crate::service::FIELD));
+    let [of_field, of_logger] = [field.as_str(), "service_of(logger, '')"].map(|value| {
+        let value = Column { name: value.to_owned(), is_derived: false, ..column.clone() };
+        if is_wanted { term(&value, test) } else { negated(&value, test) }
+    });
+    format!("(({field} != '' and {of_field}) or ({field} = '' and {of_logger}))")
+}
+
+fn joined(parts: &[Expression], is_wanted: bool, with: &str) -> String {
+    let in_parentheses = |text: String| format!("({text})");
+    if let [one] = parts {
+        return stated(one, is_wanted);
+    }
+    if parts.len() > CHAIN_MAX {
+        let (left, right) = parts.split_at(parts.len() / 2);
+        return [left, right].map(|half| in_parentheses(joined(half, is_wanted, with))).join(with);
+    }
+    let part = |part: &Expression| match part {
+        Expression::Is(..) => stated(part, is_wanted),
+        Expression::Not(inner) if matches!(**inner, Expression::Is(..)) => stated(part, is_wanted),
+        _ => in_parentheses(stated(part, is_wanted)),
+    };
+    parts.iter().map(part).collect::<Vec<_>>().join(with)
+}
+
+fn term(column: &Column, test: &Test) -> String {
+    let value = value(column);
+    match test {
+        Test::Equal(literal) if column.kind == ColumnType::List => format!("array_has({value}, {})", written(literal)),
+        Test::Equal(literal) => format!("{value} = {}", written(literal)),
+        Test::Order(order, literal) => format!("{} {} {}", number(column), order.sign(), written(literal)),
+        Test::Matches(pattern) if column.kind == ColumnType::List => {
+            format!("array_regexp_like({value}, {})", sql::string(pattern.as_str()))
+        }
+        Test::Matches(pattern) => format!("{value} ~ {}", sql::string(pattern.as_str())),
+        Test::Contains(part) => format!("contains({value}, {})", sql::string(part)),
+    }
+}
+
+fn negated(column: &Column, test: &Test) -> String {
+    let value = value(column);
+    let or_null = |tested: &str, text: String| match column.is_nullable || column.key.is_some() {
+        true => format!("({tested} is null or {text})"),
+        false => text,
+    };
+    match test {
+        Test::Equal(_) | Test::Matches(_) if column.kind == ColumnType::List => {
+            or_null(&value, format!("not {}", term(column, test)))
+        }
+        Test::Contains(_) => or_null(&value, format!("not {}", term(column, test))),
+        Test::Equal(literal) => or_null(&value, format!("{value} != {}", written(literal))),
+        Test::Matches(pattern) => or_null(&value, format!("{value} !~ {}", sql::string(pattern.as_str()))),
+        Test::Order(order, literal) => {
+            let number = number(column);
+            let opposite = format!("{number} {} {}", order.negated().sign(), written(literal));
+            or_null(&number, opposite)
+        }
+    }
+}
+
+fn value(column: &Column) -> String {
+    match &column.key {
+        Some(key) => format!("{}[{}]", column.name, sql::string(key)),
+        None if column.name == EXCEPTION => "exception_of(payload, fields)".to_owned(),
+        None if column.is_derived => "services_of(name, tags)".to_owned(),
+        None if column.name == PATTERN => "log_pattern(payload)".to_owned(),
+        None => column.name.clone(),
+    }
+}
+
+/// The value for an ordering comparison: map values become numbers, or null.
+fn number(column: &Column) -> String {
+    match column.kind {
+        ColumnType::Map => format!("try_cast({} as double)", value(column)),
+        _ => value(column),
+    }
+}
+
+fn written(literal: &Literal) -> String {
+    match literal {
+        Literal::Text(value) => sql::string(value),
+        Literal::Whole(number) => number.to_string(),
+        // Includes a decimal point or exponent, so that it is not an integer.
+        Literal::Number(number) => format!("{number:?}"),
+        Literal::Time(time) => sql::string(&rfc3339(*time)),
+        Literal::Truth(truth) => truth.to_string(),
+    }
+}

@@ -1,0 +1,49 @@
+//! Recognises Loki's LogQL, and translates its selectors and filters.
+use super::write_out;
+use crate::filter::anywhere::TEXT;
+use crate::filter::text::{quoted, term};
+use metlog_model::table::Table;
+use regex::Regex;
+use std::sync::LazyLock;
+
+/// A selector at the start or in a function's call, or a line filter outside quotes.
+static SIGN: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(r#"^([^"]*\()?\s*\{\s*\w+\s*(=~?|![=~])\s*["`]|^([^"]*\s)?\|[=~]\s*["`]"#).ok());
+
+/// The next step: a condition on a label or on the line, or else something that selects nothing.
+static STEP: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    let condition = r#"(?:\|?\s*(\w+)\s*)?(\|[=~]|=~?|![=~]|[<>]=?)\s*("(?:[^"\\]|\\.)*"|`[^`]*`|[0-9.]+)"#;
+    Regex::new(&format!(r"^\s*(?:{condition}|[{{}},]|\|\s*(?:json|logfmt)\b)")).ok()
+});
+
+pub(super) fn is_used_in(text: &str) -> bool {
+    SIGN.as_ref().is_some_and(|sign| sign.is_match(text))
+}
+
+/// `None` if the query does more than select rows.
+pub(super) fn translate(table: Table, query: &str) -> Option<String> {
+    let (mut rest, mut terms) = (query.trim_end(), Vec::new());
+    while !rest.is_empty() {
+        let step = STEP.as_ref()?.captures(rest)?;
+        rest = &rest[step[0].len()..];
+        let (Some(operator), Some(value)) = (step.get(2), step.get(3)) else { continue };
+        let value = match value.as_str().starts_with('"') {
+            true => serde_json::from_str(value.as_str()).ok()?,
+            false => value.as_str().trim_matches('`').to_owned(),
+        };
+        let name = step.get(1).map(|name| match name.as_str() {
+            "job" | "service_name" => "service",
+            "detected_level" => "level",
+            other => other,
+        });
+        terms.push(match (name, operator.as_str()) {
+            (None, operator) => term(TEXT, operator.trim_start_matches('|'), &value),
+            // A label's expression must match all of its value.
+            (Some(name), operator @ ("=~" | "!~")) => {
+                term(name, operator.trim_start_matches('='), &format!("^({value})$"))
+            }
+            (Some(name), operator) => format!("{name}{operator}{}", quoted(&value)),
+        });
+    }
+    Some(write_out(table, &terms.join(" ")))
+}

@@ -1,0 +1,193 @@
+//! What people type into a search box, written out as a filter: `-Pool user:u3` becomes
+//! `not text=Pool fields.user=u3`.
+//!
+//! Much of that already means something else as a filter, which saved filters, URLs and API calls rely on. So only a
+//! box calls [`write_out`], and it shows the result. [`hint`] and [`alternatives`] suggest other filters.
+//!
+//! **Invariant.** Writing out a filter that is already written out changes nothing.
+mod loki;
+mod suggest;
+mod terms;
+#[cfg(test)]
+mod tests;
+
+pub use suggest::{Alternative, Difference, Hint, alternatives, hint, pasted_id};
+
+use super::FILTER_BYTES_MAX;
+use super::anywhere::{ANY_FIELD, TEXT};
+use super::column::{self, ColumnType};
+use super::parse::resolved;
+use super::text::term;
+use crate::error::nearest::called_elsewhere;
+use crate::filter::has_case;
+use metlog_catalog::search::fields::is_id;
+use metlog_model::table::Table;
+use metlog_model::wire::Severity;
+use terms::{Comparison, Term, Value, rewrite};
+
+/// The hexadecimal digits of a trace's ID, of a span's, and of the start of a trace's ID as the web UI lists it.
+const TRACE_DIGITS: usize = 32;
+const SPAN_DIGITS: usize = 16;
+const LISTED_DIGITS: usize = 8;
+
+/// The filter that a box makes of typed text. What it does not understand stays as it is, for the parser to explain.
+pub fn write_out(table: Table, typed: &str) -> String {
+    if typed.len() > FILTER_BYTES_MAX || loki::is_used_in(typed) {
+        return typed.to_owned();
+    }
+    // How a service's page names a group of errors.
+    if let [name, "at", place] = Vec::from_iter(typed.split_whitespace())[..]
+        && name.chars().all(|c| c.is_alphanumeric() || "._$".contains(c))
+        && terms::is_place(place)
+        && table == Table::Messages
+    {
+        return term(column::EXCEPTION, "~", &regex::escape(&format!("{name} at {place}")));
+    }
+    rewrite(table, typed, |term| match term {
+        Term::Text(value) => Some(search(table, value)),
+        Term::Comparison(comparison) => compare(table, comparison),
+    })
+}
+
+/// Terms of which one must match.
+fn either(mut terms: Vec<String>) -> String {
+    terms.dedup();
+    if terms.len() == 1 { terms.concat() } else { format!("({})", terms.join(" or ")) }
+}
+
+fn is_hexadecimal(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
+}
+
+/// The trace's ID in a W3C `traceparent`, or else the text.
+fn without_parent(text: &str) -> &str {
+    match text.split('-').collect::<Vec<_>>().as_slice() {
+        ["00", trace, span, _] if (trace.len(), span.len()) == (TRACE_DIGITS, SPAN_DIGITS) && is_hexadecimal(text) => {
+            trace
+        }
+        _ => text,
+    }
+}
+
+/// A word, a phrase or an ID.
+fn search(table: Table, value: &Value) -> String {
+    let text = value.text();
+    // Python's tracebacks write it as `"cart.py", line 17`.
+    if table == Table::Messages && terms::is_place(&text) {
+        return either(vec![words(value), term(column::EXCEPTION, "~", &format!("{}$", regex::escape(&text)))]);
+    }
+    if value.has_outer_wildcard() || !is_id(&text) {
+        return words(value);
+    }
+    let id = without_parent(&text);
+    // metlog and most other programs store hexadecimal digits in lower case.
+    let stored = if is_hexadecimal(id) { id.to_ascii_lowercase() } else { id.to_owned() };
+    let mut terms = vec![term(TEXT, "=", id), term(ANY_FIELD, "=", id), term(ANY_FIELD, "=", &stored)];
+    if table == Table::Spans && is_hexadecimal(id) {
+        match (id.len(), id.contains('-')) {
+            // Only by itself is this looked up in the index of traces.
+            (TRACE_DIGITS, false) => return term("trace_id", "=", &stored),
+            (SPAN_DIGITS, false) => {
+                terms.extend([
+                    term("span_id", "=", &stored),
+                    term("trace_id", "=", &format!("{stored:0>TRACE_DIGITS$}")),
+                ]);
+            }
+            (LISTED_DIGITS, false) => terms.push(format!("trace_id~\"^(0{{{SPAN_DIGITS}}})?{stored}\"")),
+            // Names are not in the search index, and a UUID is rarely one.
+            (TRACE_DIGITS.., true) => drop(terms.remove(0)),
+            _ => (),
+        }
+    }
+    either(terms)
+}
+
+/// A search in `text`, where `pool*` is the start of a word.
+fn words(value: &Value) -> String {
+    let (has_leading, text, has_trailing) = value.between_wildcards();
+    let starts_word = text.starts_with(|c: char| c.is_ascii_digit() || (c.is_alphabetic() && has_case(c)));
+    match has_trailing && !has_leading && starts_word {
+        true => term(TEXT, "~", &format!(r"\b{}", regex::escape(&text))),
+        false => term(TEXT, "=", &text),
+    }
+}
+
+/// `None` if it is a filter as it is.
+fn compare(table: Table, comparison: &Comparison) -> Option<String> {
+    let Comparison { name, operator, value, is_respelled } = comparison;
+    let is_plain = !is_respelled && !comparison.has_wildcard();
+    let ours = called_elsewhere(name).filter(|ours| resolved(table, ours).is_some());
+    let is_code = value.text().len() == 3 && value.text().parse::<u16>().is_ok();
+    if table == Table::Spans && name == "status" && is_code && *operator != "!=" {
+        let keys = ["attributes.http.response.status_code", "attributes.http.status_code"];
+        return Some(either(keys.map(|key| comparison.of(key)).into()));
+    }
+    // A span's exceptions are part of its text.
+    let is_message = (table == Table::Spans && name == column::EXCEPTION)
+        || name == TEXT
+        || ours == Some("payload")
+        || (name == "payload" && *is_respelled);
+    if is_plain && (resolved(table, name).is_some() || name == TEXT || name == ANY_FIELD) {
+        return None;
+    }
+    Some(match (resolved(table, name), ours) {
+        _ if is_message && *operator == "=" => words(value),
+        _ if is_message && *operator == "!=" => format!("not {}", words(value)),
+        _ if is_message => term(TEXT, operator, &value.text()),
+        // Its value also has the exception's place, which nobody types.
+        (Some(_), _) if name == column::EXCEPTION && *operator == "=" && !comparison.has_wildcard() => {
+            term(name, "~", &format!("(?i){}", regex::escape(&value.text())))
+        }
+        (Some(column), _) if matches!(column.kind, ColumnType::Text | ColumnType::List | ColumnType::Map) => {
+            comparison.of(name)
+        }
+        // Where severities are called levels, the higher ones are worse.
+        (None, Some("severity")) if is_severity_name(&value.text()) => {
+            term("severity", reversed(operator), &value.text())
+        }
+        (None, Some(ours @ ("logger" | "hostname"))) => in_fields(table, comparison, Some(ours))?,
+        (None, _) if name != ANY_FIELD && !is_misspelled(table, name) => in_fields(table, comparison, None)?,
+        _ => term(name, operator, &value.text()),
+    })
+}
+
+/// True for a name that the parser rejects with a better suggestion than a field.
+fn is_misspelled(table: Table, name: &str) -> bool {
+    if let Some((base, _)) = name.split_once('.') {
+        return column::maps(table).contains(&format!("{base}s"));
+    }
+    // Short names such as `id` and `env` are near a column's by chance.
+    let is_meant = |near: String| {
+        (name.len() > 3 && strsim::osa_distance(name, &near) == 1) || (name.len() > 4 && near.starts_with(name))
+    };
+    column::find(table, name).is_some() || column::nearest(table, name).is_some_and(is_meant)
+}
+
+/// The comparison of the field with its name, or of a column that the name may also mean.
+fn in_fields(table: Table, comparison: &Comparison, column: Option<&str>) -> Option<String> {
+    // A span's own attributes and those of its resource, but not those of the library that made it.
+    let fields = column::maps(table).into_iter().take(2).map(|map| format!("{map}.{}", comparison.name));
+    let names: Vec<String> = column.map(str::to_owned).into_iter().chain(fields).collect();
+    Some(match (names.as_slice(), comparison.operator.strip_prefix('!')) {
+        ([], _) => return None,
+        ([name], _) => comparison.of(name),
+        (_, None) => either(names.iter().map(|name| comparison.of(name)).collect()),
+        (_, Some(operator)) => {
+            format!("not {}", in_fields(table, &Comparison { operator, ..comparison.clone() }, column)?)
+        }
+    })
+}
+
+fn is_severity_name(value: &str) -> bool {
+    Severity::find(value).is_some() && !value.starts_with(|c: char| c.is_ascii_digit())
+}
+
+fn reversed(operator: &str) -> &str {
+    match operator {
+        ">" => "<",
+        ">=" => "<=",
+        "<" => ">",
+        "<=" => ">=",
+        other => other,
+    }
+}

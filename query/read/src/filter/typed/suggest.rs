@@ -1,0 +1,152 @@
+//! Other filters that someone may have meant: by how theirs is written, or because it found nothing.
+use super::terms::{Comparison, Term, rewrite};
+use super::{in_fields, is_severity_name, loki, reversed, without_parent, write_out};
+use crate::filter::anywhere::{ANY_FIELD, TEXT};
+use crate::filter::expression::{Expression, Literal, Test};
+use crate::filter::has_case;
+use crate::filter::parse::{parse, resolved};
+use crate::filter::text::{self, term};
+use crate::filter::{FILTER_BYTES_MAX, Filter};
+use metlog_catalog::search::fields::is_id;
+use metlog_model::table::Table;
+use regex::Regex;
+
+/// Why a filter probably does not mean what was intended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Hint {
+    /// One or two sentences.
+    pub message: &'static str,
+    /// What to write instead.
+    pub filter: Option<String>,
+}
+
+/// A filter that may find what another did not.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Alternative {
+    /// How it differs.
+    pub difference: Difference,
+    /// Its text, which is valid.
+    pub filter: String,
+}
+
+/// How an [`Alternative`] differs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Difference {
+    /// It ignores case.
+    Case,
+    /// It is what a search box makes of the same text.
+    Typed,
+    /// It searches the text in place of fields.
+    InText,
+    /// It searches fields in place of the text or a trace's ID.
+    InField,
+}
+
+/// The text with some comparisons replaced, if any is and the result is a filter.
+fn of_comparisons(table: Table, text: &str, replace: impl Fn(&Comparison) -> Option<String>) -> Option<String> {
+    let mut is_changed = false;
+    let new = rewrite(table, text, |found| match found {
+        Term::Comparison(comparison) => replace(comparison).inspect(|_| is_changed = true),
+        Term::Text(_) => None,
+    });
+    (is_changed && Filter::parse(table, &new).is_ok()).then_some(new)
+}
+
+/// What can be said about a filter, valid or not, without running it.
+pub fn hint(table: Table, text: &str) -> Option<Hint> {
+    if text.len() > FILTER_BYTES_MAX {
+        return None;
+    }
+    if loki::is_used_in(text) {
+        let filter = loki::translate(table, text).filter(|filter| Filter::parse(table, filter).is_ok());
+        let message = "This looks like Loki's LogQL. Filters here are terms side by side, such as logger=app timeout.";
+        return Some(Hint { message, filter });
+    }
+    if Filter::parse(table, text).is_err() {
+        let is_unknown = |name: &str| resolved(table, name).is_none() && ![TEXT, ANY_FIELD].contains(&name);
+        let filter = of_comparisons(table, text, |it| is_unknown(&it.name).then(|| in_fields(table, it, None))?)?;
+        return Some(Hint { message: "If that is the name of a field, it needs a prefix.", filter: Some(filter) });
+    }
+    let filter = of_comparisons(table, text, |Comparison { name, operator, value, .. }| {
+        let is_reversed = name == "severity" && operator.starts_with('>') && is_severity_name(&value.text());
+        is_reversed.then(|| term(name, reversed(operator), &value.text()))
+    })?;
+    let message = "Severities count down: 0 is an emergency and 7 is debug. So > selects the less severe messages.";
+    Some(Hint { message, filter: Some(filter) })
+}
+
+/// Filters to try after this one found nothing.
+pub fn alternatives(table: Table, text: &str) -> Vec<Alternative> {
+    let written = write_out(table, text);
+    let in_text = |Comparison { name, operator, value, .. }: &Comparison| {
+        let value = (*operator == "=").then(|| value.text())?;
+        if name == ANY_FIELD {
+            return Some(term(TEXT, "=", &value));
+        }
+        let key = resolved(table, name)?.key?;
+        // As logfmt, JSON and `host:port` have it.
+        Some(term(TEXT, "~", &format!(r"{}\W?[=:]\W{{0,2}}{}", regex::escape(&key), regex::escape(&value))))
+    };
+    let in_field = |Comparison { name, operator, value, .. }: &Comparison| {
+        // An ID may be in a field with another name, such as `trace_id` for `traceId`.
+        let is_in_any = [TEXT, "trace_id"].contains(&name.as_str()) || (name.contains('.') && is_id(&value.text()));
+        (*operator == "=" && is_in_any).then(|| term(ANY_FIELD, "=", &value.text()))
+    };
+    // A filter that searches both has been tried already.
+    let has_both = written.contains(&format!("{TEXT}=")) && written.contains(&format!("{ANY_FIELD}="));
+    let moved = |replace: &dyn Fn(&Comparison) -> Option<String>| {
+        let of_term = |own: &Expression| parse(table, &of_comparisons(table, &text::written(own), replace)?).ok()?;
+        with_terms(table, &written, &of_term).filter(|_| !has_both)
+    };
+    let all = [
+        (Difference::Case, with_terms(table, text, &in_any_case)),
+        (Difference::Typed, (written != text).then(|| written.clone())),
+        (Difference::InText, moved(&in_text)),
+        (Difference::InField, moved(&in_field)),
+    ];
+    let all = all.into_iter().filter_map(|(difference, filter)| Some(Alternative { difference, filter: filter? }));
+    all.filter(|it| Filter::parse(table, &it.filter).is_ok()).collect()
+}
+
+/// The filter with some terms replaced, if any is. Negated terms stay, so that it excludes the same rows.
+fn with_terms(table: Table, filter: &str, replace: &dyn Fn(&Expression) -> Option<Expression>) -> Option<String> {
+    fn replaced(expression: &Expression, replace: &dyn Fn(&Expression) -> Option<Expression>) -> Expression {
+        match expression {
+            Expression::And(parts) => Expression::And(parts.iter().map(|part| replaced(part, replace)).collect()),
+            Expression::Or(parts) => Expression::Or(parts.iter().map(|part| replaced(part, replace)).collect()),
+            Expression::Not(_) => expression.clone(),
+            _ => replace(expression).unwrap_or_else(|| expression.clone()),
+        }
+    }
+    let old = parse(table, filter).ok()??;
+    Some(text::written(&replaced(&old, replace))).filter(|new| *new != text::written(&old))
+}
+
+fn in_any_case(own: &Expression) -> Option<Expression> {
+    let Expression::Is(column, test) = own else { return None };
+    let pattern = match test {
+        Test::Contains(text) => regex::escape(text),
+        Test::Equal(Literal::Text(text)) => format!("^{}$", regex::escape(text)),
+        Test::Matches(pattern) if !pattern.as_str().starts_with("(?i)") => pattern.to_string(),
+        _ => return None,
+    };
+    let regex = pattern.chars().any(has_case).then(|| Regex::new(&format!("(?i){pattern}")))?.ok()?;
+    Some(Expression::Is(column.clone(), Test::Matches(regex)))
+}
+
+/// The first ID that a filter searches for, which other tables may have.
+pub fn pasted_id(table: Table, text: &str) -> Option<String> {
+    let mut id = None;
+    rewrite(table, text, |term| {
+        let value = match term {
+            Term::Text(value) => value.text(),
+            Term::Comparison(it) if [TEXT, ANY_FIELD, "trace_id"].contains(&it.name.as_str()) => it.value.text(),
+            Term::Comparison(_) => return None,
+        };
+        id = id.take().or_else(|| is_id(&value).then(|| without_parent(&value).to_owned()));
+        None
+    });
+    id
+}

@@ -1,0 +1,194 @@
+//! Takes typed text apart into terms, and puts it together again with some of them replaced.
+use crate::filter::anywhere::{ANY_FIELD, TEXT};
+use crate::filter::parse::{OPERATORS, compared, resolved};
+use crate::filter::text::term;
+use crate::filter::words::{Letter, Piece, Word, cut_before_groups};
+use metlog_model::table::Table;
+
+/// How other languages write an operator, and ours. Longer ones come before their prefixes.
+const SPELLINGS: [(&str, &str); 8] =
+    [("==", "="), ("=~", "~"), (":>=", ">="), (":<=", "<="), (":>", ">"), (":<", "<"), (":=", "="), (":", "=")];
+
+/// A term without its negation.
+pub(super) enum Term {
+    Text(Value),
+    Comparison(Comparison),
+}
+
+/// Text in which `*` is a wildcard unless it is in quotes.
+#[derive(Clone)]
+pub(super) struct Value(Vec<Letter>);
+
+#[derive(Clone)]
+pub(super) struct Comparison {
+    pub(super) name: String,
+    pub(super) operator: &'static str,
+    pub(super) value: Value,
+    /// True if the parser would not read it as this comparison.
+    pub(super) is_respelled: bool,
+}
+
+fn text(letters: &[Letter]) -> String {
+    letters.iter().map(|letter| letter.c).collect()
+}
+
+/// The text with the quotes that are part of it, as in `raise Error("gone")` or `File "cart.py", line 17`.
+fn as_pasted(letters: &[Letter]) -> String {
+    let is_punctuation = |pair: &[Letter]| {
+        pair[0].is_quoted != pair[1].is_quoted && pair.iter().any(|it| !it.is_quoted && "()[]{},;".contains(it.c))
+    };
+    let quote = if letters.windows(2).any(is_punctuation) { "\"" } else { "" };
+    let runs = letters.chunk_by(|one, two| one.is_quoted == two.is_quoted);
+    runs.map(|run| if run[0].is_quoted { format!("{quote}{}{quote}", text(run)) } else { text(run) }).collect()
+}
+
+/// True for a line of a source file, such as `cart.py:17`.
+pub(super) fn is_place(text: &str) -> bool {
+    const ENDINGS: [&str; 12] = ["py", "js", "mjs", "cjs", "ts", "java", "kt", "go", "rs", "rb", "php", "cs"];
+    let Some((file, line)) = text.rsplit_once(':') else { return false };
+    line.parse::<u32>().is_ok() && file.rsplit_once('.').is_some_and(|(_, ending)| ENDINGS.contains(&ending))
+}
+
+fn is_wildcard(letter: &Letter) -> bool {
+    letter.c == '*' && !letter.is_quoted
+}
+
+impl Value {
+    pub(super) fn text(&self) -> String {
+        text(&self.0)
+    }
+
+    pub(super) fn has_outer_wildcard(&self) -> bool {
+        self.0.first().into_iter().chain(self.0.last()).any(is_wildcard)
+    }
+
+    /// Whether it starts with wildcards, what follows them, and whether wildcards end it.
+    pub(super) fn between_wildcards(&self) -> (bool, String, bool) {
+        let start = self.0.iter().take_while(|letter| is_wildcard(letter)).count();
+        let end = self.0.iter().rposition(|letter| !is_wildcard(letter)).map_or(start, |last| last + 1);
+        (start > 0, as_pasted(&self.0[start..end]), end < self.0.len())
+    }
+
+    /// A regular expression for the values that it stands for.
+    fn pattern(&self) -> String {
+        let parts = self.0.split(is_wildcard).filter(|part| !part.is_empty()).map(|part| regex::escape(&text(part)));
+        let (has_leading, _, has_trailing) = self.between_wildcards();
+        let inner = parts.collect::<Vec<_>>().join(".*");
+        let (start, end) =
+            (if has_leading { "" } else { "^" }, if has_trailing || inner.is_empty() { "" } else { "$" });
+        format!("{start}{inner}{end}")
+    }
+}
+
+impl Comparison {
+    pub(super) fn has_wildcard(&self) -> bool {
+        matches!(self.operator, "=" | "!=") && self.value.0.iter().any(is_wildcard)
+    }
+
+    /// The same comparison of a column of texts.
+    pub(super) fn of(&self, column: &str) -> String {
+        match self.has_wildcard() {
+            true => term(column, &self.operator.replace('=', "~"), &self.value.pattern()),
+            false => term(column, self.operator, &self.value.text()),
+        }
+    }
+
+    /// A word whose name ends at `at`.
+    fn split(letters: &[Letter], at: usize) -> Option<Comparison> {
+        let signs: String = letters[at..].iter().take_while(|it| !it.is_quoted).take(3).map(|it| it.c).collect();
+        let mut known = SPELLINGS.into_iter().chain(OPERATORS.map(|operator| (operator, operator)));
+        let (spelling, operator) = known.find(|(spelling, _)| signs.starts_with(spelling))?;
+        let value = Value(letters[at + spelling.len()..].to_vec());
+        Some(Comparison { name: text(&letters[..at]), operator, value, is_respelled: spelling != operator })
+    }
+}
+
+/// True for what may be the name of a column or a field.
+fn is_name(name: &str) -> bool {
+    name.starts_with(|c: char| c.is_ascii_alphabetic() || "_@".contains(c))
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "_@.-".contains(c))
+}
+
+/// `None` for a comparison in quotes, which stays as it is.
+fn read(table: Table, word: &Word) -> Option<Term> {
+    let is_column = |name: &String| resolved(table, name).is_some_and(|it| !(it.is_derived && word.is_quoted));
+    let known = compared(word).map(|(name, ..)| name).filter(is_column);
+    let comparison = match known {
+        Some(_) if word.is_quoted => return None,
+        Some(name) => Comparison::split(&word.letters, name.chars().count()),
+        None if word.is_quoted || (is_place(&word.text()) && !word.text().contains(['=', '~'])) => None,
+        None => {
+            let at = word.letters.iter().position(|letter| !letter.is_quoted && ":=~!<>".contains(letter.c));
+            // Not `Error:`, `https://…`, `std::vector`, `C:\logs` or `a=>b`.
+            let is_value = |value: &Value| match value.0.as_slice() {
+                [] => false,
+                [first, second, ..] if (first.c, second.c) == ('/', '/') => first.is_quoted,
+                [first, ..] => first.is_quoted || !":\\<>".contains(first.c),
+            };
+            let comparison = at.and_then(|at| Comparison::split(&word.letters, at));
+            // These two take any value, as columns do.
+            let is_ours = |it: &Comparison| !it.is_respelled && [TEXT, ANY_FIELD].contains(&it.name.as_str());
+            comparison.filter(|it| is_ours(it) || (is_name(&it.name) && is_value(&it.value)))
+        }
+    };
+    Some(comparison.map_or_else(|| Term::Text(Value(word.letters.clone())), Term::Comparison))
+}
+
+/// The rest of `-word` or `!word`, but not of `--force` or `->`.
+fn negated(word: &Word) -> Option<Word> {
+    let [sign, rest @ ..] = word.letters.as_slice() else { return None };
+    let next = rest.first().filter(|next| next.is_quoted || next.c.is_alphanumeric() || "_/*".contains(next.c))?;
+    (!word.is_quoted && "-!".contains(sign.c)).then(|| Word { letters: rest.to_vec(), is_quoted: next.is_quoted })
+}
+
+/// `severity <= 4`, with spaces around the operator, at the start of some pieces.
+fn apart(table: Table, pieces: &[(usize, Piece)]) -> Option<Term> {
+    let [(_, Piece::Word(name)), (_, Piece::Word(sign)), (_, Piece::Word(value)), ..] = pieces else { return None };
+    let operator = OPERATORS.into_iter().find(|operator| sign.is(operator) && !name.is_quoted)?;
+    let (name, is_known) = (name.text(), resolved(table, &name.text()).is_some_and(|it| !it.is_derived));
+    let value = Value(value.letters.clone());
+    (is_known || is_name(&name)).then_some(Term::Comparison(Comparison {
+        name,
+        operator,
+        value,
+        is_respelled: !is_known,
+    }))
+}
+
+/// The text with each term for which `replace` has another, and with the negations and `&&` of other languages as
+/// keywords.
+pub(super) fn rewrite(table: Table, typed: &str, mut replace: impl FnMut(&Term) -> Option<String>) -> String {
+    let Ok(pieces) = cut_before_groups(typed, &["not", "and", "or", "-", "!"]) else { return typed.to_owned() };
+    let letters: Vec<char> = typed.chars().collect();
+    let start = |at: usize| pieces.get(at).map_or(letters.len(), |(start, _)| *start);
+    let (mut written, mut at) = (String::new(), 0);
+    while let Some((from, piece)) = pieces.get(at) {
+        let is_keyword = matches!(piece, Piece::Word(word) if ["not", "and", "or"].iter().any(|it| word.is(it)));
+        let spaced = apart(table, &pieces[at..]).filter(|_| !is_keyword);
+        at += if spaced.is_some() { 3 } else { 1 };
+        let with_spaces = String::from_iter(&letters[*from..start(at)]);
+        let source = with_spaces.trim_end();
+        let opens_group = matches!(pieces.get(at), Some((next, Piece::Open)) if *next == from + 1);
+        let new = match (piece, spaced) {
+            (_, Some(term)) => replace(&term),
+            (Piece::Open | Piece::Close, _) => None,
+            _ if is_keyword => None,
+            _ if source == "&&" => Some("and".to_owned()),
+            _ if source == "||" => Some("or".to_owned()),
+            _ if opens_group && ["-", "!"].contains(&source) => Some("not ".to_owned()),
+            (Piece::Word(word), _) => match negated(word) {
+                Some(rest) => {
+                    let new = read(table, &rest).and_then(|term| replace(&term));
+                    Some(format!("not {}", new.as_deref().unwrap_or(source.strip_prefix(['-', '!']).unwrap_or(source))))
+                }
+                None => read(table, word).and_then(|term| replace(&term)),
+            },
+        };
+        // A group by itself needs no parentheses.
+        let is_whole = *from == start(0) && at == pieces.len();
+        let bare = new.as_deref().filter(|_| is_whole).and_then(|new| new.strip_prefix('(')?.strip_suffix(')'));
+        written.push_str(bare.or(new.as_deref()).unwrap_or(source));
+        written.push_str(&with_spaces[source.len()..]);
+    }
+    written.trim_end().to_owned()
+}

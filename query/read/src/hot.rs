@@ -1,0 +1,44 @@
+//! Rows that are not stored yet: their source, and the decoding of segments that are only in the journal.
+use arrow::array::RecordBatch;
+use arrow::error::ArrowError;
+use futures::future::BoxFuture;
+use metlog_model::hot::{ColdSegment, Decoder, HotRows};
+use metlog_model::table::TableMap;
+use std::io;
+
+/// A source of hot rows: a running listener.
+pub trait Hot: Send + Sync + 'static {
+    /// The rows of all tables that are not stored, as of now.
+    fn rows(&self) -> BoxFuture<'_, Result<HotRows, ArrowError>>;
+    /// One row per sender: see `senders_schema` in the listener.
+    fn senders(&self) -> Result<RecordBatch, ArrowError>;
+}
+
+/// Segment bytes read at a time.
+const CHUNK_BYTES: usize = 1 << 20;
+
+/// All rows of a segment that is only in the journal. Blocking and CPU-bound.
+///
+/// # Errors
+/// If it cannot be read or decoded.
+pub fn decode_cold(segment: &dyn ColdSegment, decoder: &Decoder) -> Result<TableMap<Vec<RecordBatch>>, ArrowError> {
+    let mut bytes = Vec::new();
+    while read_more(segment, &mut bytes)? {}
+    decoder(&segment.description(), &bytes)
+}
+
+/// Reads the next chunk; false at the end.
+fn read_more(segment: &dyn ColdSegment, bytes: &mut Vec<u8>) -> io::Result<bool> {
+    let chunk = chunk(segment, bytes.len() as u64)?;
+    bytes.extend_from_slice(&chunk);
+    Ok(!chunk.is_empty())
+}
+
+/// One chunk of a segment, starting at `offset`; empty at the end.
+pub fn chunk(segment: &dyn ColdSegment, offset: u64) -> io::Result<Vec<u8>> {
+    let left = segment.bytes()?.saturating_sub(offset);
+    let mut bytes = vec![0; left.min(CHUNK_BYTES as u64) as usize];
+    let read = segment.read_at(&mut bytes, offset)?;
+    bytes.truncate(read);
+    Ok(bytes)
+}

@@ -1,0 +1,24 @@
+//! The part of the read side that needs no SQL, and that a listener therefore has too: who may see which rows, the
+//! filter language, and the interfaces through which unstored rows are read.
+//!
+//! **Invariant.** Nothing here runs a query. DataFusion is known only by its errors, behind the feature `datafusion`.
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+pub mod error;
+pub mod exception;
+pub mod filter;
+pub mod headers;
+pub mod hot;
+pub mod peers;
+pub mod permissions;
+pub mod receiver;
+mod request;
+pub mod service;
+mod text;
+
+pub use error::{Error, ErrorKind};
+pub use hot::{Hot, decode_cold};
+pub use metlog_model::hot::{ColdSegment, Decoder, HotRows};
+pub use permissions::Permissions;
+pub use request::Session;
+pub use text::harmless;

@@ -1,0 +1,68 @@
+//! The unstored rows of other listeners: the interface between a query and whoever fetches them.
+mod selection;
+
+pub use selection::{Selection, Selector};
+
+use crate::permissions::Permissions;
+use arrow::error::ArrowError;
+use arrow_flight::FlightData;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use metlog_model::fleet::FleetStatus;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The table of senders and how much of their data was lost, which only running listeners have.
+pub const SENDERS: &str = "senders";
+
+/// The other listeners of a warehouse. One that fails is reported in the result, not as an error.
+pub trait Peers: Send + Sync + 'static {
+    /// Takes a snapshot on each peer that may hold rows from `latest` (µs since 1970) or earlier.
+    fn snapshot(&self, latest: i64, permissions: Permissions) -> BoxFuture<'_, Result<PeerSnapshot, ArrowError>>;
+    /// The state of every listener, including this one.
+    fn status(&self) -> BoxFuture<'_, Result<FleetStatus, ArrowError>>;
+}
+
+/// The peers' snapshots, which they keep until this is dropped.
+pub struct PeerSnapshot {
+    /// What they hold.
+    pub coverage: Coverage,
+    /// Reads them.
+    pub rows: Arc<dyn PeerRows>,
+}
+
+/// Which rows come from peers, and which are missing.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Coverage {
+    /// See [`crate::HotRows::first_segment`]; for each peer that responded.
+    pub first_segments: BTreeMap<String, u64>,
+    /// The tables of which any of them may have rows.
+    pub tables: BTreeSet<String>,
+    /// The peers that did not respond, and why.
+    pub missing: BTreeMap<String, String>,
+    /// Why there may be peers that are not known.
+    pub discovery_error: Option<String>,
+    /// Changes when one of the remaining listeners is known to have stored something.
+    pub others: u64,
+}
+
+/// The rows of a [`PeerSnapshot`].
+pub trait PeerRows: Send + Sync {
+    /// The Flight streams of all peers, interleaved.
+    fn read(&self, selection: Selection) -> BoxStream<'static, Result<Piece, ArrowError>>;
+}
+
+/// One message from a peer. It is decoded only in a query's own process, which has a memory limit.
+#[derive(Clone, prost::Message)]
+pub struct Piece {
+    /// The peer's name.
+    #[prost(string, tag = "1")]
+    pub listener: String,
+    /// Its schema at first, then rows; `None` if it failed.
+    #[prost(message, optional, tag = "2")]
+    pub data: Option<FlightData>,
+    /// Why it failed.
+    #[prost(string, tag = "3")]
+    pub failure: String,
+}

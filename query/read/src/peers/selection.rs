@@ -1,0 +1,79 @@
+//! What a scan requests from a peer, and how the peer applies that to its rows.
+use super::SENDERS;
+use crate::filter::Filter;
+use crate::permissions::Permissions;
+use arrow::array::{AsArray, BooleanArray, RecordBatch};
+use arrow::compute::{and, filter_record_batch};
+use arrow::datatypes::TimestampMicrosecondType;
+use arrow::error::ArrowError;
+use metlog_model::table::Table;
+use serde::{Deserialize, Serialize};
+
+/// Rows and columns of a table. The conditions only save transfer: the query applies them again.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Selection {
+    /// The table's name, or [`SENDERS`].
+    pub table: String,
+    /// A peer of an older release omits those that it lacks.
+    pub columns: Vec<String>,
+    /// The first and last µs of the rows' time.
+    pub times: Option<(i64, i64)>,
+    /// Conditions in the [filter language](crate::filter), whose cost is bounded. A peer never runs SQL.
+    pub filters: Vec<String>,
+}
+
+/// Applies a [`Selection`] and a reader's permissions.
+#[derive(Debug)]
+pub struct Selector {
+    selection: Selection,
+    table: Option<Table>,
+    filters: Vec<Filter>,
+    permissions: Permissions,
+}
+
+impl Selector {
+    /// Filters that this release cannot parse are ignored.
+    pub fn new(selection: Selection, permissions: Permissions) -> Selector {
+        let table = Table::from_name(&selection.table);
+        let filters = selection.filters.iter().filter_map(|text| Filter::parse(table?, text).ok()).collect();
+        Selector { selection, table, filters, permissions }
+    }
+
+    /// The table, unless it is [`SENDERS`] or unknown.
+    pub fn table(&self) -> Option<Table> {
+        self.table
+    }
+
+    /// True if the senders are selected.
+    pub fn is_of_senders(&self) -> bool {
+        self.selection.table == SENDERS
+    }
+
+    /// The selected part of a batch with all the table's columns.
+    ///
+    /// # Errors
+    /// If the rows are from another table.
+    pub fn apply(&self, batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+        let Some(table) = self.table else {
+            return self.project(&self.permissions.filter_senders(batch)?);
+        };
+        let batch = self.permissions.filter(table, batch)?;
+        let times = batch.column_by_name(table.definition().time);
+        let times = times.and_then(|times| times.as_primitive_opt::<TimestampMicrosecondType>());
+        let mut mask = match times.zip(self.selection.times) {
+            Some((times, (first, last))) => BooleanArray::from_unary(times, |time| (first..=last).contains(&time)),
+            None => vec![true; batch.num_rows()].into(),
+        };
+        for filter in &self.filters {
+            mask = and(&mask, &filter.select(&batch)?)?;
+        }
+        filter_record_batch(&self.project(&batch)?, &mask)
+    }
+
+    fn project(&self, batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+        let fields = batch.schema_ref().fields().iter().enumerate();
+        let wanted = fields.filter(|(_, field)| self.selection.columns.contains(field.name()));
+        batch.project(&wanted.map(|(at, _)| at).collect::<Vec<_>>())
+    }
+}

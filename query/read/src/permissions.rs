@@ -1,0 +1,207 @@
+//! Users, and which rows they may see.
+//!
+//! [`Permissions`] travel with each query to the process that runs it and builds its catalogue. For a reader restricted to
+//! some loggers, the catalogue contains only tables that filter their rows (`query/engine/src/scan/restricted.rs`), so a plan only ever works
+//! on the remaining rows. A table that does not declare who owns its rows ([`Definition::owner`]) is omitted from such
+//! a catalogue.
+//!
+//! [`Definition::owner`]: metlog_model::table::Definition::owner
+use crate::error::{Error, ErrorKind};
+use crate::service;
+use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, StringArray};
+use arrow::compute::{cast, filter_record_batch, or};
+use arrow::datatypes::DataType;
+use arrow::error::ArrowError;
+use metlog_model::table::{Owner, Table};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// What a user may do beyond reading.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Role {
+    /// Reads.
+    Reader,
+    /// Reads everything, including information about the server itself.
+    Admin,
+}
+
+/// A user and what they may see. Result caches must include this in their keys.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Permissions {
+    user: Option<String>,
+    role: Role,
+    /// `None` means all loggers.
+    loggers: Option<BTreeSet<String>>,
+    /// Not a [`Role`], because programs match on those exhaustively.
+    #[serde(default)]
+    can_edit: bool,
+}
+
+impl Permissions {
+    /// Full access without a user: for a command on a warehouse, or a server without authentication.
+    pub const fn everything() -> Permissions {
+        Permissions { user: None, role: Role::Admin, loggers: None, can_edit: true }
+    }
+
+    /// A user who may do everything.
+    pub fn admin(user: impl Into<String>) -> Permissions {
+        Permissions { user: Some(user.into()), ..Permissions::everything() }
+    }
+
+    /// A user who reads what these loggers sent, or everything.
+    pub fn reader(user: impl Into<String>, loggers: Option<Vec<String>>) -> Permissions {
+        let loggers = loggers.map(|loggers| loggers.into_iter().collect());
+        Permissions { user: Some(user.into()), role: Role::Reader, loggers, can_edit: false }
+    }
+
+    /// A reader who may also save reports and dashboards.
+    pub fn editor(user: impl Into<String>, loggers: Option<Vec<String>>) -> Permissions {
+        Permissions { can_edit: true, ..Permissions::reader(user, loggers) }
+    }
+
+    /// The same user without the permission to save.
+    #[must_use]
+    pub fn read_only(self) -> Permissions {
+        Permissions { can_edit: false, ..self }
+    }
+
+    /// The same user, seeing at most these loggers; `None` means all.
+    #[must_use]
+    pub fn within(self, loggers: Option<&BTreeSet<String>>) -> Permissions {
+        let Some(loggers) = loggers else { return self };
+        let loggers = loggers.iter().filter(|logger| self.sees_logger(logger)).cloned().collect();
+        Permissions { role: Role::Reader, loggers: Some(loggers), ..self }
+    }
+
+    /// True if all of these loggers are visible; `None` means all that there are.
+    pub fn covers(&self, loggers: Option<&BTreeSet<String>>) -> bool {
+        self.loggers.as_ref().is_none_or(|own| loggers.is_some_and(|loggers| loggers.is_subset(own)))
+    }
+
+    /// True if the user may save reports and dashboards.
+    pub fn can_edit(&self) -> bool {
+        self.can_edit
+    }
+
+    /// The user name; `None` without authentication.
+    pub fn user(&self) -> Option<&str> {
+        self.user.as_deref()
+    }
+
+    /// True for users who may also see information about the server itself, not just about loggers.
+    pub fn is_admin(&self) -> bool {
+        self.role == Role::Admin
+    }
+
+    /// The loggers whose rows are visible; `None` if all are.
+    pub fn loggers(&self) -> Option<&BTreeSet<String>> {
+        self.loggers.as_ref()
+    }
+
+    /// True if some rows are hidden.
+    pub fn is_restricted(&self) -> bool {
+        self.loggers.is_some()
+    }
+
+    /// True if this logger's rows are visible.
+    pub fn sees_logger(&self, logger: &str) -> bool {
+        self.loggers.as_ref().is_none_or(|loggers| loggers.contains(logger))
+    }
+
+    /// True if the series with this name and these tags is visible: one of its [services](service) is.
+    pub fn sees_series<'a>(&self, name: &str, tags: impl IntoIterator<Item = (&'a str, &'a str)>) -> bool {
+        let Some(loggers) = &self.loggers else { return true };
+        let tags: Vec<(&str, &str)> = tags.into_iter().collect();
+        service::rules().of_series(name, tags).any(|service| loggers.contains(service))
+    }
+
+    /// True if the table is visible at all.
+    pub fn sees_table(&self, table: Table) -> bool {
+        !self.is_restricted() || table.definition().owner.is_some()
+    }
+
+    /// The visible rows of a table. `batch` must have at least the columns that identify a row's owner.
+    ///
+    /// # Errors
+    /// If those columns are missing.
+    pub fn filter(&self, table: Table, batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+        if !self.is_restricted() {
+            return Ok(batch.clone());
+        }
+        match table.definition().owner {
+            None => Ok(batch.slice(0, 0)),
+            Some(owner) => {
+                let mut mask = self.mask(owner, batch)?;
+                if table == Table::Messages {
+                    mask = or(&mask, &self.sees_each(&services_of_messages(batch)?))?;
+                }
+                filter_record_batch(batch, &mask)
+            }
+        }
+    }
+
+    /// The visible rows of the table of senders.
+    ///
+    /// # Errors
+    /// If the rows have no logger column.
+    pub fn filter_senders(&self, batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+        if !self.is_restricted() {
+            return Ok(batch.clone());
+        }
+        filter_record_batch(batch, &self.mask(Owner::Column("logger"), batch)?)
+    }
+
+    /// # Errors
+    /// [`ErrorKind::Forbidden`] for everybody but admins.
+    pub fn require_admin(&self) -> Result<(), Error> {
+        if self.is_admin() {
+            return Ok(());
+        }
+        Err(Error::new(ErrorKind::Forbidden, "only users with the role `admin` may see this"))
+    }
+
+    /// True for each visible row.
+    fn mask(&self, owner: Owner, batch: &RecordBatch) -> Result<BooleanArray, ArrowError> {
+        match owner {
+            Owner::Column(name) => Ok(self.sees_each(&text(batch, name)?)),
+            Owner::Series => {
+                let services = service::of_all_series(&text(batch, "name")?, column(batch, "tags")?)?;
+                let seen = self.sees_each(services.values().as_string::<i32>());
+                let is_seen = |ends: &[i32]| Some((ends[0]..ends[1]).any(|at| seen.value(at as usize)));
+                Ok(services.offsets().windows(2).map(is_seen).collect())
+            }
+        }
+    }
+
+    fn sees_each(&self, loggers: &StringArray) -> BooleanArray {
+        loggers.iter().map(|logger| Some(logger.is_some_and(|logger| self.sees_logger(logger)))).collect()
+    }
+}
+
+/// The columns that identify a row's owner.
+pub fn columns_of(table: Table, owner: Owner) -> Vec<&'static str> {
+    match owner {
+        Owner::Column(name) if table == Table::Messages => vec![name, "fields"],
+        Owner::Column(name) => vec![name],
+        Owner::Series => vec!["name", "tags"],
+    }
+}
+
+/// Callers of [`Permissions::filter`] may leave out `fields`, which only ever makes more rows visible.
+fn services_of_messages(batch: &RecordBatch) -> Result<StringArray, ArrowError> {
+    let loggers = text(batch, "logger")?;
+    Ok(match batch.column_by_name("fields") {
+        Some(fields) => service::of_messages(&loggers, service::field_values(fields)?),
+        None => loggers,
+    })
+}
+
+fn column<'b>(batch: &'b RecordBatch, name: &str) -> Result<&'b ArrayRef, ArrowError> {
+    batch.column_by_name(name).ok_or_else(|| ArrowError::SchemaError(format!("rows are missing the column `{name}`")))
+}
+
+fn text(batch: &RecordBatch, name: &str) -> Result<StringArray, ArrowError> {
+    // Handles dictionaries too.
+    Ok(cast(column(batch, name)?, &DataType::Utf8)?.as_string::<i32>().clone())
+}

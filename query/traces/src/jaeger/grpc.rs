@@ -1,0 +1,245 @@
+//! `jaeger.api_v3.QueryService` over gRPC, on the same addresses as HTTP, using HTTP/2 with prior knowledge as gRPC
+//! clients do.
+use super::Service;
+use super::grpc_messages::{
+    DependenciesResponse, Dependency, FindTraceSummariesResponse, FindTracesRequest, GetDependenciesRequest,
+    GetOperationsRequest, GetOperationsResponse, GetServicesRequest, GetServicesResponse, GetTraceRequest, Operation,
+    ServiceSummary, TraceQueryParameters, TraceSummary,
+};
+use super::parameters::{LIMIT, LIMIT_MAX, trace_id};
+use super::texts::TRACE_NOT_FOUND;
+use crate::error::{Error, ErrorKind};
+use crate::output::MaybePartial;
+use crate::permissions::Permissions;
+use crate::trace::adjust::Adjustments;
+use crate::trace::find::{Found, Search, Summary, Traces, shown_service};
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::response::Response;
+use axum::routing::{MethodRouter, post};
+use futures::stream::{self, Iter};
+use metlog_engine::api::partial::grpc_response;
+use metlog_model::span::proto::TracesData;
+use prost::Message;
+use tonic::codec::CompressionEncoding::Gzip;
+use tonic::server::Grpc;
+use tonic::{Code, Status};
+use tonic_prost::ProstCodec;
+
+/// Spans per message, chosen to fit the usual 4 MiB limit of gRPC clients.
+const SPANS_A_MESSAGE: usize = 1_000;
+
+/// Summaries per message.
+const SUMMARIES_A_MESSAGE: usize = 500;
+
+type Streamed<T> = Iter<std::vec::IntoIter<Result<T, Status>>>;
+
+/// Every method of the service, with its handler.
+fn methods() -> [(&'static str, MethodRouter<Service>); 6] {
+    [
+        ("GetTrace", post(|state, request| streaming(state, request, get_trace))),
+        ("FindTraces", post(|state, request| streaming(state, request, find_traces))),
+        ("FindTraceSummaries", post(|state, request| streaming(state, request, find_summaries))),
+        ("GetServices", post(|state, request| unary(state, request, get_services))),
+        ("GetOperations", post(|state, request| unary(state, request, get_operations))),
+        ("GetDependencies", post(|state, request| unary(state, request, get_dependencies))),
+    ]
+}
+
+/// The names of the methods of `jaeger.api_v3.QueryService` that are served. The OpenAPI description omits them.
+pub fn grpc_methods() -> Vec<&'static str> {
+    methods().into_iter().map(|(name, _)| name).collect()
+}
+
+pub(super) fn paths() -> Router<Service> {
+    let mut router = Router::new();
+    for (name, handler) in methods() {
+        router = router.route(&format!("/jaeger.api_v3.QueryService/{name}"), handler);
+    }
+    router
+}
+
+/// The traces that the caller may see.
+fn traces(service: &Service, request: &Request) -> Result<Traces, Status> {
+    let permissions = request.extensions().get::<Permissions>().cloned();
+    permissions
+        .map(|permissions| service.traces(permissions))
+        .ok_or_else(|| Status::unauthenticated("authentication is required"))
+}
+
+async fn unary<Q, A, F>(
+    State(service): State<Service>,
+    request: Request,
+    call: impl Fn(Traces, Q) -> F + Send + Sync + Clone + 'static,
+) -> Response
+where
+    Q: Message + Default + Send + 'static,
+    A: Message + Send + 'static,
+    F: Future<Output = Result<MaybePartial<A>, Status>> + Send + 'static,
+{
+    let traces = match traces(&service, &request) {
+        Ok(traces) => traces,
+        Err(status) => return status.into_http::<tonic::body::Body>().map(Body::new),
+    };
+    let codec = ProstCodec::<A, Q>::default();
+    let mut server = Grpc::new(codec).accept_compressed(Gzip).send_compressed(Gzip);
+    let answer = tower::service_fn(move |request: tonic::Request<Q>| {
+        let result = call(traces.clone(), request.into_inner());
+        async move { result.await.map(grpc_response) }
+    });
+    server.unary(answer, request).await.map(Body::new)
+}
+
+async fn streaming<Q, A, F>(
+    State(service): State<Service>,
+    request: Request,
+    call: impl Fn(Traces, Q) -> F + Send + Sync + Clone + 'static,
+) -> Response
+where
+    Q: Message + Default + Send + 'static,
+    A: Message + Send + 'static,
+    F: Future<Output = Result<Vec<A>, Status>> + Send + 'static,
+{
+    let traces = match traces(&service, &request) {
+        Ok(traces) => traces,
+        Err(status) => return status.into_http::<tonic::body::Body>().map(Body::new),
+    };
+    let codec = ProstCodec::<A, Q>::default();
+    let mut server = Grpc::new(codec).accept_compressed(Gzip).send_compressed(Gzip);
+    let answer = tower::service_fn(move |request: tonic::Request<Q>| {
+        let result = call(traces.clone(), request.into_inner());
+        async move {
+            let messages: Vec<Result<A, Status>> = result.await?.into_iter().map(Ok).collect();
+            Ok::<tonic::Response<Streamed<A>>, Status>(tonic::Response::new(stream::iter(messages)))
+        }
+    });
+    server.server_streaming(answer, request).await.map(Body::new)
+}
+
+/// The gRPC status for a query error.
+fn failed(error: &Error) -> Status {
+    let code = match error.kind {
+        ErrorKind::Request | ErrorKind::Limit => Code::InvalidArgument,
+        ErrorKind::ReadOnly | ErrorKind::Forbidden => Code::PermissionDenied,
+        ErrorKind::Timeout => Code::DeadlineExceeded,
+        ErrorKind::Storage => Code::Unavailable,
+        ErrorKind::Sql | ErrorKind::Internal => Code::Internal,
+    };
+    Status::new(code, error.to_string())
+}
+
+fn messages(found: &Found, is_raw: bool) -> Vec<TracesData> {
+    let adjustments = if is_raw { Adjustments::NONE } else { Adjustments::JAEGER };
+    found.otlp_in_pieces(adjustments, SPANS_A_MESSAGE)
+}
+
+async fn get_trace(traces: Traces, request: GetTraceRequest) -> Result<Vec<TracesData>, Status> {
+    let id = trace_id(&request.trace_id).map_err(Status::invalid_argument)?;
+    let found = traces.load(&[id]).await.map_err(|error| failed(&error))?;
+    if found.is_empty() {
+        return Err(Status::not_found(TRACE_NOT_FOUND));
+    }
+    Ok(messages(&found, request.raw_traces))
+}
+
+async fn find_traces(traces: Traces, request: FindTracesRequest) -> Result<Vec<TracesData>, Status> {
+    let query = request.query.unwrap_or_default();
+    let (ids, _) = traces.search(&wanted(&query)?).await.map_err(|error| failed(&error))?;
+    let found = traces.load(&ids).await.map_err(|error| failed(&error))?;
+    Ok(messages(&found, query.raw_traces))
+}
+
+async fn find_summaries(traces: Traces, request: FindTracesRequest) -> Result<Vec<FindTraceSummariesResponse>, Status> {
+    let query = request.query.unwrap_or_default();
+    let (ids, _) = traces.search(&wanted(&query)?).await.map_err(|error| failed(&error))?;
+    let summaries = traces.summaries(&ids, true).await.map_err(|error| failed(&error))?;
+    let pieces = summaries.chunks(SUMMARIES_A_MESSAGE);
+    Ok(pieces.map(|piece| FindTraceSummariesResponse { summaries: piece.iter().map(summary).collect() }).collect())
+}
+
+async fn get_services(traces: Traces, _: GetServicesRequest) -> Result<MaybePartial<GetServicesResponse>, Status> {
+    let list = |traces: Traces| async move { Ok(GetServicesResponse { services: traces.shown_services().await? }) };
+    traces.allow_partial(list).await.map_err(|error| failed(&error))
+}
+
+async fn get_operations(
+    traces: Traces,
+    request: GetOperationsRequest,
+) -> Result<MaybePartial<GetOperationsResponse>, Status> {
+    let filled = |text: &'_ str| (!text.is_empty()).then(|| text.to_owned());
+    let (service, kind) = (filled(&request.service), filled(&request.span_kind));
+    let list = |traces: Traces| async move {
+        let found = traces.operations(service.as_deref(), kind.as_deref()).await?;
+        let operations = found.into_iter().map(|of| Operation { name: of.name, span_kind: of.kind });
+        Ok(GetOperationsResponse { operations: operations.collect() })
+    };
+    traces.allow_partial(list).await.map_err(|error| failed(&error))
+}
+
+async fn get_dependencies(
+    traces: Traces,
+    request: GetDependenciesRequest,
+) -> Result<MaybePartial<DependenciesResponse>, Status> {
+    let (Some(from), Some(until)) = (request.start_time, request.end_time) else {
+        return Err(Status::invalid_argument("start_time and end_time are required"));
+    };
+    let (found, _) = traces.dependencies(from.nanos(), until.nanos()).await.map_err(|error| failed(&error))?;
+    let dependency = |of: crate::trace::find::Dependency| Dependency {
+        parent: shown_service(&of.parent).to_owned(),
+        child: shown_service(&of.child).to_owned(),
+        call_count: of.calls,
+    };
+    Ok(MaybePartial::new(DependenciesResponse { dependencies: found.into_iter().map(dependency).collect() }, None))
+}
+
+fn wanted(query: &TraceQueryParameters) -> Result<Search, Status> {
+    let (Some(from), Some(until)) = (&query.start_time_min, &query.start_time_max) else {
+        return Err(Status::invalid_argument("start_time_min and start_time_max are required"));
+    };
+    let (from, until) = (from.nanos(), until.nanos());
+    if from > until {
+        return Err(Status::invalid_argument("start_time_min must be before start_time_max"));
+    }
+    let limit = match query.search_depth {
+        0 => LIMIT,
+        depth => usize::try_from(depth)
+            .ok()
+            .filter(|depth| *depth <= LIMIT_MAX)
+            .ok_or_else(|| Status::invalid_argument(format!("search_depth must be from 1 to {LIMIT_MAX}")))?,
+    };
+    let filled = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    let mut tags: Vec<(String, String)> = query.attributes.clone().into_iter().collect();
+    tags.sort();
+    Ok(Search {
+        service: filled(&query.service_name),
+        operation: filled(&query.operation_name),
+        tags,
+        from,
+        until,
+        duration_min: query.duration_min.as_ref().map(|duration| duration.nanos()).filter(|nanos| *nanos > 0),
+        duration_max: query.duration_max.as_ref().map(|duration| duration.nanos()).filter(|nanos| *nanos > 0),
+        limit,
+        ..Search::default()
+    })
+}
+
+fn summary(of: &Summary) -> TraceSummary {
+    let count = |count: u64| i32::try_from(count).unwrap_or(i32::MAX);
+    let services = of.services.iter().map(|service| ServiceSummary {
+        name: shown_service(&service.name).to_owned(),
+        span_count: count(service.spans),
+        error_span_count: count(service.errors),
+    });
+    TraceSummary {
+        trace_id: of.id.to_string(),
+        root_service_name: of.root_service.clone(),
+        root_operation_name: of.root_name.clone(),
+        min_start_time_unix_nano: of.start,
+        max_end_time_unix_nano: of.end,
+        span_count: count(of.spans),
+        error_span_count: count(of.errors),
+        orphan_span_count: count(of.orphans),
+        services: services.collect(),
+    }
+}

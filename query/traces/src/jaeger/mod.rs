@@ -1,0 +1,88 @@
+//! Jaeger's query APIs over the `spans` table: HTTP v1 (`/api/traces` and the endpoints that its UI and Grafana use),
+//! `/api/v3`, and gRPC. Paths, parameters, units, envelopes and error messages match Jaeger's, so its clients work
+//! unchanged.
+//!
+//! Deliberate improvements: search is newest first over the whole range, `error=false` means what it says, events keep
+//! their order, and adjustments are reported and selectable (`adjust=`).
+pub(crate) mod envelope;
+mod grpc;
+mod grpc_messages;
+mod json;
+mod measures;
+pub(crate) mod parameters;
+mod paths;
+mod read;
+pub(crate) mod texts;
+mod v1;
+mod v3;
+
+pub use grpc::grpc_methods;
+pub use json::{TraceJson, trace as trace_json};
+pub use read::read_traces;
+pub use texts::duration;
+
+use crate::permissions::Permissions;
+use crate::trace::find::{SpanSource, Traces};
+use axum::Router;
+use axum::routing::{get, post};
+use metlog_engine::Pool;
+use metlog_model::openapi::Description;
+use std::sync::Arc;
+
+/// State shared between requests.
+#[derive(Clone)]
+pub(crate) struct Service {
+    rows: Arc<dyn SpanSource>,
+}
+
+impl Service {
+    fn traces(&self, permissions: Permissions) -> Traces {
+        Traces::complete(Arc::clone(&self.rows), permissions)
+    }
+}
+
+/// The description of the routes.
+pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
+
+/// The routes of Jaeger's HTTP APIs, at the root and under `/jaeger`, to merge into the server's router.
+pub fn router(pool: Arc<Pool>) -> Router {
+    over(Arc::new(pool))
+}
+
+/// The same routes over any row source.
+pub(crate) fn over(rows: Arc<dyn SpanSource>) -> Router {
+    let service = Service { rows };
+    let below = paths(service.clone()).fallback(v1::no_such_path);
+    paths(service.clone()).merge(grpc::paths().with_state(service)).nest("/jaeger", below)
+}
+
+fn paths(service: Service) -> Router {
+    let routes = [
+        ("/api/traces", get(v1::search)),
+        ("/api/traces/{id}", get(v1::trace)),
+        ("/api/archive/{id}", post(v1::archive)),
+        ("/api/services", get(v1::services)),
+        ("/api/services/{service}/operations", get(v1::operations_of_service)),
+        ("/api/operations", get(v1::operations)),
+        ("/api/transform", post(v1::transform)),
+        ("/api/dependencies", get(v1::dependencies)),
+        ("/api/deep-dependencies", get(paths::deep_dependencies)),
+        ("/api/metrics/latencies", get(measures::latencies)),
+        ("/api/metrics/calls", get(measures::calls)),
+        ("/api/metrics/errors", get(measures::errors)),
+        ("/api/metrics/minstep", get(measures::minstep)),
+        ("/api/quality-metrics", get(measures::quality)),
+        ("/api/v3/services", get(v3::services)),
+        ("/api/v3/operations", get(v3::operations)),
+        ("/api/v3/traces", get(v3::search)),
+        ("/api/v3/traces/{id}", get(v3::trace)),
+        ("/api/v3/trace-summaries", get(v3::summaries)),
+    ];
+    OPENAPI
+        .register(Router::new(), Router::route, routes)
+        .layer(axum::extract::DefaultBodyLimit::max(v1::BODY_BYTES_MAX))
+        .with_state(service)
+}
+
+#[cfg(test)]
+mod tests;

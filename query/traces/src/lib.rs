@@ -1,0 +1,22 @@
+//! Jaeger's and Zipkin's query APIs, over the engine's traces.
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+pub mod jaeger;
+#[cfg(test)]
+#[path = "../../engine/src/trace/tests/rows.rs"]
+mod rows;
+pub mod zipkin;
+
+use axum::Router;
+use metlog_engine::{Pool, output, trace};
+use metlog_read::{error, filter, permissions};
+use std::sync::Arc;
+
+#[cfg(test)]
+use metlog_engine::{Batches, Config, Engine, Error, Permissions};
+
+/// The routes of Jaeger and Zipkin together with those of SQL, to be merged into the server's.
+pub fn router(pool: Arc<Pool>) -> Router {
+    let sql = metlog_engine::api::sql::router(Arc::clone(&pool));
+    sql.merge(jaeger::router(Arc::clone(&pool))).merge(zipkin::router(pool))
+}

@@ -1,0 +1,311 @@
+//! The read API's routes.
+use super::json;
+use crate::error::Error;
+use crate::jaeger::envelope::status_of;
+use crate::jaeger::parameters::{Parameters, now};
+use crate::permissions::Permissions;
+use crate::trace::TraceId;
+use crate::trace::find::{Columns, Search, SpanSource, Traces, literal, text, within};
+use axum::extract::{Path, State};
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use serde_json::{Value as Json, json};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The default search lookback, in milliseconds.
+const LOOKBACK_MILLIS: u64 = 86_400_000;
+
+/// The default and maximum numbers of traces.
+const LIMIT: u64 = 10;
+const LIMIT_MAX: u64 = 10_000;
+
+/// Browsers cache names if a site has more services than this.
+const SERVICES_FEW: usize = 3;
+
+/// Maximum number of autocomplete values.
+const VALUES_MAX: usize = 1_000;
+
+type Store = Arc<dyn SpanSource>;
+
+/// An error: its status and a line of text.
+pub(super) struct ApiError(StatusCode, String);
+
+impl ApiError {
+    fn bad(message: impl Into<String>) -> ApiError {
+        ApiError(StatusCode::BAD_REQUEST, message.into())
+    }
+}
+
+impl From<Error> for ApiError {
+    fn from(error: Error) -> ApiError {
+        ApiError(status_of(error.kind), error.to_string())
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        (self.0, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], self.1).into_response()
+    }
+}
+
+fn written(body: &Json) -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], body.to_string()).into_response()
+}
+
+/// Responds with names, which rarely change once there are many.
+fn names(names: BTreeSet<String>, services: usize) -> Response {
+    let mut response = written(&json!(names));
+    if services > SERVICES_FEW {
+        let value = HeaderValue::from_static("max-age=300, must-revalidate");
+        response.headers_mut().insert(header::CACHE_CONTROL, value);
+    }
+    response
+}
+
+async fn texts(traces: &Traces, sql: String) -> Result<BTreeSet<String>, Error> {
+    let mut found = BTreeSet::new();
+    for batch in &traces.sql(sql).await?.batches {
+        let column = Columns(batch).texts("value")?;
+        let values = (0..batch.num_rows()).map(|row| text(&column, row).to_lowercase());
+        found.extend(values.filter(|value| !value.is_empty()));
+    }
+    Ok(found)
+}
+
+async fn service_names(traces: &Traces) -> Result<BTreeSet<String>, Error> {
+    Ok(traces.services().await?.into_iter().map(|name| name.to_lowercase()).collect())
+}
+
+pub(super) async fn services(State(rows): State<Store>, permissions: Permissions) -> Result<Response, ApiError> {
+    let list = |traces: Traces| async move {
+        let found = service_names(&traces).await?;
+        let count = found.len();
+        Ok(names(found, count))
+    };
+    Ok(Traces::complete(rows, permissions).allow_partial(list).await?.into_response())
+}
+
+/// Responds with the lower-case names that a query finds.
+async fn list_names(traces: Traces, query: String) -> Result<Response, ApiError> {
+    let list =
+        |traces: Traces| async move { Ok(names(texts(&traces, query).await?, service_names(&traces).await?.len())) };
+    Ok(traces.allow_partial(list).await?.into_response())
+}
+
+/// Responds with the sorted values that a query finds.
+async fn list_values(traces: Traces, query: String) -> Result<Response, ApiError> {
+    let list = |traces: Traces| async move {
+        let mut found = BTreeSet::new();
+        for batch in &traces.sql(query).await?.batches {
+            let column = Columns(batch).texts("value")?;
+            found.extend((0..batch.num_rows()).map(|row| text(&column, row).to_owned()));
+        }
+        Ok(written(&json!(found)))
+    };
+    Ok(traces.allow_partial(list).await?.into_response())
+}
+
+fn service(parameters: &Parameters) -> Result<&str, ApiError> {
+    parameters.get("serviceName").ok_or_else(|| ApiError::bad("Required parameter 'serviceName' is not present."))
+}
+
+pub(super) async fn span_names(
+    State(rows): State<Store>,
+    permissions: Permissions,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let traces = Traces::complete(rows, permissions);
+    let of = literal(&service(&parameters)?.to_lowercase());
+    list_names(traces, format!("select distinct name as value from spans where lower(service) = {of}")).await
+}
+
+pub(super) async fn remote_services(
+    State(rows): State<Store>,
+    permissions: Permissions,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let traces = Traces::complete(rows, permissions);
+    let of = literal(&service(&parameters)?.to_lowercase());
+    let query = format!(
+        "select distinct attributes['peer.service'] as value from spans \
+         where lower(service) = {of} and attributes['peer.service'] is not null"
+    );
+    list_names(traces, query).await
+}
+
+/// Parses a numeric parameter.
+fn number(parameters: &Parameters, name: &str) -> Result<Option<u64>, ApiError> {
+    let wrong = |text: &str| ApiError::bad(format!("{name}: '{text}' is not an integer"));
+    parameters.filled(name).map(|text| text.parse().map_err(|_| wrong(text))).transpose()
+}
+
+pub(super) async fn traces(
+    State(rows): State<Store>,
+    permissions: Permissions,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let end = number(&parameters, "endTs")?.unwrap_or(now() / 1_000_000);
+    let lookback = number(&parameters, "lookback")?.unwrap_or(LOOKBACK_MILLIS);
+    let limit = number(&parameters, "limit")?.unwrap_or(LIMIT);
+    if !(1..=LIMIT_MAX).contains(&limit) {
+        return Err(ApiError::bad(format!("limit must be from 1 to {LIMIT_MAX}")));
+    }
+    let micros = |name| Ok::<_, ApiError>(number(&parameters, name)?.map(|micros| micros.saturating_mul(1_000)));
+    let (duration_min, duration_max) = (micros("minDuration")?, micros("maxDuration")?);
+    if duration_max.is_some() && duration_min.is_none() {
+        return Err(ApiError::bad("maxDuration is only valid with minDuration"));
+    }
+    if duration_min.zip(duration_max).is_some_and(|(min, max)| max < min) {
+        return Err(ApiError::bad("maxDuration < minDuration"));
+    }
+    let lower = |column: &str, name: &str| {
+        let wanted = parameters.filled(name).filter(|value| *value != "all");
+        wanted.map(|value| format!("lower({column}) = {}", literal(&value.to_lowercase())))
+    };
+    let mut more: Vec<String> = Vec::new();
+    more.extend(lower("service", "serviceName"));
+    more.extend(lower("name", "spanName"));
+    more.extend(lower("attributes['peer.service']", "remoteServiceName"));
+    more.extend(parameters.filled("annotationQuery").into_iter().flat_map(annotations));
+    let search = Search {
+        more,
+        from: end.saturating_sub(lookback).saturating_mul(1_000_000),
+        until: end.saturating_mul(1_000_000),
+        duration_min,
+        duration_max,
+        limit: usize::try_from(limit).unwrap_or(usize::MAX),
+        ..Search::default()
+    };
+    let traces = Traces::complete(rows, permissions);
+    let (ids, _) = traces.search(&search).await?;
+    let found = traces.load(&ids).await?.traces();
+    Ok(written(&found.iter().map(|trace| json::trace(&trace.spans)).collect()))
+}
+
+/// `error and http.method=GET`: each term matches a tag with the given value or, without one, an annotation or a tag
+/// with any value.
+fn annotations(query: &str) -> Vec<String> {
+    let terms = query.split(" and ").map(str::trim).filter(|term| !term.is_empty());
+    let condition = |term: &str| match term.split_once('=') {
+        Some((key, value)) => {
+            let (name, value) = (literal(key.trim()), literal(value.trim()));
+            // Tags that `json::tags` derives for spans of other formats.
+            let derived = match key.trim() {
+                "error" => format!("status = 'error' and coalesce(nullif(status_message, ''), 'true') = {value}"),
+                "otel.scope.name" => format!("scope_name = {value}"),
+                "otel.scope.version" => format!("scope_version = {value}"),
+                _ => "false".to_owned(),
+            };
+            format!("(attributes[{name}] = {value} or resource_attributes[{name}] = {value} or ({derived}))")
+        }
+        None => {
+            let name = literal(term);
+            let error = if term == "error" { " or status = 'error'" } else { "" };
+            format!("(attributes[{name}] is not null or array_has(event_names(events), {name}){error})")
+        }
+    };
+    terms.map(condition).collect()
+}
+
+/// Parses an id as Zipkin clients write it.
+fn id(text: &str) -> Result<TraceId, ApiError> {
+    let is_lower_hex = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+    let short = || ApiError::bad(format!("{text} should be lower-hex encoded with no prefix"));
+    if text.len() > 32 {
+        return Err(ApiError::bad("traceId.length > 32"));
+    }
+    TraceId::parse(text).filter(|_| is_lower_hex).ok_or_else(short)
+}
+
+pub(super) async fn no_trace() -> ApiError {
+    ApiError::bad("traceId is empty")
+}
+
+pub(super) async fn trace(
+    State(rows): State<Store>,
+    permissions: Permissions,
+    Path(text): Path<String>,
+) -> Result<Response, ApiError> {
+    let id = id(text.trim())?;
+    let found = Traces::complete(rows, permissions).load(&[id]).await?.traces();
+    match found.first() {
+        Some(trace) => Ok(written(&json::trace(&trace.spans))),
+        None => Err(ApiError(StatusCode::NOT_FOUND, format!("{} not found", text.trim()))),
+    }
+}
+
+pub(super) async fn trace_many(
+    State(rows): State<Store>,
+    permissions: Permissions,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let text = parameters.filled("traceIds").ok_or_else(|| ApiError::bad("traceIds parameter is empty"))?;
+    let mut ids: Vec<TraceId> = Vec::new();
+    for part in text.split(',') {
+        let id = id(part.trim())?;
+        if ids.contains(&id) {
+            return Err(ApiError::bad(format!("redundant traceId: {}", part.trim())));
+        }
+        ids.push(id);
+    }
+    if ids.len() < 2 {
+        return Err(ApiError::bad("traceIds parameter requires at least two distinct trace IDs"));
+    }
+    let found = Traces::complete(rows, permissions).load(&ids).await?.traces();
+    Ok(written(&found.iter().map(|trace| json::trace(&trace.spans)).collect()))
+}
+
+pub(super) async fn dependencies(
+    State(rows): State<Store>,
+    permissions: Permissions,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let end =
+        number(&parameters, "endTs")?.ok_or_else(|| ApiError::bad("Required parameter 'endTs' is not present."))?;
+    let lookback = number(&parameters, "lookback")?.unwrap_or(LOOKBACK_MILLIS);
+    if end == 0 || lookback == 0 {
+        return Err(ApiError::bad("endTs and lookback must be positive"));
+    }
+    let (from, until) = (end.saturating_sub(lookback).saturating_mul(1_000_000), end.saturating_mul(1_000_000));
+    let (found, _) = Traces::complete(rows, permissions).dependencies(from, until).await?;
+    let link = |of: &crate::trace::find::Dependency| {
+        let mut link =
+            json!({"parent": of.parent.to_lowercase(), "child": of.child.to_lowercase(), "callCount": of.calls});
+        if of.errors > 0 {
+            link["errorCount"] = of.errors.into();
+        }
+        link
+    };
+    Ok(written(&found.iter().map(link).collect()))
+}
+
+/// The past day, which is the range searched for values.
+fn last_day() -> String {
+    let until = now();
+    within(until.saturating_sub(LOOKBACK_MILLIS * 1_000_000), until)
+}
+
+pub(super) async fn keys(State(rows): State<Store>, permissions: Permissions) -> Result<Response, ApiError> {
+    let query = format!(
+        "select distinct unnest(map_keys(attributes)) as value from \
+         (select attributes from spans where {} limit 10000) limit {VALUES_MAX}",
+        last_day()
+    );
+    list_values(Traces::complete(rows, permissions), query).await
+}
+
+pub(super) async fn values(
+    State(rows): State<Store>,
+    permissions: Permissions,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let key = parameters.filled("key").ok_or_else(|| ApiError::bad("Required parameter 'key' is not present."))?;
+    let key = literal(key);
+    let query = format!(
+        "select distinct attributes[{key}] as value from spans where {} and attributes[{key}] is not null \
+         order by 1 limit {VALUES_MAX}",
+        last_day()
+    );
+    list_values(Traces::complete(rows, permissions), query).await
+}

@@ -1,0 +1,55 @@
+//! What only the listener knows about a message. Formats that need it have it journaled in front of each datagram.
+//!
+//! Its bytes are a marker, the time as a little-endian `i64`, then the zone and the host, each after a length byte.
+use metlog_wire::limits::NAME_BYTES_MAX;
+
+/// It begins no UTF-8 text and no datagram of another format.
+const MARKER: u8 = 0xF6;
+
+/// See the module.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Arrival<'a> {
+    /// µs since 1970 UTC.
+    pub time: i64,
+    /// The zone of times that name none: see [`Arrival::is_zone`].
+    pub zone: &'a str,
+    /// The sender's address or name.
+    pub host: &'a str,
+}
+
+impl<'a> Arrival<'a> {
+    /// True for an offset such as `+02:00`, and for a name of the IANA database such as `Europe/Berlin`.
+    pub fn is_zone(zone: &str) -> bool {
+        zone.parse::<arrow::array::timezone::Tz>().is_ok()
+    }
+
+    /// Appends a datagram: this, followed by the message.
+    pub fn write(&self, message: &[u8], out: &mut Vec<u8>) {
+        out.push(MARKER);
+        out.extend_from_slice(&self.time.to_le_bytes());
+        for text in [self.zone, self.host] {
+            let text = &text[..text.floor_char_boundary(NAME_BYTES_MAX)];
+            out.push(text.len() as u8);
+            out.extend_from_slice(text.as_bytes());
+        }
+        out.extend_from_slice(message);
+    }
+
+    pub(super) fn is_at_start_of(datagram: &[u8]) -> bool {
+        datagram.first() == Some(&MARKER)
+    }
+
+    /// Splits a datagram into its arrival and its message.
+    pub(super) fn read(datagram: &'a [u8]) -> Option<(Arrival<'a>, &'a [u8])> {
+        let text = |bytes: &'a [u8]| {
+            let (length, rest) = bytes.split_first()?;
+            let (text, rest) = rest.split_at_checked(usize::from(*length))?;
+            Some((metlog_wire::short::utf8(text).ok()?, rest))
+        };
+        let (time, rest) = datagram.strip_prefix(&[MARKER])?.split_first_chunk()?;
+        let (zone, rest) = text(rest)?;
+        let (host, message) = text(rest)?;
+        let time = Some(i64::from_le_bytes(*time)).filter(|time| super::decoded::in_range(*time))?;
+        Some((Arrival { time, zone, host }, message))
+    }
+}

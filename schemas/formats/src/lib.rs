@@ -1,0 +1,320 @@
+//! The input formats: one folder per format, and one registry that all other code uses.
+//!
+//! A journal record's code determines which formats its datagrams may have; the first of these to recognise a datagram
+//! decodes it. Bytes in, rows out: pure, except for state that depends on journal order, which is behind [`InOrder`].
+//! Nothing outside this crate matches on formats.
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod arrival;
+mod decoded;
+mod describe;
+pub mod jaeger;
+pub mod metlog_json;
+pub mod oslo_metrics;
+pub mod otlp;
+pub mod otlp_logs;
+pub mod otlp_metrics;
+pub mod otlp_traces;
+pub mod prometheus;
+#[cfg(feature = "samples")]
+pub mod remote_write;
+pub mod scribe;
+pub mod spans;
+pub mod statsd;
+pub mod syslog;
+pub mod thrift;
+#[cfg(feature = "toy")]
+pub mod toy;
+pub mod wire;
+pub mod zipkin;
+
+pub use arrival::Arrival;
+pub use decoded::{
+    AcceptAll, Buckets, Counts, Decoded, Delta, Entry, Grown, InOrder, OwnedSample, REJECT_BYTES_MAX, REJECTS_MAX,
+    Reject, SeriesId, Total, Verdict,
+};
+pub use metlog_model::privacy::{DROPPED, Redacted, Redactor, UNREADABLE};
+
+use metlog_wire::v1::SigningKey;
+use serde_json::Value;
+use statsd::Sample;
+
+/// Lower codes belong to the journal or predate the registry; codes for new formats start here.
+pub const CODE_FIRST_NEW: u8 = 16;
+
+/// How datagrams of a format arrive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Transport {
+    /// UDP datagrams.
+    Udp,
+    /// Unix socket datagrams.
+    UnixDatagram,
+    /// A TCP stream of lines.
+    TcpLines,
+    /// A Unix stream socket for lines.
+    UnixLines,
+}
+
+/// A socket through which a format arrives, as configured.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Socket {
+    /// Its key in the configuration's `[listener]`.
+    pub key: &'static str,
+    /// Its name in logs and user-facing messages.
+    pub name: &'static str,
+    /// Its journal record code.
+    pub code: u8,
+    /// How its datagrams arrive.
+    pub transport: Transport,
+    /// Its default address; `None`: it does not listen by default.
+    pub default_port: Option<u16>,
+    /// If another program holds the default address, skip it with a warning instead of failing.
+    pub yields: bool,
+}
+
+/// A format: which datagrams it reads, and how.
+///
+/// It handles the datagrams that [`Format::recognises`] accepts. Each goes through [`Format::enter`] in journal order,
+/// then through [`Format::decode`] in any order, with the same [`Entry`] and [`Scratch`].
+pub trait Format {
+    /// Its name.
+    const NAME: &'static str;
+    /// The kind of journal record that holds its datagrams. Formats that share sockets share it.
+    const CODE: u8;
+    /// The name for records with this code.
+    const CODE_NAME: &'static str;
+    /// True if a datagram is a whole request of any length, with its structure already validated; false if it is a
+    /// socket datagram.
+    const IS_WHOLE: bool = false;
+    /// True if intake must put an [`Arrival`] in front of each message. Its streams are then split into single
+    /// messages as in RFC 6587, by [`syslog::Framer`].
+    const NEEDS_ARRIVAL: bool = false;
+    /// The sockets it arrives on. If formats share a code, only one lists them.
+    const SOCKETS: &'static [Socket];
+
+    /// True for a datagram that this format should read.
+    fn recognises(datagram: &[u8]) -> bool;
+
+    /// Messages in a datagram, at least 1: an unreadable datagram counts as one.
+    fn count(datagram: &[u8]) -> u64;
+
+    /// Checks that one of the keys signed it, if the format supports signatures.
+    ///
+    /// # Errors
+    /// The refusal reason.
+    fn verify(datagram: &[u8], keys: &[SigningKey]) -> Result<(), &'static str>;
+
+    /// Applies the privacy rules. Unreadable input is refused, since it must not reach a disk either.
+    fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted;
+
+    /// Phase one, in journal order: the order-dependent work.
+    fn enter(datagram: &[u8], at: Entry, scratch: &mut Scratch, state: &mut impl InOrder, out: &mut Decoded);
+
+    /// Phase two, in any order.
+    fn decode(datagram: &[u8], at: Entry, scratch: &mut Scratch, out: &mut Decoded);
+
+    /// Describes its content, each message as a JSON value, for an operator.
+    ///
+    /// # Errors
+    /// The reason, if it cannot be read at all.
+    fn describe(datagram: &[u8]) -> Result<Vec<Value>, String>;
+}
+
+macro_rules! formats {
+    ($($(#[$attribute:meta])* $module:ident: $format:ident),* $(,)?) => {
+        /// Scratch space for all formats, reused across records.
+        #[derive(Debug, Default)]
+        pub struct Scratch {
+            /// Decoding options.
+            pub options: Options,
+            /// The rules to decode by.
+            pub revision: Revision,
+            $($(#[$attribute])* $module: $module::Scratch),*
+        }
+
+        impl Scratch {
+            /// Starts a record, restarting the entry indices.
+            pub fn begin(&mut self) {
+                $($(#[$attribute])* self.$module.begin();)*
+            }
+        }
+
+        /// The sockets of all formats, in bind order: datagram sockets first.
+        pub fn sockets() -> Vec<Socket> {
+            let mut sockets = Vec::new();
+            $($(#[$attribute])* sockets.extend_from_slice($module::$format::SOCKETS);)*
+            sockets.sort_by_key(|socket: &Socket| socket.transport);
+            sockets
+        }
+
+        /// Each format's name and code.
+        pub fn all() -> Vec<(&'static str, u8)> {
+            vec![$($(#[$attribute])* ($module::$format::NAME, $module::$format::CODE)),*]
+        }
+
+        /// The name for records with this code; `None` if no format uses it.
+        pub fn name(code: u8) -> Option<&'static str> {
+            $($(#[$attribute])* if code == $module::$format::CODE {
+                return Some($module::$format::CODE_NAME);
+            })*
+            None
+        }
+
+        /// See [`Format::IS_WHOLE`].
+        pub fn is_whole(code: u8) -> bool {
+            $($(#[$attribute])* if code == $module::$format::CODE {
+                return $module::$format::IS_WHOLE;
+            })*
+            false
+        }
+
+        /// See [`Format::NEEDS_ARRIVAL`].
+        pub fn needs_arrival(code: u8) -> bool {
+            $($(#[$attribute])* if code == $module::$format::CODE {
+                return $module::$format::NEEDS_ARRIVAL;
+            })*
+            false
+        }
+
+        /// See [`Format::count`].
+        pub fn count(code: u8, datagram: &[u8]) -> u64 {
+            $($(#[$attribute])* if code == $module::$format::CODE && $module::$format::recognises(datagram) {
+                return $module::$format::count(datagram);
+            })*
+            1
+        }
+
+        /// See [`Format::verify`].
+        ///
+        /// # Errors
+        /// The refusal reason.
+        pub fn verify(code: u8, datagram: &[u8], keys: &[SigningKey]) -> Result<(), &'static str> {
+            $($(#[$attribute])* if code == $module::$format::CODE && $module::$format::recognises(datagram) {
+                return $module::$format::verify(datagram, keys);
+            })*
+            Err(unrecognised(datagram))
+        }
+
+        /// See [`Format::redact`].
+        pub fn redact(code: u8, datagram: &[u8], rules: &dyn Redactor) -> Redacted {
+            $($(#[$attribute])* if code == $module::$format::CODE && $module::$format::recognises(datagram) {
+                return $module::$format::redact(datagram, rules);
+            })*
+            Redacted::refused(unrecognised(datagram))
+        }
+
+        /// See [`Format::enter`]. Call [`Scratch::begin`] before a record's first datagram.
+        #[inline]
+        pub fn enter(
+            code: u8,
+            datagram: &[u8],
+            at: Entry,
+            scratch: &mut Scratch,
+            state: &mut impl InOrder,
+            out: &mut Decoded,
+        ) {
+            $($(#[$attribute])* if code == $module::$format::CODE && $module::$format::recognises(datagram) {
+                return $module::$format::enter(datagram, at, scratch, state, out);
+            })*
+        }
+
+        /// See [`Format::decode`]. Counts the datagram, and refuses it if no format with this code recognises it.
+        #[inline]
+        pub fn decode(code: u8, datagram: &[u8], at: Entry, scratch: &mut Scratch, out: &mut Decoded) {
+            out.counts.datagrams += 1;
+            $($(#[$attribute])* if code == $module::$format::CODE && $module::$format::recognises(datagram) {
+                return $module::$format::decode(datagram, at, scratch, out);
+            })*
+            out.reject(at, unrecognised(datagram), 1, datagram);
+        }
+
+        /// See [`Format::describe`].
+        ///
+        /// # Errors
+        /// The reason, if it cannot be read at all.
+        pub fn describe(code: u8, datagram: &[u8]) -> Result<Vec<Value>, String> {
+            $($(#[$attribute])* if code == $module::$format::CODE && $module::$format::recognises(datagram) {
+                return $module::$format::describe(datagram);
+            })*
+            Err(unrecognised(datagram).to_owned())
+        }
+
+        /// Describes a datagram with an unknown code, using the first format that can read it.
+        ///
+        /// # Errors
+        /// If none can, the reason given by the first that recognises it.
+        pub fn describe_any(datagram: &[u8]) -> Result<Vec<Value>, String> {
+            let mut why = None;
+            $($(#[$attribute])* if $module::$format::recognises(datagram) {
+                match $module::$format::describe(datagram) {
+                    Ok(values) => return Ok(values),
+                    Err(reason) => { why.get_or_insert(reason); }
+                }
+            })*
+            Err(why.unwrap_or_else(|| unrecognised(datagram).to_owned()))
+        }
+    };
+}
+
+// One line per format. If formats share a code, the first to recognise a datagram takes it.
+formats! {
+    wire: Wire,
+    metlog_json: MetlogJson,
+    statsd: Statsd,
+    jaeger: Jaeger,
+    zipkin: Zipkin,
+    scribe: Scribe,
+    spans: Spans,
+    otlp_traces: OtlpTraces,
+    otlp_logs: OtlpLogs,
+    otlp_metrics: OtlpMetrics,
+    oslo_metrics: OsloMetrics,
+    syslog: Syslog,
+    #[cfg(feature = "samples")] remote_write: RemoteWrite,
+    #[cfg(feature = "toy")] toy: ToyLines,
+}
+
+/// Decoding options. Journal replay depends on them, so they must be kept with the journal.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Options {
+    /// Fields of Metlog JSON counters and timers that become tags; `hostname` means the message's host. Unlisted fields
+    /// are omitted, so an empty list omits all.
+    pub json_tags: Vec<String>,
+    /// How signed gauge values are interpreted.
+    pub gauge_deltas: statsd::GaugeDeltas,
+}
+
+/// The rules that decide which input is accepted. A journal is replayed by the rules that it was written with: its
+/// messages were counted, and perhaps acknowledged, by them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(from = "u32", into = "u32")]
+#[non_exhaustive]
+pub enum Revision {
+    /// Each value of a statsd line stands alone, names are ASCII, and `|T` is ignored. A cumulative series has one
+    /// total, whatever its start time and scope, and a summary is no total.
+    First,
+    /// The rules that the formats describe.
+    #[default]
+    Second,
+}
+
+impl From<u32> for Revision {
+    /// A newer program's journal is read by the newest rules known.
+    fn from(number: u32) -> Revision {
+        if number <= 1 { Revision::First } else { Revision::Second }
+    }
+}
+
+impl From<Revision> for u32 {
+    fn from(revision: Revision) -> u32 {
+        revision as u32 + 1
+    }
+}
+
+/// The refusal reason for a datagram in no known format.
+fn unrecognised(datagram: &[u8]) -> &'static str {
+    if datagram.is_empty() { "empty" } else { "not_metlog" }
+}
+
+#[cfg(test)]
+mod tests;

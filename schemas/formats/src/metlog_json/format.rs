@@ -1,0 +1,105 @@
+//! Metlog JSON intake: one or more objects per datagram.
+use super::{Decoder, is_json, objects, redact, statistic};
+use crate::{Decoded, Entry, Format, InOrder, Options, OwnedSample, Redacted, Redactor, Socket, describe};
+use metlog_model::rows::{MessageRows, Row, Text};
+use metlog_wire::v1::SigningKey;
+use serde_json::Value;
+
+/// See the parent module.
+#[derive(Debug)]
+pub struct MetlogJson;
+
+/// The decoder, whose buffers are reused across messages.
+#[derive(Debug, Default)]
+pub struct Scratch {
+    decoder: Decoder,
+}
+
+impl Scratch {
+    pub(crate) fn begin(&mut self) {}
+}
+
+/// It shares the wire format's sockets.
+pub(crate) const CODE: u8 = 2;
+
+impl Format for MetlogJson {
+    const NAME: &'static str = "metlog_json";
+    const CODE: u8 = CODE;
+    const CODE_NAME: &'static str = "metlog";
+    const SOCKETS: &'static [Socket] = &[];
+
+    fn recognises(datagram: &[u8]) -> bool {
+        is_json(datagram)
+    }
+
+    fn count(datagram: &[u8]) -> u64 {
+        objects(datagram).count().max(1) as u64
+    }
+
+    /// This format is unsigned.
+    fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
+        Err("unsigned")
+    }
+
+    fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
+        redact::redact(datagram, rules)
+    }
+
+    fn enter(_: &[u8], _: Entry, _: &mut crate::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
+
+    fn decode(datagram: &[u8], at: Entry, scratch: &mut crate::Scratch, out: &mut Decoded) {
+        for object in objects(datagram) {
+            let row = match scratch.metlog_json.decoder.decode(object, out.rows.of::<MessageRows>()) {
+                Ok(row) => row,
+                Err(refusal) => {
+                    out.reject(at, refusal.reason(), 1, object);
+                    continue;
+                }
+            };
+            match statistic(&row) {
+                None => {
+                    row.commit(at.received_at);
+                    out.counts.fact();
+                }
+                Some(Err(refusal)) => out.reject(at, refusal.reason(), 1, object),
+                Some(Ok(found)) => {
+                    let super::Statistic { kind, name, value, rate } = found;
+                    let tags = tags(&row, &scratch.options);
+                    out.samples.push(OwnedSample { kind, name, tags, value, rate });
+                }
+            }
+        }
+    }
+
+    fn describe(datagram: &[u8]) -> Result<Vec<Value>, String> {
+        let (mut decoder, mut rows) = (Decoder::default(), MessageRows::default());
+        let describe = |object| match decoder.decode(object, &mut rows) {
+            Ok(row) => describe::message(&row.to_message(0), row.timestamp),
+            Err(refusal) => describe::refused(refusal.reason(), object),
+        };
+        Ok(objects(datagram).map(describe).collect())
+    }
+}
+
+/// The fields of a statistic that become its tags, in statsd line syntax.
+fn tags(row: &Row<'_>, options: &Options) -> String {
+    let mut tags = String::new();
+    for key in &options.json_tags {
+        let value = match row.field_value(key) {
+            None if key == "hostname" => row.get(Text::Hostname),
+            value => value.unwrap_or_default(),
+        };
+        if value.is_empty() {
+            continue;
+        }
+        if !tags.is_empty() {
+            tags.push(',');
+        }
+        // These characters would end the tag in a line.
+        let clean = |text: &str| text.replace([',', '|', '\n'], "_");
+        tags.push_str(&clean(key));
+        tags.push(':');
+        tags.push_str(&clean(value));
+    }
+    tags
+}

@@ -1,0 +1,71 @@
+//! Privacy rules for Metlog JSON: each message is rewritten in flattened form.
+use super::{Decoder, kind_of, objects};
+use metlog_model::privacy::{Redacted, Redactor};
+use metlog_model::rows::{MessageRows, Row};
+use metlog_wire::Message;
+
+/// Writes one line per remaining message.
+pub(super) fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
+    let mut redacted = Redacted::default();
+    let mut lines = Vec::new();
+    let (mut decoder, mut rows) = (Decoder::default(), MessageRows::default());
+    for object in objects(datagram) {
+        match decoder.decode(object, &mut rows) {
+            Ok(row) => {
+                let timestamp = row.timestamp;
+                let mut message = row.to_message(0);
+                own_fields_first(&row, &mut message);
+                match rules.message(&mut message) {
+                    Ok(()) => {
+                        lines.extend_from_slice(&as_json(&message, timestamp));
+                        lines.push(b'\n');
+                    }
+                    Err(reason) => redacted.rejected.push((reason, 1)),
+                }
+            }
+            Err(refusal) => redacted.rejected.push((refusal.reason(), 1)),
+        }
+    }
+    redacted.datagram = (!lines.is_empty()).then_some(lines);
+    redacted
+}
+
+/// A statistic is read from the message's own `fields`. If another message key took one of those names, making the real
+/// field the duplicate, swap them: after rewriting, all of them are in `fields`.
+fn own_fields_first(row: &Row<'_>, message: &mut Message) {
+    if kind_of(row).is_none() {
+        return;
+    }
+    let own: Vec<String> = message.fields[row.own_fields.clone()].iter().map(|(key, _)| key.clone()).collect();
+    for second in own {
+        let Some(name) = second.strip_suffix("#2") else { continue };
+        let Some(own) = row.field_value(name) else { continue };
+        let at = |wanted: &str| message.fields.iter().position(|(key, _)| key == wanted);
+        if let (Some(first), Some(second)) = (at(name), at(&second))
+            && let Ok([first, second]) = message.fields.get_disjoint_mut([first, second])
+            && first.1 != own
+        {
+            std::mem::swap(&mut first.1, &mut second.1);
+        }
+    }
+}
+
+/// Serialises a message as Metlog JSON. `timestamp` is `None` if it has none.
+pub fn as_json(message: &Message, timestamp: Option<i64>) -> Vec<u8> {
+    let mut fields = serde_json::Map::new();
+    for (at, (key, value)) in message.fields.iter().enumerate() {
+        // A repeated key is numbered. The jump keeps the search short when one key is repeated many times.
+        let numbered = (2..10).chain(at + 10..).map(|number| format!("{key}#{number}"));
+        let free = std::iter::once(key.clone()).chain(numbered).find(|key| !fields.contains_key(key));
+        fields.insert(free.unwrap_or_default(), value.as_str().into());
+    }
+    let mut object = serde_json::json!({
+        "type": message.r#type, "logger": message.logger, "severity": message.severity.number(),
+        "payload": message.payload, "fields": fields, "tokens": message.tokens, "env_version": message.env_version,
+        "metlog_hostname": message.hostname, "metlog_pid": message.pid,
+    });
+    if let Some(timestamp) = timestamp {
+        object["timestamp"] = metlog_model::time::rfc3339(timestamp).into();
+    }
+    object.to_string().into_bytes()
+}

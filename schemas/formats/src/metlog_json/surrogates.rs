@@ -1,0 +1,60 @@
+//! Lone surrogates in JSON escapes (`\ud83d` without its `\ude00`). No string can hold them, but clients send them when
+//! they truncate a string mid-pair, and a message is not worth losing over one character.
+use memchr::{memchr, memmem};
+
+/// Replaces each lone surrogate with `\ufffd`; `None` if there are none, which is nearly always the case.
+pub fn replaced(text: &str) -> Option<String> {
+    String::from_utf8(replace_surrogates(text.as_bytes())?).ok()
+}
+
+/// Like [`replaced`], for JSON that may not be UTF-8. Every byte keeps its offset.
+pub(crate) fn replace_surrogates(text: &[u8]) -> Option<Vec<u8>> {
+    // Every surrogate is written \uD… or \ud….
+    let first = memchr(b'\\', text)?;
+    memmem::find(&text[first..], b"\\u")?;
+    let mut whole: Option<Vec<u8>> = None;
+    let mut at = first;
+    while let Some(escape) = memchr(b'\\', &text[at..]).map(|found| at + found) {
+        at = match (unit(text, escape), unit(text, escape + 6)) {
+            (Some(0xD800..=0xDBFF), Some(0xDC00..=0xDFFF)) => escape + 12,
+            (Some(0xD800..=0xDFFF), _) => {
+                whole.get_or_insert_with(|| text.to_vec())[escape..escape + 6].copy_from_slice(b"\\ufffd");
+                escape + 6
+            }
+            (Some(_), _) => escape + 6,
+            // Skip two bytes: the whole escape, unless the second starts a multi-byte character.
+            (None, _) => (escape + 2).min(text.len()),
+        };
+    }
+    whole
+}
+
+/// The code unit of the `\uXXXX` escape at `at`.
+fn unit(text: &[u8], at: usize) -> Option<u32> {
+    let digits = text.get(at..at + 6)?.strip_prefix(b"\\u")?;
+    digits.iter().try_fold(0, |unit, digit| Some(unit << 4 | char::from(*digit).to_digit(16)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn halves_are_replaced_and_pairs_are_not() {
+        for (text, expected) in [
+            ("plain", None),
+            (r"a\nb", None),
+            (r"\ud83d\ude00 \u00e9", None),
+            (r"\\ud83d", None),
+            (r"\ud83", None),
+            ("\\é\\ud8zz", None),
+            (r"\ud83d", Some(r"\ufffd")),
+            (r"x\uDE00\ud83d\ude00\ud83dy", Some(r"x\ufffd\ud83d\ude00\ufffdy")),
+            (r"\ud83d\ud83d\ude00", Some(r"\ufffd\ud83d\ude00")),
+            (r"\ud83d\n", Some(r"\ufffd\n")),
+            ("\\ud83dé", Some("\\ufffdé")),
+        ] {
+            assert_eq!(replaced(text).as_deref(), expected, "{text:?}");
+        }
+    }
+}

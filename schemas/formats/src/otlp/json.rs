@@ -1,0 +1,402 @@
+//! Transcodes OTLP JSON to the equivalent protobuf request, value by value, using the message table.
+//!
+//! Parsing is as lenient as the specification requires: names in lowerCamelCase or as in the `.proto` files, 64-bit
+//! integers as strings or numbers, enums as numbers or names, ids in hexadecimal, other bytes in base64, `null` as
+//! absent, unknown names skipped.
+//!
+//! One odd value does not lose a request. Half a surrogate pair becomes U+FFFD, and an `intValue` or `asInt` that is no
+//! 64-bit integer is kept as a string or a double. Any other invalid value spoils only the span, log record, data point,
+//! metric, scope or resource around it: that is written as invalid protobuf, so the decoder rejects and counts its items.
+use super::DEPTH_MAX;
+use super::messages::{Field, METRIC, Message, ProtoType, RESOURCE, SCOPE};
+use super::proto::{put_bytes, put_fixed32, put_fixed64, put_message, put_number};
+use crate::metlog_json::replace_surrogates;
+use jiter::{Jiter, JiterError, JiterErrorType, JsonErrorType, LinePosition, Peek};
+use metlog_model::span::{unbase64, unhex};
+use std::ops::RangeInclusive;
+
+/// Neither a protobuf message nor UTF-8.
+const SPOILT: &[u8] = b"\xff";
+/// The field numbers of `stringValue`, of `doubleValue` and `asDouble`, and of a metric's `name`.
+const STRING_FIELD: u32 = 1;
+const DOUBLE_FIELD: u32 = 4;
+const NAME_FIELD: u32 = 1;
+
+/// What is wrong with a request, for its sender.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Invalid(pub String);
+
+impl std::fmt::Display for Invalid {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Rewrites a request as protobuf.
+///
+/// # Errors
+/// If it is not JSON, its outer structure is wrong, or it has an invalid value and no valid item.
+pub fn to_protobuf(message: &'static Message, json: &[u8]) -> Result<Vec<u8>, Invalid> {
+    let whole = replace_surrogates(json);
+    let text = whole.as_deref().unwrap_or(json);
+    let mut reader = Reader { text, offset: 0, json: parser(text), first_error: None, spoilt: 0, valid_items: 0 };
+    let mut bytes = Vec::with_capacity(json.len() / 2);
+    let read = reader.message(message, 0, &mut bytes);
+    let read = read.and_then(|()| reader.json.finish().map_err(|error| reader.error(&error)));
+    match read.err().or(reader.first_error.filter(|_| reader.valid_items == 0)) {
+        Some(Error { message, index, .. }) => Err(Invalid(format!("{message} at {}", LinePosition::find(text, index)))),
+        None => Ok(bytes),
+    }
+}
+
+fn parser(text: &[u8]) -> Jiter<'_> {
+    Jiter::new(text).with_allow_inf_nan()
+}
+
+/// What is wrong, and at which byte. Lines are counted only for the one error that is reported.
+struct Error {
+    message: String,
+    index: usize,
+    /// The text is not JSON, so nothing after it can be read.
+    is_fatal: bool,
+}
+
+struct Reader<'j> {
+    text: &'j [u8],
+    /// Where in the text the parser started; it starts again after each skipped value.
+    offset: usize,
+    json: Jiter<'j>,
+    first_error: Option<Error>,
+    /// Invalid values that no enclosing item, metric, scope or resource has accounted for yet.
+    spoilt: usize,
+    valid_items: usize,
+}
+
+impl Reader<'_> {
+    fn index(&self) -> usize {
+        self.offset + self.json.current_index()
+    }
+
+    fn error(&self, error: &JiterError) -> Error {
+        Error { message: error.error_type.to_string(), index: self.offset + error.index, is_fatal: false }
+    }
+
+    fn wrong(&self, field: &Field, expected: &str) -> Error {
+        Error { message: format!("`{}` must be {expected}", field.name), index: self.index(), is_fatal: false }
+    }
+
+    /// Moves past the value that starts at `start`.
+    fn skip(&mut self, start: usize) -> Result<(), Error> {
+        let rest = &self.text[start..];
+        (self.offset, self.json) = (start, parser(rest));
+        let Err(error) = self.json.next_skip() else { return Ok(()) };
+        let is_deep = error.error_type == JiterErrorType::JsonError(JsonErrorType::RecursionLimitExceeded);
+        let Some(length) = is_deep.then(|| nested_length(rest)).flatten() else {
+            return Err(Error { is_fatal: true, ..self.error(&error) });
+        };
+        (self.offset, self.json) = (start + length, parser(&rest[length..]));
+        Ok(())
+    }
+
+    /// Transcodes an object into a message's fields.
+    fn message(&mut self, message: &'static Message, depth: usize, to: &mut Vec<u8>) -> Result<(), Error> {
+        if depth > DEPTH_MAX {
+            return Err(Error {
+                message: format!("nested deeper than {DEPTH_MAX}"),
+                index: self.index(),
+                is_fatal: false,
+            });
+        }
+        let find = |key: &str| message.fields.iter().find(|field| field.name == key || field.original == key);
+        let mut next = self.json.next_object().map(|key| key.map(find));
+        while let Some(field) = next.map_err(|error| self.error(&error))? {
+            match field {
+                None => self.json.next_skip().map_err(|error| self.error(&error))?,
+                // The metric's other fields are still read, so that its points are counted.
+                Some(field) if has_points(message) => {
+                    self.recovering(to, |reader, to| reader.field(field, depth, to))?;
+                }
+                Some(field) => self.field(field, depth, to)?,
+            }
+            next = self.json.next_key().map(|key| key.map(find));
+        }
+        Ok(())
+    }
+
+    /// Reads a value; if it is invalid, skips it, writes nothing and counts it in `spoilt`.
+    fn recovering(
+        &mut self,
+        to: &mut Vec<u8>,
+        read: impl FnOnce(&mut Self, &mut Vec<u8>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let (start, written) = (self.index(), to.len());
+        match read(self, to) {
+            Err(error) if !error.is_fatal => {
+                self.skip(start)?;
+                to.truncate(written);
+                self.spoilt += 1;
+                self.first_error.get_or_insert(error);
+                Ok(())
+            }
+            read => read,
+        }
+    }
+
+    /// Transcodes the content of a field that is a message.
+    fn nested(&mut self, field: &Field, of: &'static Message, depth: usize, to: &mut Vec<u8>) -> Result<(), Error> {
+        let is = |other: &Message| std::ptr::eq(of, other);
+        if !(field.is_item() || is(&METRIC) || is(&SCOPE) || is(&RESOURCE)) {
+            return self.message(of, depth, to);
+        }
+        let (start, outside) = (to.len(), std::mem::take(&mut self.spoilt));
+        self.recovering(to, |reader, to| reader.message(of, depth, to))?;
+        match std::mem::replace(&mut self.spoilt, outside) {
+            0 => self.valid_items += usize::from(field.is_item()),
+            _ if is(&METRIC) => spoil_metric(start, to),
+            _ => to.extend_from_slice(SPOILT),
+        }
+        Ok(())
+    }
+
+    /// Transcodes the value after a field name.
+    fn field(&mut self, field: &'static Field, depth: usize, to: &mut Vec<u8>) -> Result<(), Error> {
+        let peek = self.json.peek().map_err(|error| self.error(&error))?;
+        if peek == Peek::Null {
+            return self.json.known_null().map_err(|error| self.error(&error));
+        }
+        if !field.repeated {
+            return self.value(field, peek, depth, to);
+        }
+        let mut item = self.json.next_array();
+        while let Some(peek) = item.map_err(|error| self.error(&error))? {
+            if peek == Peek::Null && !field.is_item() {
+                return Err(self.wrong(field, "a list without null"));
+            }
+            self.value(field, peek, depth, to)?;
+            item = self.json.array_step();
+        }
+        Ok(())
+    }
+
+    fn text(&mut self, field: &Field, peek: Peek) -> Result<&str, Error> {
+        if peek != Peek::String {
+            return Err(self.wrong(field, "a string"));
+        }
+        let offset = self.offset;
+        let invalid = |error: JiterError| Error {
+            message: error.error_type.to_string(),
+            index: offset + error.index,
+            is_fatal: false,
+        };
+        self.json.known_str().map_err(invalid)
+    }
+
+    fn value(&mut self, field: &'static Field, peek: Peek, depth: usize, to: &mut Vec<u8>) -> Result<(), Error> {
+        let number = field.number;
+        match field.kind {
+            ProtoType::Text => put_bytes(number, self.text(field, peek)?.as_bytes(), to),
+            ProtoType::Bytes => {
+                let bytes = unbase64(self.text(field, peek)?);
+                put_bytes(number, &bytes.ok_or_else(|| self.wrong(field, "base64"))?, to);
+            }
+            ProtoType::Id => {
+                let bytes = unhex(self.text(field, peek)?);
+                put_bytes(number, &bytes.ok_or_else(|| self.wrong(field, "hexadecimal digits"))?, to);
+            }
+            ProtoType::Bool => {
+                let value = self.json.next_bool();
+                put_number(number, u64::from(value.map_err(|error| self.error(&error))?), to);
+            }
+            ProtoType::Int64 | ProtoType::SignedFixed64 => self.measured_integer(field, peek, to)?,
+            ProtoType::Unsigned => put_number(number, self.integer(field, peek, 0..=u64::MAX.into())? as u64, to),
+            ProtoType::Signed => {
+                let value = self.integer(field, peek, i32::MIN.into()..=i32::MAX.into())? as i32;
+                put_number(number, u64::from((value << 1 ^ value >> 31).cast_unsigned()), to);
+            }
+            ProtoType::Fixed64 => put_fixed64(number, self.integer(field, peek, 0..=u64::MAX.into())? as u64, to),
+            ProtoType::Fixed32 => put_fixed32(number, self.integer(field, peek, 0..=u32::MAX.into())? as u32, to),
+            ProtoType::Double => {
+                let value = double(&self.literal(field, peek)?);
+                put_fixed64(number, value.ok_or_else(|| self.wrong(field, "a number"))?.to_bits(), to);
+            }
+            ProtoType::Enum(prefix, names) => {
+                let value = self.choice(field, peek, prefix, names)?;
+                put_number(number, i64::from(value).cast_unsigned(), to);
+            }
+            ProtoType::Message(message) => put_message(number, to, |to| self.nested(field, message, depth + 1, to))?,
+        }
+        Ok(())
+    }
+
+    /// A raw number literal, or a string.
+    fn literal(&mut self, field: &Field, peek: Peek) -> Result<String, Error> {
+        if peek == Peek::String {
+            return self.text(field, peek).map(str::to_owned);
+        }
+        if !peek.is_num() {
+            return Err(self.wrong(field, "a number"));
+        }
+        let literal = self.json.known_number_bytes(peek).map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+        literal.map_err(|error| self.error(&error))
+    }
+
+    fn integer(&mut self, field: &Field, peek: Peek, range: RangeInclusive<i128>) -> Result<i128, Error> {
+        whole(&self.literal(field, peek)?).filter(|value| range.contains(value)).ok_or_else(|| {
+            self.wrong(field, &format!("an integer from {} to {}, optionally quoted,", range.start(), range.end()))
+        })
+    }
+
+    /// An `intValue` or `asInt`. JavaScript writes every whole number there, however large; an attribute keeps all its
+    /// digits, since it may be an id.
+    fn measured_integer(&mut self, field: &Field, peek: Peek, to: &mut Vec<u8>) -> Result<(), Error> {
+        let literal = self.literal(field, peek)?;
+        let is_attribute = matches!(field.kind, ProtoType::Int64);
+        match whole(&literal).and_then(|value| i64::try_from(value).ok()) {
+            Some(value) if is_attribute => put_number(field.number, value.cast_unsigned(), to),
+            Some(value) => put_fixed64(field.number, value.cast_unsigned(), to),
+            None => match double(&literal).ok_or_else(|| self.wrong(field, "a number"))? {
+                _ if is_attribute && literal.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-') => {
+                    put_bytes(STRING_FIELD, literal.as_bytes(), to);
+                }
+                value => put_fixed64(DOUBLE_FIELD, value.to_bits(), to),
+            },
+        }
+        Ok(())
+    }
+
+    fn choice(&mut self, field: &Field, peek: Peek, prefix: &str, names: &[&str]) -> Result<i32, Error> {
+        if peek == Peek::String {
+            let name = self.text(field, peek)?;
+            let named = name.strip_prefix(prefix).and_then(|name| names.iter().position(|known| *known == name));
+            let value = named.and_then(|at| i32::try_from(at).ok()).or_else(|| name.parse().ok());
+            return value.ok_or_else(|| self.wrong(field, "a known name or a number"));
+        }
+        self.integer(field, peek, i32::MIN.into()..=i32::MAX.into()).map(|value| value as i32)
+    }
+}
+
+/// True for a metric and for its gauge, sum, histogram or summary.
+fn has_points(message: &Message) -> bool {
+    std::ptr::eq(message, &METRIC) || message.fields.first().is_some_and(|field| field.name == "dataPoints")
+}
+
+/// Ends a metric so that the decoder rejects its points. If none could be read, an empty one makes the loss count.
+fn spoil_metric(start: usize, to: &mut Vec<u8>) {
+    const GAUGE_WITH_EMPTY_POINT: &[u8] = b"\x2a\x02\x0a\x00";
+    if super::points(&to[start..]) == Ok(0) {
+        to.extend_from_slice(GAUGE_WITH_EMPTY_POINT);
+    }
+    put_bytes(NAME_FIELD, SPOILT, to);
+}
+
+/// The length of the array or object at the start of `json`, by its brackets alone, at any depth.
+fn nested_length(json: &[u8]) -> Option<usize> {
+    let (mut depth, mut in_string) = (0_usize, false);
+    let mut bytes = json.iter().enumerate();
+    while let Some((at, byte)) = bytes.next() {
+        match (byte, in_string) {
+            (b'\\', true) => _ = bytes.next(),
+            (b'"', _) => in_string = !in_string,
+            (b'[' | b'{', false) => depth += 1,
+            (b']' | b'}', false) if depth <= 1 => return Some(at + 1),
+            (b']' | b'}', false) => depth -= 1,
+            _ => (),
+        }
+    }
+    None
+}
+
+fn double(literal: &str) -> Option<f64> {
+    // Rust would accept other words too.
+    let is_word = matches!(literal, "NaN" | "Infinity" | "-Infinity");
+    let is_number = literal.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte));
+    literal.parse().ok().filter(|_| is_word || is_number)
+}
+
+/// Parses an integer, even if it is written with a fraction or exponent, which JSON allows.
+fn whole(literal: &str) -> Option<i128> {
+    const EXACT: f64 = 9_007_199_254_740_992.0;
+    literal.parse().ok().or_else(|| {
+        let value: f64 = literal.parse().ok()?;
+        (value.fract() == 0.0 && value.abs() <= EXACT).then_some(value as i128)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::messages::{ANY_VALUE, METRICS_REQUEST, TRACES_REQUEST};
+    use super::super::{Signal, count};
+    use super::*;
+
+    fn any(json: &str) -> Result<Vec<u8>, String> {
+        to_protobuf(&ANY_VALUE, json.as_bytes()).map_err(|invalid| invalid.0)
+    }
+
+    #[test]
+    fn values_of_every_type() {
+        for (json, bytes) in [
+            (r#"{"stringValue":"é"}"#, &b"\x0a\x02\xc3\xa9"[..]),
+            (r#"{"string_value":"x"}"#, b"\x0a\x01x"),
+            (r#"{"boolValue":false}"#, b"\x10\x00"),
+            (r#"{"intValue":"-1"}"#, b"\x18\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"),
+            (r#"{"intValue":9223372036854775807}"#, b"\x18\xff\xff\xff\xff\xff\xff\xff\xff\x7f"),
+            (r#"{"intValue":1e2}"#, b"\x18\x64"),
+            (r#"{"intValue":"18446744073709551615"}"#, b"\x0a\x1418446744073709551615"),
+            (r#"{"intValue":1.5}"#, b"\x21\x00\x00\x00\x00\x00\x00\xf8\x3f"),
+            (r#"{"stringValue":"a\ud83d"}"#, b"\x0a\x04a\xef\xbf\xbd"),
+            (r#"{"doubleValue":-Infinity}"#, b"\x21\x00\x00\x00\x00\x00\x00\xf0\xff"),
+            (r#"{"intValue":0}"#, b"\x18\x00"),
+            (r#"{"doubleValue":1}"#, b"\x21\x00\x00\x00\x00\x00\x00\xf0\x3f"),
+            (r#"{"doubleValue":"Infinity"}"#, b"\x21\x00\x00\x00\x00\x00\x00\xf0\x7f"),
+            (r#"{"bytesValue":"-_8="}"#, b"\x3a\x02\xfb\xff"),
+            (r#"{"bytesValue":"+/8"}"#, b"\x3a\x02\xfb\xff"),
+            (r#"{"arrayValue":{"values":[{"intValue":1},{}]}}"#, b"\x2a\x06\x0a\x02\x18\x01\x0a\x00"),
+            (
+                r#"{"kvlistValue":{"values":[{"key":"k","value":{"boolValue":true}}]}}"#,
+                b"\x32\x09\x0a\x07\x0a\x01k\x12\x02\x10\x01",
+            ),
+            (r#"{"arrayValue":{}}"#, b"\x2a\x00"),
+            (r#"{"stringValue":null,"later":[{"x":1}]}"#, b""),
+            ("{}", b""),
+        ] {
+            assert_eq!(any(json).as_deref(), Ok(bytes), "{json}");
+        }
+    }
+
+    #[test]
+    fn what_is_wrong_is_said() {
+        for (json, why) in [
+            ("{", "EOF while parsing"),
+            ("[]", "expected object"),
+            ("{} x", "trailing characters"),
+            (r#"{"intValue":"many"}"#, "`intValue` must be a number"),
+            (r#"{"intValue":true}"#, "`intValue` must be a number"),
+            (r#"{"doubleValue":"nan"}"#, "`doubleValue` must be a number"),
+            (r#"{"boolValue":1}"#, "expected bool"),
+            (r#"{"stringValue":1}"#, "`stringValue` must be a string"),
+            (r#"{"bytesValue":"a"}"#, "`bytesValue` must be base64"),
+            (r#"{"arrayValue":{"values":[null]}}"#, "a list without null"),
+        ] {
+            let found = any(json).unwrap_err();
+            assert!(found.contains(why), "{json}: {found}");
+        }
+        let deep = format!("{}{}", r#"{"arrayValue":{"values":["#.repeat(60), "]}}".repeat(60));
+        assert!(any(&deep).unwrap_err().contains("nested deeper"), "bounded");
+        let unknown = format!(r#"{{"x":{}{}}}"#, "[".repeat(10_000), "]".repeat(10_000));
+        assert!(any(&unknown).unwrap_err().contains("recursion"), "bounded");
+    }
+
+    #[test]
+    fn a_request_of_the_specification() {
+        let json = br#"{"resourceSpans":[{"resource":{"attributes":[{"key":"service.name","value":{"stringValue":"s"}}]},
+            "scopeSpans":[{"scope":{"name":"l"},"spans":[{"traceId":"5B8EFFF798038103D269B633813FC60C","spanId":"EEE19B7EC3C1B174",
+            "parentSpanId":"","name":"n","startTimeUnixNano":"1544712660000000000","end_time_unix_nano":1544712661000000000,
+            "kind":"SPAN_KIND_SERVER","status":{"code":2}},{"kind":2}]}]}]}"#;
+        let bytes = to_protobuf(&TRACES_REQUEST, json).unwrap();
+        assert_eq!(count(Signal::Traces, &bytes), Ok(2));
+        let id = b"\x0a\x10\x5b\x8e\xff\xf7\x98\x03\x81\x03\xd2\x69\xb6\x33\x81\x3f\xc6\x0c\x12\x08\xee\xe1\x9b";
+        assert!(bytes.windows(id.len()).any(|window| window == id), "{bytes:x?}");
+        assert!(bytes.ends_with(b"\x7a\x02\x18\x02\x12\x02\x30\x02"), "{bytes:x?}");
+        assert_eq!(to_protobuf(&METRICS_REQUEST, b"{}"), Ok(vec![]));
+    }
+}

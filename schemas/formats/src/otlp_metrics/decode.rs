@@ -1,0 +1,256 @@
+//! Decodes request fields into rows.
+use super::super::decoded::in_range;
+use super::super::otlp::proto::{Cursor, Malformed, Value as Field};
+use super::super::otlp::{self, each};
+use super::super::{Decoded, Entry, InOrder, Revision, Total};
+use super::point::{Point, PointKind};
+use super::series::{Series, Shared};
+use metlog_model::table::metrics::{MetricRows, Row};
+use serde_json::{Value as Json, json};
+
+/// The refusal reason for items with invalid protobuf or an invalid histogram.
+const MALFORMED: &str = "otlp_malformed";
+/// Per-request limit on the resource bytes copied into points, each of which gets a copy.
+const SHARED_BYTES_MAX: usize = 64 << 20;
+const NANOS_PER_MICRO: u64 = 1_000;
+
+/// How a metric's points relate to earlier ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Temporality {
+    Unsaid,
+    Delta,
+    Cumulative,
+}
+
+/// What the points of a metric have in common.
+#[derive(Debug, Clone, Copy)]
+struct Metric<'a> {
+    name: &'a str,
+    unit: &'a str,
+    kind: PointKind,
+    temporality: Temporality,
+    is_monotonic: bool,
+}
+
+impl Metric<'_> {
+    /// Parses one of its points.
+    fn point<'p>(&self, shared: &Shared, bytes: &'p [u8]) -> Result<(Point<'p>, Series), Malformed> {
+        let point = Point::read(self.kind, bytes)?;
+        let series = Series::new(self.name, self.unit, self.kind, shared, &point)?;
+        Ok((point, series))
+    }
+
+    /// True if its points are current values, and not amounts over an interval.
+    fn is_level(&self) -> bool {
+        self.kind == PointKind::Gauge
+            || (self.kind == PointKind::Sum && self.temporality == Temporality::Cumulative && !self.is_monotonic)
+    }
+}
+
+/// A callback for each point.
+type TakePoint<'t> = dyn FnMut(&Metric<'_>, &Shared, &[u8]) -> Result<(), &'static str> + 't;
+
+/// Visits each point with its context; unreadable input is refused.
+fn walk(
+    request: &[u8],
+    revision: Revision,
+    refuse: &mut dyn FnMut(&'static str, u64, &[u8]),
+    point: &mut TakePoint<'_>,
+) -> Result<(), Malformed> {
+    each(request, 1, |resource_metrics| {
+        let Ok(shared) = Shared::from_resource(resource_metrics) else {
+            refuse(MALFORMED, otlp::count_in(otlp::Signal::Metrics, resource_metrics)?, resource_metrics);
+            return Ok(());
+        };
+        each(resource_metrics, 2, |scope_metrics| {
+            let mut of_scope = shared.clone();
+            let mut named = of_scope.add_scope_name(scope_metrics);
+            if revision != Revision::First {
+                named = named.and_then(|()| of_scope.add_scope_details(scope_metrics));
+            }
+            each(scope_metrics, 2, |bytes| match named.and_then(|()| metric(bytes)) {
+                Err(Malformed) => {
+                    refuse(MALFORMED, otlp::points(bytes)?, bytes);
+                    Ok(())
+                }
+                Ok(None) => Ok(()),
+                Ok(Some((metric, data))) => each(data, 1, |bytes| {
+                    if let Err(reason) = point(&metric, &of_scope, bytes) {
+                        refuse(reason, 1, bytes);
+                    }
+                    Ok(())
+                }),
+            })
+        })
+    })
+}
+
+/// A metric and its data; `None` if it has none.
+fn metric(bytes: &[u8]) -> Result<Option<(Metric<'_>, &[u8])>, Malformed> {
+    let (mut name, mut unit, mut data) = ("", "", None);
+    let mut cursor = Cursor::new(bytes);
+    while let Some((number, field)) = cursor.next()? {
+        let kind = match number {
+            1 => {
+                name = field.text()?;
+                continue;
+            }
+            3 => {
+                unit = field.text()?;
+                continue;
+            }
+            5 => PointKind::Gauge,
+            7 => PointKind::Sum,
+            9 => PointKind::Histogram,
+            10 => PointKind::Exponential,
+            11 => PointKind::Summary,
+            _ => continue,
+        };
+        if data.replace((kind, field.bytes()?)).is_some() {
+            return Err(Malformed);
+        }
+    }
+    let Some((kind, data)) = data else { return Ok(None) };
+    let mut metric = Metric { name, unit, kind, temporality: Temporality::Unsaid, is_monotonic: false };
+    let mut cursor = Cursor::new(data);
+    while let Some((number, field)) = cursor.next()? {
+        match (number, field) {
+            (2, Field::Varint(1)) => metric.temporality = Temporality::Delta,
+            (2, Field::Varint(2)) => metric.temporality = Temporality::Cumulative,
+            (3, Field::Varint(is)) => metric.is_monotonic = is != 0,
+            _ => (),
+        }
+    }
+    Ok(Some((metric, data)))
+}
+
+/// Adds the points of a request.
+pub(super) fn enter(request: &[u8], at: Entry, revision: Revision, state: &mut impl InOrder, out: &mut Decoded) {
+    let mut shared_bytes = 0;
+    let mut refused: Vec<(&'static str, u64, Vec<u8>)> = Vec::new();
+    let mut taken = 0;
+    let rows = out.rows.of::<MetricRows>();
+    let walked = walk(
+        request,
+        revision,
+        &mut |reason, count, bytes| {
+            refused.push((reason, count, bytes[..bytes.len().min(super::super::REJECT_BYTES_MAX)].to_vec()))
+        },
+        &mut |metric, shared, bytes| {
+            shared_bytes += shared.bytes;
+            if shared_bytes > SHARED_BYTES_MAX {
+                return Err("resource_too_large");
+            }
+            let (mut point, series) = metric.point(shared, bytes)?;
+            point.check(metric.kind).map_err(|Malformed| "otlp_bad_histogram")?;
+            let is_whole = convert_total(metric, &series, &mut point, at, revision, state)?;
+            push(metric, shared, &series, &point, is_whole, at, rows)?;
+            taken += 1;
+            Ok(())
+        },
+    );
+    out.counts.received += taken;
+    out.counts.facts += taken;
+    for (reason, count, bytes) in refused {
+        out.reject(at, reason, count, &bytes);
+    }
+    if walked.is_err() {
+        out.reject(at, MALFORMED, 1, request);
+    }
+}
+
+/// A point's time in ns; its time of receipt if it has none.
+fn time_of(point: &Point<'_>, at: Entry) -> u64 {
+    if point.time == 0 { at.received_at.cast_unsigned() * NANOS_PER_MICRO } else { point.time }
+}
+
+/// Replaces a cumulative point's total with its increase. Returns false if the point then covers only the end of the
+/// time that its `min` and `max` are for.
+fn convert_total(
+    metric: &Metric<'_>,
+    series: &Series,
+    point: &mut Point<'_>,
+    at: Entry,
+    revision: Revision,
+    state: &mut impl InOrder,
+) -> Result<bool, &'static str> {
+    let is_total = match (metric.kind, metric.temporality) {
+        (PointKind::Summary, _) => revision != Revision::First,
+        _ if metric.is_level() => false,
+        (_, Temporality::Unsaid) => return Err("otlp_no_temporality"),
+        (_, temporality) => temporality == Temporality::Cumulative,
+    };
+    if !is_total || !point.has_value {
+        return Ok(true);
+    }
+    let total = point.total(metric.kind);
+    let increase = match revision {
+        Revision::First => state.grown(series.id().first_revision, total, at.received_at)?,
+        // A point without a number says nothing about the total.
+        _ if point.lacks_total(metric.kind) => return Ok(true),
+        _ => state.increase(series.id(), Total { time: time_of(point, at), ..total }, at.received_at)?,
+    };
+    point.start = increase.since;
+    point.replace_total(metric.kind, increase.by);
+    Ok(increase.is_whole)
+}
+
+/// Appends a point's row.
+fn push(
+    metric: &Metric<'_>,
+    shared: &Shared,
+    series: &Series,
+    point: &Point<'_>,
+    is_whole: bool,
+    at: Entry,
+    rows: &mut MetricRows,
+) -> Result<(), &'static str> {
+    let time = (time_of(point, at) / NANOS_PER_MICRO).cast_signed();
+    let has_interval = point.start > 0 && !metric.is_level();
+    let start = if has_interval { time.min((point.start / NANOS_PER_MICRO).cast_signed()) } else { time };
+    if !in_range(time) || !in_range(start) {
+        return Err("timestamp_out_of_range");
+    }
+    let kind = match metric.kind {
+        _ if metric.is_level() => "gauge",
+        PointKind::Sum => "counter",
+        _ => "timer",
+    };
+    let (name, hostname, tags) = (metric.name, &shared.hostname, &series.tags);
+    let mut row = Row { time, start, name, kind, hostname, tags, ..Row::default() };
+    match metric.kind {
+        _ if !point.has_value => (),
+        _ if metric.is_level() => row.value = point.value,
+        PointKind::Sum => (row.count, row.sum) = (point.value, point.value),
+        _ => {
+            (row.count, row.sum, row.samples) = (Some(point.count as f64), point.sum, Some(point.count.cast_signed()));
+            (row.min, row.max) = (point.min.filter(|_| is_whole), point.max.filter(|_| is_whole));
+            row.sketch = point.sketch(metric.kind);
+        }
+    }
+    rows.push_with_quantiles(&row, if point.has_value { &point.quantiles } else { &[] });
+    Ok(())
+}
+
+/// Each point as JSON, as it was sent.
+pub(super) fn describe(request: &[u8]) -> Result<Vec<Json>, String> {
+    let mut values = Vec::new();
+    let mut unread = Vec::new();
+    let walked = walk(
+        request,
+        Revision::default(),
+        &mut |reason, _, bytes| unread.push(super::super::describe::refused(reason, bytes)),
+        &mut |metric, shared, bytes| {
+            let (point, series) = metric.point(shared, bytes)?;
+            let tags: serde_json::Map<_, _> = series.tags.into_iter().map(|(key, value)| (key, value.into())).collect();
+            values.push(json!({
+            "name": metric.name, "kind": format!("{:?}", metric.kind).to_lowercase(), "temporality": format!("{:?}", metric.temporality).to_lowercase(),
+            "is_monotonic": metric.is_monotonic, "start_unix_nanos": point.start, "time_unix_nanos": point.time, "value": point.value,
+            "count": point.count, "sum": point.sum, "min": point.min, "max": point.max, "tags": tags, "hostname": shared.hostname,
+        }));
+            Ok(())
+        },
+    );
+    values.extend(unread);
+    walked.map(|()| values).map_err(|Malformed| MALFORMED.to_owned())
+}

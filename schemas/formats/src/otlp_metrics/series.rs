@@ -1,0 +1,209 @@
+//! The series that a data point belongs to: its tags, and its identity by OpenTelemetry's data model.
+use super::super::SeriesId;
+use super::super::otlp::proto::{Malformed, put_bytes};
+use super::super::otlp::{each, value};
+use super::point::{Point, PointKind};
+use metlog_model::span::Value;
+use std::collections::{HashMap, HashSet};
+
+/// How much of a schema URL counts for an identity, which every point repeats.
+const SCHEMA_URL_BYTES_MAX: usize = 256;
+
+type Tags = Vec<(String, String)>;
+
+/// Where a detail of an identity comes from.
+#[derive(Debug, Clone, Copy)]
+enum Origin {
+    Resource,
+    Scope,
+    Point,
+}
+
+/// What the points of a resource and scope share.
+#[derive(Debug, Default, Clone)]
+pub(super) struct Shared {
+    pub hostname: String,
+    /// The resource's attributes, and the scope's name.
+    tags: Tags,
+    /// The scope's version and attributes.
+    scope_tags: Tags,
+    /// What tells series apart although no tag shows it: schema URLs, and each attribute's origin and type.
+    details: Vec<Vec<u8>>,
+    /// The size of the tags, of which each point gets a copy.
+    pub bytes: usize,
+}
+
+impl Shared {
+    /// Reads the resource of a `ResourceMetrics`.
+    pub fn from_resource(resource_metrics: &[u8]) -> Result<Shared, Malformed> {
+        let mut shared = Shared::default();
+        each(resource_metrics, 1, |resource| {
+            each(resource, 1, |pair| {
+                match value::attribute(pair)? {
+                    ("host.name", Value::Str(name)) if shared.hostname.is_empty() => shared.hostname = name.to_owned(),
+                    (key, value) => {
+                        shared.details.push(detail(Origin::Resource, key, value));
+                        let tag = shared.counted(key.to_owned(), text(value)?);
+                        shared.tags.push(tag);
+                    }
+                }
+                Ok(())
+            })
+        })?;
+        shared.add_schema_url(Origin::Resource, resource_metrics);
+        Ok(shared)
+    }
+
+    /// Adds the scope's name from a `ScopeMetrics`.
+    pub fn add_scope_name(&mut self, scope_metrics: &[u8]) -> Result<(), Malformed> {
+        each(scope_metrics, 1, |scope| {
+            each(scope, 1, |name| {
+                let tag = self.scope_tag("name", name)?;
+                self.tags.extend(tag);
+                Ok(())
+            })
+        })
+    }
+
+    /// Adds the rest of the scope.
+    pub fn add_scope_details(&mut self, scope_metrics: &[u8]) -> Result<(), Malformed> {
+        self.add_schema_url(Origin::Scope, scope_metrics);
+        each(scope_metrics, 1, |scope| {
+            each(scope, 2, |version| {
+                let tag = self.scope_tag("version", version)?;
+                self.scope_tags.extend(tag);
+                Ok(())
+            })?;
+            each(scope, 3, |pair| {
+                let (key, value) = value::attribute(pair)?;
+                self.details.push(detail(Origin::Scope, key, value));
+                let tag = self.counted(format!("otel.scope.{key}"), text(value)?);
+                self.scope_tags.push(tag);
+                Ok(())
+            })
+        })
+    }
+
+    fn scope_tag(&mut self, key: &str, value: &[u8]) -> Result<Option<(String, String)>, Malformed> {
+        let value = std::str::from_utf8(value).map_err(|_| Malformed)?;
+        Ok((!value.is_empty()).then(|| self.counted(format!("otel.scope.{key}"), value.to_owned())))
+    }
+
+    fn counted(&mut self, key: String, value: String) -> (String, String) {
+        self.bytes += key.len() + value.len();
+        (key, value)
+    }
+
+    fn add_schema_url(&mut self, origin: Origin, message: &[u8]) {
+        let mut url: &[u8] = &[];
+        // No row shows it, so an invalid one is no reason to reject a point.
+        let _ = each(message, 3, |found| {
+            url = found;
+            Ok(())
+        });
+        self.details.push([&[origin as u8, b'u'], &url[..url.len().min(SCHEMA_URL_BYTES_MAX)]].concat());
+    }
+}
+
+/// A point's series.
+#[derive(Debug)]
+pub(super) struct Series {
+    /// Sorted, with unique keys.
+    pub tags: Tags,
+    identity: Vec<u8>,
+    first_revision_bytes: usize,
+}
+
+impl Series {
+    /// The point's own tags come first, so that they keep their names.
+    pub fn new(
+        name: &str,
+        unit: &str,
+        kind: PointKind,
+        shared: &Shared,
+        point: &Point<'_>,
+    ) -> Result<Series, Malformed> {
+        let (mut tags, mut own_details) = (Tags::new(), Vec::new());
+        for pair in &point.attributes {
+            let (key, value) = value::attribute(pair)?;
+            own_details.push(detail(Origin::Point, key, value));
+            tags.push((key.to_owned(), text(value)?));
+        }
+        tags.extend(shared.tags.iter().cloned());
+        if !unit.is_empty() {
+            tags.push(("unit".to_owned(), unit.to_owned()));
+        }
+        number_and_sort(&mut tags);
+
+        // State files hold hashes of these bytes, so their layout is fixed.
+        let mut identity = Vec::new();
+        put_bytes(1, name.as_bytes(), &mut identity);
+        put_bytes(2, &[kind as u8], &mut identity);
+        put_bytes(3, shared.hostname.as_bytes(), &mut identity);
+        put_tags(4, &tags, &mut identity);
+        point.bounds.iter().for_each(|bound| put_bytes(6, &bound.to_le_bytes(), &mut identity));
+        let first_revision_bytes = identity.len();
+        if !shared.scope_tags.is_empty() {
+            let mut scope_tags = shared.scope_tags.clone();
+            scope_tags.sort();
+            put_tags(7, &scope_tags, &mut identity);
+            tags.extend(scope_tags);
+            number_and_sort(&mut tags);
+        }
+        let mut details: Vec<&Vec<u8>> = own_details.iter().chain(&shared.details).collect();
+        details.sort_unstable();
+        details.into_iter().for_each(|detail| put_bytes(9, detail, &mut identity));
+        Ok(Series { tags, identity, first_revision_bytes })
+    }
+
+    pub fn id(&self) -> SeriesId<'_> {
+        SeriesId { bytes: &self.identity, first_revision: &self.identity[..self.first_revision_bytes] }
+    }
+}
+
+/// Writes keys as this field, and values as the next.
+fn put_tags(field: u32, tags: &Tags, to: &mut Vec<u8>) {
+    for (key, value) in tags {
+        put_bytes(field, key.as_bytes(), to);
+        put_bytes(field + 1, value.as_bytes(), to);
+    }
+}
+
+/// An attribute's origin, type and key: SDKs keep `200` and `"200"` apart, although their text is the same.
+fn detail(origin: Origin, key: &str, value: Value<'_>) -> Vec<u8> {
+    let letter = match value {
+        Value::Str(_) => b's',
+        Value::Int(_) => b'i',
+        Value::Double(_) => b'd',
+        Value::Bool(_) => b'b',
+        Value::Bytes(_) => b'x',
+        Value::Nested(_) => b'j',
+        Value::Empty | Value::Missing => b'e',
+    };
+    [&[origin as u8, letter], key.as_bytes()].concat()
+}
+
+/// Renames repeated keys to `key#2`, `key#3` and so on, and sorts the tags.
+fn number_and_sort(tags: &mut Tags) {
+    let (mut seen, mut numbers) = (HashSet::new(), HashMap::new());
+    for (key, _) in tags.iter_mut() {
+        if seen.insert(key.clone()) {
+            continue;
+        }
+        let number = numbers.entry(key.clone()).or_insert(1_u64);
+        *key = loop {
+            *number += 1;
+            let free = format!("{key}#{number}");
+            if seen.insert(free.clone()) {
+                break free;
+            }
+        };
+    }
+    tags.sort();
+}
+
+fn text(value: Value<'_>) -> Result<String, Malformed> {
+    let mut bytes = Vec::new();
+    value.write(&mut bytes).ok_or(Malformed)?;
+    String::from_utf8(bytes).map_err(|_| Malformed)
+}

@@ -1,0 +1,244 @@
+//! The protobuf messages of remote write: both versions are read, and 1.0 is written.
+use crate::otlp::proto::{Cursor, Malformed, Value, put_bytes, put_fixed64, put_message, put_number};
+use metlog_model::time::{TIMESTAMP_END, TIMESTAMP_MIN};
+use std::convert::Infallible;
+
+/// The label with the metric's name.
+pub(crate) const NAME: &str = "__name__";
+/// The fields of a `WriteRequest`.
+pub(crate) const SERIES: u32 = 1;
+pub(crate) const METADATA: u32 = 3;
+/// The bits of the NaN that marks the end of a series.
+const STALE: u64 = 0x7ff0_0000_0000_0002;
+/// The names of the metric types, by their numbers in both versions.
+const TYPES: [&str; 8] = ["unknown", "counter", "gauge", "histogram", "gaugehistogram", "summary", "info", "stateset"];
+/// What a label takes in JSON besides its name and value.
+const LABEL_BYTES: usize = 6;
+/// Labels beyond this size are measured but not kept, so that memory stays bounded.
+const KEPT_LABEL_BYTES_MAX: usize = 1 << 20;
+
+/// A `TimeSeries`. One value is reused for all of a request.
+#[derive(Debug, Default)]
+pub(crate) struct Series<'a> {
+    pub labels: Vec<(&'a str, &'a str)>,
+    /// The size of the labels as JSON, without escapes.
+    pub label_bytes: usize,
+    /// False if a label is not UTF-8, or refers to no symbol.
+    pub is_readable: bool,
+    /// True if the message is of 1.0, and has nothing but `labels`, in that order, and samples.
+    pub is_plain: bool,
+    pub samples: u64,
+    pub histograms: u64,
+    pub exemplars: u64,
+    /// Without a name. Only 2.0 has it here.
+    pub metadata: Option<Metadata<'a>>,
+    message: &'a [u8],
+}
+
+/// A `Sample`.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Sample {
+    pub milliseconds: i64,
+    bits: u64,
+}
+
+/// A `MetricMetadata`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Metadata<'a> {
+    pub name: &'a str,
+    kind: u64,
+    pub help: &'a str,
+    pub unit: &'a str,
+}
+
+impl<'a> Series<'a> {
+    /// Reads the message of 1.0, or with `symbols` that of 2.0.
+    pub fn read(&mut self, message: &'a [u8], symbols: Option<&[Option<&'a str>]>) -> Result<(), Malformed> {
+        self.labels.clear();
+        *self = Series { labels: std::mem::take(&mut self.labels), is_readable: true, message, ..Series::default() };
+        self.is_plain = symbols.is_none();
+        let (mut fields, mut name) = (Cursor::new(message), None);
+        while let Some((number, value)) = fields.next()? {
+            self.is_plain &= number <= 2;
+            match (number, symbols) {
+                (1, None) => self.read_label(value.bytes()?)?,
+                (1, Some(symbols)) => each_reference(value, |reference| {
+                    let text = symbol(symbols, reference);
+                    match name.take() {
+                        Some(name) => self.add_label(name, text),
+                        None => name = Some(text),
+                    }
+                })?,
+                (2, _) => self.samples += 1,
+                (3, None) | (4, Some(_)) => self.exemplars += 1,
+                (4, None) | (3, Some(_)) => self.histograms += 1,
+                (5, Some(symbols)) => self.metadata = Metadata::read_second(value.bytes()?, symbols)?,
+                _ => (),
+            }
+        }
+        self.is_readable &= name.is_none();
+        Ok(())
+    }
+
+    #[inline]
+    fn read_label(&mut self, label: &'a [u8]) -> Result<(), Malformed> {
+        let (mut fields, mut texts) = (Cursor::new(label), [Some(""); 2]);
+        while let Some((number, value)) = fields.next()? {
+            if let 1 | 2 = number {
+                texts[number as usize - 1] = metlog_wire::short::utf8(value.bytes()?).ok();
+            }
+        }
+        self.add_label(texts[0], texts[1]);
+        Ok(())
+    }
+
+    /// An empty value is the same as no label.
+    #[inline]
+    fn add_label(&mut self, name: Option<&'a str>, value: Option<&'a str>) {
+        match name.zip(value) {
+            None => self.is_readable = false,
+            Some((_, "")) => self.is_plain = false,
+            Some((name, value)) => {
+                self.label_bytes += name.len() + value.len() + LABEL_BYTES;
+                if self.label_bytes <= KEPT_LABEL_BYTES_MAX {
+                    self.labels.push((name, value));
+                }
+            }
+        }
+    }
+
+    /// Empty if there is no such label.
+    pub fn label(&self, name: &str) -> &'a str {
+        self.labels.iter().find(|(other, _)| *other == name).map_or("", |(_, value)| *value)
+    }
+
+    pub fn each_sample(&self, mut visit: impl FnMut(Sample)) -> Result<(), Malformed> {
+        crate::otlp::each(self.message, 2, |message| {
+            let (mut fields, mut sample) = (Cursor::new(message), Sample::default());
+            while let Some((number, value)) = fields.next()? {
+                match number {
+                    1 => sample.bits = value.fixed64()?,
+                    2 => sample.milliseconds = value.varint()?.cast_signed(),
+                    _ => (),
+                }
+            }
+            visit(sample);
+            Ok(())
+        })
+    }
+
+    /// Appends a plain one to a `WriteRequest` as it is.
+    pub fn copy(&self, to: &mut Vec<u8>) {
+        put_bytes(SERIES, self.message, to);
+    }
+
+    /// Appends it to a `WriteRequest`, with these labels and the samples that have a valid time.
+    pub fn write(&self, labels: &[(&str, &str)], to: &mut Vec<u8>) -> Result<(), Malformed> {
+        put_message(SERIES, to, |to| {
+            for (name, value) in labels {
+                put_infallible(1, to, |to| {
+                    put_bytes(1, name.as_bytes(), to);
+                    put_bytes(2, value.as_bytes(), to);
+                });
+            }
+            self.each_sample(|sample| {
+                if sample.time().is_some() {
+                    put_infallible(2, to, |to| {
+                        put_fixed64(1, sample.bits, to);
+                        put_number(2, sample.milliseconds.cast_unsigned(), to);
+                    });
+                }
+            })
+        })
+    }
+}
+
+impl Sample {
+    /// In µs; `None` if no partition can hold it.
+    pub fn time(self) -> Option<i64> {
+        self.milliseconds.checked_mul(1_000).filter(|time| (TIMESTAMP_MIN..TIMESTAMP_END).contains(time))
+    }
+
+    /// `None` for a staleness marker.
+    pub fn value(self) -> Option<f64> {
+        (self.bits != STALE).then_some(f64::from_bits(self.bits))
+    }
+}
+
+impl<'a> Metadata<'a> {
+    /// Reads the message of 1.0; `None` if it has no name, or a text is not UTF-8.
+    pub fn read(message: &'a [u8]) -> Result<Option<Metadata<'a>>, Malformed> {
+        let (mut fields, mut kind, mut texts) = (Cursor::new(message), 0, [Some(""); 3]);
+        while let Some((number, value)) = fields.next()? {
+            match number {
+                1 => kind = value.varint()?,
+                2 => texts[0] = value.text().ok(),
+                4 => texts[1] = value.text().ok(),
+                5 => texts[2] = value.text().ok(),
+                _ => (),
+            }
+        }
+        let [Some(name), Some(help), Some(unit)] = texts else { return Ok(None) };
+        Ok((!name.is_empty()).then_some(Metadata { name, kind, help, unit }))
+    }
+
+    /// Reads that of 2.0; `None` if it says nothing, or refers to no symbol.
+    fn read_second(message: &[u8], symbols: &[Option<&'a str>]) -> Result<Option<Metadata<'a>>, Malformed> {
+        let (mut fields, mut kind, mut texts) = (Cursor::new(message), 0, [Some(""); 2]);
+        while let Some((number, value)) = fields.next()? {
+            match number {
+                1 => kind = value.varint()?,
+                3 | 4 => texts[number as usize - 3] = symbol(symbols, value.varint()?),
+                _ => (),
+            }
+        }
+        let [Some(help), Some(unit)] = texts else { return Ok(None) };
+        Ok(Some(Metadata { name: "", kind, help, unit }).filter(|metadata| *metadata != Metadata::default()))
+    }
+
+    /// The same for the metric that a series with this name belongs to.
+    pub fn for_series(self, name: &'a str) -> Metadata<'a> {
+        let suffixes: &[&str] = match self.kind() {
+            "histogram" | "summary" => &["_bucket", "_sum", "_count"],
+            "gaugehistogram" => &["_bucket", "_gsum", "_gcount"],
+            _ => &[],
+        };
+        Metadata { name: suffixes.iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name), ..self }
+    }
+
+    pub fn kind(&self) -> &'static str {
+        usize::try_from(self.kind).ok().and_then(|kind| TYPES.get(kind)).unwrap_or(&TYPES[0])
+    }
+
+    /// Appends it to a `WriteRequest`.
+    pub fn write(&self, to: &mut Vec<u8>) {
+        put_infallible(METADATA, to, |to| {
+            put_number(1, self.kind, to);
+            for (field, text) in [(2, self.name), (4, self.help), (5, self.unit)] {
+                put_bytes(field, text.as_bytes(), to);
+            }
+        });
+    }
+}
+
+fn symbol<'a>(symbols: &[Option<&'a str>], reference: u64) -> Option<&'a str> {
+    *symbols.get(usize::try_from(reference).ok()?)?
+}
+
+/// Visits the numbers of a field, single or packed.
+fn each_reference(value: Value<'_>, mut visit: impl FnMut(u64)) -> Result<(), Malformed> {
+    let Value::Bytes(packed) = value else { return value.varint().map(visit) };
+    let mut references = Cursor::new(packed);
+    while !references.is_empty() {
+        visit(references.varint()?);
+    }
+    Ok(())
+}
+
+#[inline]
+fn put_infallible(field: u32, to: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>)) {
+    let Ok(()) = put_message::<Infallible>(field, to, |to| {
+        content(to);
+        Ok(())
+    });
+}

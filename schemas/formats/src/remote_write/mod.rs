@@ -1,0 +1,148 @@
+//! Remote write as it is journaled: requests of 1.0 that [`super::prometheus::prepare`] has written. Samples become rows of
+//! `samples`, and metadata rows of `sample_metadata`.
+use super::otlp::each;
+use super::otlp::proto::Malformed;
+use super::prometheus::messages::{METADATA, Metadata, NAME, SERIES, Series};
+use super::prometheus::{CODE, OUT_OF_RANGE};
+use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
+use metlog_model::table::{sample_metadata, samples};
+use metlog_wire::v1::SigningKey;
+use serde_json::{Map, Value, json};
+use std::collections::HashMap;
+
+/// The rejection reason for a record that `prepare` cannot have written.
+const MALFORMED: &str = "remote_write_unreadable";
+
+/// See the module.
+#[derive(Debug)]
+pub struct RemoteWrite;
+
+/// The labels of the current series, as JSON.
+#[derive(Debug, Default)]
+pub struct Scratch(Vec<u8>);
+
+impl Scratch {
+    pub(super) fn begin(&mut self) {}
+}
+
+impl Format for RemoteWrite {
+    const NAME: &'static str = "remote_write";
+    const CODE: u8 = CODE;
+    const CODE_NAME: &'static str = "remote_write";
+    const IS_WHOLE: bool = true;
+    const SOCKETS: &'static [Socket] = &[];
+
+    fn recognises(_: &[u8]) -> bool {
+        true
+    }
+
+    fn count(request: &[u8]) -> u64 {
+        let mut samples = 0;
+        let read = each_series(request, |series| {
+            samples += series.samples;
+            Ok(())
+        });
+        (samples + u64::from(read.is_err())).max(1)
+    }
+
+    /// Requests are authorised by tokens; keys apply only to the Metlog addresses.
+    fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
+        Ok(())
+    }
+
+    fn redact(request: &[u8], rules: &dyn Redactor) -> Redacted {
+        match redact(request, rules) {
+            Ok(kept) => Redacted { datagram: Some(kept), ..Redacted::default() },
+            Err(Malformed) => Redacted::refused(MALFORMED),
+        }
+    }
+
+    fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
+
+    fn decode(request: &[u8], at: Entry, scratch: &mut super::Scratch, out: &mut Decoded) {
+        if decode(request, at, &mut scratch.remote_write.0, out).is_err() {
+            out.reject(at, MALFORMED, 1, request);
+        }
+    }
+
+    fn describe(request: &[u8]) -> Result<Vec<Value>, String> {
+        let mut values = Vec::new();
+        let samples = each_series(request, |series| {
+            let labels: Map<_, _> = series.labels.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+            series.each_sample(|sample| {
+                let value = sample.value().map(|value| value.to_string());
+                values.push(json!({"labels": labels, "timestamp": sample.time(), "value": value}));
+            })
+        });
+        let metadata = each_metadata(request, |it| {
+            values.push(json!({"name": it.name, "type": it.kind(), "help": it.help, "unit": it.unit}));
+        });
+        samples.and(metadata).map_err(|Malformed| MALFORMED)?;
+        if values.is_empty() { Err("empty".to_owned()) } else { Ok(values) }
+    }
+}
+
+fn each_series<'a>(
+    request: &'a [u8],
+    mut visit: impl FnMut(&Series<'a>) -> Result<(), Malformed>,
+) -> Result<(), Malformed> {
+    let mut series = Series::default();
+    each(request, SERIES, |message| {
+        series.read(message, None)?;
+        visit(&series)
+    })
+}
+
+fn each_metadata<'a>(request: &'a [u8], mut visit: impl FnMut(Metadata<'a>)) -> Result<(), Malformed> {
+    each(request, METADATA, |message| Metadata::read(message).map(|read| read.into_iter().for_each(&mut visit)))
+}
+
+fn decode(request: &[u8], at: Entry, json: &mut Vec<u8>, out: &mut Decoded) -> Result<(), Malformed> {
+    let (rows, counts) = (out.rows.of::<samples::Rows>(), &mut out.counts);
+    each_series(request, |series| {
+        write_labels(&series.labels, json).map_err(|_| Malformed)?;
+        let [name, job, instance] = [NAME, "job", "instance"].map(|name| series.label(name).as_bytes());
+        series.each_sample(|sample| match sample.time() {
+            Some(time) => {
+                rows.push(time, [name, job, instance, json.as_slice()], sample.value());
+                counts.fact();
+            }
+            None => counts.reject(OUT_OF_RANGE, 1),
+        })
+    })?;
+    let rows = out.rows.of::<sample_metadata::Rows>();
+    each_metadata(request, |it| rows.push(at.received_at, [it.name, it.kind(), it.help, it.unit]))
+}
+
+/// The column `labels`. It identifies a series in stored rows, so equal labels must always give the same text.
+fn write_labels(labels: &[(&str, &str)], json: &mut Vec<u8>) -> serde_json::Result<()> {
+    json.clear();
+    json.push(b'{');
+    for (name, value) in labels.iter().filter(|(name, _)| *name != NAME) {
+        if json.len() > 1 {
+            json.push(b',');
+        }
+        serde_json::to_writer(&mut *json, name)?;
+        json.push(b':');
+        serde_json::to_writer(&mut *json, value)?;
+    }
+    json.push(b'}');
+    Ok(())
+}
+
+/// The rules for tags apply to labels. Like any metric's name, `__name__` stays as it is.
+fn redact(request: &[u8], rules: &dyn Redactor) -> Result<Vec<u8>, Malformed> {
+    let (mut kept, mut covered) = (Vec::with_capacity(request.len()), HashMap::new());
+    each_series(request, |series| {
+        let mut is_covered = |name| *covered.entry(name).or_insert_with(|| rules.covers_tag(name));
+        let (hidden, mut labels): (Vec<_>, Vec<_>) =
+            series.labels.iter().copied().partition(|(name, _)| *name != NAME && is_covered(*name));
+        let mut tags: Vec<_> = hidden.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        rules.tags(&mut tags);
+        labels.extend(tags.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+        labels.sort_unstable();
+        series.write(&labels, &mut kept)
+    })?;
+    each_metadata(request, |metadata| metadata.write(&mut kept))?;
+    Ok(kept)
+}

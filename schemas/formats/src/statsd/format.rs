@@ -1,0 +1,251 @@
+//! statsd intake: values go into the open window, unless they have their own time; events and checks become messages.
+use super::{Annotation, GaugeDeltas, Lines, MetricKind, Reason, Sample, Value, canonical, parse, parse_in, redact};
+use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, Transport, decoded, describe};
+use metlog_model::rows::MessageRows;
+use metlog_model::table::metrics::{MetricRows, Row};
+use metlog_wire::limits::PORT_STATSD;
+use metlog_wire::v1::SigningKey;
+use serde_json::{Value as Json, json};
+
+/// See the parent module.
+#[derive(Debug)]
+pub struct Statsd;
+
+/// Nothing is kept from one datagram to the next.
+#[derive(Debug, Default)]
+pub struct Scratch;
+
+impl Scratch {
+    pub(crate) fn begin(&mut self) {}
+}
+
+const CODE: u8 = 3;
+
+impl Format for Statsd {
+    const NAME: &'static str = "statsd";
+    const CODE: u8 = CODE;
+    const CODE_NAME: &'static str = "statsd";
+    const SOCKETS: &'static [Socket] = &[
+        Socket {
+            key: "statsd",
+            name: "statsd",
+            code: CODE,
+            transport: Transport::Udp,
+            default_port: Some(PORT_STATSD),
+            yields: false,
+        },
+        Socket {
+            key: "statsd_unix",
+            name: "statsd",
+            code: CODE,
+            transport: Transport::UnixDatagram,
+            default_port: None,
+            yields: false,
+        },
+        Socket {
+            key: "statsd_tcp",
+            name: "statsd_tcp",
+            code: CODE,
+            transport: Transport::TcpLines,
+            default_port: None,
+            yields: false,
+        },
+        Socket {
+            key: "statsd_unix_stream",
+            name: "statsd_unix_stream",
+            code: CODE,
+            transport: Transport::UnixLines,
+            default_port: None,
+            yields: false,
+        },
+    ];
+
+    /// Any bytes could be statsd lines.
+    fn recognises(_: &[u8]) -> bool {
+        true
+    }
+
+    fn count(datagram: &[u8]) -> u64 {
+        let mut lines = Count(0);
+        parse(datagram, &mut lines);
+        lines.0.max(1)
+    }
+
+    /// The format has no signatures, and none are required.
+    fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
+        Ok(())
+    }
+
+    fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
+        redact::redact(datagram, rules)
+    }
+
+    /// Does all the work, since the order of values matters.
+    fn enter(datagram: &[u8], at: Entry, scratch: &mut crate::Scratch, state: &mut impl InOrder, out: &mut Decoded) {
+        let count =
+            parse_in(scratch.revision, datagram, &mut Taken { state, out, at, deltas: scratch.options.gauge_deltas });
+        state.packet(count);
+        if count == 0 {
+            out.reject(at, "empty", 1, datagram);
+        }
+    }
+
+    fn decode(_: &[u8], _: Entry, _: &mut crate::Scratch, _: &mut Decoded) {}
+
+    fn describe(datagram: &[u8]) -> Result<Vec<Json>, String> {
+        let mut lines = Described::default();
+        // Line by line, since a value does not identify its line.
+        for line in datagram.split(|byte| *byte == b'\n') {
+            lines.line = line.strip_suffix(b"\r").unwrap_or(line);
+            parse(line, &mut lines);
+        }
+        match lines.readable {
+            true => Ok(lines.values),
+            false => Err(lines.why.map_or("empty", Reason::reason).to_owned()),
+        }
+    }
+}
+
+struct Count(u64);
+
+impl Lines for Count {
+    fn sample(&mut self, _: Sample<'_>) {
+        self.0 += 1;
+    }
+
+    fn message(&mut self, _: &Annotation<'_>) {
+        self.0 += 1;
+    }
+
+    fn bad(&mut self, _: &[u8], _: Reason) {
+        self.0 += 1;
+    }
+}
+
+struct Taken<'a, S> {
+    state: &'a mut S,
+    out: &'a mut Decoded,
+    at: Entry,
+    deltas: GaugeDeltas,
+}
+
+impl<S: InOrder> Taken<'_, S> {
+    /// Appends the row of a counter or gauge with its own time.
+    fn push_row(&mut self, sample: &Sample<'_>, number: f64, time: i64) -> Result<(), &'static str> {
+        if !decoded::in_range(time) {
+            return Err("timestamp_out_of_range");
+        }
+        let (name, tags) = canonical(sample.name, sample.tags).map_err(Reason::reason)?;
+        let hostname = self.state.check_series(&name, &tags)?;
+        let kind = sample.kind.name();
+        let mut row = Row { time, start: time, name: &name, kind, hostname, tags: &tags, ..Row::default() };
+        row.samples = Some(1);
+        match sample.kind {
+            MetricKind::Gauge => row.value = Some(number),
+            _ => (row.count, row.sum) = (Some(number / sample.rate), Some(number / sample.rate)),
+        }
+        self.out.rows.of::<MetricRows>().push_row(&row);
+        Ok(())
+    }
+}
+
+impl<S: InOrder> Lines for Taken<'_, S> {
+    #[inline(always)]
+    fn sample(&mut self, sample: Sample<'_>) {
+        self.out.add(&self.deltas.apply(sample), self.state, self.at);
+    }
+
+    fn sample_at(&mut self, sample: Sample<'_>, timestamp: i64) {
+        // A delta needs the gauge's current value, which only the open window has.
+        let Value::Number(number) = self.deltas.apply(sample).value else { return self.sample(sample) };
+        match self.push_row(&sample, number, timestamp) {
+            Ok(()) => self.out.counts.fact(),
+            Err(reason) => {
+                self.out.reject(self.at, reason, 1, sample.name);
+                self.state.bad_line();
+            }
+        }
+    }
+
+    fn message(&mut self, annotation: &Annotation<'_>) {
+        let mut row = self.out.rows.of::<MessageRows>().begin();
+        annotation.write(&mut row);
+        if row.timestamp.is_none_or(decoded::in_range) {
+            row.commit(self.at.received_at);
+            self.out.counts.fact();
+        } else {
+            self.out.reject(self.at, "timestamp_out_of_range", 1, &[]);
+        }
+    }
+
+    fn bad(&mut self, line: &[u8], reason: Reason) {
+        self.out.reject(self.at, reason.reason(), 1, line);
+        self.state.bad_line();
+    }
+}
+
+/// Describes each value, event and refusal as a separate object, with its source line.
+#[derive(Default)]
+struct Described<'l> {
+    line: &'l [u8],
+    values: Vec<Json>,
+    /// True if any line can be read.
+    readable: bool,
+    why: Option<Reason>,
+}
+
+impl Described<'_> {
+    fn push(&mut self, mut value: Json) {
+        value["statsd"] = String::from_utf8_lossy(self.line).into();
+        self.values.push(value);
+    }
+
+    fn refused(&mut self, reason: Reason) {
+        self.why = self.why.or(Some(reason));
+        self.push(describe::refused(reason.reason(), self.line));
+    }
+}
+
+impl Lines for Described<'_> {
+    fn sample(&mut self, sample: Sample<'_>) {
+        self.readable = true;
+        let (name, tags) = match canonical(sample.name, sample.tags) {
+            Ok(clean) => clean,
+            Err(reason) => return self.refused(reason),
+        };
+        let value: Json = match sample.value {
+            Value::Number(number) | Value::Delta(number) => number.into(),
+            Value::Member(member) => String::from_utf8_lossy(member).into(),
+        };
+        let tags: serde_json::Map<_, _> = tags.into_iter().map(|(key, value)| (key, value.into())).collect();
+        let mut described =
+            json!({"name": name, "kind": sample.kind.name(), "value": value, "rate": sample.rate, "tags": tags});
+        if matches!(sample.value, Value::Delta(_)) {
+            // Added to the gauge, or assigned under DogStatsD semantics; an unsigned number sets the gauge.
+            described["delta"] = true.into();
+            if sample.is_dogstatsd {
+                described["dogstatsd"] = true.into();
+            }
+        }
+        self.push(described);
+    }
+
+    fn sample_at(&mut self, sample: Sample<'_>, timestamp: i64) {
+        self.sample(sample);
+        if let Some(described) = self.values.last_mut() {
+            described["timestamp"] = timestamp.into();
+        }
+    }
+
+    fn message(&mut self, annotation: &Annotation<'_>) {
+        self.readable = true;
+        let mut rows = MessageRows::default();
+        let mut row = rows.begin();
+        annotation.write(&mut row);
+        self.push(describe::message(&row.to_message(0), row.timestamp));
+    }
+
+    fn bad(&mut self, _: &[u8], reason: Reason) {
+        self.refused(reason);
+    }
+}

@@ -1,0 +1,251 @@
+//! The whole grammar of one statsd line, for the lines that the fast path leaves.
+use super::{Annotation, Lines, MetricKind, Reason, Sample, Value, annotation, gauge, number, series};
+use crate::Revision;
+use memchr::{memchr, memchr2};
+use metlog_model::time::SECOND;
+use std::net::Ipv6Addr;
+
+/// A line without its `\r`, and without the NUL that ends a C string.
+pub(super) fn trimmed(revision: Revision, line: &[u8]) -> &[u8] {
+    if revision == Revision::First {
+        return line.strip_suffix(b"\r").unwrap_or(line);
+    }
+    &line[..line.iter().rposition(|byte| !matches!(byte, b'\r' | 0)).map_or(0, |last| last + 1)]
+}
+
+/// Reads a line that is not empty.
+pub(super) fn read(revision: Revision, text: &[u8], lines: &mut impl Lines) {
+    if text.starts_with(b"_e{") || text.starts_with(b"_sc|") {
+        return match annotation::parse(text) {
+            Ok(annotation) => lines.message(&annotation),
+            Err(reason) => lines.bad(text, reason),
+        };
+    }
+    let is_strict = revision != Revision::First;
+    let Some(name_end) = name_end(text, is_strict) else {
+        return lines.bad(text, Reason::NoValue);
+    };
+    let (name, rest) = (&text[..name_end], &text[name_end + 1..]);
+    let line = Line { text, name, rest, tags: tags_of(rest), is_strict };
+    let mut groups = line.groups().peekable();
+    let Some(first) = groups.next() else { return };
+    // A single value needs no second pass to be read whole.
+    let has_several = first.values.contains(&b':') || groups.peek().is_some();
+    if is_strict
+        && has_several
+        && let Err(reason) = line.check()
+    {
+        return lines.bad(text, reason);
+    }
+    std::iter::once(first).chain(groups).for_each(|group| line.report(&group, lines));
+}
+
+/// Where the name ends: at the first `:` that is not in the tags.
+fn name_end(line: &[u8], has_bracket_tags: bool) -> Option<usize> {
+    let mut start = 0;
+    loop {
+        let at = start + memchr2(b':', b'|', &line[start..])?;
+        if line[at] == b'|' && line.get(at + 1) == Some(&b'#') {
+            return None;
+        }
+        let open = line[start..at].iter().rposition(|byte| matches!(byte, b'[' | b']')).map(|open| start + open);
+        let is_in_brackets = open.is_some_and(|open| line[open] == b'[' && line[open..at].contains(&b'='));
+        let close = (has_bracket_tags && is_in_brackets).then(|| memchr2(b']', b'|', &line[at..])).flatten();
+        start = match close.map(|close| at + close).filter(|close| line[*close] == b']') {
+            Some(close) => close,
+            None if line[at] == b':' => return Some(at),
+            None => at + 1,
+        };
+    }
+}
+
+/// The first section that begins with `#`.
+fn tags_of(rest: &[u8]) -> Option<&[u8]> {
+    rest.split(|byte| *byte == b'|').skip(1).find_map(|section| section.strip_prefix(b"#"))
+}
+
+/// A type's constraints on its values: `ms` refuses negative values; `h` and `d` do not.
+#[derive(Clone, Copy)]
+struct Type {
+    kind: MetricKind,
+    negative: bool,
+}
+
+/// True for a type such as `meter`, which etsy's server counts, unless it may be a gauge, timer or set written wrongly.
+fn is_other_counter(word: &[u8]) -> bool {
+    let resembles = matches!(word, [b'g' | b'h' | b'd' | b's' | b't', ..] | [b'm' | b'u' | b'n', b's', ..]);
+    // Units of time such as `millis` and `nanos`, and statsite's gauge.
+    let is_measure = matches!(word, [b'm', b'i', ..] | [b'n', b'a', ..] | [b'k', b'v']);
+    !resembles && !is_measure && word.iter().all(u8::is_ascii_lowercase)
+}
+
+/// A line of values, split after its name.
+struct Line<'a> {
+    text: &'a [u8],
+    name: &'a [u8],
+    rest: &'a [u8],
+    tags: Option<&'a [u8]>,
+    /// False under [`Revision::First`].
+    is_strict: bool,
+}
+
+/// Values of a line that share type and rate.
+struct Group<'a> {
+    values: &'a [u8],
+    r#type: Result<Type, Reason>,
+    rate: Result<f64, Reason>,
+    timestamp: Option<i64>,
+    is_dogstatsd: bool,
+}
+
+impl<'a> Line<'a> {
+    fn groups(&self) -> impl Iterator<Item = Group<'a>> {
+        let mut sections = self.rest.split(|byte| *byte == b'|');
+        let mut next = sections.next();
+        std::iter::from_fn(move || {
+            let (r#type, is_dogstatsd) = (Err(Reason::NoType), self.tags.is_some());
+            let mut group = Group { values: next?, r#type, rate: Ok(1.0), timestamp: None, is_dogstatsd };
+            next = self.read_sections(&mut group, &mut sections);
+            Some(group)
+        })
+    }
+
+    /// Reads a group's type and sections; returns the next group's values, if any.
+    fn read_sections(&self, group: &mut Group<'a>, sections: &mut impl Iterator<Item = &'a [u8]>) -> Option<&'a [u8]> {
+        let (r#type, next) = split(sections.next()?);
+        group.r#type = self.type_of(r#type, next.is_none());
+        // Tags contain their own colons.
+        if next.is_some() && !r#type.starts_with(b"#") {
+            return next;
+        }
+        for section in sections {
+            match section {
+                [b'@', text @ ..] => {
+                    let (rate, next) = split(text);
+                    group.rate = number::number(rate).filter(|rate| *rate > 0.0).ok_or(Reason::BadRate);
+                    if next.is_some() {
+                        return next;
+                    }
+                }
+                [b'T', b'0'..=b'9' | b'-', ..] if self.is_strict => {
+                    let seconds = number::number(&section[1..]).filter(|seconds| *seconds > 0.0);
+                    let micros = |seconds: f64| {
+                        let fraction = (seconds.fract() * SECOND as f64).round() as i64;
+                        (seconds as i64).saturating_mul(SECOND).saturating_add(fraction)
+                    };
+                    (group.timestamp, group.is_dogstatsd) = (Some(seconds.map_or(i64::MIN, micros)), true);
+                }
+                [] => group.rate = Err(Reason::BadRate),
+                _ => group.is_dogstatsd |= gauge::is_of_dogstatsd(section),
+            }
+        }
+        None
+    }
+
+    fn type_of(&self, text: &[u8], is_last: bool) -> Result<Type, Reason> {
+        let (kind, negative) = match text.trim_ascii() {
+            b"c" => (MetricKind::Counter, true),
+            b"g" => (MetricKind::Gauge, true),
+            b"ms" => (MetricKind::Timer, false),
+            b"h" | b"d" => (MetricKind::Timer, true),
+            b"s" => (MetricKind::Set, true),
+            b"" | [b'#', ..] => return Err(Reason::NoType),
+            // Before a `:`, the word is more likely a type and the name of a line whose newline is missing.
+            word if !self.is_strict || (is_last && is_other_counter(word)) => (MetricKind::Counter, true),
+            _ => return Err(Reason::NoType),
+        };
+        Ok(Type { kind, negative })
+    }
+
+    /// Finds the first reason to reject the whole line.
+    fn check(&self) -> Result<(), Reason> {
+        struct FirstReason(Result<(), Reason>);
+        impl Lines for FirstReason {
+            fn sample(&mut self, _: Sample<'_>) {}
+            fn message(&mut self, _: &Annotation<'_>) {}
+            fn bad(&mut self, _: &[u8], reason: Reason) {
+                self.0 = self.0.and(Err(reason));
+            }
+        }
+        let mut found = FirstReason(Ok(()));
+        for (nth, group) in self.groups().enumerate() {
+            self.report(&group, &mut found);
+            found.0?;
+            let is_ambiguous = nth == 0 && group.may_continue_tag() && series::ends_in_tags(self.name);
+            // Each timestamped value would get a row with a copy of the tags; DogStatsD's clients never pack them.
+            if is_ambiguous || (group.own_time().is_some() && group.values.contains(&b':')) {
+                return Err(Reason::BadValue);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reports each of a group's values, as a sample or as invalid.
+    fn report(&self, group: &Group<'a>, lines: &mut impl Lines) {
+        let is_set = group.is_set();
+        let named = if self.name.is_empty() { Err(Reason::NoName) } else { group.r#type };
+        // A set's member may contain colons.
+        for text in group.values.split(|byte| *byte == b':' && !is_set) {
+            let sample = named.and_then(|r#type| {
+                let (name, tags, is_dogstatsd) = (self.name, self.tags.unwrap_or_default(), group.is_dogstatsd);
+                Ok(Sample {
+                    name,
+                    tags,
+                    kind: r#type.kind,
+                    rate: group.rate?,
+                    value: value(r#type, text)?,
+                    is_dogstatsd,
+                })
+            });
+            match (sample, group.own_time()) {
+                (Ok(sample), Some(timestamp)) => lines.sample_at(sample, timestamp),
+                (Ok(sample), None) => lines.sample(sample),
+                (Err(reason), _) => lines.bad(self.text, reason),
+            }
+        }
+    }
+}
+
+impl Group<'_> {
+    fn is_set(&self) -> bool {
+        self.r#type.is_ok_and(|r#type| r#type.kind == MetricKind::Set)
+    }
+
+    /// True if its first value may be the rest of a tag instead. A set's member often has colons of its own, so it is
+    /// doubted only if it starts like a port or the rest of a URL.
+    fn may_continue_tag(&self) -> bool {
+        let (first, Some(_)) = split(self.values) else { return false };
+        let is_ipv6 = || std::str::from_utf8(self.values).is_ok_and(|text| text.parse::<Ipv6Addr>().is_ok());
+        let is_port = !first.is_empty() && first.iter().all(u8::is_ascii_digit);
+        !self.is_set() || first.starts_with(b"//") || (is_port && !is_ipv6())
+    }
+
+    /// DogStatsD has timestamps only for counters and gauges.
+    fn own_time(&self) -> Option<i64> {
+        let kind = self.r#type.ok()?.kind;
+        self.timestamp.filter(|_| matches!(kind, MetricKind::Counter | MetricKind::Gauge))
+    }
+}
+
+fn value(r#type: Type, text: &[u8]) -> Result<Value<'_>, Reason> {
+    if r#type.kind == MetricKind::Set {
+        // etsy's server substitutes this for an empty member.
+        return Ok(Value::Member(if text.is_empty() { b"0" } else { text }));
+    }
+    match number::number(text) {
+        Some(number) if r#type.kind == MetricKind::Gauge && matches!(text, [b'+' | b'-', ..]) => {
+            Ok(Value::Delta(number))
+        }
+        Some(number) if number >= 0.0 || r#type.negative => Ok(Value::Number(number)),
+        None if text.is_empty() => Err(Reason::NoValue),
+        _ => Err(Reason::BadValue),
+    }
+}
+
+/// Splits at the first `:`.
+fn split(text: &[u8]) -> (&[u8], Option<&[u8]>) {
+    match memchr(b':', text) {
+        Some(at) => (&text[..at], Some(&text[at + 1..])),
+        None => (text, None),
+    }
+}

@@ -1,0 +1,210 @@
+//! The statsd line parser: etsy's grammar, DogStatsD's, and extensions to both.
+//!
+//! ```text
+//! line    = name ":" group *( ":" group )          several groups: etsy's `key:1|c:2|c`
+//! group   = value *( ":" value ) "|" type *( "|" section )   several values: DogStatsD's packing, not for sets
+//! type    = "c" counter | "g" gauge | "ms" "h" "d" timer | "s" set | another word: a counter
+//! section = "@" rate | "#" tags | "T" time | anything else, ignored ("c:…", "e:…", "card:…")
+//! ```
+//! A `:` ends a group only inside the type or the rate, so `k:1|c:2|c` is two values and in
+//! `k:1|c|c:2f4a` the last section is a container. The first `|#` gives the tags of the whole line.
+//! `_e{…}` and `_sc|…` are events and service checks, see [`Annotation`].
+//!
+//! A line is read whole or rejected whole, as one message. It is also rejected if its name has `;`, `,` or `#` tags and
+//! a further `:` follows before the type: in `a,to=db:80:1|c`, 80 may be a port or a value.
+//!
+//! Deliberate differences from etsy's server:
+//! * a type that is empty, or looks like a damaged one (`g@0.5`, `msec`, `G`), is rejected; etsy counts it;
+//! * characters beyond ASCII stay in names, and NUL bytes at the end of a line are ignored;
+//! * a rate of 0, an infinite value, a blank value, an empty name and invalid UTF-8 are rejected;
+//! * `@2e-1` is 0.2; etsy validates the whole number but then uses 2;
+//! * a section that is neither rate nor tags is ignored; etsy treats it as a bad rate. (An empty one is still a bad
+//!   rate, since the line was most likely truncated.)
+//! * `|#` tags end at the next `|`, as in DogStatsD.
+//!
+//! A signed gauge value is a delta in etsy's protocol and absolute in DogStatsD's; [`GaugeDeltas`] decides which
+//! applies to a line.
+//!
+//! A counter or gauge with a `|T…` section (seconds since 1970) is not aggregated, as in DogStatsD: it becomes a row of
+//! its own. All other values belong to the window in which they were received.
+mod annotation;
+mod format;
+mod gauge;
+mod line;
+mod number;
+mod redact;
+mod series;
+pub mod timestamped;
+
+pub use annotation::{Annotation, Check, Event};
+pub use format::{Scratch, Statsd};
+pub use gauge::GaugeDeltas;
+pub use metlog_model::carbon::sanitise;
+pub use metlog_model::window::MetricKind;
+pub use series::{canonical, canonical_in};
+
+use super::Revision;
+use memchr::{memchr, memchr2};
+use metlog_wire::short::{find, is_byte};
+
+/// What was measured.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub enum Value<'a> {
+    /// A finite number.
+    Number(f64),
+    /// A signed gauge value: added to the current value, unless [`GaugeDeltas`] says otherwise.
+    Delta(f64),
+    /// A member of a set.
+    Member(&'a [u8]),
+}
+
+/// One value. `name` and `tags` are raw bytes: the name may still contain Graphite (`;a=b`), InfluxDB (`,a=b`),
+/// librato (`#a=b`) or SignalFx (`[a=b]`) tags, and `tags` is the text after `|#`, or empty. Kind, name and tags form the raw identity of a
+/// series; [`canonical`] gives the real one.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct Sample<'a> {
+    /// Never empty.
+    pub name: &'a [u8],
+    /// Not checked.
+    pub tags: &'a [u8],
+    /// The metric kind.
+    pub kind: MetricKind,
+    /// The value.
+    pub value: Value<'a>,
+    /// Above 0 and finite; nearly always at most 1. Ignored for gauges and sets.
+    pub rate: f64,
+    /// True if its line has DogStatsD-only sections: `|#tags`, `|T…`, `|c:…`, `|e:…`, `|card:…`.
+    pub is_dogstatsd: bool,
+}
+
+/// Why a value was refused.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Reason {
+    /// Nothing before the first `:`, or no valid name characters.
+    NoName,
+    /// No `:`, or nothing between it and the type.
+    NoValue,
+    /// No type after the value, or a damaged one.
+    NoType,
+    /// Not a finite number, a negative `ms`, or several values where only one can be read.
+    BadValue,
+    /// Neither a number above 0 after `@`, nor any other section.
+    BadRate,
+    /// Starts with `_e{` but is not a valid event.
+    BadEvent,
+    /// Starts with `_sc|` but is not a valid service check.
+    BadServiceCheck,
+    /// A name, a tag or an event that is not UTF-8.
+    NotUtf8,
+}
+
+impl Reason {
+    /// The reason under which it is counted.
+    pub const fn reason(self) -> &'static str {
+        match self {
+            Reason::NoName => "no_name",
+            Reason::NoValue => "no_value",
+            Reason::NoType => "no_type",
+            Reason::BadValue => "bad_value",
+            Reason::BadRate => "bad_rate",
+            Reason::BadEvent => "bad_event",
+            Reason::BadServiceCheck => "bad_service_check",
+            Reason::NotUtf8 => "not_utf8",
+        }
+    }
+}
+
+/// Receives a datagram's contents, in order.
+pub trait Lines {
+    /// A value.
+    fn sample(&mut self, sample: Sample<'_>);
+    /// A counter or gauge with its own time, in µs since 1970 UTC, which may be out of range.
+    fn sample_at(&mut self, sample: Sample<'_>, _timestamp: i64) {
+        self.sample(sample);
+    }
+    /// An event or a service check.
+    fn message(&mut self, message: &Annotation<'_>);
+    /// A rejected line.
+    fn bad(&mut self, line: &[u8], reason: Reason);
+}
+
+/// Parses a datagram's lines and returns their count. Empty lines are skipped, and both `\r\n` and `\n` end a line.
+/// Does not allocate.
+pub fn parse(datagram: &[u8], lines: &mut impl Lines) -> u64 {
+    parse_in(Revision::default(), datagram, lines)
+}
+
+fn parse_in(revision: Revision, datagram: &[u8], lines: &mut impl Lines) -> u64 {
+    let mut rest = datagram;
+    let mut count = 0;
+    while !rest.is_empty() {
+        if let Some((sample, bytes)) = plain_line(rest) {
+            lines.sample(sample);
+            count += 1;
+            rest = &rest[bytes..];
+            continue;
+        }
+        let end = memchr(b'\n', rest).unwrap_or(rest.len());
+        let text = line::trimmed(revision, &rest[..end]);
+        if !text.is_empty() {
+            line::read(revision, text, lines);
+            count += 1;
+        }
+        rest = rest.get(end + 1..).unwrap_or_default();
+    }
+    count
+}
+
+/// Fast path for the lines in nearly every datagram: one number, a type, and optional rate and tags. Returns the sample
+/// and the offset of the next line; `None` implies nothing about the line's validity.
+#[inline(always)]
+fn plain_line(bytes: &[u8]) -> Option<(Sample<'_>, usize)> {
+    let name_end = find(bytes, |word| is_byte(word, b':') | is_byte(word, b'|') | is_byte(word, b'\n'))?;
+    if name_end == 0 || bytes[name_end] != b':' || bytes[0] == b'_' {
+        return None; // `_` may begin an event
+    }
+    let name = &bytes[..name_end];
+    let mut at = name_end + 1;
+    let signed = matches!(bytes.get(at)?, b'+' | b'-');
+    let (number, used) = number::plain(&bytes[at..])?;
+    at += used;
+    let (kind, used) = match bytes.get(at..)? {
+        [b'|', b'c', ..] => (MetricKind::Counter, 2),
+        [b'|', b'm', b's', ..] if number >= 0.0 => (MetricKind::Timer, 3),
+        [b'|', b'g', ..] => (MetricKind::Gauge, 2),
+        [b'|', b'h' | b'd', ..] => (MetricKind::Timer, 2),
+        _ => return None,
+    };
+    at += used;
+    let value = if signed && kind == MetricKind::Gauge { Value::Delta(number) } else { Value::Number(number) };
+    let mut rate = 1.0;
+    if let [b'|', b'@', digits, ..] = &bytes[at..] {
+        let (number, used) = number::plain(&bytes[at + 2..])?;
+        if number <= 0.0 || !digits.is_ascii_digit() {
+            return None;
+        }
+        rate = number;
+        at += 2 + used;
+    }
+    let mut tags: &[u8] = &[];
+    let mut is_dogstatsd = false;
+    if let [b'|', b'#', text @ ..] = &bytes[at..] {
+        is_dogstatsd = true;
+        let end = memchr2(b'|', b'\n', text).unwrap_or(text.len());
+        tags = &text[..end];
+        at += 2 + end;
+    }
+    let sample = Sample { name, tags, kind, value, rate, is_dogstatsd };
+    // These may be the end of the line, which is not part of the tags.
+    if matches!(tags.last(), Some(b'\r' | 0)) {
+        return None;
+    }
+    match bytes.get(at) {
+        None => Some((sample, at)),
+        Some(b'\n') => Some((sample, at + 1)),
+        Some(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,143 @@
+//! Privacy rules for statsd lines: values are rewritten with redacted tags; events and checks continue as Metlog JSON.
+//!
+//! A rewritten line must parse like the original: in the same dialect (etsy or DogStatsD), even if tag values contain
+//! another syntax's separators. Tags therefore go in the name (`;key=value`, or `[key=value]` where a colon could
+//! be misread) when necessary, and after `|#` otherwise. Of the other sections, only the rate and the timestamp are kept.
+use super::series::{Parts, parts};
+use super::{Annotation, Lines, MetricKind, Reason, Sample, Value, canonical, parse};
+use crate::{Revision, metlog_json};
+use metlog_model::privacy::{Redacted, Redactor, UNREADABLE};
+use metlog_model::rows::MessageRows;
+use metlog_model::time::SECOND;
+use metlog_wire::Message;
+use std::collections::HashSet;
+
+/// Writes one line per remaining value.
+pub(super) fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
+    let mut lines = Rewritten { rules, redacted: Redacted::default(), lines: Vec::new() };
+    parse(datagram, &mut lines);
+    let Rewritten { mut redacted, lines, .. } = lines;
+    if lines.is_empty() && redacted.moved.is_empty() && redacted.rejected.is_empty() {
+        return Redacted::refused("empty");
+    }
+    redacted.datagram = (!lines.is_empty()).then_some(lines);
+    redacted
+}
+
+struct Rewritten<'r> {
+    rules: &'r dyn Redactor,
+    redacted: Redacted,
+    lines: Vec<u8>,
+}
+
+impl Rewritten<'_> {
+    /// Writes a value's line; `timestamp` is in µs since 1970 UTC.
+    fn write(&mut self, sample: Sample<'_>, timestamp: Option<i64>) {
+        let (name, mut tags) = match canonical(sample.name, sample.tags) {
+            Ok(clean) => clean,
+            Err(reason) => return self.redacted.rejected.push((reason.reason(), 1)),
+        };
+        if self.hides_a_tag(&sample) {
+            return self.redacted.rejected.push((UNREADABLE, 1));
+        }
+        let is_in_name = |(key, value): &(String, String)| [key, value].iter().any(|text| text.contains([',', '|']));
+        // A mask may contain anything, so tags are separated by their original position.
+        let in_name: HashSet<String> = tags.iter().filter(|tag| is_in_name(tag)).map(|(key, _)| key.clone()).collect();
+        self.rules.tags(&mut tags);
+        let kind = match sample.kind {
+            MetricKind::Counter => "c",
+            MetricKind::Gauge => "g",
+            MetricKind::Timer => "h",
+            MetricKind::Set => "s",
+        };
+        let mut line = name.into_bytes();
+        let (before, behind): (Vec<_>, Vec<_>) =
+            tags.into_iter().partition(|(key, _)| !sample.is_dogstatsd || in_name.contains(key));
+        let fits_brackets = |(key, value): &(String, String)| {
+            let tag = format!("{key}{value}");
+            (tag.contains(':') || sample.kind == MetricKind::Set) && !tag.contains([',', '|', '[', ']', '\n'])
+        };
+        let (bracketed, before): (Vec<_>, Vec<_>) = before.into_iter().partition(fits_brackets);
+        for (key, value) in bracketed {
+            line.extend_from_slice(format!("[{key}={value}]").as_bytes());
+        }
+        for (key, value) in before {
+            let key = key.replace(':', "_");
+            let value = value.replace([':', ';', '\n'], "_");
+            line.extend_from_slice(format!(";{key}={value}").as_bytes());
+        }
+        line.push(b':');
+        match sample.value {
+            // As in etsy's server, a sign marks a delta only if it comes first.
+            Value::Number(value) if sample.kind == MetricKind::Gauge && value.is_sign_negative() => {
+                line.extend_from_slice(format!(" {value}").as_bytes());
+            }
+            Value::Number(value) => line.extend_from_slice(format!("{value}").as_bytes()),
+            Value::Delta(delta) => line.extend_from_slice(format!("{delta:+}").as_bytes()),
+            Value::Member(member) => line.extend_from_slice(member),
+        }
+        line.extend_from_slice(format!("|{kind}").as_bytes());
+        if sample.rate != 1.0 {
+            line.extend_from_slice(format!("|@{}", sample.rate).as_bytes());
+        }
+        if let Some(micros) = timestamp {
+            // An invalid time stays negative, and is rejected when the line is read back.
+            line.extend_from_slice(format!("|T{}.{:06}", micros / SECOND, micros.rem_euclid(SECOND)).as_bytes());
+        }
+        if sample.is_dogstatsd {
+            line.extend_from_slice(b"|#");
+        }
+        for (n, (key, value)) in behind.iter().enumerate() {
+            let value = value.replace([',', '|', '\n'], "_");
+            line.extend_from_slice(format!("{}{key}:{value}", if n == 0 { "" } else { "," }).as_bytes());
+        }
+        self.lines.extend_from_slice(&line);
+        self.lines.push(b'\n');
+    }
+
+    /// True if mixed syntaxes hide a tag covered by a rule inside the name or another tag's value, where no rule can
+    /// reach it.
+    fn hides_a_tag(&self, sample: &Sample<'_>) -> bool {
+        let Ok(Parts { name, tags }) = parts(Revision::default(), sample.name, sample.tags) else { return true };
+        let hides = |text: &str| {
+            let mut fragments = text.split([',', ';', '#', '|', '[']);
+            fragments.any(|part| part.split_once(['=', ':']).is_some_and(|(key, _)| self.rules.covers_tag(key)))
+        };
+        hides(&name) || tags.iter().filter(|(key, _)| !self.rules.covers_tag(key)).any(|(_, value)| hides(value))
+    }
+
+    /// An event's title is free-form text like its body, so payload rules apply to it as well as field rules.
+    fn redact_title(&self, event: &mut Message) -> Result<(), &'static str> {
+        let Some((_, title)) = event.fields.iter_mut().find(|(key, _)| key == "title") else { return Ok(()) };
+        let mut text = Message { r#type: event.r#type.clone(), payload: std::mem::take(title), ..Message::default() };
+        self.rules.message(&mut text)?;
+        *title = text.payload;
+        Ok(())
+    }
+}
+
+impl Lines for Rewritten<'_> {
+    fn sample(&mut self, sample: Sample<'_>) {
+        self.write(sample, None);
+    }
+
+    fn sample_at(&mut self, sample: Sample<'_>, timestamp: i64) {
+        self.write(sample, Some(timestamp));
+    }
+
+    fn message(&mut self, annotation: &Annotation<'_>) {
+        let mut rows = MessageRows::default();
+        let mut row = rows.begin();
+        annotation.write(&mut row);
+        let timestamp = row.timestamp;
+        let mut message = row.to_message(0);
+        match self.redact_title(&mut message).and_then(|()| self.rules.message(&mut message)) {
+            Ok(()) => self.redacted.moved.push((metlog_json::CODE, metlog_json::as_json(&message, timestamp))),
+            Err(reason) => self.redacted.rejected.push((reason, 1)),
+        }
+    }
+
+    fn bad(&mut self, _: &[u8], reason: Reason) {
+        self.redacted.rejected.push((reason.reason(), 1));
+    }
+}

@@ -1,0 +1,277 @@
+//! The canonical identity of a series: one name and sorted tags, however they were spelt.
+use super::Reason;
+use crate::Revision;
+use metlog_model::carbon::sanitise;
+use std::collections::HashSet;
+
+/// The value for a tag without one, since carbon refuses empty values.
+const PRESENT: &str = "true";
+
+/// Name and tags of a raw series (see [`super::Sample`]).
+///
+/// * The name is sanitised; see [`sanitise`].
+/// * Tags come from the name (`;a=b;c=d` Graphite, `,a=b,c=d` InfluxDB, `#a=b,c=d` librato; after `,` and `#` only if
+///   each has a `=`; `[a=b,c=d]` SignalFx, anywhere before those) and from `tags` (see [`tag_list`]).
+///   They are sorted by key and value, and deduplicated. Multiple
+///   values for a key are all kept, as with message fields: the first keeps the key, and the others get `key#2`,
+///   `key#3` and so on. Tag order therefore does not matter.
+/// * Tag text is kept except for what carbon cannot accept: whitespace becomes `_`, control characters are removed, and
+///   `;` `!` `^` `=` in a key and `;` or a leading `~` in a value become `_`. Tags with an empty key are omitted.
+///
+/// # Errors
+/// [`Reason::NotUtf8`], or [`Reason::NoName`] if the sanitised name is empty.
+pub fn canonical(name: &[u8], tags: &[u8]) -> Result<(String, Vec<(String, String)>), Reason> {
+    canonical_in(Revision::default(), name, tags)
+}
+
+/// Like [`canonical`], by the rules of a revision.
+///
+/// # Errors
+/// Same as [`canonical`].
+pub fn canonical_in(revision: Revision, name: &[u8], tags: &[u8]) -> Result<(String, Vec<(String, String)>), Reason> {
+    // Intake waits for this at every new series, and most names have nothing to split off or remove.
+    let (name, tags) = if name.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.')) {
+        (utf8(name)?.to_owned(), tag_list(utf8(tags)?).collect())
+    } else {
+        let Parts { name, tags } = parts(revision, name, tags)?;
+        let mut name = sanitise(&name);
+        if revision == Revision::First {
+            name.retain(|c| c.is_ascii());
+        }
+        (name, tags)
+    };
+    if name.is_empty() {
+        return Err(Reason::NoName);
+    }
+    Ok((name, numbered(tags.into_iter().filter_map(|(key, value)| tag(key, value)).collect())))
+}
+
+fn utf8(bytes: &[u8]) -> Result<&str, Reason> {
+    std::str::from_utf8(bytes).map_err(|_| Reason::NotUtf8)
+}
+
+/// A series' bare name and its tags, as received.
+pub(super) struct Parts<'a> {
+    pub name: String,
+    pub tags: Vec<(&'a str, &'a str)>,
+}
+
+pub(super) fn parts<'a>(revision: Revision, name: &'a [u8], tags: &'a [u8]) -> Result<Parts<'a>, Reason> {
+    let (mut rest, tags) = (utf8(name)?, utf8(tags)?);
+    let pair = |tag: &'a str| tag.split_once('=').unwrap_or((tag, ""));
+    let mut parts = Parts { name: String::new(), tags: Vec::new() };
+    while let Some((before, inside, after)) = bracket_tags(rest).filter(|_| revision != Revision::First) {
+        parts.name.push_str(before);
+        parts.tags.extend(inside.split(',').map(pair));
+        rest = after;
+    }
+    let (name, divider, in_name) = split_name(rest);
+    parts.name.push_str(name);
+    parts.tags.extend(in_name.split(divider).map(pair).chain(tag_list(tags)));
+    Ok(parts)
+}
+
+/// The text before, in and after the first brackets that hold tags, unless tags in another syntax come first.
+fn bracket_tags(name: &str) -> Option<(&str, &str, &str)> {
+    let mut from = 0;
+    loop {
+        let open = from + name[from..].find(['[', ';', ',', '#'])?;
+        let (inside, after) = name[open..].strip_prefix('[')?.split_once(']')?;
+        if inside.contains('=') {
+            return Some((&name[..open], inside, after));
+        }
+        from = name.len() - after.len();
+    }
+}
+
+/// True if the name ends in a tag value without a closing mark, which a `:` might be part of.
+pub(super) fn ends_in_tags(name: &[u8]) -> bool {
+    let Ok(mut rest) = std::str::from_utf8(name) else { return false };
+    while let Some((_, _, after)) = bracket_tags(rest) {
+        rest = after;
+    }
+    rest.find([';', ',', '#']).is_some_and(|at| rest[at..].contains('='))
+}
+
+/// Parses DogStatsD tags such as `a:b,c=d,e` from values, events and service checks, trimming keys and values. A tag
+/// without a value gets `true`; one with an empty key is omitted.
+pub(super) fn tag_list(tags: &str) -> impl Iterator<Item = (&str, &str)> {
+    let parts = tags.split(',').map(|tag| tag.split_once([':', '=']).unwrap_or((tag, "")));
+    let trimmed = parts.map(|(key, value)| (key.trim(), Some(value.trim()).filter(|value| !value.is_empty())));
+    trimmed.map(|(key, value)| (key, value.unwrap_or(PRESENT))).filter(|(key, _)| !key.is_empty())
+}
+
+/// Sorts the tags and makes keys unique by numbering repeats.
+fn numbered(mut tags: Vec<(String, String)>) -> Vec<(String, String)> {
+    tags.sort_unstable();
+    tags.dedup();
+    let repeats = |pair: &[(String, String)]| pair[0].0 == pair[1].0;
+    if !tags.windows(2).any(repeats) {
+        return tags;
+    }
+    let mut keys: HashSet<String> = tags.iter().map(|(key, _)| key.clone()).collect();
+    let mut numbered: Vec<(String, String)> = Vec::with_capacity(tags.len());
+    let (mut first, mut number) = (String::new(), 2u64);
+    for (key, value) in tags {
+        if numbered.is_empty() || key != first {
+            (first, number) = (key.clone(), 2);
+            numbered.push((key, value));
+            continue;
+        }
+        let free = loop {
+            let free = format!("{key}#{number}");
+            number += 1;
+            if keys.insert(free.clone()) {
+                break free;
+            }
+        };
+        numbered.push((free, value));
+    }
+    numbered.sort_unstable();
+    numbered
+}
+
+/// The bare name, the tag separator, and the tags.
+fn split_name(name: &str) -> (&str, char, &str) {
+    let Some(at) = name.find([';', ',', '#']) else {
+        return (name, ';', "");
+    };
+    let (name_only, tags) = (&name[..at], &name[at + 1..]);
+    if name[at..].starts_with(';') {
+        return (name_only, ';', tags);
+    }
+    let is_tag = |tag: &str| tag.is_empty() || tag.split_once('=').is_some_and(|(key, _)| !key.contains(';'));
+    if tags.split(',').all(is_tag) {
+        return (name_only, ',', tags);
+    }
+    // Not tags, just characters that sanitising removes. Graphite tags may still follow.
+    match name.split_once(';') {
+        Some((name_only, tags)) => (name_only, ';', tags),
+        None => (name, ';', ""),
+    }
+}
+
+fn tag(key: &str, value: &str) -> Option<(String, String)> {
+    let key = carbon_safe(key.trim(), |c| matches!(c, ';' | '!' | '^' | '='));
+    let mut value = carbon_safe(value.trim(), |c| c == ';');
+    if value.starts_with('~') {
+        value.replace_range(..1, "_");
+    }
+    if value.is_empty() {
+        value.push_str(PRESENT);
+    }
+    (!key.is_empty()).then_some((key, value))
+}
+
+fn carbon_safe(text: &str, refused: impl Fn(char) -> bool) -> String {
+    let safe = |c: char| if refused(c) || c.is_whitespace() || c == '\u{feff}' { '_' } else { c };
+    text.chars().filter(|c| c.is_whitespace() || !c.is_control()).map(safe).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(name: &str, tags: &str, expected: Result<&str, Reason>) {
+        let found = canonical(name.as_bytes(), tags.as_bytes());
+        let found =
+            found.map(|(name, tags)| tags.iter().fold(name, |all, (key, value)| format!("{all};{key}={value}")));
+        assert_eq!(found, expected.map(str::to_owned), "{name:?} {tags:?}");
+    }
+
+    /// Scenario: clean and dirty names and tags in each syntax.
+    /// Guarantees: each series has a single identity, which carbon accepts.
+    #[test]
+    fn four_spellings_one_series() {
+        for (name, tags) in [
+            ("api.hits;zone=b;host=a", ""),
+            ("api.hits,zone=b,host=a", ""),
+            ("api.hits#zone=b,host=a", ""),
+            ("api.hits", "zone:b,host:a"),
+            ("api.hits", "host=a,zone=b"),
+            ("api.hits;host=a;zone=b", "host:a"),
+            ("api.hits;zone=b", "host:a,zone:b,zone:b"),
+        ] {
+            check(name, tags, Ok("api.hits;host=a;zone=b"));
+        }
+    }
+
+    #[test]
+    fn plain_names_give_the_same_series_as_names_that_need_sanitising() {
+        for name in (0..=u8::MAX).map(|byte| vec![b'a', byte, b'b']).chain([Vec::new()]) {
+            // Sanitising removes the control character.
+            let dirty = [b"\x01", &name[..]].concat();
+            for tags in [&b""[..], b"z:1,a, a = ~x,:y", b"\xff"] {
+                for revision in [Revision::First, Revision::default()] {
+                    let expected = canonical_in(revision, &dirty, tags);
+                    assert_eq!(canonical_in(revision, &name, tags), expected, "{name:?} {tags:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn every_value_of_a_repeated_tag_is_kept() {
+        for (name, tags) in [
+            ("hits", "team:a,team:b,z:1"),
+            ("hits", "team:b,z:1,team:a,team:b"),
+            ("hits;team=b;z=1", "team:a"),
+            ("hits,team=b,team=a", "z:1"),
+            ("hits#team=b,team=a,z=1", ""),
+            ("hits;team=a;team#2=b;z=1", ""),
+        ] {
+            check(name, tags, Ok("hits;team=a;team#2=b;z=1"));
+        }
+        check("hits", "k:b,k:a,k#2:c,k:d", Ok("hits;k=a;k#2=c;k#3=b;k#4=d"));
+        check("hits", "k,k:x", Ok("hits;k=true;k#2=x"));
+        let many: String = (0..20_000).map(|n| format!("k:{n},")).collect();
+        assert_eq!(canonical(b"hits", many.as_bytes()).unwrap().1.len(), 20_000);
+    }
+
+    #[test]
+    fn names_are_those_of_etsy() {
+        check("a  b\t c/d", "", Ok("a_b_c-d"));
+        check("a\u{a0}b", "", Ok("a_b"));
+        check("wörld!", "", Ok("wörld"));
+        check("a,b#c", "", Ok("abc"));
+        check("a,b;c=d", "", Ok("ab;c=d"));
+        check("a#b=c", "", Ok("a;b=c"));
+        check("!\u{85}", "", Err(Reason::NoName));
+        check(";a=b", "", Err(Reason::NoName));
+        assert_eq!(canonical(b"a\xff", b""), Err(Reason::NotUtf8));
+        assert_eq!(canonical(b"a", b"b:\xff"), Err(Reason::NotUtf8));
+    }
+
+    #[test]
+    fn keeps_names_in_other_scripts_apart() {
+        for name in ["shop.заказы.count", "shop.ошибки.count", "注文", "ข้าว", "ขาว", "vote.👍"]
+        {
+            check(name, "", Ok(name));
+        }
+        let first = |name: &str| canonical_in(Revision::First, name.as_bytes(), b"").map(|(name, _)| name);
+        assert_eq!((first("wörld[a=b]"), first("注文")), (Ok("wrlda=b".into()), Err(Reason::NoName)));
+    }
+
+    #[test]
+    fn reads_signalfx_tags_anywhere_in_the_name() {
+        for name in
+            ["api.hits[b=2,a=1]", "[b=2,a=1]api.hits", "api.[a=1, b=2]hits", "api[a=1].hits[b=2]", "api.hits[a=1];b=2"]
+        {
+            check(name, "", Ok("api.hits;a=1;b=2"));
+        }
+        check("disk[0].io[at=db:80,ssd]", "z:1", Ok("disk0.io;at=db:80;ssd=true;z=1"));
+        check("a;query=x[k=v]", "", Ok("a;query=x[k=v]"));
+        check("a[b=c", "", Ok("ab=c"));
+    }
+
+    #[test]
+    fn tags_are_kept_as_far_as_carbon_takes_them() {
+        check("a", "url:http://x/y?z=1", Ok("a;url=http://x/y?z=1"));
+        check("a", "plain, spaced :  in here ,,:nokey", Ok("a;plain=true;spaced=in_here"));
+        check("a", "k!^:~v;w", Ok("a;k__=_v_w"));
+        check("a", "k=x:y", Ok("a;k=x:y"));
+        check("a", "k:~v", Ok("a;k=_v"));
+        check("a;b", "", Ok("a;b=true"));
+        check("a", "stadt:Zürich", Ok("a;stadt=Zürich"));
+    }
+}

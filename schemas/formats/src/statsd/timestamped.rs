@@ -1,0 +1,50 @@
+//! Finds the statsd values that have their own timestamp among the rows of `metrics`, for sinks that take windows.
+use crate::statsd::MetricKind;
+use arrow::array::{Array, AsArray, BooleanArray, RecordBatch};
+use arrow::compute::filter_record_batch;
+use arrow::datatypes::{Float64Type, TimestampMicrosecondType};
+use metlog_model::window::{Metric, MetricData};
+
+/// The rows that are such values; `None` if there are none. They are the only counters and gauges with `samples`.
+pub fn rows(metrics: &RecordBatch) -> Option<RecordBatch> {
+    let kinds = metrics.column_by_name("kind")?.as_string_opt::<i32>()?;
+    let samples = metrics.column_by_name("samples")?;
+    let wanted = [MetricKind::Counter.name(), MetricKind::Gauge.name()];
+    let is_value = |row: usize| samples.is_valid(row) && wanted.contains(&kinds.value(row));
+    let selected: BooleanArray = (0..metrics.num_rows()).map(|row| Some(is_value(row))).collect();
+    filter_record_batch(metrics, &selected).ok().filter(|rows| rows.num_rows() > 0)
+}
+
+/// A counter or gauge that was not aggregated.
+#[derive(Debug)]
+pub struct Timestamped {
+    /// Its time, µs since 1970 UTC.
+    pub time: i64,
+    /// The listener's host name.
+    pub hostname: String,
+    /// Its series and value.
+    pub metric: Metric,
+}
+
+/// The values among these rows; `None` if there are none.
+pub fn values(metrics: &RecordBatch) -> Option<Vec<Timestamped>> {
+    let rows = rows(metrics)?;
+    let text = |name: &str| rows.column_by_name(name)?.as_string_opt::<i32>();
+    let number = |name: &str| rows.column_by_name(name)?.as_primitive_opt::<Float64Type>();
+    let (names, hosts, counts, gauges) = (text("name")?, text("hostname")?, number("count")?, number("value")?);
+    let times = rows.column_by_name("timestamp")?.as_primitive_opt::<TimestampMicrosecondType>()?;
+    let tags = rows.column_by_name("tags")?.as_map_opt()?;
+    let (keys, values) = (tags.keys().as_string_opt::<i32>()?, tags.values().as_string_opt::<i32>()?);
+    let value = |row: usize| {
+        let entries = tags.value_offsets()[row] as usize..tags.value_offsets()[row + 1] as usize;
+        let tags = entries.map(|entry| (keys.value(entry).to_owned(), values.value(entry).to_owned())).collect();
+        let data = if gauges.is_valid(row) {
+            MetricData::Gauge { value: gauges.value(row) }
+        } else {
+            MetricData::Counter { count: counts.value(row) }
+        };
+        let metric = Metric { name: names.value(row).into(), tags, fresh: true, data };
+        Timestamped { time: times.value(row), hostname: hosts.value(row).to_owned(), metric }
+    };
+    Some((0..rows.num_rows()).map(value).collect())
+}

@@ -1,0 +1,190 @@
+//! The header of a syslog message. Whatever is not clearly part of a header stays in the text.
+use super::time::{self, Time};
+use super::{frames, structured};
+use metlog_wire::Severity;
+
+/// The facilities, by their number.
+const FACILITIES: [&str; 24] = [
+    "kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv", "ftp", "ntp",
+    "audit", "alert", "clock", "local0", "local1", "local2", "local3", "local4", "local5", "local6", "local7",
+];
+/// The longest host name or tag.
+const WORD_BYTES_MAX: usize = 255;
+/// More than a priority and a time take.
+const TIME_BYTES_MAX: usize = 64;
+
+/// A parsed message. A part that it does not have is empty.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Line<'a> {
+    /// The facility times eight, plus the severity.
+    pub priority: Option<u8>,
+    /// Its time.
+    pub time: Option<Time>,
+    /// That time as it was written.
+    pub timestamp: &'a str,
+    /// The host that it comes from.
+    pub hostname: &'a str,
+    /// The application, or the tag of RFC 3164.
+    pub application: &'a str,
+    /// The process; usually a number.
+    pub process_id: &'a str,
+    /// The kind of message, in RFC 5424.
+    pub message_id: &'a str,
+    /// Valid structured data.
+    structured: &'a str,
+    /// What follows the header.
+    pub text: &'a str,
+}
+
+/// Parses a message, or a line of a file that syslog wrote, which has no priority.
+pub fn parse(message: &str) -> Line<'_> {
+    let (priority, rest) = priority(message).map_or((None, message), |(priority, rest)| (Some(priority), rest));
+    let line = Line { priority, text: rest, ..Line::default() };
+    priority.and_then(|_| rfc5424(line)).unwrap_or_else(|| rfc3164(line))
+}
+
+/// False if the message will get the time of receipt. Much quicker than [`parse`].
+pub fn has_time(message: &[u8]) -> bool {
+    let message = frames::without_length(message);
+    let start = message[..message.len().min(TIME_BYTES_MAX)].utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    let start = start.trim_end_matches(['\n', '\r', '\0']);
+    let text = priority(start).map_or(start, |(_, rest)| rest.trim_start_matches(' '));
+    let modern = text.strip_prefix("1 ").filter(|_| text.len() < start.len()).unwrap_or(text);
+    time::rfc3164(text).is_some() || time::rfc3339(word(modern).0).is_some()
+}
+
+impl Line<'_> {
+    /// False if it is not syslog: it has neither a priority nor a time, and `text` is all of it.
+    pub fn has_header(&self) -> bool {
+        self.priority.is_some() || self.time.is_some()
+    }
+
+    /// The severity in its priority.
+    pub fn severity(&self) -> Option<Severity> {
+        Severity::new(self.priority? % 8)
+    }
+
+    /// The process ID, if it is a number.
+    pub fn pid(&self) -> Option<i64> {
+        self.process_id.parse().ok()
+    }
+
+    /// Passes on the key and value of each part that has no column.
+    pub fn fields(&self, mut field: impl FnMut(&str, &str)) {
+        if let Some(facility) = self.priority.and_then(|priority| FACILITIES.get(usize::from(priority / 8))) {
+            field("facility", facility);
+        }
+        if !self.process_id.is_empty() && self.pid().is_none() {
+            field("procid", self.process_id);
+        }
+        if !self.message_id.is_empty() {
+            field("msgid", self.message_id);
+        }
+        structured::fields(self.structured, field);
+    }
+}
+
+fn priority(message: &str) -> Option<(u8, &str)> {
+    let (number, rest) = time::number(message.strip_prefix('<')?, 1..=3)?;
+    let priority = u8::try_from(number).ok().filter(|priority| usize::from(priority / 8) < FACILITIES.len())?;
+    Some((priority, rest.strip_prefix('>')?))
+}
+
+/// The text before the next space, and after it.
+fn word(text: &str) -> (&str, &str) {
+    match text.bytes().position(|byte| byte == b' ') {
+        Some(at) => (&text[..at], &text[at + 1..]),
+        None => (text, ""),
+    }
+}
+
+/// `1 TIME HOST APPLICATION PROCESS ID DATA TEXT`, with `-` for a missing part. Some senders omit the data.
+fn rfc5424(mut line: Line<'_>) -> Option<Line<'_>> {
+    let mut rest = line.text.strip_prefix("1 ")?;
+    let Line { timestamp, hostname, application, process_id, message_id, .. } = &mut line;
+    for part in [timestamp, hostname, application, process_id, message_id] {
+        let (found, after) = word(rest);
+        if found.is_empty() || found.len() > WORD_BYTES_MAX {
+            return None;
+        }
+        (*part, rest) = (if found == "-" { "" } else { found }, after);
+    }
+    line.time = time::rfc3339(line.timestamp);
+    if line.time.is_none() && !line.timestamp.is_empty() && !time::is_out_of_range(line.timestamp) {
+        return None;
+    }
+    let text = match word(rest) {
+        ("-", text) => text,
+        _ => {
+            let (structured, text) = structured::split(rest);
+            line.structured = structured;
+            text
+        }
+    };
+    line.text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    Some(line)
+}
+
+/// `TIME HOST TAG[PROCESS]: TEXT`. Programs that write to a local socket omit the host, and Python the time too.
+fn rfc3164(mut line: Line<'_>) -> Line<'_> {
+    let start = if line.priority.is_some() { line.text.trim_start_matches(' ') } else { line.text };
+    let modern = || {
+        let timestamp = word(start).0;
+        let time = time::rfc3339(timestamp);
+        let is_time = time.is_some() || (line.priority.is_some() && time::is_out_of_range(timestamp));
+        is_time.then_some((time, &start[timestamp.len()..]))
+    };
+    if let Some((time, rest)) = time::rfc3164(start).map(|(time, rest)| (Some(time), rest)).or_else(modern) {
+        (line.time, line.timestamp) = (time, &start[..start.len() - rest.len()]);
+        line.text = rest.strip_prefix(':').unwrap_or(rest).trim_start_matches(' ');
+        let (hostname, rest) = word(line.text);
+        if is_hostname(hostname) {
+            (line.hostname, line.text) = (hostname, rest);
+        }
+    }
+    let follows_time = !line.timestamp.is_empty();
+    if line.has_header()
+        && let Some(tagged) = tag(line.text, follows_time).or_else(|| any_tag(line.text).filter(|_| follows_time))
+    {
+        (line.application, line.process_id, line.text) = tagged;
+    }
+    line
+}
+
+/// A name or an address. A word that ends with one colon is a tag.
+fn is_hostname(word: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_' | b':');
+    is_name(word) && word.bytes().all(is_allowed) && (!word.ends_with(':') || word.ends_with("::"))
+}
+
+/// False for what a program's own text often begins with: a number or a severity.
+fn is_name(word: &str) -> bool {
+    word.len() <= WORD_BYTES_MAX && !word.bytes().all(|byte| byte.is_ascii_digit()) && Severity::find(word).is_none()
+}
+
+/// The application, process and text in `application[process]: text` or `application: text`. After a time, the
+/// first form needs no colon: rsyslog leaves it out when it converts from RFC 5424.
+fn tag(text: &str, follows_time: bool) -> Option<(&str, &str, &str)> {
+    let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_./()@+%".contains(byte);
+    let (application, rest) = text.split_at(text.bytes().take_while(is_allowed).count());
+    let (process, rest) = match rest.strip_prefix('[') {
+        Some(rest) if !application.is_empty() => {
+            let (process, rest) = rest.split_at(rest.bytes().take_while(is_allowed).count());
+            (
+                process,
+                rest.strip_prefix("]:")
+                    .or_else(|| rest.strip_prefix(']').filter(|rest| follows_time && rest.starts_with(' ')))?,
+            )
+        }
+        _ => ("", rest.strip_prefix(':').filter(|rest| word(rest).0.is_empty() && is_name(application))?),
+    };
+    Some((application, process, rest.strip_prefix(' ').unwrap_or(rest)))
+}
+
+/// Like [`tag`], for any word that ends with `[digits]:`, such as the name of an image or of an escaped systemd unit.
+fn any_tag(text: &str) -> Option<(&str, &str, &str)> {
+    let (tag, rest) = word(text);
+    let (application, process) = tag.strip_suffix("]:")?.rsplit_once('[')?;
+    let is_number = !process.is_empty() && process.bytes().all(|byte| byte.is_ascii_digit());
+    (is_number && is_name(application) && !application.contains('\n')).then_some((application, process, rest))
+}

@@ -1,0 +1,137 @@
+//! Syslog, as in RFC 3164 and RFC 5424. Each message becomes a row of `messages`, of the type `syslog`.
+//!
+//! | of the message | of the row |
+//! |---|---|
+//! | priority | `severity`, and the field `facility` |
+//! | time | `timestamp`; without one, the time of receipt |
+//! | host name | `hostname`; without one, the sender's address |
+//! | application or tag | `logger` |
+//! | process ID | `pid`, or the field `procid` if it is not a number |
+//! | message ID | the field `msgid` |
+//! | structured data | fields named `id.name` |
+//! | the rest, and anything that cannot be parsed | `payload` |
+//!
+//! A journaled message follows its [`Arrival`], so a replay finds the same year, zone and host.
+mod frames;
+mod line;
+mod structured;
+mod time;
+pub mod zones;
+
+pub use frames::{Flow, Frame, Framer, MESSAGE_BYTES_MAX};
+pub use line::{Line, has_time, parse};
+pub use time::Time;
+
+use super::{Arrival, Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, Transport, metlog_json};
+use arrow::array::timezone::Tz;
+use metlog_model::rows::{MessageRows, Row, Text};
+use metlog_wire::Message;
+use metlog_wire::v1::SigningKey;
+use serde_json::Value;
+use std::borrow::Cow;
+
+/// See the module.
+#[derive(Debug)]
+pub struct Syslog;
+
+/// Nothing is kept from one datagram to the next.
+#[derive(Debug, Default)]
+pub struct Scratch;
+
+impl Scratch {
+    pub(super) fn begin(&mut self) {}
+}
+
+/// Its journal record code; see [`Format::CODE`].
+pub const CODE: u8 = 45;
+
+const fn socket(key: &'static str, transport: Transport) -> Socket {
+    Socket { key, name: key, code: CODE, transport, default_port: None, yields: false }
+}
+
+impl Format for Syslog {
+    const NAME: &'static str = "syslog";
+    const CODE: u8 = CODE;
+    const CODE_NAME: &'static str = "syslog";
+    const NEEDS_ARRIVAL: bool = true;
+    const SOCKETS: &'static [Socket] = &[
+        socket("syslog", Transport::Udp),
+        socket("syslog_tcp", Transport::TcpLines),
+        socket("syslog_unix", Transport::UnixDatagram),
+    ];
+
+    fn recognises(datagram: &[u8]) -> bool {
+        Arrival::is_at_start_of(datagram)
+    }
+
+    fn count(_: &[u8]) -> u64 {
+        1
+    }
+
+    /// The format has no signatures.
+    fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
+        Ok(())
+    }
+
+    /// What remains is Metlog JSON: rules can leave fields that syslog cannot express.
+    fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
+        match message(datagram).and_then(|mut message| rules.message(&mut message).map(|()| message)) {
+            Ok(message) => {
+                let json = metlog_json::as_json(&message, Some(message.timestamp));
+                Redacted { moved: vec![(metlog_json::CODE, json)], ..Redacted::default() }
+            }
+            Err(reason) => Redacted::refused(reason),
+        }
+    }
+
+    fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
+
+    fn decode(datagram: &[u8], at: Entry, _: &mut super::Scratch, out: &mut Decoded) {
+        match row(datagram, out.rows.of::<MessageRows>()) {
+            Ok(row) => {
+                row.commit(at.received_at);
+                out.counts.fact();
+            }
+            Err(reason) => out.reject(at, reason, 1, b""),
+        }
+    }
+
+    fn describe(datagram: &[u8]) -> Result<Vec<Value>, String> {
+        let message = message(datagram)?;
+        Ok(vec![super::describe::message(&message, Some(message.timestamp))])
+    }
+}
+
+fn message(datagram: &[u8]) -> Result<Message, &'static str> {
+    row(datagram, &mut MessageRows::default()).map(|row| row.to_message(0))
+}
+
+/// Starts the row of a datagram. Only an empty message is rejected.
+fn row<'r>(datagram: &[u8], rows: &'r mut MessageRows) -> Result<Row<'r>, &'static str> {
+    let (arrival, bytes) = Arrival::read(datagram).ok_or("not_metlog")?;
+    let bytes = frames::without_length(bytes);
+    let text = metlog_wire::short::utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed);
+    let text = text.trim_end_matches(['\n', '\r', '\0']);
+    if text.is_empty() {
+        return Err("empty");
+    }
+    let line = parse(text);
+    let resolve = |time: Time| match time.utc() {
+        None => time.resolve(&arrival.zone.parse::<Tz>().ok()?, arrival.time),
+        utc => utc,
+    };
+    let mut row = rows.begin();
+    row.timestamp = Some(line.time.and_then(resolve).unwrap_or(arrival.time));
+    row.severity = line.severity().unwrap_or_default();
+    row.pid = line.pid().unwrap_or_default();
+    row.text(Text::Type, "syslog");
+    row.text(Text::Logger, line.application);
+    row.text(Text::Hostname, if line.hostname.is_empty() { arrival.host } else { line.hostname });
+    row.text(Text::Payload, line.text);
+    row.text(Text::EnvVersion, "syslog");
+    line.fields(|key, value| row.field(key, value));
+    Ok(row)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,243 @@
+//! Thrift's binary and compact protocols, read in place: strings are borrowed, nothing is allocated.
+//!
+//! Every claimed size is checked against the available bytes: a length must fit in the remaining input, as must a list
+//! at a minimum of one byte per element. Nesting is bounded, even in skipped fields. One trait, [`Protocol`], covers
+//! both protocols, so each format is written once.
+mod binary;
+mod compact;
+pub mod write;
+
+pub use binary::Binary;
+pub use compact::Compact;
+
+/// Maximum nesting depth of structs, lists and maps. The formats we read use 5.
+pub const DEPTH_MAX: u32 = 32;
+
+/// Why input is refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Error {
+    /// The input ends early, or claims more than it holds.
+    Truncated,
+    /// Not Thrift, or an unknown version.
+    Malformed,
+    /// More than [`DEPTH_MAX`] levels.
+    TooDeep,
+    /// A string that should be UTF-8 is not.
+    NotUtf8,
+}
+
+impl Error {
+    /// The reason in the ledger.
+    pub fn reason(self) -> &'static str {
+        match self {
+            Error::Truncated => "thrift_truncated",
+            Error::Malformed => "thrift_malformed",
+            Error::TooDeep => "thrift_too_deep",
+            Error::NotUtf8 => "thrift_not_utf8",
+        }
+    }
+}
+
+/// Result of reading.
+pub type Result<T> = std::result::Result<T, Error>;
+
+/// The type of a field or element.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FieldType {
+    /// `bool`
+    Bool,
+    /// `byte`
+    Byte,
+    /// `double`
+    Double,
+    /// `i16`
+    I16,
+    /// `i32`, and enumerations
+    I32,
+    /// `i64`
+    I64,
+    /// `string` and `binary`
+    Bytes,
+    /// A struct, union or exception
+    Struct,
+    /// `map`
+    Map,
+    /// `set` and `list`
+    List,
+    /// 16 bytes
+    Uuid,
+}
+
+/// A call header.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Call<'a> {
+    /// The name of the method.
+    pub name: &'a [u8],
+    /// 1 call, 2 reply, 3 exception, 4 one-way.
+    pub kind: u8,
+    /// Pairs a reply with its call.
+    pub sequence: i32,
+}
+
+/// A cursor into Thrift input. A clone continues from the same position.
+pub trait Protocol<'a>: Clone {
+    /// Reads from the beginning of these bytes.
+    fn new(bytes: &'a [u8]) -> Self;
+
+    /// The unread bytes.
+    fn rest(&self) -> &'a [u8];
+
+    /// Reads a call header.
+    ///
+    /// # Errors
+    /// [`Error`]
+    fn call(&mut self) -> Result<Call<'a>>;
+
+    /// The id and kind of a struct's next field; `None` at its end. `last` is 0 at the start of the struct.
+    ///
+    /// # Errors
+    /// [`Error`]
+    fn field(&mut self, last: &mut i16) -> Result<Option<(i16, FieldType)>>;
+
+    /// A list's element kind and count. The count fits in the remaining input.
+    ///
+    /// # Errors
+    /// [`Error`]
+    fn list(&mut self) -> Result<(FieldType, usize)>;
+
+    /// A map's key kind, value kind and entry count. The count fits in the remaining input.
+    ///
+    /// # Errors
+    /// [`Error`]
+    fn map(&mut self) -> Result<(FieldType, FieldType, usize)>;
+
+    /// The value of a field of [`FieldType::Bool`].
+    ///
+    /// # Errors
+    /// [`Error`]
+    fn bool(&mut self) -> Result<bool>;
+
+    /// An element of a list or map of [`FieldType::Bool`].
+    ///
+    /// # Errors
+    /// [`Error`]
+    fn bool_element(&mut self) -> Result<bool>;
+
+    /// A value of [`FieldType::Byte`].
+    ///
+    /// # Errors
+    /// [`Error`]
+    fn byte(&mut self) -> Result<i8>;
+
+    /// A value of [`FieldType::Double`].
+    ///
+    /// # Errors
+    /// [`Error`]
+    fn double(&mut self) -> Result<f64>;
+
+    /// A value of [`FieldType::I16`].
+    ///
+    /// # Errors
+    /// [`Error`]
+    fn i16(&mut self) -> Result<i16>;
+
+    /// A value of [`FieldType::I32`].
+    ///
+    /// # Errors
+    /// [`Error`]
+    fn i32(&mut self) -> Result<i32>;
+
+    /// A value of [`FieldType::I64`].
+    ///
+    /// # Errors
+    /// [`Error`]
+    fn i64(&mut self) -> Result<i64>;
+
+    /// A value of [`FieldType::Bytes`].
+    ///
+    /// # Errors
+    /// [`Error`]
+    fn bytes(&mut self) -> Result<&'a [u8]>;
+
+    /// Takes the given number of bytes.
+    ///
+    /// # Errors
+    /// [`Error::Truncated`]
+    fn take(&mut self, bytes: usize) -> Result<&'a [u8]>;
+
+    /// A value of [`FieldType::Bytes`] that must be UTF-8.
+    ///
+    /// # Errors
+    /// [`Error`]
+    fn string(&mut self) -> Result<&'a str> {
+        metlog_wire::short::utf8(self.bytes()?).map_err(|_| Error::NotUtf8)
+    }
+
+    /// Skips a field's value.
+    ///
+    /// # Errors
+    /// [`Error`]
+    fn skip(&mut self, kind: FieldType) -> Result<()> {
+        skip(self, kind, false, DEPTH_MAX)
+    }
+
+    /// Skips a list or map element.
+    ///
+    /// # Errors
+    /// [`Error`]
+    fn skip_element(&mut self, kind: FieldType) -> Result<()> {
+        skip(self, kind, true, DEPTH_MAX)
+    }
+}
+
+fn skip<'a, P: Protocol<'a>>(from: &mut P, kind: FieldType, is_element: bool, depth: u32) -> Result<()> {
+    let Some(below) = depth.checked_sub(1) else { return Err(Error::TooDeep) };
+    match kind {
+        FieldType::Bool if is_element => drop(from.bool_element()?),
+        FieldType::Bool => drop(from.bool()?),
+        FieldType::Byte => drop(from.byte()?),
+        FieldType::Double => drop(from.double()?),
+        FieldType::I16 => drop(from.i16()?),
+        FieldType::I32 => drop(from.i32()?),
+        FieldType::I64 => drop(from.i64()?),
+        FieldType::Bytes => drop(from.bytes()?),
+        FieldType::Uuid => drop(from.take(16)?),
+        FieldType::Struct => {
+            let mut last = 0;
+            while let Some((_, kind)) = from.field(&mut last)? {
+                skip(from, kind, false, below)?;
+            }
+        }
+        FieldType::List => {
+            let (kind, len) = from.list()?;
+            for _ in 0..len {
+                skip(from, kind, true, below)?;
+            }
+        }
+        FieldType::Map => {
+            let (key, value, len) = from.map()?;
+            for _ in 0..len {
+                skip(from, key, true, below)?;
+                skip(from, value, true, below)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Takes bytes off the front.
+fn take<'a>(rest: &mut &'a [u8], len: usize) -> Result<&'a [u8]> {
+    let (taken, left) = rest.split_at_checked(len).ok_or(Error::Truncated)?;
+    *rest = left;
+    Ok(taken)
+}
+
+/// Takes a fixed number of bytes off the front.
+fn array<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N]> {
+    let (taken, left) = rest.split_first_chunk().ok_or(Error::Truncated)?;
+    *rest = left;
+    Ok(*taken)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,33 @@
+//! Span lists, validated as a whole before any part is accepted.
+use crate::metlog_json::array_items;
+use crate::otlp::proto::Cursor;
+use crate::thrift::{Binary, FieldType, Protocol};
+
+/// Checks a JSON array.
+///
+/// # Errors
+/// A description, if it is not a JSON array.
+pub fn check_json(bytes: &[u8]) -> Result<(), String> {
+    array_items(bytes).map(drop)
+}
+
+/// True for a list of structs in Thrift's binary protocol.
+pub fn is_thrift(bytes: &[u8]) -> bool {
+    let mut from = Binary::new(bytes);
+    let Ok((kind, len)) = from.list() else { return false };
+    (kind == FieldType::Struct || len == 0)
+        && (0..len).all(|_| from.skip_element(kind).is_ok())
+        && from.rest().is_empty()
+}
+
+/// True for a `ListOfSpans` whose outer structure is intact.
+pub fn is_proto(bytes: &[u8]) -> bool {
+    let mut cursor = Cursor::new(bytes);
+    loop {
+        match cursor.next() {
+            Ok(Some(_)) => (),
+            Ok(None) => return true,
+            Err(_) => return false,
+        }
+    }
+}

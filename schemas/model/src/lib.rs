@@ -1,0 +1,34 @@
+//! The data model: what any two programs must agree on. It does no I/O and reads no clock.
+//!
+//! What input is decoded to (`rows`, `window`), how it is stored (`table`, `object_path`,
+//! `ddl`), what it is called in Graphite (`carbon`), rows that are not stored yet (`hot`), and how text is quoted in
+//! queries (`sql`).
+//!
+//! It also has what the server's crates share: the memory budget, which is run-time state (`budget`), errors and the API's
+//! description (`error`, `openapi`), and status documents (`fleet`, `status`, `warehouse_status`).
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+pub mod budget;
+pub mod carbon;
+mod column;
+pub mod ddl;
+pub mod error;
+pub mod fleet;
+pub mod hot;
+pub mod merge_status;
+pub mod object_path;
+pub mod openapi;
+mod packed;
+pub mod privacy;
+pub mod rows;
+pub mod span;
+pub mod sql;
+pub mod status;
+pub mod table;
+pub mod time;
+pub mod trace_index;
+pub mod trace_summary;
+pub mod warehouse_status;
+pub mod window;
+
+pub use metlog_wire as wire;

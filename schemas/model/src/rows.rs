@@ -1,0 +1,388 @@
+//! Rows of `messages`, built column by column straight from the input bytes: the fast path never materialises a
+//! message. A row is started, filled in any order, and committed or rolled back.
+use crate::column::timestamp_type;
+use crate::packed::{KeySet, Packed, filled, list, map};
+use arrow::array::{ArrayRef, Int32Array, Int64Array, RecordBatch, TimestampMicrosecondArray};
+use arrow::datatypes::SchemaRef;
+use arrow::error::ArrowError;
+use metlog_wire::Severity;
+use metlog_wire::message::Message;
+use metlog_wire::v1::MessageView;
+use std::sync::Arc;
+
+/// A row's scalar string columns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(usize)]
+pub enum Text {
+    /// `type`
+    Type,
+    /// `logger`
+    Logger,
+    /// `hostname`
+    Hostname,
+    /// `payload`
+    Payload,
+    /// `env_version`
+    EnvVersion,
+}
+
+const TEXTS: usize = 5;
+
+/// Builds a [`RecordBatch`] for the `messages` table.
+#[derive(Debug, Default)]
+pub struct MessageRows {
+    timestamp: Vec<i64>,
+    received_at: Vec<i64>,
+    severity: Vec<i32>,
+    pid: Vec<i64>,
+    texts: [Packed; TEXTS],
+    tokens: Packed,
+    tokens_end: Vec<i32>,
+    keys: Packed,
+    values: Packed,
+    fields_end: Vec<i32>,
+    /// A row was begun and not committed, so the columns may hold parts of it.
+    has_open_row: bool,
+    /// Set while the rows come from a journal record.
+    order: Option<Order>,
+}
+
+/// Many logs have only seconds or milliseconds, and a record has one time of receipt. So that `timestamp, received_at`
+/// still sorts its messages as they were written, one that is no later than all before it arrives a microsecond later.
+#[derive(Debug)]
+struct Order {
+    latest: i64,
+    delay: i64,
+}
+
+impl MessageRows {
+    /// The number of committed rows.
+    pub fn len(&self) -> usize {
+        self.timestamp.len()
+    }
+
+    /// True if no row is committed.
+    pub fn is_empty(&self) -> bool {
+        self.timestamp.is_empty()
+    }
+
+    /// Bytes of text held, a measure of its size.
+    pub fn text_bytes(&self) -> usize {
+        let texts: usize = self.texts.iter().map(|column| column.bytes.len()).sum();
+        texts + self.tokens.bytes.len() + self.keys.bytes.len() + self.values.bytes.len()
+    }
+
+    #[doc(hidden)]
+    pub fn keep_order_of_record(&mut self) {
+        self.order = Some(Order { latest: i64::MIN, delay: 0 });
+    }
+
+    /// Starts a row, discarding any uncommitted one.
+    #[inline]
+    pub fn begin(&mut self) -> Row<'_> {
+        if std::mem::replace(&mut self.has_open_row, true) {
+            self.rollback();
+        }
+        Row {
+            rows: self,
+            timestamp: None,
+            severity: Severity::default(),
+            pid: 0,
+            keys: KeySet::default(),
+            number: 10,
+            own_fields: 0..0,
+        }
+    }
+
+    fn rollback(&mut self) {
+        let rows = self.timestamp.len();
+        for column in &mut self.texts {
+            column.truncate(rows);
+        }
+        self.tokens.truncate(self.tokens_end.last().map_or(0, |end| *end as usize));
+        let fields = self.fields_end.last().map_or(0, |end| *end as usize);
+        self.keys.truncate(fields);
+        self.values.truncate(fields);
+    }
+
+    /// Appends a message from a wire datagram.
+    pub fn push_view(&mut self, view: &MessageView<'_>, received_at: i64) {
+        let mut row = self.begin();
+        row.timestamp = Some(view.timestamp);
+        row.severity = view.severity;
+        row.pid = view.pid;
+        row.text(Text::Type, view.r#type);
+        row.text(Text::Logger, view.logger);
+        row.text(Text::Hostname, view.hostname);
+        row.text(Text::Payload, view.payload);
+        row.text(Text::EnvVersion, view.env_version);
+        for token in view.tokens {
+            row.token(token);
+        }
+        let mut fields = view.fields;
+        while let (Some(key), Some(value)) = (fields.next(), fields.next()) {
+            row.field(key, value);
+        }
+        row.commit(received_at);
+    }
+
+    /// Appends a message.
+    pub fn push_message(&mut self, message: &Message, received_at: i64) {
+        let mut row = self.begin();
+        row.timestamp = Some(message.timestamp);
+        row.severity = message.severity;
+        row.pid = message.pid;
+        row.text(Text::Type, &message.r#type);
+        row.text(Text::Logger, &message.logger);
+        row.text(Text::Hostname, &message.hostname);
+        row.text(Text::Payload, &message.payload);
+        row.text(Text::EnvVersion, &message.env_version);
+        for token in &message.tokens {
+            row.token(token);
+        }
+        for (key, value) in &message.fields {
+            row.field(key, value);
+        }
+        row.commit(received_at);
+    }
+
+    /// Drains the committed rows into one batch with the table's schema.
+    pub(crate) fn drain(&mut self, schema: SchemaRef) -> Result<RecordBatch, ArrowError> {
+        self.rollback();
+        let [r#type, logger, hostname, payload, env_version] = &mut self.texts;
+        let time = |values: &mut Vec<i64>| -> ArrayRef {
+            Arc::new(TimestampMicrosecondArray::from(filled(values)).with_data_type(timestamp_type()))
+        };
+        let columns: Vec<ArrayRef> = vec![
+            time(&mut self.timestamp),
+            time(&mut self.received_at),
+            Arc::new(r#type.texts()?),
+            Arc::new(logger.texts()?),
+            Arc::new(Int32Array::from(filled(&mut self.severity))),
+            Arc::new(hostname.texts()?),
+            Arc::new(Int64Array::from(filled(&mut self.pid))),
+            list(schema.field(7).data_type(), &mut self.tokens_end, Arc::new(self.tokens.texts()?))?,
+            Arc::new(payload.texts()?),
+            map(&mut self.fields_end, &mut self.keys, &mut self.values)?,
+            Arc::new(env_version.texts()?),
+        ];
+        RecordBatch::try_new(schema, columns)
+    }
+}
+
+/// An uncommitted row, discarded on drop.
+#[derive(Debug)]
+pub struct Row<'r> {
+    rows: &'r mut MessageRows,
+    /// µs since 1970 UTC; `None`: the time of receipt.
+    pub timestamp: Option<i64>,
+    /// Its severity.
+    pub severity: Severity,
+    /// The process id.
+    pub pid: i64,
+    keys: KeySet,
+    /// The next `#` suffix; each number is tried once.
+    number: usize,
+    /// The fields that came from the message's own `fields`, if it has other keys too.
+    #[doc(hidden)]
+    pub own_fields: std::ops::Range<usize>,
+}
+
+impl Row<'_> {
+    /// Sets a string column; the last write wins. Unset columns are empty.
+    #[inline(always)]
+    pub fn text(&mut self, column: Text, text: &str) {
+        self.rows.texts[column as usize].set(self.rows.timestamp.len(), text.as_bytes());
+    }
+
+    /// A string column's current value; empty if unset.
+    pub fn get(&self, column: Text) -> &str {
+        self.rows.texts[column as usize].text(self.rows.timestamp.len()).unwrap_or_default()
+    }
+
+    /// Adds a token.
+    #[inline]
+    pub fn token(&mut self, token: &str) {
+        self.rows.tokens.push(token);
+    }
+
+    /// Adds a field. A duplicate key gets the first free name from `key#2` to `key#9`, then an unused number from 10
+    /// up. Nothing is lost, and a key repeated a thousand times needs no search each time.
+    pub fn field(&mut self, key: &str, value: &str) {
+        if !self.insert_key(key) {
+            self.insert_duplicate(key);
+        }
+        self.rows.values.push(value);
+    }
+
+    #[cold]
+    fn insert_duplicate(&mut self, key: &str) {
+        let mut is_inserted = (2..10).any(|number| self.insert_key(&format!("{key}#{number}")));
+        while !is_inserted {
+            is_inserted = self.insert_key(&format!("{key}#{}", self.number));
+            self.number += 1;
+        }
+    }
+
+    #[inline(always)]
+    fn insert_key(&mut self, key: &str) -> bool {
+        let first = self.fields().start;
+        self.keys.insert(&mut self.rows.keys, first, key.as_bytes())
+    }
+
+    /// A field's value, preferring the message's own `fields`, where it may be the duplicate if another message key
+    /// took its name.
+    pub fn field_value(&self, key: &str) -> Option<&str> {
+        let (all, second) = (self.fields(), format!("{key}#2"));
+        let own = all.start + self.own_fields.start..all.start + self.own_fields.end;
+        let find = |places, key: &str| self.rows.keys.find(places, key.as_bytes());
+        let at = find(own.clone(), key).or_else(|| find(own, &second)).or_else(|| find(all, key))?;
+        self.rows.values.text(at)
+    }
+
+    /// Keeps only the first `count` fields.
+    #[doc(hidden)]
+    pub fn truncate_fields(&mut self, count: usize) {
+        let first = self.fields().start;
+        self.keys.truncate(&mut self.rows.keys, first, count);
+        self.rows.values.truncate(first + count);
+    }
+
+    /// Key and value bytes so far, for enforcing limits; only the difference between two calls is meaningful.
+    #[doc(hidden)]
+    pub fn field_bytes(&self) -> usize {
+        self.rows.keys.bytes.len() + self.rows.values.bytes.len()
+    }
+
+    /// How many fields it has so far.
+    #[doc(hidden)]
+    pub fn field_count(&self) -> usize {
+        self.fields().len()
+    }
+
+    fn fields(&self) -> std::ops::Range<usize> {
+        self.rows.fields_end.last().map_or(0, |end| *end as usize)..self.rows.keys.len()
+    }
+
+    /// The row as an owned message.
+    pub fn to_message(&self, received_at: i64) -> Message {
+        let text = |column| self.get(column).to_owned();
+        let first_token = self.rows.tokens_end.last().map_or(0, |end| *end as usize);
+        let owned = |strings: &Packed, at| strings.text(at).unwrap_or_default().to_owned();
+        Message {
+            timestamp: self.timestamp.unwrap_or(received_at),
+            r#type: text(Text::Type),
+            logger: text(Text::Logger),
+            severity: self.severity,
+            hostname: text(Text::Hostname),
+            pid: self.pid,
+            tokens: (first_token..self.rows.tokens.len()).map(|at| owned(&self.rows.tokens, at)).collect(),
+            payload: text(Text::Payload),
+            fields: self.fields().map(|at| (owned(&self.rows.keys, at), owned(&self.rows.values, at))).collect(),
+            env_version: text(Text::EnvVersion),
+        }
+    }
+
+    /// Commits the row. `received_at` is in µs since 1970 UTC.
+    #[inline(always)]
+    pub fn commit(self, mut received_at: i64) {
+        let rows = self.rows;
+        if let Some(Order { latest, delay }) = &mut rows.order {
+            let stated = self.timestamp.unwrap_or(received_at);
+            *delay += i64::from(stated <= *latest);
+            (*latest, received_at) = (stated.max(*latest), received_at.saturating_add(*delay));
+        }
+        let committed = rows.timestamp.len() + 1;
+        for column in &mut rows.texts {
+            if column.len() < committed {
+                column.push("");
+            }
+        }
+        rows.tokens_end.push(rows.tokens.len() as i32);
+        rows.fields_end.push(rows.keys.len() as i32);
+        rows.timestamp.push(self.timestamp.unwrap_or(received_at));
+        rows.received_at.push(received_at);
+        rows.severity.push(i32::from(self.severity.number()));
+        rows.pid.push(self.pid);
+        rows.has_open_row = false;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use arrow::json::ArrayWriter;
+
+    fn json(rows: &mut MessageRows) -> serde_json::Value {
+        let mut writer = ArrayWriter::new(Vec::new());
+        writer.write(&rows.finish().unwrap()).unwrap();
+        writer.finish().unwrap();
+        serde_json::from_slice(&writer.into_inner()).unwrap()
+    }
+
+    #[test]
+    fn messages_of_a_record_with_the_same_time_keep_their_order() {
+        let mut rows = MessageRows::default();
+        for record in [&[Some(5), Some(6), Some(6), Some(4), Some(6), Some(7)][..], &[None, None]] {
+            rows.keep_order_of_record();
+            for timestamp in record {
+                let mut row = rows.begin();
+                row.timestamp = *timestamp;
+                row.commit(100);
+            }
+        }
+        assert_eq!(rows.received_at, [100, 100, 101, 102, 103, 103, 100, 101]);
+        assert_eq!(rows.timestamp, [5, 6, 6, 4, 6, 7, 100, 101]);
+    }
+
+    #[test]
+    fn a_dropped_row_leaves_nothing() {
+        let mut rows = MessageRows::default();
+        let mut row = rows.begin();
+        row.text(Text::Type, "lost");
+        row.token("t");
+        row.field("k", "v");
+        let mut row = rows.begin();
+        row.text(Text::Type, "first");
+        row.text(Text::Type, "last");
+        row.field("k", "v");
+        row.field("k", "w");
+        assert_eq!(row.get(Text::Type), "last");
+        assert_eq!(row.field_value("k#2"), Some("w"));
+        assert_eq!(row.to_message(7).fields.len(), 2);
+        row.commit(7);
+        let found = json(&mut rows);
+        assert_eq!(found[0]["type"], "last");
+        assert_eq!(found[0]["timestamp"], "1970-01-01T00:00:00.000007Z");
+        assert_eq!(found[0]["fields"], serde_json::json!({"k": "v", "k#2": "w"}));
+        assert_eq!(found.as_array().map(Vec::len), Some(1));
+        assert!(rows.is_empty());
+    }
+
+    #[test]
+    fn many_fields_of_one_key_are_all_kept() {
+        let mut rows = MessageRows::default();
+        let mut row = rows.begin();
+        (0..3 * KeySet::FEW).for_each(|n| row.field(if n % 2 == 0 { "k" } else { "other" }, &n.to_string()));
+        let fields: std::collections::BTreeMap<_, _> = row.to_message(0).fields.into_iter().collect();
+        assert_eq!(fields.len(), 3 * KeySet::FEW);
+        assert_eq!((fields["k"].as_str(), fields["k#2"].as_str(), fields["other#9"].as_str()), ("0", "2", "17"));
+    }
+
+    #[test]
+    fn a_message_comes_back_as_it_went() {
+        let message = Message {
+            timestamp: 5,
+            r#type: "t".into(),
+            tokens: vec!["a".into(), "".into()],
+            fields: vec![("k".into(), "".into())],
+            ..Message::default()
+        };
+        let mut rows = MessageRows::default();
+        rows.push_message(&message, 9);
+        rows.push_message(&Message::default(), 9);
+        let found = json(&mut rows);
+        assert_eq!(found[0]["tokens"], serde_json::json!(["a", ""]));
+        assert_eq!(found[1]["tokens"], serde_json::json!([]));
+    }
+}

@@ -1,0 +1,325 @@
+//! Rows of `spans`, built column by column straight from the input bytes. A resource and scope are set once and apply
+//! to all following spans; a span is started, filled in any order, and committed or discarded.
+use super::attributes::Attributes;
+use super::parts::{Parts, event_fields, link_fields};
+use super::row::SpanRow;
+use super::shared::{Set, Shared};
+use crate::column::timestamp_type;
+use crate::packed::{Packed, filled};
+use arrow::array::{ArrayRef, Float64Array, Int32Array, Int64Array, RecordBatch, TimestampMicrosecondArray};
+use arrow::buffer::NullBuffer;
+use arrow::datatypes::{DataType, SchemaRef};
+use arrow::error::ArrowError;
+use std::sync::Arc;
+
+const SERVICE: &str = "service.name";
+
+/// A row's scalar string columns, in the order of [`SpanRows::texts`].
+#[derive(Debug, Clone, Copy)]
+#[repr(usize)]
+pub(super) enum Text {
+    TraceId,
+    SpanId,
+    ParentSpanId,
+    Service,
+    Name,
+    Kind,
+    Status,
+    StatusMessage,
+    TraceState,
+    ScopeName,
+    ScopeVersion,
+    Source,
+    ResourceSchemaUrl,
+    ScopeSchemaUrl,
+}
+
+const TEXTS: usize = 14;
+/// The columns from here on come from the resource and the scope.
+pub(super) const OWN_TEXTS: usize = Text::ScopeName as usize;
+
+/// A row's integer columns that default to 0.
+#[derive(Debug, Clone, Copy)]
+#[repr(usize)]
+pub(super) enum Number {
+    Flags,
+    DroppedAttributes,
+    DroppedEvents,
+    DroppedLinks,
+    ResourceDropped,
+    ScopeDropped,
+}
+
+const NUMBERS: usize = 6;
+/// The columns from here on come from the resource and the scope.
+pub(super) const OWN_NUMBERS: usize = Number::ResourceDropped as usize;
+
+/// Builds a [`RecordBatch`] for the `spans` table.
+///
+/// [`SpanRows::resource`] starts a group of spans sent together and clears the previous resource and scope, so it must
+/// be called first for every datagram and request.
+#[derive(Debug, Default)]
+pub struct SpanRows {
+    pub(super) timestamp: Vec<i64>,
+    pub(super) received_at: Vec<i64>,
+    pub(super) start: Vec<i64>,
+    pub(super) duration: Vec<i64>,
+    pub(super) has_end: Vec<bool>,
+    pub(super) texts: [Packed; TEXTS],
+    pub(super) numbers: [Vec<i64>; NUMBERS],
+    pub(super) probability: Vec<Option<f64>>,
+    pub(super) presence: Vec<i32>,
+    pub(super) attributes: Attributes,
+    pub(super) resource_attributes: Attributes,
+    pub(super) scope_attributes: Attributes,
+    pub(super) extras: Attributes,
+    pub(super) events: Parts,
+    pub(super) links: Parts,
+    pub(super) source: &'static str,
+    pub(super) resource: Shared,
+    pub(super) scope: Shared,
+    /// The resource's `service.name`.
+    service: String,
+    /// Bytes of resources and scopes that were copied to rows of this journal record.
+    pub(super) shared_bytes: usize,
+    /// A row was begun and not committed, so the columns may hold parts of it.
+    pub(super) has_open_row: bool,
+}
+
+impl SpanRows {
+    /// The number of committed rows.
+    pub fn len(&self) -> usize {
+        self.timestamp.len()
+    }
+
+    /// True if no row is committed.
+    pub fn is_empty(&self) -> bool {
+        self.timestamp.is_empty()
+    }
+
+    /// Bytes of text held, a measure of its size.
+    pub fn text_bytes(&self) -> usize {
+        let sets = [&self.attributes, &self.resource_attributes, &self.scope_attributes, &self.extras];
+        self.texts.iter().map(|column| column.bytes.len()).sum::<usize>()
+            + sets.into_iter().map(Attributes::text_bytes).sum::<usize>()
+            + self.unshared_rows() * (self.resource.bytes() + self.scope.bytes() + self.source.len())
+            + self.events.text_bytes()
+            + self.links.text_bytes()
+    }
+
+    /// Begins the spans of a resource, from a format such as `otlp`. They have no scope until [`SpanRows::scope`].
+    pub fn resource(&mut self, source: &'static str) -> Set<'_> {
+        self.share();
+        self.source = source;
+        self.scope.clear();
+        self.resource.clear();
+        Set { shared: &mut self.resource }
+    }
+
+    /// Begins the spans of another scope of the same resource.
+    pub fn scope(&mut self) -> Set<'_> {
+        self.share();
+        self.scope.clear();
+        Set { shared: &mut self.scope }
+    }
+
+    /// Starts a span, discarding any uncommitted one.
+    #[inline]
+    pub fn begin(&mut self) -> SpanRow<'_> {
+        if std::mem::replace(&mut self.has_open_row, true) {
+            self.rollback();
+        }
+        SpanRow::new(self)
+    }
+
+    #[inline]
+    pub(super) fn own_bytes(&self) -> usize {
+        let texts =
+            [Text::Name, Text::StatusMessage, Text::TraceState].map(|text| self.texts[text as usize].bytes.len());
+        texts.into_iter().sum::<usize>()
+            + self.attributes.text_bytes()
+            + self.extras.text_bytes()
+            + self.events.text_bytes()
+            + self.links.text_bytes()
+    }
+
+    pub(super) fn rollback(&mut self) {
+        let rows = self.timestamp.len();
+        self.texts.iter_mut().for_each(|column| column.truncate(rows));
+        self.numbers.iter_mut().for_each(|column| column.truncate(rows));
+        for set in [&mut self.attributes, &mut self.resource_attributes, &mut self.scope_attributes, &mut self.extras] {
+            set.truncate(rows);
+        }
+        self.events.rollback(rows);
+        self.links.rollback(rows);
+    }
+
+    /// Drains the committed rows into one batch with the table's schema.
+    pub(crate) fn drain(&mut self, schema: SchemaRef) -> Result<RecordBatch, ArrowError> {
+        self.rollback();
+        self.share();
+        self.shared_bytes = 0;
+        let time = |values: &mut Vec<i64>| -> ArrayRef {
+            Arc::new(TimestampMicrosecondArray::from(filled(values)).with_data_type(timestamp_type()))
+        };
+        let ended = NullBuffer::from(filled(&mut self.has_end));
+        let [attributes, attribute_types, attribute_nested] = self.attributes.finish()?;
+        let [resource_attributes, resource_types, resource_nested] = self.resource_attributes.finish()?;
+        let [scope_attributes, scope_types, scope_nested] = self.scope_attributes.finish()?;
+        let [extras, ..] = self.extras.finish()?;
+        let events = self.finish_events(schema.field_with_name("events")?.data_type())?;
+        let links = self.finish_links(schema.field_with_name("links")?.data_type())?;
+        let mut texts = Vec::with_capacity(TEXTS);
+        for column in &mut self.texts {
+            texts.push(Arc::new(column.texts()?) as ArrayRef);
+        }
+        let text = |of: Text| texts[of as usize].clone();
+        let numbers = self.numbers.each_mut().map(|column| Arc::new(Int64Array::from(filled(column))) as ArrayRef);
+        let number = |of: Number| numbers[of as usize].clone();
+        let columns: Vec<ArrayRef> = vec![
+            time(&mut self.timestamp),
+            time(&mut self.received_at),
+            text(Text::TraceId),
+            text(Text::SpanId),
+            text(Text::ParentSpanId),
+            text(Text::Service),
+            text(Text::Name),
+            text(Text::Kind),
+            text(Text::Status),
+            text(Text::StatusMessage),
+            Arc::new(Int64Array::from(filled(&mut self.start))),
+            Arc::new(Int64Array::try_new(filled(&mut self.duration).into(), Some(ended))?),
+            attributes,
+            resource_attributes,
+            scope_attributes,
+            events,
+            links,
+            text(Text::ScopeName),
+            text(Text::ScopeVersion),
+            text(Text::Source),
+            text(Text::TraceState),
+            number(Number::Flags),
+            attribute_types,
+            attribute_nested,
+            resource_types,
+            resource_nested,
+            scope_types,
+            scope_nested,
+            number(Number::DroppedAttributes),
+            number(Number::DroppedEvents),
+            number(Number::DroppedLinks),
+            number(Number::ResourceDropped),
+            number(Number::ScopeDropped),
+            text(Text::ResourceSchemaUrl),
+            text(Text::ScopeSchemaUrl),
+            Arc::new(Float64Array::from(filled(&mut self.probability))),
+            extras,
+            Arc::new(Int32Array::from(filled(&mut self.presence))),
+        ];
+        RecordBatch::try_new(schema, columns)
+    }
+
+    fn finish_events(&mut self, of: &DataType) -> Result<ArrayRef, ArrowError> {
+        let events = &mut self.events;
+        let [attributes, types, nested] = events.attributes.finish()?;
+        let columns: Vec<ArrayRef> = vec![
+            Arc::new(Int64Array::from(filled(&mut events.numbers))),
+            Arc::new(events.texts[0].texts()?),
+            attributes,
+            types,
+            nested,
+            Arc::new(Int64Array::from(filled(&mut events.dropped))),
+        ];
+        events.finish(of, event_fields(), columns)
+    }
+
+    fn finish_links(&mut self, of: &DataType) -> Result<ArrayRef, ArrowError> {
+        let links = &mut self.links;
+        let [attributes, types, nested] = links.attributes.finish()?;
+        let [trace_id, span_id, trace_state] = &mut links.texts;
+        let columns: Vec<ArrayRef> = vec![
+            Arc::new(trace_id.texts()?),
+            Arc::new(span_id.texts()?),
+            Arc::new(trace_state.texts()?),
+            Arc::new(Int64Array::from(filled(&mut links.numbers))),
+            attributes,
+            types,
+            nested,
+            Arc::new(Int64Array::from(filled(&mut links.dropped))),
+        ];
+        links.finish(of, link_fields(), columns)
+    }
+}
+
+impl SpanRows {
+    /// Resets the limit on what a journal record's spans share.
+    #[doc(hidden)]
+    pub fn reset_shared_bytes(&mut self) {
+        self.shared_bytes = 0;
+    }
+
+    /// Gives the row that is being written its service, and accounts for what [`SpanRows::share`] will add to it.
+    pub(super) fn join(&mut self) {
+        if self.unshared_rows() == 0 {
+            self.resource.close();
+            self.scope.close();
+            self.resource.attributes.first_value(SERVICE).unwrap_or_default().clone_into(&mut self.service);
+        }
+        self.shared_bytes += self.resource.bytes() + self.scope.bytes();
+        if self.texts[Text::Service as usize].len() == self.timestamp.len() {
+            self.texts[Text::Service as usize].push(&self.service);
+        }
+    }
+
+    /// Committed rows that still lack their resource and scope.
+    fn unshared_rows(&self) -> usize {
+        self.len() - self.resource_attributes.len()
+    }
+
+    /// Copies the resource and the scope into all their rows at once.
+    fn share(&mut self) {
+        let (rows, times) = (self.len(), self.unshared_rows());
+        if times == 0 {
+            return;
+        }
+        self.resource_attributes.repeat(&self.resource.attributes, times);
+        self.scope_attributes.repeat(&self.scope.attributes, times);
+        let texts = [
+            (Text::ScopeName, self.scope.name.as_str()),
+            (Text::ScopeVersion, self.scope.version.as_str()),
+            (Text::ScopeSchemaUrl, self.scope.schema_url.as_str()),
+            (Text::ResourceSchemaUrl, self.resource.schema_url.as_str()),
+            (Text::Source, self.source),
+        ];
+        for (column, text) in texts {
+            self.texts[column as usize].fill(rows, text);
+        }
+        let dropped = [(Number::ResourceDropped, self.resource.dropped), (Number::ScopeDropped, self.scope.dropped)];
+        for (column, count) in dropped {
+            self.numbers[column as usize].resize(rows, i64::from(count));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Refusal, SHARED_RECORD_BYTES_MAX, Value};
+    use super::*;
+
+    /// Guarantees: a replay, which makes larger batches, accepts the spans that were acknowledged.
+    #[test]
+    fn copies_of_a_resource_are_limited_by_record() {
+        let mut rows = SpanRows::default();
+        rows.resource("otlp").attribute("k", Value::Str(&"v".repeat(59_999)));
+        let add = |rows: &mut SpanRows| {
+            let mut row = rows.begin();
+            row.trace_id([1; 16]).span_id([1; 8]);
+            row.commit(0)
+        };
+        for _ in 0..2 {
+            rows.reset_shared_bytes();
+            (0..SHARED_RECORD_BYTES_MAX / 60_000).for_each(|_| add(&mut rows).unwrap());
+            assert_eq!(add(&mut rows), Err(Refusal::ResourceTooLarge));
+        }
+    }
+}

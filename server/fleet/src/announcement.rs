@@ -1,0 +1,90 @@
+//! `listeners/<name>.json`: what a listener tells the others through the warehouse. Fields may be added.
+use metlog_model::fleet::Report;
+use metlog_model::object_path::is_listener_name;
+use metlog_model::time::HOUR;
+use metlog_store::Store;
+use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStoreExt};
+use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
+
+/// Beside the tables, where no other engine looks.
+pub(crate) const DIRECTORY: &str = "listeners";
+/// An announcement of this age, in µs, is ignored and may be deleted.
+const EXPIRY_MICROS: i64 = 7 * 24 * HOUR;
+const BYTES_MAX: u64 = 16 << 10;
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Announcement {
+    pub(crate) name: String,
+    /// Random for each process. Another one that gets its port is therefore never mistaken for it.
+    pub(crate) instance: String,
+    pub(crate) address: SocketAddr,
+    /// See [`crate::trust::HOST`].
+    pub(crate) host: String,
+    /// None of its unstored rows is from before this time, in µs. It announces itself again as soon as one is.
+    pub(crate) oldest: i64,
+    pub(crate) stopped: bool,
+    /// False for earlier releases, which accept only the token itself.
+    #[serde(default)]
+    pub(crate) verifies_signatures: bool,
+    /// Set for a host that forwards to gateways, which announce it: it is down if it is silent, or behind, for longer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) overdue_seconds: Option<u32>,
+    #[serde(flatten)]
+    pub(crate) report: Report,
+}
+
+/// Why an announcement is unusable.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReadError {
+    #[error(transparent)]
+    Store(#[from] object_store::Error),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("it is larger than {BYTES_MAX} bytes")]
+    TooLarge,
+    #[error("it is that of another listener")]
+    Misplaced,
+}
+
+impl Announcement {
+    pub(crate) async fn read(store: &Store, name: &str) -> Result<(Announcement, ObjectMeta), ReadError> {
+        let object = store.objects.get(&path(store, name)).await?;
+        let meta = object.meta.clone();
+        if meta.size > BYTES_MAX {
+            return Err(ReadError::TooLarge);
+        }
+        let announcement: Announcement = serde_json::from_slice(&object.bytes().await?)?;
+        if announcement.name == name { Ok((announcement, meta)) } else { Err(ReadError::Misplaced) }
+    }
+
+    pub(crate) async fn write(&self, store: &Store) -> std::io::Result<()> {
+        store.objects.put(&path(store, &self.name), serde_json::to_vec(self)?.into()).await?;
+        Ok(())
+    }
+}
+
+fn path(store: &Store, name: &str) -> Path {
+    store.path(&format!("{DIRECTORY}/{name}.json"))
+}
+
+/// The listener whose announcement an object is.
+pub(crate) fn name_of<'o>(store: &Store, object: &'o ObjectMeta) -> Option<&'o str> {
+    let name = object.location.filename()?.strip_suffix(".json")?;
+    (is_listener_name(name) && object.location == path(store, name)).then_some(name)
+}
+
+/// When an object was written, in µs, by the store's clock.
+pub(crate) fn written_at(object: &ObjectMeta) -> i64 {
+    object.last_modified.timestamp_micros()
+}
+
+pub(crate) fn is_expired(written_at: i64) -> bool {
+    now().saturating_sub(written_at) > EXPIRY_MICROS
+}
+
+/// µs since 1970.
+pub(crate) fn now() -> i64 {
+    chrono::Utc::now().timestamp_micros()
+}

@@ -1,0 +1,168 @@
+//! Keeps a listener's announcement up to date, with few writes.
+use crate::announcement::{self, Announcement, DIRECTORY, now};
+use crate::config::Config;
+use crate::member::Member;
+use crate::trust::HOST;
+use arrow::array::AsArray;
+use arrow::datatypes::TimestampMicrosecondType;
+use futures::TryStreamExt;
+use metlog_model::time::{SECOND, TIMESTAMP_MIN};
+use metlog_read::HotRows;
+use metlog_store::{REWRITE_PAUSE, Store};
+use object_store::ObjectStoreExt;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout};
+
+/// How often the listener is checked for rows that are older than it has announced.
+const TICK: Duration = Duration::from_secs(1);
+/// Rows may arrive this many µs late without a new announcement.
+const LATENESS_MICROS: i64 = 5 * 60 * SECOND;
+/// How often changes are announced in a directory, where that is free, and in a remote store.
+const INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// The longest wait after a failed write.
+const RETRY_AFTER: Duration = Duration::from_secs(15);
+/// The longest that the store can delay a start.
+const START_WAIT: Duration = Duration::from_secs(1);
+/// The longest that it can delay a stop.
+const STOP_WAIT: Duration = Duration::from_secs(5);
+/// How often the last announcement is tried within that time.
+const STOP_ATTEMPTS: usize = 3;
+
+/// Announces a listener until it is stopped or dropped.
+pub struct Announcer {
+    stop: oneshot::Sender<()>,
+    task: JoinHandle<()>,
+}
+
+impl Announcer {
+    /// Waits briefly for the first announcement; the store need not be available.
+    pub async fn start(member: Arc<Member>, store: Store, config: &Config) -> Announcer {
+        // Two announcements may fail before the listener counts as gone.
+        let heartbeat = config.gone_after / 3;
+        let usual = if store.folder.is_some() { INTERVALS.0 } else { INTERVALS.1 };
+        let interval = config.announce_interval.unwrap_or(usual).min(heartbeat);
+        let sweep = delete_expired(store.clone());
+        let mut writer = Writer { member, store, interval, heartbeat, last: None, oldest: i64::MAX, is_failing: false };
+        let ((stop, mut stopped), (started, has_started)) = (oneshot::channel(), oneshot::channel());
+        let task = tokio::spawn(async move {
+            let mut wait = writer.step(false).await;
+            let _ = started.send(());
+            tokio::spawn(sweep);
+            loop {
+                tokio::select! {
+                    () = sleep(wait) => wait = writer.step(false).await,
+                    stopped = &mut stopped => {
+                        if stopped.is_ok() {
+                            writer.announce_stop().await;
+                        }
+                        return;
+                    }
+                }
+            }
+        });
+        let _ = timeout(START_WAIT, has_started).await;
+        Announcer { stop, task }
+    }
+
+    /// Announces that the listener has stopped, with its final ledger.
+    pub async fn stop(self) {
+        let _ = self.stop.send(());
+        if timeout(STOP_WAIT, self.task).await.is_err() {
+            tracing::warn!("the store is not responding, so peers will report this listener as down");
+        }
+    }
+}
+
+struct Writer {
+    member: Arc<Member>,
+    store: Store,
+    interval: Duration,
+    heartbeat: Duration,
+    last: Option<(Instant, Announcement)>,
+    /// The oldest row since then. It counts even if it is stored by now, because late rows tend to keep coming.
+    oldest: i64,
+    is_failing: bool,
+}
+
+impl Writer {
+    /// Returns how long to wait before the next step.
+    async fn step(&mut self, stopped: bool) -> Duration {
+        let outcome = self.announce_if_due(stopped).await;
+        if let (Err(error), false) = (&outcome, self.is_failing) {
+            tracing::warn!("cannot announce this listener in `{DIRECTORY}` of the warehouse: {error}");
+        }
+        self.is_failing = outcome.is_err();
+        self.interval.min(if self.is_failing { RETRY_AFTER } else { TICK })
+    }
+
+    /// No later announcement makes up for this one: without it, peers take the listener for down.
+    async fn announce_stop(&mut self) {
+        for _ in 1..STOP_ATTEMPTS {
+            if self.announce_if_due(true).await.is_ok() {
+                return;
+            }
+            sleep(REWRITE_PAUSE).await;
+        }
+        self.step(true).await;
+    }
+
+    async fn announce_if_due(&mut self, stopped: bool) -> io::Result<()> {
+        let (rows, report) = self.member.observe().await.map_err(io::Error::other)?;
+        let oldest = oldest(&rows);
+        drop(rows);
+        self.oldest = self.oldest.min(oldest);
+        let is_due = self.last.as_ref().is_none_or(|(at, last)| {
+            let wait = if last.report == report { self.heartbeat } else { self.interval };
+            stopped || oldest < last.oldest || at.elapsed() >= wait
+        });
+        if !is_due {
+            return Ok(());
+        }
+        let announcement = Announcement {
+            name: self.member.name.clone(),
+            instance: self.member.instance.clone(),
+            address: self.member.address,
+            host: HOST.clone(),
+            oldest: self.oldest.min(now() - LATENESS_MICROS),
+            stopped,
+            verifies_signatures: true,
+            overdue_seconds: None,
+            report,
+        };
+        // A write that fails may still have happened.
+        self.last = None;
+        let started = Instant::now();
+        announcement.write(&self.store).await?;
+        (self.last, self.oldest) = (Some((started, announcement)), oldest);
+        Ok(())
+    }
+}
+
+/// The time of the oldest row; `i64::MAX` if there is none.
+fn oldest(rows: &HotRows) -> i64 {
+    // Their times are unknown without decoding them.
+    if !rows.cold.is_empty() {
+        return TIMESTAMP_MIN;
+    }
+    let batches = rows.batches.iter().flat_map(|(table, batches)| batches.iter().map(move |batch| (table, batch)));
+    let times = batches.filter_map(|(table, batch)| batch.column_by_name(table.definition().time));
+    let times = times.filter_map(|times| times.as_primitive_opt::<TimestampMicrosecondType>());
+    times.filter_map(arrow::compute::min).min().unwrap_or(i64::MAX)
+}
+
+/// Hosts that come and go would otherwise make every listing longer. A listener need not have permission to do this.
+async fn delete_expired(store: Store) -> object_store::Result<()> {
+    let mut objects = store.objects.list(Some(&store.path(DIRECTORY)));
+    while let Some(object) = objects.try_next().await? {
+        if announcement::name_of(&store, &object).is_some()
+            && announcement::is_expired(announcement::written_at(&object))
+        {
+            store.objects.delete(&object.location).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,163 @@
+//! All peers at once: their snapshots and rows for a query, and their status.
+use crate::announcement::now;
+use crate::client::Dialer;
+use crate::config::{Config, Error};
+use crate::directory::Directory;
+use crate::member::Member;
+use crate::peer::{Peer, Reply};
+use crate::protocol::{Call, Summary};
+use crate::scan::{self, Source};
+use arrow::error::ArrowError;
+use arrow_flight::FlightData;
+use futures::future::{BoxFuture, join_all};
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use metlog_model::fleet::{FleetStatus, ListenerRow, State};
+use metlog_read::Permissions;
+use metlog_read::peers::{Coverage, PeerRows, PeerSnapshot, Peers, Piece, Selection};
+use metlog_store::Store;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::{Status, Streaming};
+
+/// The timeouts that one scan waits for all peers together. By default that leaves time within `query.time_max`.
+const SCAN_TIMEOUTS: u32 = 8;
+/// A peer gets one more timeout for each segment that it must decode, up to this many.
+const COLD_TIMEOUTS_MAX: u32 = 4;
+
+/// A server's view of the other listeners of its warehouse. Clones share state.
+#[derive(Clone)]
+pub struct Fleet {
+    pub(crate) directory: Arc<Directory>,
+    own: Option<Arc<Member>>,
+}
+
+/// A peer, and its reply if there was one.
+pub(crate) type Outcome = (Arc<Peer>, Option<Reply>);
+
+impl Fleet {
+    /// `own` is the listener of this process, if it has one. Nothing is contacted yet.
+    ///
+    /// # Errors
+    /// If TLS cannot be set up.
+    pub fn new(config: Config, store: Store, own: Option<Arc<Member>>) -> Result<Fleet, Error> {
+        let name = own.as_ref().map(|own| own.name.clone());
+        Ok(Fleet { directory: Directory::new(store, name, Dialer::new(config)?), own })
+    }
+
+    /// Reads the announcements now, so that the next query need not wait for that.
+    pub fn refresh(&self) -> impl Future<Output = ()> + use<> {
+        Arc::clone(&self.directory).refresh(None)
+    }
+
+    pub(crate) fn config(&self) -> &Config {
+        &self.directory.dialer.config
+    }
+
+    /// Calls these peers side by side. Those whose announcements turn out to be deleted are left out.
+    pub(crate) async fn call(&self, peers: Vec<Arc<Peer>>, call: Call, permissions: &Permissions) -> Vec<Outcome> {
+        let calls: Vec<_> = peers.into_iter().map(|peer| self.call_one(peer, &call, permissions)).collect();
+        join_all(calls).await.into_iter().flatten().collect()
+    }
+
+    async fn call_one(&self, peer: Arc<Peer>, call: &Call, permissions: &Permissions) -> Option<Outcome> {
+        let was_expected = peer.is_expected();
+        let reply = peer.call(call, permissions, self.config()).await;
+        if reply.is_some() || !was_expected {
+            return Some((peer, reply));
+        }
+        // It may have stopped or restarted since the last listing, or only its connection has ended.
+        let peer = self.directory.reread(&peer.name).await?;
+        let reply = if peer.is_slow() { None } else { peer.call(call, permissions, self.config()).await };
+        Some((peer, reply))
+    }
+
+    /// Why a peer that has not responded makes a result partial; `None` if it does not.
+    pub(crate) fn problem(&self, peer: &Peer) -> Option<String> {
+        peer.row(false, self.config()).problem
+    }
+
+    async fn take_snapshot(&self, latest: i64, permissions: Permissions) -> PeerSnapshot {
+        let (peers, discovery_error) = self.directory.peers().await;
+        let (wanted, mut others): (Vec<_>, Vec<_>) = peers.into_iter().partition(|peer| peer.may_hold(latest));
+        let (mut coverage, mut of_peers, mut open) =
+            (Coverage { discovery_error, ..Coverage::default() }, vec![], vec![]);
+        for (peer, reply) in self.call(wanted, Call::Snapshot, &permissions).await {
+            let Some(Reply { summary, rest }) = reply else {
+                coverage.missing.extend(self.problem(&peer).map(|why| (peer.name.clone(), why)));
+                others.push(peer);
+                continue;
+            };
+            coverage.first_segments.insert(peer.name.clone(), summary.first_segment);
+            coverage.tables.extend(summary.tables.iter().cloned());
+            of_peers.push(Snapshot::new(peer, summary, permissions.clone(), self.config().timeout));
+            open.push(rest);
+        }
+        let mut hasher = DefaultHasher::new();
+        others.iter().for_each(|peer| (&peer.name, peer.stored_segment()).hash(&mut hasher));
+        coverage.others = hasher.finish();
+        let patience = self.config().timeout * SCAN_TIMEOUTS;
+        PeerSnapshot { coverage, rows: Arc::new(Snapshots { of_peers, patience, _open: open.into() }) }
+    }
+
+    async fn collect_status(&self) -> Result<FleetStatus, ArrowError> {
+        let (peers, error) = self.directory.peers().await;
+        let outcomes = self.call(peers, Call::Status, &Permissions::everything()).await;
+        let mut rows: Vec<_> =
+            outcomes.into_iter().map(|(peer, reply)| peer.row(reply.is_some(), self.config())).collect();
+        if let Some(own) = &self.own {
+            let (name, address, (_, report)) = (own.name.clone(), Some(own.address.to_string()), own.observe().await?);
+            rows.push(ListenerRow { name, state: State::Up, address, last_contact: now(), problem: None, report });
+        }
+        Ok(FleetStatus::new(rows, error))
+    }
+}
+
+impl Peers for Fleet {
+    fn snapshot(&self, latest: i64, permissions: Permissions) -> BoxFuture<'_, Result<PeerSnapshot, ArrowError>> {
+        self.take_snapshot(latest, permissions).map(Ok).boxed()
+    }
+
+    fn status(&self) -> BoxFuture<'_, Result<FleetStatus, ArrowError>> {
+        self.collect_status().boxed()
+    }
+}
+
+struct Snapshots {
+    of_peers: Vec<Snapshot>,
+    patience: Duration,
+    /// Dropping these responses releases the snapshots. The mutex only makes them `Sync`.
+    _open: std::sync::Mutex<Vec<Streaming<FlightData>>>,
+}
+
+/// One peer's snapshot.
+struct Snapshot {
+    tables: Vec<String>,
+    source: Arc<Source>,
+}
+
+impl PeerRows for Snapshots {
+    fn read(&self, selection: Selection) -> BoxStream<'static, Result<Piece, ArrowError>> {
+        let wanted = self.of_peers.iter().filter(|peer| peer.tables.contains(&selection.table));
+        let sources: Vec<_> = wanted.map(|peer| Arc::clone(&peer.source)).collect();
+        scan::read(sources, selection, self.patience).map(Ok).boxed()
+    }
+}
+
+impl Snapshot {
+    fn new(peer: Arc<Peer>, summary: Summary, permissions: Permissions, timeout: Duration) -> Snapshot {
+        let (name, snapshot) = (peer.name.clone(), summary.snapshot);
+        let limit = timeout * (1 + summary.cold_segments.min(COLD_TIMEOUTS_MAX));
+        let source = Source::new(name, limit, move |selection| {
+            let response = request(Arc::clone(&peer), Call::Rows { snapshot, selection }, permissions.clone());
+            stream::once(response).try_flatten().boxed()
+        });
+        Snapshot { tables: summary.tables, source }
+    }
+}
+
+async fn request(peer: Arc<Peer>, call: Call, permissions: Permissions) -> Result<Streaming<FlightData>, Status> {
+    let client = peer.client().ok_or_else(|| Status::internal("it cannot be called"))?;
+    client.call(call, &permissions).await
+}

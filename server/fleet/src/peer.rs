@@ -1,0 +1,232 @@
+//! Another listener: what it last announced, how the last call to it ended, and its state as a result.
+use crate::announcement::{Announcement, ReadError, now};
+use crate::client::{Client, Dialer, describe};
+use crate::config::Config;
+use crate::protocol::{Call, Summary};
+use crate::trust::Trust;
+use arrow_flight::FlightData;
+use metlog_model::fleet::{ListenerRow, Report, State};
+use metlog_read::Permissions;
+use object_store::ObjectMeta;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+use tonic::{Status, Streaming};
+
+/// A peer that is not expected to respond gets this fraction of the timeout. The call continues in the background.
+const IMPATIENCE: u32 = 8;
+/// How often a peer that is gone is tried.
+const PROBE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A listener as of one announcement.
+pub(crate) struct Peer {
+    pub(crate) name: String,
+    /// The version of the announcement; `None` if it must be read again.
+    pub(crate) object: Option<ObjectMeta>,
+    /// When it was written, in µs.
+    pub(crate) announced_at: i64,
+    announcement: Option<Announcement>,
+    route: Route,
+}
+
+#[derive(Clone)]
+enum Route {
+    Call(Arc<Link>),
+    Isolated,
+    Stopped,
+    /// It may hold rows, but cannot be called, for this reason.
+    Blocked(String),
+}
+
+/// What is shared by all announcements of one process.
+struct Link {
+    client: Client,
+    history: Mutex<History>,
+}
+
+#[derive(Default)]
+struct History {
+    /// When it last responded, in µs, and with what.
+    response: Option<(i64, Report)>,
+    /// Set if the last call failed.
+    failure: Option<Failure>,
+}
+
+struct Failure {
+    at: Instant,
+    why: String,
+    is_timeout: bool,
+    /// It serves no peer at all.
+    is_closed: bool,
+}
+
+/// The start of a response.
+pub(crate) struct Reply {
+    pub(crate) summary: Summary,
+    pub(crate) rest: Streaming<FlightData>,
+}
+
+impl Peer {
+    /// Keeps the connections of `previous` if it is the same process.
+    pub(crate) fn new(
+        announcement: Announcement,
+        object: ObjectMeta,
+        previous: Option<&Peer>,
+        dialer: &Dialer,
+    ) -> Peer {
+        let is_same = |old: &Announcement| {
+            (&old.instance, old.address, &old.host)
+                == (&announcement.instance, announcement.address, &announcement.host)
+        };
+        let route = match previous.filter(|previous| previous.announcement.as_ref().is_some_and(is_same)) {
+            _ if announcement.stopped && announcement.report.ledger.held == 0 => Route::Stopped,
+            _ if announcement.stopped => Route::Blocked("it stopped before it had stored everything".to_owned()),
+            Some(Peer { route: route @ Route::Call(_), .. }) => route.clone(),
+            _ => match dialer.client(&announcement) {
+                Ok(client) => Route::Call(Arc::new(Link { client, history: Mutex::default() })),
+                Err(Trust::Elsewhere) => Route::Isolated,
+                Err(_) => Route::Blocked(format!("{} is not in fleet.networks", announcement.address.ip())),
+            },
+        };
+        let (name, announced_at) = (announcement.name.clone(), crate::announcement::written_at(&object));
+        let is_news = |old: &Peer| old.announced_at < announced_at || old.announcement.as_ref() != Some(&announcement);
+        if let Route::Call(link) = &route
+            && previous.is_some_and(is_news)
+        {
+            link.client.set_in_doubt(false);
+        }
+        Peer { name, object: Some(object), announced_at, announcement: Some(announcement), route }
+    }
+
+    /// A listener of which only the name is known.
+    pub(crate) fn unreadable(name: String, object: ObjectMeta, error: &ReadError) -> Peer {
+        let route = Route::Blocked(format!("its announcement cannot be read: {error}"));
+        let announced_at = crate::announcement::written_at(&object);
+        let object = (!matches!(error, ReadError::Store(_))).then_some(object);
+        Peer { name, object, announced_at, announcement: None, route }
+    }
+
+    /// False if all its unstored rows are from after this time.
+    pub(crate) fn may_hold(&self, latest: i64) -> bool {
+        self.announcement.as_ref().is_none_or(|announcement| announcement.oldest <= latest)
+    }
+
+    pub(crate) fn stored_segment(&self) -> Option<u64> {
+        self.announcement.as_ref()?.report.stored_segment
+    }
+
+    pub(crate) fn client(&self) -> Option<&Client> {
+        self.link().map(|link| &link.client)
+    }
+
+    fn link(&self) -> Option<&Arc<Link>> {
+        if let Route::Call(link) = &self.route { Some(link) } else { None }
+    }
+
+    /// True unless the last call failed, or it cannot be called.
+    pub(crate) fn is_expected(&self) -> bool {
+        self.link().is_some_and(|link| link.history().failure.is_none())
+    }
+
+    /// True if the last call waited in vain.
+    pub(crate) fn is_slow(&self) -> bool {
+        self.link().is_some_and(|link| link.history().failure.as_ref().is_some_and(|failure| failure.is_timeout))
+    }
+
+    fn is_silent(&self, config: &Config) -> bool {
+        let responded = self.link().and_then(|link| Some(link.history().response.as_ref()?.0));
+        let last = responded.map_or(self.announced_at, |at| at.max(self.announced_at));
+        u128::try_from(now().saturating_sub(last)).is_ok_and(|silence| silence > config.gone_after.as_micros())
+            || self.behind().is_some_and(|(seconds, _)| seconds > config.gone_after.as_secs_f64())
+    }
+
+    /// For a forwarding host: how many seconds ago it last had stored all sealed segments, and how many that may be.
+    fn behind(&self) -> Option<(f64, f64)> {
+        let announcement = self.announcement.as_ref()?;
+        let silence = now().saturating_sub(self.announced_at) as f64 / 1e6;
+        Some((silence + announcement.report.lag_seconds, announcement.overdue_seconds?.into()))
+    }
+
+    /// Calls it, and waits only as long as it deserves.
+    pub(crate) async fn call(&self, call: &Call, permissions: &Permissions, config: &Config) -> Option<Reply> {
+        let (link, is_silent) = (self.link()?, self.is_silent(config));
+        if is_silent {
+            link.client.set_in_doubt(true);
+        }
+        let patience = match &mut link.history().failure {
+            Some(failure) if is_silent && failure.at.elapsed() < PROBE_INTERVAL => return None,
+            Some(failure) if is_silent => {
+                failure.at = Instant::now();
+                Duration::ZERO
+            }
+            Some(Failure { is_timeout: true, .. }) => config.timeout / IMPATIENCE,
+            None if is_silent => config.timeout / IMPATIENCE,
+            // The call has its own timeout.
+            _ => Duration::MAX,
+        };
+        let attempt = tokio::spawn(Arc::clone(link).attempt(call.clone(), permissions.clone(), config.timeout));
+        timeout(patience, attempt).await.ok()?.ok()?
+    }
+
+    /// What is known of it, after a call that it has or has not responded to.
+    pub(crate) fn row(&self, has_responded: bool, config: &Config) -> ListenerRow {
+        let (state, problem) = match &self.route {
+            _ if has_responded => (State::Up, None),
+            Route::Stopped => (State::Stopped, None),
+            _ if self.is_silent(config) => (State::Gone, None),
+            Route::Isolated if self.behind().is_some_and(|(seconds, allowed)| seconds > allowed) => {
+                (State::Down, Some("its segments or reports are not reaching the warehouse".to_owned()))
+            }
+            Route::Isolated => (State::Isolated, None),
+            Route::Blocked(why) => (State::Down, Some(why.clone())),
+            Route::Call(link) => match &link.history().failure {
+                // Without a fleet token it is no member, and must not make every result partial.
+                Some(Failure { is_closed: true, .. }) => (State::Isolated, None),
+                Some(Failure { why, .. }) => (State::Down, Some(why.clone())),
+                None => (State::Down, Some("no response".to_owned())),
+            },
+        };
+        let response = self.link().and_then(|link| link.history().response.clone());
+        let announced =
+            || (self.announced_at, self.announcement.as_ref().map(|it| it.report.clone()).unwrap_or_default());
+        let (last_contact, report) =
+            response.filter(|(at, _)| has_responded || *at >= self.announced_at).unwrap_or_else(announced);
+        let address =
+            self.announcement.as_ref().filter(|it| it.overdue_seconds.is_none()).map(|it| it.address.to_string());
+        ListenerRow { name: self.name.clone(), state, address, last_contact, problem, report }
+    }
+}
+
+impl Link {
+    fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn attempt(self: Arc<Self>, call: Call, permissions: Permissions, limit: Duration) -> Option<Reply> {
+        let started = Instant::now();
+        let (why, is_closed) = match timeout(limit, self.start(call, &permissions)).await {
+            Ok(Ok(reply)) => {
+                *self.history() = History { response: Some((now(), reply.summary.report.clone())), failure: None };
+                return Some(reply);
+            }
+            // The words are part of the protocol: its code is the same for every refusal.
+            Ok(Err(status)) => (describe(&status), status.message() == crate::service::CLOSED),
+            Err(_) => (no_response(limit), false),
+        };
+        // Connecting has a timeout of its own.
+        let is_timeout = started.elapsed() > limit / 2;
+        self.history().failure = Some(Failure { at: Instant::now(), why, is_timeout, is_closed });
+        None
+    }
+
+    async fn start(&self, call: Call, permissions: &Permissions) -> Result<Reply, Status> {
+        let mut rest = self.client.call(call, permissions).await?;
+        let first = rest.message().await?.unwrap_or_default();
+        let summary = serde_json::from_slice(&first.app_metadata);
+        Ok(Reply { summary: summary.map_err(|error| Status::unknown(format!("invalid response: {error}")))?, rest })
+    }
+}
+
+pub(crate) fn no_response(limit: Duration) -> String {
+    format!("no response within {limit:?}")
+}

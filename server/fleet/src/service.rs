@@ -1,0 +1,233 @@
+//! A listener's side of the [protocol](crate::protocol): authenticates peers, keeps their snapshots, and sends rows.
+use crate::config::Config;
+use crate::member::{Member, blocking};
+use crate::protocol::{CONTROL_BYTES_MAX, Call, MESSAGE_BYTES, Request, Summary};
+use crate::token::{SIGNED, Token};
+use arrow::array::RecordBatch;
+use arrow::compute::concat_batches;
+use arrow::error::ArrowError;
+use arrow_flight::encode::FlightDataEncoderBuilder;
+use arrow_flight::error::FlightError;
+use arrow_flight::{FlightData, Ticket};
+use axum::Router;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, header};
+use axum::response::Response;
+use axum::routing::post;
+use futures::future::{BoxFuture, ready};
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt, TryStreamExt};
+use metlog_model::budget::{Budget, Use};
+use metlog_model::table::Table;
+use metlog_read::peers::{SENDERS, Selector};
+use metlog_read::{ColdSegment, Decoder, HotRows, decode_cold};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use tokio::sync::Semaphore;
+use tonic::Status;
+use tonic::server::{Grpc, ServerStreamingService};
+use tonic_prost::ProstCodec;
+
+/// Each snapshot keeps rows in memory even after they are stored.
+const SNAPSHOTS_MAX: usize = 256;
+/// Smaller batches are sent together. Every query ends the listener's current batch, so there can be many.
+const BATCH_ROWS_MIN: usize = 1_024;
+/// The memory for decoding a segment, as a multiple of its size.
+const DECODING_FACTOR: u64 = 3;
+
+type Messages = BoxStream<'static, Result<FlightData, Status>>;
+
+/// The route that serves a listener's peers, over HTTP/2. If its readers must authenticate (`is_protected`), so must they.
+pub fn router(member: Arc<Member>, config: &Config, is_protected: bool, decoder: Decoder, budget: Budget) -> Router {
+    let service = Service {
+        member,
+        token: config.token.clone(),
+        is_open: !is_protected && config.listen.ip().to_canonical().is_loopback(),
+        snapshots: Mutex::default(),
+        decoder,
+        decoding: Arc::new(Semaphore::new(1)),
+        budget,
+    };
+    Router::new().route("/arrow.flight.protocol.FlightService/DoGet", post(do_get)).with_state(Arc::new(service))
+}
+
+struct Service {
+    member: Arc<Member>,
+    token: Option<Token>,
+    /// True if it serves anybody while it has no token.
+    is_open: bool,
+    /// Each is owned by the response that announced it.
+    snapshots: Mutex<HashMap<u64, Weak<HotRows>>>,
+    decoder: Decoder,
+    decoding: Arc<Semaphore>,
+    budget: Budget,
+}
+
+async fn do_get(State(service): State<Arc<Service>>, request: axum::extract::Request) -> Response {
+    if let Err(status) = service.authenticate(request.headers()) {
+        return status.into_http::<tonic::body::Body>().map(Body::new);
+    }
+    let mut grpc = Grpc::new(ProstCodec::<FlightData, Ticket>::default()).max_decoding_message_size(CONTROL_BYTES_MAX);
+    grpc.server_streaming(DoGet(service), request).await.map(Body::new)
+}
+
+struct DoGet(Arc<Service>);
+
+impl ServerStreamingService<Ticket> for DoGet {
+    type Response = FlightData;
+    type ResponseStream = Messages;
+    type Future = BoxFuture<'static, Result<tonic::Response<Messages>, Status>>;
+
+    fn call(&mut self, ticket: tonic::Request<Ticket>) -> Self::Future {
+        let signature = ticket.metadata().get("authorization").map(|given| given.as_encoded_bytes().to_vec());
+        let signature = signature.filter(|given| given.starts_with(SIGNED.as_bytes()));
+        let messages = Arc::clone(&self.0).respond(ticket.into_inner(), signature);
+        Box::pin(async move { Ok(tonic::Response::new(messages.await?)) })
+    }
+}
+
+fn internal(error: impl std::fmt::Display) -> Status {
+    Status::internal(error.to_string())
+}
+
+/// The refusal of a listener that is not set up to serve any peer.
+pub(crate) const CLOSED: &str = "it requires authentication, and has no fleet.token";
+/// The refusal of a wrong token. Earlier releases refuse a signed call with exactly these words, and this one never does.
+pub(crate) const OTHER_TOKEN: &str = "it has another fleet.token";
+
+impl Service {
+    /// Lets a signed call pass: `respond` verifies it, once it has the ticket.
+    fn authenticate(&self, headers: &HeaderMap) -> Result<(), Status> {
+        let problem = match (&self.token, headers.get(header::AUTHORIZATION)) {
+            (Some(token), Some(given)) if token.is_bearer(given.as_bytes()) => return Ok(()),
+            (Some(_), Some(given)) if given.as_bytes().starts_with(SIGNED.as_bytes()) => return Ok(()),
+            (None, _) if self.is_open => return Ok(()),
+            (Some(_), Some(_)) => OTHER_TOKEN,
+            (Some(_), None) => "it requires fleet.token, which is used only for addresses in fleet.networks",
+            (None, _) => CLOSED,
+        };
+        Err(Status::unauthenticated(problem))
+    }
+
+    fn snapshots(&self) -> MutexGuard<'_, HashMap<u64, Weak<HotRows>>> {
+        self.snapshots.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn respond(self: Arc<Self>, ticket: Ticket, signature: Option<Vec<u8>>) -> Result<Messages, Status> {
+        let request: Request = serde_json::from_slice(&ticket.ticket)
+            .map_err(|error| Status::invalid_argument(format!("it does not understand the request: {error}")))?;
+        if request.listener != self.member.name || request.instance != self.member.instance {
+            return Err(Status::not_found("another process has its address now"));
+        }
+        if let Some((token, signature)) = self.token.as_ref().zip(signature)
+            && !token.is_signature(&signature, self.member.address, &ticket.ticket)
+        {
+            return Err(Status::unauthenticated(format!("{OTHER_TOKEN}, or has announced another address")));
+        }
+        let permissions = request.permissions();
+        let (rest, is_snapshot) = match request.call {
+            Call::Rows { snapshot, selection } => return self.rows(snapshot, Selector::new(selection, permissions)),
+            Call::Tail(parameters) => {
+                let lines = self.member.local.tail(parameters, permissions);
+                let lines = lines.ok_or_else(|| Status::invalid_argument("it does not understand the filter"))?;
+                (lines.map(|lines| Ok(FlightData::new().with_app_metadata(lines))).boxed(), false)
+            }
+            Call::Snapshot => (stream::pending().boxed(), true),
+            Call::Status => (stream::empty().boxed(), false),
+        };
+        let (rows, report) = self.member.observe().await.map_err(internal)?;
+        let has_rows = |table: &Table| !rows.cold.is_empty() || !rows.batches[*table].is_empty();
+        let tables = Table::ALL.into_iter().filter(has_rows).map(|table| table.name()).chain([SENDERS]);
+        let summary = Summary {
+            snapshot: rand::random(),
+            first_segment: rows.first_segment,
+            tables: tables.map(str::to_owned).collect(),
+            cold_segments: u32::try_from(rows.cold.len()).unwrap_or(u32::MAX),
+            report,
+        };
+        let kept = is_snapshot.then(|| self.keep(summary.snapshot, rows)).transpose()?;
+        let first = FlightData::new().with_app_metadata(serde_json::to_vec(&summary).map_err(internal)?);
+        Ok(holding(stream::once(ready(Ok(first))).chain(rest), kept).boxed())
+    }
+
+    fn keep(&self, number: u64, rows: HotRows) -> Result<Arc<HotRows>, Status> {
+        let (mut snapshots, rows) = (self.snapshots(), Arc::new(rows));
+        snapshots.retain(|_, rows| rows.strong_count() > 0);
+        if snapshots.len() >= SNAPSHOTS_MAX {
+            return Err(Status::resource_exhausted(format!("it is already serving {SNAPSHOTS_MAX} queries")));
+        }
+        snapshots.insert(number, Arc::downgrade(&rows));
+        Ok(rows)
+    }
+
+    fn rows(self: Arc<Self>, snapshot: u64, selector: Selector) -> Result<Messages, Status> {
+        let rows = self.snapshots().get(&snapshot).and_then(Weak::upgrade);
+        let rows = rows.ok_or_else(|| Status::not_found("the connection to it was interrupted"))?;
+        let selector = Arc::new(selector);
+        let batches = match selector.table() {
+            Some(table) => {
+                let warm = select(Arc::clone(&selector), &rows.batches[table]);
+                let cold = stream::iter(rows.cold.clone())
+                    .then(move |segment| Arc::clone(&self).select_cold(segment, table, Arc::clone(&selector)));
+                warm.chain(cold.try_flatten()).boxed()
+            }
+            None if selector.is_of_senders() => {
+                stream::once(blocking(move || selector.apply(&self.member.local.senders()?))).boxed()
+            }
+            None => stream::empty().boxed(),
+        };
+        let batches = batches.try_filter(|batch| ready(batch.num_rows() > 0)).map_err(FlightError::from);
+        let messages = FlightDataEncoderBuilder::new().with_max_flight_data_size(MESSAGE_BYTES).build(batches);
+        Ok(messages.map_err(Status::from).boxed())
+    }
+
+    /// The selected rows of a segment that is only in the journal. One is decoded at a time, within the memory budget.
+    async fn select_cold(
+        self: Arc<Self>,
+        segment: Arc<dyn ColdSegment>,
+        table: Table,
+        selector: Arc<Selector>,
+    ) -> Result<BoxStream<'static, Result<RecordBatch, ArrowError>>, ArrowError> {
+        let turn = Arc::clone(&self.decoding).acquire_owned().await;
+        blocking(move || {
+            let _turn = turn;
+            let room = self.budget.reserve(Use::Requests, segment.bytes()?.saturating_mul(DECODING_FACTOR));
+            let room =
+                room.ok_or_else(|| ArrowError::MemoryError("it has no memory to read its journal".to_owned()))?;
+            let rows = select(selector, &decode_cold(&*segment, &self.decoder)?[table]);
+            Ok(holding(rows, room).boxed())
+        })
+        .await
+    }
+}
+
+/// The selected rows of these batches, computed as they are read.
+fn select(selector: Arc<Selector>, batches: &[RecordBatch]) -> BoxStream<'static, Result<RecordBatch, ArrowError>> {
+    let (mut groups, mut rows) = (Vec::<Vec<RecordBatch>>::new(), 0);
+    for batch in batches {
+        rows += batch.num_rows();
+        match groups.last_mut() {
+            Some(group) if rows <= BATCH_ROWS_MIN => group.push(batch.clone()),
+            _ => {
+                groups.push(vec![batch.clone()]);
+                rows = batch.num_rows();
+            }
+        }
+    }
+    let selected = stream::iter(groups).then(move |group| {
+        let selector = Arc::clone(&selector);
+        blocking(move || {
+            let parts = group.iter().map(|batch| selector.apply(batch)).collect::<Result<Vec<_>, _>>()?;
+            concat_batches(parts[0].schema_ref(), &parts)
+        })
+    });
+    selected.boxed()
+}
+
+/// Keeps a value alive for as long as a stream.
+fn holding<S: Stream, T>(stream: S, value: T) -> impl Stream<Item = S::Item> {
+    stream.inspect(move |_| {
+        let _held = &value;
+    })
+}

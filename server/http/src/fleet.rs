@@ -1,0 +1,110 @@
+//! Makes this process's listener a member of its warehouse's fleet, and serves `/api/fleet`.
+use crate::access::TlsFiles;
+use crate::bind_error::BindError;
+use crate::error::{self, reject_restricted};
+use crate::hot::HotListener;
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Json, Router};
+use futures::stream::BoxStream;
+use metlog_fleet::{Announcer, Config, Fleet, Local, Member};
+use metlog_listener::{Limits, Listener, Tls};
+use metlog_model::budget::Budget;
+use metlog_model::fleet::Report;
+use metlog_model::openapi::Description;
+use metlog_read::Permissions;
+use metlog_read::peers::Peers;
+use metlog_store::Store;
+use serde_json::Value;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::net::TcpListener;
+
+/// The description of this file's route.
+pub(crate) const OPENAPI: Description = Description::new(include_str!("fleet.json"));
+
+const KEY: &str = "fleet.listen";
+/// The sink whose lag is the listener's.
+const STORE_SINK: &str = "parquet";
+
+/// The address at which a listener serves its peers, bound but not yet served.
+pub struct PeerPort {
+    socket: TcpListener,
+    /// Where peers reach it.
+    address: SocketAddr,
+    tls: Option<Tls>,
+    config: Config,
+}
+
+impl PeerPort {
+    /// Binds `fleet.listen`.
+    ///
+    /// # Errors
+    /// If the address is in use or cannot be announced, or the certificate is unusable.
+    pub async fn bind(config: &Config, certificate: Option<&TlsFiles>) -> Result<PeerPort, BindError> {
+        let unusable = |why: String| BindError::Fleet(metlog_fleet::Error::Tls(why));
+        let tls = certificate.map(|files| Tls::load(&files.certificate, &files.key)).transpose().map_err(unusable)?;
+        if tls.is_none() && config.tls.is_some() {
+            return Err(unusable("a listener needs `certificate` and `key` as well".to_owned()));
+        }
+        let failed = |source| BindError::Address { key: KEY, address: config.listen, source };
+        let socket = TcpListener::bind(config.listen).await.map_err(failed)?;
+        let address = metlog_fleet::reachable_address(config, socket.local_addr().map_err(failed)?)?;
+        if tls.is_none() && !address.ip().to_canonical().is_loopback() {
+            tracing::warn!("peers read rows from {address} unencrypted: configure [fleet.tls]");
+        }
+        Ok(PeerPort { socket, address, tls, config: config.clone() })
+    }
+
+    /// Serves a listener's unstored rows for as long as the runtime lives, and announces it under its name in the
+    /// warehouse. `is_protected` is true if its readers must authenticate.
+    pub async fn join(
+        self,
+        listener: &Listener,
+        name: String,
+        warehouse: Store,
+        is_protected: bool,
+        budget: Budget,
+    ) -> (Arc<Member>, Announcer) {
+        let member = Member::new(name, self.address, Arc::new(HotListener(listener.clone())));
+        let decoder = Arc::new(metlog_listener::decode_segment);
+        let routes = metlog_fleet::router(Arc::clone(&member), &self.config, is_protected, decoder, budget.clone());
+        tokio::spawn(metlog_listener::serve_grpc(self.socket, routes, KEY, Limits::default(), budget, self.tls));
+        let announcer = Announcer::start(Arc::clone(&member), warehouse, &self.config).await;
+        (member, announcer)
+    }
+}
+
+impl Local for HotListener {
+    fn report(&self) -> Report {
+        let store = self.0.sinks().into_iter().find(|sink| sink.sink == STORE_SINK);
+        Report {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            ledger: self.0.ledger(),
+            lag_seconds: store.map_or(0.0, |store| store.lag_seconds),
+            ..Report::default()
+        }
+    }
+
+    fn tail(&self, parameters: Value, permissions: Permissions) -> Option<BoxStream<'static, Bytes>> {
+        crate::tail::for_peer(&self.0, parameters, permissions)
+    }
+}
+
+/// The route.
+pub(crate) fn routes(fleet: Fleet) -> Router {
+    OPENAPI.register(Router::new(), Router::route, [("/api/fleet", get(status))]).with_state(fleet)
+}
+
+async fn status(permissions: Permissions, State(fleet): State<Fleet>) -> Response {
+    if let Some(response) = reject_restricted(&permissions) {
+        return response;
+    }
+    match fleet.status().await {
+        Ok(status) => Json(status).into_response(),
+        Err(error) => error::response(StatusCode::INTERNAL_SERVER_ERROR, "internal", &error.to_string()),
+    }
+}

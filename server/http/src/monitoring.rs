@@ -1,0 +1,80 @@
+//! The routes that monitoring systems poll: `/health`, `/api/warehouse` and Prometheus's `/metrics`.
+use crate::error::reject_restricted;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Extension, Json, Router};
+use metlog_listener::Listener;
+use metlog_model::merge_status::MergeStatus;
+use metlog_model::openapi::Description;
+use metlog_model::warehouse_status::WarehouseStatus;
+use metlog_read::Permissions;
+use serde_json::json;
+use std::sync::Arc;
+
+/// The description of this file's routes.
+pub const OPENAPI: Description = Description::new(include_str!("monitoring.json"));
+
+/// What a process reports besides its listener's state.
+pub trait Process: Send + Sync + 'static {
+    /// What the last pass of a compactor found, and how merging is doing.
+    fn warehouse(&self) -> (WarehouseStatus, MergeStatus);
+
+    /// More metrics, in Prometheus's text format.
+    fn metrics_text(&self) -> Option<String> {
+        None
+    }
+
+    /// One more warning for `/health`.
+    fn warning(&self) -> Option<String> {
+        None
+    }
+}
+
+/// What runs in this process.
+#[derive(Clone)]
+struct Monitored {
+    listener: Option<Listener>,
+    process: Arc<dyn Process>,
+}
+
+/// The routes.
+pub fn routes(listener: Option<Listener>, process: Arc<dyn Process>) -> Router {
+    let routes = [("/health", get(health)), ("/metrics", get(metrics)), ("/api/warehouse", get(warehouse_status))];
+    OPENAPI.register(Router::new(), Router::route, routes).with_state(Monitored { listener, process })
+}
+
+/// Anyone may check health; only users who may see everything get the details.
+async fn health(permissions: Option<Extension<Permissions>>, State(monitored): State<Monitored>) -> Response {
+    let Some(listener) = monitored.listener else {
+        return Json(json!({"ok": true, "problems": []})).into_response();
+    };
+    let mut health = listener.health();
+    health.warnings.extend(monitored.process.warning());
+    let status = if health.ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    if permissions.is_none_or(|permissions| permissions.is_restricted()) {
+        health.problems.clear();
+        health.warnings.clear();
+    }
+    (status, Json(health)).into_response()
+}
+
+async fn warehouse_status(permissions: Permissions, State(monitored): State<Monitored>) -> Response {
+    let (status, merging) = monitored.process.warehouse();
+    let mut status = json!(status);
+    status["merging"] = json!(merging);
+    reject_restricted(&permissions).unwrap_or_else(|| Json(status).into_response())
+}
+
+async fn metrics(permissions: Permissions, State(Monitored { listener, process }): State<Monitored>) -> Response {
+    if let Some(response) = reject_restricted(&permissions) {
+        return response;
+    }
+    let texts = [listener.map(|listener| listener.metrics_text()), process.metrics_text()];
+    let now = chrono::Utc::now().timestamp_micros();
+    let (status, merging) = process.warehouse();
+    let warehouse = crate::warehouse::metrics_text(&status, &merging, now);
+    let text: String = texts.into_iter().flatten().chain([warehouse]).collect();
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
+}

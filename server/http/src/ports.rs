@@ -1,0 +1,116 @@
+//! Binds the addresses that expose data, with TLS and authentication if configured.
+use crate::access::{Access, AccessConfig, LoginPage, protect};
+use crate::bind_error::BindError;
+use axum::Router;
+use metlog_listener::{Limits, Tls};
+use metlog_model::budget::Budget;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+
+/// The configuration key of the HTTP addresses, which names them in errors and logs.
+pub const HTTP_KEY: &str = "query.listen";
+const FLIGHT_KEY: &str = "query.flight";
+
+/// Where a server listens, and for whom.
+#[derive(Debug, Clone)]
+pub struct Config {
+    /// HTTP addresses, at least one.
+    pub listen: Vec<SocketAddr>,
+    /// Flight SQL addresses; empty if it is not served.
+    pub flight: Vec<SocketAddr>,
+    /// Who has access.
+    pub access: AccessConfig,
+    /// This host's name, by which browsers may reach a loopback address.
+    pub hostname: String,
+    /// The memory that connections share with the rest of the process.
+    pub budget: Budget,
+}
+
+/// Addresses that are bound but not yet served.
+pub struct Ports {
+    http: Vec<(SocketAddr, TcpListener)>,
+    flight: Vec<(SocketAddr, TcpListener)>,
+    tls: Option<Tls>,
+    access: Arc<Access>,
+    config: Config,
+}
+
+impl Ports {
+    /// Binds the HTTP and Flight SQL addresses.
+    ///
+    /// # Errors
+    /// If an address is in use, or the certificate is unusable.
+    pub async fn bind(config: Config, login_page: LoginPage) -> Result<Ports, BindError> {
+        let tls = config.access.tls.as_ref().map(|files| Tls::load(&files.certificate, &files.key));
+        let tls = tls.transpose().map_err(BindError::Tls)?;
+        let http = bind(HTTP_KEY, &config.listen).await?;
+        let flight = bind(FLIGHT_KEY, &config.flight).await?;
+        let access = Access::new(&config.access, &config.hostname, login_page);
+        let ports = Ports { http, flight, tls, access, config };
+        ports.warn_of_plain_text();
+        Ok(ports)
+    }
+
+    /// The bound HTTP addresses; at least one.
+    pub fn addresses(&self) -> Vec<SocketAddr> {
+        self.http.iter().map(|(address, _)| *address).collect()
+    }
+
+    /// Where Flight SQL is bound.
+    pub fn flight_addresses(&self) -> Vec<SocketAddr> {
+        self.flight.iter().map(|(address, _)| *address).collect()
+    }
+
+    /// The authentication state that all addresses share.
+    pub fn access(&self) -> &Arc<Access> {
+        &self.access
+    }
+
+    /// What it was bound with.
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// Serves the routes behind authentication until the returned value is dropped. Without routes for Flight SQL, its
+    /// addresses are closed.
+    pub fn serve(self, http: &Router, flight: Option<&Router>) -> JoinSet<()> {
+        let Ports { tls, access, config: Config { budget, .. }, .. } = self;
+        let guarded = |routes: &Router, address| protect(&access, routes.clone(), address, tls.is_some());
+        let mut servers = JoinSet::new();
+        for (address, socket) in self.http {
+            let (routes, limits) = (guarded(http, address), Limits::default());
+            servers.spawn(metlog_listener::serve(socket, routes, HTTP_KEY, limits, budget.clone(), tls.clone()));
+        }
+        let Some(flight) = flight else { return servers };
+        for (address, socket) in self.flight {
+            let (routes, limits) = (guarded(flight, address), Limits::default());
+            servers.spawn(metlog_listener::serve_grpc(socket, routes, FLIGHT_KEY, limits, budget.clone(), tls.clone()));
+        }
+        servers
+    }
+
+    /// Passwords should not cross a network in plain text.
+    fn warn_of_plain_text(&self) {
+        let is_open = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
+        let is_encrypted = self.tls.is_some() || !self.config.access.trusted_proxies.is_empty();
+        let addresses = self.addresses().into_iter().chain(self.flight_addresses());
+        if let Some(address) = addresses.into_iter().find(is_open)
+            && self.config.access.is_required()
+            && !is_encrypted
+        {
+            tracing::warn!("passwords and tokens are sent to {address} unencrypted: configure [access.tls]");
+        }
+    }
+}
+
+async fn bind(key: &'static str, addresses: &[SocketAddr]) -> Result<Vec<(SocketAddr, TcpListener)>, BindError> {
+    let mut bound = Vec::new();
+    for &address in addresses {
+        let failed = |source| BindError::Address { key, address, source };
+        let listener = TcpListener::bind(address).await.map_err(failed)?;
+        bound.push((listener.local_addr().map_err(failed)?, listener));
+    }
+    Ok(bound)
+}

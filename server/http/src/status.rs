@@ -1,0 +1,102 @@
+//! The routes that report on a running listener: its ledger, senders and sinks.
+use crate::error::{self, bad_request, forbidden, reject_restricted};
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Json, Router};
+use metlog_listener::Listener;
+use metlog_model::openapi::Description;
+use metlog_read::Permissions;
+use serde::Deserialize;
+use serde_json::json;
+
+/// The description of [`routes`].
+pub const OPENAPI: Description = Description::new(include_str!("status.json"));
+
+/// The listener's routes.
+pub fn routes(listener: Listener) -> Router {
+    let routes = [
+        ("/api/ledger", get(ledger)),
+        ("/api/senders", get(senders)),
+        ("/api/rejected", get(rejected)),
+        ("/api/addresses", get(addresses)),
+        ("/api/sinks", get(sinks)),
+        ("/api/files", get(files)),
+    ];
+    OPENAPI.register(Router::new(), Router::route, routes).with_state(listener)
+}
+
+/// A bounded sample of rejected input, newest first.
+async fn rejected(permissions: Permissions, State(listener): State<Listener>) -> Response {
+    // There is no telling whose bytes these are.
+    if let Err(error) = permissions.require_admin() {
+        return forbidden(&error);
+    }
+    Json(listener.rejected()).into_response()
+}
+
+async fn ledger(permissions: Permissions, State(listener): State<Listener>) -> Response {
+    if let Some(response) = reject_restricted(&permissions) {
+        return response;
+    }
+    Json(listener.ledger()).into_response()
+}
+
+/// The parameters of `/api/senders`: all senders, or one by its hex id.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SendersQuery {
+    sender: Option<String>,
+    /// Also lists that sender's sequence numbers from here on that are on disk.
+    synced_from: Option<u64>,
+}
+
+async fn senders(
+    permissions: Permissions,
+    State(listener): State<Listener>,
+    query: Result<Query<SendersQuery>, QueryRejection>,
+) -> Response {
+    let query = match query {
+        Ok(Query(query)) => query,
+        Err(rejection) => return bad_request(&rejection.body_text(), json!({})),
+    };
+    let mut senders = listener.senders();
+    senders.retain(|row| permissions.sees_logger(&row.logger));
+    if let Some(sender) = &query.sender {
+        senders.retain(|row| row.sender == *sender);
+    }
+    let Some(from) = query.synced_from else { return Json(senders).into_response() };
+    let Some(id) = query.sender.and_then(|sender| u64::from_str_radix(&sender, 16).ok()) else {
+        return bad_request("`synced_from` needs `sender`, a hexadecimal ID", json!({}));
+    };
+    let mut rows = json!(senders);
+    if let Some(row) = rows.get_mut(0) {
+        let Some(synced) = listener.synced_sequences(id, from).await else {
+            return error::response(StatusCode::SERVICE_UNAVAILABLE, "request", "the journal cannot be synced");
+        };
+        row["synced"] = synced.into();
+    }
+    Json(rows).into_response()
+}
+
+/// This listener's bound addresses, so that a sender knows whose counts it is comparing against.
+async fn addresses(_: Permissions, State(listener): State<Listener>) -> Response {
+    let bound = listener.addresses().into_iter();
+    let bound: Vec<_> = bound.map(|(name, address)| json!({"name": name, "address": address})).collect();
+    Json(bound).into_response()
+}
+
+/// The log files that are followed, each with its lag.
+async fn files(permissions: Permissions, State(listener): State<Listener>) -> Response {
+    reject_restricted(&permissions).unwrap_or_else(|| Json(listener.files()).into_response())
+}
+
+/// The progress of each sink and of the journal.
+async fn sinks(permissions: Permissions, State(listener): State<Listener>) -> Response {
+    if let Some(response) = reject_restricted(&permissions) {
+        return response;
+    }
+    Json(json!({"sinks": listener.sinks(), "journal": listener.journal()})).into_response()
+}

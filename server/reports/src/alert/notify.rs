@@ -1,0 +1,150 @@
+//! Sends each receiver the notifications that are due, and test notifications.
+use super::receiver::{DEFAULT_RECEIVER, Receiver, ReceiverError, ReceiverStatus};
+use super::runner::{Alerts, lock};
+use super::shared::{Notification, NotificationLog, Turn};
+use super::state::{Audience, Group};
+use crate::range::Micros;
+use futures::future::join_all;
+use metlog_engine::Permissions;
+
+/// Why a test notification was not accepted.
+#[derive(Debug, thiserror::Error)]
+pub enum TestError {
+    /// The user may not send one.
+    #[error("Sending a test requires the role `editor` or `admin`.")]
+    NotAnEditor,
+    /// The name is not in the configuration.
+    #[error("This server has no such receiver.")]
+    NoReceiver,
+    /// It was sent, and failed for this reason.
+    #[error("The test was not delivered: {0}")]
+    Failed(String),
+}
+
+/// What restricted users are told instead of an error, which may name hosts.
+const HIDDEN: &str = "the receiver did not accept it";
+
+impl Alerts {
+    pub(super) fn receiver(&self, name: &str) -> Option<&Receiver> {
+        self.receivers.iter().find(|receiver| receiver.name == name)
+    }
+
+    /// The configured receivers, as far as this user may know them.
+    pub fn receivers_for(&self, user: &Permissions) -> Vec<ReceiverStatus> {
+        let mut all: Vec<_> = self.receivers.iter().map(Receiver::status).collect();
+        for status in all.iter_mut().filter(|_| user.is_restricted()) {
+            let of_test = status.test.as_mut().and_then(|(_, error)| error.as_mut());
+            status.error.iter_mut().chain(of_test).for_each(|error| HIDDEN.clone_into(error));
+        }
+        all
+    }
+
+    /// Why notifications are not reaching their receivers.
+    pub fn webhook_error(&self) -> Option<String> {
+        let named = |ReceiverStatus { name, error, .. }| {
+            error.map(|why| if name == DEFAULT_RECEIVER { why } else { format!("{name}: {why}") })
+        };
+        let mut errors: Vec<String> = self.receivers.iter().map(Receiver::status).filter_map(named).collect();
+        // A server without receivers leaves notifying to the others.
+        for (rule, state) in lock(&self.state).rules.iter().filter(|_| !self.receivers.is_empty()) {
+            errors.extend(
+                state.unknown_receiver.iter().map(|name| format!("{name}, which {rule} names, is not configured")),
+            );
+        }
+        (!errors.is_empty()).then(|| errors.join("; "))
+    }
+
+    /// From now on, leaves out the notifications that other servers with this log have sent.
+    pub fn share(&self, log: NotificationLog) {
+        self.log.get_or_init(|| log);
+    }
+
+    /// An Alertmanager merges duplicates itself.
+    fn shared_log(&self) -> Option<&NotificationLog> {
+        self.log.get().filter(|_| self.receivers.iter().any(|receiver| !receiver.is_alertmanager()))
+    }
+
+    /// Why this server may repeat the notifications of others.
+    pub fn sharing_error(&self) -> Option<String> {
+        self.shared_log()?.error()
+    }
+
+    /// Keeps [`Alerts::sharing_error`] up to date, so that it is known before an alert fires.
+    pub(super) async fn check_sharing(&self, now: Micros) {
+        if let Some(log) = self.shared_log() {
+            log.check(now).await;
+        }
+    }
+
+    /// Sends a made-up alert to a receiver.
+    ///
+    /// # Errors
+    /// [`TestError`].
+    pub async fn send_test(&self, name: &str, by: &Permissions, now: Micros) -> Result<(), TestError> {
+        if !by.can_edit() {
+            return Err(TestError::NotAnEditor);
+        }
+        let receiver = self.receiver(name).ok_or(TestError::NoReceiver)?;
+        let error = receiver.post(&Group::test(name, by.user(), now), now).await.err().map(|error| error.to_string());
+        lock(&receiver.status).test = Some((now, error.clone()));
+        error.map_or(Ok(()), |why| Err(TestError::Failed(if by.is_restricted() { HIDDEN.to_owned() } else { why })))
+    }
+
+    /// Sends outstanding notifications. False if a receiver did not accept all of its own.
+    pub async fn tell(&self, now: Micros) -> bool {
+        self.forget_unsendable();
+        join_all(self.receivers.iter().map(|receiver| self.tell_one(receiver, now))).await.into_iter().all(|it| it)
+    }
+
+    /// Drops the resolved alerts that have no receiver.
+    pub(super) fn forget_unsendable(&self) {
+        lock(&self.state).forget_resolved(|name| self.receiver(name).is_none());
+    }
+
+    /// The same as [`Alerts::tell`] for one receiver.
+    pub(super) async fn tell_one(&self, receiver: &Receiver, now: Micros) -> bool {
+        let (repeat, expires) = (receiver.repeat_interval(), receiver.is_alertmanager());
+        let to = Audience { receiver: &receiver.name, repeat, expires };
+        let mut failure = None;
+        for rule in self.due_and_unsilenced(to, now).await {
+            let Err(error) = self.notify(receiver, to, &rule, now).await else { continue };
+            tracing::warn!(why = %error, rule, receiver = receiver.name, "a notification was not delivered");
+            failure = Some(error.to_string());
+            // A receiver that rejects one rule's notification may still accept the others'.
+            if !matches!(error, ReceiverError::Status(_)) {
+                break;
+            }
+        }
+        let is_delivered = failure.is_none();
+        lock(&receiver.status).error = failure;
+        is_delivered
+    }
+
+    /// Posts one rule's notification, unless that is up to another server.
+    async fn notify(
+        &self,
+        receiver: &Receiver,
+        to: Audience<'_>,
+        rule: &str,
+        now: Micros,
+    ) -> Result<(), ReceiverError> {
+        let (log, mut claim) = (self.shared_log().filter(|_| !receiver.is_alertmanager()), None);
+        if let Some(log) = log {
+            let every = lock(&self.rules).iter().find(|it| it.name == rule).map_or(0, |it| it.every);
+            let due = Notification { webhook: &receiver.identity, to, rule, every, now };
+            let Turn::Notify(claimed) = log.begin(&due, &self.state).await else { return Ok(()) };
+            claim = claimed;
+        }
+        let Some(group) = lock(&self.state).prepare(rule, to.receiver) else { return Ok(()) };
+        self.save();
+        let posted = receiver.post(&group, now).await;
+        if posted.is_ok() {
+            lock(&self.state).accepted(&group, now);
+            self.save();
+        }
+        if let Some((log, claim)) = log.zip(claim) {
+            log.end(claim, posted.is_ok().then_some(&group), now).await;
+        }
+        posted
+    }
+}

@@ -1,0 +1,131 @@
+//! Alerts in Alertmanager's formats: its webhook body (version 4), and what its API accepts; and as a message for Slack.
+use super::silence::Silence;
+use super::state::{Alert, Group, Phase, Tracked};
+use crate::range::Micros;
+use metlog_model::time::rfc3339;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
+use serde_json::{Map, Value, json};
+
+/// What is escaped in a rule's name.
+const PATH_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+/// The placeholder end time for an ongoing alert.
+const NO_END: &str = "0001-01-01T00:00:00Z";
+/// How many alerts a message lists, and how many characters of each. Slack cuts a text at 40,000.
+const SLACK_LINES_MAX: usize = 20;
+const SLACK_CHARACTERS_MAX: usize = 350;
+
+fn labels(group: &Group, tracked: &Tracked) -> Map<String, Value> {
+    let mut labels: Map<String, Value> =
+        tracked.alert.labels.iter().map(|(name, value)| (name.clone(), Value::from(value.as_str()))).collect();
+    labels.insert("alertname".to_owned(), tracked.title.clone().into());
+    if !group.rule.is_empty() {
+        labels.insert("rule".to_owned(), group.rule.clone().into());
+    }
+    labels.insert("severity".to_owned(), tracked.severity().into());
+    labels
+}
+
+fn annotations(alert: &Alert) -> Value {
+    let mut annotations = json!({ "summary": alert.summary });
+    if let Some(value) = alert.value {
+        annotations["value"] = value.to_string().into();
+    }
+    annotations
+}
+
+/// A stable hash of the labels: FNV-1a.
+fn fingerprint(labels: &Map<String, Value>) -> String {
+    let bytes = Value::from(labels.clone()).to_string();
+    let hash = bytes
+        .bytes()
+        .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
+    format!("{hash:016x}")
+}
+
+fn generator(url: &str, group: &Group) -> String {
+    match group.rule.as_str() {
+        "" => format!("{url}/alerts"),
+        rule => format!("{url}/reports/{}", percent_encoding::utf8_percent_encode(rule, PATH_SEGMENT)),
+    }
+}
+
+/// The entries common to all alerts.
+fn common(of: &[Value], key: &str) -> Map<String, Value> {
+    let mut maps = of.iter().filter_map(|alert| alert[key].as_object());
+    let Some(mut common) = maps.next().cloned() else { return Map::new() };
+    for map in maps {
+        common.retain(|name, value| map.get(name) == Some(value));
+    }
+    common
+}
+
+fn status(phase: Phase) -> &'static str {
+    if phase == Phase::Resolved { "resolved" } else { "firing" }
+}
+
+/// The webhook body. `url` is this server's, without a trailing slash.
+pub fn for_webhook(url: &str, group: &Group) -> Value {
+    let one = |tracked: &Tracked| {
+        let (alert, labels) = (&tracked.alert, labels(group, tracked));
+        json!({
+            "status": status(alert.phase), "fingerprint": fingerprint(&labels), "labels": labels,
+            "annotations": annotations(alert), "startsAt": rfc3339(alert.since),
+            "endsAt": alert.until.map_or_else(|| NO_END.to_owned(), rfc3339), "generatorURL": generator(url, group),
+        })
+    };
+    let all: Vec<Value> = group.alerts.values().map(one).collect();
+    let is_firing = group.alerts.values().any(|tracked| tracked.alert.phase == Phase::Firing);
+    json!({
+        "version": "4", "groupKey": format!("{{}}:{{rule={:?}}}", group.rule), "truncatedAlerts": 0,
+        "status": if is_firing { "firing" } else { "resolved" }, "receiver": "metlog",
+        "groupLabels": { "alertname": group.title, "rule": group.rule },
+        "commonLabels": common(&all, "labels"), "commonAnnotations": common(&all, "annotations"),
+        "externalURL": url, "alerts": all,
+    })
+}
+
+/// The body for Alertmanager's `/api/v2/alerts`; firing alerts expire at `end` unless resent.
+pub fn for_alertmanager(url: &str, group: &Group, end: Micros) -> Value {
+    let one = |tracked: &Tracked| {
+        let alert = &tracked.alert;
+        json!({
+            "labels": labels(group, tracked), "annotations": annotations(alert), "startsAt": rfc3339(alert.since),
+            "endsAt": rfc3339(alert.until.unwrap_or(end)), "generatorURL": generator(url, group),
+        })
+    };
+    group.alerts.values().map(one).collect()
+}
+
+/// The body for Alertmanager's `/api/v2/silences`.
+pub fn silence_for_alertmanager(silence: &Silence, now: Micros) -> Value {
+    let labels = silence.labels.iter().map(|(name, value)| (name.as_str(), value)).chain([("rule", &silence.rule)]);
+    let matchers: Vec<Value> =
+        labels.map(|(name, value)| json!({ "name": name, "value": value, "isRegex": false })).collect();
+    json!({
+        "matchers": matchers, "startsAt": rfc3339(now), "endsAt": rfc3339(silence.until),
+        "createdBy": silence.author, "comment": silence.reason,
+    })
+}
+
+/// The body for Slack's incoming webhook: a line for each alert, what has changed first, and a link.
+pub fn for_slack(url: &str, group: &Group) -> Value {
+    let line = |tracked: &&Tracked| {
+        let Alert { labels, summary, phase, .. } = &tracked.alert;
+        let state =
+            if *phase == Phase::Resolved { "RESOLVED".to_owned() } else { format!("FIRING, {}", tracked.severity()) };
+        let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        let labels = if labels.is_empty() { String::new() } else { format!(" ({})", labels.join(", ")) };
+        let line = format!("[{state}] {summary}{labels}");
+        line.chars().take(SLACK_CHARACTERS_MAX).map(|c| if c.is_control() { ' ' } else { c }).collect::<String>()
+    };
+    let mut alerts: Vec<&Tracked> = group.alerts.values().collect();
+    alerts.sort_by_key(|tracked| tracked.alert.told.is_some());
+    let mut lines: Vec<String> = alerts.iter().take(SLACK_LINES_MAX).map(line).collect();
+    if alerts.len() > SLACK_LINES_MAX {
+        lines.push(format!("and {} more", alerts.len() - SLACK_LINES_MAX));
+    }
+    lines.push(generator(url, group));
+    // Slack reads `<…>` as a mention or a link.
+    let text = lines.join("\n").replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    json!({ "text": text, "mrkdwn": false, "unfurl_links": false })
+}

@@ -1,0 +1,183 @@
+//! The receivers of notifications: webhooks, Alertmanagers and Slack. Their addresses are secrets, and never leave here.
+use super::payload::{for_alertmanager, for_slack, for_webhook, silence_for_alertmanager};
+use super::runner::lock;
+use super::silence::Silence;
+use super::state::Group;
+use crate::range::Micros;
+use metlog_model::error::with_causes;
+use metlog_model::time::{HOUR, SECOND};
+pub use metlog_read::receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind};
+use metlog_store::secret::{redact, register_header, register_url};
+use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
+use reqwest::{RequestBuilder, Response, Url};
+use serde::Serialize;
+use std::sync::Mutex;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How often alerts that are still firing are resent.
+const REPEAT: Micros = 4 * HOUR;
+/// Alertmanager expires alerts that are not resent.
+const REPEAT_ALERTMANAGER: Micros = 60 * SECOND;
+/// The lifetime given to firing alerts sent to Alertmanager.
+const LIFETIME_ALERTMANAGER: Micros = 4 * REPEAT_ALERTMANAGER;
+/// The path of Alertmanager's own alert API.
+const ALERTMANAGER_PATH: &str = "/api/v2/alerts";
+
+fn kind_of(url: &Url) -> ReceiverKind {
+    match url.path().trim_end_matches('/') {
+        path if path.ends_with(ALERTMANAGER_PATH) => ReceiverKind::Alertmanager,
+        path if url.host_str() == Some("hooks.slack.com") && path.starts_with("/services/") => ReceiverKind::Slack,
+        _ => ReceiverKind::Webhook,
+    }
+}
+
+/// What users may know of a receiver.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct ReceiverStatus {
+    /// What rules call it.
+    pub name: String,
+    /// What it expects.
+    #[serde(rename = "type")]
+    pub kind: ReceiverKind,
+    /// Why it did not accept the last notification.
+    pub error: Option<String>,
+    /// When it was last sent a test by this server, and why that failed if it did.
+    #[serde(skip)]
+    pub test: Option<(Micros, Option<String>)>,
+}
+
+/// Why a request was not accepted.
+#[derive(Debug, thiserror::Error)]
+pub enum ReceiverError {
+    /// Its configuration cannot be used.
+    #[error("its URL or one of its headers is invalid")]
+    Config,
+    /// There was no response, for this reason.
+    #[error("{0}")]
+    Transport(String),
+    /// The response was not a success. Its body is left out, because it may repeat the request.
+    #[error("it returned {0}")]
+    Status(reqwest::StatusCode),
+}
+
+impl From<reqwest::Error> for ReceiverError {
+    fn from(error: reqwest::Error) -> ReceiverError {
+        ReceiverError::Transport(redact(&with_causes(&error.without_url())))
+    }
+}
+
+/// A receiver in use.
+pub(super) struct Receiver {
+    pub(super) name: String,
+    pub(super) kind: ReceiverKind,
+    /// Its URL as configured, by which servers know that they notify the same receiver.
+    pub(super) identity: String,
+    pub(super) status: Mutex<ReceiverStatus>,
+    url: Url,
+    /// This server's URL, for links.
+    external_url: String,
+    client: reqwest::Client,
+}
+
+impl Receiver {
+    pub(super) fn new(config: &ReceiverConfig, external_url: &str) -> Result<Receiver, ReceiverError> {
+        register_url(&config.url);
+        let mut url = Url::parse(&config.url).map_err(|_| ReceiverError::Config)?;
+        let kind = config.kind.unwrap_or_else(|| kind_of(&url));
+        if kind == ReceiverKind::Alertmanager && kind_of(&url) != kind {
+            let path = format!("{}{ALERTMANAGER_PATH}", url.path().trim_end_matches('/'));
+            url.set_path(&path);
+        }
+        let mut headers = HeaderMap::new();
+        for (name, value) in &config.headers {
+            register_header(name, value);
+            let (Ok(name), Ok(mut value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) else {
+                return Err(ReceiverError::Config);
+            };
+            value.set_sensitive(true);
+            headers.insert(name, value);
+        }
+        let client = reqwest::Client::builder().default_headers(headers).timeout(TIMEOUT);
+        Ok(Receiver {
+            name: config.name.clone(),
+            kind,
+            identity: config.url.clone(),
+            status: Mutex::new(ReceiverStatus { name: config.name.clone(), kind, error: None, test: None }),
+            url,
+            external_url: external_url.to_owned(),
+            client: client.redirect(reqwest::redirect::Policy::none()).build()?,
+        })
+    }
+
+    pub(super) fn status(&self) -> ReceiverStatus {
+        lock(&self.status).clone()
+    }
+
+    /// True for an Alertmanager, which merges what several servers send, and resolves what is not sent again.
+    pub(super) fn is_alertmanager(&self) -> bool {
+        self.kind == ReceiverKind::Alertmanager
+    }
+
+    /// How often alerts that are still firing must be resent.
+    pub(super) fn repeat_interval(&self) -> Micros {
+        if self.is_alertmanager() { REPEAT_ALERTMANAGER } else { REPEAT }
+    }
+
+    /// Posts one notification. After an error, it may have arrived all the same.
+    pub(super) async fn post(&self, group: &Group, now: Micros) -> Result<(), ReceiverError> {
+        let body = match self.kind {
+            ReceiverKind::Webhook => for_webhook(&self.external_url, group),
+            ReceiverKind::Alertmanager => for_alertmanager(&self.external_url, group, now + LIFETIME_ALERTMANAGER),
+            ReceiverKind::Slack => for_slack(&self.external_url, group),
+        };
+        send(self.client.post(self.url.clone()).json(&body)).await.map(drop)
+    }
+
+    /// Creates a silence in an Alertmanager, and returns its ID there.
+    pub(super) async fn create_silence(&self, silence: &Silence, now: Micros) -> Result<String, ReceiverError> {
+        let request = self.client.post(self.beside_alerts(&["silences"])).json(&silence_for_alertmanager(silence, now));
+        let created: serde_json::Value = send(request).await?.json().await?;
+        Ok(created["silenceID"].as_str().unwrap_or_default().to_owned())
+    }
+
+    /// Ends a silence in an Alertmanager.
+    pub(super) async fn end_silence(&self, id: &str) -> Result<(), ReceiverError> {
+        send(self.client.delete(self.beside_alerts(&["silence", id]))).await.map(drop)
+    }
+
+    /// The URL of another part of Alertmanager's API.
+    fn beside_alerts(&self, segments: &[&str]) -> Url {
+        let mut url = self.url.clone();
+        if let Ok(mut path) = url.path_segments_mut() {
+            path.pop_if_empty().pop().extend(segments);
+        }
+        url
+    }
+}
+
+async fn send(request: RequestBuilder) -> Result<Response, ReceiverError> {
+    let response = request.send().await?;
+    if response.status().is_success() { Ok(response) } else { Err(ReceiverError::Status(response.status())) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ReceiverKind::{Alertmanager, Slack, Webhook};
+
+    #[test]
+    fn kind_follows_the_path_unless_it_is_configured() {
+        for (url, configured, kind, posts_to) in [
+            ("http://h/api/v2/alerts?tenant=a", None, Alertmanager, "/api/v2/alerts"),
+            ("http://h/hook?next=/api/v2/alerts", None, Webhook, "/hook"),
+            ("http://h/am/", Some(Alertmanager), Alertmanager, "/am/api/v2/alerts"),
+            ("https://hooks.slack.com/services/T/B/X", None, Slack, "/services/T/B/X"),
+            ("http://h/services/T/B/X", Some(Slack), Slack, "/services/T/B/X"),
+        ] {
+            let config = ReceiverConfig { name: "r".into(), kind: configured, url: url.into(), headers: Vec::new() };
+            let receiver = Receiver::new(&config, "").unwrap();
+            assert_eq!((receiver.kind, receiver.url.path()), (kind, posts_to), "{url}");
+        }
+    }
+}

@@ -1,0 +1,330 @@
+//! Evaluates rules when they are due, keeps their state, and runs the background tasks.
+use super::instances::instances;
+use super::receiver::{DEFAULT_RECEIVER, Receiver, ReceiverConfig};
+use super::rule::{Rule, RuleError, Rules, read_folder};
+use super::saved::SavedRules;
+use super::shared::NotificationLog;
+use super::silence::Known;
+use super::state::{Alert, RuleState, State};
+use super::state_file;
+use crate::range::Micros;
+use crate::statement::Prepared;
+use arrow::array::RecordBatch;
+use futures::future::BoxFuture;
+use metlog_engine::output::MaybePartial;
+use metlog_engine::{Permissions, Pool, Query};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::Duration;
+
+/// How often to check for due rules and changed rule files.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Minimum and maximum backoff after a receiver's failure.
+const BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+
+/// Runs SQL, and returns either all of its rows or why it cannot.
+pub type RunQuery = Arc<dyn Fn(String) -> Rows + Send + Sync>;
+/// The same with a rule's permissions.
+pub(super) type RunQueryAs = Box<dyn Fn(Prepared, Permissions) -> Rows + Send + Sync>;
+type Rows = BoxFuture<'static, Result<Vec<RecordBatch>, String>>;
+
+/// Where rules and state are kept, and whom to notify.
+#[derive(Clone)]
+pub struct Config {
+    /// The reports folder; empty if there is none.
+    pub rules: PathBuf,
+    /// The webhook to notify, if any.
+    pub webhook: Option<String>,
+    /// Sent with each request.
+    pub headers: Vec<(String, String)>,
+    /// This server's URL for links in alerts, without a trailing slash.
+    pub url: String,
+    /// The state file.
+    pub state: PathBuf,
+}
+
+/// Omits the webhook and its headers, which are secrets.
+impl std::fmt::Debug for Config {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Config").field("rules", &self.rules).field("state", &self.state).finish_non_exhaustive()
+    }
+}
+
+/// A rule and its state, for the web UI.
+#[derive(Debug, Clone, PartialEq, serde::Serialize)]
+pub struct Seen {
+    /// Name of its file, without `.toml`.
+    pub rule: String,
+    /// Its title.
+    pub title: String,
+    /// When it was last evaluated, µs since 1970 UTC.
+    pub evaluated: Option<Micros>,
+    /// Why it cannot be evaluated.
+    pub error: Option<String>,
+    /// Its alerts: pending, firing or resolved.
+    pub alerts: Vec<Alert>,
+}
+
+/// This server's alerts, shared through an `Arc`.
+pub struct Alerts {
+    config: Config,
+    run_query: RunQueryAs,
+    /// What the file holds. Locked while it is written: evaluating and notifying both do that.
+    saved: Mutex<State>,
+    pub(super) receivers: Vec<Receiver>,
+    pub(super) saved_rules: SavedRules,
+    pub(super) state: Mutex<State>,
+    /// Rules that could be read.
+    pub(super) rules: Mutex<Vec<Rule>>,
+    /// Locked before `state`.
+    pub(super) silences: Mutex<Known>,
+    pub(super) log: OnceLock<NotificationLog>,
+}
+
+impl std::fmt::Debug for Alerts {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Alerts").field("rules", &self.config.rules).finish_non_exhaustive()
+    }
+}
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Alerts {
+    /// Resumes from the state file.
+    ///
+    /// # Errors
+    /// A description, if a header or TLS cannot be set up.
+    pub fn new(config: Config, run_query: RunQuery) -> Result<Alerts, String> {
+        Alerts::resume(config, Box::new(move |query, _| run_query(query.filled.sql)), SavedRules::default(), &[])
+    }
+
+    pub(super) fn resume(
+        config: Config,
+        run_query: RunQueryAs,
+        saved_rules: SavedRules,
+        receivers: &[ReceiverConfig],
+    ) -> Result<Alerts, String> {
+        let (name, headers) = (DEFAULT_RECEIVER.to_owned(), config.headers.clone());
+        let default = config.webhook.clone().map(|url| ReceiverConfig { name, kind: None, url, headers });
+        let open = |it: &ReceiverConfig| {
+            Receiver::new(it, &config.url).map_err(|error| format!("receiver {}: {error}", it.name))
+        };
+        let receivers = default.iter().chain(receivers).map(open).collect::<Result<_, _>>()?;
+        let saved = state_file::read(&config.state);
+        let rules = read_folder(&config.rules).unwrap_or_default().valid;
+        let mut state = saved.clone();
+        state.upgrade(&rules);
+        let (state, saved, rules) = (Mutex::new(state), Mutex::new(saved), Mutex::new(rules));
+        let (silences, log) = Default::default();
+        Ok(Alerts { config, run_query, saved, receivers, saved_rules, state, rules, silences, log })
+    }
+
+    /// Evaluates rules until the last reference to the result is dropped. Needs a runtime.
+    ///
+    /// # Errors
+    /// Same as [`Alerts::new`].
+    pub fn start(config: Config, pool: Arc<Pool>) -> Result<Arc<Alerts>, String> {
+        Alerts::start_with(config, pool, SavedRules::default())
+    }
+
+    /// The same, with saved rules besides the files.
+    ///
+    /// # Errors
+    /// Same as [`Alerts::new`].
+    pub fn start_with(config: Config, pool: Arc<Pool>, saved_rules: SavedRules) -> Result<Arc<Alerts>, String> {
+        Alerts::start_with_receivers(config, pool, saved_rules, &[])
+    }
+
+    /// The same, with more receivers than the webhook.
+    ///
+    /// # Errors
+    /// Same as [`Alerts::new`].
+    pub fn start_with_receivers(
+        config: Config,
+        pool: Arc<Pool>,
+        saved_rules: SavedRules,
+        receivers: &[ReceiverConfig],
+    ) -> Result<Arc<Alerts>, String> {
+        let run_query: RunQueryAs =
+            Box::new(move |query, user| Box::pin(complete_rows(Arc::clone(&pool), query, user)));
+        let alerts = Arc::new(Alerts::resume(config, run_query, saved_rules, receivers)?);
+        tokio::spawn(evaluate_periodically(Arc::downgrade(&alerts)));
+        for receiver in 0..alerts.receivers.len() {
+            tokio::spawn(notify_periodically(Arc::downgrade(&alerts), receiver));
+        }
+        tokio::spawn(check_sharing_periodically(Arc::downgrade(&alerts)));
+        Ok(alerts)
+    }
+
+    /// The state of each rule.
+    pub fn seen(&self) -> Vec<Seen> {
+        self.seen_with(true)
+    }
+
+    /// The same, without the alerts that a silence covered when silences were last read.
+    pub fn unsilenced(&self) -> Vec<Seen> {
+        self.seen_with(false)
+    }
+
+    fn seen_with(&self, silenced: bool) -> Vec<Seen> {
+        let seen = |(name, known): (&String, &RuleState)| Seen {
+            rule: name.clone(),
+            title: known.title.clone(),
+            evaluated: known.evaluated,
+            error: known.error.clone(),
+            alerts: (known.alerts.values().filter(|tracked| silenced || tracked.is_silenced != Some(true)))
+                .map(|tracked| tracked.alert.clone())
+                .collect(),
+        };
+        lock(&self.state).rules.iter().map(seen).collect()
+    }
+
+    /// Each rule's name and full state, and its definition unless its file is invalid or gone.
+    pub fn snapshot(&self) -> Vec<(String, RuleState, Option<Rule>)> {
+        let states = lock(&self.state).rules.clone();
+        let rules = lock(&self.rules);
+        let rule = |name: &str| rules.iter().find(|rule| rule.name == name).cloned();
+        states.into_iter().map(|(name, state)| (name.clone(), state, rule(&name))).collect()
+    }
+
+    /// The same for the rules whose data this user may read.
+    pub fn snapshot_for(&self, user: &Permissions) -> Vec<(String, RuleState, Option<Rule>)> {
+        let mut rules = self.snapshot();
+        rules.retain(|(name, state, _)| {
+            !user.is_restricted() || (state.is_of_saved_rule && self.saved_rules.is_visible(name, user))
+        });
+        rules
+    }
+
+    /// Reads the rules, evaluates those that are due, and writes the state if it changed.
+    pub async fn evaluate_due(&self, now: Micros) {
+        let folder = self.config.rules.clone();
+        let known: Vec<String> = lock(&self.state).rules.keys().cloned().collect();
+        let Ok(read) = tokio::task::spawn_blocking(move || read_folder(&folder)).await else { return };
+        let mut found = read.unwrap_or_else(|error| {
+            let message = format!("{} cannot be listed: {error}", self.config.rules.display());
+            let unreadable = |name: &String| RuleError { name: name.clone(), message: message.clone() };
+            // After a restart, only the state knows which rules are saved ones.
+            let was_saved = |name: &str| lock(&self.state).rules.get(name).is_some_and(|it| it.is_of_saved_rule);
+            let files = known.iter().filter(|name| !self.saved_rules.contains(name) && !was_saved(name));
+            Rules { errors: files.map(unreadable).collect(), ..Rules::default() }
+        });
+        for name in found.names() {
+            if let Some(overridden) = lock(&self.state).rules.get_mut(name) {
+                overridden.is_of_saved_rule = false;
+            }
+        }
+        self.saved_rules.add_to(&mut found, &known).await;
+        let Rules { valid: rules, errors, receivers } = &found;
+        let claim = |state: &mut State, name: &String| {
+            if let Some(own) = state.rules.get_mut(name).filter(|_| self.saved_rules.contains(name)) {
+                own.claim_for_saved_rule(!known.contains(name));
+            }
+        };
+        let before = std::mem::replace(&mut *lock(&self.rules), rules.clone());
+        {
+            let mut state = lock(&self.state);
+            state.keep_rules(&found.names().collect::<Vec<_>>(), now);
+            for RuleError { name, message } in errors {
+                let is_known = state.rules.get(name).is_some_and(|known| known.error.as_ref() == Some(message));
+                if !is_known {
+                    state.failed(name, None, message, now);
+                    claim(&mut state, name);
+                }
+            }
+        }
+        let last = |rule: &Rule| lock(&self.state).rules.get(&rule.name).and_then(|known| known.evaluated);
+        // A clock that was set back does not stop a rule.
+        let is_late = |rule: &Rule| last(rule).is_none_or(|at| !(0..rule.every).contains(&(now - at)));
+        // Whoever saves a rule expects to see its effect.
+        let is_edited = |rule: &Rule| self.saved_rules.contains(&rule.name) && !before.contains(rule);
+        // The receiver in use and the unknown one. An alert for an unknown receiver goes to the default one.
+        let route = |rule: &Rule| match receivers.get(&rule.name).filter(|name| *name != DEFAULT_RECEIVER) {
+            Some(name) if self.receiver(name).is_none() => (None, Some(name.clone())),
+            name => (name.cloned(), None),
+        };
+        let is_rerouted = |rule: &Rule| {
+            let state = lock(&self.state);
+            state
+                .rules
+                .get(&rule.name)
+                .is_some_and(|it| (it.receiver.clone(), it.unknown_receiver.clone()) != route(rule))
+        };
+        let due: Vec<&Rule> =
+            rules.iter().filter(|rule| is_late(rule) || is_edited(rule) || is_rerouted(rule)).collect();
+        for rule in due {
+            let Some(user) = self.saved_rules.permissions(&rule.name) else { continue };
+            let found = (self.run_query)(rule.prepare(now), user).await.and_then(|batches| instances(rule, &batches));
+            let mut state = lock(&self.state);
+            let own = state.rules.entry(rule.name.clone()).or_default();
+            (own.receiver, own.unknown_receiver) = route(rule);
+            match found {
+                Ok(found) => state.evaluated(rule, found, now),
+                Err(why) => state.failed(&rule.name, Some(rule), &why, now),
+            }
+            claim(&mut state, &rule.name);
+        }
+        self.save();
+    }
+
+    /// A failure is only logged: a full disk must not keep an alert about it from being sent.
+    pub(super) fn save(&self) {
+        let mut saved = lock(&self.saved);
+        let state = lock(&self.state).clone();
+        if state == *saved {
+            return;
+        }
+        if let Err(error) = state_file::write(&self.config.state, &state) {
+            tracing::error!(%error, file = %self.config.state.display(), "cannot write the alert state");
+            return;
+        }
+        *saved = state;
+    }
+}
+
+/// A row that is missing from a partial result would resolve its alert, and a count that is too low could raise one.
+async fn complete_rows(pool: Arc<Pool>, query: Prepared, user: Permissions) -> Result<Vec<RecordBatch>, String> {
+    let query = query.query(Query::batches, &user).map_err(|error| error.to_string())?;
+    let found = pool.query(query).await.and_then(MaybePartial::complete);
+    found.map(|found| found.batches).map_err(|error| error.to_string())
+}
+
+fn now() -> Micros {
+    chrono::Utc::now().timestamp_micros()
+}
+
+async fn evaluate_periodically(alerts: Weak<Alerts>) {
+    loop {
+        let Some(alerts) = alerts.upgrade() else { return };
+        alerts.evaluate_due(now()).await;
+        alerts.forget_unsendable();
+        drop(alerts);
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn check_sharing_periodically(alerts: Weak<Alerts>) {
+    loop {
+        let Some(alerts) = alerts.upgrade() else { return };
+        alerts.check_sharing(now()).await;
+        drop(alerts);
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// One task for each receiver, so that one that fails does not delay the others.
+async fn notify_periodically(alerts: Weak<Alerts>, receiver: usize) {
+    let mut wait = BACKOFF.0;
+    loop {
+        let Some(alerts) = alerts.upgrade() else { return };
+        wait = if alerts.tell_one(&alerts.receivers[receiver], now()).await {
+            BACKOFF.0
+        } else {
+            (wait * 2).min(BACKOFF.1)
+        };
+        drop(alerts);
+        tokio::time::sleep(wait).await;
+    }
+}

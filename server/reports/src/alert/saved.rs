@@ -1,0 +1,140 @@
+//! The rules among saved reports: whose permissions they run with, and who may see them.
+use super::rule::{RULES_MAX, Rule, RuleError, Rules};
+use crate::saved::{Item, Kind, Library};
+use metlog_engine::Permissions;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// How long another server's change to a remote store may go unnoticed. Each listing is a paid request.
+pub(super) const REMOTE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// A user's current permissions; `None` if the user no longer has access.
+type Users = Box<dyn Fn(&str) -> Option<Permissions> + Send + Sync>;
+
+/// The rules of a [`Library`].
+pub struct SavedRules {
+    library: Library,
+    users: Users,
+    loaded: Mutex<Loaded>,
+}
+
+#[derive(Default)]
+struct Loaded {
+    /// When the library was last listed, and its count of changes then.
+    listed: Option<(Instant, u64)>,
+    /// The last successful listing, which outlasts an outage.
+    items: Option<Vec<Item>>,
+    error: String,
+    /// The saved rules in use, by name.
+    grants: BTreeMap<String, Grant>,
+}
+
+struct Grant {
+    /// The most that the rule can ever have read; `None` means all loggers.
+    loggers: Option<BTreeSet<String>>,
+    /// What it reads now; `None` if it is not evaluated.
+    permissions: Option<Permissions>,
+}
+
+impl std::fmt::Debug for SavedRules {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SavedRules").finish_non_exhaustive()
+    }
+}
+
+/// No rules.
+impl Default for SavedRules {
+    fn default() -> SavedRules {
+        SavedRules::new(Library::default(), |_| None)
+    }
+}
+
+impl SavedRules {
+    /// `users` returns a user's current permissions, or `None` if the user no longer has access.
+    pub fn new(library: Library, users: impl Fn(&str) -> Option<Permissions> + Send + Sync + 'static) -> SavedRules {
+        SavedRules { library, users: Box::new(users), loaded: Mutex::default() }
+    }
+
+    pub(super) fn library(&self) -> &Library {
+        &self.library
+    }
+
+    fn loaded(&self) -> MutexGuard<'_, Loaded> {
+        self.loaded.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds the saved rules to those from files, which take precedence. `known` are the rules that have a state.
+    pub(super) async fn add_to(&self, rules: &mut Rules, known: &[String]) {
+        self.refresh().await;
+        let files: BTreeSet<String> = rules.names().map(str::to_owned).collect();
+        let Loaded { items, error, grants, .. } = &mut *self.loaded();
+        let Some(items) = items else {
+            // They may still exist, so their alerts must not resolve.
+            let unknown = known.iter().filter(|name| !files.contains(*name));
+            return rules.errors.extend(unknown.map(|name| RuleError { name: name.clone(), message: error.clone() }));
+        };
+        grants.clear();
+        // A damaged report that was no rule before must not raise an alert.
+        let items = items.iter().filter(|item| item.text.is_ok() || known.contains(&item.name));
+        for item in items.filter(|item| !files.contains(&item.name)) {
+            let Some(read) = self.read(item, rules.valid.len()).transpose() else { continue };
+            let permissions = read.as_ref().ok().map(|(_, permissions)| permissions.clone());
+            grants.insert(item.name.clone(), Grant { loggers: item.origin.loggers.clone(), permissions });
+            match read {
+                Ok((rule, _)) => rules.add(rule, item.text.as_deref().unwrap_or_default()),
+                Err(error) => rules.errors.push(error),
+            }
+        }
+    }
+
+    async fn refresh(&self) {
+        let changes = self.library.changes();
+        let is_fresh = |(at, seen): (Instant, u64)| seen == changes && at.elapsed() < REMOTE_INTERVAL;
+        if self.library.is_remote() && self.loaded().listed.is_some_and(is_fresh) {
+            return;
+        }
+        let listed = self.library.list(Kind::Report).await;
+        let mut loaded = self.loaded();
+        loaded.listed = Some((Instant::now(), changes));
+        // Most reports have no threshold, and need not be parsed for every round.
+        let may_be_rule = |item: &Item| item.text.as_ref().map_or(true, |text| text.contains("alert"));
+        match listed {
+            Ok(items) => loaded.items = Some(items.into_iter().filter(may_be_rule).collect()),
+            Err(error) => loaded.error = error.to_string(),
+        }
+    }
+
+    /// The rule in a report, if it has one, and its permissions. `count` rules precede it.
+    fn read(&self, item: &Item, count: usize) -> Result<Option<(Rule, Permissions)>, RuleError> {
+        let error = |message: String| RuleError { name: item.name.clone(), message };
+        let text = item.text.as_ref().map_err(|damage| error(damage.to_string()))?;
+        let Some(rule) = Rule::read(&item.name, text)? else { return Ok(None) };
+        if count >= RULES_MAX {
+            return Err(error(format!("there are more than {RULES_MAX} rules")));
+        }
+        let author = match &item.origin.author {
+            // Whoever can save on a server without users can read everything.
+            None => Permissions::everything(),
+            Some(name) => (self.users)(name).ok_or_else(|| {
+                error(format!("its author `{name}` no longer has access; save it again to take it over"))
+            })?,
+        };
+        Ok(Some((rule, author.within(item.origin.loggers.as_ref()))))
+    }
+
+    /// True if the rule is a saved one.
+    pub(super) fn contains(&self, rule: &str) -> bool {
+        self.loaded().grants.contains_key(rule)
+    }
+
+    /// The permissions that a rule runs with, as of the last [`SavedRules::add_to`]. A file's rule sees everything.
+    pub(super) fn permissions(&self, rule: &str) -> Option<Permissions> {
+        self.loaded().grants.get(rule).map_or(Some(Permissions::everything()), |grant| grant.permissions.clone())
+    }
+
+    /// True if the user may read all data that the rule's alerts can show.
+    pub(super) fn is_visible(&self, rule: &str, user: &Permissions) -> bool {
+        user.covers(self.loaded().grants.get(rule).and_then(|grant| grant.loggers.as_ref()))
+    }
+}

@@ -1,0 +1,245 @@
+//! Silences: they hold back the notifications of a rule, or of one of its alerts, until a given time.
+//!
+//! They are saved items, so all servers of a warehouse share them. If they cannot be read, the last known ones apply.
+use super::instances::Labels;
+use super::receiver::DEFAULT_RECEIVER;
+use super::runner::{Alerts, lock};
+use super::saved::REMOTE_INTERVAL;
+use super::state::{Audience, RuleState};
+use crate::range::Micros;
+use crate::saved::{self, Item, Kind};
+use metlog_engine::Permissions;
+use metlog_model::time::HOUR;
+use serde::{Deserialize, Serialize};
+use std::time::{Duration, Instant};
+
+/// The longest that a silence may last.
+const DAYS_MAX: i64 = 366;
+/// Maximum length of a reason, in characters.
+pub const REASON_MAX: usize = 500;
+/// The same for a name that is typed in.
+pub const AUTHOR_MAX: usize = 100;
+/// The longest that a notification waits for the store.
+const STORE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How many expired silences are deleted with each new one.
+const DELETES_MAX: usize = 4;
+
+/// A silence.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Silence {
+    /// The name of its rule.
+    pub rule: String,
+    /// When it ends, µs since 1970 UTC.
+    pub until: Micros,
+    /// The user who created it; on a server without users, the name that they gave.
+    pub author: String,
+    /// Why.
+    pub reason: String,
+    /// It covers the alerts that have all of these labels.
+    #[serde(default)]
+    pub labels: Labels,
+}
+
+/// A silence as it is stored.
+#[derive(Serialize, Deserialize)]
+struct Record {
+    #[serde(flatten)]
+    silence: Silence,
+    /// The receiver that is an Alertmanager and has a copy, and the copy's ID.
+    copy: Option<(String, String)>,
+}
+
+/// A silence in the warehouse.
+#[derive(Debug, Clone)]
+pub struct SavedSilence {
+    /// What it says.
+    pub silence: Silence,
+    /// Its name, and who may end it.
+    pub item: Item,
+    copy: Option<(String, String)>,
+}
+
+impl SavedSilence {
+    fn of(item: Item) -> Option<SavedSilence> {
+        let Record { silence, copy } = toml::from_str(item.text.as_ref().ok()?).ok()?;
+        Some(SavedSilence { silence, item, copy })
+    }
+
+    /// A file that replaces a saved rule reads all loggers, so a restricted author's silence does not extend to it.
+    fn covers(&self, rule: &str, state: &RuleState, labels: &Labels, now: Micros) -> bool {
+        let Silence { rule: own, until, labels: required, .. } = &self.silence;
+        own == rule
+            && now < *until
+            && (state.is_of_saved_rule || self.item.origin.loggers.is_none())
+            && required.iter().all(|(name, value)| labels.get(name) == Some(value))
+    }
+}
+
+/// Why a silence was not created or ended.
+#[derive(Debug, thiserror::Error)]
+pub enum SilenceError {
+    /// It does not exist, or the user may not see it.
+    #[error("There is no such rule or silence.")]
+    NotFound,
+    /// A field is invalid.
+    #[error("{0}")]
+    Invalid(String),
+    /// The user may not save, or the warehouse failed.
+    #[error(transparent)]
+    Library(#[from] saved::Error),
+}
+
+/// The silences as a server last read them.
+#[derive(Default)]
+pub(super) struct Known {
+    all: Vec<SavedSilence>,
+    /// When they were last listed, and the library's count of changes then.
+    listed: Option<(Instant, u64)>,
+    /// Why that failed.
+    error: Option<String>,
+}
+
+fn check(silence: &Silence, now: Micros) -> Result<(), SilenceError> {
+    let has_up_to = |text: &str, max: usize| (1..=max).contains(&text.trim().chars().count());
+    Err(SilenceError::Invalid(if silence.until <= now {
+        "The end must be in the future.".to_owned()
+    } else if silence.until - now > DAYS_MAX * 24 * HOUR {
+        format!("A silence can last at most {DAYS_MAX} days.")
+    } else if !has_up_to(&silence.reason, REASON_MAX) {
+        format!("Give a reason of up to {REASON_MAX} characters.")
+    } else if !has_up_to(&silence.author, AUTHOR_MAX) {
+        format!("Give your name, in up to {AUTHOR_MAX} characters.")
+    } else {
+        return Ok(());
+    }))
+}
+
+impl Alerts {
+    /// Reads the silences, unless those of a remote store are younger than `age`, and marks the alerts that they cover.
+    async fn read_silences(&self, age: Duration, now: Micros) {
+        let library = self.saved_rules.library();
+        let changes = library.changes();
+        let is_fresh = {
+            let known = lock(&self.silences);
+            // A store that has failed must not delay every notification.
+            let age = if known.error.is_some() { REMOTE_INTERVAL } else { age };
+            library.is_remote() && known.listed.is_some_and(|(at, seen)| seen == changes && at.elapsed() < age)
+        };
+        if !is_fresh {
+            let started = Instant::now();
+            let listed = tokio::time::timeout(STORE_TIMEOUT, library.list(Kind::Silence)).await;
+            let listed =
+                listed.unwrap_or_else(|_| Err(saved::Error::Read(format!("no response in {STORE_TIMEOUT:?}"))));
+            let mut known = lock(&self.silences);
+            // A listing that began later may have ended sooner.
+            if known.listed.is_none_or(|(at, _)| at <= started) {
+                (known.listed, known.error) =
+                    (Some((started, changes)), listed.as_ref().err().map(ToString::to_string));
+                if let Ok(items) = listed {
+                    known.all = items.into_iter().filter_map(SavedSilence::of).collect();
+                }
+            }
+        }
+        let known = lock(&self.silences);
+        lock(&self.state).silence(|rule, state, labels| known.all.iter().any(|it| it.covers(rule, state, labels, now)));
+    }
+
+    /// The rules that need a notification. The store is read only while alerts fire, and again before any is sent.
+    pub(super) async fn due_and_unsilenced(&self, to: Audience<'_>, now: Micros) -> Vec<String> {
+        let is_firing = lock(&self.state).is_firing(to.receiver);
+        if is_firing {
+            self.read_silences(REMOTE_INTERVAL, now).await;
+            let is_due = !lock(&self.state).due(to, now).is_empty();
+            if is_due {
+                self.read_silences(Duration::ZERO, now).await;
+            }
+        }
+        lock(&self.state).due(to, now)
+    }
+
+    /// The silences in force for the rules that this user may see, by their end; and why there may be others.
+    pub async fn silences_for(&self, user: &Permissions, now: Micros) -> (Vec<SavedSilence>, Option<String>) {
+        self.read_silences(Duration::from_secs(1), now).await;
+        let (mut all, error) = {
+            let known = lock(&self.silences);
+            (known.all.clone(), known.error.clone())
+        };
+        let visible = self.snapshot_for(user);
+        let is_visible = |rule: &str| !user.is_restricted() || visible.iter().any(|(name, ..)| name == rule);
+        all.retain(|it| now < it.silence.until && is_visible(&it.silence.rule));
+        all.sort_by_key(|it| it.silence.until);
+        (all, error.map(|why| if user.is_restricted() { "The warehouse cannot be read.".to_owned() } else { why }))
+    }
+
+    /// Creates a silence, also in the rule's receiver if that is an Alertmanager. Returns a warning if only that failed.
+    ///
+    /// # Errors
+    /// [`SilenceError`].
+    pub async fn silence(
+        &self,
+        mut silence: Silence,
+        by: &Permissions,
+        now: Micros,
+    ) -> Result<Option<String>, SilenceError> {
+        if !by.can_edit() {
+            return Err(saved::Error::NotAnEditor.into());
+        }
+        let rule = self.snapshot_for(by).into_iter().find(|(name, ..)| *name == silence.rule);
+        let (_, state, _) = rule.ok_or(SilenceError::NotFound)?;
+        if let Some(user) = by.user() {
+            silence.author = user.chars().take(AUTHOR_MAX).collect();
+        }
+        check(&silence, now)?;
+        let library = self.saved_rules.library();
+        let all = library.list(Kind::Silence).await?.into_iter().filter_map(SavedSilence::of);
+        let expired: Vec<Item> = all.filter(|it| it.silence.until <= now).take(DELETES_MAX).map(|it| it.item).collect();
+        for item in expired {
+            library.change(Kind::Silence, &item.name, item.version, None, &Permissions::everything()).await?;
+        }
+        let (mut copy, mut warning) = (None, None);
+        // It would go on reminding of the alerts that it has.
+        let receiver = self.receiver(state.receiver.as_deref().unwrap_or(DEFAULT_RECEIVER));
+        if let Some(alertmanager) = receiver.filter(|receiver| receiver.is_alertmanager()) {
+            match alertmanager.create_silence(&silence, now).await {
+                Ok(id) => copy = Some((alertmanager.name.clone(), id)),
+                Err(error) => {
+                    tracing::warn!(why = %error, receiver = alertmanager.name, "a silence was not passed on");
+                    warning = Some(format!(
+                        "The Alertmanager {} did not accept the silence: create it there too.",
+                        alertmanager.name
+                    ));
+                }
+            }
+        }
+        let record = Record { silence, copy };
+        let text = toml::to_string(&record).map_err(|error| SilenceError::Invalid(error.to_string()))?;
+        if let Err(error) = library.create(Kind::Silence, "silence", &text, by).await {
+            self.end_copy(record.copy.as_ref()).await;
+            return Err(error.into());
+        }
+        Ok(warning)
+    }
+
+    /// Ends a silence early. Returns a warning if its copy in an Alertmanager goes on.
+    ///
+    /// # Errors
+    /// [`SilenceError`].
+    pub async fn end_silence(&self, name: &str, by: &Permissions, now: Micros) -> Result<Option<String>, SilenceError> {
+        if !by.can_edit() {
+            return Err(saved::Error::NotAnEditor.into());
+        }
+        let found = self.silences_for(by, now).await.0.into_iter().find(|it| it.item.name == name);
+        let SavedSilence { item, copy, .. } = found.ok_or(SilenceError::NotFound)?;
+        self.saved_rules.library().change(Kind::Silence, name, item.version, None, by).await?;
+        Ok(self.end_copy(copy.as_ref()).await)
+    }
+
+    async fn end_copy(&self, copy: Option<&(String, String)>) -> Option<String> {
+        let (name, id) = copy?;
+        if let Some(alertmanager) = self.receiver(name).filter(|receiver| receiver.is_alertmanager()) {
+            let error = alertmanager.end_silence(id).await.err()?;
+            tracing::warn!(why = %error, receiver = name, "the end of a silence was not passed on");
+        }
+        Some(format!("The Alertmanager {name} still has the silence: end it there too."))
+    }
+}

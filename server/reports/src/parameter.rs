@@ -1,0 +1,281 @@
+//! Parameters: `:name` in SQL, or `$name` in PromQL, becomes a literal. User input is always a single value, never query syntax.
+use crate::range::{Range, timestamp};
+
+/// The number of chart buckets that `:bucket` aims for.
+const BUCKETS: i64 = 100;
+
+/// A value in SQL.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Value {
+    /// A string.
+    Text(String),
+    /// A number.
+    Number(f64),
+    /// A boolean.
+    Boolean(bool),
+    /// A time, µs since 1970 UTC.
+    Time(i64),
+    /// A duration in seconds.
+    Seconds(i64),
+}
+
+impl Value {
+    /// As a literal.
+    fn literal(&self) -> String {
+        match self {
+            Value::Text(text) => metlog_model::sql::string(text),
+            Value::Number(number) if number.fract() == 0.0 && number.abs() < 9e15 => format!("{}", *number as i64),
+            Value::Number(number) => format!("{number:?}"),
+            Value::Boolean(truth) => truth.to_string(),
+            Value::Time(micros) => timestamp(*micros),
+            Value::Seconds(seconds) => format!("interval '{seconds} seconds'"),
+        }
+    }
+
+    /// As a literal in PromQL, or as part of a string there.
+    fn promql(&self, is_in_string: bool) -> String {
+        match self {
+            Value::Text(text) if is_in_string => {
+                let escape = |(at, c): (usize, char)| match c {
+                    '\\' => "\\\\".to_owned(),
+                    // The other parameters are filled in later.
+                    '$' if name_length(&text.as_bytes()[at + 1..]) == 0 => c.to_string(),
+                    '$' | '"' | '\'' | '\n' => format!("\\x{:02x}", u32::from(c)),
+                    _ => c.to_string(),
+                };
+                text.char_indices().map(escape).collect()
+            }
+            Value::Text(_) => format!("\"{}\"", self.promql(true)),
+            Value::Boolean(truth) if !is_in_string => u8::from(*truth).to_string(),
+            Value::Number(_) | Value::Boolean(_) => self.literal(),
+            Value::Time(micros) => (*micros as f64 / 1e6).to_string(),
+            Value::Seconds(seconds) => format!("{seconds}s"),
+        }
+    }
+}
+
+/// The parameters available to every page query: the time range's bounds and a suitable bucket length.
+pub fn of_range(range: &Range) -> Vec<(String, Value)> {
+    let of = |name: &str, value| (name.to_owned(), value);
+    vec![
+        of("from", Value::Time(range.start)),
+        of("to", Value::Time(range.end)),
+        of("bucket", Value::Seconds(bucket_seconds(range))),
+    ]
+}
+
+/// The value of `:bucket`, which is also PromQL's step.
+pub fn bucket_seconds(range: &Range) -> i64 {
+    range.bucket_seconds(BUCKETS)
+}
+
+/// A query with its parameters filled in.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Filled {
+    /// The SQL to run.
+    pub sql: String,
+    /// The start and end byte offsets of each literal in `sql`, and of its parameter in the original.
+    places: Vec<[usize; 4]>,
+    written: String,
+}
+
+impl Filled {
+    /// Maps a position in `sql` back to the original. Lines and columns start at 1; columns count characters.
+    pub fn place(&self, line: u64, column: u64) -> (u64, u64) {
+        let at = offset(&self.sql, line, column);
+        let mut back = at;
+        for [begin, end, was_begin, was_end] in &self.places {
+            if at >= *end {
+                back = *was_end + (at - end);
+            } else if at >= *begin {
+                back = *was_begin;
+            }
+        }
+        let before = &self.written[..self.written.floor_char_boundary(back)];
+        let line_start = before.rfind('\n').map_or(0, |newline| newline + 1);
+        (before.matches('\n').count() as u64 + 1, before[line_start..].chars().count() as u64 + 1)
+    }
+}
+
+fn offset(text: &str, line: u64, column: u64) -> usize {
+    let line_start: usize = text.split_inclusive('\n').take(line.saturating_sub(1) as usize).map(str::len).sum();
+    let rest = &text[line_start..];
+    line_start + rest.char_indices().nth(column.saturating_sub(1) as usize).map_or(rest.len(), |(at, _)| at)
+}
+
+/// The names of the parameters in a query, each once, in order.
+pub fn names(sql: &str) -> Vec<&str> {
+    distinct(sql, found(sql))
+}
+
+pub(crate) fn promql_names(text: &str) -> Vec<&str> {
+    distinct(text, found_in_promql(text))
+}
+
+/// Where a parameter is: its start (the colon or dollar sign), its end, and whether it is inside a string.
+type Place = (usize, usize, bool);
+
+fn distinct(text: &str, places: Vec<Place>) -> Vec<&str> {
+    let mut names: Vec<&str> = Vec::new();
+    for (begin, end, _) in places {
+        if !names.contains(&&text[begin + 1..end]) {
+            names.push(&text[begin + 1..end]);
+        }
+    }
+    names
+}
+
+/// Substitutes the parameters that have a value; the rest are left for the engine to report as unknown.
+pub fn fill(sql: &str, values: &[(String, Value)]) -> Filled {
+    substitute(sql, found(sql), values, |value, _| value.literal())
+}
+
+pub(crate) fn fill_promql(text: &str, values: &[(String, Value)]) -> Filled {
+    substitute(text, found_in_promql(text), values, Value::promql)
+}
+
+fn substitute(sql: &str, places: Vec<Place>, values: &[(String, Value)], write: fn(&Value, bool) -> String) -> Filled {
+    let mut filled = Filled { sql: String::with_capacity(sql.len()), places: Vec::new(), written: sql.to_owned() };
+    let mut copied = 0;
+    for (begin, end, is_in_string) in places {
+        let name = &sql[begin + 1..end];
+        let Some((_, value)) = values.iter().find(|(known, _)| known == name) else { continue };
+        filled.sql.push_str(&sql[copied..begin]);
+        let start = filled.sql.len();
+        filled.sql.push_str(&write(value, is_in_string));
+        filled.places.push([start, filled.sql.len(), begin, end]);
+        copied = end;
+    }
+    filled.sql.push_str(&sql[copied..]);
+    filled
+}
+
+/// The parameters in SQL, skipping strings, quoted names, comments and `::type`.
+fn found(sql: &str) -> Vec<Place> {
+    let bytes = sql.as_bytes();
+    let mut found = Vec::new();
+    let mut at = 0;
+    while at < bytes.len() {
+        let rest = &bytes[at..];
+        at += match bytes[at] {
+            quote @ (b'\'' | b'"' | b'`') => {
+                rest[1..].iter().position(|byte| *byte == quote).map_or(rest.len(), |end| end + 2)
+            }
+            b'-' if rest.starts_with(b"--") => rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len()),
+            b'/' if rest.starts_with(b"/*") => {
+                rest[2..].windows(2).position(|pair| pair == b"*/").map_or(rest.len(), |end| end + 4)
+            }
+            b':' if rest.starts_with(b"::") => 2,
+            b':' => {
+                let is_name = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
+                let length = rest[1..].iter().position(|byte| !is_name(byte)).unwrap_or(rest.len() - 1);
+                let is_parameter = rest.get(1).is_some_and(|byte| byte.is_ascii_alphabetic() || *byte == b'_');
+                let is_slice = at > 0 && (is_name(&bytes[at - 1]) || bytes[at - 1] == b']');
+                if is_parameter && !is_slice {
+                    found.push((at, at + 1 + length, false));
+                }
+                1 + length
+            }
+            _ => 1,
+        };
+    }
+    found
+}
+
+/// The length of the name that a text begins with.
+fn name_length(text: &[u8]) -> usize {
+    let length = text.iter().take_while(|byte| byte.is_ascii_alphanumeric() || **byte == b'_').count();
+    if text.first().is_some_and(u8::is_ascii_alphabetic) { length } else { 0 }
+}
+
+/// The parameters in PromQL. As in Grafana, a matcher's string may hold one; in other strings, `$name` belongs to
+/// `label_replace`.
+fn found_in_promql(text: &str) -> Vec<Place> {
+    let bytes = text.as_bytes();
+    let (mut found, mut at, mut is_in_braces) = (Vec::new(), 0, false);
+    // What ends the string or comment that `at` is in.
+    let mut closing = None;
+    while let Some(&byte) = bytes.get(at) {
+        let is_in_string = matches!(closing, Some(b'"' | b'\''));
+        match byte {
+            _ if closing == Some(byte) => closing = None,
+            b'\\' if is_in_string => at += 1,
+            b'$' if closing.is_none() || (is_in_string && is_in_braces) => match name_length(&bytes[at + 1..]) {
+                0 => (),
+                length => found.push((at, at + 1 + length, is_in_string)),
+            },
+            _ if closing.is_some() => (),
+            b'"' | b'\'' | b'`' => closing = Some(byte),
+            b'#' => closing = Some(b'\n'),
+            b'{' | b'}' => is_in_braces = byte == b'{',
+            _ => (),
+        }
+        at += 1;
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn values() -> Vec<(String, Value)> {
+        vec![
+            ("a".to_owned(), Value::Text("o'x; drop".to_owned())),
+            ("n".to_owned(), Value::Number(2.5)),
+            ("at".to_owned(), Value::Time(0)),
+        ]
+    }
+
+    #[test]
+    fn a_value_is_one_literal_whatever_it_holds() {
+        assert_eq!(
+            fill("select :a, :n, :at", &values()).sql,
+            "select 'o''x; drop', 2.5, timestamp '1970-01-01T00:00:00Z'"
+        );
+        let hostile = vec![("a".to_owned(), Value::Text("'' or 1=1 --\n'\\".to_owned()))];
+        assert_eq!(fill("x = :a", &hostile).sql, "x = ''''' or 1=1 --\n''\\'");
+        assert_eq!(Value::Number(1e300).literal(), "1e300");
+        assert_eq!(Value::Seconds(60).literal(), "interval '60 seconds'");
+    }
+
+    #[test]
+    fn what_only_looks_like_a_parameter_stays() {
+        for sql in
+            ["':a'", "\":a\"", "-- :a\n", "/* :a */", "x::a", "'it''s :a'", ":unknown", "x[1:n]", "'open :a", "12:30"]
+        {
+            assert_eq!(fill(sql, &values()).sql, sql);
+        }
+        assert_eq!(names("select :a, ':b', :a, :c::int"), ["a", "c"]);
+    }
+
+    #[test]
+    fn promql_has_parameters_in_matchers_and_outside_strings() {
+        let text = r#"label_replace(a:b{c=$a, d=~'x\'$a$'}[$each] @ $at, "e", "$a", "", `$n`) > $n # $other"#;
+        assert_eq!(promql_names(text), ["a", "each", "at", "n"]);
+        let mut values = values();
+        values[0].1 = Value::Text("\"}\\ $n $".to_owned());
+        values.push(("each".to_owned(), Value::Seconds(90)));
+        let filled = fill_promql(text, &values).sql;
+        let expected = r#"label_replace(a:b{c="\x22}\\ \x24n $", d=~'x\'\x22}\\ \x24n $$'}[90s] @ 0, "e", "$a", "", `$n`) > 2.5 # $other"#;
+        assert_eq!(filled, expected);
+        assert_eq!(fill_promql(&filled, &values).sql, expected);
+    }
+
+    #[test]
+    fn places_lead_back_to_what_was_written() {
+        let written = "select :a, ö,\n  :n + wrong";
+        let filled = fill(written, &values());
+        let place = |what: &str| {
+            let at = filled.sql.find(what).unwrap();
+            let before = &filled.sql[..at];
+            let line_start = before.rfind('\n').map_or(0, |newline| newline + 1);
+            filled.place(before.matches('\n').count() as u64 + 1, before[line_start..].chars().count() as u64 + 1)
+        };
+        assert_eq!(
+            [place("select"), place("x; drop"), place("ö"), place("2.5"), place("wrong")],
+            [(1, 1), (1, 8), (1, 12), (2, 3), (2, 8)]
+        );
+        assert_eq!(filled.place(99, 99), (2, 13), "beyond the end");
+    }
+}

@@ -1,0 +1,166 @@
+//! Reports and dashboards that users save, kept in the warehouse so that all of its servers share them.
+//!
+//! `item` is what is saved and who may change it, and `versions` the objects in the store.
+//!
+//! **Invariants.** A change creates the version after the one that its author saw, and the store lets only one writer
+//! create it, so no update is lost. A name is never used twice, and an item's loggers never become fewer, so an alert's
+//! history never reaches someone who may not read its data.
+mod item;
+#[cfg(test)]
+mod tests;
+mod versions;
+
+pub use item::{Item, Kind};
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use item::Origin;
+use metlog_engine::Permissions;
+use object_store::ObjectStore;
+use object_store::path::Path;
+use std::convert::Infallible;
+use std::path::PathBuf;
+use std::sync::Arc;
+use versions::Versions;
+
+/// Maximum number of reports, and of dashboards.
+pub const ITEMS_MAX: usize = 500;
+/// Maximum size of a report or dashboard.
+pub const TEXT_BYTES_MAX: usize = 64 * 1024;
+/// How much of a title becomes part of a name.
+const SLUG_BYTES_MAX: usize = 40;
+
+/// Why something was not read or saved.
+#[derive(Debug, Clone, PartialEq, thiserror::Error)]
+pub enum Error {
+    /// The user may not save anything.
+    #[error("Saving requires the role `editor` or `admin`, or a server without users that listens on loopback.")]
+    NotAnEditor,
+    /// The item covers loggers that the user may not read.
+    #[error("Only editors with access to all of its author's loggers can change it. You can save a copy.")]
+    OtherLoggers,
+    /// Holds the current version.
+    #[error("Someone else changed it while you were editing.")]
+    Changed(Box<Item>),
+    /// The item no longer exists.
+    #[error("Someone deleted it while you were editing. You can save it again under a new address.")]
+    Deleted,
+    /// Holds the size in bytes.
+    #[error("It has {0} bytes, and the limit is {TEXT_BYTES_MAX}.")]
+    TooLarge(usize),
+    /// The library is full.
+    #[error("There are already {ITEMS_MAX}, which is the limit. Delete some first.")]
+    TooMany,
+    /// Holds the store's error.
+    #[error("The warehouse cannot be read: {0}")]
+    Read(String),
+    /// Holds the store's error.
+    #[error("The warehouse cannot be written to: {0}")]
+    Write(String),
+}
+
+/// The saved reports and dashboards of a warehouse. Views find it among a request's extensions; without one, nothing is
+/// saved. Clones share a cache.
+#[derive(Debug, Clone, Default)]
+pub struct Library(Option<Arc<Versions>>);
+
+impl<S: Sync> FromRequestParts<S> for Library {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Library, Infallible> {
+        Ok(parts.extensions.get().cloned().unwrap_or_default())
+    }
+}
+
+impl Library {
+    /// The library of the warehouse at `prefix`. `directory` is the root of a store that is a local directory.
+    pub fn new(store: Arc<dyn ObjectStore>, prefix: Path, directory: Option<PathBuf>) -> Library {
+        Library(Some(Arc::new(Versions::new(store, prefix, directory))))
+    }
+
+    /// True if listing it sends requests to another host.
+    pub fn is_remote(&self) -> bool {
+        self.0.as_ref().is_some_and(|versions| versions.is_remote())
+    }
+
+    /// How many changes this server has made.
+    pub fn changes(&self) -> u64 {
+        self.0.as_ref().map_or(0, |versions| versions.changes())
+    }
+
+    /// All items of a kind, by name.
+    pub async fn list(&self, kind: Kind) -> Result<Vec<Item>, Error> {
+        let Some(versions) = &self.0 else { return Ok(Vec::new()) };
+        versions.current(kind, None).await
+    }
+
+    /// The current version of an item, unless it was deleted.
+    pub async fn get(&self, kind: Kind, name: &str) -> Result<Option<Item>, Error> {
+        let Some(versions) = &self.0 else { return Ok(None) };
+        Ok(versions.current(kind, Some(name)).await?.pop())
+    }
+
+    /// Saves a new item, and returns its name.
+    pub async fn create(&self, kind: Kind, title: &str, text: &str, by: &Permissions) -> Result<String, Error> {
+        let versions = self.writable(by)?;
+        if self.list(kind).await?.len() >= ITEMS_MAX {
+            return Err(Error::TooMany);
+        }
+        let origin = Origin { author: by.user().map(str::to_owned), loggers: by.loggers().cloned() };
+        let name = format!("{}-{:08x}", slug(title), rand::random::<u32>());
+        match versions.create(kind, &name, 1, Some(origin.file(text)?)).await? {
+            true => Ok(name),
+            false => Err(Error::Write(format!("the name `{name}` is taken; save again"))),
+        }
+    }
+
+    /// Replaces the text of the version `base`, or deletes the item if there is no text.
+    pub async fn change(
+        &self,
+        kind: Kind,
+        name: &str,
+        base: u64,
+        text: Option<&str>,
+        by: &Permissions,
+    ) -> Result<(), Error> {
+        let versions = self.writable(by)?;
+        let mut current = self.get(kind, name).await?;
+        // Its loggers are unknown for now, and a new version would lose them.
+        if let Some(Item { text: Err(item::Damage::Unreadable(why)), .. }) = &current {
+            return Err(Error::Read(why.clone()));
+        }
+        if current.as_ref().is_some_and(|item| !item.can_be_changed_by(by)) {
+            return Err(Error::OtherLoggers);
+        }
+        if let Some(item) = current.as_ref().filter(|item| item.version == base) {
+            let origin = Origin { author: by.user().map(str::to_owned), loggers: item.origin.loggers.clone() };
+            let file = text.map(|text| origin.file(text)).transpose()?;
+            if versions.create(kind, name, base.saturating_add(1), file).await? {
+                return Ok(());
+            }
+            current = self.get(kind, name).await?;
+        }
+        match (current, text) {
+            // The form was submitted twice, or the store's client repeated a request that had succeeded.
+            (None, None) => Ok(()),
+            (Some(item), Some(text)) if item.text.as_deref() == Ok(text) => Ok(()),
+            (None, Some(_)) => Err(Error::Deleted),
+            (Some(item), _) => Err(Error::Changed(Box::new(item))),
+        }
+    }
+
+    fn writable(&self, by: &Permissions) -> Result<&Versions, Error> {
+        if !by.can_edit() {
+            return Err(Error::NotAnEditor);
+        }
+        self.0.as_deref().ok_or_else(|| Error::Write("this server has none".to_owned()))
+    }
+}
+
+/// The ASCII words of a title, joined by hyphens.
+fn slug(title: &str) -> String {
+    let words: Vec<&str> = title.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
+    let mut slug = if words.is_empty() { "saved".to_owned() } else { words.join("-").to_ascii_lowercase() };
+    slug.truncate(SLUG_BYTES_MAX);
+    slug.trim_end_matches('-').to_owned()
+}

@@ -1,0 +1,166 @@
+//! The objects of saved items: `saved/<kind>/<name>.<version>.toml`. Each is written once, and the highest version of a
+//! name is the current one. Deleting an item writes a version too, so that it conflicts with a concurrent edit.
+use super::item::{Damage, Item, Kind, Origin};
+use super::{Error, TEXT_BYTES_MAX};
+use chrono::{TimeDelta, Utc};
+use futures::{StreamExt, TryStreamExt, stream};
+use metlog_model::error::with_causes;
+use metlog_store::files;
+use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
+use std::collections::{BTreeMap, HashMap};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// The content of a version that deletes its item.
+const DELETED: &str = "# deleted\n";
+/// A writer could recreate a pruned version unnoticed only if this many were written between its two requests.
+pub(super) const VERSIONS_KEPT: usize = 10;
+/// How long the versions of a deleted item stay.
+const DELETED_KEPT: TimeDelta = TimeDelta::days(1);
+/// Leaves room for the first line.
+const FILE_BYTES_MAX: u64 = 4 * TEXT_BYTES_MAX as u64;
+const CONCURRENT_READS: usize = 16;
+/// The longest that a page waits for one step.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The objects of each name, by version.
+type Listing = BTreeMap<String, BTreeMap<u64, ObjectMeta>>;
+/// The current object of each name that was read, and its item unless it is deleted.
+type Cache = HashMap<(Kind, String), (ObjectMeta, Option<Item>)>;
+
+#[derive(Debug)]
+pub(super) struct Versions {
+    store: Arc<dyn ObjectStore>,
+    prefix: Path,
+    directory: Option<PathBuf>,
+    cache: Mutex<Cache>,
+    changes: AtomicU64,
+}
+
+impl Versions {
+    pub(super) fn new(store: Arc<dyn ObjectStore>, prefix: Path, directory: Option<PathBuf>) -> Versions {
+        Versions { store, prefix, directory, cache: Mutex::default(), changes: AtomicU64::new(0) }
+    }
+
+    pub(super) fn is_remote(&self) -> bool {
+        self.directory.is_none()
+    }
+
+    pub(super) fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Relaxed)
+    }
+
+    fn root(&self, kind: Kind) -> Path {
+        self.prefix.clone().join("saved").join(kind.plural())
+    }
+
+    fn cache(&self) -> MutexGuard<'_, Cache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Other files in the directory are ignored.
+    async fn list(&self, kind: Kind) -> Result<Listing, Error> {
+        let root = self.root(kind);
+        let objects: Vec<ObjectMeta> = in_time(self.store.list(Some(&root)).try_collect())
+            .await
+            .map_err(|error| Error::Read(with_causes(&error)))?;
+        let mut listing = Listing::new();
+        for object in objects {
+            let stem = object.location.filename().and_then(|file| file.strip_suffix(".toml"));
+            if let Some((name, version)) = stem.and_then(|stem| stem.rsplit_once('.'))
+                && let Ok(version) = version.parse()
+            {
+                listing.entry(name.to_owned()).or_default().insert(version, object);
+            }
+        }
+        self.cache().retain(|(of, name), _| *of != kind || listing.contains_key(name));
+        Ok(listing)
+    }
+
+    /// The items that are not deleted: all, or the one with a name.
+    pub(super) async fn current(&self, kind: Kind, only: Option<&str>) -> Result<Vec<Item>, Error> {
+        let listing = self.list(kind).await?.into_iter().filter(|(name, _)| only.is_none_or(|only| only == name));
+        let latest: Vec<_> = listing.filter_map(|(name, mut versions)| Some((name, versions.pop_last()?))).collect();
+        let items = stream::iter(latest).map(|(name, (version, object))| self.read(kind, name, version, object));
+        let items = items.buffered(CONCURRENT_READS).filter_map(std::future::ready).collect();
+        in_time(async { Ok(items.await) }).await.map_err(|error| Error::Read(with_causes(&error)))
+    }
+
+    async fn read(&self, kind: Kind, name: String, version: u64, object: ObjectMeta) -> Option<Item> {
+        let key = (kind, name);
+        if let Some((_, item)) = self.cache().get(&key).filter(|(cached, _)| *cached == object) {
+            return item.clone();
+        }
+        let saved_at = object.last_modified.timestamp_micros();
+        let item = |(origin, text)| Item { name: key.1.clone(), version, saved_at, origin, text };
+        let damaged = |damage| item((Origin::default(), Err(damage)));
+        if object.size > FILE_BYTES_MAX {
+            return Some(damaged(Damage::TooLarge));
+        }
+        let file = match async { self.store.get(&object.location).await?.bytes().await }.await {
+            Ok(file) => file,
+            Err(error) => return Some(damaged(Damage::Unreadable(with_causes(&error)))),
+        };
+        let found = (file != DELETED)
+            .then(|| Origin::split(&file).map_or_else(damaged, |(origin, text)| item((origin, Ok(text)))));
+        self.cache().insert(key, (object, found.clone()));
+        found
+    }
+
+    /// Writes a version, which deletes the item if there is no file. False if that version already exists.
+    pub(super) async fn create(
+        &self,
+        kind: Kind,
+        name: &str,
+        version: u64,
+        file: Option<String>,
+    ) -> Result<bool, Error> {
+        let path = self.root(kind).join(format!("{name}.{version}.toml"));
+        let file = file.unwrap_or_else(|| DELETED.to_owned());
+        if !in_time(self.put_new(path, file)).await.map_err(|error| Error::Write(with_causes(&error)))? {
+            return Ok(false);
+        }
+        self.changes.fetch_add(1, Ordering::Relaxed);
+        if let Err(error) = self.prune(kind).await {
+            tracing::debug!(%error, "old versions of saved {} are kept", kind.plural());
+        }
+        Ok(true)
+    }
+
+    /// Stores an object unless it exists. Returns true if it did.
+    async fn put_new(&self, path: Path, file: String) -> object_store::Result<bool> {
+        use object_store::Error::{AlreadyExists, Generic, Precondition};
+        let Some(root) = &self.directory else {
+            return match self.store.put_opts(&path, file.into(), PutMode::Create.into()).await {
+                Ok(_) => Ok(true),
+                Err(AlreadyExists { .. } | Precondition { .. }) => Ok(false),
+                Err(error) => Err(error),
+            };
+        };
+        let written = files::create(root, path.as_ref(), file.into()).await;
+        written.map_err(|error| Generic { store: "warehouse directory", source: error.into() })
+    }
+
+    /// Deletes old versions, oldest first, so that a failure never makes an earlier one current.
+    async fn prune(&self, kind: Kind) -> Result<(), Error> {
+        let is_long_deleted = |latest: &ObjectMeta| {
+            latest.size == DELETED.len() as u64 && Utc::now() - latest.last_modified > DELETED_KEPT
+        };
+        for versions in self.list(kind).await?.into_values() {
+            let kept = if versions.values().next_back().is_some_and(is_long_deleted) { 0 } else { VERSIONS_KEPT };
+            for object in versions.values().take(versions.len().saturating_sub(kept)) {
+                in_time(self.store.delete(&object.location)).await.map_err(|error| Error::Write(error.to_string()))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn in_time<T>(request: impl Future<Output = object_store::Result<T>>) -> object_store::Result<T> {
+    let late =
+        |_| object_store::Error::Generic { store: "store", source: format!("no response in {TIMEOUT:?}").into() };
+    tokio::time::timeout(TIMEOUT, request).await.map_err(late)?
+}

@@ -1,0 +1,118 @@
+//! Notes in place of a result or beside it: loading, empty, failed, truncated, and how much was read.
+use crate::query::{ResultSet, ViewError};
+use crate::text::visible;
+use maud::{Markup, html};
+use metlog_engine::Scanned;
+use metlog_reports::number::{bytes, counted, grouped};
+
+/// Shown until the part arrives. The style sheet hides it briefly at first, and once anything follows it.
+pub fn loading() -> Markup {
+    html! { p.loading role="status" { "Loading…" } }
+}
+
+/// Nothing was found, and what to do about it.
+pub fn empty(what: &str, advice: &str) -> Markup {
+    html! { div.empty { p { strong { (what) } } @if !advice.is_empty() { p.note { (advice) } } } }
+}
+
+/// True if a part has an [`empty`] note.
+pub(crate) fn is_empty(part: &str) -> bool {
+    part.contains("<div class=\"empty\">")
+}
+
+/// Something failed.
+pub fn error(error: &ViewError) -> Markup {
+    html! {
+        div.fault role="alert" {
+            p { strong { "This could not be loaded. " } (visible(&error.message)) }
+            @if let Some((line, column)) = error.position { p.note { "Line " (line) ", column " (column) } }
+            @if error.is_temporary { p.note { "Choose a shorter time range, or reload the page." } }
+        }
+    }
+}
+
+#[doc(hidden)]
+pub use self::error as fault;
+
+/// The classes that identify a [`partial`] banner.
+const PARTIAL: &str = "banner warn partial";
+
+/// The result is partial.
+pub fn partial(why: Option<&str>) -> Markup {
+    html! { @if let Some(why) = why { p class=(PARTIAL) { "Partial result: " (visible(why)) } } }
+}
+
+/// The warnings that came with the result of PromQL.
+pub(crate) fn notes(rows: &ResultSet) -> Markup {
+    html! { @for note in metlog_promql::notes(&rows.schema) { p.banner.warn { (visible(note)) } } }
+}
+
+/// Builds a part, preceded by any reason that its queries recorded, unless the part shows that itself.
+pub(crate) async fn with_partial_banner(part: impl Future<Output = Markup>) -> Markup {
+    let (part, reason) = crate::partial::collect(part).await;
+    if reason.is_none() || part.0.contains(PARTIAL) {
+        return part;
+    }
+    html! { (partial(reason.as_deref())) (part) }
+}
+
+/// More was found than is shown.
+pub fn truncated(shown: usize, of: Option<u64>) -> Markup {
+    html! {
+        p.banner.warn {
+            "Showing the first " (grouped(shown as u64))
+            @if let Some(of) = of { " of " (grouped(of)) }
+            " rows."
+        }
+    }
+}
+
+/// What a query read and what it skipped.
+pub(crate) fn scanned(scanned: Scanned) -> String {
+    if scanned.objects == 0 {
+        return "read from memory and the journal".to_owned();
+    }
+    let mut text = format!("{} read from {}", bytes(scanned.bytes), counted(scanned.objects, "stored object"));
+    let pruned = [
+        (scanned.objects_cached, "objects cached"),
+        (scanned.objects_pruned, "objects skipped"),
+        (scanned.row_groups_pruned, "row groups skipped"),
+    ];
+    for (count, what) in pruned.into_iter().filter(|(count, _)| *count > 0) {
+        text.push_str(&format!(", {} {what}", grouped(count)));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::partial::note;
+
+    #[test]
+    fn scan_note_names_only_what_was_skipped() {
+        let statistics = Scanned { objects: 3, bytes: 1_536, row_groups_pruned: 1_200, ..Scanned::default() };
+        assert_eq!(scanned(statistics), "1.5 KiB read from 3 stored objects, 1,200 row groups skipped");
+    }
+
+    #[tokio::test]
+    async fn partial_banner_appears_once_in_its_own_part() {
+        let forgetful = |reason: Option<&'static str>| async move {
+            note(reason);
+            html! { p { "rows" } }
+        };
+        let part = with_partial_banner(forgetful(Some("the <store> is away"))).await.into_string();
+        assert!(part.contains("Partial result: the &lt;store&gt; is away") && part.ends_with("<p>rows</p>"), "{part}");
+        assert_eq!(with_partial_banner(forgetful(None)).await.into_string(), "<p>rows</p>");
+        let careful = async {
+            note(Some("away"));
+            html! { (partial(Some("away"))) p { "rows" } }
+        };
+        assert_eq!(with_partial_banner(careful).await.into_string().matches("Partial result").count(), 1);
+        // Parts are built concurrently in one task.
+        let (one, two) =
+            futures::join!(with_partial_banner(forgetful(Some("one"))), with_partial_banner(forgetful(None)));
+        assert!(one.into_string().contains("one") && !two.into_string().contains("one"));
+        note(Some("nobody asks"));
+    }
+}

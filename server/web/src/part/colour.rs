@@ -1,0 +1,75 @@
+//! The colours of series, as classes of the style sheet. They follow from names, so that they do not change with the
+//! order of the series, from one chart to the next.
+use metlog_model::wire::Severity;
+
+/// All but `s4`, which is red, and would look like errors.
+const PALETTE: [&str; 9] = ["s0", "s1", "s2", "s3", "s5", "s6", "s7", "s8", "s9"];
+const SEVERITIES: [&str; 8] = ["v0", "v1", "v2", "v3", "v4", "v5", "v6", "v7"];
+
+/// A name's own colour.
+pub(crate) fn colour(name: &str) -> &'static str {
+    PALETTE[place(name)]
+}
+
+fn place(name: &str) -> usize {
+    let hash = name
+        .bytes()
+        .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+    // The low bits alone are nearly the same for similar names.
+    ((hash ^ (hash >> 32) ^ (hash >> 43)) % PALETTE.len() as u64) as usize
+}
+
+/// The name of a severity's series, such as `3 error`, given its number.
+pub(crate) fn severity_label(number: &str) -> String {
+    Severity::find(number).map_or_else(|| number.to_owned(), |found| format!("{} {}", found.number(), found.name()))
+}
+
+/// The colour of a series that is called after a severity: `error`, `errors` or `3 error`, but not `3`.
+fn of_severity(name: &str) -> Option<&'static str> {
+    let word = name.split_once(' ').filter(|(number, _)| severity_label(number) == name).map_or(name, |(_, word)| word);
+    let severity = Severity::find(word).or_else(|| Severity::find(word.strip_suffix('s')?))?;
+    word.starts_with(char::is_alphabetic).then(|| SEVERITIES[usize::from(severity.number())])
+}
+
+/// The colours of a chart's series. Of two names with the same colour, the later in the alphabet takes the next free
+/// one. `is_fixed` says that the chart always has these series, which then get the palette in its order.
+pub(crate) fn of_series(names: &[&str], is_fixed: bool) -> Vec<&'static str> {
+    let mut colours: Vec<Option<&str>> = names.iter().map(|name| of_severity(name)).collect();
+    let mut order: Vec<usize> = (0..names.len()).collect();
+    if !is_fixed {
+        order.sort_by_key(|at| names[*at]);
+    }
+    let own = |at: usize| if is_fixed { at } else { place(names[at]) };
+    // Every name gets the chance of its own colour before any takes another.
+    for tries in [1, PALETTE.len()] {
+        for at in order.iter().copied() {
+            let mut choices = (0..tries).map(|next| Some(PALETTE[(own(at) + next) % PALETTE.len()]));
+            colours[at] = colours[at].or(choices.find(|choice| !colours.contains(choice)).flatten());
+        }
+    }
+    colours.iter().enumerate().map(|(at, colour)| colour.unwrap_or(PALETTE[own(at) % PALETTE.len()])).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_severity_has_its_colour_in_any_company() {
+        assert_eq!(of_series(&["3 error", "4 warning", "6 info"], false), ["v3", "v4", "v6"]);
+        assert_eq!(of_series(&["6 info"], true), ["v6"]);
+        assert_eq!(of_series(&["requests", "errors", "ERROR", "3", "3 apples"], true), ["s0", "v3", "v3", "s3", "s5"]);
+    }
+
+    #[test]
+    fn colours_differ_and_do_not_depend_on_the_order() {
+        let mut names = ["page", "login", "checkout", "order", "log", "a", "b", "c", "d"];
+        let mut colours = of_series(&names, false);
+        names.reverse();
+        colours.reverse();
+        assert_eq!(of_series(&names, false), colours);
+        colours.sort_unstable();
+        assert_eq!(colours, PALETTE);
+        assert_eq!(of_series(&["order"], false), [colour("order")]);
+    }
+}

@@ -1,0 +1,157 @@
+//! Why a search found nothing: how many rows similar searches find, as links to them.
+use crate::request::RequestContext;
+use crate::text::visible;
+use maud::{Markup, html};
+use metlog_model::table::Table;
+use metlog_read::filter::Filter;
+use metlog_read::filter::typed::{self, Difference};
+use metlog_reports::number::{grouped, iso};
+use metlog_reports::range::{Micros, timestamp};
+use std::time::Duration;
+
+/// Counting stops after this many rows.
+const COUNT_MAX: u64 = 1_000;
+/// What has not been counted by then is left out: the rest of a warehouse can be far larger than the range.
+const TIME_MAX: Duration = Duration::from_secs(10);
+const SECOND: Micros = 1_000_000;
+/// So far around the range is searched first, in case there is no time to search everything.
+const NEAR: Micros = 86_400 * SECOND;
+/// The views in which an ID may be found.
+const WITH_IDS: [(Table, &str); 2] = [(Table::Messages, "/messages"), (Table::Spans, "/traces")];
+
+/// A search that may find nothing.
+pub(crate) struct Searched {
+    request: RequestContext,
+    table: Table,
+    /// The URL parameter that has its filter.
+    name: &'static str,
+    /// The SQL condition of its other criteria, without the time range.
+    others: String,
+}
+
+/// Some rows, and the first and last of their times.
+struct Found {
+    count: u64,
+    times: [Micros; 2],
+}
+
+impl Found {
+    fn words(&self, table: Table) -> String {
+        // A row of metrics is not a metric, but one of its windows.
+        let noun = if table == Table::Metrics { "row" } else { table.name().trim_end_matches('s') };
+        let more = if self.count > COUNT_MAX { "More than " } else { "" };
+        format!("{more}{} {noun}{}", grouped(self.count.min(COUNT_MAX)), if self.count == 1 { "" } else { "s" })
+    }
+}
+
+fn list(items: Vec<Markup>) -> Markup {
+    html! { @if !items.is_empty() { ul.elsewhere { @for item in items { li { (item) } } } } }
+}
+
+/// The views that have the ID in a box that searches no table itself.
+pub(crate) async fn with_pasted_id(request: RequestContext, name: &'static str) -> Markup {
+    let mut items = Vec::new();
+    Searched::new(&request, Table::Metrics, name).in_other_views(&mut items).await;
+    list(items)
+}
+
+impl Searched {
+    pub(crate) fn new(request: &RequestContext, table: Table, name: &'static str) -> Searched {
+        Searched { request: request.clone(), table, name, others: "true".to_owned() }
+    }
+
+    /// The same with an SQL condition besides the filter and the time range.
+    pub(crate) fn and(self, others: String) -> Searched {
+        Searched { others, ..self }
+    }
+
+    /// A list of the similar searches that find something. One that fails is left out.
+    pub(crate) async fn explain(self) -> Markup {
+        let mut items = Vec::new();
+        let is_later_page = ["skip", "offset"].iter().any(|name| self.request.get(name).is_some_and(|it| it != "0"));
+        if !is_later_page {
+            let all = async {
+                self.with_other_filters(&mut items).await;
+                self.in_other_views(&mut items).await;
+                self.outside_the_range(&mut items).await;
+            };
+            // After a timeout, what was found until then is shown.
+            let _ = tokio::time::timeout(TIME_MAX, all).await;
+        }
+        list(items)
+    }
+
+    fn text(&self) -> &str {
+        self.request.get(self.name).unwrap_or_default()
+    }
+
+    /// `None` if no row matches.
+    async fn count(&self, table: Table, filter: &str, condition: &str) -> Option<Found> {
+        let filter = Filter::parse(table, filter).ok()?.to_sql();
+        let sql = format!(
+            "select count(*) as n, min(timestamp) as earliest, max(timestamp) as latest \
+             from (select timestamp from {} where {condition} and ({filter}) limit {})",
+            table.name(),
+            COUNT_MAX + 1
+        );
+        let rows = self.request.query(&sql).await.ok()?;
+        let row = rows.iter().next()?;
+        let cell = |name: &str| row.get(rows.column(name)?);
+        Some(Found { count: cell("n")?.number()? as u64, times: [cell("earliest")?.time()?, cell("latest")?.time()?] })
+    }
+
+    async fn with_other_filters(&self, items: &mut Vec<Markup>) {
+        let (within, mut in_other_case) =
+            (format!("{} and {}", self.request.range.condition("timestamp"), self.others), 0);
+        for other in typed::alternatives(self.table, self.text()) {
+            let Some(found) = self.count(self.table, &other.filter, &within).await else { continue };
+            let how = match other.difference {
+                Difference::Case => {
+                    in_other_case = found.count;
+                    "in another case"
+                }
+                Difference::Typed if found.count == in_other_case => continue,
+                Difference::Typed => "if this is typed into the box",
+                Difference::InText => "with this in the text",
+                Difference::InField => "with this in a field",
+            };
+            let link = self.request.here_with(&[(self.name, &other.filter)]);
+            items.push(
+                html! { a href=(link) { (found.words(self.table)) " " (how) } ": " code { (visible(&other.filter)) } },
+            );
+        }
+    }
+
+    async fn in_other_views(&self, items: &mut Vec<Markup>) {
+        let Some(id) = typed::pasted_id(self.table, self.text()) else { return };
+        for (table, path) in WITH_IDS {
+            if table == self.table {
+                continue;
+            }
+            let filter = typed::write_out(table, &id);
+            if let Some(found) = self.count(table, &filter, &self.request.range.condition("timestamp")).await {
+                let link = self.request.link(path, &[("filter", &filter)]);
+                items.push(html! { a href=(link) { (found.words(table)) " with this ID" } });
+            }
+        }
+    }
+
+    async fn outside_the_range(&self, items: &mut Vec<Markup>) {
+        let (range, others) = (&self.request.range, &self.others);
+        let [from, to] = [range.start.saturating_sub(NEAR), range.end.saturating_add(NEAR)].map(timestamp);
+        let (near, before) = (format!("timestamp >= {from} and timestamp < {to} and {others}"), items.len());
+        // Nothing is within the range, so it need not be excluded.
+        for (condition, how) in [(&near, "within a day of this range"), (others, "outside this range")] {
+            let Some(found) = self.count(self.table, self.text(), condition).await else { continue };
+            let [first, last] = found.times;
+            // Rows that have arrived since are in the range after all.
+            if range.start <= first && last < range.end {
+                return;
+            }
+            let [from, to] = [first - SECOND, last + SECOND].map(|time| iso(time - time.rem_euclid(SECOND)));
+            let link = self.request.here_with(&[("from", &from), ("to", &to)]);
+            items.truncate(before);
+            items.push(html! { a href=(link) { (found.words(self.table)) " " (how) } });
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! The message search box: its input, errors, removable terms and SQL.
+pub(crate) mod empty;
+pub(crate) mod typed;
+
+use crate::part::save;
+use crate::request::RequestContext;
+use crate::text::{visible, visible_lines, visible_plain};
+use maud::{Markup, html};
+use metlog_model::table::Table;
+use metlog_read::filter::{Filter, FilterError, term};
+
+/// The view that applies the same filter to live messages.
+const LIVE: &str = "/live";
+
+/// A search.
+#[derive(Debug, Clone)]
+pub(crate) struct Search {
+    /// The path of the containing view.
+    pub(crate) path: &'static str,
+    /// The search text from the URL.
+    pub(crate) text: String,
+    /// Matches all messages if the text cannot be parsed.
+    pub(crate) filter: Filter,
+    pub(crate) error: Option<FilterError>,
+}
+
+impl Search {
+    pub(crate) fn of(request: &RequestContext, path: &'static str) -> Search {
+        let text = request.get("filter").unwrap_or_default().to_owned();
+        match Filter::parse(Table::Messages, &text) {
+            Ok(filter) => Search { path, text, filter, error: None },
+            Err(error) => Search { path, text, filter: Filter::all(Table::Messages), error: Some(error) },
+        }
+    }
+
+    /// The SQL condition for messages that are in the range and match the search.
+    pub(crate) fn condition(&self, request: &RequestContext) -> String {
+        format!("{} and ({})", request.range.condition("timestamp"), self.filter.to_sql())
+    }
+
+    /// This view's URL with a term added to the filter.
+    pub(crate) fn with(&self, request: &RequestContext, column: &str, operator: &str, value: &str) -> String {
+        let part = Filter::parse(Table::Messages, &term(column, operator, value));
+        let filter = part.map_or_else(|_| self.filter.clone(), |part| self.filter.clone().and(part));
+        self.here(request, &filter.to_string())
+    }
+
+    fn here(&self, request: &RequestContext, filter: &str) -> String {
+        let columns = request.get("columns").unwrap_or_default();
+        let by = request.get("by").unwrap_or_default();
+        request.link(self.path, &[("filter", filter), ("by", by), ("columns", columns)])
+    }
+
+    pub(crate) fn form(&self, request: &RequestContext) -> Markup {
+        html! {
+            form.search method="get" action=(self.path) role="search" {
+                label.sr for="filter" { "Filter" }
+                input #filter name="filter" type="search" value=(self.text) autocomplete="off" spellcheck="false" maxlength="4096"
+                    placeholder="words, an ID, -word, user:u3, severity<=warning"
+                    aria-invalid=[self.error.is_some().then_some("true")] aria-describedby=[self.error.is_some().then_some("filter-error")];
+                @for (key, value) in &request.parameters {
+                    @if matches!(key.as_str(), "from" | "to" | "zone" | "by" | "columns") && !value.is_empty() { input type="hidden" name=(key) value=(value); }
+                }
+                (typed::marker(Table::Messages))
+                button.primary type="submit" { "Search" }
+            }
+            @if let Some(error) = &self.error { (self.wrong(request, error)) }
+            (typed::hint(request, Table::Messages, "filter"))
+            div.chips {
+                @if self.error.is_none() { (self.chips(request)) }
+                details.help {
+                    summary { "Filter syntax" }
+                    (help())
+                }
+            }
+        }
+    }
+
+    /// The text with the invalid word highlighted, and a suggested correction as a link.
+    fn wrong(&self, request: &RequestContext, error: &FilterError) -> Markup {
+        let at = self.text.char_indices().nth(error.position).map_or(self.text.len(), |(at, _)| at);
+        let (before, rest) = self.text.split_at(at);
+        let word = rest.split(char::is_whitespace).next().unwrap_or_default();
+        let meant = error.nearest.as_ref().map(|nearest| {
+            let name = rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len());
+            format!("{before}{nearest}{}", &rest[name..])
+        });
+        html! {
+            div.fault #filter-error role="alert" {
+                p { strong { "Invalid filter. " } (visible(&error.message)) "." }
+                p.mono { (visible(before)) mark.wrong { @if word.is_empty() { "…" } @else { (visible(word)) } } (visible(&rest[word.len()..])) }
+                @if let Some(meant) = meant { p { "Did you mean " a href=(self.here(request, &meant)) { code { (visible(&meant)) } } "?" } }
+            }
+        }
+    }
+
+    /// Links that save the filter as a count over time, or as a list of the newest messages.
+    fn save_links(&self, request: &RequestContext) -> Markup {
+        let condition = format!("timestamp >= :from and timestamp < :to and ({})", self.filter.to_sql());
+        let counts = format!(
+            "select time, sum(n) as messages, sum(sum(n)) over () as total\n\
+             from (select time_bucket(:bucket, timestamp) as time, count(*) as n\n      from messages\n      where {condition}\n      group by 1\n      \
+             -- The total is 0 if nothing matches, so that an alert can fire on silence.\n      \
+             union all select time_bucket(:bucket, :from), 0)\n\
+             group by 1\norder by 1"
+        );
+        let list = format!(
+            "select timestamp, severity, type, logger, payload\nfrom messages\nwhere {condition}\norder by timestamp desc\nlimit 100"
+        );
+        let title = if self.text.is_empty() { "All messages".to_owned() } else { format!("Messages: {}", self.text) };
+        let chart = [
+            ("chart.type", "columns"),
+            ("chart.time", "time"),
+            ("chart.values", "messages"),
+            ("alert.column", "total"),
+        ];
+        html! {
+            (save::link(request, "Save as report", &[&[("title", &*title), ("sql", &*counts)], &chart[..]].concat()))
+            (save::link(request, "Save as list", &[("title", &title), ("sql", &list)]))
+        }
+    }
+
+    fn chips(&self, request: &RequestContext) -> Markup {
+        let parts = self.filter.parts();
+        let without = |at: usize| {
+            let others = parts.iter().enumerate().filter(|(other, _)| *other != at).map(|(_, part)| part.clone());
+            others.reduce(Filter::and).map(|filter| filter.to_string()).unwrap_or_default()
+        };
+        let sql =
+            format!("select *\nfrom messages\nwhere {}\norder by timestamp desc\nlimit 100", self.condition(request));
+        html! {
+            @for (at, part) in parts.iter().enumerate() {
+                span.chip { code { (visible(&part.to_string())) } a href=(self.here(request, &without(at))) title="Remove this condition" { "×" span.sr { " Remove " (visible_plain(&part.to_string())) } } }
+            }
+            @if self.path != LIVE { a.watch href=(request.link(LIVE, &[("filter", &self.text)])) { "Watch live" } }
+            (self.save_links(request))
+            details.sql {
+                summary { "SQL" }
+                pre tabindex="0" { code { (visible_lines(&sql)) } }
+                p { a href=(request.link("/explore", &[("sql", &sql)])) { "Open in Explore" } }
+            }
+        }
+    }
+}
+
+fn help() -> Markup {
+    const TERMS: [(&str, &str); 13] = [
+        ("refused \"not found\"", "words and phrases, in any case, in the payload or the exception"),
+        ("-health pool*", "without a word; a word that starts so"),
+        ("4bf92f3577b34da6", "a trace or request ID, in the text or in any field"),
+        ("user:u3", "a field has this value, the same as user=u3"),
+        ("type=login", "equal; also logger, hostname, pid, env_version, token, fields.<key>"),
+        ("logger=shop*", "starts with"),
+        ("logger!=web", "not equal, or missing"),
+        ("payload~time.?out", "matches a regular expression, in this case only; !~ does not"),
+        ("severity<=warning", "numbers, and severities by name: 0 is the most severe; also < > >="),
+        ("fields.ms>500", "field values compared as numbers"),
+        ("pattern=\"took <*>\"", "the payload, with numbers, IDs and addresses masked"),
+        ("token=login logger=web", "both must match, the same as and"),
+        ("not (type=page or token=health)", "not, or, and parentheses"),
+    ];
+    html! {
+        table.data.terms { tbody { @for (term, meaning) in TERMS { tr { td { code { (term) } } td { (meaning) } } } } }
+        p.note { "The box writes out what you type as a filter, which also works in " code { "metlog tail" } " and the API." }
+    }
+}

@@ -1,0 +1,116 @@
+//! A table of result rows. The header stays visible, and wide tables scroll independently of the page.
+use crate::cell::Cell;
+use crate::part::block;
+use crate::query::ResultSet;
+use crate::text::visible;
+use arrow::datatypes::{DataType, Field};
+use maud::{Markup, html};
+use metlog_engine::trace::TraceId;
+
+/// How a table is drawn.
+pub struct Table<'r> {
+    rows: &'r ResultSet,
+    caption: String,
+    rows_max: usize,
+    link: Option<Box<Link<'r>>>,
+    /// A unit, and the columns that have it.
+    unit: (&'r str, &'r [String]),
+}
+
+/// A cell's link target, given its column name and row.
+type Link<'r> = dyn Fn(&str, &[Cell]) -> Option<String> + Send + Sync + 'r;
+
+/// The default row limit for a table in a page.
+pub const ROWS_MAX: usize = 500;
+
+impl<'r> Table<'r> {
+    /// A table of all columns. The caption is for users who cannot see it.
+    pub fn new(rows: &'r ResultSet, caption: impl Into<String>) -> Table<'r> {
+        Table { rows, caption: caption.into(), rows_max: ROWS_MAX, link: None, unit: ("", &[]) }
+    }
+
+    /// Shows at most `rows_max` rows.
+    pub fn rows_max(mut self, rows_max: usize) -> Table<'r> {
+        self.rows_max = rows_max;
+        self
+    }
+
+    /// Adds a unit, unless it is empty, to the headings of these columns.
+    pub(crate) fn unit(mut self, unit: &'r str, columns: &'r [String]) -> Table<'r> {
+        self.unit = (unit, if unit.is_empty() { &[] } else { columns });
+        self
+    }
+
+    /// Turns cells into links, based on column name and row.
+    pub fn link(mut self, link: impl Fn(&str, &[Cell]) -> Option<String> + Send + Sync + 'r) -> Table<'r> {
+        self.link = Some(Box::new(link));
+        self
+    }
+
+    /// The table, or a notice if it is empty.
+    pub fn show(&self) -> Markup {
+        let fields = self.rows.schema.fields();
+        let count = self.rows.len();
+        if count == 0 {
+            return html! { (block::partial(self.rows.partial.as_deref())) (block::empty("No rows.", "")) };
+        }
+        html! {
+            (block::partial(self.rows.partial.as_deref()))
+            div.scroll tabindex="0" role="region" aria-label=(self.caption) {
+                table.data {
+                    caption.sr { (self.caption) }
+                    thead { tr { @for field in fields {
+                        th scope="col" class=[field.data_type().is_numeric().then_some("n")] title=(kind(field.data_type())) {
+                            (visible(field.name())) @if self.unit.1.contains(field.name()) { " (" (visible(self.unit.0)) ")" }
+                        }
+                    } } }
+                    tbody { @for row in self.rows.iter().take(self.rows_max) { tr {
+                        @for (field, cell) in fields.iter().zip(&row) { (self.cell(field, cell, &row)) }
+                    } } }
+                }
+            }
+            @if count > self.rows_max { (block::truncated(self.rows_max, Some(count as u64))) }
+        }
+    }
+
+    fn cell(&self, field: &Field, cell: &Cell, row: &[Cell]) -> Markup {
+        let link = self.link.as_ref().and_then(|link| link(field.name(), row));
+        let link = link.or_else(|| trace_link(field.name(), cell));
+        let class = match cell {
+            Cell::Number(..) => Some("n"),
+            Cell::Null if field.data_type().is_numeric() => Some("n"),
+            Cell::Time(_) => Some("t"),
+            _ => None,
+        };
+        html! { td class=[class] { @match link { Some(link) => a href=(link) { (cell.show_rounded()) }, None => (cell.show_rounded()) } } }
+    }
+}
+
+/// The URL of the trace that a cell of a column called `trace_id` names.
+pub(crate) fn trace_link(column: &str, cell: &Cell) -> Option<String> {
+    let Cell::Text(text) = cell else { return None };
+    let id = (column == "trace_id").then(|| TraceId::parse(text))??;
+    Some(format!("/traces/{}", id.short()))
+}
+
+/// A type as `schemas/tables.md` names it.
+pub fn kind(kind: &DataType) -> String {
+    match kind {
+        DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View => "string".to_owned(),
+        DataType::Int64 => "bigint".to_owned(),
+        DataType::Int32 => "int".to_owned(),
+        DataType::Float64 => "double".to_owned(),
+        DataType::Boolean => "boolean".to_owned(),
+        DataType::Timestamp(..) => "timestamp".to_owned(),
+        DataType::Binary | DataType::LargeBinary => "binary".to_owned(),
+        DataType::List(item) | DataType::LargeList(item) => format!("array<{}>", self::kind(item.data_type())),
+        DataType::Map(entries, _) => match entries.data_type() {
+            DataType::Struct(fields) => {
+                let parts: Vec<String> = fields.iter().map(|field| self::kind(field.data_type())).collect();
+                format!("map<{}>", parts.join(","))
+            }
+            _ => "map".to_owned(),
+        },
+        other => other.to_string().to_lowercase(),
+    }
+}

@@ -1,0 +1,96 @@
+//! The web UI's own queries: SQL in, columns out, or an error that is shown in place of the rows.
+use crate::cell::Cell;
+use arrow::array::RecordBatch;
+use arrow::datatypes::SchemaRef;
+use axum::http::StatusCode;
+use metlog_engine::{Error, ErrorKind};
+use std::ops::Index;
+
+/// Why a part of a page has nothing to show.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ViewError {
+    /// What happened, for the reader.
+    pub message: String,
+    /// Line and column, if the error is in the user's SQL.
+    pub position: Option<(u64, u64)>,
+    /// True if retrying, or asking for less, may help.
+    pub is_temporary: bool,
+}
+
+impl ViewError {
+    /// The status of a failed download.
+    pub(crate) fn status(&self) -> StatusCode {
+        if self.is_temporary { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::BAD_REQUEST }
+    }
+
+    /// An error that persists until something is changed.
+    pub fn new(message: impl Into<String>) -> ViewError {
+        ViewError { message: message.into(), position: None, is_temporary: false }
+    }
+}
+
+impl From<Error> for ViewError {
+    fn from(error: Error) -> ViewError {
+        let is_temporary = matches!(error.kind, ErrorKind::Timeout | ErrorKind::Storage | ErrorKind::Limit);
+        ViewError { message: error.message, position: error.position, is_temporary }
+    }
+}
+
+/// The rows of a result.
+#[derive(Debug, Clone)]
+pub struct ResultSet {
+    /// Its columns.
+    pub schema: SchemaRef,
+    /// Its rows.
+    pub batches: Vec<RecordBatch>,
+    /// Why the result is partial, if it is.
+    pub partial: Option<String>,
+}
+
+impl ResultSet {
+    /// The number of rows.
+    pub fn len(&self) -> usize {
+        self.batches.iter().map(RecordBatch::num_rows).sum()
+    }
+
+    /// True if there are no rows.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The position of a column.
+    pub fn column(&self, name: &str) -> Option<usize> {
+        self.schema.index_of(name).ok()
+    }
+
+    /// Each row, as cells.
+    pub fn iter(&self) -> impl Iterator<Item = Vec<Cell>> + '_ {
+        self.batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |row| cells(batch, row)))
+    }
+
+    /// Each row, for reading its cells by column name.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = Row<'_>> {
+        self.iter().map(|cells| Row { result: self, cells })
+    }
+}
+
+/// A row of a result: `row["logger"].text()`.
+#[derive(Debug, Clone)]
+pub(crate) struct Row<'r> {
+    result: &'r ResultSet,
+    cells: Vec<Cell>,
+}
+
+impl Index<&str> for Row<'_> {
+    type Output = Cell;
+
+    /// Panics if the query has no such column. Check a name that a user gave with [`ResultSet::column`] first.
+    fn index(&self, name: &str) -> &Cell {
+        let at = self.result.column(name).unwrap_or_else(|| panic!("the query has no column `{name}`"));
+        &self.cells[at]
+    }
+}
+
+fn cells(batch: &RecordBatch, row: usize) -> Vec<Cell> {
+    batch.columns().iter().map(|column| Cell::of(column, row)).collect()
+}

@@ -1,0 +1,236 @@
+//! A request for a view: the state in its URL, and links that preserve that state.
+use crate::query::{ResultSet, ViewError};
+use crate::site::Site;
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use metlog_engine::{Batches, Error, ErrorKind, Permissions, Query, Scanned};
+use metlog_reports::range::{Micros, Range, Zone};
+use metlog_reports::statement::Prepared;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+pub use metlog_read::Session;
+
+/// Defines which characters stay unescaped in a query string.
+const KEPT: AsciiSet =
+    NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'*').remove(b',').remove(b':');
+
+/// A request for a view.
+#[derive(Debug, Clone)]
+pub struct RequestContext {
+    /// The page's data sources.
+    pub site: Site,
+    /// The user's rights, which govern everything shown: queries, live rows, senders, counts.
+    pub rights: Permissions,
+    /// The URL path.
+    pub path: String,
+    /// The decoded URL parameters, in order. Names may repeat.
+    pub parameters: Vec<(String, String)>,
+    /// When it arrived, µs since 1970 UTC.
+    pub now: Micros,
+    /// The time range; the default if the URL's is missing or invalid.
+    pub range: Range,
+    /// Why the URL's range is invalid.
+    pub range_error: Option<String>,
+    /// The zone that times are shown in.
+    pub zone: Zone,
+    /// True if the user logged in through the form, and so can log out.
+    pub has_session: bool,
+}
+
+impl FromRequestParts<Site> for RequestContext {
+    type Rejection = <Permissions as FromRequestParts<Site>>::Rejection;
+
+    async fn from_request_parts(parts: &mut Parts, site: &Site) -> Result<RequestContext, Self::Rejection> {
+        let rights = Permissions::from_request_parts(parts, site).await?;
+        let now = chrono::Utc::now().timestamp_micros();
+        let request =
+            RequestContext::new(site.clone(), rights, parts.uri.path(), parts.uri.query().unwrap_or_default(), now);
+        Ok(RequestContext { has_session: parts.extensions.get::<Session>().is_some(), ..request })
+    }
+}
+
+impl RequestContext {
+    /// A request for a URL at a given time.
+    pub fn new(site: Site, rights: Permissions, path: &str, query: &str, now: Micros) -> RequestContext {
+        let parameters = pairs(query);
+        let find = |name: &str| {
+            let found = parameters.iter().find(|(key, value)| key == name && !value.is_empty());
+            found.map(|(_, value)| value.as_str())
+        };
+        let range = Range::read(find("from").unwrap_or(metlog_reports::range::FROM), find("to").unwrap_or("now"), now);
+        let zone = if find("zone") == Some("local") { Zone::Local } else { Zone::Utc };
+        let range_error = range.as_ref().err().cloned();
+        let range = range.unwrap_or_else(|_| Range::usual(now));
+        RequestContext {
+            site,
+            rights,
+            path: path.to_owned(),
+            parameters,
+            now,
+            range,
+            range_error,
+            zone,
+            has_session: false,
+        }
+    }
+
+    /// A URL parameter, if present and non-empty.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.parameters.iter().find(|(key, value)| key == name && !value.is_empty()).map(|(_, value)| value.as_str())
+    }
+
+    /// All non-empty values of a parameter.
+    pub fn all<'v>(&'v self, name: &'v str) -> impl Iterator<Item = &'v str> {
+        self.parameters
+            .iter()
+            .filter(move |(key, value)| key == name && !value.is_empty())
+            .map(|(_, value)| value.as_str())
+    }
+
+    /// The URL for a path, preserving range and zone, with extra parameters.
+    pub fn link(&self, path: &str, more: &[(&str, &str)]) -> String {
+        let frame = self.parameters.iter().filter(|(key, _)| matches!(key.as_str(), "from" | "to" | "zone"));
+        let kept = frame.filter(|(key, _)| more.iter().all(|(other, _)| other != key));
+        let kept = kept.map(|(key, value)| (key.as_str(), value.as_str()));
+        address(path, kept.chain(more.iter().copied()))
+    }
+
+    /// The same link, but with an explicit range even if this URL has none, since the other view's default may differ.
+    pub fn link_with_range(&self, path: &str, more: &[(&str, &str)]) -> String {
+        let range =
+            [("from", self.range.from.as_str()), ("to", if self.range.to == "now" { "" } else { &self.range.to })];
+        self.link(path, &[&range, more].concat())
+    }
+
+    /// Sets the start of the time range, unless the URL gives one.
+    pub fn begin_at(&mut self, from: &str) {
+        if self.get("from").is_none()
+            && let Ok(range) = Range::read(from, self.get("to").unwrap_or("now"), self.now)
+        {
+            self.range = range;
+            self.range_error = None;
+        }
+    }
+
+    /// This URL with some parameters replaced: all existing values for those names are removed, then the non-empty new
+    /// ones are added.
+    pub fn here_with(&self, changes: &[(&str, &str)]) -> String {
+        let kept = self.parameters.iter().filter(|(key, _)| changes.iter().all(|(changed, _)| changed != key));
+        let kept = kept.map(|(key, value)| (key.as_str(), value.as_str()));
+        address(&self.path, kept.chain(changes.iter().copied()))
+    }
+
+    /// Runs a query as the requesting user. Dropping the future cancels the query.
+    ///
+    /// # Errors
+    /// If the query fails, or this server has no SQL.
+    pub async fn query(&self, sql: &str) -> Result<ResultSet, ViewError> {
+        self.rows(Query::batches(sql, &self.rights)).await
+    }
+
+    /// The same for a query in either language.
+    pub(crate) async fn run(&self, prepared: &Prepared) -> Result<ResultSet, ViewError> {
+        self.rows(prepared.query(Query::batches, &self.rights)?).await
+    }
+
+    async fn rows(&self, query: Query) -> Result<ResultSet, ViewError> {
+        let Some(pool) = &self.site.pool else {
+            return Err(ViewError::new("SQL is not available: this server was started with `metlog listen`"));
+        };
+        let rows = pool.query(query).await?;
+        let Batches { schema, batches, partial } = match crate::partial::can_be_shown() {
+            true => rows.report(|reason| crate::partial::note(Some(reason))),
+            false => rows.complete()?,
+        };
+        Ok(ResultSet { schema, batches, partial })
+    }
+
+    /// Runs a page part's query with few rows, and says how much of the store it read, if the user may know that.
+    pub(crate) async fn query_with_statistics(&self, sql: &str) -> Result<(ResultSet, Option<Scanned>), ViewError> {
+        if let Some(pool) = self.site.pool.as_ref().filter(|_| !self.rights.is_restricted()) {
+            let (told, progress) = tokio::sync::watch::channel(Scanned::default());
+            let read = async {
+                let begun = pool.query_stream(Query::streamed(sql, &self.rights), told).await?;
+                let mut streamed = begun.report(|reason| crate::partial::note(Some(reason)));
+                let mut batches = Vec::new();
+                while let Some(batch) = streamed.next().await? {
+                    batches.push(batch);
+                }
+                Ok::<_, Error>(ResultSet {
+                    schema: streamed.schema.clone(),
+                    batches,
+                    partial: streamed.partial.clone(),
+                })
+            };
+            match read.await {
+                Ok(rows) => {
+                    let scanned = *progress.borrow();
+                    return Ok((rows, Some(scanned)));
+                }
+                // A stream fails at a gap that it finds after it began. A whole result keeps the other rows.
+                Err(error) if error.kind == ErrorKind::Storage => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok((self.query(sql).await?, None))
+    }
+
+    /// The former name of [`RequestContext::query`].
+    #[doc(hidden)]
+    pub async fn ask(&self, sql: &str) -> Result<ResultSet, ViewError> {
+        self.query(sql).await
+    }
+}
+
+/// Builds a URL, omitting parameters without a value.
+pub fn address<'a>(path: &str, parameters: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+    let mut out = path.to_owned();
+    for (key, value) in parameters.filter(|(_, value)| !value.is_empty()) {
+        out.push(if out.contains('?') { '&' } else { '?' });
+        out.extend(utf8_percent_encode(key, &KEPT));
+        out.push('=');
+        out.extend(utf8_percent_encode(value, &KEPT));
+    }
+    out
+}
+
+/// Encodes user-supplied text as a path segment.
+pub fn segment(text: &str) -> String {
+    utf8_percent_encode(text, &KEPT).to_string()
+}
+
+/// Parses the parameters of a query string or form.
+pub fn pairs(query: &str) -> Vec<(String, String)> {
+    form_urlencoded::parse(query.as_bytes()).into_owned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(query: &str) -> RequestContext {
+        let site = Site::new(None, None, None, String::new());
+        RequestContext::new(site, Permissions::everything(), "/messages", query, 1_767_323_045_000_000)
+    }
+
+    #[test]
+    fn links_keep_range_and_zone_and_nothing_else() {
+        let request = request("from=-3h&zone=local&filter=type%3Dlogin+and+x&to=");
+        assert_eq!(request.get("filter"), Some("type=login and x"));
+        assert_eq!(
+            request.link("/explore", &[("sql", "select '1' & 2")]),
+            "/explore?from=-3h&zone=local&sql=select%20%271%27%20%26%202"
+        );
+        assert_eq!(
+            request.here_with(&[("from", "-1h"), ("zone", "")]),
+            "/messages?filter=type%3Dlogin%20and%20x&from=-1h"
+        );
+    }
+
+    #[test]
+    fn a_range_that_cannot_be_read_is_said_and_replaced() {
+        let request = request("from=soon");
+        assert!(request.range_error.is_some_and(|why| why.contains("`soon`")));
+        assert_eq!(request.range.from, "-1h");
+    }
+}

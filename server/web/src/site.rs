@@ -1,0 +1,48 @@
+//! State shared by all views: the row source and information about the running listener.
+use crate::live::Live;
+use crate::watch::Watch;
+use metlog_engine::Pool;
+use metlog_reports::alert::Alerts;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// The page's data sources. Clones share the same state.
+#[derive(Clone)]
+pub struct Site {
+    /// Runs SQL; `None` for `metlog listen`, which has no SQL: then only the state of the listener is shown.
+    pub pool: Option<Arc<Pool>>,
+    /// The listener of this process; `None` for `metlog serve`, which only reads a warehouse.
+    pub live: Option<Arc<dyn Live>>,
+    /// The listener's history over the last hour; empty if there is no listener.
+    pub watch: Arc<Watch>,
+    /// The owner's reports folder, `web.reports`.
+    pub reports: Option<PathBuf>,
+    /// The warehouse location, for display.
+    pub warehouse: String,
+    /// Alerts, if this server evaluates any.
+    pub alerts: Option<Arc<Alerts>>,
+}
+
+impl Site {
+    /// Starts watching the listener, if there is one. Needs a runtime.
+    pub fn new(
+        pool: Option<Arc<Pool>>,
+        live: Option<Arc<dyn Live>>,
+        reports: Option<PathBuf>,
+        warehouse: String,
+    ) -> Site {
+        let watch = live.as_ref().map(Watch::start).unwrap_or_default();
+        Site { pool, live, watch, reports, warehouse, alerts: None }
+    }
+
+    /// True if it sees running listeners: its own, or those of its warehouse.
+    pub(crate) fn sees_listeners(&self) -> bool {
+        self.live.is_some() || self.pool.as_ref().is_some_and(|pool| pool.peers().is_some())
+    }
+}
+
+impl std::fmt::Debug for Site {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Site").field("warehouse", &self.warehouse).finish_non_exhaustive()
+    }
+}

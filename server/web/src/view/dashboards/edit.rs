@@ -1,0 +1,216 @@
+//! The form that arranges a dashboard. Every button posts the form, so it works by keyboard and without scripts.
+use super::file::{Dashboard, PANELS_MAX, Panel};
+use crate::request::RequestContext;
+use crate::text::{visible, visible_plain};
+use crate::view::reports::catalog::ReportCatalog;
+use crate::view::reports::draft::{Draft, Fields, refusal};
+use crate::view::reports::fields::field;
+use axum::extract::Path;
+use axum::response::{IntoResponse, Response};
+use maud::{Markup, html};
+use metlog_reports::saved::{Error, Kind, Library};
+
+/// Starts the name of a field with a parameter's default.
+const DEFAULT: &str = "defaults.";
+
+/// The form for a dashboard, or for a new one. `add` in the URL names a report to append.
+pub(super) async fn open(name: Option<Path<String>>, library: Library, request: RequestContext) -> Response {
+    if !request.rights.can_edit() {
+        return refusal(&request, &Error::NotAnEditor).into_response();
+    }
+    let read = |text: &str| Dashboard::read(text).map(|dashboard| fields_of(&dashboard));
+    let draft = match name {
+        None => Draft::new(Kind::Dashboard, None, Fields(vec![("from".to_owned(), "-24h".to_owned())])),
+        Some(Path(name)) => match Draft::open(&request, &library, (Kind::Dashboard, name), read).await {
+            Ok(draft) => draft,
+            Err(page) => return page.into_response(),
+        },
+    };
+    let mut dashboard = dashboard_of(&draft.fields);
+    dashboard.panels.extend(request.get("add").map(panel));
+    show(&request, &ReportCatalog::all(&request, &library).await, &draft, &dashboard, None)
+}
+
+pub(super) async fn submit(
+    name: Option<Path<String>>,
+    library: Library,
+    request: RequestContext,
+    body: String,
+) -> Response {
+    if !request.rights.can_edit() {
+        return refusal(&request, &Error::NotAnEditor).into_response();
+    }
+    let mut draft = Draft::new(Kind::Dashboard, name.map(|Path(name)| name), Fields::posted(&body));
+    let catalog = ReportCatalog::all(&request, &library).await;
+    let mut dashboard = dashboard_of(&draft.fields);
+    // A report that is chosen counts, even if Add was not pressed.
+    dashboard.panels.extend(draft.fields.text("add").as_deref().map(panel));
+    // Keep only the defaults that differ from the reports' own, so that later changes to those apply.
+    if catalog.error.is_none() {
+        let own = Dashboard { panels: dashboard.panels.clone(), ..Dashboard::default() }.parameters(&catalog);
+        // A report that is invalid for now may have the parameter.
+        let is_any_missing = dashboard.panels.iter().any(|panel| catalog.find(&panel.report).is_none());
+        dashboard.defaults.retain(|name, value| {
+            own.iter().find(|own| own.name == *name).map_or(is_any_missing, |own| own.default != *value)
+        });
+    }
+    let focus = rearrange(&mut dashboard.panels, draft.action());
+    let next = match draft.action() {
+        "delete" => draft.delete(&request, &library).await,
+        "save" => draft.save(&request, &library, dashboard.text()).await,
+        _ => None,
+    };
+    next.map_or_else(|| show(&request, &catalog, &draft, &dashboard, focus.as_deref()), IntoResponse::into_response)
+}
+
+fn panel(report: &str) -> Panel {
+    Panel { report: report.to_owned(), wide: false }
+}
+
+/// Applies a button such as `up 2`, and returns the control that gets the focus.
+fn rearrange(panels: &mut Vec<Panel>, action: &str) -> Option<String> {
+    if action == "add" {
+        return Some("add".to_owned());
+    }
+    let (verb, at) = action.split_once(' ')?;
+    let at = at.parse().ok().filter(|at| *at < panels.len())?;
+    let to = match verb {
+        "up" => usize::saturating_sub(at, 1),
+        "down" => (at + 1).min(panels.len() - 1),
+        "remove" => {
+            panels.remove(at);
+            return Some("add".to_owned());
+        }
+        _ => return None,
+    };
+    panels.swap(at, to);
+    Some(format!("{verb} {to}"))
+}
+
+fn fields_of(dashboard: &Dashboard) -> Fields {
+    let mut fields = Fields::default();
+    fields.set("title", &dashboard.title);
+    fields.set("answers", &dashboard.answers);
+    fields.set("from", dashboard.from.clone().unwrap_or_default());
+    for (name, value) in &dashboard.defaults {
+        fields.set(&format!("{DEFAULT}{name}"), value);
+    }
+    for (at, panel) in dashboard.panels.iter().enumerate() {
+        fields.set(&format!("panels.{at}.report"), &panel.report);
+        fields.set(&format!("panels.{at}.wide"), panel.wide.to_string());
+    }
+    fields
+}
+
+fn dashboard_of(fields: &Fields) -> Dashboard {
+    let panel = |at: usize| {
+        let report = fields.find(&format!("panels.{at}.report"))?.to_owned();
+        Some(Panel { report, wide: fields.get(&format!("panels.{at}.wide")) == "true" })
+    };
+    let defaults =
+        fields.0.iter().filter_map(|(name, value)| Some((name.strip_prefix(DEFAULT)?.to_owned(), value.clone())));
+    Dashboard {
+        title: fields.text("title").unwrap_or_default(),
+        answers: fields.text("answers").unwrap_or_default(),
+        from: fields.text("from"),
+        defaults: defaults.collect(),
+        // One more than the limit, so that exceeding it is reported.
+        panels: (0..=PANELS_MAX).map_while(panel).collect(),
+    }
+}
+
+fn show(
+    request: &RequestContext,
+    catalog: &ReportCatalog,
+    draft: &Draft,
+    dashboard: &Dashboard,
+    focus: Option<&str>,
+) -> Response {
+    let parameters = dashboard.parameters(catalog);
+    // Those of reports that cannot be read now have no field, and must survive the edit.
+    let unknown = dashboard.defaults.iter().filter(|(name, _)| parameters.iter().all(|known| known.name != **name));
+    let body = html! {
+        @for (name, value) in unknown { input type="hidden" name=(format!("{DEFAULT}{name}")) value=(value); }
+        fieldset { legend { "Reports" }
+            @if let Some(error) = &catalog.error { p.banner.bad role="alert" { (visible(&error.to_string())) } }
+            ol.arranged { @for (at, panel) in dashboard.panels.iter().enumerate() { (row(catalog, panel, at, focus)) } }
+            @if dashboard.panels.len() < PANELS_MAX {
+                div.row {
+                    label.grow { "Add a report" select name="add" autofocus[focus == Some("add")] {
+                        option value="" { "Choose…" }
+                        @for report in &catalog.reports { option value=(report.name) { (visible_plain(&report.title)) } }
+                    } }
+                    button type="submit" name="action" value="add" formnovalidate { "Add" }
+                }
+            }
+        }
+        @if !parameters.is_empty() {
+            fieldset { legend { "Default parameters" }
+                div.row { @for parameter in &parameters {
+                    label { (visible(&parameter.title)) (field(parameter, &format!("{DEFAULT}{}", parameter.name), &parameter.default)) }
+                } }
+                p.note { "Reports share the parameters that have the same name." }
+            }
+        }
+    };
+    let mut page = request.page(if draft.base().is_some() { "Edit dashboard" } else { "New dashboard" });
+    page.now(draft.form(request, body, html! {}));
+    draft.respond(page)
+}
+
+fn row(catalog: &ReportCatalog, panel: &Panel, at: usize, focus: Option<&str>) -> Markup {
+    let report = catalog.find(&panel.report);
+    let title = visible_plain(report.map_or(&panel.report, |report| &report.title));
+    html! { li {
+        input type="hidden" name=(format!("panels.{at}.report")) value=(panel.report);
+        span.grow { (title) @if report.is_none() { " " span.badge.warn { "missing" } } }
+        label.check { input type="checkbox" name=(format!("panels.{at}.wide")) value="true" checked[panel.wide]; "Full width" span.sr { ": " (title) } }
+        @for (verb, symbol, words) in [("up", "↑", "Move up"), ("down", "↓", "Move down"), ("remove", "×", "Remove")] {
+            @let action = format!("{verb} {at}");
+            button type="submit" name="action" value=(action) formnovalidate title=(words) aria-label=(format!("{words}: {title}")) autofocus[focus == Some(&action)] { (symbol) }
+        }
+    } }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn buttons_move_and_remove_panels_within_bounds() {
+        for (action, order, focus) in [
+            ("up 1", "bac", Some("up 0")),
+            ("up 0", "abc", Some("up 0")),
+            ("down 1", "acb", Some("down 2")),
+            ("down 2", "abc", Some("down 2")),
+            ("remove 0", "bc", Some("add")),
+            ("remove 3", "abc", None),
+            ("save", "abc", None),
+        ] {
+            let mut panels = ["a", "b", "c"].map(panel).to_vec();
+            assert_eq!(rearrange(&mut panels, action).as_deref(), focus);
+            assert_eq!(panels.iter().map(|panel| &*panel.report).collect::<String>(), order);
+        }
+    }
+
+    #[tokio::test]
+    async fn form_keeps_defaults_of_reports_that_are_not_listed() {
+        let site = crate::site::Site::new(None, None, None, String::new());
+        let request = RequestContext::new(site, metlog_engine::Permissions::everything(), "/dashboards/d/edit", "", 0);
+        let catalog = ReportCatalog::default();
+        let draft = Draft::new(Kind::Dashboard, None, Fields::posted("title=T&defaults.who=all&panels.0.report=x"));
+        let page = show(&request, &catalog, &draft, &dashboard_of(&draft.fields), None).into_body();
+        let page = String::from_utf8(axum::body::to_bytes(page, 1 << 20).await.unwrap().to_vec()).unwrap();
+        assert!(page.contains("name=\"defaults.who\" value=\"all\""), "{page}");
+    }
+
+    #[test]
+    fn dashboard_passes_through_form_and_file_unchanged() {
+        let body = "title=T%22&from=-7d&defaults.service=a%0Ab&panels.0.report=x&panels.1.report=y&panels.1.wide=true";
+        let dashboard = dashboard_of(&Fields::posted(body));
+        assert_eq!(dashboard.panels, [panel("x"), Panel { wide: true, ..panel("y") }]);
+        assert_eq!(dashboard_of(&fields_of(&Dashboard::read(&dashboard.text().unwrap()).unwrap())), dashboard);
+        let crowded = Dashboard { panels: vec![panel("x"); PANELS_MAX + 1], ..dashboard };
+        assert_eq!(dashboard_of(&fields_of(&crowded)).text().unwrap_err(), ["panels: there can be at most 24"]);
+    }
+}

@@ -1,0 +1,111 @@
+//! Exports results as files. The CSV variant opens in a spreadsheet without executing any cell.
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use axum::body::{Body, Bytes};
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use metlog_engine::output::{Format, Writer};
+use metlog_engine::{Query, Streamed};
+use std::io::{self, Write};
+use std::sync::{Arc, Mutex, PoisonError};
+use tokio::sync::watch;
+
+/// The available formats: names as in `metlog query --format`, and titles.
+pub(super) const FORMATS: [(&str, &str); 5] =
+    [("csv", "CSV"), ("json", "JSON"), ("ndjson", "NDJSON"), ("arrow", "Arrow"), ("parquet", "Parquet")];
+
+/// `GET /explore/export?format=csv&sql=…`, or `promql=…`.
+pub(super) async fn download(request: RequestContext) -> Response {
+    let refused = |status: StatusCode, why: String| {
+        (status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], why).into_response()
+    };
+    let format = request.get("format").unwrap_or("csv");
+    let known = FORMATS.iter().find(|(name, _)| *name == format);
+    let Some((name, format)) = known.and_then(|(name, _)| Some((*name, format_of(name)?))) else {
+        return refused(StatusCode::BAD_REQUEST, "format must be csv, json, ndjson, arrow or parquet\n".to_owned());
+    };
+    match file(&request, name, format).await {
+        Ok(response) => response,
+        Err(error) => refused(error.status(), format!("{}\n", error.message)),
+    }
+}
+
+/// Looks up a format by its name in URLs.
+fn format_of(name: &str) -> Option<Format> {
+    if name == "csv" { Some(Format::Spreadsheet) } else { name.parse().ok() }
+}
+
+async fn file(request: &RequestContext, name: &str, format: Format) -> Result<Response, ViewError> {
+    let pool = request.site.pool.as_ref().ok_or_else(|| ViewError::new("SQL is not available"))?;
+    let query = super::statement(request).over(&request.range).query(Query::streamed, &request.rights)?;
+    let streamed = pool.query_stream(query, watch::Sender::default());
+    // A file has no place to say that rows are missing.
+    let streamed = streamed.await?.complete()?;
+    let out = Shared::default();
+    let writer =
+        Writer::new(format, &streamed.schema, out.clone()).map_err(|error| ViewError::new(error.to_string()))?;
+    let state = Some(State { streamed, writer, out, format });
+    let chunks = futures::stream::unfold(state, |state| async {
+        let mut state = state?;
+        match state.next().await {
+            Ok((bytes, false)) => Some((Ok(bytes), Some(state))),
+            Ok((bytes, true)) => Some((Ok(bytes), None)),
+            // Abort the transfer, so that a partial file is not mistaken for a complete one.
+            Err(error) => Some((Err(error), None)),
+        }
+    });
+    let name = format!("attachment; filename=\"metlog.{name}\"");
+    let headers = [
+        (header::CONTENT_TYPE, format.media_type().to_owned()),
+        (header::CONTENT_DISPOSITION, name),
+        (header::CACHE_CONTROL, "no-store".to_owned()),
+        (header::CONTENT_SECURITY_POLICY, crate::headers::API_POLICY.to_owned()),
+    ];
+    Ok((headers, Body::from_stream(chunks)).into_response())
+}
+
+struct State {
+    streamed: Streamed,
+    writer: Writer<Shared>,
+    out: Shared,
+    format: Format,
+}
+
+impl State {
+    /// The file's next chunk, and whether it is the last.
+    async fn next(&mut self) -> io::Result<(Bytes, bool)> {
+        match self.streamed.next().await.map_err(io::Error::other)? {
+            Some(batch) => {
+                self.writer.write(&batch).map_err(io::Error::other)?;
+                Ok((self.out.take(), false))
+            }
+            None => {
+                let empty =
+                    Writer::new(self.format, &self.streamed.schema, Shared::default()).map_err(io::Error::other)?;
+                std::mem::replace(&mut self.writer, empty).finish().map_err(io::Error::other)?;
+                Ok((self.out.take(), true))
+            }
+        }
+    }
+}
+
+/// A writer's most recent output.
+#[derive(Clone, Default)]
+struct Shared(Arc<Mutex<Vec<u8>>>);
+
+impl Shared {
+    fn take(&self) -> Bytes {
+        Bytes::from(std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner)))
+    }
+}
+
+impl Write for Shared {
+    fn write(&mut self, more: &[u8]) -> io::Result<usize> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(more);
+        Ok(more.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,221 @@
+//! A streamed result: scan progress, then the rows, then a summary.
+//!
+//! These are sent as they become known but displayed in a different order: the style sheet puts the summary and chart
+//! above the rows.
+use crate::cell::Cell;
+use crate::part::source::Origin;
+use crate::part::suggest::suggest_for;
+use crate::part::table::{kind, trace_link};
+use crate::part::{block, save};
+use crate::query::{ResultSet, ViewError};
+use crate::request::RequestContext;
+use crate::text::visible;
+use arrow::array::RecordBatch;
+use arrow::datatypes::SchemaRef;
+use axum::body::{Body, Bytes};
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use futures::stream::{BoxStream, StreamExt};
+use maud::{Markup, html};
+use metlog_engine::{Query, Scanned};
+use metlog_reports::number::{bytes, counted, grouped, span};
+use metlog_reports::parameter::Filled;
+use metlog_reports::statement::{Language, Prepared, Statement};
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+use tokio::sync::{mpsc, watch};
+
+/// Maximum rows shown; the rest are counted, and included in exports.
+const SHOWN_MAX: usize = 1_000;
+
+/// Maximum rows charted.
+const DRAWN_MAX: usize = 20_000;
+
+/// How often progress is reported.
+const TELL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Maximum chunks buffered for the reader.
+const PIECES_MAX: usize = 8;
+
+/// The standalone result, for the script.
+pub(super) async fn alone(request: RequestContext) -> Response {
+    let statement = super::statement(&request);
+    let pieces = stream(request, statement).map(|piece| Ok::<_, Infallible>(Bytes::from(piece)));
+    let headers = [(header::CONTENT_TYPE, "text/html; charset=utf-8"), (header::CACHE_CONTROL, "no-store")];
+    (headers, Body::from_stream(pieces)).into_response()
+}
+
+/// Runs a query and streams its output. Dropping the stream cancels the query.
+pub(super) fn stream(request: RequestContext, statement: Statement) -> BoxStream<'static, String> {
+    let (pieces, told) = mpsc::channel(PIECES_MAX);
+    let running = async move { run(&request, &statement, &pieces).await };
+    // The query is polled by the reader of its chunks, and dropped with it.
+    let running = futures::stream::once(running).filter_map(|()| async { None });
+    let told = futures::stream::unfold(told, |mut told| async { told.recv().await.map(|piece| (piece, told)) });
+    futures::stream::select(told, running).boxed()
+}
+
+type Pieces = mpsc::Sender<String>;
+
+async fn run(request: &RequestContext, statement: &Statement, pieces: &Pieces) {
+    let prepared = statement.over(&request.range);
+    let began = Instant::now();
+    if let Err(error) = try_run(request, statement, &prepared, began, pieces).await {
+        say(pieces, failed(&prepared.filled, error, began.elapsed())).await;
+    }
+}
+
+async fn say(pieces: &Pieces, markup: Markup) {
+    say_text(pieces, markup.into_string()).await;
+}
+
+/// The client may be gone, in which case all of this is dropped soon.
+async fn say_text(pieces: &Pieces, text: String) {
+    let _ = pieces.send(text).await;
+}
+
+async fn try_run(
+    request: &RequestContext,
+    statement: &Statement,
+    prepared: &Prepared,
+    began: Instant,
+    pieces: &Pieces,
+) -> Result<(), ViewError> {
+    let Some(pool) = &request.site.pool else {
+        return Err(ViewError::new("SQL is not available: this server was started with `metlog listen`"));
+    };
+    let (told, progress) = watch::channel(Scanned::default());
+    let mut ticks = tokio::time::interval(TELL_INTERVAL);
+    ticks.tick().await;
+    let mut beginning = std::pin::pin!(pool.query_stream(prepared.query(Query::streamed, &request.rights)?, told));
+    let begun = loop {
+        tokio::select! {
+            begun = &mut beginning => break begun?,
+            _ = ticks.tick() => {
+                let scanned = *progress.borrow();
+                say(pieces, running(began, scanned, 0)).await;
+            }
+        }
+    };
+    let mut partial = None;
+    let mut streamed = begun.report(|reason| partial = Some(reason.to_owned()));
+    let mut kept = ResultSet { schema: streamed.schema.clone(), batches: Vec::new(), partial };
+    let mut count = 0;
+    say_text(pieces, head(&streamed.schema)).await;
+    loop {
+        let batch = tokio::select! {
+            next = streamed.next() => match next {
+                Ok(batch) => batch,
+                Err(error) => {
+                    if count < SHOWN_MAX {
+                        say_text(pieces, FOOT.to_owned()).await;
+                    }
+                    return Err(error.into());
+                }
+            },
+            _ = ticks.tick() => {
+                let scanned = *progress.borrow();
+                let so_far = running(began, scanned, count);
+                // Until the last displayed row is sent, progress goes between the rows.
+                let is_open = count < SHOWN_MAX;
+                let row = html! { tr.progress { td colspan=(kept.schema.fields().len().max(1)) { (so_far) } } };
+                say(pieces, if is_open { row } else { so_far }).await;
+                continue;
+            }
+        };
+        let Some(batch) = batch else { break };
+        if count < SHOWN_MAX {
+            say(pieces, body(&batch.slice(0, batch.num_rows().min(SHOWN_MAX - count)))).await;
+            if count + batch.num_rows() >= SHOWN_MAX {
+                say_text(pieces, FOOT.to_owned()).await;
+            }
+        }
+        if count < DRAWN_MAX {
+            kept.batches.push(batch.clone());
+        }
+        count += batch.num_rows();
+    }
+    if count < SHOWN_MAX {
+        say_text(pieces, FOOT.to_owned()).await;
+    }
+    let scanned = *progress.borrow();
+    say(pieces, done(request, statement, &kept, count, began.elapsed(), scanned)).await;
+    Ok(())
+}
+
+fn running(began: Instant, scanned: Scanned, rows: usize) -> Markup {
+    html! {
+        p.progress role="status" {
+            "Running for " (format!("{:.1} s", began.elapsed().as_secs_f64()))
+            @if scanned.objects > 0 { ", " (counted(scanned.rows, "row")) " and " (bytes(scanned.bytes)) " read from " (counted(scanned.objects, "object")) }
+            @if rows > 0 { ", " (counted(rows as u64, "row")) " returned" }
+        }
+    }
+}
+
+fn head(schema: &SchemaRef) -> String {
+    let head = html! {
+        thead { tr { @for field in schema.fields() {
+            th scope="col" class=[field.data_type().is_numeric().then_some("n")] { (visible(field.name())) span.kind { (kind(field.data_type())) } }
+        } } }
+    };
+    format!(
+        "<div class=\"scroll rows\" tabindex=\"0\" role=\"region\" aria-label=\"Rows\"><table class=\"data\">{}<tbody>",
+        head.into_string()
+    )
+}
+
+const FOOT: &str = "</tbody></table></div>";
+
+fn body(batch: &RecordBatch) -> Markup {
+    html! { @for row in 0..batch.num_rows() { tr {
+        @for (field, column) in batch.schema_ref().fields().iter().zip(batch.columns()) {
+            @let cell = Cell::of(column, row);
+            td class=[match cell { _ if column.data_type().is_numeric() => Some("n"), Cell::Time(_) => Some("t"), _ => None }] {
+                @match trace_link(field.name(), &cell) { Some(link) => a href=(link) { (cell.show()) }, None => (cell.show()) }
+            }
+        }
+    } } }
+}
+
+fn done(
+    request: &RequestContext,
+    statement: &Statement,
+    kept: &ResultSet,
+    count: usize,
+    took: Duration,
+    scanned: Scanned,
+) -> Markup {
+    let file = |format: &str| request.link("/explore/export", &[("format", format), statement.pair()]);
+    let is_sql = statement.language == Language::Sql;
+    let fields = [("sql", statement.text.as_str()), ("language", if is_sql { "" } else { statement.language.key() })];
+    html! {
+        div.sum role="status" data-rows=(count) data-ms=(took.as_millis()) {
+            p {
+                strong { (grouped(count as u64)) @if count == 1 { " row" } @else { " rows" } } " in " (span(took.as_secs_f64().max(0.001)))
+                @if is_sql && !request.rights.is_restricted() { span.note { " · " (block::scanned(scanned)) } }
+            }
+            p.files { (save::link(request, "Save as report", &fields)) @for (format, title) in super::export::FORMATS { a href=(file(format)) download { (title) } } }
+        }
+        (block::partial(kept.partial.as_deref()))
+        (block::notes(kept))
+        @if count > SHOWN_MAX { p.banner.warn.cut { "Showing the first " (grouped(SHOWN_MAX as u64)) " of " (grouped(count as u64)) " rows. Downloads include all of them." } }
+        @if count == 0 { (block::empty("The query returned no rows.", "Check the time range and the conditions.")) }
+        @if let Some(chart) = suggest_for(kept, &Origin::new(request, statement)) { div.suggested {
+            @if kept.len() < count { p.note { "The chart shows only the first " (grouped(kept.len() as u64)) " rows." } }
+            (chart)
+        } }
+    }
+}
+
+/// An error, with its position in the original query.
+fn failed(filled: &Filled, error: ViewError, took: Duration) -> Markup {
+    let place = error.position.map(|(line, column)| filled.place(line, column));
+    html! {
+        div.fault role="alert" data-line=[place.map(|(line, _)| line)] data-column=[place.map(|(_, column)| column)] data-ms=(took.as_millis()) {
+            p { strong { "Query failed. " } span.message { (visible(&error.message)) } }
+            @if let Some((line, column)) = place { p.note { "Line " (line) ", column " (column) } }
+            @if error.is_temporary { p.note { "Choose a shorter time range, narrow the query, or run it again." } }
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! The schema browser: tables with their columns, types and descriptions, and functions.
+use crate::part::table::kind;
+use crate::query::{ResultSet, ViewError};
+use crate::request::RequestContext;
+use crate::text::visible;
+use axum::Json;
+use axum::response::{IntoResponse, Response};
+use maud::{Markup, html};
+use metlog_model::table::{PARTITION_COLUMNS, Table};
+use serde_json::json;
+
+/// Lists each function once.
+const FUNCTIONS: &str = "select routine_name as name, min(description) as description, min(syntax_example) as example
+from information_schema.routines group by 1 order by 1";
+
+/// The columns of the table that is not stored.
+const SENDERS: [(&str, &str, &str); 12] = [
+    ("sender", "string", "sender ID; changes each time a client starts"),
+    ("hostname", "string", "host"),
+    ("logger", "string", "logger"),
+    ("pid", "bigint", "process"),
+    ("datagrams", "bigint", "accepted"),
+    ("lost", "bigint", "gaps in its sequence numbers"),
+    ("late", "bigint", "arrived out of order"),
+    ("duplicates", "bigint", "duplicate datagrams, rejected"),
+    ("dropped", "bigint", "dropped by the client before sending"),
+    ("first_seen", "timestamp", "when the first datagram was received"),
+    ("last_seen", "timestamp", "when the last datagram was received"),
+    ("implausible", "bigint", "rejected: implausibly high sequence number"),
+];
+
+struct Listed {
+    name: &'static str,
+    row: &'static str,
+    sample: String,
+    columns: Vec<(String, String, String)>,
+}
+
+fn listed(request: &RequestContext) -> Vec<Listed> {
+    let seen = Table::ALL.into_iter().filter(|table| request.rights.sees_table(*table));
+    let mut all: Vec<Listed> = seen
+        .map(|table| {
+            let definition = table.definition();
+            let own = definition
+                .columns
+                .iter()
+                .map(|column| (column.field.name().clone(), kind(column.field.data_type()), plain(column.meaning)));
+            let of_path = PARTITION_COLUMNS
+                .iter()
+                .map(|(name, of)| ((*name).to_owned(), kind(of), "from the object's path, in UTC".to_owned()));
+            let sample = format!(
+                "select * from {}\nwhere {time} >= :from and {time} < :to\norder by {time} desc\nlimit 20",
+                table.name(),
+                time = definition.time
+            );
+            Listed { name: table.name(), row: definition.row, sample, columns: own.chain(of_path).collect() }
+        })
+        .collect();
+    if request.site.sees_listeners() {
+        let columns = SENDERS.map(|(name, kind, meaning)| (name.to_owned(), kind.to_owned(), meaning.to_owned()));
+        all.push(Listed {
+            name: "senders",
+            row: "One row per sender known to a running listener; not stored.",
+            sample: "select * from senders order by lost desc limit 20".to_owned(),
+            columns: columns.into(),
+        });
+    }
+    all
+}
+
+/// A line of Markdown as plain text.
+fn plain(markdown: &str) -> String {
+    markdown.replace('`', "")
+}
+
+/// The tables panel.
+pub(super) fn tables(request: &RequestContext) -> Markup {
+    html! {
+        section.card.schema #tables {
+            div.card-head { h2 { "Tables" } }
+            @for table in listed(request) {
+                details {
+                    summary { code { (table.name) } }
+                    p.note { (plain(table.row)) " " a href=(request.link("/explore", &[("sql", &table.sample)])) { "Sample" } }
+                    dl { @for (name, kind, meaning) in &table.columns {
+                        dt { button type="button" data-insert=(name) title=(format!("Insert {name}")) { (name) } " " span.note { (kind) } }
+                        dd { (meaning) }
+                    } }
+                }
+            }
+        }
+    }
+}
+
+/// The functions panel.
+pub(super) async fn functions(request: &RequestContext) -> Result<Markup, ViewError> {
+    let rows = request.query(FUNCTIONS).await?;
+    Ok(html! {
+        p { input.find type="search" placeholder="Find a function" aria-label="Find a function"; }
+        dl.functions { @for row in rows.rows() {
+            @let [name, description, example] = ["name", "description", "example"].map(|column| row[column].text());
+            div {
+                dt { button type="button" data-insert=(format!("{name}(")) title=(example) { (visible(&name)) } }
+                dd { (visible(&description)) }
+            }
+        } }
+    })
+}
+
+/// The functions panel for PromQL. The editor also completes from it.
+pub(super) fn promql_functions() -> Markup {
+    html! {
+        section.card {
+            div.card-head { h2 { "Functions" } }
+            p { input.find type="search" placeholder="Find a function" aria-label="Find a function"; }
+            dl.functions { @for (names, meaning) in metlog_promql::FUNCTIONS {
+                div {
+                    @for name in names.split(' ') { dt { button type="button" data-insert=(format!("{name}(")) { (name) } } }
+                    dd { (meaning) }
+                }
+            } }
+        }
+    }
+}
+
+/// The tables and SQL's functions, for completion in the editor.
+pub(super) async fn as_json(request: RequestContext) -> Response {
+    let tables: Vec<_> = listed(&request)
+        .into_iter()
+        .map(|table| {
+            let columns: Vec<_> = table
+                .columns
+                .iter()
+                .map(|(name, kind, meaning)| json!({"name": name, "type": kind, "meaning": meaning}))
+                .collect();
+            json!({"name": table.name, "columns": columns})
+        })
+        .collect();
+    let functions = request.query(FUNCTIONS).await.map(|rows| names(&rows)).unwrap_or_default();
+    Json(json!({"tables": tables, "functions": functions})).into_response()
+}
+
+fn names(rows: &ResultSet) -> Vec<String> {
+    let is_name = |name: &String| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    rows.rows().map(|row| row["name"].text()).filter(is_name).collect()
+}

@@ -1,0 +1,184 @@
+//! The heat map: each cell shows a number, or the reason it has none.
+use super::matrix::{Cell, Grade, Matrix, Measure, Measured};
+use super::pattern::patterns;
+use super::{PAIR, PATH};
+use crate::part::block;
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::text::visible;
+use maud::{Markup, html};
+use metlog_model::sql;
+use metlog_reports::number::short;
+
+/// Maximum groups per map, so that adjacent cells stay readable.
+const GROUPS_MAX: usize = 64;
+
+/// Levels that a map can have.
+const LEVELS: [(&str, &str, &str); 3] = [
+    ("zone", "zones", "case when :side_zone = '' then '(no zone)' else :side_zone end"),
+    ("rack", "racks", "case when :side_rack = '' then :side else :side_zone || '/' || :side_rack end"),
+    ("node", "nodes", ":side"),
+];
+
+fn level(request: &RequestContext) -> (&'static str, &'static str, &'static str) {
+    let asked = request.get("by").unwrap_or("rack");
+    LEVELS.into_iter().find(|(name, ..)| *name == asked).unwrap_or(LEVELS[1])
+}
+
+/// The cell that was drilled into: the SQL of its level, and its two groups.
+fn selection(request: &RequestContext) -> Option<(&'static str, &str, &str)> {
+    let (.., group) = LEVELS.into_iter().find(|(name, ..)| Some(*name) == request.get("within"))?;
+    Some((group, request.get("source")?, request.get("target")?))
+}
+
+/// The form for choosing the measure and grouping.
+pub(super) fn form(request: &RequestContext) -> Markup {
+    let (by, ..) = level(request);
+    let (shown, ..) = Measure::of(request.get("show").unwrap_or_default()).named();
+    let kind = request.get("kind").unwrap_or_default();
+    html! {
+        form.inline method="get" action=(PATH) {
+            @for name in ["from", "to", "zone", "within", "source", "target"] { @if let Some(value) = request.get(name) { input type="hidden" name=(name) value=(value); } }
+            label { "By " select name="by" { @for (name, ..) in LEVELS { option value=(name) selected[name == by] { (name) } } } }
+            label { "Show " select name="show" { @for (_, key, title, _) in Measure::ALL { option value=(key) selected[key == shown] { (title) } } } }
+            label { "Probes " select name="kind" {
+                @for (key, title) in [("", "all"), ("udp", "UDP"), ("tcp", "TCP"), ("http", "HTTP"), ("grpc", "gRPC"), ("icmp", "ICMP")] {
+                    option value=(key) selected[key == kind] { (title) }
+                }
+            } }
+            button { "Draw" }
+        }
+        @if let Some((_, source, target)) = selection(request) {
+            p.note {
+                "Only " (visible(source)) @if source != target { " and " (visible(target)) } ". "
+                a href=(request.link(PATH, &[("by", by), ("show", shown), ("kind", kind)])) { "Show the whole mesh" }
+            }
+        }
+    }
+}
+
+/// The map, its patterns and its legend.
+pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> {
+    let (by, plural, group) = level(request);
+    let measure = Measure::of(request.get("show").unwrap_or_default());
+    let (_, title, unit) = measure.named();
+    let rows = request.query(&sql(request, group, measure)).await?;
+    if rows.is_empty() {
+        return Ok(block::empty(
+            "No node has measured anything in this time range.",
+            "Start `metlog mesh` on each node, or `metlog up` with a [mesh] section.",
+        ));
+    }
+    let measured: Vec<Measured> = rows
+        .rows()
+        .map(|row| Measured {
+            source: row["source"].text(),
+            target: row["target"].text(),
+            value: row["value"].number(),
+            last: row["last"].time().unwrap_or_default(),
+            interval: (row["interval"].number().unwrap_or_default() * 1e6) as i64,
+        })
+        .collect();
+    let matrix = Matrix::of(&measured, request.range.end);
+    let caption = format!("{title} between {plural} ({unit})");
+    Ok(html! {
+        (block::partial(rows.partial.as_deref()))
+        @for pattern in patterns(&matrix, measure, by) { p.banner { (visible(&pattern)) } }
+        @if matrix.names.len() > GROUPS_MAX { p.banner.warn { "Showing " (GROUPS_MAX) " of " (matrix.names.len()) " " (plural) ". Group by a coarser level, then select a cell." } }
+        (table(request, &matrix, measure, by, &caption))
+        (legend(measure))
+    })
+}
+
+fn table(request: &RequestContext, matrix: &Matrix, measure: Measure, by: &str, caption: &str) -> Markup {
+    let names = &matrix.names[..matrix.names.len().min(GROUPS_MAX)];
+    html! {
+        div.scroll tabindex="0" role="region" aria-label=(caption) {
+            table.heat.mesh {
+                caption.sr { (caption) }
+                thead { tr { th scope="col" { "source \\ destination" } @for name in names { th scope="col" { (visible(name)) } } } }
+                tbody { @for (source, row) in names.iter().zip(&matrix.cells) { tr {
+                    th scope="row" { (visible(source)) }
+                    @for (target, cell) in names.iter().zip(row) { (drawn(request, (source, target), *cell, measure, by)) }
+                } } }
+            }
+        }
+    }
+}
+
+fn drawn(
+    request: &RequestContext,
+    (source, target): (&String, &String),
+    cell: Cell,
+    measure: Measure,
+    by: &str,
+) -> Markup {
+    let (_, title, unit) = measure.named();
+    let link = match by {
+        "node" => request.link(PAIR, &[("source", source), ("target", target)]),
+        _ => {
+            let (finer, kind) = (if by == "zone" { "rack" } else { "node" }, request.get("kind").unwrap_or_default());
+            let drawing = [("by", finer), ("show", measure.named().0), ("kind", kind)];
+            request.link(PATH, &[drawing, [("within", by), ("source", source), ("target", target)]].concat())
+        }
+    };
+    let (class, words) = match cell {
+        Cell::Value(value) => {
+            let class = match measure.grade(value) {
+                Grade::Good => "n good",
+                Grade::Warn => "n warn",
+                Grade::Bad => "n bad",
+            };
+            let tip = format!("{title} from {source} to {target}: {} {unit}", metlog_reports::number::rounded(value));
+            return html! { td class=(class) title=(tip) { a href=(link) { (short(value)) } } };
+        }
+        Cell::NoData => ("nodata", "no data"),
+        Cell::NotProbed => ("unprobed", "not probed"),
+        Cell::Leaving => ("leaving", "leaving the mesh: no longer probed"),
+    };
+    let tip = format!("from {source} to {target}: {words}");
+    html! { td class=(class) title=(tip) { span.sr { (words) } } }
+}
+
+fn legend(measure: Measure) -> Markup {
+    let ((_, _, unit), (warn, bad)) = (measure.named(), measure.thresholds());
+    html! {
+        ul.legend.mesh {
+            li { span.key.good {} "below " (warn) " " (unit) }
+            li { span.key.warn {} "at least " (warn) " " (unit) }
+            li { span.key.bad {} "at least " (bad) " " (unit) }
+            li { span.key.nodata {} "no data: the source is not reporting" }
+            li { span.key.unprobed {} "not in the probe plan" }
+            li { span.key.leaving {} "leaving the mesh: no longer probed" }
+        }
+    }
+}
+
+/// Loss is directional: loss from one node to another is known from both nodes' probes, forward and reverse. Only a
+/// node's own measurements show that it is reporting.
+fn sql(request: &RequestContext, group: &str, measure: Measure) -> String {
+    let of = |side: &str| group.replace(":side", side);
+    let kind = request.get("kind").map_or_else(String::new, |kind| format!(" and kind = {}", sql::string(kind)));
+    let selected = selection(request).map_or_else(String::new, |(group, source, target)| {
+        let groups = format!("({}, {})", sql::string(source), sql::string(target));
+        ["source", "target"].map(|side| format!(" and {} in {groups}", group.replace(":side", side))).concat()
+    });
+    let condition = format!("{}{kind}{selected}", request.range.condition("timestamp"));
+    let (value, from) = match measure {
+        Measure::Median => ("sketch_quantile(sketch_merge(sketch), 0.5) / 1000", "pings"),
+        Measure::P99 => ("sketch_quantile(sketch_merge(sketch), 0.99) / 1000", "pings"),
+        Measure::Loss => ("100.0 * sum(lost) / nullif(sum(sent), 0)", "there union all select * from back"),
+    };
+    let from = if from == "pings" { from.to_owned() } else { format!("(select * from {from})") };
+    let condition_outside = if measure == Measure::Loss { "true" } else { condition.as_str() };
+    format!(
+        "with there as (select source, target, source_zone, target_zone, source_rack, target_rack, timestamp, interval_seconds, sent, \
+           lost_forward + lost_unknown + refused as lost from pings where {condition}), \
+         back as (select target as source, source as target, target_zone, source_zone, target_rack, source_rack, cast(null as timestamp), \
+           interval_seconds, sent - lost_forward - lost_unknown - refused, lost_reverse from pings where {condition}) \
+         select {} as source, {} as target, {value} as value, max(timestamp) as last, max(interval_seconds) as interval \
+         from {from} where {condition_outside} group by 1, 2 order by 1, 2",
+        of("source"),
+        of("target"),
+    )
+}

@@ -1,0 +1,238 @@
+//! A message as the web UI reads it from a result, and how its columns are shown.
+use crate::cell::{Cell, time};
+use crate::query::{ResultSet, ViewError};
+use crate::text::{block, cell, has_lines, headline, key_lines, visible, without_colours};
+use arrow::array::{AsArray, RecordBatch};
+use maud::{Markup, html};
+use metlog_engine::trace::SpanId;
+use metlog_model::wire::Severity;
+use metlog_read::filter::Filter;
+use sha2::{Digest, Sha256};
+
+/// The select list for message queries.
+pub(super) const SELECTED: &str =
+    "timestamp, received_at, type, logger, severity, hostname, pid, tokens, payload, fields, env_version";
+
+/// Digits in a message id.
+const ID_DIGITS: usize = 16;
+/// Characters of context around a match in a long payload.
+const AROUND_CHARACTERS: usize = 80;
+/// Maximum payload characters shown in a row.
+const PAYLOAD_CHARACTERS_MAX: usize = 240;
+
+/// The fields in which loggers put the IDs of the current trace and span.
+pub(super) const TRACE_KEYS: [&str; 5] = ["trace_id", "traceId", "traceid", "trace.id", "otel.trace_id"];
+pub(super) const SPAN_KEYS: [&str; 5] = ["span_id", "spanId", "spanid", "span.id", "otel.span_id"];
+
+/// The fields of an exception in OpenTelemetry, pino and the Elastic Common Schema.
+const EXCEPTION_TYPES: [&str; 3] = ["exception.type", "err.type", "error.type"];
+const EXCEPTION_MESSAGES: [&str; 3] = ["exception.message", "err.message", "error.message"];
+
+/// A message.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Message {
+    pub(super) timestamp: i64,
+    /// The scalar columns, by name.
+    pub(super) columns: Vec<(&'static str, Cell)>,
+    pub(super) tokens: Vec<String>,
+    pub(super) fields: Vec<(String, String)>,
+}
+
+/// The scalar columns, except the time.
+const PLAIN: [&str; 8] = ["type", "logger", "severity", "hostname", "pid", "payload", "received_at", "env_version"];
+
+/// All rows.
+pub(super) fn of(rows: &ResultSet) -> Result<Vec<Message>, ViewError> {
+    let each = rows.batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |row| read(batch, row)));
+    each.collect::<Option<_>>().ok_or_else(|| ViewError::new("the result does not have the columns of `messages`"))
+}
+
+fn read(batch: &RecordBatch, row: usize) -> Option<Message> {
+    let column = |name| batch.column_by_name(name).map(|column| Cell::of(column, row));
+    let tokens = batch.column_by_name("tokens")?.as_list_opt::<i32>()?.value(row);
+    let fields = batch.column_by_name("fields")?.as_map_opt()?.value(row);
+    let (keys, values) = (fields.column(0).as_string_opt::<i32>()?, fields.column(1).as_string_opt::<i32>()?);
+    let text = |value: Option<&str>| value.unwrap_or_default().to_owned();
+    Some(Message {
+        timestamp: column("timestamp")?.time()?,
+        columns: PLAIN.into_iter().filter_map(|name| Some((name, column(name)?))).collect(),
+        tokens: tokens.as_string_opt::<i32>()?.iter().map(text).collect(),
+        fields: keys.iter().zip(values.iter()).map(|(key, value)| (text(key), text(value))).collect(),
+    })
+}
+
+impl Message {
+    /// The text of a scalar column.
+    pub(super) fn text(&self, name: &str) -> String {
+        self.columns.iter().find(|(other, _)| *other == name).map(|(_, cell)| cell.text()).unwrap_or_default()
+    }
+
+    pub(super) fn field(&self, key: &str) -> Option<&str> {
+        self.fields.iter().find(|(other, _)| other == key).map(|(_, value)| value.as_str())
+    }
+
+    /// The first of these fields that it has, and its value.
+    pub(super) fn first_of(&self, keys: &[&'static str]) -> Option<(&'static str, &str)> {
+        keys.iter().find_map(|key| Some((*key, self.field(key)?)))
+    }
+
+    /// The value of a scalar column in SQL.
+    pub(super) fn literal(&self, name: &str) -> String {
+        if name == "pid" { self.text(name) } else { metlog_model::sql::string(&self.text(name)) }
+    }
+
+    /// An id that distinguishes it from other messages with the same time. Identical messages share an id.
+    pub(super) fn id(&self) -> String {
+        let mut hash = Sha256::new();
+        let mut add = |text: &str| {
+            hash.update(text.len().to_le_bytes());
+            hash.update(text);
+        };
+        self.columns.iter().for_each(|(_, cell)| add(&cell.text()));
+        self.tokens.iter().for_each(|token| add(token));
+        self.fields.iter().for_each(|(key, value)| [key, value].into_iter().for_each(|text| add(text)));
+        let digits = hex::encode(hash.finalize());
+        digits[..ID_DIGITS].to_owned()
+    }
+
+    /// The trace it belongs to, if it names one.
+    pub(super) fn trace(&self) -> Option<&str> {
+        let (_, id) = self.first_of(&TRACE_KEYS)?;
+        // Only a valid id may become part of a URL.
+        (matches!(id.len(), 16 | 32) && id.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(id)
+    }
+
+    /// The span in which it was sent, if it names one.
+    pub(super) fn span(&self) -> Option<SpanId> {
+        SpanId::parse(self.first_of(&SPAN_KEYS)?.1)
+    }
+
+    /// The exception in its fields, as one line.
+    fn exception(&self) -> Markup {
+        let parts = [EXCEPTION_TYPES, EXCEPTION_MESSAGES].map(|keys| self.first_of(&keys).map(|(_, value)| value));
+        let words = parts.into_iter().flatten().collect::<Vec<_>>().join(": ");
+        html! { @if !words.is_empty() { span.thrown { (headline(&words)) } } }
+    }
+
+    /// Its fields of several lines, such as stack traces, which do not fit into a table.
+    pub(super) fn long_fields(&self) -> Markup {
+        html! { @for (key, value) in self.fields.iter().filter(|(_, value)| has_lines(value)) {
+            h3 { (visible(key)) }
+            (block(value))
+        } }
+    }
+
+    /// A table cell, with search matches highlighted.
+    pub(super) fn show(&self, column: &str, filter: &Filter) -> Markup {
+        match column {
+            "timestamp" => time(self.timestamp),
+            "severity" => severity(&self.text(column)),
+            "payload" => html! { (payload(&self.text(column), filter)) (self.exception()) },
+            "tokens" => html! { @for token in &self.tokens { span.token { (visible(token)) } " " } },
+            "fields" => {
+                html! { @for (key, value) in &self.fields { span.pair { (visible(key)) "=" b { (headline(value)) } } " " } }
+            }
+            _ => match column.strip_prefix("fields.") {
+                Some(key) => match self.field(key) {
+                    Some(value) => cell(value),
+                    None => html! { span.null { "–" } },
+                },
+                None => match self.columns.iter().find(|(name, _)| *name == column) {
+                    Some((_, cell)) => cell.show(),
+                    None => html! {},
+                },
+            },
+        }
+    }
+}
+
+/// Shows a severity by name, so that users need not know the numbers.
+pub(super) fn severity(number: &str) -> Markup {
+    match Severity::find(number) {
+        Some(found) => html! { span class=(format!("severity v{}", found.number())) title=(number) { (found.name()) } },
+        None => visible(number),
+    }
+}
+
+/// A payload in a list. Of several lines, it shows those that say most, and the first that matches the filter.
+fn payload(text: &str, filter: &Filter) -> Markup {
+    let text = &*without_colours(text);
+    if !has_lines(text) {
+        return found(text.trim_end_matches(['\r', '\n']), filter);
+    }
+    let mut lines = key_lines(text);
+    let matches = |line: &&str| !filter.found_in("payload", line).is_empty();
+    if !lines.iter().any(matches)
+        && let Some(line) = text.lines().find(matches)
+    {
+        lines.insert(1, line);
+    }
+    html! {
+        @for (at, line) in lines.into_iter().enumerate() { @if at > 0 { br; } (found(line, filter)) }
+        " " span.note { "(" (text.trim().lines().count()) " lines)" }
+    }
+}
+
+/// Text with the filter's matches highlighted. Long text is cut to its start, or to the context of the first match.
+pub(super) fn found(text: &str, filter: &Filter) -> Markup {
+    let places = filter.found_in("payload", text);
+    let first = places.first().map_or(0, |place| place.start);
+    let before = text[..first].char_indices().rev().nth(AROUND_CHARACTERS - 1).map_or(0, |(at, _)| at);
+    let is_far = text[..first].chars().nth(PAYLOAD_CHARACTERS_MAX - AROUND_CHARACTERS).is_some();
+    let start = if is_far { before } else { 0 };
+    let end = text[start..].char_indices().nth(PAYLOAD_CHARACTERS_MAX).map_or(text.len(), |(at, _)| start + at);
+    let mut at = start;
+    html! {
+        @if start > 0 { span.note { "… " } }
+        @for place in places.iter().filter(|place| place.start >= start && place.end <= end) {
+            (visible(&text[at..place.start]))
+            mark { (visible(&text[place.clone()])) }
+            ({ at = place.end; "" })
+        }
+        (visible(&text[at..end]))
+        @if end < text.len() { span.note { " …" } }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metlog_model::table::Table;
+
+    fn marked(text: &str, filter: &str) -> String {
+        found(text, &Filter::parse(Table::Messages, filter).unwrap()).into_string()
+    }
+
+    #[test]
+    fn what_was_searched_for_is_marked_and_stays_text() {
+        assert_eq!(marked("a <b> b", "b"), "a &lt;<mark>b</mark>&gt; <mark>b</mark>");
+        assert_eq!(marked("x\u{202e}y", "payload~y"), "x<span class=\"steers\">U+202E</span><mark>y</mark>");
+        assert_eq!(marked("plain", ""), "plain");
+    }
+
+    #[test]
+    fn long_texts_show_the_place_that_was_found() {
+        let long = format!("{}needle{}", "ä".repeat(5_000), "ö".repeat(5_000));
+        let shown = marked(&long, "needle");
+        assert!(shown.contains("<mark>needle</mark>") && shown.len() < 1_000, "{shown}");
+        assert!(
+            shown.starts_with("<span class=\"note\">… </span>ä") && shown.ends_with("ö<span class=\"note\"> …</span>")
+        );
+        assert!(marked(&long, "").ends_with("ä<span class=\"note\"> …</span>"));
+    }
+
+    #[test]
+    fn identities_differ_and_traces_are_hexadecimal() {
+        let message = |field: &str| Message {
+            timestamp: 0,
+            columns: vec![("type", Cell::Text("a".into()))],
+            tokens: vec![],
+            fields: vec![("trace_id".into(), field.into())],
+        };
+        let id = "0af7651916cd43dd8448eb211c80319c";
+        assert_eq!(message(id).trace(), Some(id));
+        assert_eq!(message("../../x").trace(), None);
+        assert_ne!(message("a").id(), message("b").id());
+        assert_eq!(message("a").id().len(), ID_DIGITS);
+    }
+}

@@ -1,0 +1,58 @@
+//! Messages: search, a drag-to-select histogram, fields with their most frequent values, and rows with their context.
+//!
+//! `histogram`, `fields`, and `rows` or `patterns` are parts with their own queries, `row` is one message with its
+//! neighbours, and `message` is the message type they share.
+mod context;
+mod fields;
+mod histogram;
+mod message;
+pub(super) mod of_trace;
+mod patterns;
+mod row;
+mod rows;
+mod selection;
+
+use crate::part::search::Search;
+use crate::part::search::empty::Searched;
+use crate::request::RequestContext;
+use crate::view::page::Page;
+use crate::view::route::Route;
+use metlog_model::table::Table;
+
+const PATH: &str = "/messages";
+const PATTERNS: &str = "/messages/patterns";
+const ROW: &str = "/messages/row";
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get(PATH, show),
+        Route::get(PATTERNS, show),
+        Route::get(ROW, row::show),
+        Route::get("/messages/row/fields", row::alone),
+    ]
+}
+
+async fn show(request: RequestContext) -> Page {
+    if let Some(condition) = request.get("where") {
+        return selection::show(&request, condition);
+    }
+    let mut page = request.page("Messages");
+    page.script("messages.js");
+    let is_grouped = request.path == PATTERNS;
+    let search = Search::of(&request, if is_grouped { PATTERNS } else { PATH });
+    page.now(search.form(&request));
+    if search.error.is_some() {
+        return page;
+    }
+    // In send order: the rows do not wait for the histogram, which the style sheet puts above them.
+    page.begin("messages");
+    match is_grouped {
+        true => patterns::part(&mut page, &request, &search),
+        false => rows::part(&mut page, &request, &search),
+    }
+    page.if_empty(Searched::new(&request, Table::Messages, "filter").explain());
+    histogram::part(&mut page, &request, &search);
+    fields::part(&mut page, &request, &search);
+    page.end();
+    page
+}

@@ -1,0 +1,100 @@
+//! The messages that name a trace, ready for its waterfall.
+use super::message::{self, Message, SELECTED, TRACE_KEYS};
+use super::{PATH, ROW};
+use crate::part::measure::{link, pinned};
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::text;
+use maud::{Markup, html};
+use metlog_engine::trace::{SpanId, Trace};
+use metlog_model::table::Table;
+use metlog_read::filter::{Filter, term};
+use metlog_reports::range::Range;
+use std::collections::BTreeSet;
+
+/// Maximum messages read; the most severe come first.
+const MESSAGES_MAX: usize = 1_000;
+/// How long before and after its trace a message may be, in µs: clocks differ, and work outlives its span.
+const MARGIN: i64 = 300 * 1_000_000;
+
+/// A message in a waterfall.
+pub(in crate::view) struct Line {
+    /// ns since 1970.
+    pub(in crate::view) at: u64,
+    pub(in crate::view) severity: u8,
+    pub(in crate::view) span: Option<SpanId>,
+    pub(in crate::view) summary: Markup,
+    pub(in crate::view) details: Markup,
+}
+
+/// A trace's messages.
+pub(in crate::view) struct Logs {
+    pub(in crate::view) lines: Vec<Line>,
+    /// True if there may be more.
+    pub(in crate::view) is_cut: bool,
+    range: Range,
+    /// The filters that select them, and those of a span once its ID is appended, by the keys that their senders use.
+    of_trace: BTreeSet<String>,
+    span_keys: BTreeSet<&'static str>,
+}
+
+impl Logs {
+    /// Without any messages.
+    pub(in crate::view) fn none(trace: &Trace) -> Logs {
+        let seconds = |nanos: u64| (nanos / 1_000_000_000).cast_signed() * 1_000_000;
+        Logs {
+            lines: Vec::new(),
+            is_cut: false,
+            range: pinned(seconds(trace.start()) - MARGIN, seconds(trace.end()) + MARGIN),
+            of_trace: BTreeSet::from([term("fields.trace_id", "=", &trace.id.to_string())]),
+            span_keys: BTreeSet::from(["span_id"]),
+        }
+    }
+
+    pub(in crate::view) async fn read(request: &RequestContext, trace: &Trace) -> Result<Logs, ViewError> {
+        let mut logs = Logs::none(trace);
+        let ids = format!("('{}', '{}')", trace.id, trace.id.short());
+        let sql = format!(
+            "select {SELECTED} from messages where {} and ({}) order by severity, timestamp, received_at limit {MESSAGES_MAX}",
+            logs.range.condition("timestamp"),
+            TRACE_KEYS.map(|key| format!("fields['{key}'] in {ids}")).join(" or ")
+        );
+        let mut messages = message::of(&request.query(&sql).await?)?;
+        messages.sort_by_cached_key(|message| (message.timestamp, message.text("received_at")));
+        for message in &messages {
+            logs.of_trace
+                .extend(message.first_of(&TRACE_KEYS).map(|(key, id)| term(&format!("fields.{key}"), "=", id)));
+            logs.span_keys.extend(message.first_of(&message::SPAN_KEYS).map(|(key, _)| key));
+            logs.lines.push(line(request, message));
+        }
+        Ok(Logs { is_cut: messages.len() == MESSAGES_MAX, ..logs })
+    }
+
+    /// The URL of Messages with all of them, or with those of one span.
+    pub(in crate::view) fn link(&self, request: &RequestContext, span: Option<SpanId>) -> String {
+        let mut filter = Vec::from_iter(self.of_trace.iter().cloned()).join(" or ");
+        if let Some(span) = span {
+            let terms = self.span_keys.iter().map(|key| term(&format!("fields.{key}"), "=", &span.to_string()));
+            filter = format!("({filter}) and ({})", Vec::from_iter(terms).join(" or "));
+        }
+        // Printing it again drops the brackets that it does not need.
+        let filter = Filter::parse(Table::Messages, &filter).map_or(filter.clone(), |filter| filter.to_string());
+        link(request, &self.range, PATH, &[("filter", &filter)])
+    }
+}
+
+fn line(request: &RequestContext, message: &Message) -> Line {
+    let all = Filter::all(Table::Messages);
+    let address = request.link(ROW, &[("at", &message.timestamp.to_string()), ("id", &message.id())]);
+    Line {
+        at: u64::try_from(message.timestamp).unwrap_or_default().saturating_mul(1_000),
+        severity: message.text("severity").parse().unwrap_or_default(),
+        span: message.span(),
+        summary: html! { (message.show("severity", &all)) span.text { (message.show("payload", &all)) } },
+        details: html! {
+            (text::block(&message.text("payload")))
+            (message.long_fields())
+            p.acts { a href=(address) { "Fields and context" } }
+        },
+    }
+}

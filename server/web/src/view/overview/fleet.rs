@@ -1,0 +1,77 @@
+//! Every listener of the warehouse with its ledger, and their sum.
+use crate::cell::time;
+use crate::request::RequestContext;
+use crate::text::visible;
+use futures::future::{BoxFuture, FutureExt, Shared};
+use maud::{Markup, html};
+use metlog_model::fleet::{COUNTS, FleetStatus, ListenerRow, State};
+use metlog_model::status::Ledger;
+use metlog_reports::number::{counted, grouped, span};
+use std::cmp::Reverse;
+
+/// Maximum listeners listed. Those that need attention come first.
+const LISTENERS_MAX: usize = 100;
+/// Maximum warnings above the table.
+const WARNINGS_MAX: usize = 10;
+
+/// The state of all listeners. They are asked once, when a part of the page first waits for it.
+pub(super) type PendingStatus = Shared<BoxFuture<'static, FleetStatus>>;
+
+/// Lists no listeners if this server has no fleet.
+pub(super) fn status(request: &RequestContext) -> PendingStatus {
+    let pool = request.site.pool.clone();
+    let status = async move {
+        let Some(peers) = pool.as_ref().and_then(|pool| pool.peers()) else { return FleetStatus::default() };
+        peers.status().await.unwrap_or_else(|error| FleetStatus::new(Vec::new(), Some(error.to_string())))
+    };
+    status.boxed().shared()
+}
+
+/// The card; nothing if this server's own listener is the only one.
+pub(super) async fn card(request: RequestContext, status: PendingStatus) -> Markup {
+    let status = status.await;
+    let has_peers = status.listeners.len() > usize::from(request.site.live.is_some());
+    html! { @if has_peers || status.error.is_some() { (table(&request, status)) } }
+}
+
+fn table(request: &RequestContext, mut status: FleetStatus) -> Markup {
+    let warnings = status.warnings();
+    status.listeners.sort_by_cached_key(|row| (Reverse(row.warning().is_some()), row.state != State::Up));
+    let all = request.link("/explore", &[("sql", "select * from listeners order by name")]);
+    html! {
+        section.card #listeners {
+            div.card-head { h2 { "Listeners" } a.note href=(all) { (counted(status.listeners.len() as u64, "listener")) " in SQL" } }
+            @for warning in warnings.iter().take(WARNINGS_MAX) { p { span.badge.warn { "attention" } " " (visible(warning)) } }
+            div.scroll tabindex="0" role="region" aria-label="Listeners and their ledgers" { table.data {
+                thead { tr {
+                    @for head in ["listener", "state", "version", "last contact"] { th scope="col" { (head) } }
+                    th.n scope="col" { "lag" }
+                    @for (name, _) in COUNTS { th.n scope="col" { (name.replace('_', " ")) } }
+                } }
+                tbody {
+                    @for row in status.listeners.iter().take(LISTENERS_MAX) { tr {
+                        td { (visible(&row.name)) }
+                        td { span class=(badge(row)) { (row.state.name()) } }
+                        td { (visible(&row.report.version)) }
+                        td.t { (time(row.last_contact)) }
+                        td.n { (if row.report.lag_seconds > 0.0 { span(row.report.lag_seconds) } else { "none".to_owned() }) }
+                        (counts(&row.report.ledger))
+                    } }
+                    tr { td colspan="5" { strong { "total" } } (counts(&status.total)) }
+                }
+            } }
+        }
+    }
+}
+
+fn badge(row: &ListenerRow) -> &'static str {
+    match row.state {
+        State::Up => "badge good",
+        _ if row.warning().is_some() => "badge bad",
+        _ => "badge",
+    }
+}
+
+fn counts(ledger: &Ledger) -> Markup {
+    html! { @for (_, count) in COUNTS { td.n { (grouped(count(ledger))) } } }
+}

@@ -1,0 +1,145 @@
+//! Incoming data by table, type and logger.
+use crate::cell::time;
+use crate::part::bars::track;
+use crate::part::block;
+use crate::part::chart::{Links, Shape};
+use crate::part::pivot::{Missing, Pivot};
+use crate::part::spark::spark;
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::page::Page;
+use maud::{Markup, html};
+use metlog_model::table::Table;
+use metlog_read::filter::term;
+use metlog_reports::number::{grouped, short};
+use std::collections::BTreeMap;
+
+/// Bucket counts for the large chart and the sparklines.
+const BUCKETS: i64 = 90;
+const SPARK_BUCKETS: i64 = 30;
+
+/// Maximum types or loggers listed.
+const LISTED_MAX: usize = 12;
+
+/// The cards of this part.
+pub(super) fn cards(page: &mut Page, request: &RequestContext) {
+    let asking = request.clone();
+    page.later("Messages over time", async move { over_time(&asking).await });
+    page.begin("grid");
+    for (title, column) in [("By type", "type"), ("By logger", "logger")] {
+        let asking = request.clone();
+        page.later(title, async move { by(&asking, column).await });
+    }
+    page.end();
+}
+
+/// The tables card.
+pub(super) fn tables(page: &mut Page, request: &RequestContext) {
+    let asking = request.clone();
+    page.later("By table", async move { by_table(&asking).await });
+}
+
+async fn over_time(request: &RequestContext) -> Result<Markup, ViewError> {
+    let bucket = request.range.bucket_seconds(BUCKETS);
+    let sql = format!(
+        "select time_bucket(interval '{bucket} seconds', timestamp) as at, type, count(*) as messages from messages where {} group by 1, 2",
+        request.range.condition("timestamp")
+    );
+    let rows = request.query(&sql).await?;
+    let pivot = Pivot {
+        time: "at",
+        name: Some("type"),
+        values: vec!["messages"],
+        bucket_seconds: bucket,
+        missing: Missing::Zero,
+    };
+    let mut chart = pivot.chart(&rows, &request.range)?;
+    chart.caption = format!("Messages by type per {}", metlog_reports::number::span(bucket as f64));
+    chart.shape = Shape::Stack;
+    let links = Links::by_name(&chart, bucket, |name| {
+        request.link("/messages", &[("filter", &name.map(|name| term("type", "=", name)).unwrap_or_default())])
+    });
+    Ok(html! { (block::partial(rows.partial.as_deref())) (chart.show_linked(&links)) })
+}
+
+/// Counts of one column's values, each with its trend.
+async fn by(request: &RequestContext, column: &'static str) -> Result<Markup, ViewError> {
+    let bucket = request.range.bucket_seconds(SPARK_BUCKETS);
+    let sql = format!(
+        "select {column} as what, time_bucket(interval '{bucket} seconds', timestamp) as at, count(*) as messages from messages where {} group by 1, 2",
+        request.range.condition("timestamp")
+    );
+    let rows = request.query(&sql).await?;
+    let mut found: BTreeMap<String, (f64, BTreeMap<i64, f64>)> = BTreeMap::new();
+    for row in rows.rows() {
+        let (Some(at), Some(count)) = (row["at"].time(), row["messages"].number()) else { continue };
+        let (sum, course) = found.entry(row["what"].text()).or_default();
+        *sum += count;
+        course.insert(at, count);
+    }
+    let mut found: Vec<_> = found.into_iter().collect();
+    found.sort_by(|(_, (a, _)), (_, (b, _))| b.total_cmp(a));
+    let total = found.len();
+    let most = found.first().map_or(1.0, |(_, (sum, _))| *sum);
+    let seconds = ((request.range.end - request.range.start) as f64 / 1e6).max(1.0);
+    if found.is_empty() {
+        return Ok(block::empty("No messages in this time range.", ""));
+    }
+    Ok(html! {
+        table.bars {
+            thead { tr { th scope="col" { (column) } th.n scope="col" { "messages" } th.n scope="col" { "avg/s" } th.course scope="col" { "trend" } } }
+            tbody { @for (name, (sum, course)) in found.into_iter().take(LISTED_MAX) { tr {
+                th scope="row" { a href=(request.link("/messages", &[("filter", &term(column, "=", &name))])) { (visible(if name.is_empty() { "(empty)" } else { &name })) } (track(sum / most)) }
+                td.n { (grouped(sum as u64)) }
+                td.n { (short(sum / seconds)) }
+                td.course { (spark(&every_bucket(&course, request, bucket), &format!("{name} over time"))) }
+            } } }
+        }
+        @if total > LISTED_MAX { p.note { (total - LISTED_MAX) " more" } }
+    })
+}
+
+fn every_bucket(course: &BTreeMap<i64, f64>, request: &RequestContext, bucket_seconds: i64) -> Vec<f64> {
+    let bucket = bucket_seconds * 1_000_000;
+    let Some(first) = course.keys().next() else { return Vec::new() };
+    let start = first - (first - request.range.start).div_euclid(bucket) * bucket;
+    (0..)
+        .map(|at| start + at * bucket)
+        .take_while(|at| *at < request.range.end)
+        .map(|at| course.get(&at).copied().unwrap_or(0.0))
+        .collect()
+}
+
+async fn by_table(request: &RequestContext) -> Result<Markup, ViewError> {
+    let counted = |table: &Table| {
+        let definition = table.definition();
+        format!(
+            "select '{name}' as what, count(*) as n, max({time}) as newest from {name} where {range}",
+            name = table.name(),
+            time = definition.time,
+            range = request.range.condition(definition.time)
+        )
+    };
+    let tables = Table::ALL.into_iter().filter(|table| request.rights.sees_table(*table));
+    let sql = tables.map(|table| counted(&table)).collect::<Vec<_>>().join(" union all ");
+    let rows = request.query(&format!("select * from ({sql}) order by n desc")).await?;
+    let seconds = ((request.range.end - request.range.start) as f64 / 1e6).max(1.0);
+    Ok(html! {
+        table.bars {
+            thead { tr { th scope="col" { "table" } th.n scope="col" { "rows" } th.n scope="col" { "avg/s" } th scope="col" { "newest" } } }
+            tbody { @for row in rows.rows() { tr {
+                @let name = row["what"].text();
+                th scope="row" { a href=(request.link("/explore", &[("sql", &format!("select * from {name} order by {} desc limit 100", time_of(&name)))])) { (name) } }
+                td.n { (grouped(row["n"].count())) }
+                td.n { (short(row["n"].count() as f64 / seconds)) }
+                // Whole seconds suffice to show whether anything is arriving.
+                td.t { @match row["newest"].time() { Some(at) => { (time(at - at.rem_euclid(1_000_000))) } None => { span.null { "none" } } } }
+            } } }
+        }
+    })
+}
+
+fn time_of(table: &str) -> &'static str {
+    Table::from_name(table).map_or("timestamp", |table| table.definition().time)
+}

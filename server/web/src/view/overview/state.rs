@@ -1,0 +1,296 @@
+//! A one-word status and, if it is not good, what is wrong, since when, and where to read more.
+use super::fleet::PendingStatus;
+use crate::cell::time;
+use crate::live::Snapshot;
+use crate::request::{RequestContext, segment};
+use crate::text::visible;
+use maud::{Markup, html};
+use metlog_model::fleet::FleetStatus;
+use metlog_model::status::Ledger;
+use metlog_reports::alert::{Alert, Phase, Seen};
+use metlog_reports::number::counted;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The state in one word.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// Everything is accounted for.
+    Good,
+    /// Messages are being accepted, but something needs attention.
+    Attention,
+    /// Messages are being lost now.
+    Losing,
+}
+
+/// A problem.
+#[derive(Debug, PartialEq, Eq)]
+struct Wrong {
+    what: String,
+    /// µs since 1970.
+    since: Option<i64>,
+    /// Where to read more: a URL and its title.
+    read: (String, &'static str),
+}
+
+/// Maximum alerts listed individually in the banner.
+const ALERTS_MAX: usize = 5;
+/// Maximum listeners listed individually in the banner.
+const LISTENERS_MAX: usize = 5;
+/// How long the banner, and so the page, waits for the fleet: longer than the default `fleet.timeout`.
+const FLEET_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Firing alerts, oldest first, and any webhook failure.
+fn firing(request: &RequestContext, rules: &[Seen], webhook_error: Option<&str>) -> Vec<Wrong> {
+    let of_rule = |rule: &Seen| {
+        let (name, title) = (rule.rule.clone(), rule.title.clone());
+        let fires = rule.alerts.iter().filter(|alert| alert.phase == Phase::Firing).cloned();
+        fires.map(move |alert| (name.clone(), title.clone(), alert)).collect::<Vec<_>>()
+    };
+    let mut firing: Vec<(String, String, Alert)> = rules.iter().flat_map(of_rule).collect();
+    firing.sort_by_key(|(.., alert)| alert.since);
+    let more = firing.len().saturating_sub(ALERTS_MAX);
+    let mut wrong: Vec<Wrong> = firing
+        .into_iter()
+        .take(ALERTS_MAX)
+        .map(|(rule, title, alert)| {
+            let what = if alert.summary.is_empty() { title } else { alert.summary };
+            let read = (request.link(&format!("/reports/{}", segment(&rule)), &[]), "Report");
+            Wrong { what: format!("alert: {what}"), since: Some(alert.since), read }
+        })
+        .collect();
+    if more > 0 {
+        let what = format!("{more} more alert{}", if more == 1 { "" } else { "s" });
+        wrong.push(Wrong { what, since: None, read: ("#alerts".to_owned(), "Alerts") });
+    }
+    let webhook = webhook_error.map(|why| format!("the webhook is not accepting alerts: {why}"));
+    wrong.extend(webhook.map(|what| Wrong { what, since: None, read: ("#alerts".to_owned(), "Alerts") }));
+    wrong
+}
+
+fn in_fleet(what: String) -> Wrong {
+    Wrong { what, since: None, read: ("#listeners".to_owned(), "Listeners") }
+}
+
+/// Listeners that are down or gone with unstored messages, and why there may be unknown ones.
+fn missing(fleet: &FleetStatus) -> Vec<Wrong> {
+    let mut warnings = fleet.warnings();
+    let more = warnings.len().saturating_sub(LISTENERS_MAX);
+    warnings.truncate(LISTENERS_MAX);
+    if more > 0 {
+        warnings.push(counted(more as u64, "more listener"));
+    }
+    warnings.into_iter().map(in_fleet).collect()
+}
+
+/// Each kind of loss: its count, what is counted, what happened, and the place and title to read more.
+fn losses(ledger: &Ledger) -> [(u64, &'static str, &'static str, &'static str, &'static str); 5] {
+    [
+        (
+            ledger.dropped_by_kernel,
+            "datagram",
+            "overflowed a receive buffer since the server started",
+            "#ledger",
+            "Ledger",
+        ),
+        (ledger.lost, "datagram", "never arrived, according to sequence numbers", "#senders", "Senders"),
+        (ledger.dropped, "message", "dropped for lack of journal space or memory", "#journal", "Journal"),
+        (ledger.dropped_by_clients, "message", "dropped by clients before sending", "#senders", "Senders"),
+        (ledger.set_aside, "message", "set aside for inspection; run `metlog recover` to retry", "#ledger", "Ledger"),
+    ]
+}
+
+fn judge(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> (State, Vec<Wrong>) {
+    let watch = &request.site.watch;
+    let mut wrong: Vec<Wrong> = status
+        .problems
+        .iter()
+        .map(|problem| Wrong { what: problem.clone(), since: watch.since(problem), read: place_of(status, problem) })
+        .collect();
+    wrong.extend(missing(fleet));
+    for ((count, noun, what, place, title), (total, ..)) in losses(&status.ledger).into_iter().zip(losses(&fleet.total))
+    {
+        if total > count && fleet.listeners.len() > 1 {
+            wrong.push(in_fleet(format!("across all listeners, {} {what}", counted(total, noun))));
+        } else if count > 0 {
+            let what = format!("{} {what}", counted(count, noun));
+            wrong.push(Wrong { what, since: None, read: (place.to_owned(), title) });
+        }
+    }
+    if let Some(alerts) = &request.site.alerts {
+        wrong.extend(firing(request, &alerts.unsilenced(), alerts.webhook_error().as_deref()));
+    }
+    let state = match (status.ok, wrong.is_empty()) {
+        (false, _) => State::Losing,
+        (true, false) => State::Attention,
+        (true, true) => State::Good,
+    };
+    (state, wrong)
+}
+
+/// The card that has more about a problem. It is either a sink's, and labelled with its name, or the intake's.
+fn place_of(status: &Snapshot, problem: &str) -> (String, &'static str) {
+    let label = problem.split_once(": ").map(|(label, _)| label);
+    match status.sinks.iter().any(|sink| label == Some(&sink.sink)) {
+        true => ("#sinks".to_owned(), "Sinks"),
+        false => ("#journal".to_owned(), "Journal and intake"),
+    }
+}
+
+/// The banner at the top.
+pub(super) async fn banner(request: RequestContext, status: Snapshot, fleet: PendingStatus) -> Markup {
+    let late = || FleetStatus::new(Vec::new(), Some("the state of the other listeners is not known yet".to_owned()));
+    // Silences are otherwise read only for a receiver, and there may be none.
+    let silences = async {
+        let fires = |rule: &Seen| rule.alerts.iter().any(|alert| alert.phase == Phase::Firing);
+        if let Some(alerts) = request.site.alerts.as_ref().filter(|alerts| alerts.seen().iter().any(fires)) {
+            alerts.silences_for(&request.rights, request.now).await;
+        }
+    };
+    let (fleet, _) = tokio::join!(timeout(FLEET_TIMEOUT, fleet), timeout(FLEET_TIMEOUT, silences));
+    let fleet = fleet.unwrap_or_else(|_| late());
+    let (state, wrong) = judge(&request, &status, &fleet);
+    let (class, word, sentence) = match state {
+        State::Good => ("state good", "Good", "Every message is accounted for, and nothing was lost."),
+        State::Attention => ("state warn", "Attention", "Messages are being accepted, but something needs attention:"),
+        State::Losing => ("state bad", "Losing", "Messages are being lost now:"),
+    };
+    html! {
+        section class=(class) role="status" aria-label="State" {
+            p.word { (word) }
+            div {
+                p { (sentence) }
+                @if !wrong.is_empty() {
+                    ul { @for Wrong { what, since, read } in &wrong {
+                        li {
+                            (visible(what))
+                            @if let Some(since) = since { " " span.note { "since " (time(since - since.rem_euclid(1_000_000))) } }
+                            " " a href=(read.0) { (read.1) }
+                        }
+                    } }
+                }
+                @if let Some(at) = request.site.watch.last_loss() { p.note { "The last loss was counted at " (time(at)) "." } }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::site::Site;
+    use futures::FutureExt;
+    use metlog_engine::Permissions;
+    use metlog_model::fleet::{ListenerRow, Report, State as Peer};
+    use metlog_model::status::SinkRow;
+
+    fn judged(status: &Snapshot) -> (State, Vec<Wrong>) {
+        let site = Site::new(None, None, None, String::new());
+        site.watch.record(status, 7);
+        judge(&RequestContext::new(site, Permissions::everything(), "/", "", 0), status, &FleetStatus::default())
+    }
+
+    /// The banner of a healthy server whose peer is in this state.
+    async fn with_peer(state: Peer, ledger: Ledger) -> String {
+        let own = ListenerRow { name: "a".to_owned(), state: Peer::Up, ..ListenerRow::default() };
+        let peer = ListenerRow {
+            name: "<b>".to_owned(),
+            state,
+            report: Report { ledger, ..Report::default() },
+            ..ListenerRow::default()
+        };
+        let fleet = futures::future::ready(FleetStatus::new(vec![own, peer], None)).boxed().shared();
+        let request =
+            RequestContext::new(Site::new(None, None, None, String::new()), Permissions::everything(), "/", "", 0);
+        banner(request, Snapshot { ok: true, ..Snapshot::default() }, fleet).await.into_string()
+    }
+
+    #[tokio::test]
+    async fn it_is_not_good_while_a_peer_misses_messages() {
+        let held = Ledger { held: 2, ..Ledger::default() };
+        assert!(with_peer(Peer::Up, held.clone()).await.contains("Good"));
+        assert!(with_peer(Peer::Gone, Ledger::default()).await.contains("Good"));
+        for (state, ledger, expected) in [
+            (Peer::Down, held.clone(), "&lt;b&gt; is down, and had 2 unstored messages"),
+            (Peer::Gone, held, "&lt;b&gt; is gone, and had 2 unstored messages"),
+            (Peer::Up, Ledger { dropped: 3, ..Ledger::default() }, "across all listeners, 3 messages dropped"),
+        ] {
+            let shown = with_peer(state, ledger).await;
+            assert!(shown.contains("Attention") && shown.contains(expected) && shown.contains("#listeners"), "{shown}");
+        }
+    }
+
+    #[test]
+    fn it_is_good_only_where_nothing_is_wrong_and_nothing_was_lost() {
+        let good = Snapshot { ok: true, ..Snapshot::default() };
+        assert_eq!(judged(&good), (State::Good, Vec::new()));
+        let rejected = Ledger { rejected: 3, rejected_by_reason: [("json".to_owned(), 3)].into(), ..Ledger::default() };
+        assert_eq!(
+            judged(&Snapshot { ledger: rejected, ..good.clone() }).0,
+            State::Good,
+            "bad input is no loss of ours"
+        );
+        for ledger in [
+            Ledger { lost: 1, ..Ledger::default() },
+            Ledger { dropped: 1, ..Ledger::default() },
+            Ledger { dropped_by_clients: 1, ..Ledger::default() },
+            Ledger { dropped_by_kernel: 1, ..Ledger::default() },
+            Ledger { set_aside: 1, ..Ledger::default() },
+        ] {
+            assert_eq!(judged(&Snapshot { ledger: ledger.clone(), ..good.clone() }).0, State::Attention, "{ledger:?}");
+        }
+    }
+
+    fn alert(summary: &str, phase: Phase, since: i64) -> Alert {
+        let (labels, value, until, told) = (Default::default(), Some(1.0), None, None);
+        Alert { labels, summary: summary.to_owned(), value, phase, since, until, told }
+    }
+
+    #[test]
+    fn what_fires_is_wrong_since_when_and_leads_to_its_report() {
+        let rule = |name: &str, alerts| Seen {
+            rule: name.to_owned(),
+            title: "Errors".to_owned(),
+            evaluated: None,
+            error: None,
+            alerts,
+        };
+        let request = RequestContext::new(
+            Site::new(None, None, None, String::new()),
+            Permissions::everything(),
+            "/",
+            "zone=local",
+            0,
+        );
+        let quiet = [rule("a", vec![alert("x", Phase::Pending, 1), alert("y", Phase::Resolved, 2)])];
+        assert_eq!(firing(&request, &quiet, None), []);
+        let rules = [
+            rule("b", vec![alert("late", Phase::Firing, 9)]),
+            rule("a/<b>", vec![alert("Errors: 3", Phase::Firing, 5)]),
+        ];
+        let wrong = firing(&request, &rules, Some("503"));
+        assert_eq!(
+            wrong[0],
+            Wrong {
+                what: "alert: Errors: 3".to_owned(),
+                since: Some(5),
+                read: ("/reports/a%2F%3Cb%3E?zone=local".to_owned(), "Report")
+            }
+        );
+        assert_eq!((wrong[1].since, wrong.len()), (Some(9), 3));
+        assert!(wrong[2].what.contains("accepting alerts: 503") && wrong[2].read.0 == "#alerts");
+        let many = [rule("a", (0..8).map(|at| alert("x", Phase::Firing, at)).collect())];
+        assert_eq!(firing(&request, &many, None).last().map(|wrong| wrong.what.as_str()), Some("3 more alerts"));
+    }
+
+    #[test]
+    fn what_is_wrong_says_since_when_and_where_to_read() {
+        let sinks = vec![SinkRow { sink: "graphite".to_owned(), ..SinkRow::default() }];
+        let problems = vec!["graphite: connection refused".to_owned()];
+        let (state, wrong) = judged(&Snapshot { ok: true, problems, sinks, ..Snapshot::default() });
+        assert_eq!((state, wrong[0].since, wrong[0].read.0.as_str()), (State::Attention, Some(7), "#sinks"));
+        let (state, wrong) =
+            judged(&Snapshot { ok: false, problems: vec!["the journal is full".to_owned()], ..Snapshot::default() });
+        assert_eq!((state, wrong[0].read.0.as_str()), (State::Losing, "#journal"));
+    }
+}

@@ -1,0 +1,41 @@
+//! What the warehouse holds, and how far merging lags.
+use crate::text::visible;
+use maud::{Markup, html};
+use metlog_model::merge_status::{MergeStatus, Outlook};
+use metlog_model::time::Hour;
+use metlog_model::warehouse_status::WarehouseStatus;
+use metlog_reports::number::{bytes, grouped, span};
+
+/// Nothing before the first pass of a compactor. `now` is in µs.
+pub(super) fn card(status: &WarehouseStatus, merging: &MergeStatus, now: i64) -> Markup {
+    let tables = status.tables.iter().filter(|(_, table)| table.bytes + table.expired_objects > 0);
+    let (tables, warnings): (Vec<_>, _) = (tables.collect(), status.warnings());
+    let outlook = merging.describe(status, now, bytes);
+    let is_behind =
+        |table: &&str| matches!(merging.outlook(status, table, now), Outlook::FallsBehind | Outlook::Stopped);
+    html! {
+        @if !outlook.is_empty() || !warnings.is_empty() { section.card #warehouse {
+            div.card-head { h2 { "Warehouse" } span.note { "as of the last compaction" } }
+            @for warning in &warnings { p { span.badge.warn { "attention" } " " (visible(warning)) } }
+            @if !outlook.is_empty() { p {
+                @if merging.tables(status).iter().any(is_behind) { span.badge.warn { "attention" } " " }
+                (visible(&outlook.join(" ")))
+            } }
+            @if !tables.is_empty() { div.scroll tabindex="0" role="region" aria-label="Warehouse" { table.data {
+                thead { tr {
+                    th scope="col" { "table" }
+                    @for head in ["size", "originals", "merged objects", "oldest data", "merge lag", "expired"] { th.n scope="col" { (head) } }
+                } }
+                tbody { @for (name, table) in &tables { tr {
+                    td { (visible(name)) }
+                    td.n { (bytes(table.bytes)) }
+                    td.n { (grouped(table.originals)) }
+                    td.n { (grouped(table.merged_objects)) }
+                    td.n { (table.oldest.map(|oldest| Hour::of(oldest).date()).unwrap_or_default()) }
+                    td.n { (span(status.merge_lag_seconds(table, now) as f64)) }
+                    td.n { (bytes(table.expired_bytes)) }
+                } } }
+            } } }
+        } }
+    }
+}

@@ -1,0 +1,42 @@
+//! Metrics: find names, chart any statistic for several of them over time, and inspect cardinality.
+//!
+//! `choice` is the selection in the URL, `finder` the tree and search, `chart` the drawing, `statistic` the available
+//! statistics and their SQL, and `cardinality` the names and tags with high or growing cardinality.
+mod cardinality;
+mod chart;
+mod choice;
+mod finder;
+mod statistic;
+
+use crate::part::search::empty::Searched;
+use crate::request::RequestContext;
+use crate::view::page::Page;
+use crate::view::route::Route;
+use choice::Choice;
+use maud::html;
+use metlog_model::table::Table;
+
+const PATH: &str = "/series";
+const CARDINALITY: &str = "/series/cardinality";
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::get(PATH, show), Route::get(CARDINALITY, cardinality::show)]
+}
+
+async fn show(request: RequestContext) -> Page {
+    let mut page = request.page("Metrics");
+    let choice = Choice::of(&request);
+    page.now(html! {
+        (choice.search(&request))
+        p.note { a href=(request.link(CARDINALITY, &[])) { "Cardinality of names and tags" } }
+    });
+    if choice.error.is_some() {
+        return page;
+    }
+    page.begin("series");
+    chart::part(&mut page, &request, &choice);
+    finder::part(&mut page, &request, &choice);
+    page.if_empty(Searched::new(&request, Table::Metrics, "find").explain());
+    page.end();
+    page
+}

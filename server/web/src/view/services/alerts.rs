@@ -1,0 +1,54 @@
+//! A service's alerts: those of rules that name it, and those whose labels do.
+use super::service::{Service, is_under};
+use crate::part::block;
+use crate::text::visible;
+use crate::view::alerts::active::{badge, labels, report_link};
+use crate::view::reports::edit::NEW_ALERT;
+use maud::{Markup, html};
+use metlog_model::sql::string;
+use metlog_read::service::{OWNER_TAGS, rules};
+use metlog_reports::alert::{Alert, Phase, Rule};
+use metlog_reports::parameter::Value;
+
+pub(super) fn card(service: &Service) -> Markup {
+    let request = &service.request;
+    let all = request.site.alerts.iter().flat_map(|alerts| alerts.snapshot_for(&request.rights));
+    let rows = html! { @for (name, state, rule) in all {
+        @let is_named = rule.is_some_and(|rule| rule_names(&rule, &service.name));
+        @let active = state.alerts.values().map(|tracked| &tracked.alert).filter(|alert| alert.phase != Phase::Resolved);
+        @let active: Vec<&Alert> = active.filter(|alert| belongs(alert, &service.name).unwrap_or(is_named)).collect();
+        @let link = report_link(request, &name);
+        @for alert in &active { tr {
+            td.t { (badge(alert.phase)) }
+            td.wide { a href=(link) { (visible(&alert.summary)) } " " (labels(&alert.labels)) }
+        } }
+        @if is_named && active.is_empty() { tr {
+            td.t { @if state.error.is_some() { span.badge.bad { "error" } } @else { span.badge.good { "normal" } } }
+            td.wide { a href=(link) { (visible(&state.title)) } }
+        } }
+    } };
+    match rows.0.is_empty() {
+        true => html! {
+            (block::empty("No alerts for this service.", "Only rules that you may see are shown."))
+            @if request.rights.can_edit() { p.acts { a href=(request.link(NEW_ALERT, &[])) { "New alert" } } }
+        },
+        false => super::table("Alerts of this service", &["state", "alert"], &[], &[], rows),
+    }
+}
+
+/// True if a parameter or a string in the SQL is the service, or the name of one of its metrics.
+fn rule_names(rule: &Rule, service: &str) -> bool {
+    let is_parameter =
+        rule.parameters.iter().any(|(_, value)| matches!(value, Value::Text(text) if is_under(text, service)));
+    let metric = string(&format!("{service}."));
+    is_parameter || rule.sql.contains(&string(service)) || rule.sql.contains(metric.trim_end_matches('\''))
+}
+
+/// Whether an alert is about the service; `None` if its labels name no service at all.
+fn belongs(alert: &Alert, service: &str) -> Option<bool> {
+    let label = |name: &str| alert.labels.get(name).map(String::as_str);
+    let tags = Vec::from_iter(OWNER_TAGS.into_iter().filter_map(|tag| Some((tag, label(tag)?))));
+    let is_named = !tags.is_empty();
+    let is_its = rules().of_series(label("name").unwrap_or_default(), tags).any(|owner| owner == service);
+    (is_its || is_named).then_some(is_its)
+}

@@ -1,0 +1,70 @@
+//! The services that a service calls, and those that call it.
+use super::one::Data;
+use super::service::Service;
+use super::totals::Totals;
+use crate::part::block;
+use crate::part::measure::{Measure, Periods, Unit};
+use crate::query::ViewError;
+use crate::view::traces::traces;
+use futures::future::try_join_all;
+use maud::{Markup, html};
+use metlog_model::sql::string;
+use std::collections::BTreeMap;
+
+const CALLS: &str = "calls";
+
+pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
+    let (service, request) = (&data.service, &data.service.request);
+    if !data.has_spans().await? {
+        return Ok(block::empty("No spans in this time range.", "Dependencies are found in traces."));
+    }
+    let (traces, nanos) =
+        (traces(request)?, |micros: i64| u64::try_from(micros).unwrap_or_default().saturating_mul(1_000));
+    let each =
+        service.periods.iter().map(|range| traces.dependencies(nanos(range.start), nanos(range.end).saturating_sub(1)));
+    let mut peers: BTreeMap<(&str, String), Periods<Totals>> = BTreeMap::new();
+    for (period, (calls, _)) in try_join_all(each).await?.into_iter().enumerate() {
+        for call in calls {
+            let peer = match (call.parent == service.name, call.child == service.name) {
+                (true, false) => (CALLS, call.child),
+                (false, true) => ("called by", call.parent),
+                _ => continue,
+            };
+            peers.entry(peer).or_default()[period] =
+                Totals { count: call.calls as f64, errors: call.errors as f64, ..Totals::default() };
+        }
+    }
+    let rows = html! { @for ((direction, peer), totals) in &peers { tr {
+        @let (caller, callee) = if *direction == CALLS { (&service.name, peer) } else { (peer, &service.name) };
+        @let links = |more: &str| service.links("/explore", &[("sql", &calls_sql(caller, callee, more))]);
+        td.t { (direction) }
+        th scope="row" { (Service::new(request, peer).link()) }
+        (Measure { unit: Unit::Count, values: totals.map(|totals| Some(totals.count)), links: links("") }.cell())
+        (Measure { unit: Unit::Percent, values: totals.map(Totals::error_percent), links: links(" and callee.status = 'error'") }.cell())
+    } } };
+    Ok(html! {
+        @if peers.is_empty() { (block::empty("No calls to or from other services.", "")) }
+        @else { (super::table("Dependencies", &["direction", "service"], &["stored calls", "error rate"], &[], rows)) }
+        @if request.rights.is_restricted() { p.note { "Only services that you may read are shown." } }
+    })
+}
+
+/// The spans that count as calls from one service to another, and meet the condition `more`.
+fn calls_sql(caller: &str, callee: &str, more: &str) -> String {
+    format!(
+        "with in_range as (select * from spans where timestamp >= :from and timestamp < :to),\n\
+         callee as (select * from in_range where service = {}),\n\
+         -- A client and its server may share a span ID.\n\
+         owners as (\n  \
+           select trace_id, span_id, min(service) filter (where kind = 'client') as client, min(service) filter (where kind != 'client') as other\n  \
+           from in_range where trace_id in (select trace_id from callee) group by 1, 2)\n\
+         select callee.timestamp, callee.trace_id, callee.name, callee.status, callee.duration_nanos / 1e6 as duration_ms\n\
+         from callee\n\
+         left join owners own on own.trace_id = callee.trace_id and own.span_id = callee.span_id\n\
+         left join owners parent on parent.trace_id = callee.trace_id and parent.span_id = callee.parent_span_id\n\
+         where coalesce(case when callee.kind = 'server' then own.client end, parent.other, parent.client) = {}{more}\n\
+         order by 1 desc",
+        string(callee),
+        string(caller)
+    )
+}

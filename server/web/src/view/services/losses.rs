@@ -1,0 +1,52 @@
+//! What a service's clients lost before the listener received it.
+use super::one::Data;
+use super::service::Service;
+use crate::part::block;
+use crate::part::measure::{Measure, Unit};
+use crate::query::ViewError;
+use futures::try_join;
+use maud::{Markup, html};
+use metlog_model::sql::string;
+use metlog_model::window::LOSS_COUNTERS;
+use metlog_reports::number::{grouped, rounded};
+
+/// The title and the note of each of [`LOSS_COUNTERS`].
+const TILES: [(&str, &str); 2] =
+    [("lost datagrams", "sent, but never received"), ("dropped by the client", "messages and values")];
+
+pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
+    let service = &data.service;
+    let (totals, senders) = try_join!(data.metrics("counter"), known_senders(service))?;
+    if !LOSS_COUNTERS.iter().any(|name| totals.contains_key(*name)) && senders.is_none() {
+        let scope = "Losses are counted for metlog's client libraries, but not for plain statsd or JSON.";
+        return Ok(block::empty("No losses were recorded in this time range.", scope));
+    }
+    let measures = LOSS_COUNTERS.map(|name| {
+        // A period may have only the late arrival of a datagram that the one before counted as lost.
+        let values = totals.get(name).copied().unwrap_or_default().map(|period| Some(period.count.max(0.0)));
+        Measure { unit: Unit::Count, values, links: service.metric_links("counter", name) }
+    });
+    Ok(html! {
+        div.tiles { @for (measure, (title, note)) in measures.iter().zip(TILES) { (measure.tile(title, html! { (note) })) } }
+        (senders.unwrap_or_default())
+    })
+}
+
+/// The share that was lost by the service's senders, if a running listener knows any.
+async fn known_senders(service: &Service) -> Result<Option<Markup>, ViewError> {
+    let request = &service.request;
+    let sql = format!(
+        "select count(*) as senders, sum(datagrams) as received, sum(lost) as lost from senders where logger = {}",
+        string(&service.name)
+    );
+    let rows = match request.query(&sql).await {
+        Err(error) if request.site.live.is_none() && !error.is_temporary => return Ok(None),
+        rows => rows?,
+    };
+    let Some(row) = rows.rows().next() else { return Ok(None) };
+    let [senders, received, lost] = ["senders", "received", "lost"].map(|name| row[name].count() as f64);
+    let (sent, report) = (received + lost, request.link("/reports/loss-by-sender", &[("service", &service.name)]));
+    let share = format!("{} % of {}", rounded(100.0 * lost / sent.max(1.0)), grouped(sent as u64));
+    let note = html! { p.note { "Datagrams lost since each sender started: " a href=(report) { (share) } "." } };
+    Ok((senders > 0.0).then_some(note))
+}

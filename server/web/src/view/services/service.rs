@@ -1,0 +1,96 @@
+//! The rows of a service, as filters and as links to the views that show them. [`metlog_read::service`] defines them.
+use crate::part::measure::{self, Periods};
+use crate::part::window;
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::text::visible;
+use maud::{Markup, html};
+use metlog_model::sql::string;
+use metlog_model::table::Table;
+use metlog_read::filter::{Filter, term};
+use metlog_reports::range::Range;
+
+/// The filter for messages that are errors.
+pub(super) const ERRORS: &str = "severity<=error";
+/// The filter for spans that are requests: those that a service served, or that begin a trace with its own work.
+pub(super) const REQUESTS: &str =
+    "(kind=server or kind=consumer or (parent_span_id=\"\" and kind!=client and kind!=producer))";
+
+/// Parses a filter that a link also carries, so that a number and its rows cannot differ.
+pub(super) fn filter(table: Table, text: &str) -> Result<Filter, ViewError> {
+    Filter::parse(table, text).map_err(|error| ViewError::new(format!("invalid name: {error}")))
+}
+
+/// True if a series of this name belongs to the service whatever its tags.
+pub(super) fn is_under(name: &str, service: &str) -> bool {
+    metlog_read::service::rules().of_series(name, []).any(|owner| owner == service)
+}
+
+/// A service, as one request sees it.
+#[derive(Clone)]
+pub(super) struct Service {
+    pub(super) request: RequestContext,
+    pub(super) name: String,
+    pub(super) periods: Periods<Range>,
+}
+
+impl Service {
+    pub(super) fn new(request: &RequestContext, name: &str) -> Service {
+        Service { request: request.clone(), name: name.to_owned(), periods: measure::periods(&request.range) }
+    }
+
+    /// Its name, as a link to its page.
+    pub(super) fn link(&self) -> Markup {
+        match self.name.as_str() {
+            "" => html! { span.null { "(no name)" } },
+            name => html! { a href=(self.request.link(super::PATH, &[("service", name)])) { (visible(name)) } },
+        }
+    }
+
+    /// The filter for its rows, of any table, that match `more`.
+    pub(super) fn rows(&self, more: &str) -> String {
+        format!("{} {more}", term("service", "=", &self.name)).trim_end().to_owned()
+    }
+
+    /// The filter for its series of one kind and name.
+    pub(super) fn metric(&self, kind: &str, name: &str) -> String {
+        self.rows(&format!("{} {}", term("kind", "=", kind), term("name", "=", name)))
+    }
+
+    /// A view's URL for each period.
+    pub(super) fn links(&self, path: &str, more: &[(&str, &str)]) -> Periods<String> {
+        self.periods.each_ref().map(|range| measure::link(&self.request, range, path, more))
+    }
+
+    pub(super) fn message_links(&self, more: &str) -> Periods<String> {
+        self.links("/messages", &[("filter", &self.rows(more))])
+    }
+
+    pub(super) fn span_links(&self, more: &str, sort: &str) -> Periods<String> {
+        self.links("/traces", &[("filter", &self.rows(more)), ("results", "spans"), ("sort", sort)])
+    }
+
+    pub(super) fn metric_links(&self, kind: &str, name: &str) -> Periods<String> {
+        let (more, rows) = match kind {
+            "timer" => (
+                ", samples, sketch_quantile(sketch, 0.95) * ms as p95_ms, max * ms as max_ms",
+                "(select *, unit_ms(tags['unit']) as ms from metrics)",
+            ),
+            _ => ("", "metrics"),
+        };
+        let [kind, name, service] = [kind, name, self.name.as_str()].map(string);
+        let wanted = format!("kind = {kind} and name = {name} and array_has(services_of(name, tags), {service})");
+        [0, 1].map(|period| {
+            let sql = format!(
+                "select timestamp, hostname, tags, count{more}\nfrom {rows}\nwhere {}\n  and {wanted}\norder by timestamp desc",
+                window::of_parameters(period)
+            );
+            std::mem::take(&mut self.links("/explore", &[("sql", &sql)])[period])
+        })
+    }
+
+    /// The URL of Metrics with all its series, and the chart of one name unless that is empty.
+    pub(super) fn chart_link(&self, name: &str) -> String {
+        self.request.link("/series", &[("find", &self.rows("")), ("name", name)])
+    }
+}

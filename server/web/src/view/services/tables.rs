@@ -1,0 +1,147 @@
+//! A service's routes, operations, counters and timers: a row for each name.
+use super::one::Data;
+use super::service::{REQUESTS, Service};
+use super::summary::{REQUEST_TITLES, Requests};
+use super::totals::{Rows, Totals};
+use crate::part::block;
+use crate::part::measure::{Measure, Periods, Unit};
+use crate::query::ViewError;
+use crate::text::visible;
+use maud::{Markup, html};
+use metlog_model::window::LOSS_COUNTERS;
+use metlog_read::filter::term;
+use metlog_reports::number::grouped;
+use std::borrow::Borrow;
+use std::collections::BTreeMap;
+
+/// Maximum operations listed.
+const OPERATIONS_MAX: usize = 10;
+/// Maximum routes, counters or timers listed.
+const NAMES_MAX: usize = 50;
+
+/// Request spans by name and route, busiest first.
+pub(super) async fn routes(data: Data) -> Result<Markup, ViewError> {
+    let service = &data.service;
+    let nothing =
+        block::empty("No request spans in this time range.", "Routes come from the spans of a web middleware.");
+    if !data.has_spans().await? {
+        return Ok(nothing);
+    }
+    let routes = Rows::Routes(service.rows(REQUESTS)).totals(&service.request, &service.periods, "name").await?;
+    let routes = routes.by(|row| Some((row["subject"].text(), row["route"].text())));
+    let has_routes = routes.keys().any(|(_, route)| !route.is_empty());
+    let row = |(name, route): &(String, String), totals| {
+        let (operator, value) = if route.is_empty() { ("!~", ".") } else { ("=", route.as_str()) };
+        let narrowed = format!("{} {}", term("name", "=", name), term("attributes.http.route", operator, value));
+        html! {
+            // Some tracers name a span only after its method.
+            th scope="row" {
+                (visible(name)) @if !name.contains(route.as_str()) { " " (visible(route)) }
+                @if has_routes && route.is_empty() { span.note { " no route" } }
+            }
+            @for measure in Requests::of_spans(totals).measures(service, &narrowed).iter().flatten() { (measure.cell()) }
+        }
+    };
+    Ok(table(routes, "route", &REQUEST_TITLES, &[], |of| Some(of.count), NAMES_MAX, row).unwrap_or(nothing))
+}
+
+/// The slowest operations by their spans; without spans, the slowest timers.
+pub(super) async fn operations(data: Data) -> Result<Markup, ViewError> {
+    let service = &data.service;
+    if !data.has_spans().await? {
+        let row = |name: &str, totals| html! { (metric(service, name)) (durations(totals, &service.metric_links("timer", name))) };
+        let table =
+            table(data.metrics("timer").await?, "timer", &["p50", "p95"], &[], Totals::p95, OPERATIONS_MAX, row);
+        return Ok(table.unwrap_or_else(|| block::empty("No spans or timers in this time range.", "")));
+    }
+    let row = |name: &str, totals: Periods<Totals>| {
+        let named = term("name", "=", name);
+        let failed = service.span_links(&format!("{named} status=error"), "");
+        html! {
+            th scope="row" { (visible(name)) }
+            (count(totals, service.span_links(&named, "")))
+            (Measure { unit: Unit::Percent, values: totals.map(Totals::error_percent), links: failed }.cell())
+            (durations(totals, &service.span_links(&named, "longest")))
+        }
+    };
+    let operations = data.operations.get().await?.by_name();
+    let is_scaled = operations.values().any(|[totals, _]| totals.count != totals.stored);
+    Ok(html! {
+        (table(operations, "operation", &["calls", "error rate", "p50", "p95"], &[], Totals::p95, OPERATIONS_MAX, row).unwrap_or_default())
+        @if is_scaled { p.note { "Calls are estimates, scaled by sampling probability. Durations are those of the stored spans." } }
+    })
+}
+
+pub(super) async fn counters(data: Data) -> Result<Markup, ViewError> {
+    let mut counters = data.metrics("counter").await?;
+    counters.retain(|name, _| !LOSS_COUNTERS.contains(&name.as_str()));
+    let service = data.service;
+    let row =
+        |name: &str, totals| html! { (metric(&service, name)) (count(totals, service.metric_links("counter", name))) };
+    let table = table(counters, "counter", &["total"], &[], |of| Some(of.count), NAMES_MAX, row);
+    Ok(table.unwrap_or_else(|| no_metrics(&service, "No counters in this time range.")))
+}
+
+pub(super) async fn timers(data: Data) -> Result<Markup, ViewError> {
+    let (service, chosen) = (&data.service, data.requests().await?.and_then(|requests| requests.timer));
+    let row = |name: &str, totals| {
+        let links = service.metric_links("timer", name);
+        html! {
+            (metric(service, name)) (count(totals, links.clone())) (durations(totals, &links))
+            td.t { @if chosen.as_deref() == Some(name) { span.badge.good { "in use" } } @else {
+                a href=(service.request.here_with(&[("timer", name)])) title="Take request rate and time from this timer" { "use" }
+            } }
+        }
+    };
+    let timers = data.metrics("timer").await?;
+    let table =
+        table(timers, "timer", &["count", "p50", "p95"], &["for requests"], |of| Some(of.count), NAMES_MAX, row);
+    Ok(table.unwrap_or_else(|| no_metrics(service, "No timers in this time range.")))
+}
+
+fn no_metrics(service: &Service, what: &str) -> Markup {
+    let name = crate::text::visible_plain(&service.name);
+    block::empty(
+        what,
+        &format!(
+            "A metric belongs here if its name starts with “{name}.”, if it has the tag service:{name}, or by a rule in [[services]]."
+        ),
+    )
+}
+
+/// The `limit` names with the highest `rank` in the time range; `None` if there are none.
+fn table<K: Borrow<Q>, Q: ?Sized>(
+    groups: BTreeMap<K, Periods<Totals>>,
+    subject: &str,
+    numbers: &[&str],
+    last: &[&str],
+    rank: fn(Totals) -> Option<f64>,
+    limit: usize,
+    row: impl Fn(&Q, Periods<Totals>) -> Markup,
+) -> Option<Markup> {
+    let mut names = Vec::from_iter(groups);
+    let rank = |totals: &Periods<Totals>| rank(totals[0]).unwrap_or(f64::NEG_INFINITY);
+    names.sort_by(|(_, one), (_, two)| rank(two).total_cmp(&rank(one)));
+    let rows = html! { @for (name, totals) in names.iter().take(limit) { tr { (row(name.borrow(), *totals)) } } };
+    (!names.is_empty()).then(|| {
+        html! {
+            (super::table(&format!("By {subject}: {}", numbers.join(", ")), &[subject], numbers, last, rows))
+            @if names.len() > limit { p.note { "The top " (limit) " of " (grouped(names.len() as u64)) "." } }
+        }
+    })
+}
+
+fn metric(service: &Service, name: &str) -> Markup {
+    html! { th scope="row" { a href=(service.chart_link(name)) { (visible(name)) } } }
+}
+
+fn count(totals: Periods<Totals>, links: Periods<String>) -> Markup {
+    Measure { unit: Unit::Count, values: totals.map(|totals| Some(totals.count)), links }.cell()
+}
+
+/// The cells for p50 and p95.
+fn durations(totals: Periods<Totals>, links: &Periods<String>) -> Markup {
+    html! { @for at in 0..2 {
+        (Measure { unit: Unit::Milliseconds, values: totals.map(|of| of.durations[at]), links: links.clone() }.cell())
+    } }
+}

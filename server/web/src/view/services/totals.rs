@@ -1,0 +1,175 @@
+//! Counts, errors and durations of messages, spans and metrics, in one shape for all of them.
+use super::service::{ERRORS, filter};
+use crate::part::measure::{Periods, over};
+use crate::part::window;
+use crate::query::{ResultSet, Row, ViewError};
+use crate::request::RequestContext;
+use metlog_engine::trace::find::span_weight;
+use metlog_model::table::Table;
+use metlog_reports::range::Range;
+use std::collections::BTreeMap;
+
+/// The percentiles of a duration: the name of each, which is also that of its column, and its fraction.
+pub(super) const PERCENTILES: [(&str, f64); 3] = [("p50", 0.5), ("p95", 0.95), ("p99", 0.99)];
+
+/// More buckets than a chart has.
+const SPREAD_MAX: i64 = 200;
+
+fn percentiles(of: impl Fn(f64) -> String) -> String {
+    PERCENTILES.map(|(name, fraction)| format!("{} as {name}", of(fraction))).join(", ")
+}
+
+/// The totals of rows with the columns `count`, `sketch` and `unit`. They get percentiles only if all have the same unit
+/// of time.
+pub(super) fn of_sketches() -> String {
+    let each = "coalesce(unit_ms(unit), 0.0)";
+    let ms = format!("case when min({each}) = max({each}) then nullif(max({each}), 0.0) end");
+    let durations = percentiles(|fraction| format!("sketch_quantile(sketch_merge(sketch), {fraction}) * {ms}"));
+    format!("sum(count) as n, 0.0 as errors, 0.0 as stored, {durations}")
+}
+
+/// A group of rows.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Totals {
+    /// Messages, spans, increments or samples, scaled by their sampling rate.
+    pub(super) count: f64,
+    /// How many of them are errors.
+    pub(super) errors: f64,
+    /// How many spans `count` was estimated from.
+    pub(super) stored: f64,
+    /// The [`PERCENTILES`] of the duration, in ms.
+    pub(super) durations: [Option<f64>; 3],
+}
+
+impl Totals {
+    /// A row's period and totals.
+    pub(super) fn read(row: &Row<'_>) -> (usize, Totals) {
+        let [period, count, errors, stored] =
+            ["period", "n", "errors", "stored"].map(|name| row[name].number().unwrap_or_default());
+        (period as usize, Totals { count, errors, stored, durations: PERCENTILES.map(|(name, _)| row[name].number()) })
+    }
+
+    pub(super) fn p95(self) -> Option<f64> {
+        let [_, p95, _] = self.durations;
+        p95
+    }
+
+    pub(super) fn error_percent(self) -> Option<f64> {
+        (self.count > 0.0).then(|| 100.0 * self.errors / self.count)
+    }
+}
+
+/// Which rows are aggregated: those that match a filter.
+pub(super) enum Rows {
+    Messages(String),
+    Spans(String),
+    /// Spans that are also grouped by their `route`.
+    Routes(String),
+    /// They are also grouped by `kind`, and come with the `seconds` of their longest window.
+    Metrics(String),
+}
+
+impl Rows {
+    /// The totals in each range, grouped by an SQL expression, which becomes the column `subject`.
+    pub(super) async fn totals(
+        &self,
+        request: &RequestContext,
+        ranges: &[Range],
+        by: &str,
+    ) -> Result<Groups, ViewError> {
+        let sql = match self {
+            Rows::Messages(text) => {
+                let (wanted, errors) =
+                    (filter(Table::Messages, text)?.to_sql(), filter(Table::Messages, ERRORS)?.to_sql());
+                let durations = percentiles(|_| "cast(null as double)".to_owned());
+                over(ranges, |time| {
+                    format!(
+                        "select count(*) as n, count(*) filter (where {errors}) as errors, 0.0 as stored, {durations}, \
+                         {by} as subject from messages where {time} and ({wanted}) group by subject"
+                    )
+                })
+            }
+            Rows::Spans(text) | Rows::Routes(text) => {
+                let (wanted, weight) = (filter(Table::Spans, text)?.to_sql(), span_weight(true));
+                let (route, by_route) = match self {
+                    Rows::Routes(_) => (", coalesce(attributes['http.route'], '') as route", ", route"),
+                    _ => ("", ""),
+                };
+                let durations = percentiles(|fraction| {
+                    format!("approx_percentile_cont(cast(duration_nanos as double), {fraction}) / 1e6")
+                });
+                over(ranges, |time| {
+                    format!(
+                        "select sum({weight}) as n, sum({weight}) filter (where status = 'error') as errors, \
+                         count(*) as stored, {durations}, {by} as subject{route} \
+                         from spans where {time} and ({wanted}) group by subject{by_route}"
+                    )
+                })
+            }
+            Rows::Metrics(text) => {
+                let wanted = filter(Table::Metrics, text)?.to_sql();
+                let parts = window::over(ranges, |time| {
+                    format!(
+                        "select {by} as subject, kind, tags['unit'] as unit, max(window_seconds) as seconds, \
+                         sum(count) as count, sketch_merge(sketch) as sketch \
+                         from metrics where {time} and ({wanted}) group by 1, 2, 3"
+                    )
+                });
+                format!(
+                    "select period, {}, subject, kind, max(seconds) as seconds from ({parts}) group by period, subject, kind",
+                    of_sketches()
+                )
+            }
+        };
+        request.query(&sql).await.map(Groups)
+    }
+}
+
+pub(super) type ByName = BTreeMap<String, Periods<Totals>>;
+
+/// The result of [`Rows::totals`].
+#[derive(Debug, Clone)]
+pub(super) struct Groups(pub(super) ResultSet);
+
+impl Groups {
+    pub(super) fn by_name(&self) -> ByName {
+        self.by(|row| Some(row["subject"].text()))
+    }
+
+    /// The metrics of one kind.
+    pub(super) fn of_kind(&self, kind: &str) -> ByName {
+        self.by(|row| (row["kind"].text() == kind).then(|| row["subject"].text()))
+    }
+
+    pub(super) fn by_time(&self) -> BTreeMap<i64, Periods<Totals>> {
+        self.by(|row| row["subject"].time())
+    }
+
+    /// Metrics by buckets of this length. A longer window is spread over the buckets up to its end.
+    pub(super) fn by_window(&self, bucket_seconds: i64) -> BTreeMap<i64, Periods<Totals>> {
+        let mut groups: BTreeMap<i64, Periods<Totals>> = BTreeMap::new();
+        for row in self.0.rows() {
+            let ((period, totals), end) = (Totals::read(&row), row["subject"].time().unwrap_or_default());
+            let buckets = (row["seconds"].number().unwrap_or_default() / bucket_seconds as f64).round().max(1.0);
+            for back in 0..(buckets as i64).min(SPREAD_MAX) {
+                let slot = &mut groups.entry(end - back * bucket_seconds * 1_000_000).or_default()[period];
+                let count = slot.count + totals.count / buckets;
+                // A bucket's own percentiles take precedence.
+                *slot = Totals { count, ..if back == 0 || slot.count == 0.0 { totals } else { *slot } };
+            }
+        }
+        groups
+    }
+
+    /// The rows that have a key.
+    pub(super) fn by<K: Ord>(&self, key: impl Fn(&Row<'_>) -> Option<K>) -> BTreeMap<K, Periods<Totals>> {
+        let mut groups: BTreeMap<K, Periods<Totals>> = BTreeMap::new();
+        for row in self.0.rows() {
+            if let Some(key) = key(&row) {
+                let (period, totals) = Totals::read(&row);
+                groups.entry(key).or_default()[period] = totals;
+            }
+        }
+        groups
+    }
+}

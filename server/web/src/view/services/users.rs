@@ -1,0 +1,104 @@
+//! A service's unique users on each day in UTC, as the report of that name counts them.
+use super::service::{Service, filter};
+use crate::part::block;
+use crate::part::chart::{Chart, Links, Series, Shape};
+use crate::part::measure::{Measure, Unit, link, pinned};
+use crate::query::ViewError;
+use crate::text::visible;
+use maud::{Markup, html};
+use metlog_model::sql::string;
+use metlog_model::table::Table;
+use metlog_read::filter::term;
+use metlog_reports::number::readable;
+use std::collections::BTreeMap;
+
+const DAY: i64 = 86_400_000_000;
+/// Days shown, however short the time range.
+const DAYS_MIN: i64 = 7;
+/// Days shown, however long it is.
+const DAYS_MAX: i64 = 400;
+/// Fields that identify a user, the likeliest first.
+const FIELDS: [&str; 8] = ["user", "user_id", "userid", "userId", "user.id", "enduser.id", "uid", "username"];
+/// How many of the newest messages are searched for one of them.
+const SAMPLE: usize = 1_000;
+
+pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {
+    let request = &service.request;
+    if request.parameters.iter().all(|(key, _)| key != "user") {
+        let advice = "Counting reads at least a week of messages. Without a field, the usual ones are tried.";
+        return Ok(html! { p.note { (advice) } (form(&service, "")) });
+    }
+    let midnight = |micros: i64| micros - micros.rem_euclid(DAY);
+    let end = request.range.end.min(request.now);
+    let last_week = midnight(end - 1) - (DAYS_MIN - 1) * DAY;
+    let days = pinned(midnight(request.range.start.max(end - DAYS_MAX * DAY)).min(last_week), end);
+    let own = filter(Table::Messages, &service.rows(""))?.to_sql();
+    let messages = format!("messages where {} and {own}", days.condition("timestamp"));
+    let field = match request.get("user") {
+        Some(field) => field,
+        None => find_field(&service, &messages).await?,
+    };
+    let sql = format!(
+        "select day, count(id) as users, sum(n) as messages from (select time_bucket(interval '1 day', timestamp) as day, \
+           fields[{}] as id, count(*) as n from {messages} group by 1, 2) where id is not null group by 1",
+        string(field)
+    );
+    let rows = request.query(&sql).await?;
+    let counts: BTreeMap<i64, [f64; 2]> = rows
+        .rows()
+        .filter_map(|row| Some((row["day"].time()?, ["users", "messages"].map(|name| row[name].count() as f64))))
+        .collect();
+    let Some(first) = counts.keys().next().copied() else {
+        let advice = "Users are counted by a field of the messages. Name yours below.";
+        return Ok(html! { (block::empty("No messages with a user ID.", advice)) (form(&service, field)) });
+    };
+    let times: Vec<i64> = (first.min(last_week)..end).step_by(DAY as usize).collect();
+    let of_day = |day: i64| counts.get(&day).copied().unwrap_or_default();
+    let series =
+        vec![Series { name: "users".to_owned(), values: times.iter().map(|day| Some(of_day(*day)[0])).collect() }];
+    let range = times.first().map(|first| (*first, midnight(end - 1) + DAY));
+    let with_user = service.rows(&term(&format!("fields.{field}"), "~", ""));
+    let behind =
+        Links { bucket: DAY, all: link(request, &days, "/messages", &[("filter", &with_user)]), series: Vec::new() };
+    let rows = html! { @for (&day, &[users, messages]) in counts.iter().rev() {
+        @let ranges = [pinned(day, end.min(day + DAY)), pinned(day - DAY, day)];
+        @let is_whole = day + DAY <= end;
+        @let previous = (is_whole && day > days.start).then(|| of_day(day - DAY));
+        @let links = ranges.each_ref().map(|range| link(request, range, "/reports/unique-users", &[("service", &service.name), ("field", field)]));
+        @let rows = ranges.each_ref().map(|range| link(request, range, "/messages", &[("filter", &with_user)]));
+        tr {
+            th.t scope="row" { (readable(day).trim_end_matches(" 00:00:00")) @if !is_whole { span.note { " so far" } } }
+            (Measure { unit: Unit::Count, values: [Some(users), previous.map(|[users, _]| users)], links }.cell())
+            (Measure { unit: Unit::Count, values: [Some(messages), previous.map(|[_, messages]| messages)], links: rows }.cell())
+        }
+    } };
+    Ok(html! {
+        div.grid {
+            div { (Chart { caption: "Unique users per day".to_owned(), shape: Shape::Stack, times, series, range, ..Chart::default() }.show_linked(&behind)) }
+            div {
+                (super::table("Users by day", &["day (UTC)"], &["users", "their messages"], &[], rows))
+                p.note { "Distinct values of the field " code { (visible(field)) } ". Changes are from the day before." }
+                (form(&service, field))
+            }
+        }
+    })
+}
+
+/// The first of [`FIELDS`] in the newest messages. Looking up all of them in every message would take several times as long.
+async fn find_field(service: &Service, messages: &str) -> Result<&'static str, ViewError> {
+    let sql = format!(
+        "select distinct unnest(map_keys(fields)) as name from (select fields from {messages} order by timestamp desc limit {SAMPLE})"
+    );
+    let keys: Vec<String> = service.request.query(&sql).await?.rows().map(|row| row["name"].text()).collect();
+    Ok(FIELDS.into_iter().find(|field| keys.iter().any(|key| key == field)).unwrap_or(FIELDS[0]))
+}
+
+fn form(service: &Service, field: &str) -> Markup {
+    html! {
+        form.inline method="get" action={ (super::PATH) "#unique-users-per-day" } {
+            @for (key, value) in service.request.parameters.iter().filter(|(key, _)| key != "user") { input type="hidden" name=(key) value=(value); }
+            label { "User ID field" input name="user" value=(field) autocomplete="off" spellcheck="false"; }
+            button type="submit" { "Count" }
+        }
+    }
+}

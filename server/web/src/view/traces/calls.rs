@@ -1,0 +1,62 @@
+//! Milo's two views: the call table (each span with its self time) and the call graph (a trace's services and the calls
+//! between them).
+use super::map::{Edge, draw};
+use super::waterfall::View;
+use super::{colour, format};
+use crate::part::bars::track;
+use crate::request::RequestContext;
+use crate::text::visible;
+use maud::{Markup, html};
+use metlog_engine::trace::find::Outline;
+use metlog_engine::trace::{Value, halves, tree, value_of};
+use metlog_reports::number::grouped;
+use std::collections::BTreeMap;
+
+/// Maximum calls listed.
+const CALLS_MAX: usize = 1_000;
+
+pub(super) fn table(outline: &Outline, view: &View) -> Markup {
+    let longest = view.nanos;
+    html! {
+        p.note { "Calls in start order, nested under their callers." }
+        div.scroll tabindex="0" role="region" aria-label="Calls" { table.data {
+            thead { tr { th scope="col" { "call" } th scope="col" { "service" } th.n scope="col" { "after" } th.n scope="col" { "duration" } th.n scope="col" { "self" } th scope="col" { "status" } } }
+            tbody { @for node in view.nodes.iter().take(CALLS_MAX) {
+                @let span = &outline.trace.spans[node.span];
+                tr {
+                    th scope="row" class={ "who d" (node.depth.min(24)) } { (visible(&span.name)) }
+                    td { span class={ "service " (colour(&span.service)) } { (visible(&span.service)) } }
+                    td.n { (format::nanos(span.start.saturating_sub(view.start))) }
+                    td.n { (format::nanos(span.duration())) (track(span.duration() as f64 / longest as f64)) }
+                    td.n { (format::nanos(node.self_nanos)) (track(node.self_nanos as f64 / longest as f64)) }
+                    td { @if span.status.word() == "error" { span.badge.bad { "error" } } @else { (span.status.word()) } }
+                }
+            } }
+        } }
+        @if view.nodes.len() > CALLS_MAX { p.note { "The first " (grouped(CALLS_MAX as u64)) " of " (grouped(view.nodes.len() as u64)) " calls." } }
+    }
+}
+
+pub(super) fn graph(request: &RequestContext, outline: &Outline) -> Markup {
+    let nodes = tree::of(&outline.trace);
+    let mut edges: BTreeMap<(&str, &str), (u64, u64)> = BTreeMap::new();
+    for node in &nodes {
+        let child = &outline.trace.spans[node.span];
+        // A span that was joined from two halves knows its caller, even if it is the root.
+        let caller = match (value_of(&child.attributes, halves::CLIENT), node.parent) {
+            (Some(Value::Text(client)), _) => client,
+            (_, Some(parent)) => &outline.trace.spans[nodes[parent].span].service,
+            _ => continue,
+        };
+        if child.service != *caller {
+            let (calls, errors) = edges.entry((caller, &child.service)).or_default();
+            *calls += 1;
+            *errors += u64::from(child.status.word() == "error");
+        }
+    }
+    let edges: Vec<Edge> = edges
+        .into_iter()
+        .map(|((from, to), (calls, errors))| Edge { from: from.to_owned(), to: to.to_owned(), calls, errors })
+        .collect();
+    draw(request, &edges)
+}

@@ -1,0 +1,80 @@
+//! Trace export: Jaeger and OTLP JSON, and the rows as Parquet or as CSV that a spreadsheet will not execute.
+use super::{search, traces};
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use axum::extract::Path;
+use axum::http::{HeaderValue, header};
+use axum::response::{IntoResponse, Response};
+use metlog_engine::output::{Format, Writer};
+use metlog_engine::trace::TraceId;
+use metlog_engine::trace::adjust::Adjustments;
+use metlog_model::span::json as otlp;
+use metlog_traces::jaeger::trace_json;
+use serde_json::json;
+
+pub(super) async fn one(Path(text): Path<String>, request: RequestContext) -> Response {
+    let Some(id) = TraceId::parse(&text) else {
+        return refusal(&ViewError::new(format!("{text} is not a valid trace ID")));
+    };
+    let name = format!("trace-{}", id.short());
+    file(&request, &[id], &name).await.unwrap_or_else(|error| refusal(&error))
+}
+
+pub(super) async fn found(request: RequestContext) -> Response {
+    let file = async {
+        let (ids, _) = traces(&request)?.search(&search::wanted(&request)?).await?;
+        file(&request, &ids, "traces").await
+    };
+    file.await.unwrap_or_else(|error| refusal(&error))
+}
+
+fn refusal(error: &ViewError) -> Response {
+    (error.status(), [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], error.message.clone()).into_response()
+}
+
+async fn file(request: &RequestContext, ids: &[TraceId], name: &str) -> Result<Response, ViewError> {
+    let traces = traces(request)?;
+    match request.get("format").unwrap_or("jaeger") {
+        "jaeger" => {
+            let found = traces.load(ids).await?;
+            let data: Vec<_> = found.traces().iter().map(|trace| trace_json(trace, Vec::new())).collect();
+            let body = json!({"data": data, "total": 0, "limit": 0, "offset": 0, "errors": null});
+            Ok(attached(&format!("{name}.json"), "application/json", body.to_string().into_bytes()))
+        }
+        "otlp" => {
+            let body = otlp::traces(&traces.load(ids).await?.otlp(Adjustments::NONE)).to_string();
+            Ok(attached(&format!("{name}-otlp.json"), "application/json", body.into_bytes()))
+        }
+        "csv" => rows(request, ids, Format::Spreadsheet, &format!("{name}.csv"), "text/csv; charset=utf-8").await,
+        "parquet" => {
+            rows(request, ids, Format::Parquet, &format!("{name}.parquet"), "application/vnd.apache.parquet").await
+        }
+        other => Err(ViewError::new(format!("unknown format {other}: use jaeger, otlp, csv or parquet"))),
+    }
+}
+
+async fn rows(
+    request: &RequestContext,
+    ids: &[TraceId],
+    format: Format,
+    name: &str,
+    kind: &'static str,
+) -> Result<Response, ViewError> {
+    let ids: Vec<String> = ids.iter().map(|id| format!("'{id}'")).collect();
+    let condition = if ids.is_empty() { "false".to_owned() } else { format!("trace_id in ({})", ids.join(", ")) };
+    let rows =
+        request.query(&format!("select * from spans where {condition} order by trace_id, start_unix_nanos")).await?;
+    let broken = |error: arrow::error::ArrowError| ViewError::new(format!("the rows cannot be written: {error}"));
+    let mut writer = Writer::new(format, &rows.schema, Vec::new()).map_err(broken)?;
+    for batch in &rows.batches {
+        writer.write(batch).map_err(broken)?;
+    }
+    Ok(attached(name, kind, writer.finish().map_err(broken)?))
+}
+
+fn attached(name: &str, kind: &'static str, body: Vec<u8>) -> Response {
+    let disposition = HeaderValue::from_str(&format!("attachment; filename=\"{name}\""))
+        .unwrap_or(HeaderValue::from_static("attachment"));
+    let headers = [(header::CONTENT_TYPE, HeaderValue::from_static(kind)), (header::CONTENT_DISPOSITION, disposition)];
+    (headers, body).into_response()
+}

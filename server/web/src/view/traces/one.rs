@@ -1,0 +1,151 @@
+//! One trace: its header, then the view selected in the URL: waterfall, flame graph, statistics or calls.
+use super::waterfall::View;
+use super::{calls, flame, format, minimap, statistics, tabs, traces, waterfall};
+use crate::cell::time;
+use crate::part::block;
+use crate::partial;
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::messages::of_trace::Logs;
+use crate::view::page::Page;
+use axum::extract::Path;
+use axum::http::StatusCode;
+use maud::{Markup, html};
+use metlog_engine::trace::adjust::{Adjustments, SKEW_MAX};
+use metlog_engine::trace::find::Outline;
+use metlog_engine::trace::{Status, TraceId};
+use metlog_reports::number::{counted, grouped};
+
+/// The views of a trace: URL name and label.
+const WAYS: [(&str, &str); 5] = [
+    ("", "Waterfall"),
+    ("flame", "Flame graph"),
+    ("statistics", "Statistics"),
+    ("calls", "Calls"),
+    ("graph", "Call graph"),
+];
+
+pub(super) async fn show(Path(text): Path<String>, request: RequestContext) -> Page {
+    let mut page = request.page(format!("Trace {text}"));
+    page.script("traces.js");
+    page.now(tabs(&request));
+    let Some(id) = TraceId::parse(&text) else {
+        page.status(StatusCode::BAD_REQUEST);
+        page.now(block::error(&ViewError::new(format!(
+            "{text} is not a valid trace ID: expected up to 32 hexadecimal digits"
+        ))));
+        return page;
+    };
+    // The whole page is about one trace, so look it up first to determine the status code.
+    match partial::collect(load(&request, id)).await {
+        (Ok(Some((outline, view))), partial) => parts(&mut page, &request, Outline { partial, ..outline }, view).await,
+        (Ok(None), Some(reason)) => {
+            page.status(StatusCode::SERVICE_UNAVAILABLE);
+            page.now(html! { (block::partial(Some(&reason))) (block::empty("The trace was not found in what could be read.", "Try again later.")) });
+        }
+        (Ok(None), None) => {
+            page.status(StatusCode::NOT_FOUND);
+            page.now(block::empty(
+                "There is no such trace.",
+                "Its spans may not have arrived yet. Try reloading the page.",
+            ));
+        }
+        (Err(error), _) => page.now(block::error(&error)),
+    }
+    page
+}
+
+async fn load(request: &RequestContext, id: TraceId) -> Result<Option<(Outline, View)>, ViewError> {
+    let Some(mut outline) = traces(request)?.outline(id).await? else { return Ok(None) };
+    let is_moved = request.get("skew") == Some("on");
+    // Skew is only reported, unless the user asks to correct it.
+    let delta_max = if is_moved { SKEW_MAX } else { std::time::Duration::ZERO };
+    let adjustments =
+        Adjustments { shared_ids: true, duplicates: true, clock_skew: Some(delta_max), ..Adjustments::NONE };
+    outline.adjust(if request.get("raw") == Some("on") { Adjustments::NONE } else { adjustments });
+    let view = View::of(request, &outline);
+    Ok(Some((outline, view)))
+}
+
+async fn parts(page: &mut Page, request: &RequestContext, outline: Outline, view: View) {
+    // The spans are worth showing even if their messages cannot be read.
+    let (logs, of_logs) = partial::collect(Logs::read(request, &outline.trace)).await;
+    let failed = html! { @if let Err(error) = &logs {
+        p.banner.warn { "The messages of this trace could not be read: " (visible(&error.message)) }
+    } };
+    let logs = logs.unwrap_or_else(|_| Logs::none(&outline.trace));
+    page.now(head(request, &outline, &view, &logs));
+    let shown = async {
+        match request.get("way").unwrap_or_default() {
+            "flame" => Ok(flame::show(request, &outline, &view)),
+            "statistics" => statistics::show(request, &outline).await,
+            "calls" => Ok(calls::table(&outline, &view)),
+            "graph" => Ok(calls::graph(request, &outline)),
+            _ => waterfall::show(request, &outline, &view, &logs)
+                .await
+                .map(|rows| html! { (failed) (minimap::show(request, &outline, &view)) (rows) }),
+        }
+    };
+    let (shown, reason) = partial::collect(shown).await;
+    // The head may have said it already.
+    let reason = reason.or(of_logs).filter(|_| outline.partial.is_none());
+    let shown = shown.unwrap_or_else(|error| block::error(&error));
+    page.now(html! { section.card.trace { (block::partial(reason.as_deref())) (shown) } });
+}
+
+fn head(request: &RequestContext, outline: &Outline, view: &View, logs: &Logs) -> Markup {
+    let trace = &outline.trace;
+    let root = trace.root().map(|root| &trace.spans[root]);
+    let services: std::collections::BTreeSet<&str> = trace.spans.iter().map(|span| span.service.as_str()).collect();
+    let errors = trace.spans.iter().filter(|span| span.status == Status::Error).count();
+    let orphans = view.nodes.iter().filter(|node| node.is_orphan).count();
+    let warned = trace.spans.iter().filter(|span| !span.warnings.is_empty()).count();
+    let depth = view.nodes.iter().map(|node| node.depth + 1).max().unwrap_or_default();
+    let is_moved = request.get("skew") == Some("on");
+    let way = request.get("way").unwrap_or_default();
+    let path = format!("/traces/{}/export", trace.id.short());
+    html! {
+        section.card.trace-head {
+            p.title {
+                @match root {
+                    Some(root) => { strong { (visible(&root.service)) ": " (visible(&root.name)) } },
+                    None => { strong { "No root yet" } },
+                }
+                " " span.note.mono { (trace.id.short()) }
+            }
+            p {
+                (time((trace.start() / 1_000).cast_signed())) " · " (format::nanos(trace.end().saturating_sub(trace.start()))) " · "
+                (counted(outline.total, "span")) " · " (counted(services.len() as u64, "service")) " · depth " (depth)
+                @if errors > 0 { " · " span.badge.bad { (counted(errors as u64, "error")) } }
+                @if orphans > 0 { " · " span.badge.warn title="Spans whose parent has not arrived" { (grouped(orphans as u64)) " with a missing parent" } }
+            }
+            (block::partial(outline.partial.as_deref()))
+            @if outline.total > trace.spans.len() as u64 {
+                p.banner.warn { "Showing the first " (grouped(trace.spans.len() as u64)) " of " (grouped(outline.total)) " spans." }
+            }
+            @if request.get("raw") == Some("on") {
+                p.banner.warn { "Spans are shown without adjustments. " a href=(request.here_with(&[("raw", "")])) { "Adjust them" } }
+            } @else if warned > 0 || is_moved {
+                p.banner.warn {
+                    (grouped(warned as u64)) (if warned == 1 { " span has" } else { " spans have" }) " warnings. "
+                    @if is_moved { "Clock skew is corrected. " a href=(request.here_with(&[("skew", "")])) { "Show times as sent" } }
+                    @else { a href=(request.here_with(&[("skew", "on")])) { "Correct clock skew" } }
+                    " · " a href=(request.here_with(&[("raw", "on"), ("skew", "")])) { "Turn off all adjustments" }
+                }
+            }
+            nav.tabs aria-label="Views of this trace" {
+                @for (name, title) in WAYS {
+                    a href=(request.here_with(&[("way", name), ("at", ""), ("focus", "")])) aria-current=[(way == name).then_some("page")] { (title) }
+                }
+            }
+            p.files {
+                a href=(logs.link(request, None)) { "Related messages" } " "
+                "Save as " a href=(request.link(&path, &[("format", "jaeger")])) { "Jaeger JSON" } " "
+                a href=(request.link(&path, &[("format", "otlp")])) { "OTLP JSON" } " "
+                a href=(request.link(&path, &[("format", "csv")])) { "CSV" } " "
+                a href=(request.link(&path, &[("format", "parquet")])) { "Parquet" }
+            }
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Rate, errors and durations: one row per service, or per operation of a service, and their trends.
+use super::{colour, format, tabs};
+use crate::part::block;
+use crate::part::chart::Links;
+use crate::part::pivot::{Missing, Pivot};
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::page::Page;
+use maud::{Markup, html};
+use metlog_engine::trace::find::span_weight;
+use metlog_read::filter::term;
+use metlog_reports::number::{grouped, short};
+
+/// Points per chart.
+const BUCKETS: i64 = 60;
+
+/// Maximum rows listed.
+const ROWS_MAX: usize = 300;
+
+/// The span kinds that count as served, unless the URL selects all.
+const SERVED: &str = "kind in ('server', 'consumer')";
+
+pub(super) async fn show(request: RequestContext) -> Page {
+    let service = request.get("service").map(str::to_owned);
+    let title = service.as_ref().map_or_else(|| "Services".to_owned(), |service| format!("Service {service}"));
+    let mut page = request.page(title);
+    page.now(tabs(&request));
+    let asking = request.clone();
+    page.later(if service.is_some() { "Operations" } else { "Services" }, async move { table(&asking).await });
+    page.begin("grid three");
+    for (title, value, unit) in [
+        ("Rate", "sum(:weight) / :seconds", "/s"),
+        ("Error rate", "sum(case when status = 'error' then 100.0 * :weight else 0.0 end) / sum(:weight)", "%"),
+        ("95th percentile duration", "approx_percentile_cont(cast(duration_nanos as double), 0.95) / 1e6", "ms"),
+    ] {
+        let asking = request.clone();
+        page.later(title, async move { course(&asking, title, value, unit).await });
+    }
+    page.end();
+    page
+}
+
+fn is_scaled(request: &RequestContext) -> bool {
+    request.get("scaled") == Some("on")
+}
+
+fn condition(request: &RequestContext) -> String {
+    let mut conditions = vec![request.range.condition("timestamp")];
+    if request.get("kinds") != Some("all") {
+        conditions.push(SERVED.to_owned());
+    }
+    if let Some(service) = request.get("service") {
+        conditions.push(format!("service = {}", metlog_model::sql::string(service)));
+    }
+    conditions.join(" and ")
+}
+
+async fn table(request: &RequestContext) -> Result<Markup, ViewError> {
+    let column = if request.get("service").is_some() { "name" } else { "service" };
+    let weight = span_weight(is_scaled(request));
+    let rows = request
+        .query(&format!(
+            "select {column} as what, round(sum({weight})) as calls, \
+               round(sum(case when status = 'error' then {weight} else 0.0 end)) as errors, \
+               approx_percentile_cont(cast(duration_nanos as double), 0.5) as p50, \
+               approx_percentile_cont(cast(duration_nanos as double), 0.95) as p95, \
+               approx_percentile_cont(cast(duration_nanos as double), 0.99) as p99, \
+               count(sampling_probability) as sampled, count(*) as stored \
+             from spans where {} group by 1 order by calls desc limit {ROWS_MAX}",
+            condition(request)
+        ))
+        .await?;
+    let is_all = request.get("kinds") == Some("all");
+    let switch = html! {
+        p.note {
+            @if is_all { "Counting all spans. " a href=(request.here_with(&[("kinds", "")])) { "Server and consumer spans only" } }
+            @else { "Counting server and consumer spans. " a href=(request.here_with(&[("kinds", "all")])) { "All spans" } }
+            @if is_scaled(request) { " · Counts and rates are estimates, scaled by sampling probability. " a href=(request.here_with(&[("scaled", "")])) { "Count stored spans" } }
+            @else { " · Stored spans are counted. " a href=(request.here_with(&[("scaled", "on")])) { "Scale by sampling probability" } }
+            @if request.get("service").is_some() { " · " a href=(request.link("/traces/services", &[])) { "All services" } }
+        }
+    };
+    if rows.is_empty() {
+        return Ok(html! { (switch) (block::empty("No spans in this time range.", "")) });
+    }
+    let seconds = ((request.range.end - request.range.start) as f64 / 1e6).max(1.0);
+    Ok(html! {
+        (block::partial(rows.partial.as_deref()))
+        (switch)
+        div.scroll tabindex="0" role="region" aria-label="Rate, errors, durations" { table.data {
+            thead { tr { th scope="col" { (if column == "name" { "operation" } else { "service" }) } th.n scope="col" { "spans" } th.n scope="col" { "/s" } th.n scope="col" { "error rate" } th.n scope="col" { "p50" } th.n scope="col" { "p95" } th.n scope="col" { "p99" } th.n scope="col" title="Share of spans that report their sampling probability" { "probability known" } th scope="col" {} } }
+            tbody { @for row in rows.rows() {
+                @let name = row["what"].text();
+                @let (calls, errors) = (row["calls"].count(), row["errors"].count());
+                tr {
+                    th scope="row" {
+                        @if column == "service" { a href=(request.link("/traces/services", &[("service", &name)])) { span class={ "service " (colour(&name)) } { (visible(&name)) } } }
+                        @else { (visible(&name)) }
+                    }
+                    td.n { (grouped(calls)) }
+                    td.n { (short(calls as f64 / seconds)) }
+                    td.n { @if errors > 0 { span.badge.bad { (format::percent(errors, calls)) } } @else { "0 %" } }
+                    td.n { (format::nanos(row["p50"].count())) }
+                    td.n { (format::nanos(row["p95"].count())) }
+                    td.n { (format::nanos(row["p99"].count())) }
+                    td.n { (format::percent(row["sampled"].count(), row["stored"].count())) }
+                    td { a href=(traces_of(request, column, &name)) { "traces" } }
+                }
+            } }
+        } }
+    })
+}
+
+fn traces_of(request: &RequestContext, column: &str, name: &str) -> String {
+    let service = request.get("service").unwrap_or_default();
+    match column {
+        "name" => request.link("/traces", &[("service", service), ("operation", name), ("sort", "longest")]),
+        _ => request.link("/traces", &[("service", name), ("sort", "longest")]),
+    }
+}
+
+async fn course(request: &RequestContext, title: &str, value: &str, unit: &str) -> Result<Markup, ViewError> {
+    let bucket = request.range.bucket_seconds(BUCKETS);
+    let column = if request.get("service").is_some() { "name" } else { "service" };
+    let value = value.replace(":seconds", &format!("{bucket}.0")).replace(":weight", span_weight(is_scaled(request)));
+    let condition = condition(request);
+    let sql = format!(
+        "select time_bucket(interval '{bucket} seconds', timestamp) as at, {column} as what, {value} as value from spans \
+         where {condition} and {column} in (select {column} from spans where {condition} group by 1 order by count(*) desc limit 8) \
+         group by 1, 2"
+    );
+    let rows = request.query(&sql).await?;
+    let missing = if unit == "ms" { Missing::Gap } else { Missing::Zero };
+    let pivot = Pivot { time: "at", name: Some("what"), values: vec!["value"], bucket_seconds: bucket, missing };
+    let mut chart = pivot.chart(&rows, &request.range)?;
+    let scaled = if is_scaled(request) && unit != "ms" { ", scaled by sampling probability" } else { "" };
+    chart.caption = format!("{title} by {column}{scaled}");
+    chart.unit = unit.to_owned();
+    let links = Links::by_name(&chart, bucket, |name| {
+        let terms = [
+            request.get("service").map(|service| term("service", "=", service)),
+            name.map(|name| term(column, "=", name)),
+            (request.get("kinds") != Some("all")).then(|| "(kind=server or kind=consumer)".to_owned()),
+            (unit == "%").then(|| "status=error".to_owned()),
+        ];
+        let filter = terms.into_iter().flatten().collect::<Vec<_>>().join(" and ");
+        let sort = if unit == "ms" { "longest" } else { "" };
+        request.link("/traces", &[("filter", &filter), ("results", "spans"), ("sort", sort)])
+    });
+    Ok(chart.show_linked(&links))
+}

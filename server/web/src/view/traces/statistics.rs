@@ -1,0 +1,102 @@
+//! Times grouped by any attribute: span count, and total, self, mean, minimum and maximum time.
+use super::format;
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::text::visible;
+use maud::{Markup, html};
+use metlog_engine::trace::find::Outline;
+use metlog_engine::trace::{SpanId, tree};
+use metlog_reports::number::grouped;
+use std::collections::HashMap;
+
+/// Maximum groups listed.
+const GROUPS_MAX: usize = 500;
+
+#[derive(Default)]
+struct Group {
+    count: u64,
+    errors: u64,
+    sum: u64,
+    own: u64,
+    least: Option<u64>,
+    most: u64,
+}
+
+pub(super) async fn show(request: &RequestContext, outline: &Outline) -> Result<Markup, ViewError> {
+    let by = request.get("by").unwrap_or("service");
+    let values = match by {
+        "service" | "name" | "kind" | "status" => HashMap::new(),
+        key => attribute(request, outline, key).await?,
+    };
+    let mut groups: HashMap<String, Group> = HashMap::new();
+    for node in tree::of(&outline.trace) {
+        let span = &outline.trace.spans[node.span];
+        let key = match by {
+            "service" => span.service.clone(),
+            "name" => format!("{}: {}", span.service, span.name),
+            "kind" => span.kind.word().to_owned(),
+            "status" => span.status.word().to_owned(),
+            _ => values.get(&outline.ids[node.span]).cloned().unwrap_or_default(),
+        };
+        let group = groups.entry(key).or_default();
+        let took = span.duration();
+        group.count += 1;
+        group.errors += u64::from(span.status.word() == "error");
+        group.sum = group.sum.saturating_add(took);
+        group.own = group.own.saturating_add(node.self_nanos);
+        group.least = Some(group.least.map_or(took, |least| least.min(took)));
+        group.most = group.most.max(took);
+    }
+    let mut groups: Vec<(String, Group)> = groups.into_iter().collect();
+    groups.sort_by(|(a, x), (b, y)| y.own.cmp(&x.own).then_with(|| a.cmp(b)));
+    let total: u64 = groups.iter().map(|(_, group)| group.own).fold(0, u64::saturating_add);
+    Ok(html! {
+        form.inline method="get" action=(request.path) {
+            @for (key, value) in &request.parameters { @if key != "by" { input type="hidden" name=(key) value=(value); } }
+            label { "Group by" input name="by" value=(by) list="groups" spellcheck="false"; }
+            datalist #groups { @for name in ["service", "name", "kind", "status", "http.route", "http.method", "db.system", "host.name"] { option value=(name) {} } }
+            button type="submit" { "Show" }
+        }
+        div.scroll tabindex="0" role="region" aria-label="Statistics" { table.data {
+            thead { tr { th scope="col" { (visible(by)) } th.n scope="col" { "spans" } th.n scope="col" { "errors" } th.n scope="col" { "total" } th.n scope="col" { "self" } th.n scope="col" { "self, share" } th.n scope="col" { "average" } th.n scope="col" { "min" } th.n scope="col" { "max" } } }
+            tbody { @for (name, group) in groups.iter().take(GROUPS_MAX) { tr {
+                th scope="row" { @if name.is_empty() { span.null { "not given" } } @else { (visible(name)) } }
+                td.n { (grouped(group.count)) }
+                td.n { (grouped(group.errors)) }
+                td.n { (format::nanos(group.sum)) }
+                td.n { (format::nanos(group.own)) }
+                td class={ "n h" (heat(group.own, total)) } { (format::percent(group.own, total)) }
+                td.n { (format::nanos(group.sum / group.count.max(1))) }
+                td.n { (format::nanos(group.least.unwrap_or_default())) }
+                td.n { (format::nanos(group.most)) }
+            } } }
+        } }
+    })
+}
+
+fn heat(part: u64, of: u64) -> u64 {
+    (u128::from(part) * 9 / u128::from(of.max(1))) as u64
+}
+
+/// Each span's value for an attribute, from the span or its resource.
+async fn attribute(
+    request: &RequestContext,
+    outline: &Outline,
+    key: &str,
+) -> Result<HashMap<SpanId, String>, ViewError> {
+    let key = metlog_model::sql::string(key);
+    let rows = request
+        .query(&format!(
+            "select span_id, coalesce(attributes[{key}], resource_attributes[{key}]) as value from spans \
+             where trace_id = '{}' and coalesce(attributes[{key}], resource_attributes[{key}]) is not null",
+            outline.trace.id
+        ))
+        .await?;
+    let mut values = HashMap::new();
+    for row in rows.rows() {
+        if let Some(id) = SpanId::parse(&row["span_id"].text()) {
+            values.insert(id, row["value"].text());
+        }
+    }
+    Ok(values)
+}

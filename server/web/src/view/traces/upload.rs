@@ -1,0 +1,80 @@
+//! An uploaded trace: shown like any other, but not stored.
+use super::waterfall::{self, ROWS, View};
+use super::{calls, colour, flame, format, tabs};
+use crate::part::block;
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::messages::of_trace::Logs;
+use crate::view::page::Page;
+use axum::body::Bytes;
+use axum::http::StatusCode;
+use maud::{Markup, html};
+use metlog_engine::trace::find::Outline;
+use metlog_engine::trace::{Trace, otlp};
+use metlog_reports::number::counted;
+use metlog_traces::jaeger::read_traces;
+
+/// Maximum file size.
+pub(super) const BODY_BYTES_MAX: usize = 64 << 20;
+
+/// Maximum traces shown per file.
+const TRACES_MAX: usize = 20;
+
+/// Maximum rows per trace.
+const ROWS_MAX: usize = 500;
+
+pub(super) async fn show(request: RequestContext, body: Bytes) -> Page {
+    let mut page = request.page("Traces from a file");
+    page.now(tabs(&request));
+    match read(&body) {
+        Ok(traces) if traces.is_empty() => page.now(block::empty("The file has no spans.", "")),
+        Ok(traces) => {
+            for trace in traces.into_iter().take(TRACES_MAX) {
+                page.now(one(&request, trace));
+            }
+        }
+        Err(why) => {
+            page.status(StatusCode::BAD_REQUEST);
+            page.now(block::error(&ViewError::new(why)));
+        }
+    }
+    page
+}
+
+/// Parses OTLP or Jaeger, detected by content, from either the file itself or a `json=…` form field.
+fn read(body: &[u8]) -> Result<Vec<Trace>, String> {
+    let body = body.strip_prefix(b"json=").unwrap_or(body);
+    let value: serde_json::Value =
+        serde_json::from_slice(body).map_err(|error| format!("the file is not valid JSON: {error}"))?;
+    if value.get("data").is_some() {
+        return read_traces(&value);
+    }
+    let spans = otlp::read(body).map_err(|why| format!("the file is neither OTLP nor Jaeger JSON: {why}"))?;
+    Ok(Trace::assemble(spans))
+}
+
+fn one(request: &RequestContext, mut trace: Trace) -> Markup {
+    trace.spans.sort_by_key(|span| span.start);
+    let ids = trace.spans.iter().map(|span| span.span_id).collect();
+    let total = trace.spans.len() as u64;
+    let outline = Outline { trace, ids, total, partial: None };
+    let mut view = View::of(request, &outline);
+    view.is_stored = false;
+    let title = outline.trace.root().map(|root| &outline.trace.spans[root]);
+    html! {
+        section.card.trace {
+            p.title {
+                @if let Some(root) = title { strong { (visible(&root.service)) ": " (visible(&root.name)) } }
+                " " span.note.mono { (outline.trace.id.short()) } " " (format::nanos(view.nanos)) ", " (counted(total, "span"))
+            }
+            (waterfall::rows(request, &outline, &view, &outline.trace.spans, &Logs::none(&outline.trace)))
+            @if view.rows.len() > ROWS { p.note { "The waterfall shows the first " (ROWS) " spans." } }
+            (flame::show(request, &outline, &view))
+            ul.notes { @for span in outline.trace.spans.iter().filter(|span| span.status.word() == "error").take(ROWS_MAX) {
+                li { span class={ "service " (colour(&span.service)) } { (visible(&span.service)) } " " (visible(&span.name)) " " (visible(&span.status_message)) }
+            } }
+            (calls::table(&outline, &view))
+        }
+    }
+}

@@ -1,0 +1,326 @@
+//! The waterfall: a window of a trace's rows, each with a bar. The critical path is highlighted, and details expand in
+//! place. Collapsed spans and the window position are kept in the URL.
+use super::{colour, detail, format, lines, traces};
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::text::{visible, visible_plain};
+use crate::view::messages::of_trace::{Line, Logs};
+use maud::{Markup, html};
+use metlog_engine::trace::critical_path::{self, Section};
+use metlog_engine::trace::find::Outline;
+use metlog_engine::trace::tree::{self, Node};
+use metlog_engine::trace::{Span, SpanId, Status};
+use metlog_reports::number::grouped;
+use std::collections::{HashMap, HashSet};
+
+/// Rows per window.
+pub(super) const ROWS: usize = 200;
+
+/// Deeper rows are not indented further.
+const INDENTED_MAX: usize = 24;
+
+/// Divisions of the ruler.
+const QUARTERS: u128 = 4;
+
+/// The full width in the bars' own units.
+const WIDTH: f64 = 1_000.0;
+
+/// A trace's view state.
+pub(super) struct View {
+    /// All rows, including collapsed ones.
+    pub(super) nodes: Vec<Node>,
+    /// Indices into `nodes` of the rows that have no collapsed ancestor.
+    pub(super) rows: Vec<usize>,
+    pub(super) path: Vec<Section>,
+    /// Spans whose descendants are hidden.
+    closed: HashSet<SpanId>,
+    /// First row of the window.
+    pub(super) first: usize,
+    pub(super) start: u64,
+    pub(super) nanos: u64,
+    /// The time range that the bars show, in nanoseconds since the start; the whole trace unless zoomed in.
+    pub(super) zoom: (u64, u64),
+    /// False for an uploaded trace, which has no address that a link could lead back to.
+    pub(super) is_stored: bool,
+}
+
+impl View {
+    pub(super) fn of(request: &RequestContext, outline: &Outline) -> View {
+        let trace = &outline.trace;
+        let nodes = tree::of(trace);
+        let closed: HashSet<SpanId> = request
+            .get("closed")
+            .unwrap_or_default()
+            .split(',')
+            .filter_map(SpanId::parse)
+            .filter(|id| !id.is_none())
+            .collect();
+        let depth_max = request.get("depth").and_then(|depth| depth.parse::<usize>().ok());
+        let mut rows = Vec::with_capacity(nodes.len());
+        let mut at = 0;
+        while at < nodes.len() {
+            rows.push(at);
+            let is_closed = closed.contains(&trace.spans[nodes[at].span].span_id)
+                || depth_max.is_some_and(|depth_max| nodes[at].depth >= depth_max);
+            at += 1 + if is_closed { nodes[at].descendants } else { 0 };
+        }
+        let start = trace.start();
+        let nanos = trace.end().saturating_sub(start).max(1);
+        let zoom = request.get("zoom").and_then(|zoom| zoomed(zoom, nanos)).unwrap_or((0, nanos));
+        let mut view =
+            View { nodes, rows, path: critical_path::of(trace), closed, first: 0, start, nanos, zoom, is_stored: true };
+        let asked = request.get("at").and_then(|at| at.parse::<usize>().ok());
+        let of_span = request.get("span").and_then(SpanId::parse).and_then(|id| view.row_of(outline, id));
+        let first = asked.unwrap_or_else(|| of_span.map_or(0, |row| row.saturating_sub(ROWS / 4)));
+        view.first = first.min(view.rows.len().saturating_sub(1));
+        view
+    }
+
+    fn row_of(&self, outline: &Outline, id: SpanId) -> Option<usize> {
+        self.rows.iter().position(|node| outline.ids[self.nodes[*node].span] == id)
+    }
+
+    /// The rows of the window.
+    fn window(&self) -> &[usize] {
+        &self.rows[self.first..(self.first + ROWS).min(self.rows.len())]
+    }
+
+    /// A timestamp's position within the whole trace, in the bars' units.
+    pub(super) fn x(&self, at: u64) -> f64 {
+        at.saturating_sub(self.start) as f64 / self.nanos as f64 * WIDTH
+    }
+
+    /// A timestamp's position within the zoomed range; negative or beyond the width if outside it.
+    fn x_zoomed(&self, at: u64) -> f64 {
+        let (from, to) = self.zoom;
+        (at.saturating_sub(self.start) as f64 - from as f64) / (to - from) as f64 * WIDTH
+    }
+
+    pub(super) fn is_zoomed(&self) -> bool {
+        self.zoom != (0, self.nanos)
+    }
+}
+
+/// Parses `FROM-TO` in nanoseconds since the trace's start, if the range is within the trace.
+fn zoomed(text: &str, nanos: u64) -> Option<(u64, u64)> {
+    let (from, to) = text.split_once('-')?;
+    let (from, to) = (from.parse().ok()?, to.parse::<u64>().ok()?.min(nanos));
+    (from < to).then_some((from, to))
+}
+
+/// The window's rows.
+///
+/// # Errors
+/// If the spans cannot be read.
+pub(super) async fn show(
+    request: &RequestContext,
+    outline: &Outline,
+    view: &View,
+    logs: &Logs,
+) -> Result<Markup, ViewError> {
+    let places: Vec<usize> = view.window().iter().map(|node| view.nodes[*node].span).collect();
+    let ids: Vec<SpanId> = places.iter().map(|place| outline.ids[*place]).collect();
+    let details = outline.details(&traces(request)?, &ids).await?;
+    Ok(html! {
+        (pages(request, view))
+        (ruler(request, view))
+        (rows(request, outline, view, &details, logs))
+        @if logs.is_cut {
+            p.banner.warn { "Only the " (grouped(logs.lines.len() as u64)) " most severe messages of this trace were read." }
+        }
+        (pages(request, view))
+        p.note { "Keys: j and k move between spans, Enter opens one, h and l collapse and expand. To zoom in, drag across the minimap or click a time above the bars. The line within a bar marks the critical path." }
+    })
+}
+
+/// The rows of the window; `details` has their spans in full.
+pub(super) fn rows(request: &RequestContext, outline: &Outline, view: &View, details: &[Span], logs: &Logs) -> Markup {
+    let mut whole: HashMap<(SpanId, &str, &str), &Span> = HashMap::new();
+    for span in details {
+        whole.insert((span.span_id, span.service.as_str(), span.kind.word()), span);
+    }
+    let mut sections: HashMap<usize, Vec<Section>> = HashMap::new();
+    for section in &view.path {
+        sections.entry(section.span).or_default().push(*section);
+    }
+    let chosen = request.get("span").and_then(SpanId::parse);
+    let mut messages = lines::by_span(outline, logs, view.nodes.first().map_or(0, |root| root.span));
+    html! {
+        ol.waterfall {
+            @for node in view.window() {
+                @let place = view.nodes[*node].span;
+                @let span = &outline.trace.spans[place];
+                @let own = sections.get(&place).map(Vec::as_slice).unwrap_or_default();
+                @let full = whole.get(&(outline.ids[place], span.service.as_str(), span.kind.word())).copied();
+                @let failures = full.map(lines::failures).unwrap_or_default();
+                @let lines = failures.iter().chain(messages.remove(&place).unwrap_or_default()).collect();
+                @let is_open = chosen == Some(outline.ids[place]);
+                (row(request, outline, view, logs, Row { node: *node, path: own, full, lines, is_open }))
+            }
+        }
+    }
+}
+
+/// What one span's row shows.
+struct Row<'r> {
+    node: usize,
+    /// Its parts of the critical path.
+    path: &'r [Section],
+    full: Option<&'r Span>,
+    lines: Vec<&'r Line>,
+    is_open: bool,
+}
+
+fn row(request: &RequestContext, outline: &Outline, view: &View, logs: &Logs, row: Row<'_>) -> Markup {
+    let Row { node, path, full, lines, is_open } = row;
+    let at = &view.nodes[node];
+    let span = &outline.trace.spans[at.span];
+    let is_closed = view.closed.contains(&span.span_id);
+    let id = outline.ids[at.span].to_string();
+    let title = format!("{}: {}, {}", span.service, span.name, format::nanos(span.duration()));
+    let is_error = span.status == Status::Error;
+    html! {
+        li id={ "span-" (id) } class=(if is_error { "row error" } else { "row" }) {
+            @if at.children > 0 && view.is_stored {
+                a class={ "fold d" (at.depth.min(INDENTED_MAX)) } href=(folded(request, view, span.span_id)) data-fold=(if is_closed { "closed" } else { "open" }) {
+                    span aria-hidden="true" { (if is_closed { "▸" } else { "▾" }) }
+                    span.sr { (if is_closed { "Show" } else { "Hide" }) " children of " (visible_plain(&span.name)) }
+                }
+            }
+            details open[is_open] {
+                summary {
+                    span class={ "who d" (at.depth.min(INDENTED_MAX)) } {
+                        span class={ "service " (colour(&span.service)) } { (visible(&span.service)) }
+                        " " (visible(&span.name))
+                        @if is_error { " " span.badge.bad { "error" } }
+                        @if !span.warnings.is_empty() { " " span.badge.warn title=(visible_plain(&span.warnings.join("; "))) { "⚠" } }
+                        @if at.is_orphan { " " span.badge.warn { "parent missing" } }
+                        @if is_closed { " " span.note { "+" (grouped(at.descendants as u64)) } }
+                    }
+                    span.bar-cell {
+                        (bar(view, span, path, &lines))
+                        span.took { (format::nanos(span.duration())) }
+                    }
+                    span.sr { (visible_plain(&title)) }
+                }
+                @match full {
+                    Some(full) => (detail::show(request, span, full, at, view, logs)),
+                    None => p.note { "The details of this span are no longer available." },
+                }
+            }
+            (lines::show(request, logs, lines, view.start, &format!("d{}", at.depth.min(INDENTED_MAX))))
+        }
+    }
+}
+
+/// Time labels along the bars; each zooms into the quarter that follows it.
+fn ruler(request: &RequestContext, view: &View) -> Markup {
+    let (from, to) = view.zoom;
+    let at = |part: u64| from + (u128::from(to - from) * u128::from(part) / QUARTERS).min(u128::from(u64::MAX)) as u64;
+    let into = |part: u64| request.here_with(&[("zoom", &format!("{}-{}", at(part), at(part + 1)))]);
+    html! {
+        div.ruler {
+            span { @if view.is_zoomed() { a.button href=(request.here_with(&[("zoom", "")])) { "Reset zoom" } } }
+            span.marks {
+                @for part in 0..QUARTERS as u64 {
+                    @if at(part) < at(part + 1) {
+                        a href=(into(part)) title="Zoom in from here" { (format::nanos(at(part))) span.sr { " to " (format::nanos(at(part + 1))) ": zoom in" } }
+                    } @else { span { (format::nanos(at(part))) } }
+                }
+                span { (format::nanos(to)) }
+            }
+        }
+    }
+}
+
+/// A bar clipped to the visible range: its start and end in the bars' units.
+fn clipped(view: &View, start: u64, end: u64, least: f64) -> Option<(f64, f64)> {
+    let (from, to) = (view.x_zoomed(start), view.x_zoomed(end.max(start)));
+    if to < 0.0 || from > WIDTH {
+        return None;
+    }
+    let from = from.clamp(0.0, WIDTH - least);
+    Some((from, (to.min(WIDTH) - from).max(least)))
+}
+
+fn bar(view: &View, span: &Span, path: &[Section], lines: &[&Line]) -> Markup {
+    html! {
+        svg class={ "bar-track " (colour(&span.service)) } viewBox="0 0 1000 16" preserveAspectRatio="none" aria-hidden="true" {
+            @if let Some((from, width)) = clipped(view, span.start, span.end, 2.0) {
+                rect.span-bar x=(number(from)) y="3" width=(number(width)) height="10" {}
+            }
+            @for (from, width) in path.iter().filter_map(|section| clipped(view, section.start, section.end, 1.0)) {
+                rect.critical x=(number(from)) y="11" width=(number(width)) height="3" {}
+            }
+            @for line in lines {
+                @if let Some((from, width)) = clipped(view, line.at, line.at, 5.0) {
+                    rect class={ "moment v" (line.severity) } x=(number(from)) y="0" width=(number(width)) height="16" {}
+                }
+            }
+        }
+    }
+}
+
+/// The URL with a span's collapsed state toggled.
+fn folded(request: &RequestContext, view: &View, id: SpanId) -> String {
+    let mut closed: Vec<String> = view.closed.iter().filter(|other| **other != id).map(ToString::to_string).collect();
+    if !view.closed.contains(&id) {
+        closed.push(id.to_string());
+    }
+    closed.sort();
+    request.here_with(&[("closed", &closed.join(",")), ("at", &view.first.to_string())])
+}
+
+fn pages(request: &RequestContext, view: &View) -> Markup {
+    let count = view.rows.len();
+    if count <= ROWS {
+        return html! {};
+    }
+    let at = |first: usize| request.here_with(&[("at", &first.to_string()), ("span", "")]);
+    html! {
+        p.pages {
+            @if view.first > 0 { a.button rel="prev" href=(at(view.first.saturating_sub(ROWS))) { "Previous" } }
+            span.note { "Rows " (grouped(view.first as u64 + 1)) " to " (grouped((view.first + ROWS).min(count) as u64)) " of " (grouped(count as u64)) }
+            @if view.first + ROWS < count { a.button rel="next" href=(at(view.first + ROWS)) { "Next" } }
+        }
+    }
+}
+
+pub(super) fn number(value: f64) -> String {
+    format!("{value:.2}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_zoom_is_a_time_within_the_trace() {
+        assert_eq!(zoomed("10-20", 100), Some((10, 20)));
+        assert_eq!(zoomed("10-200", 100), Some((10, 100)));
+        for wrong in ["", "10", "20-10", "10-10", "a-b", "-5-10", "100-200", "10-20-30"] {
+            assert_eq!(zoomed(wrong, 100), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn bars_end_where_the_zoom_does() {
+        let view = View {
+            nodes: Vec::new(),
+            rows: Vec::new(),
+            path: Vec::new(),
+            closed: HashSet::new(),
+            first: 0,
+            start: 1_000,
+            nanos: 100,
+            zoom: (20, 40),
+            is_stored: true,
+        };
+        assert!(view.is_zoomed());
+        assert_eq!(clipped(&view, 1_000, 1_100, 2.0), Some((0.0, WIDTH)));
+        assert_eq!(clipped(&view, 1_030, 1_035, 2.0), Some((500.0, 250.0)));
+        assert_eq!(clipped(&view, 1_040, 1_040, 2.0), Some((WIDTH - 2.0, 2.0)));
+        assert_eq!(clipped(&view, 1_000, 1_019, 2.0), None);
+        assert_eq!(clipped(&view, 1_041, 1_100, 2.0), None);
+    }
+}

@@ -1,0 +1,206 @@
+//! The last hour of listener state: when each problem began, and how the counts changed.
+//!
+//! It is kept only in this process, so a freshly started server has no history.
+use crate::live::{Live, Snapshot, compat};
+use metlog_model::merge_status::MergeStatus;
+use metlog_model::warehouse_status::WarehouseStatus;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::Duration;
+use tokio::sync::watch::{Receiver, channel};
+
+/// How often the state is sampled.
+pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Samples kept: an hour's worth.
+const SAMPLES_MAX: usize = 720;
+
+/// Maximum length of the text that identifies a problem; the numbers in it change while the problem stays the same.
+const KEY_CHARACTERS_MAX: usize = 200;
+
+/// The counts at one point in time.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct Sample {
+    /// µs since 1970 UTC.
+    pub at: i64,
+    /// As in the ledger.
+    pub received: u64,
+    /// As in the ledger.
+    pub stored: u64,
+    /// Dropped, set aside, lost, and dropped by clients or the kernel. Excludes rejected, which is the sender's
+    /// mistake.
+    pub losses: u64,
+    /// Journal size in bytes.
+    pub journal_bytes: u64,
+}
+
+#[derive(Debug, Default)]
+struct Seen {
+    samples: VecDeque<Sample>,
+    /// Each current problem, and when it was first seen.
+    problems: BTreeMap<String, i64>,
+    /// When a loss was last counted.
+    last_loss: Option<i64>,
+}
+
+/// The history, shared through an `Arc`.
+#[derive(Debug, Default)]
+pub struct Watch {
+    seen: Mutex<Seen>,
+    /// Kept here because other programs build a `Site` from its fields, so it cannot gain one.
+    warehouse: OnceLock<Receiver<WarehouseStatus>>,
+    merging: OnceLock<Receiver<MergeStatus>>,
+}
+
+impl Watch {
+    /// Watches a listener until the last reference to the result is dropped. Needs a runtime.
+    pub fn start(live: &Arc<dyn Live>) -> Arc<Watch> {
+        let watch = Arc::new(Watch::default());
+        tokio::spawn(look_again_and_again(Arc::downgrade(&watch), Arc::downgrade(live)));
+        watch
+    }
+
+    /// Sets the source of [`Watch::warehouse`]. Only the first call has an effect.
+    pub fn follow_warehouse(&self, status: Receiver<WarehouseStatus>) {
+        self.warehouse.get_or_init(|| status);
+    }
+
+    /// What the last pass of a compactor found; empty if no source is set.
+    pub fn warehouse(&self) -> Receiver<WarehouseStatus> {
+        self.warehouse.get().cloned().unwrap_or_else(|| channel(WarehouseStatus::default()).1)
+    }
+
+    /// Sets the source of [`Watch::merging`]. Only the first call has an effect.
+    pub fn follow_merging(&self, status: Receiver<MergeStatus>) {
+        self.merging.get_or_init(|| status);
+    }
+
+    /// How merging is doing; empty if no source is set.
+    pub fn merging(&self) -> MergeStatus {
+        self.merging.get().map(|status| status.borrow().clone()).unwrap_or_default()
+    }
+
+    /// Records the state observed at a given time.
+    pub fn note(&self, status: &compat::Status, now: i64) {
+        self.record(&status.clone().into(), now);
+    }
+
+    pub(crate) fn record(&self, status: &Snapshot, now: i64) {
+        let mut seen = self.lock();
+        let keys: Vec<String> = status.problems.iter().map(|problem| key(problem)).collect();
+        seen.problems.retain(|known, _| keys.contains(known));
+        for key in keys {
+            seen.problems.entry(key).or_insert(now);
+        }
+        let sample = sample(status, now);
+        if seen.samples.back().is_some_and(|before| sample.losses > before.losses) {
+            seen.last_loss = Some(now);
+        }
+        seen.samples.push_back(sample);
+        if seen.samples.len() > SAMPLES_MAX {
+            seen.samples.pop_front();
+        }
+    }
+
+    /// When an ongoing problem was first seen.
+    pub fn since(&self, problem: &str) -> Option<i64> {
+        self.lock().problems.get(&key(problem)).copied()
+    }
+
+    /// When a loss was last counted; `None` if there was none since the start.
+    pub fn last_loss(&self) -> Option<i64> {
+        self.lock().last_loss
+    }
+
+    /// All samples, oldest first.
+    pub fn samples(&self) -> Vec<Sample> {
+        self.lock().samples.iter().copied().collect()
+    }
+
+    /// A counter's per-second rate between samples.
+    pub fn rates(&self, count: impl Fn(&Sample) -> u64) -> Vec<f64> {
+        let samples = self.samples();
+        let pairs = samples.iter().zip(samples.iter().skip(1));
+        pairs
+            .filter(|(a, b)| b.at > a.at)
+            .map(|(a, b)| count(b).saturating_sub(count(a)) as f64 / ((b.at - a.at) as f64 / 1e6))
+            .collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Seen> {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+async fn look_again_and_again(watch: Weak<Watch>, live: Weak<dyn Live>) {
+    loop {
+        let (Some(watch), Some(live)) = (watch.upgrade(), live.upgrade()) else { return };
+        // This blocks on pipeline locks, so keep it off the threads that serve connections.
+        let looked =
+            tokio::task::spawn_blocking(move || watch.record(&live.snapshot(), chrono::Utc::now().timestamp_micros()));
+        if let Err(error) = looked.await {
+            tracing::error!(%error, "cannot read the server's state");
+        }
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
+    }
+}
+
+fn sample(status: &Snapshot, at: i64) -> Sample {
+    let ledger = &status.ledger;
+    Sample {
+        at,
+        received: ledger.received,
+        stored: ledger.stored,
+        losses: ledger.losses().iter().sum(),
+        journal_bytes: status.journal.bytes,
+    }
+}
+
+/// A problem without its numbers.
+fn key(problem: &str) -> String {
+    problem.chars().filter(|c| !c.is_ascii_digit()).take(KEY_CHARACTERS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metlog_model::status::Ledger;
+
+    fn status(received: u64, lost: u64, problems: &[&str]) -> Snapshot {
+        let ledger = Ledger { received, lost, ..Ledger::default() };
+        Snapshot {
+            ledger,
+            problems: problems.iter().map(|&problem| problem.to_owned()).collect(),
+            ..Snapshot::default()
+        }
+    }
+
+    #[test]
+    fn a_problem_is_known_since_it_began() {
+        let watch = Watch::default();
+        watch.record(&status(0, 0, &["graphite: refused, attempt 1"]), 1_000);
+        watch.record(&status(0, 0, &["graphite: refused, attempt 2", "another"]), 2_000);
+        assert_eq!(watch.since("graphite: refused, attempt 3"), Some(1_000));
+        assert_eq!(watch.since("another"), Some(2_000));
+        watch.record(&status(0, 0, &[]), 3_000);
+        watch.record(&status(0, 0, &["another"]), 4_000);
+        assert_eq!((watch.since("graphite: refused, attempt 3"), watch.since("another")), (None, Some(4_000)));
+    }
+
+    #[test]
+    fn rates_are_differences_and_losses_are_dated() {
+        let watch = Watch::default();
+        for (at, received, lost) in [(0, 0, 5), (2_000_000, 100, 5), (3_000_000, 100, 7), (3_000_000, 100, 7)] {
+            watch.record(&status(received, lost, &[]), at);
+        }
+        assert_eq!(watch.rates(|sample| sample.received), [50.0, 0.0]);
+        assert_eq!(watch.last_loss(), Some(3_000_000), "what was lost before the start is not dated");
+    }
+
+    #[test]
+    fn the_memory_is_bounded() {
+        let watch = Watch::default();
+        (0..2 * SAMPLES_MAX as i64).for_each(|at| watch.record(&Snapshot::default(), at));
+        assert_eq!((watch.samples().len(), watch.samples()[0].at), (SAMPLES_MAX, SAMPLES_MAX as i64));
+    }
+}

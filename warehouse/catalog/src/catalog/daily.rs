@@ -1,0 +1,95 @@
+//! What a manifest says about *daily objects*, each of which repeats many small objects of its day, its *parts*.
+//!
+//! **Invariant.** A daily object stays in the manifest only while each part has its *mark*. A mark is an empty side
+//! object, so whatever drops or outdates the side objects of a merged object, in any release, does the same to it.
+use super::{Manifest, Merged, StoredSide};
+use crate::layout::{Day, MergedId, Side};
+use metlog_model::table::Table;
+use metlog_model::time::Hour;
+use serde::{Deserialize, Serialize};
+use std::iter;
+
+/// What the parts of a daily object are: one kind of side object, or with `None` the merged objects themselves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DailyKind(pub Option<Side>);
+
+impl DailyKind {
+    /// The kinds of a table; rows come last. Search indexes cannot be combined.
+    pub fn of(table: Table) -> impl Iterator<Item = DailyKind> {
+        Side::of(table).filter(|side| *side != Side::Search).map(Some).chain([None]).map(DailyKind)
+    }
+
+    /// The name of the object in manifests, and of its marks.
+    pub fn name(self) -> String {
+        format!("daily_{}", self.0.map_or("rows", Side::name))
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct StoredDaily {
+    pub id: MergedId,
+    pub created_at: i64,
+    pub parts: usize,
+    pub size: u64,
+    /// The size of its search index; 0 if it has none.
+    pub index_size: u64,
+}
+
+impl StoredDaily {
+    /// The keys and sizes of the object, and then of its index.
+    pub fn files(&self, table: Table, day: Day, kind: DailyKind) -> impl Iterator<Item = (String, u64)> + use<> {
+        let file = |side, size| (self.id.daily_key(table, day, side), size);
+        iter::once(file(kind.0, self.size))
+            .chain((self.index_size > 0).then(|| file(Some(Side::Search), self.index_size)))
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.size + self.index_size
+    }
+
+    /// The mark of a merged object, if it is a part of this daily object, which has this name.
+    pub fn mark<'m>(&self, name: &str, merged: &'m Merged) -> Option<&'m StoredSide> {
+        merged.sides.get(name).filter(|mark| mark.id == self.id)
+    }
+}
+
+impl Manifest {
+    /// The merged objects of its day, in the order of their hours.
+    pub fn merged_by_hour(&self, day: Day) -> impl Iterator<Item = (Hour, &Merged)> {
+        day.hours().flat_map(|hour| self.hour(hour).merged.iter().map(move |merged| (hour, merged)))
+    }
+
+    pub(crate) fn daily_objects(&self, table: Table) -> impl Iterator<Item = (DailyKind, &StoredDaily)> {
+        DailyKind::of(table).filter_map(|kind| Some((kind, self.daily.get(&kind.name())?)))
+    }
+
+    /// The keys and sizes of its daily objects and their indexes.
+    pub fn daily_files(&self, table: Table, day: Day) -> impl Iterator<Item = (String, u64)> {
+        self.daily_objects(table).flat_map(move |(kind, daily)| daily.files(table, day, kind))
+    }
+
+    pub fn daily_bytes(&self) -> u64 {
+        self.daily.values().map(StoredDaily::bytes).sum()
+    }
+
+    /// Forgets the daily objects that have lost a part.
+    pub(super) fn drop_stale_daily(&mut self, table: Table) {
+        self.retain_daily(table, |manifest, kind, daily| {
+            let name = kind.name();
+            manifest.merged().filter_map(|merged| daily.mark(&name, merged)).count() == daily.parts
+        });
+    }
+
+    /// Forgets those that are not stored, given the size of what is stored under a key.
+    pub fn drop_lost_daily(&mut self, table: Table, day: Day, size_of: impl Fn(&str) -> Option<u64>) {
+        self.retain_daily(table, |_, kind, daily| {
+            daily.files(table, day, kind).all(|(key, size)| size_of(&key) == Some(size))
+        });
+    }
+
+    /// Kinds that only a newer release knows go too, because their objects are collected as garbage.
+    fn retain_daily(&mut self, table: Table, keep: impl Fn(&Manifest, DailyKind, &StoredDaily) -> bool) {
+        let kept = self.daily_objects(table).filter(|(kind, daily)| keep(self, *kind, daily));
+        self.daily = kept.map(|(kind, daily)| (kind.name(), *daily)).collect();
+    }
+}

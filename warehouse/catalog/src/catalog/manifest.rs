@@ -1,0 +1,229 @@
+//! A manifest: what is merged in one day of one table, and what each hour held when it was last listed.
+use super::cover::{Cover, Fingerprint};
+use super::daily::StoredDaily;
+use crate::layout::{self, Kind, MergedId, Side};
+use crate::storage::{Listed, Storage, unquoted};
+use metlog_model::table::Table;
+use metlog_model::time::{HOUR, Hour, SECOND};
+use metlog_store::late::LATE_AFTER_MICROS;
+use object_store::ObjectMeta;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The format that this release reads and writes.
+pub(crate) const FORMAT: u32 = 1;
+/// An hour can be sealed this many µs after its end. By then, writers whose clocks are up to ten minutes slow announce
+/// what they add.
+pub const CLOSED_AFTER_MICROS: i64 = LATE_AFTER_MICROS + 10 * 60 * SECOND;
+/// Readers trust a seal for this many µs, which bounds how long an unannounced change stays unnoticed.
+pub const TRUST_MICROS: i64 = 24 * HOUR;
+/// The coarsest resolution of file times.
+const FILE_TIME_MICROS: i64 = 2 * SECOND;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Manifest {
+    pub format: u32,
+    /// From the file name; 0 if the day has no manifest.
+    #[serde(skip)]
+    pub version: u64,
+    /// Background passes leave the day alone until then, because rows are being erased. This only saves work.
+    pub held_until: i64,
+    /// What retention has deleted.
+    pub expired: Expired,
+    pub(super) hours: [HourState; 24],
+    /// By [`super::DailyKind::name`]. Earlier releases drop them when they commit.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub daily: BTreeMap<String, StoredDaily>,
+}
+
+impl Manifest {
+    pub fn hour(&self, hour: Hour) -> &HourState {
+        &self.hours[hour.of_day() as usize]
+    }
+
+    pub fn hour_mut(&mut self, hour: Hour) -> &mut HourState {
+        &mut self.hours[hour.of_day() as usize]
+    }
+
+    pub fn merged(&self) -> impl Iterator<Item = &Merged> {
+        self.hours.iter().flat_map(|hour| &hour.merged)
+    }
+
+    /// Brings what an earlier release stored into today's form.
+    pub(super) fn upgraded(mut self) -> Manifest {
+        for merged in self.hours.iter_mut().flat_map(|hour| &mut hour.merged) {
+            if let Some(size) = merged.summary_size.take() {
+                merged.sides.insert(Side::Summary.name().to_owned(), StoredSide { id: merged.id, size, source: None });
+            }
+        }
+        self
+    }
+
+    /// The same without its covers, which are nearly all of its size.
+    pub fn outline(&self) -> Manifest {
+        let mut outline = self.clone();
+        outline.hours.iter_mut().flat_map(|hour| &mut hour.merged).for_each(|merged| merged.cover = Cover::default());
+        outline
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+pub struct Expired {
+    pub objects: u64,
+    pub bytes: u64,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct HourState {
+    /// When the last listing started, in µs.
+    pub listed_at: i64,
+    /// What it found.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub listed: Fingerprint,
+    /// The size of the originals' trace summaries.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub summary_bytes: u64,
+    /// True if the hour was closed and copies covered all that was listed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_sealed: bool,
+    /// If it is sealed but for having replacements, their versions. Earlier releases list such hours.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sealed_replacements: Vec<SealedReplacement>,
+    /// When the oldest original that waits to be merged was stored.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pending_since: Option<i64>,
+    /// Counts the replacements that were started. Each invalidates the listings in progress.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub epoch: u64,
+    /// Identifies the retention rules that match no row of what was listed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub checked_rules: Option<u32>,
+    /// Their covers are disjoint.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub merged: Vec<Merged>,
+}
+
+/// A replacement as it was listed.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct SealedReplacement {
+    pub id: MergedId,
+    pub size: u64,
+    pub e_tag: String,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl HourState {
+    /// Lets readers do without a listing, if the hour was closed at this one, and it found only what is merged.
+    pub fn seal(&mut self, hour: Hour, listing: &[Listed]) {
+        let (mut covered, mut replacements) = (0, Vec::new());
+        for merged in &self.merged {
+            let listed = merged.replacement_in(listing).map(|listed| (listed.meta.size, listed.meta.e_tag.clone()));
+            match (merged.state, listed) {
+                (State::Copy, _) => covered += merged.inputs.objects,
+                (State::Replaced, Some((size, Some(e_tag)))) => {
+                    covered += 1;
+                    replacements.push(SealedReplacement { id: merged.id, size, e_tag });
+                }
+                _ => return,
+            }
+        }
+        if covered == self.listed.objects && self.listed_at >= layout::end(hour) + CLOSED_AFTER_MICROS {
+            (self.is_sealed, self.sealed_replacements) = (replacements.is_empty(), replacements);
+        }
+    }
+
+    /// True if the warehouse is a directory in which this hour may have changed since it was listed.
+    pub fn is_modified(&self, storage: &Storage, table: Table, hour: Hour) -> bool {
+        let Some(root) = &storage.directory else { return false };
+        match Storage::modified_at(root, &layout::directory(table.name(), hour)) {
+            Some(modified_at) => modified_at + FILE_TIME_MICROS >= self.listed_at,
+            None => self.listed.objects > 0,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    /// Beside the table. It stands in for its inputs only while they are all there.
+    Copy,
+    /// Its inputs may be gone, and the table may hold its replacement. Readers use the copy.
+    Replacing,
+    /// In the table, like any other object. It hides inputs that are stored again.
+    Replaced,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Merged {
+    pub id: MergedId,
+    pub state: State,
+    pub created_at: i64,
+    pub size: u64,
+    /// By [`Side::name`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sides: BTreeMap<String, StoredSide>,
+    /// Only in manifests from before `sides`.
+    #[serde(default, skip_serializing)]
+    pub summary_size: Option<u64>,
+    /// True for a copy that cannot replace its inputs yet, because a listener may store one of them again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_held: bool,
+    pub inputs: Fingerprint,
+    pub cover: Cover,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct StoredSide {
+    pub id: MergedId,
+    /// 0 if there was nothing worth storing.
+    pub size: u64,
+    /// The version of the replacement that it was built from, which an erasure may have been about to overwrite.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub source: Option<u32>,
+}
+
+impl StoredSide {
+    pub fn version_of(replacement: &ObjectMeta) -> u32 {
+        let tag = unquoted(replacement).map_or_else(|| replacement.last_modified.to_rfc3339(), str::to_owned);
+        crc32c::crc32c(format!("{} {tag}", replacement.size).as_bytes())
+    }
+
+    /// False if it was built from another version of this object.
+    pub fn describes(&self, object: &ObjectMeta) -> bool {
+        self.source.is_none_or(|source| source == StoredSide::version_of(object))
+    }
+}
+
+impl Merged {
+    /// True for a copy that nothing but time is known to keep from replacing its inputs.
+    pub fn is_ready(&self) -> bool {
+        self.state == State::Copy && !self.is_held
+    }
+
+    /// Its side objects that are stored.
+    pub fn stored_sides(&self, table: Table) -> impl Iterator<Item = (Side, &StoredSide)> {
+        Side::of(table).filter_map(|side| Some((side, self.sides.get(side.name()).filter(|it| it.size > 0)?)))
+    }
+
+    pub fn inputs_in<'l>(&self, listing: &'l [Listed]) -> impl Iterator<Item = &'l Listed> {
+        listing.iter().filter(|object| self.cover.contains(&object.path))
+    }
+
+    /// True if a listing of its hour has all its inputs, unchanged.
+    pub fn is_intact(&self, listing: &[Listed]) -> bool {
+        fingerprint(self.inputs_in(listing)) == self.inputs
+    }
+
+    pub fn replacement_in<'l>(&self, listing: &'l [Listed]) -> Option<&'l Listed> {
+        listing.iter().find(|object| Kind::from(&object.path) == Kind::Replacement(self.id))
+    }
+}
+
+pub fn fingerprint<'l>(objects: impl IntoIterator<Item = &'l Listed>) -> Fingerprint {
+    let mut fingerprint = Fingerprint::default();
+    objects.into_iter().for_each(|object| fingerprint.add(&object.path, object.meta.size));
+    fingerprint
+}

@@ -1,0 +1,52 @@
+//! The crate's error type.
+use metlog_model::table::Table;
+
+/// Why an operation on the warehouse failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A request to the store failed.
+    #[error(transparent)]
+    Store(#[from] object_store::Error),
+    /// A manifest is corrupt, or was written by a newer release.
+    #[error("cannot read {key}: {reason}")]
+    Manifest {
+        /// Its key in the warehouse.
+        key: String,
+        /// What is wrong with it.
+        reason: String,
+    },
+    /// Rows could not be decoded, filtered or encoded.
+    #[error(transparent)]
+    Parquet(#[from] parquet::errors::ParquetError),
+    /// The predicate of an erasure failed.
+    #[error("the condition cannot be evaluated: {0}")]
+    Predicate(arrow::error::ArrowError),
+    /// The Iceberg export of a table is out of date.
+    #[error("cannot update the Iceberg export: {0}")]
+    Export(Box<Error>),
+    /// Another process changed the same day.
+    #[error("another process keeps changing the same day of the warehouse; try again")]
+    Conflict,
+    /// The store would let two compactors commit the same version.
+    #[error(
+        "the store does not support conditional writes (If-None-Match), so nothing is merged, expired or deleted; \
+         upgrade it, or set `warehouse.compactor = \"none\"`"
+    )]
+    NoConditionalWrites,
+    /// Rows are both hot and part of a merged object whose originals are gone.
+    #[error("the listener is storing old segments of {} again; repeat the query when it has caught up", .0.name())]
+    Redelivery(Table),
+    /// A replacement is incomplete, and the catalog does not know it.
+    #[error("{0} marks an interrupted replacement that the catalog does not record; restore the `catalog` directory")]
+    UnknownGuard(String),
+}
+
+impl From<arrow::error::ArrowError> for Error {
+    fn from(error: arrow::error::ArrowError) -> Error {
+        Error::Parquet(error.into())
+    }
+}
+
+/// The result of an operation on the warehouse.
+pub type Result<T> = std::result::Result<T, Error>;

@@ -1,0 +1,202 @@
+//! The names of everything that this crate stores.
+//!
+//! Merged objects and guards have paths that [`ObjectPath::parse`] accepts, so that older releases read the former and
+//! fail on the latter, instead of silently missing rows.
+use crate::rollup::Resolution;
+use metlog_model::object_path::{ObjectPath, Partition};
+use metlog_model::table::{Owner, Table};
+use metlog_model::time::Hour;
+use metlog_model::trace_summary;
+use serde::{Deserialize, Serialize};
+
+/// The listener name of merged objects.
+const MERGED: &str = "metlog.merged";
+/// The listener names of guards. They sort first and last, so a listing that overlaps a replacement meets one.
+const GUARDS: [&str; 2] = ["0.metlog.guard", "zzzz.metlog.guard"];
+/// The listener name of the object that keeps an expired table's columns readable.
+pub const EMPTY: &str = "metlog.empty";
+/// Begins the file name of a daily object. Earlier releases take it for a copy of a version that never comes. So they
+/// delete it, as an erasure needs, but only after a commit of their own, which leaves it out of the manifest.
+pub(crate) const DAILY: &str = "metlog.merged-18446744073709551615.daily-";
+/// The directory of copies.
+pub const COPIES: &str = "merged";
+
+/// Days since 1970-01-01 UTC. Each table has a manifest per day.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Day(pub i64);
+
+impl Day {
+    /// Its 24 hours, in order.
+    pub fn hours(self) -> impl DoubleEndedIterator<Item = Hour> {
+        (self.0 * 24..self.0 * 24 + 24).map(Hour)
+    }
+
+    /// `2026-01-02`
+    pub fn date(self) -> String {
+        Hour(self.0 * 24).date()
+    }
+
+    pub fn parse(date: &str) -> Option<Day> {
+        let mut parts = date.splitn(3, '-').map(|part| part.parse::<u16>().ok().map(i64::from));
+        let day = Day(metlog_model::time::days_from_civil(parts.next()??, parts.next()??, parts.next()??));
+        (day.date() == date).then_some(day)
+    }
+
+    /// Its directory below `root`, such as a table's name.
+    pub fn directory(self, root: &str) -> String {
+        format!("{root}/dt={}", self.date())
+    }
+}
+
+impl From<Hour> for Day {
+    fn from(hour: Hour) -> Day {
+        Day(hour.days())
+    }
+}
+
+/// A kind of *side object*: derived from one merged object and deleted with it. Queries only get faster by them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Side {
+    /// The trace summaries of spans, or the series of metrics or samples.
+    Summary,
+    /// Metrics, combined by series and interval.
+    Rollup(Resolution),
+    /// The search index of messages, spans or metrics.
+    Search,
+}
+
+impl Side {
+    const ALL: [Side; 4] =
+        [Side::Summary, Side::Search, Side::Rollup(Resolution::Minute), Side::Rollup(Resolution::Hour)];
+
+    /// The kinds that a table's merged objects have.
+    pub fn of(table: Table) -> impl Iterator<Item = Side> {
+        Side::ALL.into_iter().filter(move |side| side.root(table).is_some())
+    }
+
+    /// Its name in manifests.
+    pub fn name(self) -> &'static str {
+        match self {
+            Side::Summary => "summary",
+            Side::Rollup(Resolution::Minute) => "metric_minutes",
+            Side::Rollup(Resolution::Hour) => "metric_hours",
+            Side::Search => "search_2",
+        }
+    }
+
+    /// Its directory in [`COPIES`], if the table has this kind.
+    fn root(self, table: Table) -> Option<&'static str> {
+        let has_series = table.definition().owner == Some(Owner::Series);
+        match self {
+            Side::Summary if table.definition().series().is_some() => Some("sample_series"),
+            Side::Summary => has_traces(table).then_some(trace_summary::NAME).or(has_series.then_some("metric_series")),
+            Side::Rollup(_) => has_series.then_some(self.name()),
+            Side::Search if has_traces(table) => Some("span_search"),
+            Side::Search if table == Table::Metrics => Some("metric_search"),
+            Side::Search => (table == Table::Messages).then_some("message_search"),
+        }
+    }
+
+    pub fn key(self, table: Table, hour: Hour, id: MergedId) -> String {
+        let key = id.copy_key(table, hour).replacen(table.name(), self.root(table).unwrap_or_default(), 1);
+        if self == Side::Search { key.replace(".parquet", ".index") } else { key }
+    }
+}
+
+/// The directories that are partitioned like a table: its own, and those of its side objects.
+pub fn roots(table: Table) -> impl Iterator<Item = &'static str> {
+    [table.name()].into_iter().chain(Side::ALL.into_iter().filter_map(move |side| side.root(table)))
+}
+
+/// True for the table that the trace index and trace summaries are derived from.
+pub fn has_traces(table: Table) -> bool {
+    table == Table::Spans
+}
+
+/// The first µs after an hour.
+pub const fn end(hour: Hour) -> i64 {
+    Hour(hour.0 + 1).start()
+}
+
+/// The directory of a partition below `root`, such as a table's name.
+pub fn directory(root: &str, partition: impl Into<Partition>) -> String {
+    format!("{root}/{}", partition.into().folder())
+}
+
+/// Identifies a merged object, or side objects that were added to one later.
+/// It contains the only manifest version that may introduce the object: once that version
+/// exists without it, the object can be deleted, however long its writer has been stalled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct MergedId(u64);
+
+impl MergedId {
+    pub fn new(version: u64, random: u32) -> MergedId {
+        MergedId(version << 32 | u64::from(random))
+    }
+
+    pub fn version(self) -> u64 {
+        self.0 >> 32
+    }
+
+    /// Its path in the table, once it replaces its inputs.
+    pub fn path(self, table: Table, hour: Hour) -> ObjectPath {
+        ObjectPath { table, partition: hour.into(), listener: MERGED.to_owned(), segment: self.0 }
+    }
+
+    pub fn copy_key(self, table: Table, hour: Hour) -> String {
+        format!("{COPIES}/{}", self.path(table, hour).key())
+    }
+
+    pub fn guard_keys(self, table: Table, hour: Hour) -> [String; 2] {
+        GUARDS.map(|name| ObjectPath { listener: name.to_owned(), ..self.path(table, hour) }.key())
+    }
+
+    /// The key of a daily object of rows, or of one in the directory of a side object.
+    pub(crate) fn daily_key(self, table: Table, day: Day, side: Option<Side>) -> String {
+        let root = side.and_then(|side| side.root(table)).unwrap_or(table.name());
+        format!("{COPIES}/{}/{DAILY}{}", day.directory(root), self.0)
+    }
+
+    /// Parses the file name of a merged, daily or side object.
+    pub fn parse(name: &str) -> Option<MergedId> {
+        if let Some(id) = name.strip_prefix(DAILY) {
+            return id.parse().ok().map(MergedId);
+        }
+        name.strip_prefix(MERGED)?.strip_prefix('-')?.split_once('.')?.0.parse().ok().map(MergedId)
+    }
+}
+
+/// What an object in a table's directory is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// Written by a listener.
+    Original,
+    /// A merged object that takes the place of its inputs.
+    Replacement(MergedId),
+    /// Not Parquet: makes other engines fail while a replacement and its inputs exist side by side.
+    Guard(MergedId),
+}
+
+impl From<&ObjectPath> for Kind {
+    fn from(path: &ObjectPath) -> Kind {
+        match path.listener.as_str() {
+            MERGED => Kind::Replacement(MergedId(path.segment)),
+            name if GUARDS.contains(&name) => Kind::Guard(MergedId(path.segment)),
+            _ => Kind::Original,
+        }
+    }
+}
+
+pub(crate) fn manifest_directory(table: Table) -> String {
+    format!("catalog/{}", table.name())
+}
+
+pub fn manifest_key(table: Table, day: Day, version: u64) -> String {
+    format!("{}/{}.{version:010}.json", manifest_directory(table), day.date())
+}
+
+/// The day and version in a manifest's file name.
+pub fn parse_manifest_name(name: &str) -> Option<(Day, u64)> {
+    let (date, version) = name.strip_suffix(".json")?.split_once('.')?;
+    Some((Day::parse(date)?, version.parse::<u32>().ok()?.into()))
+}

@@ -1,0 +1,53 @@
+//! Tells a warehouse from any other directory or prefix, before a command writes there.
+use crate::error::Result;
+use crate::layout::Kind;
+use crate::storage::Storage;
+use futures::TryStreamExt;
+use metlog_model::ddl::ICEBERG_DIRECTORY;
+use metlog_model::object_path::ObjectPath;
+use metlog_model::table::Table;
+use metlog_store::Store;
+
+/// Listeners claim their names here before they store any row.
+const OWNERS: &str = "_owners";
+/// What a warehouse can hold before that.
+const EARLY: [&str; 7] = ["catalog", ICEBERG_DIRECTORY, "listeners", "saved", "alerts", "_probe", "lost+found"];
+
+/// What a directory or prefix holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Place {
+    /// Objects of a table, or signs of a listener that has not stored any yet.
+    Warehouse,
+    /// Nothing that tells: a new warehouse, or a mistyped name.
+    Empty,
+    /// Something else, such as the directory above a warehouse, or one within it.
+    Other,
+}
+
+impl Place {
+    /// Looks at `store`, and writes nothing.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn of(store: &Store) -> Result<Place> {
+        let storage = Storage::from(store.clone());
+        let top = storage.store.list_with_delimiter(Some(&storage.prefix)).await?;
+        let has = |name: &str| top.common_prefixes.iter().any(|path| path.filename() == Some(name));
+        if has(OWNERS) {
+            return Ok(Place::Warehouse);
+        }
+        for table in Table::ALL.into_iter().filter(|table| has(table.name())) {
+            let mut objects = storage.store.list(Some(&storage.path(table.name())));
+            while let Some(meta) = objects.try_next().await? {
+                let path = ObjectPath::parse(storage.key(&meta.location));
+                // The directory of copies looks like a warehouse in which everything is replaced.
+                if path.is_some_and(|path| Kind::from(&path) == Kind::Original || has("catalog")) {
+                    return Ok(Place::Warehouse);
+                }
+            }
+        }
+        let mut names = top.common_prefixes.iter().chain(top.objects.iter().map(|meta| &meta.location));
+        let is_early = |name: &str| name.is_empty() || name.starts_with('.') || EARLY.contains(&name);
+        Ok(if names.all(|path| is_early(storage.key(path))) { Place::Empty } else { Place::Other })
+    }
+}

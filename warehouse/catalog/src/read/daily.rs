@@ -1,0 +1,173 @@
+//! Reading one daily object in place of many small ones.
+//!
+//! **Invariant.** It stands in only for consecutive parts that the query was about to read, in the versions that it was
+//! built from. The rows of its other parts are told apart by their hours.
+use super::{Object, TableView};
+use crate::catalog::{DailyKind, Manifest, StoredDaily};
+use crate::layout::{Day, Side};
+use crate::storage::CONCURRENT_REQUESTS;
+use chrono::DateTime;
+use futures::{StreamExt, stream};
+use metlog_model::time::Hour;
+use object_store::ObjectMeta;
+use std::borrow::Borrow;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// Each object that need not be opened is worth reading this many unwanted bytes.
+const UNWANTED_BYTES_PER_PART: u64 = 512 << 10;
+
+/// A merged object, summary or rollup whose rows are also in a daily object.
+#[derive(Debug, Clone)]
+pub struct DailyPart {
+    hour: Hour,
+    meta: ObjectMeta,
+    daily: Arc<Daily>,
+}
+
+#[derive(Debug)]
+struct Daily {
+    object: Object,
+    /// The hour of each part, in order.
+    hours: Vec<Hour>,
+}
+
+/// A daily object that is read in place of some of its parts.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Substitute {
+    /// Its path has its day, and the hour of its first part.
+    pub object: Object,
+    /// If only the rows of these hours may be used.
+    pub hours: Option<Range<Hour>>,
+}
+
+impl DailyPart {
+    /// The hour of its rows.
+    pub fn hour(&self) -> Hour {
+        self.hour
+    }
+
+    /// The daily object, if this is the part that is read for `object`.
+    pub fn daily_for(&self, object: &Object) -> Option<&Object> {
+        (self.meta == object.meta).then_some(&self.daily.object)
+    }
+}
+
+/// Removes the objects that are better read from daily objects, and returns those.
+pub fn substitute_daily<'p, O: Borrow<Object>>(
+    objects: &mut Vec<O>,
+    part_of: impl Fn(&Object) -> Option<&'p DailyPart>,
+) -> Vec<Substitute> {
+    let mut wanted = BTreeMap::<_, (&Daily, Vec<(Hour, usize)>)>::new();
+    for (at, object) in objects.iter().enumerate() {
+        if let Some(DailyPart { hour, daily, .. }) = part_of(object.borrow()) {
+            wanted.entry(&daily.object.meta.location).or_insert((daily.as_ref(), Vec::new())).1.push((*hour, at));
+        }
+    }
+    let (mut substitutes, mut is_kept) = (Vec::new(), vec![true; objects.len()]);
+    for (Daily { object, hours: all }, parts) in wanted.into_values() {
+        let lacks_part = |hour: &Hour| {
+            parts.iter().filter(|it| it.0 == *hour).count() != all.iter().filter(|it| *it == hour).count()
+        };
+        for run in all.split(lacks_part) {
+            let [first, .., last] = run else { continue };
+            let unwanted_bytes = object.meta.size * (all.len() - run.len()) as u64 / all.len() as u64;
+            if unwanted_bytes <= UNWANTED_BYTES_PER_PART * (run.len() - 1) as u64 {
+                let hours = *first..Hour(last.0 + 1);
+                parts.iter().filter(|(hour, _)| hours.contains(hour)).for_each(|(_, at)| is_kept[*at] = false);
+                substitutes
+                    .push(Substitute { object: object.clone(), hours: (run.len() < all.len()).then_some(hours) });
+            }
+        }
+    }
+    let mut is_kept = is_kept.into_iter();
+    objects.retain(|_| is_kept.next().unwrap_or(true));
+    substitutes
+}
+
+impl TableView {
+    /// Those of these [objects](TableView::objects), and of their side objects, that are parts of daily objects. A
+    /// failure only leaves some out.
+    pub async fn daily_parts(&self, objects: &[Object]) -> Vec<DailyPart> {
+        let day = |object: &Object| object.path.partition.hour().map(Day::from);
+        let mut days = Vec::new();
+        for objects in objects.chunk_by(|a, b| day(a) == day(b)).filter(|objects| objects.iter().any(Object::is_merged))
+        {
+            days.extend(day(&objects[0]).map(|day| self.parts_of_day(day, objects)));
+        }
+        stream::iter(days).buffer_unordered(CONCURRENT_REQUESTS).concat().await
+    }
+
+    async fn parts_of_day(&self, day: Day, objects: &[Object]) -> Vec<DailyPart> {
+        let mut parts = Vec::new();
+        let Ok(manifest) = self.catalog.manifests.load(&self.storage, self.versions.newest(day)).await else {
+            return parts;
+        };
+        for kind in DailyKind::of(self.table).collect::<Vec<_>>() {
+            let Some(stored) = manifest.daily.get(&kind.name()) else { continue };
+            if self.is_stored(&stored.id.daily_key(self.table, day, kind.0), stored.size).await {
+                parts.extend(self.parts_of(&manifest, day, kind, stored, objects).unwrap_or_default());
+            }
+        }
+        parts
+    }
+
+    fn parts_of(
+        &self,
+        manifest: &Manifest,
+        day: Day,
+        kind: DailyKind,
+        stored: &StoredDaily,
+        objects: &[Object],
+    ) -> Option<Vec<DailyPart>> {
+        let name = kind.name();
+        let marked = manifest.merged_by_hour(day).filter_map(|(hour, it)| Some((hour, it.id, stored.mark(&name, it)?)));
+        let marked: Vec<_> = marked.collect();
+        let last_modified = DateTime::from_timestamp_micros(stored.created_at)?;
+        let mut files = stored.files(self.table, day, kind).map(|(key, size)| ObjectMeta {
+            location: self.storage.path(&key),
+            last_modified,
+            size,
+            e_tag: None,
+            version: None,
+        });
+        let (path, meta) = (stored.id.path(self.table, marked.first()?.0), files.next()?);
+        let object = Object { path, meta, sides: files.map(|meta| (Side::Search, meta)).collect(), is_summary: true };
+        let daily = Arc::new(Daily { object, hours: marked.iter().map(|(hour, ..)| *hour).collect() });
+        let parts = marked.iter().filter_map(|(hour, id, mark)| {
+            let path = id.path(self.table, *hour);
+            let object = &objects[objects.binary_search_by(|object| object.path.cmp(&path)).ok()?];
+            let meta = object.part(kind).filter(|_| mark.describes(&object.meta))?.clone();
+            Some(DailyPart { hour: *hour, meta, daily: Arc::clone(&daily) })
+        });
+        (marked.len() == stored.parts).then(|| parts.collect())
+    }
+
+    /// True if a day's copies are probably not read, and have not been deleted all at once. Checking each of them would
+    /// take longer than the query, which starts again if one is missing after all.
+    pub(super) fn has_daily_objects(&self, manifest: &Manifest, day: Day) -> bool {
+        !manifest.daily.is_empty()
+            && manifest.daily_files(self.table, day).all(|(key, size)| self.storage.file_size(&key) == Some(size))
+    }
+
+    async fn is_stored(&self, key: &str, size: u64) -> bool {
+        if self.storage.directory.is_some() {
+            return self.storage.file_size(key) == Some(size);
+        }
+        !self.is_distrustful || self.storage.head(key).await.ok().flatten().is_some_and(|meta| meta.size == size)
+    }
+}
+
+impl Object {
+    /// What a daily object of this kind repeats of it.
+    pub fn part(&self, kind: DailyKind) -> Option<&ObjectMeta> {
+        kind.0.map_or(Some(&self.meta), |side| self.side(side))
+    }
+
+    /// True for a [`Substitute`]'s object, which has the rows of several hours.
+    pub fn is_daily(&self) -> bool {
+        self.meta.location.filename().is_some_and(|name| name.starts_with(crate::layout::DAILY))
+    }
+}

@@ -1,0 +1,114 @@
+//! Rollups of merged metrics: what they hold, for the compactor that writes them and the queries that read them.
+//!
+//! A rollup row combines rows of one series within one interval. Only combinations that can be combined again are
+//! stored, so a series may have several rows in an interval, and aggregating them gives what the original rows would.
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use metlog_model::table::Table;
+use metlog_model::time::{HOUR, SECOND};
+use std::sync::{Arc, LazyLock};
+
+/// The intervals of a rollup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Resolution {
+    /// Minutes. It has no sketches, which would hardly shrink.
+    Minute,
+    /// Hours. Rows at the very start of the hour are kept apart: their windows belong to the hour before.
+    Hour,
+}
+
+impl Resolution {
+    /// The length of an interval in µs.
+    pub const fn micros(self) -> i64 {
+        match self {
+            Resolution::Minute => 60 * SECOND,
+            Resolution::Hour => HOUR,
+        }
+    }
+}
+
+/// How numbers are combined. Nulls are ignored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Combine {
+    /// Their sum.
+    Sum,
+    /// The smallest.
+    Min,
+    /// The largest.
+    Max,
+    /// How many there are.
+    Count,
+}
+
+impl Combine {
+    /// How the entry of `percentiles` with this key is combined.
+    pub fn of_percentile(key: &str) -> Combine {
+        match key.split_once('_') {
+            Some(("upper", _)) => Combine::Max,
+            Some(("lower", _)) => Combine::Min,
+            _ => Combine::Sum,
+        }
+    }
+
+    pub fn apply(self, so_far: Option<f64>, number: Option<f64>) -> Option<f64> {
+        match (self, so_far, number) {
+            (Combine::Count, ..) => Some(so_far.unwrap_or_default() + f64::from(number.is_some())),
+            (_, None, only) | (_, only, None) => only,
+            (Combine::Sum, Some(a), Some(b)) => Some(a + b),
+            (Combine::Min, Some(a), Some(b)) => Some(std::cmp::min_by(a, b, f64::total_cmp)),
+            (Combine::Max, Some(a), Some(b)) => Some(std::cmp::max_by(a, b, f64::total_cmp)),
+        }
+    }
+}
+
+/// A column of doubles in a rollup.
+#[derive(Debug, Clone, Copy)]
+pub struct Measure {
+    /// Its name.
+    pub name: &'static str,
+    /// The column of `metrics` that it is made from.
+    pub source: &'static str,
+    /// How.
+    pub combine: Combine,
+}
+
+const fn measure(name: &'static str, source: &'static str, combine: Combine) -> Measure {
+    Measure { name, source, combine }
+}
+
+/// The number of rows that were combined.
+pub const ROWS: Measure = measure("rows", "window_seconds", Combine::Count);
+
+/// Stored rollups have exactly these, so a change needs a new kind of side object.
+pub const MEASURES: [Measure; 12] = [
+    ROWS,
+    measure("window_seconds", "window_seconds", Combine::Max),
+    measure("count", "count", Combine::Sum),
+    measure("sum", "sum", Combine::Sum),
+    measure("sum_squares", "sum_squares", Combine::Sum),
+    measure("std", "std", Combine::Sum),
+    measure("min", "min", Combine::Min),
+    measure("max", "max", Combine::Max),
+    measure("value_count", "value", Combine::Count),
+    measure("value_sum", "value", Combine::Sum),
+    measure("value_min", "value", Combine::Min),
+    measure("value_max", "value", Combine::Max),
+];
+
+/// The columns that identify a series.
+pub const KEYS: [&str; 4] = ["name", "kind", "hostname", "tags"];
+
+/// A rollup's columns: [`KEYS`], the latest `timestamp`, the sum of `samples`, the merged `sketch`, the combined
+/// `percentiles`, and [`MEASURES`].
+pub fn schema() -> SchemaRef {
+    static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
+        let metrics = Table::Metrics.schema();
+        let field = |name: &str| metrics.field_with_name(name).ok().cloned();
+        let measure = |measure: &Measure| match measure.combine {
+            Combine::Count => Some(Field::new(measure.name, DataType::Float64, false)),
+            _ => Some(field(measure.source)?.with_name(measure.name)),
+        };
+        let own = KEYS.into_iter().chain(["timestamp", "samples", "sketch", "percentiles"]).filter_map(field);
+        Arc::new(Schema::new(own.chain(MEASURES.iter().filter_map(measure)).collect::<Vec<_>>()))
+    });
+    Arc::clone(&SCHEMA)
+}

@@ -1,0 +1,162 @@
+//! The search index: a side object that says which blocks of rows may match, and repeats some values as columns.
+//!
+//! It is a series of *parts*, each ending in a checksum, then the [`Directory`] as one more part, its length in four bytes,
+//! and [`MAGIC`]. Numbers are little-endian. This module does no I/O: it names ranges and decodes their bytes, and gives
+//! `None` for bytes that are damaged.
+mod column;
+pub mod fields;
+pub mod keys;
+mod numbers;
+pub mod pattern;
+mod postings;
+pub mod shape;
+#[cfg(test)]
+mod tests;
+mod write;
+
+pub use column::Column;
+#[doc(hidden)]
+pub use write::{ROWS_MIN, Writer};
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+/// Names the format, which includes the hash functions of [`keys`] and the rules of [`shape`], [`pattern`] and
+/// [`fields`]. A new one also needs a new name in manifests, so that the compactor rebuilds the indexes.
+const MAGIC: &[u8; 4] = b"MLS2";
+/// The column whose substrings are indexed.
+pub const TEXT: &str = "payload";
+/// The rows of a block, which is what a search can skip.
+pub const BLOCK_ROWS: usize = 1_024;
+
+/// What an index holds, and where.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Directory {
+    /// The columns whose [`keys`] it has.
+    pub indexed: Vec<String>,
+    /// They cover the object's rows, in order.
+    pub sections: Vec<Section>,
+}
+
+/// The index of consecutive rows. Sections bound the memory of writers and readers.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Section {
+    /// Their places in the object.
+    pub rows: Range<usize>,
+    /// Keys are reduced to fingerprints below this number.
+    fingerprints: u64,
+    /// Where each bucket of fingerprints starts, and where the last one ends.
+    buckets: Vec<u64>,
+    columns: Vec<StoredColumn>,
+    numbers: Vec<StoredColumn>,
+    #[serde(default)]
+    maps: Vec<MapSummary>,
+}
+
+/// What a section knows about the [`fields`] of a map.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct MapSummary {
+    name: String,
+    /// True if a row has an exception text. Those texts have the keys that they would have in [`TEXT`].
+    pub has_exceptions: bool,
+    /// The map's keys under which any row has an ID; `None` if there are too many.
+    pub id_keys: Option<BTreeSet<String>>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct StoredColumn {
+    name: String,
+    /// `None` for the shapes of a text, and for the exception texts of a map.
+    key: Option<String>,
+    bytes: Range<u64>,
+    /// If all values are numbers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    bounds: Option<numbers::Bounds>,
+}
+
+fn find<'c>(columns: &'c [StoredColumn], name: &str, key: Option<&str>) -> Option<&'c StoredColumn> {
+    columns.iter().find(|it| it.name == name && it.key.as_deref() == key)
+}
+
+impl Directory {
+    /// Where it is in an index of this size, given the last bytes of that.
+    pub fn locate(tail: &[u8], size: u64) -> Option<Range<u64>> {
+        let length = u32::from_le_bytes(*tail.strip_suffix(MAGIC)?.last_chunk()?);
+        let end = size.checked_sub(8)?;
+        Some(end.checked_sub(length.into())?..end)
+    }
+
+    /// Decodes the bytes that start at `start`.
+    pub fn decode(bytes: &[u8], start: u64) -> Option<Directory> {
+        serde_json::from_slice(verified(bytes, start)?).ok()
+    }
+}
+
+impl Section {
+    /// The number of its blocks. The last may be short.
+    pub fn blocks(&self) -> usize {
+        self.rows.len().div_ceil(BLOCK_ROWS)
+    }
+
+    /// The bytes that [`Section::blocks_with`] needs for a key.
+    pub fn bucket(&self, key: u64) -> Option<Range<u64>> {
+        let bucket = postings::bucket(postings::fingerprint(key, self.fingerprints));
+        Some(*self.buckets.get(bucket)?..*self.buckets.get(bucket + 1)?)
+    }
+
+    /// All blocks that have a key, and rarely others, in order.
+    pub fn blocks_with(&self, key: u64, bucket: &[u8]) -> Option<Vec<usize>> {
+        let bucket = verified(bucket, self.bucket(key)?.start)?;
+        postings::find(bucket, postings::fingerprint(key, self.fingerprints), self.blocks())
+    }
+
+    /// The bytes of the column with a map's values for a key. A text has its [`shape`]s without a key, and its patterns
+    /// under [`pattern::KEY`]. A map has its exception texts without a key.
+    pub fn column(&self, name: &str, key: Option<&str>) -> Option<Range<u64>> {
+        find(&self.columns, name, key).map(|it| it.bytes.clone())
+    }
+
+    /// `None` in the indexes of earlier releases.
+    pub fn map(&self, name: &str) -> Option<&MapSummary> {
+        self.maps.iter().find(|map| map.name == name)
+    }
+
+    /// The bytes of the column with a map's values for a key as numbers. A key has at most one of the two columns.
+    pub fn numbers(&self, name: &str, key: &str) -> Option<Range<u64>> {
+        find(&self.numbers, name, Some(key)).map(|it| it.bytes.clone())
+    }
+
+    /// The least and the greatest of a map's values for a key, if it has a column and all of them are numbers.
+    pub fn bounds(&self, name: &str, key: &str) -> Option<[f64; 2]> {
+        let column = find(&self.columns, name, Some(key)).or_else(|| find(&self.numbers, name, Some(key)))?;
+        column.bounds.map(numbers::Bounds::get)
+    }
+
+    /// Decodes the bytes of a column of numbers, which start at `start`.
+    pub fn decode_numbers(&self, bytes: &[u8], start: u64) -> Option<Column> {
+        numbers::decode(verified(bytes, start)?, self.rows.len())
+    }
+
+    /// Decodes the bytes of a column, which start at `start`.
+    pub fn decode_column(&self, bytes: &[u8], start: u64) -> Option<Column> {
+        Column::decode(verified(bytes, start)?, self.rows.len())
+    }
+}
+
+/// Covers a part's place too, so that bytes from another place do not pass.
+fn checksum(content: &[u8], start: u64) -> [u8; 4] {
+    crc32c::crc32c_append(crc32c::crc32c(&start.to_le_bytes()), content).to_le_bytes()
+}
+
+fn append_part(index: &mut Vec<u8>, content: &[u8]) -> Range<u64> {
+    let start = index.len() as u64;
+    index.extend_from_slice(content);
+    index.extend(checksum(content, start));
+    start..index.len() as u64
+}
+
+fn verified(part: &[u8], start: u64) -> Option<&[u8]> {
+    let (content, stored) = part.split_last_chunk()?;
+    (checksum(content, start) == *stored).then_some(content)
+}

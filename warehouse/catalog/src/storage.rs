@@ -1,0 +1,325 @@
+//! Requests to the store, by keys relative to the warehouse.
+//!
+//! In a directory, files are written by [`files`] rather than by `object_store`, which does not sync them: originals
+//! are deleted on the strength of these writes.
+use crate::error::{Error, Result};
+use crate::layout::{self, COPIES, Day};
+use arrow::array::AsArray;
+use arrow::datatypes::{DataType, Int64Type};
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt};
+use metlog_model::object_path::ObjectPath;
+use metlog_model::table::Table;
+use metlog_model::time::Hour;
+use metlog_store::Store;
+use metlog_store::files::{self, TEMPORARY};
+use object_store::path::Path;
+use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, UpdateVersion};
+use parquet::DecodeResult;
+use parquet::arrow::ProjectionMask;
+use parquet::arrow::push_decoder::ParquetPushDecoderBuilder;
+use parquet::errors::ParquetError;
+use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+/// Maximum number of concurrent requests of one operation.
+pub const CONCURRENT_REQUESTS: usize = 32;
+/// Larger objects are uploaded in parts of this size, so that no request runs into the client's timeout.
+const PART_BYTES: usize = 16 << 20;
+/// The first request for a footer reads this many bytes from the end of an object.
+const TAIL_BYTES: u64 = 64 << 10;
+
+/// An object in a table's directory.
+#[derive(Debug, Clone)]
+pub struct Listed {
+    pub path: ObjectPath,
+    pub meta: ObjectMeta,
+}
+
+/// A warehouse in a store.
+#[derive(Debug, Clone)]
+pub struct Storage {
+    pub store: Arc<dyn ObjectStore>,
+    pub prefix: Path,
+    /// The directory, for `file://`.
+    pub directory: Option<PathBuf>,
+}
+
+impl From<Store> for Storage {
+    fn from(store: Store) -> Storage {
+        Storage { store: store.objects, prefix: store.prefix, directory: store.folder }
+    }
+}
+
+impl Storage {
+    pub fn path(&self, key: &str) -> Path {
+        Path::from_iter(self.prefix.parts().chain(Path::from(key).parts()))
+    }
+
+    pub fn key<'p>(&self, path: &'p Path) -> &'p str {
+        path.as_ref().strip_prefix(self.prefix.as_ref()).unwrap_or_default().trim_start_matches('/')
+    }
+
+    /// Everything below a directory.
+    pub async fn list(&self, directory: &str) -> Result<Vec<ObjectMeta>> {
+        Ok(self.store.list(Some(&self.path(directory))).try_collect().await?)
+    }
+
+    /// The objects below a table's directory, sorted by path. Other files, and empty ones, are ignored.
+    pub async fn list_objects(&self, directory: &str) -> Result<Vec<Listed>> {
+        let parse = |meta: ObjectMeta| Some(Listed { path: ObjectPath::parse(self.key(&meta.location))?, meta });
+        let listed = self.list(directory).await?.into_iter().filter(|meta| meta.size > 0);
+        let mut objects: Vec<Listed> = listed.filter_map(parse).collect();
+        objects.sort_by(|a, b| a.path.cmp(&b.path));
+        // Some file systems list a file twice if it is overwritten meanwhile.
+        objects.dedup_by(|a, b| a.path == b.path);
+        Ok(objects)
+    }
+
+    /// A day's copies and side objects, with their sizes. One whose size is not that in the manifest is as good as lost.
+    pub async fn list_copies(&self, table: Table, day: Day) -> Result<BTreeMap<Path, u64>> {
+        let mut paths = BTreeMap::new();
+        for root in layout::roots(table) {
+            let listed = self.list(&day.directory(&format!("{COPIES}/{root}"))).await?;
+            paths.extend(listed.into_iter().map(|meta| (meta.location, meta.size)));
+        }
+        Ok(paths)
+    }
+
+    async fn subdirectories(&self, directory: &str) -> Result<Vec<Path>> {
+        Ok(self.store.list_with_delimiter(Some(&self.path(directory))).await?.common_prefixes)
+    }
+
+    /// The days that have a directory below `root`, in order.
+    pub async fn days(&self, root: &str) -> Result<Vec<Day>> {
+        let found = self.subdirectories(root).await?;
+        let mut days: Vec<Day> =
+            found.iter().filter_map(|path| Day::parse(path.filename()?.strip_prefix("dt=")?)).collect();
+        days.sort();
+        Ok(days)
+    }
+
+    /// The hours of a day that have a directory below `root`, in order.
+    pub async fn hours(&self, root: &str, day: Day) -> Result<Vec<Hour>> {
+        let found = self.subdirectories(&day.directory(root)).await?;
+        let exists = |hour: &Hour| {
+            let directory = layout::directory(root, *hour);
+            found.iter().any(|path| self.key(path) == directory)
+        };
+        Ok(if found.is_empty() { Vec::new() } else { day.hours().filter(exists).collect() })
+    }
+
+    /// When a local directory last gained or lost a file, in µs; `None` if it cannot be read.
+    pub(crate) fn modified_at(root: &std::path::Path, directory: &str) -> Option<i64> {
+        let modified = fs::metadata(root.join(directory)).ok()?.modified().ok()?;
+        i64::try_from(modified.duration_since(UNIX_EPOCH).ok()?.as_micros()).ok()
+    }
+
+    /// The size of an object, if the warehouse is a directory that has it.
+    pub(crate) fn file_size(&self, key: &str) -> Option<u64> {
+        Some(fs::metadata(self.directory.as_ref()?.join(key)).ok()?.len())
+    }
+
+    /// The space left for a local warehouse.
+    pub fn free_bytes(&self) -> Option<u64> {
+        let disk = nix::sys::statvfs::statvfs(self.directory.as_deref()?).ok()?;
+        // Some network file systems report no sizes.
+        (disk.blocks() > 0).then(|| (disk.blocks_available() as u64).saturating_mul(disk.fragment_size() as u64))
+    }
+
+    pub async fn get(&self, path: &Path) -> Result<Option<Bytes>> {
+        self.found(path, async { self.store.get(path).await?.bytes().await }.await).await
+    }
+
+    /// The response to a read; `None` if the object does not exist. Some stores respond with 403 then, if the
+    /// permission to list is limited to a prefix, and only a listing tells that from a forbidden object.
+    async fn found<T>(&self, path: &Path, response: object_store::Result<T>) -> Result<Option<T>> {
+        if matches!(response, Err(object_store::Error::PermissionDenied { .. })) {
+            let mut parts: Vec<_> = path.parts().collect();
+            parts.pop();
+            let parent = Path::from_iter(parts);
+            let listing = self.store.list_with_delimiter(Some(&parent)).await;
+            if listing.is_ok_and(|listing| listing.objects.iter().all(|meta| meta.location != *path)) {
+                return Ok(None);
+            }
+        }
+        optional(response)
+    }
+
+    /// An object's footer; `None` if it cannot be decoded. One that has gone or changed since it was listed is a conflict.
+    pub async fn footer(&self, meta: &ObjectMeta) -> Result<Option<ParquetMetaData>> {
+        let mut length = TAIL_BYTES;
+        loop {
+            let range = Some((meta.size.saturating_sub(length)..meta.size).into());
+            let response = self.store.get_opts(&meta.location, GetOptions { range, ..GetOptions::default() }).await;
+            let response = self.found(&meta.location, response).await?.filter(|it| it.meta.size == meta.size);
+            let tail = response.ok_or(Error::Conflict)?.bytes().await?;
+            // The decoder panics on some corrupt objects.
+            let parsed = catch_unwind(|| {
+                let mut reader = ParquetMetaDataReader::new();
+                reader.try_parse_sized(&tail, meta.size).and_then(|()| reader.finish())
+            });
+            match parsed {
+                Ok(Err(ParquetError::NeedMoreData(needed))) if needed as u64 > length => length = needed as u64,
+                other => return Ok(other.ok().and_then(std::result::Result::ok)),
+            }
+        }
+    }
+
+    /// The distinct results of `map` for a column of integers or timestamps. No other column is downloaded.
+    pub async fn distinct<T: Ord>(&self, meta: &ObjectMeta, column: &str, map: fn(i64) -> T) -> Result<BTreeSet<T>> {
+        let corrupt = || ParquetError::General("it is corrupt".to_owned());
+        let builder = ParquetPushDecoderBuilder::try_new_decoder(self.footer(meta).await?.ok_or_else(corrupt)?.into())?;
+        let projection = ProjectionMask::columns(builder.parquet_schema(), [column]);
+        let (mut decoder, mut values) = (builder.with_projection(projection).build()?, BTreeSet::new());
+        loop {
+            match catch_unwind(AssertUnwindSafe(|| decoder.try_decode())).map_err(|_| corrupt())?? {
+                DecodeResult::NeedsData(ranges) if ranges.iter().any(|range| range.end > meta.size) => {
+                    return Err(corrupt().into());
+                }
+                DecodeResult::NeedsData(ranges) => {
+                    let parts = self.found(&meta.location, self.store.get_ranges(&meta.location, &ranges).await);
+                    decoder.push_ranges(ranges, parts.await?.ok_or(Error::Conflict)?)?;
+                }
+                DecodeResult::Data(rows) => {
+                    let numbers = arrow::compute::cast(rows.columns().first().ok_or_else(corrupt)?, &DataType::Int64)?;
+                    values.extend(numbers.as_primitive::<Int64Type>().iter().flatten().map(map));
+                }
+                DecodeResult::Finished => return Ok(values),
+            }
+        }
+    }
+
+    pub async fn head(&self, key: &str) -> Result<Option<ObjectMeta>> {
+        let path = self.path(key);
+        self.found(&path, self.store.head(&path).await).await
+    }
+
+    /// Stores an object, replacing any that has its key.
+    pub async fn put(&self, key: &str, bytes: Bytes) -> Result<()> {
+        if let Some(root) = &self.directory {
+            return files::put(root, key, bytes).await.map_err(file_error);
+        }
+        if bytes.len() <= PART_BYTES {
+            return Ok(self.store.put(&self.path(key), bytes.into()).await.map(drop)?);
+        }
+        let mut upload = self.store.put_multipart(&self.path(key)).await?;
+        let uploaded = async {
+            for start in (0..bytes.len()).step_by(PART_BYTES) {
+                upload.put_part(bytes.slice(start..bytes.len().min(start + PART_BYTES)).into()).await?;
+            }
+            upload.complete().await.map(drop)
+        };
+        let result = uploaded.await;
+        if result.is_err() {
+            // The first error is the one to report.
+            let _ = upload.abort().await;
+        }
+        Ok(result?)
+    }
+
+    /// Stores an object unless its key exists. Returns true if it did.
+    pub async fn create(&self, key: &str, bytes: Bytes) -> Result<bool> {
+        use object_store::Error::{AlreadyExists, NotImplemented, NotSupported, Precondition};
+        if let Some(root) = &self.directory {
+            return files::create(root, key, bytes).await.map_err(file_error);
+        }
+        match self.store.put_opts(&self.path(key), bytes.into(), PutMode::Create.into()).await {
+            Ok(_) => Ok(true),
+            Err(AlreadyExists { .. } | Precondition { .. }) => Ok(false),
+            Err(NotImplemented { .. } | NotSupported { .. }) => Err(Error::NoConditionalWrites),
+            Err(error) if error.to_string().contains("501 Not Implemented") => Err(Error::NoConditionalWrites),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Overwrites an object, provided that it has not changed since it was listed.
+    pub async fn update(&self, listed: &ObjectMeta, bytes: Bytes) -> Result<()> {
+        use object_store::Error::{NotFound, Precondition};
+        let key = self.key(&listed.location);
+        if self.directory.is_some() {
+            let is_unchanged = self.head(key).await?.as_ref() == Some(listed);
+            return if is_unchanged { self.put(key, bytes).await } else { Err(Error::Conflict) };
+        }
+        // A listing has no versions, which Google's store needs for the condition.
+        let current = self.head(key).await?.filter(|current| current.size == listed.size);
+        let current = current.filter(|current| unquoted(current) == unquoted(listed)).ok_or(Error::Conflict)?;
+        let mode = PutMode::Update(UpdateVersion { e_tag: current.e_tag, version: current.version });
+        match self.store.put_opts(&listed.location, bytes.clone().into(), mode.into()).await {
+            // If the response to a write is lost, the client's retry fails on the object that it has just written.
+            Err(_) if self.get(&listed.location).await.is_ok_and(|stored| stored.as_ref() == Some(&bytes)) => Ok(()),
+            Err(Precondition { .. } | NotFound { .. }) => Err(Error::Conflict),
+            other => Ok(other.map(drop)?),
+        }
+    }
+
+    /// Copies an immutable object within the store.
+    pub async fn copy(&self, from: &str, to: &str) -> Result<()> {
+        let Some(root) = &self.directory else {
+            let from = self.path(from);
+            return self.found(&from, self.store.copy(&from, &self.path(to)).await).await?.ok_or(Error::Conflict);
+        };
+        match files::link(root, from, to).await {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+            Err(error) if error.kind() == ErrorKind::NotFound => Err(Error::Conflict),
+            other => other.map_err(file_error),
+        }
+    }
+
+    /// Deletes objects, in any order; missing ones are no error.
+    pub async fn delete(&self, paths: Vec<Path>) -> Result<()> {
+        if paths.is_empty() {
+            return Ok(());
+        }
+        let mut deleted = self.store.delete_stream(futures::stream::iter(paths).map(Ok).boxed());
+        while let Some(result) = deleted.next().await {
+            optional(result)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the local directories of a day if they are empty.
+    pub fn remove_empty_directories(&self, table: Table, day: Day) {
+        let Some(warehouse) = &self.directory else { return };
+        for root in layout::roots(table).flat_map(|root| [root.to_owned(), format!("{COPIES}/{root}")]) {
+            for directory in day.hours().map(|hour| layout::directory(&root, hour)).chain([day.directory(&root)]) {
+                // Fails for those that are in use.
+                let _ = fs::remove_dir(warehouse.join(directory));
+            }
+        }
+    }
+
+    /// Removes the files that killed processes left unfinished. At worst, a running write fails and is repeated.
+    pub fn remove_temporary_files(&self, older_than: Duration) {
+        let files = self.directory.iter().filter_map(|root| fs::read_dir(root.join(TEMPORARY)).ok()).flatten();
+        for file in files.flatten() {
+            let age = file.metadata().and_then(|meta| meta.modified()).ok().and_then(|time| time.elapsed().ok());
+            if age.is_some_and(|age| age >= older_than) {
+                let _ = fs::remove_file(file.path());
+            }
+        }
+    }
+}
+
+/// Some stores quote ETags in headers but not in listings.
+pub(crate) fn unquoted(meta: &ObjectMeta) -> Option<&str> {
+    meta.e_tag.as_deref().map(|tag| tag.trim_matches('"'))
+}
+
+fn optional<T>(result: object_store::Result<T>) -> Result<Option<T>> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(object_store::Error::NotFound { .. }) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn file_error(error: io::Error) -> Error {
+    object_store::Error::Generic { store: "warehouse directory", source: error.into() }.into()
+}

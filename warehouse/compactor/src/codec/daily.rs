@@ -1,0 +1,108 @@
+//! Combines the summaries or rollups of several merged objects into one object with the same rows.
+use super::decode::decode_as;
+use super::encode::{config, merged_properties};
+use crate::error::Result;
+use crate::layout::{self, Side};
+use arrow::array::{AsArray, RecordBatch, StringArray};
+use arrow::compute::interleave_record_batch;
+use bytes::Bytes;
+use metlog_model::table::Table;
+use metlog_model::trace_summary;
+use metlog_store::parquet::summary_properties;
+use parquet::arrow::ArrowWriter;
+
+/// Rows that are sorted by this column stay so, because queries read few series over long ranges.
+const KEY: &str = "name";
+
+pub(crate) fn combine_sides(table: Table, side: Side, parts: Vec<Bytes>, compression_level: i32) -> Result<Bytes> {
+    let schema = match side {
+        Side::Rollup(_) => crate::rollup::schema(),
+        _ if layout::has_traces(table) => trace_summary::schema().clone(),
+        _ => table.schema(),
+    };
+    let parts = parts.into_iter().map(|part| decode_as(schema.clone(), part)).collect::<Result<Vec<_>>>()?;
+    let properties = if layout::has_traces(table) {
+        summary_properties(&config(compression_level))?
+    } else {
+        let rows = parts.iter().map(|(rows, _)| rows).sum();
+        merged_properties(table, rows, compression_level)?.set_sorting_columns(None).build()
+    };
+    let mut writer = ArrowWriter::try_new(Vec::new(), schema.clone(), Some(properties))?;
+    // The next rows of each part, and its others.
+    let mut cursors: Vec<_> =
+        parts.into_iter().map(|(_, rest)| (RecordBatch::new_empty(schema.clone()), rest)).collect();
+    loop {
+        for (next, rest) in &mut cursors {
+            while next.num_rows() == 0
+                && let Some(batch) = rest.next()
+            {
+                *next = batch?;
+            }
+        }
+        cursors.retain(|(next, _)| next.num_rows() > 0);
+        if cursors.is_empty() {
+            return Ok(writer.into_inner()?.into());
+        }
+        let batches: Vec<&RecordBatch> = cursors.iter().map(|(next, _)| next).collect();
+        let (counts, rows) = first_rows(&batches);
+        writer.write(&interleave_record_batch(&batches, &rows)?)?;
+        for ((next, _), count) in cursors.iter_mut().zip(counts) {
+            *next = next.slice(count, next.num_rows() - count);
+        }
+    }
+}
+
+/// How many rows of each batch can be written before a further batch must be read, and their places in order. These
+/// include all of one batch, sorted or not.
+fn first_rows(batches: &[&RecordBatch]) -> (Vec<usize>, Vec<(usize, usize)>) {
+    let keys: Option<Vec<&StringArray>> = batches.iter().map(|it| it.column_by_name(KEY)?.as_string_opt()).collect();
+    let Some(keys) = keys else {
+        let count = batches[0].num_rows();
+        return (vec![count], (0..count).map(|row| (0, row)).collect());
+    };
+    let bound = keys.iter().map(|keys| keys.iter().max()).min().flatten().flatten();
+    let counts: Vec<usize> = keys.iter().map(|keys| keys.iter().take_while(|key| *key <= bound).count()).collect();
+    let mut rows: Vec<_> =
+        counts.iter().enumerate().flat_map(|(at, count)| (0..*count).map(move |row| (at, row))).collect();
+    rows.sort_by_key(|(at, row)| keys[*at].value(*row));
+    (counts, rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{read, strings};
+    use metlog_model::table::metrics_rows;
+    use metlog_model::window::{Metric, MetricData, Window};
+
+    fn part(names: &[String]) -> Bytes {
+        let gauge = |name: &String| Metric {
+            name: name.as_str().into(),
+            tags: Vec::new().into(),
+            fresh: true,
+            data: MetricData::Gauge { value: 1.0 },
+        };
+        let (rows, hostname) = (names.iter().map(gauge).collect(), "h".into());
+        let window = Window { end: 1, length: 1, hostname, values: 1, bad_lines: 0, packets: 1, lines: 1, rows };
+        let mut writer = ArrowWriter::try_new(Vec::new(), Table::Metrics.schema(), None).unwrap();
+        writer.write(&metrics_rows([&window]).unwrap()).unwrap();
+        writer.into_inner().unwrap().into()
+    }
+
+    #[test]
+    fn combined_rows_are_sorted_if_their_parts_are_and_complete_in_any_case() {
+        let names = |count: usize, step: usize| (0..count).map(|n| format!("{:05}", n * step / 3)).collect::<Vec<_>>();
+        let mut parts = vec![names(5_000, 1), names(0, 1), names(3_000, 7), names(1, 1), names(4_500, 0)];
+        let combined = |parts: &[Vec<String>]| {
+            let parts = parts.iter().map(|names| part(names)).collect();
+            strings(&read(combine_sides(Table::Metrics, Side::Summary, parts, 1).unwrap()), KEY)
+        };
+        let sorted = |mut names: Vec<String>| {
+            names.sort();
+            names
+        };
+        assert_eq!(combined(&parts), sorted(parts.concat()));
+        parts[2].reverse();
+        assert_eq!(sorted(combined(&parts)), sorted(parts.concat()));
+    }
+}

@@ -1,0 +1,47 @@
+//! Removes entries from an object of the trace index.
+use crate::error::Result;
+use arrow::array::{AsArray, BooleanArray};
+use arrow::compute::filter_record_batch;
+use arrow::datatypes::Int64Type;
+use bytes::Bytes;
+use metlog_model::trace_index::schema;
+use parquet::arrow::ArrowWriter;
+use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+use parquet::basic::{Compression, Encoding, ZstdLevel};
+use parquet::errors::ParquetError;
+use parquet::file::properties::WriterProperties;
+
+/// A lookup finds its page by the page's bounds, and reads no other.
+const PAGE_ROWS: usize = 2 * 1024;
+const GROUP_ROWS: usize = 128 * 1024;
+
+/// The object with only the entries that `keep` accepts, given their trace, segment and hour, and the number left;
+/// `None` if it accepts all.
+pub(crate) fn prune_index(
+    object: Bytes,
+    mut keep: impl FnMut(&str, u64, i64) -> bool,
+) -> Result<Option<(Bytes, usize)>> {
+    let builder = ParquetRecordBatchReaderBuilder::try_new(object)?;
+    if builder.schema().fields() != schema().fields() {
+        return Err(ParquetError::General("it does not have the columns of the trace index".to_owned()).into());
+    }
+    let properties = WriterProperties::builder()
+        .set_compression(Compression::ZSTD(ZstdLevel::default()))
+        .set_max_row_group_row_count(Some(GROUP_ROWS))
+        .set_data_page_row_count_limit(PAGE_ROWS)
+        .set_column_dictionary_enabled("trace_id".into(), false)
+        .set_column_encoding("trace_id".into(), Encoding::DELTA_BYTE_ARRAY);
+    let mut writer = ArrowWriter::try_new(Vec::new(), schema().clone(), Some(properties.build()))?;
+    let (mut entries, mut left) = (0, 0);
+    for batch in builder.build()? {
+        let batch = batch?;
+        let traces = batch.column(0).as_string::<i32>();
+        let segments = batch.column(1).as_primitive::<Int64Type>();
+        let hours = batch.column(2).as_primitive::<Int64Type>();
+        let is_kept = |row| Some(keep(traces.value(row), segments.value(row).cast_unsigned(), hours.value(row)));
+        let kept: BooleanArray = (0..batch.num_rows()).map(is_kept).collect();
+        (entries, left) = (entries + batch.num_rows(), left + kept.true_count());
+        writer.write(&filter_record_batch(&batch, &kept)?)?;
+    }
+    Ok(if left < entries { Some((writer.into_inner()?.into(), left)) } else { None })
+}

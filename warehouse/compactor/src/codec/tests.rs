@@ -1,0 +1,177 @@
+//! Merged objects hold exactly their inputs' rows, in the promised order and layout.
+use super::*;
+use crate::tests::{Logger, messages, read, spans, strings};
+use arrow::array::{ArrayRef, AsArray, Int64Array, StringArray, TimestampMicrosecondArray};
+use arrow::compute::{concat_batches, take_record_batch};
+use arrow::datatypes::Int64Type;
+use metlog_model::time::Hour;
+use metlog_sink::conformance::sample_rows;
+use parquet::arrow::ArrowWriter;
+use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+use std::sync::Arc;
+
+fn object(rows: &RecordBatch) -> Bytes {
+    let mut writer = ArrowWriter::try_new(Vec::new(), rows.schema(), None).unwrap();
+    writer.write(rows).unwrap();
+    writer.into_inner().unwrap().into()
+}
+
+fn merge(table: Table, chunk_bytes: usize, inputs: &[RecordBatch]) -> Output {
+    let mut merger = Parquet { chunk_bytes, ..Parquet::new(1) }.merger(table, Reading::Eager).unwrap();
+    inputs.iter().for_each(|rows| merger.add(object(rows)).unwrap());
+    merger.finish().unwrap()
+}
+
+#[test]
+fn merging_keeps_every_column_of_every_table() {
+    for table in Table::ALL {
+        let row = sample_rows(table).unwrap().slice(0, 1);
+        let inputs = [row.clone(), row.slice(0, 0), row];
+        for chunk_bytes in [1, 1 << 20] {
+            let merged = read(merge(table, chunk_bytes, &inputs).object);
+            assert_eq!(merged.columns(), concat_batches(&table.schema(), &inputs).unwrap().columns(), "{table:?}");
+        }
+    }
+}
+
+#[test]
+fn merging_is_a_stable_sort_for_any_chunk_size() {
+    let mut random = SmallRng::seed_from_u64(1);
+    // Long enough for runs of several blocks.
+    let row = |nth| (random.random_range(0..50), "app", format!("{nth:0>2000}"));
+    let mut rows: Vec<(i64, &str, String)> = (0..2_000).map(row).collect();
+    let inputs: Vec<_> = rows.chunks(170).map(messages).collect();
+    rows.sort_by_key(|(time, ..)| *time);
+    for chunk_bytes in [1, 3 << 19, 1 << 30] {
+        let merged = read(merge(Table::Messages, chunk_bytes, &inputs).object);
+        assert!(merged.columns() == messages(&rows).columns(), "{chunk_bytes}");
+    }
+}
+
+/// An object that declares the order of originals, whatever that of its rows.
+fn original(rows: &[(i64, &str, String)]) -> Bytes {
+    let mut encoder = Encoder::original(Table::Messages, Hour(0).into(), 1).unwrap();
+    encoder.write(messages(rows)).unwrap();
+    encoder.finish(rows.len() as u64).unwrap().object
+}
+
+fn merge_lazily(inputs: impl IntoIterator<Item = Bytes>) -> Result<Output> {
+    let mut merger = Parquet { lazy_bytes_min: 0, ..Parquet::new(1) }.merger(Table::Messages, Reading::Lazy).unwrap();
+    inputs.into_iter().for_each(|input| merger.add(input).unwrap());
+    merger.finish()
+}
+
+#[test]
+fn sorted_and_unsorted_inputs_merge_into_one_stable_order() {
+    let mut random = SmallRng::seed_from_u64(1);
+    let (mut rows, mut inputs) = (Vec::new(), Vec::new());
+    // More than are read lazily; some overlap, and some follow each other.
+    for input in 0..20 {
+        let times = if input < 6 { input * 50..input * 50 + 50 } else { 150..400 };
+        let row = |nth| (random.random_range(times.clone()), "app", format!("{input} {nth}"));
+        let mut own: Vec<_> = (0..[5_000, 0, 700][input as usize % 3]).map(row).collect();
+        if input % 5 == 4 {
+            inputs.push(object(&messages(&own)));
+        } else {
+            own.sort_by_key(|(time, ..)| *time);
+            inputs.push(original(&own));
+        }
+        rows.extend(own);
+    }
+    rows.sort_by_key(|(time, ..)| *time);
+    assert!(read(merge_lazily(inputs).unwrap().object).columns() == messages(&rows).columns());
+}
+
+#[test]
+fn input_that_only_claims_to_be_sorted_fails_a_lazy_merge() {
+    // Within a block, and from one to the next.
+    for fall in [1, 2_048] {
+        let rows: Vec<_> = (0..3_000).map(|nth| (if nth < fall { 9 } else { 8 }, "app", String::new())).collect();
+        let error = merge_lazily([original(&rows)]).unwrap_err();
+        assert!(matches!(error, Error::Parquet(_)) && error.to_string().contains("declared order"), "{error}");
+    }
+}
+
+#[test]
+fn merged_metrics_have_each_name_in_few_row_groups() {
+    let sample = sample_rows(Table::Metrics).unwrap();
+    let mut columns = take_record_batch(&sample, &Int64Array::from(vec![0; 20_000])).unwrap().columns().to_vec();
+    let times = TimestampMicrosecondArray::from_iter_values(0..20_000).with_timezone("UTC");
+    columns[0] = Arc::new(times);
+    columns[2] = Arc::new(StringArray::from_iter_values((0..20_000).map(|nth| format!("m{}", nth % 10))));
+    let merged = merge(Table::Metrics, 1 << 20, &[RecordBatch::try_new(sample.schema(), columns).unwrap()]).object;
+    let builder = ParquetRecordBatchReaderBuilder::try_new(merged).unwrap();
+    let bounds = builder.metadata().row_groups().iter().map(|group| {
+        let names = group.column(2).statistics().unwrap();
+        (names.min_bytes_opt().unwrap(), names.max_bytes_opt().unwrap())
+    });
+    assert_eq!(bounds.collect::<Vec<_>>(), [(&b"m0"[..], &b"m4"[..]), (b"m4", b"m8"), (b"m8", b"m9")]);
+}
+
+#[test]
+fn merged_samples_have_small_pages_and_a_summary_with_each_series_once() {
+    let sample = sample_rows(Table::Samples).unwrap();
+    let mut columns = take_record_batch(&sample, &Int64Array::from(vec![0; 40_000])).unwrap().columns().to_vec();
+    columns[0] = Arc::new(TimestampMicrosecondArray::from_iter_values(0..40_000).with_timezone("UTC"));
+    columns[1] = Arc::new(StringArray::from_iter_values((0..40_000).map(|nth| format!("m{}", nth % 2))));
+    columns[4] = Arc::new(StringArray::from_iter_values((0..40_000).map(|nth| format!("l{}", nth % 3))));
+    let output = merge(Table::Samples, 1 << 20, &[RecordBatch::try_new(sample.schema(), columns).unwrap()]);
+    let summary = read(output.sides[0].1.clone());
+    assert_eq!(strings(&summary, "name"), ["m0", "m0", "m0", "m1", "m1", "m1"]);
+    assert_eq!(strings(&summary, "labels"), ["l0", "l1", "l2", "l0", "l1", "l2"]);
+    let properties = encode::merged_properties(Table::Samples, 10_000_000, 1).unwrap().build();
+    assert_eq!(properties.data_page_row_count_limit(), 8_192);
+    assert!(properties.bloom_filter_properties(&"instance".into()).is_none());
+}
+
+#[test]
+fn merged_spans_are_sorted_like_originals_and_summarised() {
+    let inputs = [spans(0, &[(1, "b"), (2, "a")]), spans(0, &[(1, "a"), (1, "c")])];
+    let output = merge(Table::Spans, 1 << 20, &inputs);
+    assert_eq!(strings(&read(output.object), "name"), ["a", "a", "b", "c"]);
+    assert_eq!(read(output.sides[0].1.clone())["spans"].as_primitive::<Int64Type>().values()[..], [3, 1]);
+}
+
+#[test]
+fn columns_that_an_older_release_lacked_become_null() {
+    let rows = sample_rows(Table::Metrics).unwrap().slice(0, 1);
+    let samples = rows.schema().index_of("samples").unwrap();
+    let old = rows.project(&(0..samples).collect::<Vec<_>>()).unwrap();
+    let merged = read(merge(Table::Metrics, 1 << 20, std::slice::from_ref(&old)).object);
+    assert_eq!(&merged.columns()[..samples], old.columns());
+    assert!(merged.columns()[samples..].iter().all(|column| column.null_count() == rows.num_rows()));
+}
+
+#[test]
+fn objects_of_a_newer_release_are_rejected_without_spoiling_the_merge() {
+    let rows = messages(&[(1, "app", "x")]);
+    let columns = rows.schema_ref().fields().iter().map(|field| field.name().as_str()).zip(rows.columns().to_vec());
+    let newer =
+        RecordBatch::try_from_iter(columns.chain([("colour", Arc::new(Int64Array::from(vec![1])) as ArrayRef)]));
+    let mut merger = Parquet::new(1).merger(Table::Messages, Reading::Lazy).unwrap();
+    let error = merger.add(object(&newer.unwrap())).unwrap_err().to_string();
+    assert!(error.contains("unknown column colour"), "{error}");
+    assert!(!merger.is_spoiled());
+}
+
+#[test]
+fn erasing_keeps_the_other_rows_in_order() {
+    let rows = [(1, "app", "a"), (2, "secret", "b"), (2, "app", "c")];
+    let path = ObjectPath { table: Table::Messages, partition: Hour(0).into(), listener: "a".into(), segment: 1 };
+    let (rest, left) = Parquet::new(1).erase(&path, object(&messages(&rows)), &Logger("secret")).unwrap();
+    assert_eq!((read(rest).columns(), left), (messages(&[rows[0], rows[2]]).columns(), 2));
+}
+
+#[test]
+fn corrupt_objects_give_errors_rather_than_panics() {
+    let intact = object(&messages(&[(1, "app", "a"), (2, "app", "b")]));
+    let corrupted = (0..intact.len().min(1_000)).map(|at| {
+        let mut bytes = intact.to_vec();
+        bytes[at] ^= 0x06;
+        Parquet::new(1).count(Table::Messages, bytes.into(), &Logger("app"))
+    });
+    let errors: Vec<Error> = corrupted.filter_map(Result::err).collect();
+    assert!(!errors.is_empty() && errors.iter().all(|error| matches!(error, Error::Parquet(_))), "{errors:?}");
+}

@@ -1,0 +1,109 @@
+//! Measures whether merging keeps up, and publishes that after each round: a pass that falls behind may not end for hours.
+use super::Compactor;
+use crate::catalog::{HourState, State};
+use crate::error::Result;
+use crate::layout::{self, Kind};
+use crate::storage::Storage;
+use metlog_model::merge_status::{Backlog, MergeStatus};
+use metlog_model::table::Table;
+use metlog_model::time::{Hour, SECOND};
+use metlog_store::Store;
+
+const KEY: &str = "catalog/merging.json";
+/// The rate at which originals arrive is their average over this many µs.
+const WINDOW_MICROS: i64 = 10 * 60 * SECOND;
+
+/// The work on the current table.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    started_at: i64,
+    /// Of the originals that it has merged.
+    pub(super) merged_bytes: u64,
+    is_published: bool,
+}
+
+impl Pace {
+    pub(super) fn starting_at(started_at: i64) -> Pace {
+        Pace { started_at, ..Pace::default() }
+    }
+}
+
+impl Compactor {
+    /// For a round that has left jobs undone.
+    pub(super) async fn publish_backlog(&mut self, table: Table, is_waiting: impl Fn(Hour) -> bool) -> Result<()> {
+        let (now, mut arrived) = (self.now(), 0);
+        // The pass has left the newest hours behind, so their listings are out of date.
+        for hour in (Hour::of(now - WINDOW_MICROS).0..=Hour::of(now).0).map(Hour) {
+            let listing = self.storage.list_objects(&layout::directory(table.name(), hour)).await?;
+            let originals = listing.iter().filter(|it| Kind::from(&it.path) == Kind::Original).map(|it| &it.meta);
+            let recent = originals.filter(|meta| meta.last_modified.timestamp_micros() > now - WINDOW_MICROS);
+            arrived += recent.map(|meta| meta.size).sum::<u64>();
+        }
+        let per_second = |bytes: u64, micros: i64| (bytes as f64 * SECOND as f64 / micros.max(1) as f64) as u64;
+        let waiting = self.hours(table).filter(|(hour, state)| state.pending_since.is_some() || is_waiting(*hour));
+        let backlog = Backlog::new(
+            now,
+            waiting.map(|(_, state)| unmerged_bytes(state)).sum(),
+            per_second(self.pace.merged_bytes, now - self.pace.started_at),
+            per_second(arrived, WINDOW_MICROS),
+        );
+        self.pace.is_published = true;
+        self.publish(|status| _ = status.backlogs.insert(table.name().to_owned(), backlog)).await;
+        Ok(())
+    }
+
+    /// For a table that has nothing left to merge.
+    pub(super) async fn withdraw_backlog(&mut self, table: Table) {
+        if std::mem::take(&mut self.pace.is_published) {
+            self.publish(|status| _ = status.backlogs.remove(table.name())).await;
+        }
+    }
+
+    /// At the end of a pass that has `finished` these tables. That also clears what a killed compactor had published.
+    pub(super) async fn publish_pass(&self, tables: &[Table], finished: &[Table]) {
+        let copies = tables.iter().flat_map(|table| self.hours(*table)).flat_map(|(_, state)| &state.merged);
+        let duplicate_bytes = copies.filter(|it| it.state == State::Copy).map(|it| it.inputs.bytes).sum();
+        self.publish(|status| {
+            status.backlogs.retain(|name, _| finished.iter().all(|table| table.name() != name));
+            status.reclaimable_bytes = if self.settings.replace_after.is_none() { duplicate_bytes } else { 0 };
+        })
+        .await;
+    }
+
+    /// Two servers can undo each other's change, until their next rounds.
+    async fn publish(&self, change: impl FnOnce(&mut MergeStatus)) {
+        let update = async {
+            let before = read(&self.storage).await?;
+            let mut after = before.clone();
+            change(&mut after);
+            let content = serde_json::to_vec(&after).unwrap_or_default();
+            if after == before { Ok(()) } else { self.storage.put(KEY, content.into()).await }
+        };
+        if let Err(error) = update.await {
+            tracing::warn!("warehouse: cannot update {KEY}: {error}");
+        }
+    }
+
+    fn hours(&self, table: Table) -> impl Iterator<Item = (Hour, &HourState)> {
+        let days = self.outlines.iter().filter(move |((of, _), _)| *of == table);
+        days.flat_map(|((_, day), outline)| day.hours().map(|hour| (hour, outline.hour(hour))))
+    }
+}
+
+fn unmerged_bytes(state: &HourState) -> u64 {
+    let merged = state.merged.iter().map(|it| if it.state == State::Replaced { it.size } else { it.inputs.bytes });
+    state.listed.bytes.saturating_sub(merged.sum())
+}
+
+/// How merging is doing, as the compactors last said.
+///
+/// # Errors
+/// If the store fails.
+pub async fn merge_status(store: &Store) -> Result<MergeStatus> {
+    read(&store.clone().into()).await
+}
+
+async fn read(storage: &Storage) -> Result<MergeStatus> {
+    let content = storage.get(&storage.path(KEY)).await?;
+    Ok(content.and_then(|content| serde_json::from_slice(&content).ok()).unwrap_or_default())
+}

@@ -1,0 +1,269 @@
+//! The size cap: finds the earliest hour from which on the warehouse fits `max_bytes`. It deletes nothing itself.
+//!
+//! Bytes count only if moving that hour can free them, or else something out of reach would cost all history. Copies
+//! go with their hour and no sooner: rows always grow back to the cap, so in the end no hour would have a copy.
+use super::{Compactor, Report, report};
+use crate::catalog::State;
+use crate::codec::prune_index;
+use crate::error::{Error, Result};
+use crate::layout::{self, Day};
+use crate::storage::{CONCURRENT_REQUESTS, Listed};
+use futures::{StreamExt, TryStreamExt, stream};
+use metlog_model::object_path::Partition;
+use metlog_model::table::Table;
+use metlog_model::time::{Hour, TIMESTAMP_END};
+use metlog_model::trace_index::{IndexPath, UNKNOWN_HOUR};
+use object_store::ObjectMeta;
+use object_store::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::ops::Range;
+
+/// What the size cap did in a pass; for a dry run, what it would do.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CapOutcome {
+    /// The rows of all earlier hours were deleted.
+    pub deleted_before: Option<Hour>,
+    /// Why the warehouse is still above the cap.
+    pub obstacle: Option<CapObstacle>,
+}
+
+/// Data that the size cap cannot free.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CapObstacle {
+    /// The current hour alone exceeds the cap.
+    CurrentHour,
+    /// These tables have rows that are dated after the current hour.
+    FutureRows(Vec<Table>),
+    /// This object belongs to no hour, and cannot be decoded.
+    Unreadable(String),
+    /// The store refuses to delete.
+    CannotDelete,
+}
+
+// Without sizes, so that a server logs it once and not after every pass.
+impl fmt::Display for CapObstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the size cap `warehouse.max_bytes` cannot be met: ")?;
+        match self {
+            CapObstacle::CurrentHour => f.write_str("the current hour alone is larger, and is never deleted"),
+            CapObstacle::FutureRows(tables) => write!(
+                f,
+                "it neither counts nor deletes the rows of {} that are dated in the future; correct the sender's \
+                 clock, and erase them with `metlog delete`",
+                tables.iter().map(|table| table.name()).collect::<Vec<_>>().join(", ")
+            ),
+            CapObstacle::CannotDelete => f.write_str("the store refuses to delete objects"),
+            CapObstacle::Unreadable(key) => write!(f, "{key} cannot be read, so its age is unknown"),
+        }
+    }
+}
+
+/// What a pass must do for the cap.
+#[derive(Debug, Default)]
+pub(super) struct CapPlan {
+    pub(super) outcome: CapOutcome,
+    /// The objects in the hours that go, apart from those that retention deletes.
+    pub(super) objects: u64,
+    /// The objects of the unknown partition and the trace index that have something to lose.
+    pub(super) to_sweep: BTreeSet<Path>,
+}
+
+impl CapPlan {
+    pub(super) fn blocked_by(obstacle: CapObstacle) -> CapPlan {
+        CapPlan { outcome: CapOutcome { deleted_before: None, obstacle: Some(obstacle) }, ..CapPlan::default() }
+    }
+}
+
+/// What the warehouse holds, without the hours that retention has expired.
+#[derive(Default)]
+struct Inventory {
+    /// The objects and bytes of each hour.
+    hours: BTreeMap<Hour, (u64, u64)>,
+    /// The objects of the unknown partitions and of the trace index, each with the hours that it has rows of.
+    unpartitioned: Vec<(Listed, BTreeSet<Hour>)>,
+    index: Vec<(ObjectMeta, BTreeSet<Hour>)>,
+    /// The sizes of those that cannot be decoded, by key.
+    unreadable: BTreeMap<String, u64>,
+    /// The last day of each table that has no object in the current hour.
+    idle: Vec<(Table, Day)>,
+    with_future_rows: BTreeSet<Table>,
+}
+
+impl Compactor {
+    /// What the size cap did in the last pass.
+    pub fn cap_outcome(&self) -> &CapOutcome {
+        &self.cap_outcome
+    }
+
+    /// Needs the outlines of a finished pass over `tables`.
+    pub(super) async fn plan_cap(&self, tables: &[Table], max_bytes: u64, report: &mut Report) -> Result<CapPlan> {
+        let now = Hour::of(self.now());
+        let (inventory, next) = (self.inventory(tables, now).await?, Hour(now.0 + 1));
+        // Room is made for the current hour, unless no amount of deleting would be enough.
+        let has_room = self.size(&inventory, Some(now), next, report).await? <= max_bytes;
+        let end = if has_room { next } else { now };
+
+        // How many of these hours must go. Nearly always it is one, so the search starts with small steps.
+        let sparse = inventory.unpartitioned.iter().flat_map(|(_, hours)| hours);
+        let past: BTreeSet<Hour> = inventory.hours.keys().chain(sparse).copied().filter(|hour| *hour < now).collect();
+        let past: Vec<Hour> = past.into_iter().collect();
+        let floor_after = |deleted: usize| deleted.checked_sub(1).map(|last| Hour(past[last].0 + 1));
+        let (mut low, mut high, mut step) = (0, past.len(), 1);
+        while low < high {
+            let middle = (low + step - 1).min(low.midpoint(high));
+            if self.size(&inventory, floor_after(middle), end, report).await? <= max_bytes {
+                high = middle;
+            } else {
+                (low, step) = (middle + 1, step * 2);
+            }
+        }
+        let floor = floor_after(low);
+
+        let future = Vec::from_iter(inventory.with_future_rows.iter().copied());
+        let mut obstacle = match inventory.unreadable.keys().next() {
+            _ if !has_room => Some(CapObstacle::CurrentHour),
+            _ if !future.is_empty() => Some(CapObstacle::FutureRows(future)),
+            key => key.cloned().map(CapObstacle::Unreadable),
+        };
+        if has_room && obstacle.is_some() {
+            let left = self.size(&inventory, floor, Hour::of(TIMESTAMP_END), report).await?;
+            obstacle = obstacle.filter(|_| left + inventory.unreadable.values().sum::<u64>() > max_bytes);
+        }
+        let first = floor.unwrap_or(Hour(0));
+        let is_due = |table: Table, hours: &BTreeSet<Hour>| {
+            hours.first().is_some_and(|hour| self.cutoffs(table, first.start()).rules(*hour).is_some())
+        };
+        let rows = inventory.unpartitioned.iter().filter(|(object, hours)| is_due(object.path.table, hours));
+        let is_stale = |hours: &BTreeSet<Hour>| hours.iter().any(|hour| !inventory.hours.contains_key(hour));
+        let index = inventory.index.iter().filter(|(_, hours)| is_due(Table::Spans, hours) || is_stale(hours));
+        let to_sweep = rows.map(|(object, _)| &object.meta).chain(index.map(|(meta, _)| meta));
+        Ok(CapPlan {
+            outcome: CapOutcome { deleted_before: floor, obstacle },
+            objects: inventory.hours.range(..first).map(|(_, (objects, _))| objects).sum(),
+            to_sweep: to_sweep.map(|meta| meta.location.clone()).collect(),
+        })
+    }
+
+    async fn inventory(&self, tables: &[Table], now: Hour) -> Result<Inventory> {
+        let mut inventory = Inventory::default();
+        for table in tables.iter().copied() {
+            let (retention, mut last_day, mut is_idle) = (self.cutoffs(table, 0), None, true);
+            for ((_, day), outline) in self.outlines.iter().filter(|((of, _), _)| *of == table) {
+                for hour in day.hours().filter(|hour| outline.hour(*hour).listed.objects > 0) {
+                    (last_day, is_idle) = (Some(*day), is_idle && hour != now);
+                    if retention.expires_all(hour) {
+                        continue;
+                    }
+                    let state = outline.hour(hour);
+                    // Like superseded copies, these originals only wait for running queries.
+                    let is_due = self.is_replace_due(hour);
+                    let copies =
+                        state.merged.iter().filter(|it| it.state == State::Replacing || (is_due && it.is_ready()));
+                    let leaving: u64 = copies.map(|copy| copy.inputs.bytes).sum();
+                    let (objects, bytes) = inventory.hours.entry(hour).or_default();
+                    *objects += state.listed.objects;
+                    *bytes += report::stored_bytes(state).saturating_sub(leaving);
+                    inventory.with_future_rows.extend((hour > now).then_some(table));
+                }
+            }
+            inventory.idle.extend(last_day.filter(|_| is_idle).map(|day| (table, day)));
+
+            let objects = self.storage.list_objects(&layout::directory(table.name(), Partition::Unknown)).await?;
+            let metas: Vec<ObjectMeta> = objects.iter().map(|object| object.meta.clone()).collect();
+            let hours = self.hours_of(&metas, table.definition().time, Hour::of, &mut inventory).await?;
+            let has_future_rows = hours.iter().any(|hours| hours.last() > Some(&now));
+            inventory.with_future_rows.extend(has_future_rows.then_some(table));
+            inventory.unpartitioned.extend(objects.into_iter().zip(hours));
+
+            let index = self.index_objects(table).await?;
+            let hours = self.hours_of(&index, "hour", Hour, &mut inventory).await?;
+            inventory.index.extend(index.into_iter().zip(hours));
+        }
+        Ok(inventory)
+    }
+
+    /// For each object, the hours that a column names; none if it has gone, or cannot be decoded.
+    async fn hours_of(
+        &self,
+        objects: &[ObjectMeta],
+        column: &str,
+        to_hour: fn(i64) -> Hour,
+        inventory: &mut Inventory,
+    ) -> Result<Vec<BTreeSet<Hour>>> {
+        let read = |meta| async move {
+            match self.storage.distinct(meta, column, to_hour).await {
+                Err(Error::Conflict) => Ok(Some(BTreeSet::new())),
+                Err(Error::Parquet(_)) => Ok(None),
+                other => other.map(Some),
+            }
+        };
+        let found: Vec<_> = stream::iter(objects).map(read).buffered(CONCURRENT_REQUESTS).try_collect().await?;
+        for (meta, _) in objects.iter().zip(&found).filter(|(_, hours)| hours.is_none()) {
+            inventory.unreadable.insert(self.storage.key(&meta.location).to_owned(), meta.size);
+        }
+        Ok(found.into_iter().map(Option::unwrap_or_default).collect())
+    }
+
+    /// The size of the warehouse without the rows before `floor`, and without those from `end` on.
+    ///
+    /// An object that would lose only some of its rows is rewritten in memory: rows differ too much for an estimate,
+    /// and one that is too high would delete hours for nothing. An object that has changed meanwhile counts as empty.
+    async fn size(&self, inventory: &Inventory, floor: Option<Hour>, end: Hour, report: &mut Report) -> Result<u64> {
+        let kept: Range<Hour> = floor.unwrap_or(Hour(0))..end;
+        let outside = |table: Table| self.cutoffs(table, kept.start.start()).until(end.start());
+        let mut bytes: u64 = inventory.hours.range(kept.clone()).map(|(_, (_, bytes))| bytes).sum();
+        // Expiring a table's last day adds an object to the current hour.
+        for (table, last_day) in inventory.idle.iter().filter(|_| end.start() > self.now()) {
+            if outside(*table).expires_all(Hour(last_day.0 * 24)) {
+                bytes += self.codec.empty(*table)?.len() as u64;
+            }
+        }
+        let mut unpartitioned_spans = BTreeSet::new();
+        for (object, hours) in &inventory.unpartitioned {
+            let (outside, meta) = (outside(object.path.table), &object.meta);
+            let size = if hours.range(kept.clone()).all(|hour| outside.expires_all(*hour)) {
+                0
+            } else if hours.iter().all(|hour| kept.contains(hour) && outside.rules(*hour).is_none()) {
+                meta.size
+            } else {
+                let Some(content) = self.storage.get(&meta.location).await? else { continue };
+                match self.without(object, content, &outside, report)? {
+                    Some(rest) if rest.rows > 0 => rest.object.len() as u64,
+                    None if !report.unreadable.contains(&object.path.key()) => meta.size,
+                    _ => 0,
+                }
+            };
+            bytes += size;
+            if size > 0 && layout::has_traces(object.path.table) {
+                unpartitioned_spans.insert((object.path.listener.as_str(), object.path.segment));
+            }
+        }
+        let expired = outside(Table::Spans);
+        let is_kept =
+            |hour: &Hour| kept.contains(hour) && inventory.hours.contains_key(hour) && !expired.expires_all(*hour);
+        for (meta, hours) in &inventory.index {
+            if !hours.contains(&Hour(UNKNOWN_HOUR)) && !hours.iter().any(is_kept) {
+                continue;
+            }
+            if hours.iter().all(is_kept) {
+                bytes += meta.size;
+                continue;
+            }
+            let Some(path) = IndexPath::parse(self.storage.key(&meta.location)) else { continue };
+            let Some(content) = self.storage.get(&meta.location).await? else { continue };
+            let pruned = prune_index(content, |_, segment, hour| match hour {
+                UNKNOWN_HOUR => unpartitioned_spans.contains(&(path.listener.as_str(), segment)),
+                hour => is_kept(&Hour(hour)),
+            });
+            bytes += match self.skip_unreadable(meta, pruned, report)? {
+                None | Some(Some((_, 0))) => 0,
+                Some(Some((rest, _))) => rest.len() as u64,
+                Some(None) => meta.size,
+            };
+        }
+        Ok(bytes)
+    }
+}

@@ -1,0 +1,209 @@
+//! The last stage of a pass: builds the daily objects that are due, and drops those that the size cap has no room for.
+//!
+//! They only repeat what is merged, so this stage commits by itself, and leaves a day to the next pass on any conflict.
+use super::crashes::Step;
+use super::garbage::GRACE_MICROS;
+use super::{Compactor, Mode, Report, download};
+use crate::catalog::{
+    self, CLOSED_AFTER_MICROS, DailyKind, Manifest, Merged, State, StoredDaily, StoredSide, Versions,
+};
+use crate::codec::{Reading, combine_sides};
+use crate::error::{Error, Result};
+use crate::layout::{self, Day, MergedId, Side};
+use crate::read::{Object, Resolver};
+use bytes::Bytes;
+use futures::TryStreamExt;
+use futures::future::try_join_all;
+use metlog_model::table::Table;
+use metlog_model::time::{Hour, SECOND};
+use metlog_model::warehouse_status::WarehouseStatus;
+use rand::RngExt;
+
+/// Fewer parts are not worth a daily object, nor, until the day is over, worth building it again.
+pub(super) const PARTS_MIN: usize = 6;
+/// Reading a larger object takes longer than opening it, so it is not stored twice.
+const PART_BYTES_MAX: u64 = 1 << 20;
+/// A smaller daily object is searched faster than its index is fetched, unless its parts had enough rows for indexes.
+const INDEXED_BYTES_MIN: usize = 256 << 10;
+/// A background pass starts no further day after this many µs, so that a long history does not hold up merging.
+const STAGE_MICROS: i64 = 30 * SECOND;
+
+/// What a daily object needs.
+enum Change {
+    /// From these merged objects.
+    Build(Vec<(Hour, MergedId)>),
+    Drop,
+}
+
+impl Compactor {
+    /// Needs the outlines and the `status` of a finished pass over `tables`, and corrects the sizes in that.
+    pub(super) async fn update_daily(
+        &mut self,
+        mode: Mode,
+        tables: &[Table],
+        status: &mut WarehouseStatus,
+        report: &mut Report,
+    ) {
+        let mut days: Vec<(Table, Day)> = self.outlines.keys().copied().filter(|(of, _)| tables.contains(of)).collect();
+        days.sort_by_key(|(_, day)| std::cmp::Reverse(*day));
+        let total: u64 = status.tables.values().map(|table| table.bytes).sum();
+        let others = total.saturating_sub(days.iter().map(|key| self.outlines[key].daily_bytes()).sum());
+        // Daily objects get only what the rows leave, so they never cost history.
+        let mut room = self.settings.max_bytes.map_or(u64::MAX, |max_bytes| max_bytes.saturating_sub(others));
+        let started = self.now();
+        for key @ (table, day) in days {
+            let before = self.outlines[&key].daily_bytes();
+            if !self.daily_changes(&self.outlines[&key], key, mode, room).is_empty() {
+                let outcome = self.change_daily(table, day, mode, room).await;
+                self.crashes.step(None);
+                match outcome {
+                    Ok(()) | Err(Error::Conflict) => (),
+                    Err(error) => return report.errors.push((table, day, error)),
+                }
+            }
+            let after = self.outlines[&key].daily_bytes();
+            room = room.saturating_sub(after);
+            if let Some(status) = status.tables.get_mut(table.name()) {
+                status.bytes = (status.bytes + after).saturating_sub(before);
+            }
+            if mode == Mode::Background && self.now() >= started + STAGE_MICROS {
+                return;
+            }
+        }
+    }
+
+    fn daily_changes(
+        &self,
+        manifest: &Manifest,
+        key: (Table, Day),
+        mode: Mode,
+        mut room: u64,
+    ) -> Vec<(DailyKind, Change)> {
+        let ((table, day), now, mut changes) = (key, self.now(), Vec::new());
+        let (first, last, cutoffs) = (Hour(day.0 * 24), Hour(day.0 * 24 + 23), self.cutoffs(table, 0));
+        // A day that expires hour by hour would be built again each time.
+        let may_build = manifest.expired.objects == 0
+            && cutoffs.rules(first) == cutoffs.rules(last)
+            && now >= manifest.held_until
+            && day.hours().all(|hour| self.crashes.allows(table, hour, Mode::Background, false));
+        let is_over = mode != Mode::Background || now >= layout::end(last) + 2 * GRACE_MICROS;
+        let is_ready = |(hour, merged): &(Hour, &Merged)| {
+            let state = manifest.hour(*hour);
+            state.listed_at >= layout::end(*hour) + CLOSED_AFTER_MICROS
+                && state.pending_since.is_none()
+                && merged.state != State::Replacing
+                // Late rows tend to be followed by more.
+                && (mode != Mode::Background || merged.created_at + GRACE_MICROS <= now)
+        };
+        let ready: Vec<(Hour, &Merged)> = manifest.merged_by_hour(day).filter(is_ready).collect();
+        for kind in DailyKind::of(table) {
+            let name = kind.name();
+            let stored = manifest.daily.get(&name);
+            let side_size = |merged: &Merged, side: Side| merged.sides.get(side.name()).map_or(0, |it| it.size);
+            let size = |merged: &Merged| kind.0.map_or(merged.size, |side| side_size(merged, side));
+            let parts: Vec<_> = ready.iter().filter(|(_, it)| (1..=PART_BYTES_MAX).contains(&size(it))).collect();
+            let new = parts.iter().filter(|(_, it)| stored.and_then(|daily| daily.mark(&name, it)).is_none()).count();
+            let is_due = may_build
+                && parts.len() >= self.daily_parts_min.max(stored.map_or(0, |daily| daily.parts))
+                && new >= if is_over { 1 } else { self.daily_parts_min }
+                && !self.skipped.contains(&attempt(key, kind, manifest));
+            let index_size = |merged: &Merged| if kind.0.is_none() { side_size(merged, Side::Search) } else { 0 };
+            // Generous, since one that turns out too large would be dropped and built again by turns.
+            let estimate = 2 * parts.iter().map(|(_, it)| size(it) + index_size(it)).sum::<u64>();
+            let bytes = stored.map_or(0, StoredDaily::bytes);
+            if is_due && estimate <= room && !self.is_low_on_disk() {
+                room -= estimate;
+                changes.push((kind, Change::Build(parts.iter().map(|(hour, merged)| (*hour, merged.id)).collect())));
+            } else if bytes <= room {
+                room -= bytes;
+            } else {
+                changes.push((kind, Change::Drop));
+            }
+        }
+        changes
+    }
+
+    async fn change_daily(&mut self, table: Table, day: Day, mode: Mode, room: u64) -> Result<()> {
+        let versions = Versions::list(&self.storage, table).await?;
+        let mut manifest = catalog::load(&self.storage, versions.newest(day)).await?;
+        let (before, mut dropped) = (manifest.daily.clone(), Vec::new());
+        for (kind, change) in self.daily_changes(&manifest, (table, day), mode, room) {
+            let Change::Build(parts) = change else {
+                let files = manifest.daily.remove(&kind.name()).into_iter().flat_map(|it| it.files(table, day, kind));
+                dropped.extend(files.map(|(key, _)| self.storage.path(&key)));
+                continue;
+            };
+            match self.build_daily(&mut manifest, table, day, kind, &parts).await {
+                Err(Error::Parquet(error)) => {
+                    let attempt = attempt((table, day), kind, &manifest);
+                    tracing::warn!("warehouse: cannot build {}: {error}", attempt.0);
+                    self.skipped.insert(attempt);
+                }
+                other => other?,
+            }
+        }
+        if manifest.daily != before {
+            catalog::commit(&self.storage, table, day, &mut manifest).await?;
+        }
+        self.outlines.insert((table, day), manifest.outline());
+        self.storage.delete(dropped).await
+    }
+
+    /// Stores a daily object, and enters it in `manifest`.
+    async fn build_daily(
+        &mut self,
+        manifest: &mut Manifest,
+        table: Table,
+        day: Day,
+        kind: DailyKind,
+        parts: &[(Hour, MergedId)],
+    ) -> Result<()> {
+        self.crashes.step(parts.first().map(|(hour, _)| Step::new(table, *hour)));
+        let wanted = manifest.merged_by_hour(day).filter(|(hour, merged)| parts.contains(&(*hour, merged.id)));
+        let found = try_join_all(wanted.map(|(hour, merged)| self.current_version(table, hour, merged))).await?;
+        let metas = found.iter().map(|(object, _)| object.part(kind).cloned().ok_or(Error::Conflict));
+        let downloads = download(&self.storage, metas.collect::<Result<_>>()?).map_ok(|(_, bytes)| bytes);
+        let contents: Vec<Bytes> = downloads.try_collect().await?;
+        let (object, index) = match kind.0 {
+            Some(side) => (combine_sides(table, side, contents, self.settings.compression_level)?, None),
+            None => {
+                let mut merger = self.codec.merger(table, Reading::Eager)?;
+                contents.into_iter().try_for_each(|content| merger.add(content))?;
+                let output = merger.finish()?;
+                let is_indexed = output.object.len() >= INDEXED_BYTES_MIN
+                    || found.iter().any(|(object, _)| object.side(Side::Search).is_some());
+                (output.object, output.sides.into_iter().find(|(side, _)| *side == Side::Search && is_indexed))
+            }
+        };
+        let (index, id) =
+            (index.map_or_else(Bytes::new, |it| it.1), MergedId::new(manifest.version + 1, self.random.random()));
+        let (size, index_size) = (object.len() as u64, index.len() as u64);
+        let daily = StoredDaily { id, created_at: self.now(), parts: parts.len(), size, index_size };
+        for ((key, _), content) in daily.files(table, day, kind).zip([object, index]) {
+            self.storage.put(&key, content).await?;
+        }
+        for ((hour, part), (_, source)) in parts.iter().zip(found) {
+            for merged in manifest.hour_mut(*hour).merged.iter_mut().filter(|merged| merged.id == *part) {
+                merged.sides.insert(kind.name(), StoredSide { id, size: 0, source });
+            }
+        }
+        manifest.daily.insert(kind.name(), daily);
+        Ok(())
+    }
+
+    /// A merged object, with its version if an erasure could overwrite it. Looking before reading errs on the safe side.
+    async fn current_version(&self, table: Table, hour: Hour, merged: &Merged) -> Result<(Object, Option<u32>)> {
+        let resolver = Resolver { storage: &self.storage, table, hot: None };
+        if merged.state != State::Replaced {
+            return Ok((resolver.copy(hour, merged), None));
+        }
+        let meta = self.storage.head(&merged.id.path(table, hour).key()).await?.ok_or(Error::Conflict)?;
+        let source = StoredSide::version_of(&meta);
+        Ok((resolver.stored_at(hour, merged, meta), Some(source)))
+    }
+}
+
+/// Identifies a failed build among the skipped objects. It is tried again when the manifest has changed.
+fn attempt((table, day): (Table, Day), kind: DailyKind, manifest: &Manifest) -> (String, u64) {
+    (format!("{} of {}", kind.name(), day.directory(table.name())), manifest.version)
+}

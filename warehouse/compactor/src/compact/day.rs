@@ -1,0 +1,271 @@
+//! The work on one day of a table, in rounds: read the manifest, plan hours, commit, then act.
+//!
+//! A round's decisions rest on listings made after it read the manifest, and the commit fails if anyone else has
+//! committed since. An hour that was acted on is planned again, until nothing is left to do.
+use super::action::Action;
+use super::crashes::Step;
+use super::garbage::Collect;
+use super::plan::Outcome;
+use super::settings::Cutoffs;
+use super::{Compactor, Mode, Report};
+use crate::catalog::{self, CLOSED_AFTER_MICROS, Expired, HourState, Manifest, Merged, TRUST_MICROS, Versions};
+use crate::codec::RowFilter;
+use crate::error::{Error, Result};
+use crate::layout::{self, Day, MergedId};
+use metlog_model::table::Table;
+use metlog_model::time::{Hour, SECOND};
+use object_store::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A round ends after this many µs, which bounds the work that a kill or a conflict wastes …
+const ROUND_MICROS: i64 = 30 * SECOND;
+/// … or when its actions name this many objects, which bounds memory.
+const ROUND_OBJECTS_MAX: usize = 50_000;
+/// A round plans no further hour once it has this many jobs.
+const ROUND_JOBS: usize = 64;
+/// A day is given up for this pass after this many conflicts, or this many actions on one hour.
+const CONFLICTS_MAX: usize = 8;
+const ACTIONS_MAX: usize = 12;
+/// How long background passes keep away from a day in which rows are being erased, in µs.
+const HOLD_MICROS: i64 = 15 * 60 * SECOND;
+
+/// What a pass is to do with a table.
+pub(super) struct Task<'t> {
+    pub(super) mode: Mode,
+    pub(super) cutoffs: Cutoffs,
+    /// Rows to erase. Such a pass starts no other work.
+    pub(super) erase: Option<&'t dyn RowFilter>,
+}
+
+pub(super) struct DayJob<'j> {
+    pub(super) compactor: &'j mut Compactor,
+    pub(super) task: &'j Task<'j>,
+    pub(super) table: Table,
+    pub(super) day: Day,
+    pub(super) report: &'j mut Report,
+    /// Listed before any hour was.
+    markers: BTreeMap<Hour, Vec<Path>>,
+    /// Deleted by this job, and not yet in the manifest.
+    pub(super) expired: Expired,
+    /// The copies written in this round, each with the number of originals that are new in it.
+    pub(super) uncommitted: Vec<(MergedId, u64)>,
+    /// The day's copies and side objects at the start of this round, with their sizes.
+    pub(super) copies: BTreeMap<Path, u64>,
+    ignores_hold: bool,
+    /// When this job started, in µs.
+    pub(super) started_at: i64,
+    /// True if the last round had no time for all that was due.
+    is_behind: bool,
+}
+
+impl<'j> DayJob<'j> {
+    pub(super) fn new(
+        compactor: &'j mut Compactor,
+        task: &'j Task<'j>,
+        table: Table,
+        day: Day,
+        markers: BTreeMap<Hour, Vec<Path>>,
+        report: &'j mut Report,
+    ) -> DayJob<'j> {
+        let (expired, ignores_hold) = (Expired::default(), task.mode != Mode::Background);
+        let (started_at, (uncommitted, copies, is_behind)) = (compactor.now(), Default::default());
+        DayJob {
+            compactor,
+            task,
+            table,
+            day,
+            report,
+            markers,
+            expired,
+            uncommitted,
+            copies,
+            ignores_hold,
+            started_at,
+            is_behind,
+        }
+    }
+
+    /// `exists` tells whether the table has a directory for the day.
+    pub(super) async fn run(mut self, versions: &Versions, exists: bool) -> Result<()> {
+        let key = (self.table, self.day);
+        self.compactor.refresh_outline(self.table, self.day, versions).await?;
+        let outline = self.compactor.outlines.get(&key).cloned().unwrap_or_default();
+        let is_empty = |hour| outline.hour(hour).listed.objects + outline.hour(hour).summary_bytes == 0;
+        // The manifest of a day that is gone stays, so that its version numbers are never used twice.
+        let is_gone = !exists && self.markers.is_empty() && self.day.hours().all(is_empty);
+        let mut queue: BTreeSet<Hour> =
+            self.day.hours().filter(|hour| self.needs_planning(*hour, outline.hour(*hour))).collect();
+        if queue.is_empty() || (is_gone && self.task.erase.is_none()) {
+            return if self.task.mode == Mode::DryRun {
+                Ok(())
+            } else {
+                self.collect_garbage(versions, Collect::IfDue).await
+            };
+        }
+        let (mut conflicts, mut actions) = (0, BTreeMap::<Hour, usize>::new());
+        while !queue.is_empty() {
+            let counts = (self.report.replaced, self.report.expired, self.report.erased_rows);
+            let outcome = self.round(&mut queue).await;
+            if outcome.is_err() && self.task.mode == Mode::DryRun {
+                // The next round counts the same hours again.
+                (self.report.replaced, self.report.expired, self.report.erased_rows) = counts;
+            }
+            self.compactor.crashes.step(None);
+            match outcome {
+                Ok(acted) => acted.into_iter().for_each(|hour| *actions.entry(hour).or_default() += 1),
+                Err(Error::Conflict) => conflicts += 1,
+                Err(error) => return Err(error),
+            }
+            if conflicts > CONFLICTS_MAX || actions.values().any(|count| *count > ACTIONS_MAX) {
+                return Err(Error::Conflict);
+            }
+        }
+        if !actions.is_empty() {
+            self.compactor.storage.remove_empty_directories(self.table, self.day);
+        }
+        Ok(())
+    }
+
+    /// Counts the copies that made it into `manifest`. A commit can succeed although its retry reports a conflict.
+    fn count_committed(&mut self, manifest: &Manifest) {
+        for (id, originals) in self.uncommitted.drain(..) {
+            if manifest.merged().any(|merged| merged.id == id) {
+                self.report.merged += originals;
+                self.report.written += 1;
+            }
+        }
+    }
+
+    fn needs_planning(&self, hour: Hour, state: &HourState) -> bool {
+        let now = self.compactor.now();
+        let cutoffs = &self.task.cutoffs;
+        let is_expiring =
+            cutoffs.expires_all(hour) || cutoffs.rules(hour).is_some_and(|it| state.checked_rules != Some(it));
+        if !self.compactor.crashes.allows(self.table, hour, self.task.mode, cutoffs.expires_all(hour)) {
+            return false;
+        }
+        self.task.mode != Mode::Background
+            || self.markers.contains_key(&hour)
+            || state.pending_since.is_some()
+            || now >= state.listed_at + TRUST_MICROS / 2
+            || (hour.start() <= now && state.listed_at < layout::end(hour) + CLOSED_AFTER_MICROS)
+            || (self.is_replace_due(hour) && state.merged.iter().any(Merged::is_ready))
+            || (state.listed.objects > 0 && is_expiring)
+            || state.is_modified(&self.compactor.storage, self.table, hour)
+    }
+
+    /// Takes the hours that it finishes out of `queue`, and returns those that it acted on.
+    async fn round(&mut self, queue: &mut BTreeSet<Hour>) -> Result<Vec<Hour>> {
+        let storage = self.compactor.storage.clone();
+        let versions = Versions::list(&storage, self.table).await?;
+        let mut manifest = catalog::load(&storage, versions.newest(self.day)).await?;
+        self.count_committed(&manifest);
+        let started = self.compactor.now();
+        self.compactor.lease.renew(&storage, started).await?;
+        if (started < manifest.held_until && !self.ignores_hold) || self.compactor.lease.has_lost_table() {
+            queue.clear();
+            return Ok(Vec::new());
+        }
+        let (finished, actions) = self.plan_hours(&mut manifest, queue, started).await?;
+        if self.task.mode == Mode::DryRun {
+            queue.clear();
+            self.count_committed(&manifest);
+            self.compactor.remember(self.table, self.day, &manifest);
+            // Its version is not what the store has.
+            self.compactor.outlines.entry((self.table, self.day)).or_default().version = u64::MAX;
+            return Ok(Vec::new());
+        }
+        let erases = actions.iter().any(|(_, action)| matches!(action, Action::Erase(_)));
+        manifest.held_until = if erases { self.compactor.now() + HOLD_MICROS } else { 0 };
+        self.ignores_hold |= erases;
+        manifest.expired.objects += self.expired.objects;
+        manifest.expired.bytes += self.expired.bytes;
+        let versions = catalog::commit(&storage, self.table, self.day, &mut manifest).await?;
+        self.expired = Expired::default();
+        self.compactor.lease.is_failing = false;
+        self.count_committed(&manifest);
+        self.compactor.remember(self.table, self.day, &manifest);
+        let markers = finished.iter().filter_map(|hour| self.markers.remove(hour)).flatten().collect();
+        self.tidy(markers).await;
+        let removes_rows = erases || actions.iter().any(|(_, action)| matches!(action, Action::Expire(_)));
+        let collect = match self.task.mode {
+            _ if removes_rows || self.task.erase.is_some() => Collect::WithoutGrace,
+            Mode::Complete => Collect::Now,
+            _ => Collect::IfDue,
+        };
+        self.collect_garbage(&versions, collect).await?;
+        if self.task.mode == Mode::Complete {
+            self.delete_replaced_copies(&manifest).await;
+        }
+        queue.retain(|hour| !finished.contains(hour));
+        if self.is_behind {
+            self.compactor.publish_backlog(self.table, |hour| queue.contains(&hour)).await?;
+        }
+        let mut acted = Vec::new();
+        for (hour, action) in actions {
+            self.compactor.crashes.step(Some(Step::new(self.table, hour)));
+            self.act(hour, action, manifest.hour(hour)).await?;
+            acted.push(hour);
+        }
+        Ok(acted)
+    }
+
+    /// Plans hours, newest first, until the round is long enough. Returns the finished ones, and what to do to others.
+    async fn plan_hours(
+        &mut self,
+        manifest: &mut Manifest,
+        queue: &BTreeSet<Hour>,
+        started: i64,
+    ) -> Result<(Vec<Hour>, Vec<(Hour, Action)>)> {
+        let storage = self.compactor.storage.clone();
+        let existing = if queue.len() > 2 { Some(storage.hours(self.table.name(), self.day).await?) } else { None };
+        // Without merged objects, a day has copies only if its manifests were deleted.
+        let lists_copies = manifest.merged().next().is_some() || self.task.mode != Mode::Background;
+        let copies = if lists_copies { storage.list_copies(self.table, self.day).await? } else { BTreeMap::new() };
+        manifest.drop_lost_daily(self.table, self.day, |key| copies.get(&storage.path(key)).copied());
+        let (mut outcomes, mut jobs, mut objects) = (Vec::new(), Vec::new(), 0);
+        // A dry run stores nothing that another round could start from.
+        let deadline = if self.task.mode == Mode::DryRun { i64::MAX } else { started + ROUND_MICROS };
+        for hour in queue.iter().copied().rev() {
+            let now = self.compactor.now();
+            self.compactor.lease.renew(&storage, now).await?;
+            self.compactor.crashes.step(Some(Step::new(self.table, hour)));
+            let is_absent = existing.as_ref().is_some_and(|existing| !existing.contains(&hour));
+            let listing =
+                self.list(hour, (is_absent && manifest.hour(hour).summary_bytes == 0).then_some(started)).await?;
+            let outcome = self.plan_hour(manifest, hour, listing, &copies).await?;
+            match &outcome {
+                Outcome::Act(action) => objects += action.objects(),
+                Outcome::Merge(merges, listing) => {
+                    jobs.extend(merges.jobs.iter().cloned());
+                    objects += listing.len();
+                }
+                Outcome::Finished | Outcome::MoreToMerge => (),
+            }
+            outcomes.push((hour, outcome));
+            if objects >= ROUND_OBJECTS_MAX || jobs.len() >= ROUND_JOBS || self.compactor.now() >= deadline {
+                break;
+            }
+        }
+        self.copies = copies;
+        let results = self.run_jobs(&jobs, deadline).await?;
+        self.is_behind = results.iter().any(Option::is_none) || (!jobs.is_empty() && outcomes.len() < queue.len());
+        let (mut finished, mut actions, mut results) = (Vec::new(), Vec::new(), results.into_iter());
+        for (hour, mut outcome) in outcomes {
+            if let Outcome::Merge(merges, listing) = outcome {
+                self.compactor.crashes.step(Some(Step::new(self.table, hour)));
+                let (version, state) = (manifest.version + 1, manifest.hour_mut(hour));
+                if self.enter(state, &listing, &merges, &mut results).await? {
+                    continue;
+                }
+                outcome = self.conclude(state, hour, listing, version).await?;
+            }
+            match outcome {
+                Outcome::Finished => finished.push(hour),
+                Outcome::Act(action) => actions.push((hour, action)),
+                Outcome::Merge(..) | Outcome::MoreToMerge => (),
+            }
+        }
+        Ok((finished, actions))
+    }
+}

@@ -1,0 +1,123 @@
+//! Keeps each table's Iceberg export equal to what a query would read, and skips the days that have not changed.
+use super::day::Task;
+use super::garbage::GRACE_MICROS;
+use super::settings::Cutoffs;
+use super::{Compactor, Mode, Report};
+use crate::catalog::State;
+use crate::error::{Error, Result};
+use crate::iceberg::{ManifestFile, Transaction};
+use crate::layout::{self, Day};
+use crate::read::{Catalog, Object};
+use metlog_model::object_path::Partition;
+use metlog_model::table::Table;
+use metlog_model::time::Hour;
+use std::collections::BTreeSet;
+use std::fmt::Write;
+use std::sync::Arc;
+
+/// An export is given up for this pass after this many conflicts with other compactors.
+const ATTEMPTS_MAX: usize = 4;
+
+/// The days whose objects an export looks up again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Refresh {
+    /// Those with hours that retention is about to delete.
+    Expiring,
+    /// Those that the pass found changed.
+    Changed,
+    /// All: an erasure changes objects in place, which their sizes need not show.
+    All,
+}
+
+impl Compactor {
+    /// Also exports each table as Iceberg metadata. `url` is the warehouse's, under which other engines will read it.
+    #[must_use]
+    pub fn with_export(self, url: &str) -> Compactor {
+        Compactor { export_url: Some(url.to_owned()), ..self }
+    }
+
+    /// Expired hours leave the export before they are deleted, so that its newest version stays readable.
+    pub(super) async fn run_and_export(&mut self, task: &Task<'_>, table: Table, report: &mut Report) -> Result<()> {
+        let exports = task.mode != Mode::DryRun;
+        if exports && !task.cutoffs.is_empty() {
+            self.export(table, &task.cutoffs, Refresh::Expiring, report).await;
+        }
+        self.run_table(task, table, report).await?;
+        if exports {
+            self.export(table, &task.cutoffs, Refresh::Changed, report).await;
+        }
+        Ok(())
+    }
+
+    /// After a failure the previous version remains, and the rest of the pass goes on.
+    pub(super) async fn export(&mut self, table: Table, cutoffs: &Cutoffs, refresh: Refresh, report: &mut Report) {
+        let Some(url) = self.export_url.clone() else { return };
+        let catalog = Arc::new(Catalog::new(self.storage.prefix.clone(), self.storage.directory.clone()));
+        for attempt in 1..=ATTEMPTS_MAX {
+            match self.try_export(&url, &catalog, table, cutoffs, refresh).await {
+                Ok(()) => return,
+                Err(Error::Conflict) if attempt < ATTEMPTS_MAX => catalog.invalidate(),
+                Err(error) => {
+                    return report.errors.push((table, Hour::of(self.now()).into(), Error::Export(error.into())));
+                }
+            }
+        }
+    }
+
+    async fn try_export(
+        &mut self,
+        url: &str,
+        catalog: &Arc<Catalog>,
+        table: Table,
+        cutoffs: &Cutoffs,
+        refresh: Refresh,
+    ) -> Result<()> {
+        let storage = self.storage.clone();
+        let mut transaction = Transaction::begin(storage.clone(), url, table).await?;
+        let is_expiring = |manifest: &ManifestFile| manifest.hours.is_some_and(|(it, _)| cutoffs.expires_all(Hour(it)));
+        let days: BTreeSet<Day> = match refresh {
+            Refresh::Expiring if !transaction.manifests().iter().any(is_expiring) => return Ok(()),
+            Refresh::Expiring => transaction.manifests().iter().filter_map(ManifestFile::day).collect(),
+            // Listed again, because another compactor may have exported a day that this pass has not seen.
+            Refresh::Changed | Refresh::All => storage.days(table.name()).await?.into_iter().collect(),
+        };
+        let (mut manifests, mut view) = (Vec::new(), None);
+        for day in days {
+            let hours: Vec<Hour> = day.hours().filter(|hour| !cutoffs.expires_all(*hour)).collect();
+            let digest = self.digest(table, day, &hours).filter(|_| refresh != Refresh::Expiring);
+            let is_current = |manifest: &&ManifestFile| match refresh {
+                Refresh::Expiring => !is_expiring(manifest),
+                Refresh::Changed => digest.is_some() && manifest.digest == digest,
+                Refresh::All => false,
+            };
+            if let Some(manifest) = transaction.manifest(Some(day)).filter(is_current) {
+                manifests.push(manifest.clone());
+                continue;
+            }
+            let now = self.now();
+            self.lease.renew(&storage, now).await?;
+            let view = match &mut view {
+                Some(view) => view,
+                none => none.insert(catalog.table(Arc::clone(&storage.store), table, None, now).await?),
+            };
+            let objects = view.objects(&hours.into_iter().map(Partition::Hour).collect::<Vec<_>>()).await?;
+            manifests.extend(transaction.add_manifest(&objects, digest).await?);
+        }
+        let unknown = storage.list_objects(&layout::directory(table.name(), Partition::Unknown)).await?;
+        manifests.extend(transaction.add_manifest(&unknown.iter().map(Object::from).collect::<Vec<_>>(), None).await?);
+        transaction.commit(&manifests, self.now(), self.now() - GRACE_MICROS).await
+    }
+
+    /// Identifies the objects of these hours of a day, as last listed. `None` while work on them is unfinished.
+    fn digest(&self, table: Table, day: Day, hours: &[Hour]) -> Option<u32> {
+        let (outline, mut text) = (self.outlines.get(&(table, day))?, String::new());
+        for state in hours.iter().map(|hour| outline.hour(*hour)) {
+            if state.pending_since.is_some() {
+                return None;
+            }
+            let merged: Vec<_> = state.merged.iter().map(|it| (it.id, it.state == State::Replaced)).collect();
+            let _ = write!(text, "{:?}", (state.listed, state.checked_rules, merged));
+        }
+        Some(crc32c::crc32c(text.as_bytes()))
+    }
+}

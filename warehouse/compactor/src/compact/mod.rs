@@ -1,0 +1,458 @@
+//! The compactor: passes over the warehouse that merge, replace, expire and erase.
+//!
+//! Any number of compactors may run, and each may be killed or stalled at any step. A pass keeps no record of its own:
+//! it compares each hour's listing with its manifest (`plan`), commits what it has decided (`day`), and only then changes
+//! the table (`action`). The next pass finds any unfinished work in the same way.
+mod action;
+mod backlog;
+mod cap;
+mod crashes;
+mod daily;
+mod day;
+mod export;
+mod garbage;
+mod lease;
+mod merge;
+mod one_copy;
+mod outlines;
+mod plan;
+mod policy;
+mod preview;
+mod report;
+mod settings;
+mod sides;
+mod sweep;
+mod traces;
+mod work;
+
+pub use backlog::merge_status;
+pub use cap::{CapObstacle, CapOutcome};
+pub use crashes::Step;
+pub use lease::Role;
+pub use report::{Progress, Report};
+pub use settings::{Retention, Settings};
+pub use work::default_workers;
+
+use crate::catalog::{self, Manifest, Versions};
+use crate::codec::{self, Codec, RowFilter};
+use crate::error::{Error, Result};
+use crate::layout::{self, Day};
+use crate::read::{Catalog, TableView};
+use crate::storage::{CONCURRENT_REQUESTS, Storage};
+use bytes::Bytes;
+use day::{DayJob, Task};
+use export::Refresh;
+use futures::{Stream, StreamExt};
+use metlog_model::object_path::{ObjectPath, Partition};
+use metlog_model::table::Table;
+use metlog_model::time::{Hour, rfc3339};
+use metlog_model::warehouse_status::{TableStatus, WarehouseStatus};
+use metlog_store::Store;
+use metlog_store::late::COMPACTOR_KEY;
+use object_store::ObjectMeta;
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use settings::{Cutoffs, micros};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Where the last pass leaves its status.
+const STATUS_KEY: &str = "catalog/status.json";
+/// Bytes of objects that are downloaded ahead.
+const PREFETCH_BYTES: u64 = 32 << 20;
+/// Copies must not take the last of a disk, which the journal probably shares.
+const FREE_BYTES_MIN: u64 = 512 << 20;
+/// A table is given up for this pass after this many days failed because of the store.
+const STORE_ERRORS_MAX: usize = 3;
+
+/// How thorough a pass is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    /// Lists the hours that need it, and merges when enough has gathered.
+    Background,
+    /// Lists every hour, and merges whatever it can.
+    Complete,
+    /// Reports what `Complete` would do, and writes nothing.
+    DryRun,
+}
+
+/// Maintains one warehouse. Unless it has workers, its futures do the work on rows themselves, so run them on a thread of their own.
+pub struct Compactor {
+    storage: Storage,
+    settings: Settings,
+    pub(crate) codec: Arc<dyn Codec>,
+    /// The time in µs.
+    clock: Box<dyn Fn() -> i64>,
+    pub(crate) random: StdRng,
+    on_progress: Box<dyn FnMut(Progress)>,
+    /// The newest manifests without their covers, so that a pass reads only those that changed.
+    outlines: BTreeMap<(Table, Day), Manifest>,
+    /// Each listener's highest segment seen so far.
+    last_segments: HashMap<String, u64>,
+    crashes: crashes::Crashes,
+    /// The keys and sizes of objects that could not be decoded, or are too large to copy.
+    skipped: BTreeSet<(String, u64)>,
+    lease: lease::Lease,
+    cap_outcome: CapOutcome,
+    /// The warehouse's URL, if tables are exported.
+    export_url: Option<String>,
+    /// In a directory, nothing is merged while fewer bytes are free.
+    pub(crate) free_bytes_min: u64,
+    /// An original of this size or more is not merged with others.
+    pub(crate) original_bytes_max: u64,
+    /// A job merges about this many bytes at most.
+    pub(crate) job_bytes: u64,
+    workers: usize,
+    pub(crate) patience: work::Patience,
+    pace: backlog::Pace,
+    replacement: one_copy::Replacement,
+    /// In bytes. It decides which originals are too large to copy.
+    memory_bytes: u64,
+    /// An hour's only original is copied if it has this many rows.
+    pub(crate) indexed_rows_min: i64,
+    /// A daily object has at least this many parts.
+    pub(crate) daily_parts_min: usize,
+}
+
+impl Compactor {
+    /// A compactor for the warehouse in `store`.
+    pub fn new(store: Store, settings: Settings) -> Compactor {
+        Compactor {
+            storage: store.into(),
+            codec: Arc::new(codec::Parquet::new(settings.compression_level)),
+            settings,
+            clock: Box::new(|| chrono::Utc::now().timestamp_micros()),
+            random: StdRng::seed_from_u64(rand::random()),
+            on_progress: Box::new(drop),
+            outlines: BTreeMap::new(),
+            last_segments: HashMap::new(),
+            crashes: crashes::Crashes::none(),
+            skipped: BTreeSet::new(),
+            lease: lease::Lease::default(),
+            cap_outcome: CapOutcome::default(),
+            export_url: None,
+            free_bytes_min: FREE_BYTES_MIN,
+            original_bytes_max: policy::ORIGINAL_BYTES_MAX,
+            job_bytes: policy::JOB_BYTES,
+            workers: 1,
+            patience: work::PATIENCE,
+            pace: backlog::Pace::default(),
+            replacement: one_copy::Replacement::AsSet,
+            memory_bytes: u64::MAX,
+            indexed_rows_min: metlog_catalog::search::ROWS_MIN as i64,
+            daily_parts_min: daily::PARTS_MIN,
+        }
+    }
+
+    /// Takes the time, in µs, from `clock`.
+    #[must_use]
+    pub fn with_clock(self, clock: impl Fn() -> i64 + 'static) -> Compactor {
+        Compactor { clock: Box::new(clock), ..self }
+    }
+
+    /// Skips the originals whose copies cannot be built in this many bytes of memory. By default, none is too large.
+    #[must_use]
+    pub fn with_memory(self, memory_bytes: u64) -> Compactor {
+        Compactor { memory_bytes, ..self }
+    }
+
+    /// Decides how it takes turns with other compactors.
+    #[must_use]
+    pub fn with_role(mut self, role: Role) -> Compactor {
+        self.lease.role = role;
+        self
+    }
+
+    /// Calls `on_progress` before each day.
+    #[must_use]
+    pub fn with_progress(self, on_progress: impl FnMut(Progress) + 'static) -> Compactor {
+        Compactor { on_progress: Box::new(on_progress), ..self }
+    }
+
+    /// Runs a background pass, unless another compactor has claimed the current `interval`. A [`Role::Server`] then still
+    /// works on the tables that the other has not reached, and gives a report without a status.
+    ///
+    /// # Errors
+    /// Same as [`Compactor::run`].
+    pub async fn run_in_turn(&mut self, interval: Duration) -> Result<Option<Report>> {
+        let outcome = self.run_tables_in_turn(interval, &Table::ALL).await;
+        self.lease.end_turn(outcome.is_ok());
+        outcome
+    }
+
+    pub(crate) async fn run_tables_in_turn(&mut self, interval: Duration, tables: &[Table]) -> Result<Option<Report>> {
+        self.lease.removal_digest = self.removal_digest();
+        if !self.lease.acquire(&self.storage, tables, interval, (self.clock)()).await? {
+            return Ok(None);
+        }
+        let mut report = self.run_tables(Mode::Background, tables).await?;
+        self.retry_crashed_hours(&mut report).await;
+        Ok(Some(report))
+    }
+
+    /// Runs one pass over all tables.
+    ///
+    /// # Errors
+    /// If the store fails or lacks conditional writes. Failures of single days are in [`Report::errors`].
+    pub async fn run(&mut self, mode: Mode) -> Result<Report> {
+        self.run_tables(mode, &Table::ALL).await
+    }
+
+    pub(crate) async fn run_tables(&mut self, mode: Mode, tables: &[Table]) -> Result<Report> {
+        if mode != Mode::DryRun {
+            self.check_conditional_writes().await?;
+        }
+        let (mut report, mut status) = (Report::default(), read_status(&self.storage).await?.unwrap_or_default());
+        let sweeps = mode != Mode::Background || self.now() >= status.swept_at + catalog::TRUST_MICROS / 2;
+        self.decide_replacement(mode).await?;
+        report.is_low_on_memory = mode != Mode::Background && self.crashes.has_given_up();
+        let mut finished = Vec::new();
+        for table in tables.iter().copied() {
+            if self.lease.acquire_table(&self.storage, table, (self.clock)()).await? {
+                let task = Task { mode, cutoffs: self.cutoffs(table, 0), erase: None };
+                self.run_and_export(&task, table, &mut report).await?;
+                let has_failed = report.errors.iter().any(|(of, ..)| *of == table);
+                finished.extend((self.lease.release_table() && !has_failed).then_some(table));
+            } else {
+                self.observe(table).await?;
+            }
+        }
+        if self.lease.is_guest() {
+            self.publish_pass(tables, &finished).await;
+            return Ok(report);
+        }
+        status.tables = self.measure(tables).await?;
+        let total: u64 = status.tables.values().map(|table| table.bytes).sum();
+        let cap = match self.settings.max_bytes.filter(|max_bytes| total > *max_bytes) {
+            // It would delete history to make room for originals that may go in the next pass.
+            Some(_) if self.replacement == one_copy::Replacement::ByDefault(Some(false)) => {
+                cap::CapPlan::blocked_by(CapObstacle::CannotDelete)
+            }
+            Some(max_bytes) => self.plan_cap(tables, max_bytes, &mut report).await?,
+            None => cap::CapPlan::default(),
+        };
+        self.cap_outcome = cap.outcome;
+        let floor = self.cap_outcome.deleted_before.map_or(0, Hour::start);
+        if mode == Mode::DryRun {
+            report.expired += cap.objects;
+        } else if floor > 0 {
+            tracing::info!("warehouse: above `warehouse.max_bytes`, so rows before {} are deleted", rfc3339(floor));
+        }
+        for table in tables {
+            let task = Task { mode: Mode::Background, cutoffs: self.cutoffs(*table, floor), erase: None };
+            if floor > 0 && mode != Mode::DryRun {
+                self.run_and_export(&task, *table, &mut report).await?;
+            }
+            if sweeps || !cap.to_sweep.is_empty() {
+                let wanted = |meta: &ObjectMeta| sweeps || cap.to_sweep.contains(&meta.location);
+                self.sweep(*table, &task.cutoffs, mode, wanted, &mut report).await?;
+            }
+        }
+        if mode != Mode::DryRun {
+            if floor > 0 || sweeps || !cap.to_sweep.is_empty() {
+                status.tables = self.measure(tables).await?;
+            }
+            self.update_daily(mode, tables, &mut status, &mut report).await;
+            self.publish_pass(tables, &finished).await;
+            if sweeps && let Err(error) = work::remove_expired(&self.storage, self.now()).await {
+                tracing::warn!("warehouse: cannot delete old jobs: {error}");
+            }
+            status.updated_at = self.now();
+            status.replaces = self.settings.replace_after.is_some();
+            let describe =
+                |(table, day, error): &(Table, Day, Error)| format!("{} on {}: {error}", table.name(), day.date());
+            let low_disk = report.is_low_on_disk.then(|| "the disk is nearly full, so nothing is merged".to_owned());
+            let obstacle = self.cap_outcome.obstacle.as_ref().map(CapObstacle::to_string);
+            let problems = [report.errors.first().map(describe), low_disk, obstacle];
+            status.error = problems.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"));
+            status.swept_at = if sweeps { status.updated_at } else { status.swept_at };
+            self.storage.put(STATUS_KEY, serde_json::to_vec(&status).unwrap_or_default().into()).await?;
+            self.storage.remove_temporary_files(Duration::from_micros(garbage::GRACE_MICROS.unsigned_abs()));
+            report.status = status;
+        }
+        Ok(report)
+    }
+
+    /// Counts the stored rows that [`Compactor::erase`] would erase, in [`Report::erased_rows`].
+    ///
+    /// # Errors
+    /// If the store or the filter fails.
+    pub async fn count(&mut self, table: Table, filter: &dyn RowFilter) -> Result<Report> {
+        let view = self.verified_view(table).await?;
+        let (days, mut report) = (view.days().await?, Report::default());
+        let hours = days.iter().map(|day| day.hours().map(Partition::Hour).collect());
+        for (days_done, partitions) in hours.chain([vec![Partition::Unknown]]).enumerate() {
+            (self.on_progress)(Progress { table, days_done, days: days.len() });
+            let objects = view.objects(&partitions).await?.into_iter().map(|object| object.meta).collect();
+            report.erased_rows += self.count_rows(table, objects, filter, &mut report).await?;
+        }
+        Ok(report)
+    }
+
+    /// Removes the matching rows from all stored objects of a table, and deletes the copies and side objects that held
+    /// them. It is complete if the report has neither errors nor unreadable objects; otherwise, run it again.
+    ///
+    /// # Errors
+    /// If the store or the filter fails, or the store lacks conditional writes.
+    pub async fn erase(&mut self, table: Table, filter: &dyn RowFilter) -> Result<Report> {
+        self.check_conditional_writes().await?;
+        let mut report = Report::default();
+        let task = Task { mode: Mode::Complete, cutoffs: Cutoffs::new(table, None, 0, 0), erase: Some(filter) };
+        self.run_table(&task, table, &mut report).await?;
+        let unpartitioned = self.storage.list_objects(&layout::directory(table.name(), Partition::Unknown)).await?;
+        let metas = unpartitioned.iter().map(|object| object.meta.clone()).collect();
+        self.note_traces(table, Partition::Unknown, metas, filter, &mut report).await?;
+        self.rewrite(&unpartitioned, filter, false, task.mode, &mut report).await?;
+        if layout::has_traces(table) && report.errors.is_empty() {
+            self.forget_traces(&mut report).await?;
+        }
+        self.export(table, &task.cutoffs, Refresh::All, &mut report).await;
+        self.storage.remove_temporary_files(Duration::ZERO);
+        Ok(report)
+    }
+
+    /// The table as a query would see it if no seal were trusted.
+    async fn verified_view(&self, table: Table) -> Result<TableView> {
+        let catalog = Arc::new(Catalog::new(self.storage.prefix.clone(), self.storage.directory.clone()));
+        catalog.invalidate();
+        catalog.table(Arc::clone(&self.storage.store), table, None, i64::MAX).await
+    }
+
+    fn now(&self) -> i64 {
+        (self.clock)()
+    }
+
+    fn is_low_on_disk(&self) -> bool {
+        self.storage.free_bytes().is_some_and(|free| free < self.free_bytes_min)
+    }
+
+    fn cutoffs(&self, table: Table, floor: i64) -> Cutoffs {
+        Cutoffs::new(table, self.settings.retention.get(table.name()), self.now(), floor)
+    }
+
+    fn is_replace_due(&self, hour: Hour) -> bool {
+        self.settings.replace_after.is_some_and(|after| layout::end(hour).saturating_add(micros(after)) <= self.now())
+    }
+
+    /// Also tells listeners, before anything is listed, that late objects need markers.
+    async fn check_conditional_writes(&self) -> Result<()> {
+        let content = Bytes::from_static(b"metlog checks here that the store rejects a second create.\n");
+        for _ in 0..2 {
+            if !self.storage.create(COMPACTOR_KEY, content.clone()).await? {
+                return Ok(());
+            }
+        }
+        Err(Error::NoConditionalWrites)
+    }
+
+    /// Works through a table's days, newest first: recent data is queried most.
+    async fn run_table(&mut self, task: &Task<'_>, table: Table, report: &mut Report) -> Result<()> {
+        let mut markers = catalog::late_markers(&self.storage, table).await?;
+        let versions = Versions::list(&self.storage, table).await?;
+        let mut existing = self.storage.days(table.name()).await?;
+        if task.mode != Mode::DryRun && existing.last().is_some_and(|day| task.cutoffs.expires_all(Hour(day.0 * 24))) {
+            existing.push(self.keep_columns(table).await?);
+        }
+        let late = markers.keys().map(|hour| Day::from(*hour));
+        let mut days: BTreeSet<Day> = existing.iter().copied().chain(versions.days()).chain(late).collect();
+        // Copies outlive their day if both its originals and its manifests were deleted by hand.
+        for root in layout::roots(table).filter(|_| task.erase.is_some()) {
+            days.extend(self.storage.days(&format!("{}/{root}", layout::COPIES)).await?);
+        }
+        self.outlines.retain(|(of, day), _| *of != table || days.contains(day));
+        let mut store_errors = 0;
+        self.pace = backlog::Pace::starting_at(self.now());
+        for (days_done, day) in days.iter().copied().rev().enumerate() {
+            if self.lease.has_lost_table() {
+                return Ok(());
+            }
+            (self.on_progress)(Progress { table, days_done, days: days.len() });
+            let markers = markers.split_off(&Hour(day.0 * 24));
+            let job = DayJob::new(self, task, table, day, markers, report);
+            match job.run(&versions, existing.contains(&day)).await {
+                Ok(()) => (),
+                Err(error @ Error::Predicate(_)) => return Err(error),
+                Err(error @ Error::Store(_)) if store_errors == STORE_ERRORS_MAX => return Err(error),
+                Err(error) => {
+                    store_errors += usize::from(matches!(error, Error::Store(_)));
+                    report.errors.push((table, day, error));
+                }
+            }
+        }
+        if !self.lease.has_lost_table() && report.errors.iter().all(|(of, ..)| *of != table) {
+            self.withdraw_backlog(table).await;
+        }
+        Ok(())
+    }
+
+    /// Makes sure that the current hour has an object: other engines take a table's columns from its files.
+    async fn keep_columns(&self, table: Table) -> Result<Day> {
+        let hour = Hour::of(self.now());
+        if self.storage.list_objects(&layout::directory(table.name(), hour)).await?.is_empty() {
+            let path = ObjectPath { table, partition: hour.into(), listener: layout::EMPTY.to_owned(), segment: 0 };
+            self.storage.put(&path.key(), self.codec.empty(table)?).await?;
+        }
+        Ok(hour.into())
+    }
+
+    async fn measure(&self, tables: &[Table]) -> Result<BTreeMap<String, TableStatus>> {
+        let mut statuses = BTreeMap::new();
+        for table in tables {
+            let mut status = TableStatus::default();
+            let outlines = self.outlines.iter().filter(|((of, _), _)| of == table);
+            outlines.for_each(|((_, day), outline)| report::add_day(&mut status, *day, outline));
+            let unpartitioned = self.storage.list(&layout::directory(table.name(), Partition::Unknown)).await?;
+            status.originals += unpartitioned.len() as u64;
+            status.bytes +=
+                unpartitioned.iter().chain(&self.index_objects(*table).await?).map(|it| it.size).sum::<u64>();
+            statuses.insert(table.name().to_owned(), status);
+        }
+        Ok(statuses)
+    }
+
+    async fn count_rows(
+        &self,
+        table: Table,
+        objects: Vec<ObjectMeta>,
+        filter: &dyn RowFilter,
+        report: &mut Report,
+    ) -> Result<u64> {
+        let (mut rows, mut downloads) = (0, std::pin::pin!(download(&self.storage, objects)));
+        while let Some((meta, bytes)) = downloads.next().await.transpose()? {
+            rows += self.skip_unreadable(&meta, self.codec.count(table, bytes, filter), report)?.unwrap_or_default();
+        }
+        Ok(rows)
+    }
+
+    /// Turns the failure to decode an object into `None`, and reports it.
+    fn skip_unreadable<T>(&self, meta: &ObjectMeta, result: Result<T>, report: &mut Report) -> Result<Option<T>> {
+        let Err(Error::Parquet(error)) = result else { return result.map(Some) };
+        report.note_unreadable(self.storage.key(&meta.location), &error);
+        Ok(None)
+    }
+}
+
+/// What the last pass of any compactor found; `None` if there was none.
+///
+/// # Errors
+/// If the store fails.
+pub async fn status(store: &Store) -> Result<Option<WarehouseStatus>> {
+    read_status(&store.clone().into()).await
+}
+
+async fn read_status(storage: &Storage) -> Result<Option<WarehouseStatus>> {
+    let bytes = storage.get(&storage.path(STATUS_KEY)).await?;
+    Ok(bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+}
+
+/// Downloads objects in order, several at a time. One that has gone or changed since it was listed is a conflict.
+fn download(storage: &Storage, objects: Vec<ObjectMeta>) -> impl Stream<Item = Result<(ObjectMeta, Bytes)>> {
+    let largest = objects.iter().map(|meta| meta.size).max().unwrap_or_default().max(1);
+    let concurrency = ((PREFETCH_BYTES / largest) as usize).clamp(1, CONCURRENT_REQUESTS);
+    let get = move |meta: ObjectMeta| async move {
+        let bytes = storage.get(&meta.location).await?.filter(|bytes| bytes.len() as u64 == meta.size);
+        Ok((meta, bytes.ok_or(Error::Conflict)?))
+    };
+    futures::stream::iter(objects).map(get).buffered(concurrency)
+}

@@ -1,0 +1,226 @@
+//! Decides which of an hour's objects are merged next. It does no I/O.
+//!
+//! While an hour is open, only originals are merged. Afterwards small copies join in, but only if that at least doubles
+//! them. So a row is written twice in a busy table, and three times in a quiet one: by its listener, while the hour is open,
+//! and after it.
+//!
+//! Only merged objects have a search index. So an original that is too large to be merged with others, or has no others
+//! once its hour is over, gets a copy of its own, if memory allows.
+use metlog_model::time::SECOND;
+
+/// Originals and copies of at least these sizes gain nothing from being merged with others.
+pub(super) const ORIGINAL_BYTES_MAX: u64 = 32 << 20;
+const COPY_BYTES_MAX: u64 = 16 << 20;
+/// Inputs are divided evenly among as few jobs as keep each below about this size.
+pub(super) const JOB_BYTES: u64 = 2 * COPY_BYTES_MAX;
+/// A copy is built in memory, which takes up to about this multiple of its original's size: first for the original and
+/// its sorted rows, then for those rows, the growing copy and its index.
+pub(super) const MEMORY_FACTOR: u64 = 4;
+/// Copies up to this total size are always merged: a request costs more than rewriting them.
+const TINY_BYTES: u64 = 1 << 20;
+/// An open hour is merged when this many originals wait, one has waited this many µs, or they make a copy that is final.
+const PENDING_OBJECTS_MAX: usize = 50;
+const PENDING_MICROS_MAX: i64 = 10 * 60 * SECOND;
+
+/// An original or a copy.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Candidate {
+    pub(super) size: u64,
+    /// In µs.
+    pub(super) stored_at: i64,
+}
+
+/// What is known about an hour.
+#[derive(Debug, Clone)]
+pub(super) struct Situation {
+    pub(super) now: i64,
+    /// True if no more originals are expected, or the pass does not wait for them.
+    pub(super) is_over: bool,
+    /// True if the table's merged objects get a search index.
+    pub(super) has_index: bool,
+    /// The originals that no merged object holds.
+    pub(super) originals: Vec<Candidate>,
+    /// The copies that may be merged again.
+    pub(super) copies: Vec<Candidate>,
+    /// True if even a single small original is merged, so that the hour can be sealed.
+    pub(super) is_worth_sealing: bool,
+    pub(super) original_bytes_max: u64,
+    pub(super) job_bytes: u64,
+    pub(super) memory_bytes: u64,
+}
+
+/// One job. Numbers are positions in the lists of the [`Situation`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Work {
+    /// Copy the hour's only original, provided that it has enough rows for an index.
+    CopyIfIndexed(usize),
+    Merge {
+        copies: Vec<usize>,
+        originals: Vec<usize>,
+    },
+}
+
+#[derive(Debug)]
+pub(super) struct Plan {
+    /// No two have an input in common.
+    pub(super) work: Vec<Work>,
+    /// When the oldest original was stored that is in `work` or waits for others, and the oldest that waits.
+    pub(super) pending_since: Option<i64>,
+    pub(super) waiting_since: Option<i64>,
+    /// The originals that need a copy, but do not fit in memory.
+    pub(super) too_large: Vec<usize>,
+}
+
+pub(super) fn plan(hour: &Situation) -> Plan {
+    let (size, stored_at) = (|at: &usize| hour.originals[*at].size, |at: &usize| hour.originals[*at].stored_at);
+    let (large, small): (Vec<usize>, Vec<usize>) =
+        (0..hour.originals.len()).partition(|at| size(at) >= hour.original_bytes_max);
+    let fits = |at: &usize| size(at).saturating_mul(MEMORY_FACTOR) <= hour.memory_bytes;
+    let (large, too_large): (Vec<usize>, Vec<usize>) = large.into_iter().filter(|_| hour.has_index).partition(fits);
+    let (bytes, oldest) = (small.iter().map(size).sum(), small.iter().map(stored_at).min());
+    let copies = if hour.is_over { small_copies(&hour.copies, bytes) } else { Vec::new() };
+    let is_due = hour.is_over
+        || oldest.is_some_and(|since| since + PENDING_MICROS_MAX <= hour.now)
+        || small.len() >= PENDING_OBJECTS_MAX
+        || bytes >= COPY_BYTES_MAX;
+    let is_alone = !hour.is_worth_sealing && large.is_empty();
+    let (work, waiting_since) = match small.as_slice() {
+        [] if copies.len() < 2 => (Vec::new(), None),
+        [only] if is_alone && hour.has_index && (hour.is_over || bytes >= COPY_BYTES_MAX) => {
+            (vec![Work::CopyIfIndexed(*only)], None)
+        }
+        [_] if is_alone => (Vec::new(), None),
+        _ if !is_due => (Vec::new(), oldest),
+        _ => (divide(hour, &copies, small), None),
+    };
+    let pending_since =
+        large.iter().map(stored_at).chain(oldest.filter(|_| !work.is_empty())).chain(waiting_since).min();
+    let alone = large.into_iter().map(|at| Work::Merge { copies: Vec::new(), originals: vec![at] });
+    Plan { work: alone.chain(work).collect(), pending_since, waiting_since, too_large }
+}
+
+/// Cuts inputs into jobs by their age, so that each copy spans little time. A job has at least two, unless it is the only one.
+fn divide(hour: &Situation, copies: &[usize], mut originals: Vec<usize>) -> Vec<Work> {
+    originals.sort_by_key(|at| hour.originals[*at].stored_at);
+    let sizes =
+        copies.iter().map(|at| hour.copies[*at].size).chain(originals.iter().map(|at| hour.originals[*at].size));
+    let (sizes, mut ends, mut bytes): (Vec<u64>, _, _) = (sizes.collect(), vec![0], 0);
+    let total: u64 = sizes.iter().sum();
+    let share = total.div_ceil(total.div_ceil(hour.job_bytes).max(1));
+    for (end, size) in (1..).zip(&sizes) {
+        bytes += size;
+        let may_cut = end >= ends[ends.len() - 1] + 2 && end + 2 <= sizes.len();
+        if end == sizes.len() || (may_cut && bytes >= share * ends.len() as u64) {
+            ends.push(end);
+        }
+    }
+    let job = |ends: &[usize]| {
+        let [first, end] = [ends[0], ends[1]].map(|at| at.min(copies.len()));
+        let mut originals = originals[ends[0] - first..ends[1] - end].to_vec();
+        // Rows with the same time keep the order of their segments.
+        originals.sort_unstable();
+        Work::Merge { copies: copies[first..end].to_vec(), originals }
+    };
+    ends.windows(2).map(job).collect()
+}
+
+/// The copies worth merging with this many bytes of originals, oldest first.
+fn small_copies(copies: &[Candidate], original_bytes: u64) -> Vec<usize> {
+    let mut chosen: Vec<usize> = (0..copies.len()).filter(|at| copies[*at].size < COPY_BYTES_MAX).collect();
+    chosen.sort_by_key(|at| copies[*at].size);
+    let (mut bytes, mut count) = (original_bytes, 0);
+    for (nth, size) in chosen.iter().map(|at| copies[*at].size).enumerate() {
+        if size <= bytes || bytes + size <= TINY_BYTES {
+            count = nth + 1;
+        }
+        bytes += size;
+    }
+    chosen.truncate(count);
+    chosen.sort_by_key(|at| copies[*at].stored_at);
+    chosen
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    /// An hour that is over, with objects of these sizes. The first of each kind was stored at 0, the next at 1.
+    fn over(originals: &[u64], copies: &[u64]) -> Situation {
+        let candidates = |sizes: &[u64]| -> Vec<Candidate> {
+            (0..).zip(sizes).map(|(stored_at, size)| Candidate { size: *size, stored_at }).collect()
+        };
+        Situation {
+            now: 60 * SECOND,
+            is_over: true,
+            has_index: true,
+            originals: candidates(originals),
+            copies: candidates(copies),
+            is_worth_sealing: !copies.is_empty(),
+            original_bytes_max: ORIGINAL_BYTES_MAX,
+            job_bytes: JOB_BYTES,
+            memory_bytes: 512 * MIB,
+        }
+    }
+
+    fn open(originals: &[u64], copies: &[u64]) -> Situation {
+        Situation { is_over: false, ..over(originals, copies) }
+    }
+
+    fn merge(copies: &[usize], originals: &[usize]) -> Work {
+        Work::Merge { copies: copies.to_vec(), originals: originals.to_vec() }
+    }
+
+    #[test]
+    fn chooses_the_next_jobs() {
+        let at = |now, hour| Situation { now, ..hour };
+        let unindexed = |hour| Situation { has_index: false, ..hour };
+        let fifty: Vec<usize> = (0..50).collect();
+        let (alone, if_indexed) = (|at| merge(&[], &[at]), Work::CopyIfIndexed(0));
+        for (case, hour, work, pending_since) in [
+            ("empty", over(&[], &[]), vec![], None),
+            ("open, few originals", open(&[9; 49], &[]), vec![], Some(0)),
+            ("open, many originals", open(&[9; 50], &[9]), vec![merge(&[], &fifty)], Some(0)),
+            ("open, nearly ten minutes", at(600 * SECOND - 1, open(&[9, 9], &[])), vec![], Some(0)),
+            ("open, ten minutes", at(600 * SECOND, open(&[9, 9], &[])), vec![merge(&[], &[0, 1])], Some(0)),
+            ("open, enough for a final copy", open(&[8 * MIB; 2], &[]), vec![merge(&[], &[0, 1])], Some(0)),
+            ("open, one original", at(600 * SECOND, open(&[9], &[])), vec![], None),
+            ("open, one original of that size", open(&[16 * MIB], &[]), vec![if_indexed.clone()], Some(0)),
+            ("open, one original and a copy", open(&[9], &[9]), vec![], Some(0)),
+            ("open, only copies", open(&[], &[9, 9]), vec![], None),
+            ("open, a large original", open(&[32 * MIB, 9, 9], &[]), vec![alone(0)], Some(0)),
+            ("two originals", over(&[9, 9], &[]), vec![merge(&[], &[0, 1])], Some(0)),
+            ("one original", over(&[9], &[]), vec![if_indexed.clone()], Some(0)),
+            ("one original, no index", unindexed(over(&[9], &[])), vec![], None),
+            ("a late original joins a tiny copy", over(&[9], &[MIB - 9]), vec![merge(&[0], &[0])], Some(0)),
+            ("a late original leaves a larger copy", over(&[9], &[MIB]), vec![alone(0)], Some(0)),
+            ("late originals double a copy", over(&[MIB, MIB], &[2 * MIB]), vec![merge(&[0], &[0, 1])], Some(0)),
+            ("one copy", over(&[], &[9]), vec![], None),
+            ("oldest copy first", over(&[], &[3 * MIB, 9 * MIB, 2 * MIB, MIB]), vec![merge(&[0, 2, 3], &[])], None),
+            ("copies that would not double", over(&[], &[2 * MIB, 3 * MIB]), vec![], None),
+            ("large copies", over(&[], &[16 * MIB, 16 * MIB]), vec![], None),
+            ("a large original", over(&[9, 9, 32 * MIB], &[9]), vec![alone(2), merge(&[0], &[0, 1])], Some(0)),
+            ("a large one, no index", unindexed(over(&[32 * MIB, 9, 9], &[])), vec![merge(&[], &[1, 2])], Some(1)),
+            ("an original just fits in memory", over(&[128 * MIB], &[]), vec![alone(0)], Some(0)),
+            ("even jobs", over(&[9 * MIB; 3], &[9 * MIB]), vec![merge(&[0], &[0]), merge(&[], &[1, 2])], Some(0)),
+            ("no job for one", over(&[30 * MIB; 3], &[]), vec![merge(&[], &[0, 1, 2])], Some(0)),
+        ] {
+            let plan = plan(&hour);
+            assert_eq!((plan.work, plan.pending_since, plan.too_large), (work, pending_since, vec![]), "{case}");
+        }
+    }
+
+    #[test]
+    fn original_beyond_the_memory_is_left_out() {
+        let plan = plan(&over(&[128 * MIB + 1, 9, 9], &[]));
+        assert_eq!((plan.work, plan.pending_since, plan.too_large), (vec![merge(&[], &[1, 2])], Some(1), vec![0]));
+    }
+
+    #[test]
+    fn jobs_take_originals_by_age_and_keep_the_order_of_the_listing() {
+        let mut hour = over(&[10 * MIB; 6], &[]);
+        hour.originals.reverse();
+        assert_eq!(plan(&hour).work, [merge(&[], &[3, 4, 5]), merge(&[], &[0, 1, 2])]);
+    }
+}

@@ -1,0 +1,82 @@
+//! Expires what belongs to no hour: objects of the unknown partition, and entries of the trace index.
+use super::export::Refresh;
+use super::settings::Cutoffs;
+use super::{Compactor, Mode, Report};
+use crate::codec::prune_index;
+use crate::error::{Error, Result};
+use crate::layout;
+use metlog_model::object_path::Partition;
+use metlog_model::table::Table;
+use metlog_model::time::Hour;
+use metlog_model::trace_index::{self, IndexPath, UNKNOWN_HOUR};
+use object_store::ObjectMeta;
+use std::collections::BTreeSet;
+
+impl Compactor {
+    /// Looks only into the objects that are `wanted`.
+    pub(super) async fn sweep(
+        &mut self,
+        table: Table,
+        cutoffs: &Cutoffs,
+        mode: Mode,
+        wanted: impl Fn(&ObjectMeta) -> bool,
+        report: &mut Report,
+    ) -> Result<()> {
+        if !cutoffs.is_empty() {
+            let mut objects = self.storage.list_objects(&layout::directory(table.name(), Partition::Unknown)).await?;
+            objects.retain(|object| wanted(&object.meta));
+            let writes = mode != Mode::DryRun && !objects.is_empty();
+            if writes && self.storage.days(table.name()).await?.is_empty() {
+                self.keep_columns(table).await?;
+            }
+            self.rewrite(&objects, cutoffs, true, mode, report).await?;
+            if writes {
+                self.export(table, cutoffs, Refresh::Changed, report).await;
+            }
+        }
+        if mode != Mode::DryRun && (!cutoffs.is_empty() || self.settings.max_bytes.is_some()) {
+            for meta in self.index_objects(table).await?.into_iter().filter(&wanted) {
+                self.prune_index_object(&meta, cutoffs, report).await?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn index_objects(&self, table: Table) -> Result<Vec<ObjectMeta>> {
+        let mut objects =
+            if layout::has_traces(table) { self.storage.list(trace_index::FOLDER).await? } else { Vec::new() };
+        objects.retain(|meta| IndexPath::parse(self.storage.key(&meta.location)).is_some());
+        Ok(objects)
+    }
+
+    /// Drops the entries whose spans are gone.
+    async fn prune_index_object(&self, meta: &ObjectMeta, cutoffs: &Cutoffs, report: &mut Report) -> Result<()> {
+        let Some(path) = IndexPath::parse(self.storage.key(&meta.location)) else { return Ok(()) };
+        let Some(bytes) = self.storage.get(&meta.location).await? else { return Ok(()) };
+        // An entry is written after its spans, so a later listing has the spans of all entries that are still needed.
+        let (root, mut hours) = (Table::Spans.name(), BTreeSet::new());
+        for (nth, day) in self.storage.days(root).await?.into_iter().enumerate() {
+            if nth == 0 || cutoffs.expires_all(Hour(day.0 * 24)) {
+                hours.extend(self.storage.hours(root, day).await?);
+            } else {
+                hours.extend(day.hours());
+            }
+        }
+        let unknown = self.storage.list_objects(&layout::directory(root, Partition::Unknown)).await?;
+        let own = unknown.iter().filter(|object| object.path.listener == path.listener);
+        let segments: BTreeSet<u64> = own.map(|object| object.path.segment).collect();
+        let pruned = prune_index(bytes, |_, segment, hour| match hour {
+            UNKNOWN_HOUR => segments.contains(&segment),
+            hour => hours.contains(&Hour(hour)),
+        });
+        match self.skip_unreadable(meta, pruned, report)?.flatten() {
+            None => Ok(()),
+            Some((_, 0)) => self.storage.delete(vec![meta.location.clone()]).await,
+            Some((rest, _)) => match self.storage.update(meta, rest).await {
+                // Its listener has merged it; the next sweep finds the result.
+                Err(Error::Conflict) => Ok(()),
+                other => other,
+            },
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Removes erased traces from the trace index.
+//!
+//! Their IDs are noted in the catalog before their spans go, so that an interrupted erasure still finds them.
+use super::{Compactor, Report};
+use crate::codec::{RowFilter, prune_index};
+use crate::error::{Error, Result};
+use crate::layout;
+use arrow::array::{AsArray, BooleanArray, RecordBatch};
+use arrow::error::ArrowError;
+use metlog_model::object_path::Partition;
+use metlog_model::table::Table;
+use metlog_model::time::Hour;
+use metlog_model::trace_index::UNKNOWN_HOUR;
+use object_store::ObjectMeta;
+use rand::RngExt;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Each object here is named after an hour, and has a trace ID on each line.
+const NOTES: &str = "catalog/erased-traces";
+/// Bytes of notes that are handled in one rewrite of the index.
+const NOTE_BYTES_MAX: u64 = 16 << 20;
+/// How often the index is listed again because listeners were merging it.
+const CONFLICTS_MAX: usize = 4;
+
+/// Matches no row, but shows each batch and its trace IDs to a function.
+struct Inspect<F>(RefCell<F>);
+
+impl<F: FnMut(&RecordBatch, Vec<&str>) -> std::result::Result<(), ArrowError>> RowFilter for Inspect<F> {
+    fn matches(&self, rows: &RecordBatch) -> std::result::Result<BooleanArray, ArrowError> {
+        let ids = rows.column_by_name("trace_id").and_then(|ids| ids.as_string_opt::<i32>());
+        (self.0.borrow_mut())(rows, ids.into_iter().flatten().flatten().collect())?;
+        Ok(vec![false; rows.num_rows()].into())
+    }
+}
+
+impl Compactor {
+    /// Notes the traces that have matching spans in these objects of one partition.
+    pub(super) async fn note_traces(
+        &mut self,
+        table: Table,
+        partition: Partition,
+        objects: Vec<ObjectMeta>,
+        filter: &dyn RowFilter,
+        report: &mut Report,
+    ) -> Result<()> {
+        if !layout::has_traces(table) {
+            return Ok(());
+        }
+        let mut traces = BTreeSet::new();
+        let collect = |rows: &RecordBatch, ids: Vec<&str>| {
+            let matches = filter.matches(rows)?;
+            traces.extend(
+                ids.into_iter().zip(&matches).filter(|(_, it)| *it == Some(true)).map(|(id, _)| format!("{id}\n")),
+            );
+            Ok(())
+        };
+        self.count_rows(table, objects, &Inspect(collect.into()), report).await?;
+        if traces.is_empty() {
+            return Ok(());
+        }
+        let hour = partition.hour().map_or(UNKNOWN_HOUR, |hour| hour.0);
+        let key = format!("{NOTES}/{hour}_{:08x}", self.random.random::<u32>());
+        self.storage.put(&key, traces.into_iter().collect::<String>().into()).await
+    }
+
+    /// Drops the index entries of noted traces that have no spans left in their hour, and then the notes.
+    pub(super) async fn forget_traces(&self, report: &mut Report) -> Result<()> {
+        let mut conflicts = 0;
+        loop {
+            let (mut notes, mut bytes) = (self.storage.list(NOTES).await?, 0);
+            notes.retain(|note| {
+                bytes += note.size;
+                bytes - note.size < NOTE_BYTES_MAX
+            });
+            if notes.is_empty() {
+                return Ok(());
+            }
+            match self.prune_traces(&notes, report).await {
+                Ok(()) => self.storage.delete(notes.into_iter().map(|note| note.location).collect()).await?,
+                Err(Error::Conflict) if conflicts < CONFLICTS_MAX => conflicts += 1,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    async fn prune_traces(&self, notes: &[ObjectMeta], report: &mut Report) -> Result<()> {
+        // An entry is written after its spans, so a later scan finds the spans of every entry that is still needed.
+        let index = self.index_objects(Table::Spans).await?;
+        let mut gone: BTreeMap<i64, BTreeSet<String>> = BTreeMap::new();
+        for note in notes {
+            let hour = note.location.filename().and_then(|name| name.split_once('_')?.0.parse().ok());
+            if let Some((hour, ids)) = hour.zip(self.storage.get(&note.location).await?) {
+                gone.entry(hour).or_default().extend(String::from_utf8_lossy(&ids).lines().map(str::to_owned));
+            }
+        }
+        let view = self.verified_view(Table::Spans).await?;
+        for (hour, traces) in &mut gone {
+            let partition = if *hour == UNKNOWN_HOUR { Partition::Unknown } else { Hour(*hour).into() };
+            let objects = view.objects(&[partition]).await?.into_iter().map(|object| object.meta).collect();
+            let spare = |_: &RecordBatch, ids: Vec<&str>| {
+                for id in ids {
+                    traces.remove(id);
+                }
+                Ok(())
+            };
+            self.count_rows(Table::Spans, objects, &Inspect(spare.into()), report).await?;
+        }
+        for meta in index {
+            let bytes = self.storage.get(&meta.location).await?.ok_or(Error::Conflict)?;
+            let pruned = prune_index(bytes, |trace, _, hour| gone.get(&hour).is_none_or(|gone| !gone.contains(trace)));
+            if let Some((rest, _)) = self.skip_unreadable(&meta, pruned, report)?.flatten() {
+                self.storage.update(&meta, rest).await?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,136 @@
+//! Carries out a round's jobs, several at a time, and shares them with other servers through an `offer`.
+mod job;
+mod offer;
+
+pub(super) use job::{Done, Job, Uploaded, Worker};
+pub(super) use offer::{PATIENCE, Patience, remove_expired};
+
+use super::crashes::Step;
+use super::policy::MEMORY_FACTOR;
+use super::{Compactor, Role};
+use crate::error::{Error, Result};
+use futures::lock::Mutex;
+use futures::{StreamExt, stream};
+use metlog_model::table::Table;
+use metlog_model::time::Hour;
+use offer::Offer;
+use rand::RngExt;
+use std::cell::Cell;
+
+/// The memory that a worker needs for a job of the usual size.
+const WORKER_BYTES: u64 = 256 << 20;
+
+/// As many workers as there are cores, and as fit in this many bytes.
+pub fn default_workers(memory_bytes: u64) -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    cores.min((memory_bytes / WORKER_BYTES) as usize).max(1)
+}
+
+impl Compactor {
+    /// Merges on this many threads. By default, there are none besides the caller's.
+    #[must_use]
+    pub fn with_workers(self, workers: usize) -> Compactor {
+        Compactor { workers: workers.max(1), ..self }
+    }
+
+    fn workers(&self) -> usize {
+        // Several jobs may have needed more memory than there is.
+        if self.crashes.has_any() { 1 } else { self.workers }
+    }
+
+    pub(super) fn worker(&self, table: Table) -> Worker {
+        Worker { storage: self.storage.clone(), codec: self.codec.clone(), table, preview: None }
+    }
+
+    /// What came of each job. After `deadline`, in µs, workers start none but their first.
+    pub(super) async fn run_jobs(&mut self, worker: &Worker, jobs: &[Job], deadline: i64) -> Result<Vec<Option<Done>>> {
+        // An hour that has crashed this server is not passed on to the others.
+        let shares = self.lease.role == Role::Server && jobs.len() > self.workers() && !self.crashes.is_retrying();
+        let name = shares.then(|| Offer::name(deadline, self.random.random()));
+        let Some(name) = name else { return self.run_claimed(worker, jobs, deadline, None).await };
+        let offer = Offer::post(&self.storage, name, worker.table, jobs).await?;
+        let mut outcome = self.run_claimed(worker, jobs, deadline, Some(&offer)).await;
+        if let Ok(results) = &mut outcome
+            && let Err(error) = offer.collect(results, self.patience).await
+        {
+            tracing::warn!("warehouse: cannot collect what other servers have merged: {error}");
+        }
+        offer.remove().await;
+        outcome
+    }
+
+    /// Merges what the planner of another server offers. Returns the number of jobs that it took.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn help(&mut self) -> Result<usize> {
+        if !self.lease.may_have_busy_peers() || self.is_low_on_disk() {
+            return Ok(0);
+        }
+        let mut taken = 0;
+        for (offer, table, jobs) in Offer::open(&self.storage, self.now()).await? {
+            let results = self.run_claimed(&self.worker(table), &jobs, offer.deadline(), Some(&offer)).await;
+            self.crashes.step(None);
+            taken += results?.iter().flatten().count();
+        }
+        Ok(taken)
+    }
+
+    /// Gives `None` for the jobs that there was no time for, and those that another server has claimed.
+    async fn run_claimed(
+        &mut self,
+        worker: &Worker,
+        jobs: &[Job],
+        deadline: i64,
+        offer: Option<&Offer>,
+    ) -> Result<Vec<Option<Done>>> {
+        let names: Vec<u32> = jobs.iter().map(|_| self.random.random()).collect();
+        let largest = jobs.iter().map(Job::bytes).max().unwrap_or_default().saturating_mul(MEMORY_FACTOR);
+        let width = self.workers().min((self.memory_bytes / largest.max(1)) as usize).min(jobs.len()).max(1);
+        let lease = Mutex::new(std::mem::take(&mut self.lease));
+        let (this, started, has_failed) = (&*self, &Cell::new(0), &Cell::new(false));
+        let attempt = async |at: usize| {
+            let is_late = started.get() >= width && this.now() >= deadline;
+            if is_late || has_failed.get() || (offer.is_some_and(Offer::is_foreign) && !this.has_room_for(&jobs[at])) {
+                return Ok(None);
+            }
+            lease.lock().await.renew(&this.storage, this.now()).await?;
+            if let Some(offer) = offer
+                && !offer.claim(at).await?
+            {
+                return Ok(None);
+            }
+            started.set(started.get() + 1);
+            let done = this.run_job(worker, &jobs[at], names[at], width > 1).await;
+            if let Some(offer) = offer.filter(|offer| offer.is_foreign()) {
+                // Also after a failure, so that the planner does not wait.
+                offer.deliver(at, done.as_ref().unwrap_or(&Done::default())).await?;
+            }
+            done.map(Some)
+        };
+        let attempt = async |at| (at, attempt(at).await.inspect_err(|_| has_failed.set(true)));
+        // Even after an error all are awaited: their threads would go on, and hold memory that the next round needs.
+        let mut results: Vec<_> = stream::iter(0..jobs.len()).map(&attempt).buffer_unordered(width).collect().await;
+        self.lease = lease.into_inner();
+        results.sort_by_key(|(at, _)| *at);
+        results.into_iter().map(|(_, result)| result).collect()
+    }
+
+    fn has_room_for(&self, job: &Job) -> bool {
+        job.bytes().saturating_mul(MEMORY_FACTOR) <= self.memory_bytes
+    }
+
+    async fn run_job(&self, worker: &Worker, job: &Job, name: u32, is_parallel: bool) -> Result<Done> {
+        let runtime = tokio::runtime::Handle::try_current().ok().filter(|_| is_parallel);
+        let Some(runtime) = runtime else { return worker.run(job, name, &|step| self.crashes.step(Some(step))).await };
+        // Which of several jobs ran out of memory cannot be told, so a successor merges one at a time.
+        self.crashes.step(Some(Step::new(worker.table, Hour(job.hour))));
+        let (worker, job, (sender, receiver)) = (worker.clone(), job.clone(), tokio::sync::oneshot::channel());
+        let work = move || drop(sender.send(runtime.block_on(worker.run(&job, name, &drop))));
+        let thread = std::thread::Builder::new().name("merge".to_owned()).spawn(work);
+        let thread = thread.map_err(|error| Error::Parquet(error.into()))?;
+        let result = receiver.await;
+        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        result.unwrap_or(Err(Error::Conflict))
+    }
+}

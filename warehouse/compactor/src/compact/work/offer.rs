@@ -1,0 +1,151 @@
+//! How a planner shares a round's jobs with other servers. They meet only in the store:
+//!
+//! | file in `catalog/jobs` | written by | means |
+//! |---|---|---|
+//! | `<deadline>-<random>.offer` | the planner | these jobs may be started until the deadline |
+//! | `….<job>.claim` | whoever starts a job, unless it exists | the others leave that job alone |
+//! | `….<job>.result` | another server, after its upload | what came of it |
+//!
+//! The planner alone commits, and leaves out what is late. A name is never used again, so neither is a result.
+use super::job::{Done, Job};
+use crate::compact::garbage::GRACE_MICROS;
+use crate::error::{Error, Result};
+use crate::storage::Storage;
+use bytes::Bytes;
+use metlog_model::table::Table;
+use object_store::path::Path;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const DIRECTORY: &str = "catalog/jobs";
+/// Servers ignore the offers of other formats.
+const OFFER: &str = "offer";
+
+/// How long a planner waits for the jobs that others have claimed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Patience {
+    pub(crate) polls: usize,
+    pub(crate) pause: Duration,
+}
+
+/// Several times as long as a job takes.
+pub(crate) const PATIENCE: Patience = Patience { polls: 120, pause: Duration::from_millis(250) };
+
+pub(super) struct Offer {
+    storage: Storage,
+    name: String,
+    /// If it is another server's: the files that existed when it was found.
+    found: Option<BTreeSet<Path>>,
+}
+
+impl Offer {
+    pub(super) fn name(deadline: i64, random: u64) -> String {
+        format!("{deadline}-{random:016x}")
+    }
+
+    pub(super) async fn post(storage: &Storage, name: String, table: Table, jobs: &[Job]) -> Result<Offer> {
+        let offer = Offer { storage: storage.clone(), name, found: None };
+        storage.put(&offer.key(OFFER), to_json(&(table.name(), jobs))).await?;
+        Ok(offer)
+    }
+
+    /// The offers whose deadline is after `now`, if this release understands them.
+    pub(super) async fn open(storage: &Storage, now: i64) -> Result<Vec<(Offer, Table, Vec<Job>)>> {
+        let (files, mut offers) = (list(storage).await?, Vec::new());
+        for path in files.iter().filter(|path| path.extension() == Some(OFFER)) {
+            let name = stem(path).to_owned();
+            if deadline(&name) <= now {
+                continue;
+            }
+            let content = storage.get(path).await?.unwrap_or_default();
+            let Ok((table, jobs)) = serde_json::from_slice::<(String, Vec<Job>)>(&content) else { continue };
+            let offer = Offer { storage: storage.clone(), name, found: Some(files.clone()) };
+            offers.extend(Table::from_name(&table).map(|table| (offer, table, jobs)));
+        }
+        Ok(offers)
+    }
+
+    pub(super) fn is_foreign(&self) -> bool {
+        self.found.is_some()
+    }
+
+    pub(super) fn deadline(&self) -> i64 {
+        deadline(&self.name)
+    }
+
+    /// True if the job is the caller's.
+    pub(super) async fn claim(&self, job: usize) -> Result<bool> {
+        let key = self.key(&format!("{job}.claim"));
+        if let Some(found) = &self.found
+            && (found.contains(&self.storage.path(&key)) || self.storage.head(&self.key(OFFER)).await?.is_none())
+        {
+            return Ok(false);
+        }
+        self.storage.create(&key, Bytes::new()).await
+    }
+
+    pub(super) async fn deliver(&self, job: usize, done: &Done) -> Result<()> {
+        self.storage.put(&self.key(&format!("{job}.result")), to_json(done)).await
+    }
+
+    /// Withdraws the offer, and fills `results` with those of the jobs that others have claimed.
+    pub(super) async fn collect(&self, results: &mut [Option<Done>], patience: Patience) -> Result<()> {
+        // If that is forbidden, the deadline ends the offer.
+        let _ = self.storage.delete(vec![self.storage.path(&self.key(OFFER))]).await;
+        for _ in 0..patience.polls {
+            let (files, mut is_complete) = (list(&self.storage).await?, true);
+            for (job, result) in results.iter_mut().enumerate().filter(|(_, result)| result.is_none()) {
+                let [claim, delivered] =
+                    ["claim", "result"].map(|kind| self.storage.path(&self.key(&format!("{job}.{kind}"))));
+                if files.contains(&delivered) {
+                    let content = self.storage.get(&delivered).await?.ok_or(Error::Conflict)?;
+                    *result = Some(serde_json::from_slice(&content).unwrap_or_default());
+                } else {
+                    is_complete &= !files.contains(&claim);
+                }
+            }
+            if is_complete {
+                break;
+            }
+            if !patience.pause.is_zero() {
+                tokio::time::sleep(patience.pause).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes its files. Those that remain only take up space until [`remove_expired`].
+    pub(super) async fn remove(self) {
+        let _ = remove_if(&self.storage, |name| name == self.name).await;
+    }
+
+    fn key(&self, ending: &str) -> String {
+        format!("{DIRECTORY}/{}.{ending}", self.name)
+    }
+}
+
+/// Deletes the files that killed or late servers have left.
+pub(crate) async fn remove_expired(storage: &Storage, now: i64) -> Result<()> {
+    remove_if(storage, |name| deadline(name).saturating_add(GRACE_MICROS) <= now).await
+}
+
+async fn remove_if(storage: &Storage, is_wanted: impl Fn(&str) -> bool) -> Result<()> {
+    storage.delete(list(storage).await?.into_iter().filter(|path| is_wanted(stem(path))).collect()).await
+}
+
+async fn list(storage: &Storage) -> Result<BTreeSet<Path>> {
+    Ok(storage.list(DIRECTORY).await?.into_iter().map(|meta| meta.location).collect())
+}
+
+/// The name of the offer that a file belongs to.
+fn stem(path: &Path) -> &str {
+    path.filename().and_then(|name| name.split('.').next()).unwrap_or_default()
+}
+
+fn deadline(name: &str) -> i64 {
+    name.split_once('-').and_then(|(deadline, _)| deadline.parse().ok()).unwrap_or_default()
+}
+
+fn to_json(value: &impl serde::Serialize) -> Bytes {
+    serde_json::to_vec(value).unwrap_or_default().into()
+}

@@ -1,0 +1,99 @@
+//! Iceberg's manifests, one for each day and one for the unknown partition, and the list of them.
+use super::avro;
+use super::data_file::DataFile;
+use super::schema::{TableSchema, partition_fields};
+use arrow::error::ArrowError;
+use bytes::Bytes;
+use metlog_model::time::Hour;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+/// The status of an entry that inherits its snapshot and sequence number from the list.
+const ADDED: u8 = 1;
+/// The content of files that hold rows, rather than deletions.
+const DATA: u8 = 0;
+/// A record count that makes engines open the file.
+const UNKNOWN_COUNT: i64 = -1;
+
+/// An entry of the list.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct ManifestFile {
+    /// Its first and last hour; `None` for the unknown partition.
+    pub(crate) hours: Option<(i64, i64)>,
+    /// Identifies the state of the catalog that it is at least as new as; `None` if that does not settle its content.
+    pub(crate) digest: Option<u32>,
+    pub(super) name: String,
+    pub(super) size: usize,
+    /// The snapshot that added it.
+    pub(super) version: u64,
+    pub(super) files: usize,
+    pub(super) rows: i64,
+    pub(super) bytes: u64,
+}
+
+/// `url` is the warehouse's.
+pub(super) fn encode_manifest(url: &str, schema: &TableSchema, files: &[DataFile]) -> Result<Bytes, ArrowError> {
+    let bounds = |time: i64| json!([{"key": schema.time_id, "value": hex::encode(time.to_le_bytes())}]);
+    let entry = |file: &DataFile| {
+        let hour = file.hour.map(Hour);
+        json!({"status": ADDED, "data_file": {
+            "content": DATA,
+            "file_path": format!("{url}/{}", file.key),
+            "file_format": "PARQUET",
+            "partition": {"dt": hour.map(Hour::date), "hour": hour.map(Hour::of_day)},
+            "record_count": file.rows.unwrap_or(UNKNOWN_COUNT),
+            "file_size_in_bytes": file.size,
+            // It is optional, but PyIceberg's `inspect.entries()` fails without it.
+            "column_sizes": [],
+            "lower_bounds": file.times.map(|(first, _)| bounds(first)),
+            "upper_bounds": file.times.map(|(_, last)| bounds(last)),
+        }})
+    };
+    let header = [
+        ("format-version", "2".to_owned()),
+        ("content", "data".to_owned()),
+        ("schema", schema.json.to_string()),
+        ("schema-id", schema.json["schema-id"].to_string()),
+        ("partition-spec", partition_fields().to_string()),
+        ("partition-spec-id", "0".to_owned()),
+    ];
+    let entries: Vec<Value> = files.iter().map(entry).collect();
+    avro::encode(include_str!("manifest_entry.avsc"), &header, &files, &entries)
+}
+
+/// `url` is that of the manifests' directory.
+pub(super) fn encode_list(url: &str, version: u64, manifests: &[ManifestFile]) -> Result<Bytes, ArrowError> {
+    let entry = |manifest: &ManifestFile| {
+        let summary = |bound: fn(Hour) -> String| {
+            json!({
+                "contains_null": manifest.hours.is_none(),
+                "contains_nan": false,
+                "lower_bound": manifest.hours.map(|(first, _)| bound(Hour(first))),
+                "upper_bound": manifest.hours.map(|(_, last)| bound(Hour(last))),
+            })
+        };
+        json!({
+            "manifest_path": format!("{url}/{}", manifest.name),
+            "manifest_length": manifest.size,
+            "partition_spec_id": 0,
+            "content": DATA,
+            "sequence_number": manifest.version,
+            "min_sequence_number": manifest.version,
+            "added_snapshot_id": manifest.version,
+            "added_files_count": manifest.files,
+            "existing_files_count": 0,
+            "deleted_files_count": 0,
+            "added_rows_count": manifest.rows,
+            "existing_rows_count": 0,
+            "deleted_rows_count": 0,
+            "partitions": [summary(|hour| hex::encode(hour.date())), summary(|hour| hex::encode((hour.of_day() as i32).to_le_bytes()))],
+        })
+    };
+    let header = [
+        ("format-version", "2".to_owned()),
+        ("snapshot-id", version.to_string()),
+        ("sequence-number", version.to_string()),
+    ];
+    let entries: Vec<Value> = manifests.iter().map(entry).collect();
+    avro::encode(include_str!("manifest_file.avsc"), &header, &manifests, &entries)
+}

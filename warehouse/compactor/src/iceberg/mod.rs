@@ -1,0 +1,259 @@
+//! The read-only Iceberg table in `iceberg/<table>/metadata/`: reading its newest version, committing the next, and
+//! deleting old ones. `compact::export` decides which objects it has.
+//!
+//! A commit creates `v<N+1>.metadata.json` if it is absent, with objects that were listed after version N was read, so
+//! a later version is never older. It reuses manifests only from version N, and the name of an Avro file starts with
+//! the only version that may introduce it. A file that a version does not use is therefore never needed again.
+mod avro;
+mod data_file;
+mod manifest;
+mod metadata;
+mod schema;
+
+pub(crate) use manifest::ManifestFile;
+
+use crate::error::{Error, Result};
+use crate::layout::Day;
+use crate::read::Object;
+use crate::storage::{CONCURRENT_REQUESTS, Storage};
+use bytes::Bytes;
+use data_file::DataFile;
+use futures::{StreamExt, TryStreamExt, stream};
+use metadata::Metadata;
+use metlog_model::ddl::{ICEBERG_CURRENT_METADATA, ICEBERG_DIRECTORY};
+use metlog_model::table::Table;
+use metlog_model::time::Hour;
+use object_store::ObjectMeta;
+use schema::TableSchema;
+use serde_json::Value;
+use std::collections::{BTreeMap, HashMap};
+
+/// Holds the newest version's number, for engines that need no catalog.
+const VERSION_HINT: &str = "version-hint.text";
+/// No more versions are kept, however short the interval between passes.
+const VERSIONS_MAX: usize = 100;
+
+impl ManifestFile {
+    /// `None` for the unknown partition.
+    pub(crate) fn day(&self) -> Option<Day> {
+        self.hours.map(|(first, _)| Hour(first).into())
+    }
+}
+
+/// One version, as far as it can be read.
+#[derive(Debug, Default)]
+struct Version {
+    number: u64,
+    bytes: Bytes,
+    metadata: Value,
+    /// `None` if the list is missing or damaged, or another program wrote it.
+    manifests: Option<Vec<ManifestFile>>,
+}
+
+/// The step from a table's newest version to the next.
+#[derive(Debug)]
+pub(crate) struct Transaction {
+    storage: Storage,
+    /// The warehouse's URL, without percent-encoding.
+    url: String,
+    /// The table's location, relative to the warehouse.
+    root: String,
+    schema: TableSchema,
+    /// The files in `metadata/`, by name.
+    files: BTreeMap<String, ObjectMeta>,
+    base: Version,
+    /// Manifests that the commit stores, by name.
+    unwritten: Vec<(String, Bytes)>,
+}
+
+impl Transaction {
+    pub(crate) async fn begin(storage: Storage, url: &str, table: Table) -> Result<Transaction> {
+        let mut transaction = Transaction {
+            storage,
+            url: percent_encoding::percent_decode_str(url.trim_end_matches('/')).decode_utf8_lossy().into_owned(),
+            root: format!("{ICEBERG_DIRECTORY}/{}", table.name()),
+            schema: TableSchema::new(&table.schema(), table.definition().time)?,
+            files: BTreeMap::new(),
+            base: Version::default(),
+            unwritten: Vec::new(),
+        };
+        transaction.list().await?;
+        if let Some((newest, _)) = transaction.versions().pop() {
+            transaction.base = transaction.load(newest).await?;
+        }
+        // Paths are absolute, so the manifests of a warehouse that has moved are useless.
+        if transaction.base.metadata["location"] != transaction.location() {
+            transaction.base.manifests = None;
+        }
+        Ok(transaction)
+    }
+
+    /// The manifests of the newest version.
+    pub(crate) fn manifests(&self) -> &[ManifestFile] {
+        self.base.manifests.as_deref().unwrap_or_default()
+    }
+
+    /// The newest version's manifest of a day, unless a lifecycle rule has deleted it.
+    pub(crate) fn manifest(&self, day: Option<Day>) -> Option<&ManifestFile> {
+        self.manifests().iter().find(|manifest| manifest.day() == day && self.files.contains_key(&manifest.name))
+    }
+
+    /// A manifest of these objects, which are sorted and belong to one day. It reads only the footers of new objects.
+    pub(crate) async fn add_manifest(
+        &mut self,
+        objects: &[Object],
+        digest: Option<u32>,
+    ) -> Result<Option<ManifestFile>> {
+        let (Some(first), Some(last)) = (objects.first(), objects.last()) else { return Ok(None) };
+        let (first, last) = (first.path.partition.hour(), last.path.partition.hour());
+        let old = self.manifest(first.map(Day::from));
+        let old_files: Vec<DataFile> = match old {
+            Some(old) => self.get(&old.name).await?.and_then(|bytes| avro::source(&bytes)).unwrap_or_default(),
+            None => Vec::new(),
+        };
+        let (storage, known) = (&self.storage, &old_files.iter().map(|it| (&*it.key, it)).collect::<HashMap<_, _>>());
+        let files = stream::iter(objects).map(|object| async move {
+            match known.get(storage.key(&object.meta.location)).filter(|file| file.describes(&object.meta)) {
+                Some(file) => Ok((*file).clone()),
+                None => DataFile::read(storage, object).await,
+            }
+        });
+        let files: Vec<DataFile> = files.buffered(CONCURRENT_REQUESTS).try_collect().await?;
+        if files == old_files {
+            return Ok(old.map(|old| ManifestFile { digest, ..old.clone() }));
+        }
+        let bytes = manifest::encode_manifest(&self.url, &self.schema, &files)?;
+        let manifest = ManifestFile {
+            hours: first.zip(last).map(|(first, last)| (first.0, last.0)),
+            digest,
+            name: self.new_name(&first.map_or_else(|| "unknown".to_owned(), Hour::date)),
+            size: bytes.len(),
+            version: self.base.number + 1,
+            files: files.len(),
+            rows: files.iter().filter_map(|file| file.rows).sum(),
+            bytes: files.iter().map(|file| file.size).sum(),
+        };
+        self.unwritten.push((manifest.name.clone(), bytes));
+        Ok(Some(manifest))
+    }
+
+    /// Commits a version with these manifests, unless the newest has them. Versions that were superseded before
+    /// `keep_since` are deleted. Times are in µs.
+    pub(crate) async fn commit(mut self, manifests: &[ManifestFile], now: i64, keep_since: i64) -> Result<()> {
+        let is_unchanged =
+            self.base.manifests.as_deref() == Some(manifests) && self.base.metadata["schemas"][0] == self.schema.json;
+        let (version, metadata) = if is_unchanged {
+            (self.base.number, self.base.bytes.clone())
+        } else {
+            self.create(manifests, now).await?
+        };
+        // Checked every time, because a compactor may have been killed or stalled at this point.
+        for (name, content) in [(ICEBERG_CURRENT_METADATA, metadata), (VERSION_HINT, version.to_string().into())] {
+            if !is_unchanged || self.get(name).await?.as_ref() != Some(&content) {
+                self.storage.put(&self.key(name), content).await?;
+            }
+        }
+        self.prune(keep_since).await
+    }
+
+    async fn create(&mut self, manifests: &[ManifestFile], now: i64) -> Result<(u64, Bytes)> {
+        let (version, location, list_name) = (self.base.number + 1, self.location(), self.new_name("list"));
+        let directory = format!("{location}/metadata");
+        self.unwritten.push((list_name.clone(), manifest::encode_list(&directory, version, manifests)?));
+        let this = &*self;
+        let put = |(name, bytes): (String, Bytes)| async move { this.storage.put(&this.key(&name), bytes).await };
+        let puts = stream::iter(self.unwritten.iter().cloned()).map(put);
+        puts.buffer_unordered(CONCURRENT_REQUESTS).try_collect::<()>().await?;
+        let new_uuid = uuid::Builder::from_random_bytes(rand::random()).into_uuid().to_string();
+        let metadata = Metadata {
+            uuid: self.base.metadata["table-uuid"].as_str().unwrap_or(&new_uuid),
+            location: &location,
+            schema: &self.schema,
+            version,
+            time: now,
+            list_url: &format!("{directory}/{list_name}"),
+            manifests,
+        };
+        let bytes = Bytes::from(metadata.to_json().to_string());
+        if !self.storage.create(&self.key(&metadata_name(version)), bytes.clone()).await? {
+            return Err(Error::Conflict);
+        }
+        // After a long stall, the version may have been free only because it was pruned.
+        self.list().await?;
+        let is_newest = self.versions().pop().is_some_and(|(newest, _)| newest == version);
+        if is_newest { Ok((version, bytes)) } else { Err(Error::Conflict) }
+    }
+
+    async fn prune(&self, keep_since: i64) -> Result<()> {
+        let versions = self.versions();
+        let in_use_then = versions.iter().rposition(|(_, created_at)| *created_at <= keep_since).unwrap_or(0);
+        let first_kept = in_use_then.max(versions.len().saturating_sub(VERSIONS_MAX));
+        if first_kept == 0 {
+            return Ok(());
+        }
+        let kept = self.load(versions[first_kept].0).await?;
+        let Some(manifests) = &kept.manifests else { return Ok(()) };
+        let is_used = |name: &str| {
+            metadata::list_name(&kept.metadata) == Some(name) || manifests.iter().any(|manifest| manifest.name == name)
+        };
+        let is_garbage = |name: &str| match metadata_version(name) {
+            Some(version) => version < kept.number,
+            None => avro_version(name).is_some_and(|version| version <= kept.number) && !is_used(name),
+        };
+        let garbage = self.files.iter().filter(|(name, _)| is_garbage(name));
+        self.storage.delete(garbage.map(|(_, meta)| meta.location.clone()).collect()).await
+    }
+
+    async fn list(&mut self) -> Result<()> {
+        let listed = self.storage.list(&self.key("")).await?.into_iter();
+        self.files = listed.filter_map(|meta| Some((meta.location.filename()?.to_owned(), meta))).collect();
+        Ok(())
+    }
+
+    /// The numbers of all versions in order, with the times of their creation.
+    fn versions(&self) -> Vec<(u64, i64)> {
+        let files = self.files.iter().map(|(name, meta)| (name, meta.last_modified.timestamp_micros()));
+        let mut versions: Vec<_> = files.filter_map(|(name, time)| Some((metadata_version(name)?, time))).collect();
+        versions.sort_unstable();
+        versions
+    }
+
+    async fn load(&self, number: u64) -> Result<Version> {
+        let bytes = self.get(&metadata_name(number)).await?.unwrap_or_default();
+        let metadata = serde_json::from_slice(&bytes).unwrap_or_default();
+        let manifests = match metadata::list_name(&metadata) {
+            Some(name) => self.get(name).await?.and_then(|list| avro::source(&list)),
+            None => None,
+        };
+        Ok(Version { number, bytes, metadata, manifests })
+    }
+
+    async fn get(&self, name: &str) -> Result<Option<Bytes>> {
+        self.storage.get(&self.storage.path(&self.key(name))).await
+    }
+
+    fn key(&self, name: &str) -> String {
+        format!("{}/metadata/{name}", self.root)
+    }
+
+    fn location(&self) -> String {
+        format!("{}/{}", self.url, self.root)
+    }
+
+    fn new_name(&self, label: &str) -> String {
+        format!("{}-{label}-{:016x}.avro", self.base.number + 1, rand::random::<u64>())
+    }
+}
+
+fn metadata_name(version: u64) -> String {
+    format!("v{version}.metadata.json")
+}
+
+fn metadata_version(name: &str) -> Option<u64> {
+    let version: u32 = name.strip_prefix('v')?.strip_suffix(".metadata.json")?.parse().ok()?;
+    (name != ICEBERG_CURRENT_METADATA).then_some(version.into())
+}
+
+fn avro_version(name: &str) -> Option<u64> {
+    name.strip_suffix(".avro")?.split_once('-')?.0.parse().ok()
+}

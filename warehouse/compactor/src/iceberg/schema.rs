@@ -1,0 +1,147 @@
+//! A table's columns in Iceberg's terms. Our objects have no field IDs, so engines match their columns by name.
+use arrow::datatypes::{DataType, Field, FieldRef, Schema, TimeUnit};
+use arrow::error::ArrowError;
+use metlog_model::table::PARTITION_COLUMNS;
+use serde_json::{Value, json};
+
+/// Each column has this many IDs for itself and its parts, so that appending a column changes no other ID.
+const IDS_PER_COLUMN: usize = 100;
+/// The ID of the first partition field, as in `manifest_entry.avsc`.
+const FIRST_PARTITION_ID: usize = 1000;
+pub(super) const LAST_PARTITION_ID: usize = FIRST_PARTITION_ID + PARTITION_COLUMNS.len() - 1;
+/// Java readers put partition fields and columns in one struct, as for `select _partition, fields`, and older ones
+/// have failed on an ID that both have. So the column whose IDs would begin there uses the second half of its range.
+const FIRST_ID_AFTER_PARTITIONS: usize = FIRST_PARTITION_ID + IDS_PER_COLUMN / 2;
+
+#[derive(Debug)]
+pub(super) struct TableSchema {
+    pub(super) json: Value,
+    pub(super) name_mapping: Value,
+    pub(super) last_id: usize,
+    /// The ID of the column that partitions the table.
+    pub(super) time_id: usize,
+}
+
+impl TableSchema {
+    pub(super) fn new(schema: &Schema, time: &str) -> Result<TableSchema, ArrowError> {
+        let column_id = |index: usize| match (index + 1) * IDS_PER_COLUMN {
+            FIRST_PARTITION_ID => FIRST_ID_AFTER_PARTITIONS,
+            id => id,
+        };
+        let (mut fields, mut last_id) = (Vec::new(), 0);
+        for (index, field) in schema.fields().iter().enumerate() {
+            last_id = column_id(index) - 1;
+            fields.push(Node::new(field, &mut last_id)?);
+        }
+        let mut partition_id = 0;
+        for (name, data_type) in PARTITION_COLUMNS {
+            fields.push(Node::new(&Field::new(name, data_type, true), &mut partition_id)?);
+        }
+        let columns: Vec<_> = fields.iter().map(Node::field).collect();
+        Ok(TableSchema {
+            // Exports in which a column has a partition field's ID use `last_id` itself.
+            json: json!({"type": "struct", "schema-id": last_id + 1, "fields": columns}),
+            name_mapping: fields.iter().map(Node::mapping).collect(),
+            last_id,
+            time_id: column_id(schema.index_of(time)?),
+        })
+    }
+}
+
+/// The fields of the only partition spec.
+pub(super) fn partition_fields() -> Value {
+    let field = |(index, (name, _)): (usize, (&str, DataType))| json!({"name": name, "transform": "identity", "source-id": index + 1, "field-id": FIRST_PARTITION_ID + index});
+    PARTITION_COLUMNS.into_iter().enumerate().map(field).collect()
+}
+
+/// A column, or a part of one.
+struct Node {
+    id: usize,
+    name: String,
+    r#type: Value,
+    parts: Vec<Node>,
+}
+
+impl Node {
+    /// Takes the IDs after `last_id`.
+    fn new(field: &Field, last_id: &mut usize) -> Result<Node, ArrowError> {
+        *last_id += 1;
+        let id = *last_id;
+        let parts: &[FieldRef] = match field.data_type() {
+            DataType::List(element) => std::slice::from_ref(element),
+            DataType::Map(entries, _) => match entries.data_type() {
+                DataType::Struct(parts) => parts,
+                _ => &[],
+            },
+            DataType::Struct(parts) => parts,
+            _ => &[],
+        };
+        let parts = parts.iter().map(|part| Node::new(part, last_id)).collect::<Result<Vec<_>, _>>()?;
+        let r#type = match (field.data_type(), parts.as_slice()) {
+            (DataType::Boolean, _) => json!("boolean"),
+            (DataType::Int32, _) => json!("int"),
+            (DataType::Int64, _) => json!("long"),
+            (DataType::Float64, _) => json!("double"),
+            (DataType::Utf8, _) => json!("string"),
+            (DataType::Binary, _) => json!("binary"),
+            (DataType::Date32, _) => json!("date"),
+            (DataType::Timestamp(TimeUnit::Microsecond, Some(_)), _) => json!("timestamptz"),
+            (DataType::List(_), [element]) => {
+                json!({"type": "list", "element-id": element.id, "element": element.r#type, "element-required": false})
+            }
+            (DataType::Map(..), [key, value]) => json!({
+                "type": "map", "key-id": key.id, "key": key.r#type,
+                "value-id": value.id, "value": value.r#type, "value-required": false,
+            }),
+            (DataType::Struct(_), parts) => {
+                json!({"type": "struct", "fields": parts.iter().map(Node::field).collect::<Value>()})
+            }
+            (other, _) => {
+                return Err(ArrowError::SchemaError(format!("{} is {other}, which Iceberg lacks", field.name())));
+            }
+        };
+        Ok(Node { id, name: field.name().clone(), r#type, parts })
+    }
+
+    fn field(&self) -> Value {
+        json!({"id": self.id, "name": self.name, "required": false, "type": self.r#type})
+    }
+
+    fn mapping(&self) -> Value {
+        let mut mapping = json!({"field-id": self.id, "names": [self.name]});
+        if !self.parts.is_empty() {
+            mapping["fields"] = self.parts.iter().map(Node::mapping).collect();
+        }
+        mapping
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metlog_model::table::Table;
+    use std::collections::BTreeSet;
+
+    fn ids(mapping: &Value) -> Vec<u64> {
+        let of_field = |field: &Value| [vec![field["field-id"].as_u64().unwrap()], ids(&field["fields"])].concat();
+        mapping.as_array().into_iter().flatten().flat_map(of_field).collect()
+    }
+
+    #[test]
+    fn appending_a_column_keeps_ids_unique_and_unchanged() {
+        for table in Table::ALL {
+            let (schema, time) = (table.schema(), table.definition().time);
+            let older = schema.project(&(0..schema.fields().len() - 1).collect::<Vec<_>>()).unwrap();
+            let (old, new) = (TableSchema::new(&older, time).unwrap(), TableSchema::new(&schema, time).unwrap());
+            let fields = new.json["fields"].as_array().unwrap();
+            assert!(old.json["fields"].as_array().unwrap().iter().all(|field| fields.contains(field)));
+            assert_ne!(old.json["schema-id"], new.json["schema-id"]);
+            let ids = ids(&new.name_mapping);
+            assert_eq!(ids.iter().collect::<BTreeSet<_>>().len(), ids.len());
+            assert!(!ids.iter().any(|id| (FIRST_PARTITION_ID..=LAST_PARTITION_ID).contains(&(*id as usize))));
+            // Stored manifests name this column, so its ID must never move.
+            assert_eq!(new.time_id, (schema.index_of(time).unwrap() + 1) * IDS_PER_COLUMN);
+            assert_eq!(ids.into_iter().max(), Some(new.last_id as u64));
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! The processes of a run, and the model that says which rows each reader must and must not see.
+use super::Bug;
+use super::rows::{self, DEBUG, FIRST_HOUR, Row, SECRET, Secrets, Tiny};
+use super::store::{Client, pause};
+use crate::error::{Error, Result};
+use crate::{Compactor, Mode, Role, Settings, layout};
+use bytes::Bytes;
+use metlog_catalog::{Catalog, Hot, Object, substitute_daily};
+use metlog_model::object_path::{ObjectPath, Partition};
+use metlog_model::table::Table;
+use metlog_model::time::Hour;
+use metlog_store::Store;
+use metlog_store::late;
+use object_store::ObjectStoreExt;
+use object_store::path::Path;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(super) const LISTENERS: usize = 2;
+const ROWS_MAX: u8 = 60;
+
+/// What a listener keeps across kills.
+#[derive(Default)]
+struct Journal {
+    segments: Vec<Vec<Row>>,
+    /// The number of segments with a receipt.
+    stored: usize,
+}
+
+#[derive(Default)]
+pub(super) struct Model {
+    journals: [Journal; LISTENERS],
+    rows: u8,
+    has_started_erasing: bool,
+    /// True once faults have stopped.
+    pub(super) is_settling: bool,
+    /// The rows that a completed erasure promised to remove.
+    pub(super) erased: BTreeSet<Row>,
+    pub(super) violations: Vec<String>,
+    /// How often each kind of event happened, to show that runs do not pass by doing nothing.
+    pub(super) events: BTreeMap<&'static str, u64>,
+}
+
+impl Model {
+    pub(super) fn stored(&self) -> BTreeSet<Row> {
+        self.journals.iter().flat_map(|journal| journal.segments[..journal.stored].concat()).collect()
+    }
+}
+
+pub(super) struct Run {
+    pub(super) client: Client,
+    pub(super) catalog: Arc<Catalog>,
+    pub(super) settings: Settings,
+    pub(super) codec: Tiny,
+    /// True if every original counts as worth an index, and one with two rows as too large to be merged with others.
+    pub(super) copies_alone: bool,
+    /// True if two merged objects are enough for a daily object.
+    pub(super) builds_daily: bool,
+    /// True if the warehouse was created to keep each row once.
+    pub(super) is_new: bool,
+    pub(super) model: RefCell<Model>,
+}
+
+fn path(listener: usize, segment: usize, row: &Row) -> ObjectPath {
+    let partition = if row.id.is_multiple_of(19) { Partition::Unknown } else { row.hour().into() };
+    ObjectPath { table: Table::Messages, partition, listener: format!("web{listener}"), segment: segment as u64 }
+}
+
+impl Run {
+    fn now(&self) -> i64 {
+        self.client.world().now
+    }
+
+    pub(super) fn below(&self, bound: usize) -> usize {
+        self.client.world().random.random_range(0..bound)
+    }
+
+    fn has(&self, bug: Bug) -> bool {
+        self.codec.bug == Some(bug)
+    }
+
+    pub(super) fn count(&self, event: &'static str, times: u64) {
+        *self.model.borrow_mut().events.entry(event).or_default() += times;
+    }
+
+    pub(super) fn is_expired(&self, row: Row, now: i64) -> bool {
+        let retention = self.settings.retention.get("messages");
+        let keep =
+            retention.and_then(|it| it.owners.get(DEBUG).filter(|_| row.logger() == DEBUG).or(it.default.as_ref()));
+        keep.is_some_and(|keep| layout::end(row.hour()) + keep.as_micros() as i64 <= now)
+    }
+
+    /// Checks that no row was seen twice, all of `required` that may not be gone were seen, and none of `forbidden`.
+    pub(super) fn check(&self, reader: &str, seen: Vec<Row>, required: &BTreeSet<Row>, forbidden: &BTreeSet<Row>) {
+        let (now, mut model, mut distinct) = (self.now(), self.model.borrow_mut(), BTreeSet::new());
+        let twice = seen.into_iter().filter(|row| !distinct.insert(*row)).last();
+        let may_be_gone =
+            |row: &Row| self.is_expired(*row, now) || (model.has_started_erasing && row.logger() == SECRET);
+        let missing = required.difference(&distinct).find(|row| !may_be_gone(row)).copied();
+        let erased = forbidden.intersection(&distinct).next().copied();
+        for (row, problem) in [(twice, "twice"), (missing, "not at all"), (erased, "after its erasure")] {
+            model.violations.extend(row.map(|row| format!("{reader} saw {row:?} {problem}")));
+        }
+    }
+
+    /// What another engine would get from the table's directory right now. A guard makes it fail, which is not wrong.
+    pub(super) fn check_directory(&self) {
+        let objects: Vec<_> = self.client.world().below("messages/").map(|(_, bytes)| bytes.clone()).collect();
+        if objects.iter().all(|bytes| bytes[0] == 0) {
+            let (stored, erased) = (self.model.borrow().stored(), self.model.borrow().erased.clone());
+            self.check(
+                "another engine",
+                objects.iter().flat_map(|bytes| rows::decode(bytes)).collect(),
+                &stored,
+                &erased,
+            );
+        }
+    }
+
+    /// Stores the listener's next segment, as the sink does.
+    pub(super) async fn store_segment(&self, listener: usize, may_receive: bool) -> Result<()> {
+        let age = (Hour::of(self.now()).0 - FIRST_HOUR.0) as usize;
+        let (segment, rows) = {
+            let model = &mut *self.model.borrow_mut();
+            let journal = &mut model.journals[listener];
+            if may_receive && model.rows < ROWS_MAX && journal.segments.len() == journal.stored {
+                let row = |_| {
+                    model.rows += 1;
+                    let age = [age, age, self.below(age + 1), self.below(2)][self.below(4)];
+                    Row { id: model.rows, age: age as u8 }
+                };
+                journal.segments.push((0..1 + self.below(3)).map(row).collect());
+            }
+            let Some(rows) = journal.segments.get(journal.stored) else { return Ok(()) };
+            (journal.stored, rows.clone())
+        };
+        let mut objects: BTreeMap<ObjectPath, Vec<Row>> = BTreeMap::new();
+        rows.iter().for_each(|row| objects.entry(path(listener, segment, row)).or_default().push(*row));
+        for (path, rows) in objects {
+            self.client.put(&path.key().into(), rows::encode(&rows).into()).await?;
+            let Some(marker) = late::key(&path, self.now()).filter(|_| !self.has(Bug::NoMarkers)) else { continue };
+            if !matches!(self.client.head(&late::COMPACTOR_KEY.into()).await, Err(object_store::Error::NotFound { .. }))
+            {
+                self.client.put(&marker.into(), Bytes::new().into()).await?;
+            }
+        }
+        pause().await;
+        self.model.borrow_mut().journals[listener].stored += 1;
+        Ok(())
+    }
+
+    pub(super) fn compactor(&self) -> Compactor {
+        let store = Store { objects: Arc::new(self.client.clone()), prefix: Path::default(), folder: None };
+        let mut settings = self.settings.clone();
+        for keep in settings.retention.values_mut().filter_map(|retention| retention.default.as_mut()) {
+            *keep -= Duration::from_secs(if self.has(Bug::ExpiresEarly) { 3_600 } else { 0 });
+        }
+        let (client, has_faults) = (self.client.clone(), !self.model.borrow().is_settling);
+        let mut compactor = Compactor::new(store, settings).with_clock(move || client.world().now);
+        compactor.codec = Arc::new(self.codec.clone());
+        // One in three is like a compactor of an earlier release: a single worker that shares nothing, and has no default.
+        if self.is_new && !has_faults || self.below(3) > 0 {
+            let role = if self.below(4) == 0 { Role::Host } else { Role::Server };
+            compactor = compactor.with_default_replacement().with_role(role).with_workers(1 + self.below(2));
+            compactor.job_bytes = [1, 1 << 20][self.below(2)];
+            (compactor.patience.polls, compactor.patience.pause) = (1 + self.below(40), Duration::ZERO);
+        }
+        if self.copies_alone {
+            (compactor.indexed_rows_min, compactor.original_bytes_max) = (0, 5);
+        }
+        compactor.daily_parts_min = if self.builds_daily { 2 } else { usize::MAX };
+        compactor.random = StdRng::seed_from_u64(self.below(usize::MAX) as u64);
+        compactor
+    }
+
+    /// Runs some passes in one process. Returns true if the last had no errors.
+    pub(super) async fn compact(&self, mode: Mode, passes: usize) -> Result<bool> {
+        let (mut compactor, mut is_complete) = (self.compactor(), false);
+        for _ in 0..passes {
+            let takes_turns = mode == Mode::Background && (self.model.borrow().is_settling || self.below(3) == 0);
+            let report = match takes_turns {
+                true => compactor.run_tables_in_turn(Duration::from_secs(300), &[Table::Messages]).await?,
+                false => Some(compactor.run_tables(mode, &[Table::Messages]).await?),
+            };
+            let Some(report) = report else { continue };
+            self.count("merged", report.merged);
+            self.count("replaced", report.replaced);
+            self.count("expired", report.expired);
+            is_complete = report.errors.is_empty();
+        }
+        Ok(is_complete)
+    }
+
+    /// Merges for a planner, as another server.
+    pub(super) async fn help(&self) -> Result<()> {
+        let taken = self.compactor().with_role(Role::Server).help().await?;
+        self.count("jobs of other servers", taken as u64);
+        Ok(())
+    }
+
+    pub(super) async fn erase(&self) -> Result<()> {
+        self.model.borrow_mut().has_started_erasing = true;
+        let stored = self.model.borrow().stored();
+        let report = self.compactor().erase(Table::Messages, &Secrets).await?;
+        if report.errors.is_empty() {
+            self.count("erased", report.erased_rows);
+            self.model.borrow_mut().erased.extend(stored.into_iter().filter(|row| row.logger() == SECRET));
+            self.check_directory();
+        }
+        Ok(())
+    }
+
+    /// Reads the whole table, or looks up some objects as the trace index does, with or without a listener's hot rows.
+    pub(super) async fn query(&self, is_lookup: bool, has_hot_rows: bool) -> Result<()> {
+        let (mut required, forbidden) = (self.model.borrow().stored(), self.model.borrow().erased.clone());
+        let (mut seen, mut hot, mut wanted) = (Vec::new(), None, BTreeMap::new());
+        for (listener, journal) in self.model.borrow().journals.iter().enumerate() {
+            if listener == 0 && has_hot_rows {
+                seen = journal.segments[journal.stored..].concat();
+                hot = Some(Hot::from_iter([("web0".to_owned(), journal.stored as u64)]));
+            }
+            for (segment, rows) in journal.segments.iter().enumerate().filter(|_| is_lookup && self.below(2) == 0) {
+                wanted.extend(rows.iter().map(|row| (*row, path(listener, segment, row))));
+            }
+        }
+        let store = Arc::new(if self.has(Bug::NoSecondLook) { self.client.caching() } else { self.client.clone() });
+        let is_hot = |path: &ObjectPath| hot.as_ref().is_some_and(|hot| hot.contains(&path.listener, path.segment));
+        let told = hot.clone().filter(|_| !self.has(Bug::HotRowsInCopies));
+        let mut parts = Vec::new();
+        let mut objects: Vec<Object> = if is_lookup {
+            required.retain(|row| wanted.contains_key(row));
+            self.catalog.locate(store, wanted.into_values().collect(), told.as_ref()).await?
+        } else {
+            let view = self.catalog.table(store, Table::Messages, told, self.now()).await?;
+            let hours: Vec<Hour> = match self.below(4) {
+                0 => view.days().await?.into_iter().flat_map(|day| day.hours()).collect(),
+                _ => required.iter().map(|row| row.hour()).collect(),
+            };
+            let partitions: Vec<_> = hours.into_iter().map(Partition::Hour).chain([Partition::Unknown]).collect();
+            let objects = view.objects(&partitions).await?;
+            if self.builds_daily {
+                parts = view.daily_parts(&objects).await;
+                // As a scan does with the hours at the ends of its time range.
+                parts.retain(|_| self.below(6) > 0);
+            }
+            objects
+        };
+        let has_merged = objects.iter().any(Object::is_merged);
+        objects.retain(|object| !(self.has(Bug::HotRowsInCopies) && is_hot(&object.path)));
+        let daily = substitute_daily(&mut objects, |object| parts.iter().find(|it| it.daily_for(object).is_some()));
+        let of_daily =
+            daily.iter().map(|it| (&it.object, it.hours.as_ref().filter(|_| !self.has(Bug::WholeDailyObjects))));
+        for (object, hours) in objects.iter().map(|object| (object, None)).chain(of_daily) {
+            let bytes = self.client.get(&object.meta.location).await?.bytes().await?;
+            if bytes.len() as u64 != object.meta.size {
+                return Err(Error::Conflict);
+            }
+            seen.extend(rows::decode(&bytes).filter(|row| hours.is_none_or(|hours| hours.contains(&row.hour()))));
+        }
+        self.count("queries of merged objects", u64::from(has_merged));
+        self.count("daily objects read", daily.len() as u64);
+        self.check(if is_lookup { "a lookup" } else { "a query" }, seen, &required, &forbidden);
+        Ok(())
+    }
+}

@@ -1,0 +1,259 @@
+//! A seeded simulation of the real read side and compactor, with listeners, retention and erasure, on a store that fails.
+//!
+//! One thread polls all processes. Each pauses before every request, so the scheduler can interleave, stall or kill it at
+//! any step, while the clock jumps by minutes or hours. `METLOG_TEST_SEEDS` sets the number of seeds.
+mod actors;
+mod rows;
+mod store;
+
+use crate::{Mode, Retention, Settings};
+use actors::{LISTENERS, Run};
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
+use metlog_catalog::Catalog;
+use metlog_model::time::{HOUR, SECOND};
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+use rows::{DEBUG, FIRST_HOUR, Tiny};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::task::{Context, Waker};
+use std::time::Duration;
+use store::{Client, World};
+
+const SEEDS: u64 = 2_000;
+const TURNS: usize = 70;
+/// The last process. It is not drawn like the others, but steps in while there is an offer.
+const HELPER: usize = 7;
+/// A run ends before an unacknowledged segment counts as settled.
+const END: i64 = FIRST_HOUR.start() + 100 * HOUR;
+
+/// Faults that the simulation must find. Each breaks one rule of the protocol from outside the code under test.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Bug {
+    /// Listeners do not announce late objects.
+    NoMarkers,
+    /// Readers hide hot originals, but not the copies that hold their rows.
+    HotRowsInCopies,
+    /// Readers do not list the catalog again after the objects.
+    NoSecondLook,
+    /// Two compactors can commit the same version.
+    UnconditionalCommit,
+    MergeDropsRow,
+    NoGuards,
+    /// Segments are replaced while their listener may still store them again.
+    ReplacesUnsettled,
+    ExpiresEarly,
+    ErasesTooMuch,
+    /// Superseded copies are never deleted.
+    KeepsCopies,
+    /// Readers use all rows of a daily object that stands in for only some of its parts.
+    WholeDailyObjects,
+    /// Daily objects are never deleted.
+    KeepsDailyObjects,
+    /// Two jobs of a round have an input in common.
+    OverlappingJobs,
+    /// Another server reports inputs as merged that did not fit in its copy.
+    OverstatedResults,
+    /// The files of jobs are never deleted.
+    KeepsJobs,
+    /// A warehouse of an earlier release is taken for a new one.
+    ReplacesInOldWarehouse,
+    /// Hosts stand back for a server that is long dead.
+    ImmortalServers,
+    /// The lease of a table never ends.
+    EternalTableLeases,
+}
+
+fn start(seed: u64, bug: Option<Bug>) -> Run {
+    let mut random = SmallRng::seed_from_u64(seed);
+    let mut hours =
+        |choices: &[u64]| choices.get(random.random_range(0..=choices.len())).map(|it| Duration::from_secs(it * 3_600));
+    let (replace_after, default, debug) =
+        (hours(&[0, 0, 1]), hours(&[6]), hours(&[2, 9]).filter(|_| seed.is_multiple_of(3)));
+    let retention = Retention { default, owners: debug.map(|keep| (DEBUG.to_owned(), keep)).into_iter().collect() };
+    let settings =
+        Settings { replace_after, retention: [("messages".to_owned(), retention)].into(), ..Settings::default() };
+    let codec = Tiny { rows_max: [4, 100][random.random_range(0..2)], bug };
+    let mut world = World {
+        now: FIRST_HOUR.start() + HOUR,
+        failure_rate: [0.0, 0.003, 0.02][random.random_range(0..3)],
+        page_size: [3, 1_000][random.random_range(0..2)],
+        random,
+        bug,
+        objects: BTreeMap::new(),
+        table_changes: 0,
+        writes: 0,
+    };
+    let is_new = world.random.random_bool(0.5);
+    if is_new || bug == Some(Bug::ReplacesInOldWarehouse) {
+        world.write(&metlog_store::ONE_COPY_KEY.into(), Some(Default::default()));
+    }
+    let catalog = Arc::new(Catalog::new(Default::default(), None));
+    let (copies_alone, builds_daily) = (seed % 5 >= 3, seed.is_multiple_of(2));
+    let (client, model) = (Client::new(world), Default::default());
+    Run { client, catalog, settings, codec, copies_alone, builds_daily, is_new, model }
+}
+
+/// The next thing that process `slot` does: two listeners, two compactors, two readers, a user who erases, and a
+/// server that helps to merge.
+fn spawn(run: &Run, slot: usize) -> LocalBoxFuture<'_, ()> {
+    let work = async move {
+        match slot {
+            0..LISTENERS => {
+                for _ in 0..=run.below(3) {
+                    run.store_segment(slot, true).await?;
+                }
+                Ok(())
+            }
+            2 | 3 => run.compact([Mode::Background, Mode::Complete][run.below(2)], 1 + run.below(2)).await.map(drop),
+            4 | 5 => run.query(run.below(3) == 0, run.below(2) == 0).await,
+            HELPER => run.help().await,
+            _ if run.below(4) == 0 => run.erase().await,
+            _ => Ok(()),
+        }
+    };
+    // A failure is always allowed; a wrong result never.
+    work.map(drop).boxed_local()
+}
+
+fn interleave(run: &Run) {
+    let mut processes: [Option<LocalBoxFuture<'_, ()>>; HELPER + 1] = Default::default();
+    let (mut stalled_until, mut checked) = ([0; HELPER], 0);
+    for turn in 0..TURNS {
+        let jump = [0, 0, 0, 0, 0, 60, 60, 240, 900, if run.below(30) == 0 { 50_000 } else { 3_000 }][run.below(10)];
+        let now = run.client.world().now;
+        run.client.world().now = END.min(now + jump * SECOND);
+        let slot = run.below(HELPER);
+        if turn < stalled_until[slot] {
+            continue;
+        }
+        let steps = 1 + run.below([8, 30, 120][run.below(3)]);
+        let pace = [0, 1, 8][run.below(3)];
+        for _ in 0..steps {
+            let has_offer = run.client.world().below("catalog/jobs/").next().is_some();
+            for _ in 0..if has_offer || processes[HELPER].is_some() { pace } else { 0 } {
+                let helper = processes[HELPER].get_or_insert_with(|| spawn(run, HELPER));
+                if helper.poll_unpin(&mut Context::from_waker(Waker::noop())).is_ready() || run.below(200) == 0 {
+                    processes[HELPER] = None;
+                }
+            }
+            let process = processes[slot].get_or_insert_with(|| spawn(run, slot));
+            let is_done = process.poll_unpin(&mut Context::from_waker(Waker::noop())).is_ready();
+            let changes = run.client.world().table_changes;
+            if std::mem::replace(&mut checked, changes) != changes {
+                run.check_directory();
+            }
+            if is_done {
+                processes[slot] = None;
+                break;
+            }
+        }
+        match run.below(8) {
+            0 => run.count("kills", u64::from(processes[slot].take().is_some())),
+            1 => stalled_until[slot] = turn + run.below(40),
+            _ => (),
+        }
+    }
+}
+
+/// Once faults stop, one pass finishes all work, and after the grace another leaves nothing that should be gone.
+async fn settle(run: &Run) -> crate::Result<()> {
+    (run.client.world().failure_rate, run.model.borrow_mut().is_settling) = (0.0, true);
+    for listener in 0..LISTENERS {
+        run.store_segment(listener, false).await?;
+    }
+    run.client.world().now += HOUR;
+    let expired_by = run.client.world().now;
+    let mut is_complete = run.compact(Mode::Complete, 1).await?;
+    run.query(false, true).await?;
+    run.client.world().now += 13 * HOUR;
+    is_complete &= run.compact(Mode::Background, 1).await?;
+    run.query(true, false).await?;
+    run.check_directory();
+    let (world, mut model) = (run.client.world(), run.model.borrow_mut());
+    let mut problems = BTreeSet::new();
+    problems.extend((!is_complete).then(|| "a pass without faults failed".to_owned()));
+    // After 13 hours, each hour with objects is due to be listed, which ends in a commit.
+    let has_committed =
+        world.below("catalog/messages/").any(|(meta, _)| meta.last_modified.timestamp_micros() == world.now);
+    let has_hours = world.below("messages/").any(|(meta, _)| meta.location.as_ref().contains("messages/dt=20"));
+    problems.extend((has_hours && !has_committed).then(|| "nobody worked on the table".to_owned()));
+    let left = world.below("catalog/late/").chain(world.below("catalog/jobs/"));
+    problems.extend(left.map(|(meta, _)| format!("{} is left", meta.location)));
+    let replacement = world.below("messages/").find(|(meta, _)| meta.location.as_ref().contains("metlog.merged"));
+    let replaces = run.is_new || run.settings.replace_after.is_some();
+    problems.extend(replacement.filter(|_| !replaces).map(|_| "originals were replaced unasked".to_owned()));
+    for (meta, bytes) in world.below("messages/").chain(world.below("merged/")) {
+        let is_dead = |row| run.is_expired(row, expired_by) || model.erased.contains(&row);
+        if bytes[0] != 0 || rows::decode(bytes).any(is_dead) {
+            problems.insert(format!("{} is left", meta.location));
+        }
+    }
+    model.violations.extend(problems);
+    Ok(())
+}
+
+fn simulate(seed: u64, bug: Option<Bug>) -> actors::Model {
+    let run = start(seed, bug);
+    interleave(&run);
+    let mut settling = settle(&run).boxed_local();
+    let result = std::iter::repeat_with(|| (&mut settling).now_or_never()).flatten().next().unwrap();
+    drop(settling);
+    let mut model = run.model.into_inner();
+    model.violations.extend(result.err().map(|error| format!("failed without faults: {error}")));
+    model
+}
+
+#[test]
+fn readers_see_each_row_once_whatever_fails() {
+    let seeds = std::env::var("METLOG_TEST_SEEDS").map_or(SEEDS, |seeds| seeds.parse().unwrap());
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    let share = |first: usize| {
+        let mut events = BTreeMap::<&str, u64>::new();
+        for seed in (0..seeds).filter(|seed| (seed / 2) as usize % threads == first) {
+            let model = simulate(seed, None);
+            assert_eq!(model.violations, [""; 0], "seed {seed}");
+            model.events.into_iter().for_each(|(event, count)| *events.entry(event).or_default() += count);
+        }
+        for rare in ["daily objects read", "jobs of other servers"] {
+            assert!(events[rare] > seeds / threads as u64 / 50, "{events:?}");
+        }
+        for event in ["merged", "replaced", "expired", "erased", "kills", "queries of merged objects"] {
+            assert!(events.get(event).is_some_and(|count| *count > seeds / threads as u64 / 10), "{event}: {events:?}");
+        }
+    };
+    std::thread::scope(|scope| (0..threads).for_each(|first| drop(scope.spawn(move || share(first)))));
+}
+
+#[test]
+fn simulation_finds_each_planted_bug() {
+    for (bug, symptom) in [
+        (Bug::NoMarkers, "a query saw"),
+        (Bug::HotRowsInCopies, "twice"),
+        (Bug::NoSecondLook, "a query saw"),
+        (Bug::UnconditionalCommit, "saw"),
+        (Bug::MergeDropsRow, "not at all"),
+        (Bug::NoGuards, "another engine saw"),
+        (Bug::ReplacesUnsettled, "another engine saw"),
+        (Bug::ExpiresEarly, "not at all"),
+        (Bug::ErasesTooMuch, "not at all"),
+        (Bug::KeepsCopies, "is left"),
+        (Bug::WholeDailyObjects, "twice"),
+        (Bug::KeepsDailyObjects, "daily-"),
+        (Bug::OverlappingJobs, "twice"),
+        (Bug::OverstatedResults, "not at all"),
+        (Bug::KeepsJobs, "catalog/jobs"),
+        (Bug::ReplacesInOldWarehouse, "unasked"),
+        (Bug::ImmortalServers, "a pass without faults failed"),
+        (Bug::EternalTableLeases, "nobody worked"),
+    ] {
+        let shows =
+            |seed: &u64| simulate(*seed, Some(bug)).violations.iter().any(|violation| violation.contains(symptom));
+        // Few seeds show this bug, so the search begins at one that does.
+        let first = if bug == Bug::NoSecondLook { 1_151 } else { 0 };
+        let seed = (first..SEEDS).chain(0..first).find(shows);
+        println!("{bug:?}: seed {seed:?}");
+        assert!(seed.is_some(), "{bug:?} was not found");
+    }
+}

@@ -1,0 +1,115 @@
+//! Rows and objects that are cheap to make: an object is a byte followed by its rows.
+use super::Bug;
+use crate::codec::{Codec, Merger, Output, Reading, RowFilter};
+use crate::error::Result;
+use crate::layout::Side;
+use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, StringArray, TimestampMicrosecondArray};
+use arrow::error::ArrowError;
+use bytes::Bytes;
+use metlog_model::object_path::ObjectPath;
+use metlog_model::table::Table;
+use metlog_model::time::Hour;
+use std::sync::Arc;
+
+/// Late in a day, so that runs cross midnight.
+pub(super) const FIRST_HOUR: Hour = Hour(20_000 * 24 + 20);
+/// The logger that users erase.
+pub(super) const SECRET: &str = "secret";
+/// The logger with a retention of its own.
+pub(super) const DEBUG: &str = "debug";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Row {
+    pub(super) id: u8,
+    /// Hours since [`FIRST_HOUR`].
+    pub(super) age: u8,
+}
+
+impl Row {
+    pub(super) fn hour(self) -> Hour {
+        Hour(FIRST_HOUR.0 + i64::from(self.age))
+    }
+
+    pub(super) fn logger(self) -> &'static str {
+        [SECRET, DEBUG, "app", "app"][usize::from(self.id % 4)]
+    }
+}
+
+pub(super) fn encode(rows: &[Row]) -> Bytes {
+    [0].into_iter().chain(rows.iter().flat_map(|row| [row.id, row.age])).collect()
+}
+
+pub(super) fn decode(object: &[u8]) -> impl Iterator<Item = Row> {
+    object[1..].chunks(2).map(|row| Row { id: row[0], age: row[1] })
+}
+
+pub(super) struct Secrets;
+
+impl RowFilter for Secrets {
+    fn matches(&self, rows: &RecordBatch) -> std::result::Result<BooleanArray, ArrowError> {
+        Ok(rows["logger"].as_string::<i32>().iter().map(|logger| Some(logger == Some(SECRET))).collect())
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct Tiny {
+    /// A merger is full at this many rows.
+    pub(super) rows_max: usize,
+    pub(super) bug: Option<Bug>,
+}
+
+fn without(object: &[u8], filter: &dyn RowFilter) -> Vec<Row> {
+    let times = TimestampMicrosecondArray::from_iter_values(decode(object).map(|row| row.hour().start()));
+    let loggers = StringArray::from_iter_values(decode(object).map(Row::logger));
+    let columns = [("timestamp", Arc::new(times) as ArrayRef), ("logger", Arc::new(loggers))];
+    let matches = filter.matches(&RecordBatch::try_from_iter(columns).unwrap()).unwrap();
+    decode(object).zip(matches.values()).filter(|(_, matches)| !matches).map(|(row, _)| row).collect()
+}
+
+impl Codec for Tiny {
+    fn merger(&self, _: Table, _: Reading) -> Result<Box<dyn Merger>> {
+        Ok(Box::new((self.clone(), Vec::new())))
+    }
+
+    fn count(&self, _: Table, object: Bytes, filter: &dyn RowFilter) -> Result<u64> {
+        Ok((decode(&object).count() - without(&object, filter).len()) as u64)
+    }
+
+    fn erase(&self, _: &ObjectPath, object: Bytes, filter: &dyn RowFilter) -> Result<(Bytes, u64)> {
+        let mut rest = without(&object, filter);
+        if self.bug == Some(Bug::ErasesTooMuch) {
+            rest.pop();
+        }
+        Ok((encode(&rest), rest.len() as u64))
+    }
+
+    /// A side object repeats the rows, so that one which outlives them is found.
+    fn sides(&self, _: Table, object: Bytes, sides: &[Side]) -> Result<Vec<(Side, Bytes)>> {
+        Ok(sides.iter().map(|side| (*side, object.clone())).collect())
+    }
+
+    fn empty(&self, _: Table) -> Result<Bytes> {
+        Ok(encode(&[]))
+    }
+}
+
+impl Merger for (Tiny, Vec<Row>) {
+    fn add(&mut self, object: Bytes) -> Result<()> {
+        self.1.extend(decode(&object));
+        Ok(())
+    }
+
+    fn is_spoiled(&self) -> bool {
+        false
+    }
+
+    fn is_full(&self) -> bool {
+        self.1.len() >= self.0.rows_max
+    }
+
+    fn finish(self: Box<Self>) -> Result<Output> {
+        let skipped = usize::from(self.0.bug == Some(Bug::MergeDropsRow)).min(self.1.len());
+        let object = encode(&self.1[skipped..]);
+        Ok(Output { sides: Side::of(Table::Messages).map(|side| (side, object.clone())).collect(), object })
+    }
+}

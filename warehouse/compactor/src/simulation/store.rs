@@ -1,0 +1,253 @@
+//! An object store in which every request can wait for any time, fail, or take effect and lose its response.
+use super::Bug;
+use async_trait::async_trait;
+use bytes::Bytes;
+use chrono::DateTime;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use metlog_model::time::SECOND;
+use object_store::path::Path;
+use object_store::{
+    CopyOptions, Error, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
+    PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+};
+use rand::RngExt;
+use rand::rngs::SmallRng;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::Poll;
+
+/// A listing that takes longer than this many µs times out.
+const LISTING_MICROS_MAX: i64 = 30 * 60 * SECOND;
+
+#[derive(Debug)]
+pub(super) struct World {
+    pub(super) now: i64,
+    pub(super) random: SmallRng,
+    pub(super) failure_rate: f64,
+    /// Listings are not atomic: they come in pages of this many objects.
+    pub(super) page_size: usize,
+    pub(super) bug: Option<Bug>,
+    pub(super) objects: BTreeMap<String, (ObjectMeta, Bytes)>,
+    /// Counts the writes to the table's directory.
+    pub(super) table_changes: u64,
+    pub(super) writes: u64,
+}
+
+impl World {
+    pub(super) fn below<'w>(&'w self, prefix: &'w str) -> impl Iterator<Item = &'w (ObjectMeta, Bytes)> {
+        self.after(prefix, prefix)
+    }
+
+    fn after<'w>(&'w self, prefix: &'w str, key: &str) -> impl Iterator<Item = &'w (ObjectMeta, Bytes)> + use<'w> {
+        let later = self.objects.range::<str, _>((Bound::Excluded(key), Bound::Unbounded));
+        later.take_while(move |(key, _)| key.starts_with(prefix)).map(|(_, object)| object)
+    }
+
+    pub(super) fn write(&mut self, path: &Path, bytes: Option<Bytes>) {
+        let (key, is_in_table) = (path.to_string(), path.as_ref().starts_with("messages/"));
+        self.writes += 1;
+        self.table_changes += u64::from(is_in_table);
+        let age = if is_in_table && self.bug == Some(Bug::ReplacesUnsettled) { 8 * 86_400 * SECOND } else { 0 };
+        match bytes.map(|bytes| tamper(self.bug, &key, bytes)) {
+            Some(_) if self.bug == Some(Bug::NoGuards) && key.contains("guard") => (),
+            None if self.bug == Some(Bug::KeepsCopies) && key.starts_with("merged/") => (),
+            None if self.bug == Some(Bug::KeepsDailyObjects) && key.contains(".daily-") => (),
+            None if self.bug == Some(Bug::KeepsJobs) && key.starts_with("catalog/jobs/") => (),
+            None => drop(self.objects.remove(&key)),
+            Some(bytes) => {
+                let meta = ObjectMeta {
+                    location: path.clone(),
+                    last_modified: DateTime::from_timestamp_micros(self.now - age).unwrap(),
+                    size: bytes.len() as u64,
+                    e_tag: Some(self.writes.to_string()),
+                    version: None,
+                };
+                self.objects.insert(key, (meta, bytes));
+            }
+        }
+    }
+
+    fn get(&self, path: &Path) -> Result<(ObjectMeta, Bytes)> {
+        let missing = || Error::NotFound { path: path.to_string(), source: "no such object".into() };
+        let key = path.as_ref();
+        let found = match self.bug {
+            Some(Bug::ImmortalServers) if key == "catalog/server.json" => self.objects.get(key).map(|(meta, bytes)| {
+                let (_, digest): (i64, u32) = serde_json::from_slice(bytes).unwrap();
+                (meta.clone(), format!("[{},{digest}]", self.now + SECOND).into())
+            }),
+            Some(Bug::EternalTableLeases) if key.starts_with("catalog/leases/messages/") => {
+                self.below("catalog/leases/").next().cloned()
+            }
+            _ => self.objects.get(key).cloned(),
+        };
+        found.ok_or_else(missing)
+    }
+
+    fn fail(&mut self) -> Result<()> {
+        if self.random.random_bool(self.failure_rate) { Err(failure()) } else { Ok(()) }
+    }
+}
+
+/// Plants the bugs that are in what servers tell each other.
+fn tamper(bug: Option<Bug>, key: &str, bytes: Bytes) -> Bytes {
+    let mut content: Value = match (bug, key.rsplit('.').next()) {
+        (Some(Bug::OverlappingJobs), Some("offer")) | (Some(Bug::OverstatedResults), Some("result")) => {
+            serde_json::from_slice(&bytes).unwrap()
+        }
+        _ => return bytes,
+    };
+    if bug == Some(Bug::OverstatedResults) {
+        content["left"] = 0.into();
+    } else {
+        let jobs = content[1].as_array_mut().unwrap();
+        for at in 1..jobs.len() {
+            let shared = jobs[at - 1]["inputs"][0].clone();
+            jobs[at]["inputs"].as_array_mut().unwrap().insert(0, shared);
+        }
+    }
+    content.to_string().into()
+}
+
+fn failure() -> Error {
+    Error::Generic { store: "simulation", source: "injected failure".into() }
+}
+
+/// One client of the world.
+#[derive(Debug, Clone)]
+pub(super) struct Client {
+    world: Arc<Mutex<World>>,
+    /// For [`Bug::NoSecondLook`].
+    first_catalog: Option<Arc<Mutex<Option<Vec<ObjectMeta>>>>>,
+}
+
+impl Client {
+    pub(super) fn new(world: World) -> Client {
+        Client { world: Arc::new(Mutex::new(world)), first_catalog: None }
+    }
+
+    pub(super) fn world(&self) -> MutexGuard<'_, World> {
+        self.world.lock().unwrap()
+    }
+
+    /// A client that lists the catalog only once.
+    pub(super) fn caching(&self) -> Client {
+        Client { first_catalog: Some(Arc::default()), ..self.clone() }
+    }
+
+    async fn request<T>(&self, effect: impl FnOnce(&mut World) -> Result<T>) -> Result<T> {
+        pause().await;
+        let mut world = self.world();
+        world.fail()?;
+        let response = effect(&mut world);
+        world.fail().and(response)
+    }
+
+    async fn list_all(&self, prefix: String) -> Result<Vec<ObjectMeta>> {
+        let cache = self.first_catalog.as_ref().filter(|_| prefix == "catalog/messages/");
+        if let Some(cached) = cache.and_then(|cache| cache.lock().unwrap().clone()) {
+            return Ok(cached);
+        }
+        let (mut listed, mut started) = (Vec::<ObjectMeta>::new(), None);
+        loop {
+            let page = self.request(|world| {
+                if world.now > *started.get_or_insert(world.now) + LISTING_MICROS_MAX {
+                    return Err(failure());
+                }
+                let (last, before) = (listed.last().map_or(prefix.clone(), |it| it.location.to_string()), listed.len());
+                listed.extend(world.after(&prefix, &last).take(world.page_size).map(|(meta, _)| meta.clone()));
+                Ok(listed.len() - before == world.page_size)
+            });
+            if !page.await? {
+                cache.inspect(|cache| *cache.lock().unwrap() = Some(listed.clone()));
+                return Ok(listed);
+            }
+        }
+    }
+}
+
+/// Lets the scheduler run, stall or kill the caller.
+pub(super) async fn pause() {
+    let mut has_paused = false;
+    std::future::poll_fn(|context| {
+        context.waker().wake_by_ref();
+        if std::mem::replace(&mut has_paused, true) { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
+}
+
+impl std::fmt::Display for Client {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("simulation")
+    }
+}
+
+#[async_trait]
+impl ObjectStore for Client {
+    async fn put_opts(&self, path: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
+        self.request(|world| {
+            let current = world.objects.get(path.as_ref()).map(|(meta, _)| meta.e_tag.clone());
+            let exists = || Error::AlreadyExists { path: path.to_string(), source: "it exists".into() };
+            let overwrites = world.bug == Some(Bug::UnconditionalCommit) && path.as_ref().ends_with(".json");
+            match &options.mode {
+                PutMode::Create if current.is_some() && !overwrites => return Err(exists()),
+                PutMode::Update(expected) if current != Some(expected.e_tag.clone()) => {
+                    return Err(Error::Precondition { path: path.to_string(), source: "it has changed".into() });
+                }
+                _ => world.write(path, Some(payload.into())),
+            }
+            // A client that retries after a lost response finds its own object.
+            if options.mode == PutMode::Create {
+                world.fail().map_err(|_| exists())?;
+            }
+            Ok(PutResult { e_tag: None, version: None })
+        })
+        .await
+    }
+
+    async fn put_multipart_opts(&self, _: &Path, _: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
+        Err(failure())
+    }
+
+    async fn get_opts(&self, path: &Path, _: GetOptions) -> Result<GetResult> {
+        let (meta, bytes) = self.request(|world| world.get(path)).await?;
+        let payload = GetResultPayload::Stream(stream::iter([Ok(bytes)]).boxed());
+        Ok(GetResult { payload, range: 0..meta.size, meta, attributes: Default::default() })
+    }
+
+    fn delete_stream(&self, paths: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
+        let client = self.clone();
+        let delete = move |path: Path| {
+            let client = client.clone();
+            let delete = move |world: &mut World| {
+                world.write(&path, None);
+                Ok(path)
+            };
+            async move { client.request(delete).await }
+        };
+        paths.and_then(delete).boxed()
+    }
+
+    fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
+        let (client, prefix) = (self.clone(), format!("{}/", prefix.unwrap()));
+        let listed = stream::once(async move { client.list_all(prefix).await });
+        listed.map_ok(|listed| stream::iter(listed).map(Ok)).try_flatten().boxed()
+    }
+
+    async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
+        let prefix = format!("{}/", prefix.unwrap());
+        self.request(|world| {
+            let keys = world.below(&prefix).map(|(meta, _)| meta.location.as_ref());
+            let found: BTreeSet<_> =
+                keys.filter_map(|key| Some(&key[..prefix.len() + key[prefix.len()..].find('/')?])).collect();
+            Ok(ListResult { common_prefixes: found.into_iter().map(Path::from).collect(), objects: Vec::new() })
+        })
+        .await
+    }
+
+    async fn copy_opts(&self, from: &Path, to: &Path, _: CopyOptions) -> Result<()> {
+        self.request(|world| world.get(from).map(|(_, bytes)| world.write(to, Some(bytes)))).await
+    }
+}

@@ -1,0 +1,230 @@
+//! The Iceberg export, read as another engine would.
+use super::{Logger, Warehouse, messages, strings};
+use crate::{Compactor, Error, Mode, Retention, Settings};
+use arrow::array::{AsArray, RecordBatch};
+use arrow::datatypes::Int64Type;
+use bytes::Bytes;
+use metlog_model::table::Table;
+use metlog_model::time::HOUR;
+use object_store::ObjectStoreExt;
+use serde_json::Value;
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+const URL: &str = "s3://bucket/my%20logs/";
+const LOCATION: &str = "s3://bucket/my logs/";
+const METADATA: &str = "iceberg/messages/metadata";
+
+fn keep_hours(hours: u64) -> Settings {
+    let retention = Retention { default: Some(Duration::from_secs(hours * 3_600)), ..Retention::default() };
+    Settings { retention: [("messages".to_owned(), retention)].into(), ..Settings::default() }
+}
+
+impl Warehouse {
+    fn exporter(&self, settings: &Settings) -> Compactor {
+        self.compactor(settings).with_export(URL)
+    }
+
+    async fn export(&self, mode: Mode, settings: &Settings) {
+        let report = self.exporter(settings).run_tables(mode, &[Table::Messages]).await.unwrap();
+        assert!(report.errors.is_empty(), "{report:?}");
+    }
+
+    async fn bytes(&self, key: &str) -> Bytes {
+        self.store.objects.get(&self.store.path(key)).await.unwrap().bytes().await.unwrap()
+    }
+
+    async fn put(&self, key: &str, content: &'static str) {
+        self.store.objects.put(&self.store.path(key), content.into()).await.unwrap();
+    }
+
+    async fn avro(&self, url: &str) -> Vec<RecordBatch> {
+        let bytes = self.bytes(url.strip_prefix(LOCATION).unwrap()).await;
+        arrow_avro::reader::ReaderBuilder::new().build(&bytes[..]).unwrap().map(Result::unwrap).collect()
+    }
+
+    async fn version(&self) -> u64 {
+        str::from_utf8(&self.bytes(&format!("{METADATA}/version-hint.text")).await).unwrap().parse().unwrap()
+    }
+
+    async fn manifest_urls(&self, version: u64) -> Vec<String> {
+        let metadata = self.bytes(&format!("{METADATA}/v{version}.metadata.json")).await;
+        let metadata: Value = serde_json::from_slice(&metadata).unwrap();
+        let list = self.avro(metadata["snapshots"][0]["manifest-list"].as_str().unwrap()).await;
+        list.iter().flat_map(|batch| strings(batch, "manifest_path")).collect()
+    }
+
+    /// The payloads of a version, sorted. Checks the recorded sizes and row counts.
+    async fn payloads_of(&self, version: u64) -> Vec<String> {
+        let mut payloads = Vec::new();
+        for url in self.manifest_urls(version).await {
+            for entries in self.avro(&url).await {
+                let files = RecordBatch::from(entries["data_file"].as_struct());
+                for (row, path) in strings(&files, "file_path").iter().enumerate() {
+                    let number = |column: &str| files[column].as_primitive::<Int64Type>().value(row) as usize;
+                    let bytes = self.bytes(path.strip_prefix(LOCATION).unwrap()).await;
+                    assert_eq!(number("file_size_in_bytes"), bytes.len());
+                    let rows = super::read(bytes);
+                    assert_eq!(number("record_count"), rows.num_rows());
+                    payloads.extend(strings(&rows, "payload"));
+                }
+            }
+        }
+        payloads.sort();
+        payloads
+    }
+
+    /// What engines read, whether they follow the hint or the copy of the newest metadata.
+    async fn exported(&self) -> Vec<String> {
+        let version = self.version().await;
+        assert_eq!(self.manifest_urls(0).await, self.manifest_urls(version).await);
+        self.payloads_of(version).await
+    }
+}
+
+#[tokio::test]
+async fn follows_merging_replacing_erasure_and_retention() {
+    for warehouse in Warehouse::both() {
+        warehouse.store(50, "app", &["a", "b"]).await;
+        warehouse.store(3, "secret", &["c"]).await;
+        warehouse.store(3, "app", &["d"]).await;
+        warehouse.store(0, "app", &["e"]).await;
+        warehouse.export(Mode::DryRun, &Settings::default()).await;
+        assert!(warehouse.keys("iceberg").await.is_empty());
+        warehouse.export(Mode::Background, &Settings::default()).await;
+        assert_eq!(warehouse.exported().await, ["a", "b", "c", "d", "e"]);
+
+        warehouse.store(50, "app", &["late"]).await;
+        warehouse.store(0, "app", &["f"]).await;
+        warehouse
+            .export(Mode::Complete, &Settings { replace_after: Some(Duration::ZERO), ..Settings::default() })
+            .await;
+        assert_eq!(warehouse.exported().await, ["a", "b", "c", "d", "e", "f", "late"]);
+
+        // The copies of replaced objects are deleted.
+        warehouse.ahead.set(2 * HOUR);
+        warehouse.export(Mode::Background, &Settings::default()).await;
+        warehouse.exporter(&Settings::default()).erase(Table::Messages, &Logger("secret")).await.unwrap();
+        assert_eq!(warehouse.exported().await, ["a", "b", "d", "e", "f", "late"]);
+
+        warehouse.export(Mode::Background, &keep_hours(24)).await;
+        assert_eq!(warehouse.exported().await, ["d", "e", "f"]);
+        warehouse.export(Mode::Background, &Settings { max_bytes: Some(1), ..Settings::default() }).await;
+        assert_eq!(warehouse.exported().await, warehouse.payloads().await);
+        assert!(warehouse.payloads().await.is_empty());
+    }
+}
+
+#[tokio::test]
+async fn follows_retention_in_the_unknown_partition() {
+    let warehouse = Warehouse::remote();
+    let rows: Vec<_> = (0..100).map(|age| (warehouse.hours_ago(age), "app", format!("{age:02}"))).collect();
+    warehouse.store_rows(Table::Messages, messages(&rows)).await;
+    warehouse.export(Mode::Background, &Settings::default()).await;
+    assert!(warehouse.manifest_urls(0).await.iter().any(|url| url.contains("-unknown-")));
+    assert_eq!(warehouse.exported().await.len(), 100);
+    warehouse.export(Mode::Complete, &keep_hours(10)).await;
+    assert_eq!(warehouse.exported().await, warehouse.payloads().await);
+    assert!((10..=11).contains(&warehouse.payloads().await.len()));
+}
+
+#[tokio::test]
+async fn expired_hours_leave_before_their_objects_are_deleted() {
+    let warehouse = Warehouse::local();
+    warehouse.store(50, "app", &["old"]).await;
+    warehouse.store(3, "app", &["new"]).await;
+    warehouse.export(Mode::Complete, &Settings::default()).await;
+    let hint = warehouse.store.folder.clone().unwrap().join(METADATA).join("version-hint.text");
+    let seen = Rc::new(RefCell::new(Vec::new()));
+    let before_each_day = {
+        let seen = Rc::clone(&seen);
+        move |_| seen.borrow_mut().push(std::fs::read_to_string(&hint).unwrap())
+    };
+    let mut compactor = warehouse.exporter(&keep_hours(24)).with_progress(before_each_day);
+    compactor.run_tables(Mode::Background, &[Table::Messages]).await.unwrap();
+    let first = seen.borrow()[0].parse().unwrap();
+    assert_eq!(warehouse.payloads_of(first).await, ["new"]);
+}
+
+#[tokio::test]
+async fn reuses_unchanged_days_and_prunes_old_versions() {
+    let warehouse = Warehouse::remote();
+    warehouse.store(100, "app", &["a", "b"]).await;
+    warehouse.store(50, "app", &["c", "d"]).await;
+    warehouse.export(Mode::Complete, &Settings::default()).await;
+    warehouse.export(Mode::Complete, &Settings::default()).await;
+    assert_eq!(warehouse.version().await, 1);
+
+    let first = warehouse.manifest_urls(1).await;
+    let unchanged = first[0].strip_prefix(LOCATION).unwrap();
+    let content = warehouse.bytes(unchanged).await;
+    // An export that looked at this day again would replace its manifest.
+    warehouse.put(unchanged, "unreadable").await;
+    warehouse.store(50, "app", &["e"]).await;
+    warehouse.export(Mode::Complete, &Settings::default()).await;
+    warehouse.store.objects.put(&warehouse.store.path(unchanged), content.into()).await.unwrap();
+    let second = warehouse.manifest_urls(2).await;
+    assert!(first[0] == second[0] && first[1] != second[1], "{first:?} {second:?}");
+    assert_eq!(warehouse.payloads_of(1).await, ["a", "b", "c", "d"]);
+
+    warehouse.ahead.set(2 * HOUR);
+    warehouse.export(Mode::Background, &Settings::default()).await;
+    assert_eq!(warehouse.exported().await, ["a", "b", "c", "d", "e"]);
+    // Two manifests, their list, the metadata, its copy and the hint.
+    assert_eq!(warehouse.keys(METADATA).await.len(), 6);
+}
+
+#[tokio::test]
+async fn repairs_whatever_a_kill_or_another_program_left() {
+    let warehouse = Warehouse::remote();
+    warehouse.store(50, "app", &["a", "b"]).await;
+    warehouse.export(Mode::Complete, &Settings::default()).await;
+    warehouse.ahead.set(2 * HOUR);
+    // A manifest, a list, the copy, the hint and the only version.
+    for part in ["/1-2", "/2-list", "/v0.", "/version-hint", "/v3."] {
+        let key = warehouse.keys(METADATA).await.into_iter().find(|key| key.contains(part)).unwrap();
+        warehouse.delete(&key).await;
+        warehouse.export(Mode::Background, &Settings::default()).await;
+        assert_eq!(warehouse.exported().await, ["a", "b"], "{key}");
+    }
+    for name in ["version-hint.text", "v0.metadata.json", "v99.metadata.json"] {
+        warehouse.put(&format!("{METADATA}/{name}"), "0").await;
+        warehouse.export(Mode::Background, &Settings::default()).await;
+        assert_eq!(warehouse.exported().await, ["a", "b"], "{name}");
+    }
+    assert_eq!(warehouse.version().await, 100);
+}
+
+#[tokio::test]
+async fn rewrites_paths_after_the_warehouse_has_moved() {
+    let warehouse = Warehouse::remote();
+    warehouse.store(50, "app", &["a", "b"]).await;
+    warehouse.compactor(&Settings::default()).with_export("file:///old").run(Mode::Complete).await.unwrap();
+    warehouse.export(Mode::Background, &Settings::default()).await;
+    assert_eq!(warehouse.exported().await, ["a", "b"]);
+}
+
+#[tokio::test]
+async fn racing_compactors_export_each_row_once() {
+    let (warehouse, settings) = (Warehouse::local(), Settings::default());
+    let mut expected = Vec::new();
+    for round in 0..4 {
+        let payloads = [format!("{round}a"), format!("{round}b")];
+        warehouse.store(3 + 20 * round, "app", &[&payloads[0], &payloads[1]]).await;
+        expected.extend(payloads);
+        tokio::join!(warehouse.export(Mode::Complete, &settings), warehouse.export(Mode::Complete, &settings));
+        assert_eq!(warehouse.payloads_of(warehouse.version().await).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn keeps_the_last_version_and_reports_a_day_that_cannot_be_read() {
+    let warehouse = Warehouse::remote();
+    warehouse.store(50, "app", &["a", "b"]).await;
+    warehouse.export(Mode::Complete, &Settings::default()).await;
+    warehouse.put(&warehouse.keys("catalog/messages").await.pop().unwrap(), "damaged").await;
+    let report = warehouse.exporter(&Settings::default()).run(Mode::Background).await.unwrap();
+    assert!(report.errors.iter().any(|(_, _, error)| matches!(error, Error::Export(_))), "{report:?}");
+    assert_eq!(warehouse.exported().await, ["a", "b"]);
+}
