@@ -3,7 +3,8 @@ use metlog_formats::{AcceptAll, Decoded, Entry, Scratch};
 
 /// The rejection reasons, if no part of a datagram would be accepted; found by decoding it and discarding the output.
 pub fn rejections(code: u8, datagram: &[u8]) -> Option<Vec<(&'static str, u64)>> {
-    let (mut scratch, mut decoded) = (Scratch::default(), Decoded::default());
+    let mut scratch = Scratch::default();
+    let mut decoded = Decoded::default();
     let at = Entry { index: 0, received_at: 0 };
     scratch.begin();
     metlog_formats::enter(code, datagram, at, &mut scratch, &mut AcceptAll, &mut decoded);

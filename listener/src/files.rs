@@ -92,7 +92,8 @@ impl Files {
         if let Some(pods) = pods.clone() {
             follower.set_containers(move |name| pods.describe(name));
         }
-        let (bulk, (logged, notices)) = (Bulk::new(&pipeline.config.hostname), Default::default());
+        let bulk = Bulk::new(&pipeline.config.hostname);
+        let (logged, notices) = Default::default();
         let mut files =
             Files { pipeline, worker, end, status, follower, changes, bulk, inputs: names, logged, notices };
         std::thread::Builder::new().name("log files".into()).spawn(move || {
@@ -123,7 +124,8 @@ impl Files {
     /// Journals what the last scan found; false if some of it has to wait.
     fn read(&mut self) -> bool {
         let bytes_max = record_bytes(&self.pipeline);
-        let (mut published_at, mut has_more) = (Instant::now(), true);
+        let mut published_at = Instant::now();
+        let mut has_more = true;
         while has_more {
             if self.has_ended() || !self.pipeline.ingest.has_room_for_files(0) {
                 return false;
@@ -150,7 +152,8 @@ impl Files {
 
     /// Journals the messages that were read, and the positions; false if the listener stops first.
     fn journal(&mut self) -> bool {
-        let (datagrams, changes) = (self.bulk.take(), self.changes.take(&mut self.follower));
+        let datagrams = self.bulk.take();
+        let changes = self.changes.take(&mut self.follower);
         if datagrams.is_empty() && changes.is_empty() {
             return true;
         }

@@ -53,8 +53,10 @@ pub fn start(
     problems: Arc<Problems>,
 ) -> io::Result<JoinHandle<()>> {
     let cursor = pipeline.active.with_ordered(|ordered| ordered.senders.positions.cursor().map(str::to_owned));
-    let (entries, bulk) = (Entries::new(config.selection, cursor.clone()), Bulk::new(&pipeline.config.hostname));
-    let (directory, journaled) = (config.directory, (cursor, Instant::now()));
+    let entries = Entries::new(config.selection, cursor.clone());
+    let bulk = Bulk::new(&pipeline.config.hostname);
+    let directory = config.directory;
+    let journaled = (cursor, Instant::now());
     let mut journald = Journald { directory, pipeline, worker, end, problems, entries, bulk, journaled };
     std::thread::Builder::new().name("journald".into()).spawn(move || journald.run())
 }
@@ -81,8 +83,9 @@ impl Journald {
     fn follow(&mut self) -> io::Result<()> {
         let mut process = Journalctl::start(self.directory.as_ref(), self.entries.cursor())?;
         self.entries.restart();
-        let (mut buffer, bytes_max, started) =
-            (vec![0; BUFFER_BYTES], files::record_bytes(&self.pipeline), Instant::now());
+        let mut buffer = vec![0; BUFFER_BYTES];
+        let bytes_max = files::record_bytes(&self.pipeline);
+        let started = Instant::now();
         while !self.has_ended() {
             let read = match process.output.read(&mut buffer) {
                 Ok(0) => return Err(process.failure()),
@@ -135,7 +138,8 @@ struct Journalctl {
 
 impl Journalctl {
     fn start(directory: Option<&PathBuf>, cursor: Option<&str>) -> io::Result<Journalctl> {
-        let ((output, stdout), (errors, stderr)) = (UnixStream::pair()?, UnixStream::pair()?);
+        let (output, stdout) = UnixStream::pair()?;
+        let (errors, stderr) = UnixStream::pair()?;
         output.set_read_timeout(Some(POLL))?;
         errors.set_nonblocking(true)?;
         let mut command = Command::new("journalctl");

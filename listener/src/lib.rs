@@ -434,7 +434,8 @@ impl Inner {
     }
 
     fn repeat(&self, name: &str, urgency: Urgency, work: impl Fn(&Pipeline) + Send + 'static) -> std::io::Result<()> {
-        let (pipeline, end) = (self.pipeline.clone(), self.end_clock.clone());
+        let pipeline = self.pipeline.clone();
+        let end = self.end_clock.clone();
         let thread = std::thread::Builder::new().name(name.into()).spawn(move || {
             urgency.apply();
             while !end.load(Ordering::Relaxed) {
@@ -462,11 +463,15 @@ impl Inner {
                 lock(&self.deliveries).push(runtime.spawn(kubernetes::watch(config, pods.clone())));
                 pods
             });
-            let (pipeline, end, status) = (self.pipeline.clone(), self.end_intake.clone(), self.files.clone());
+            let pipeline = self.pipeline.clone();
+            let end = self.end_intake.clone();
+            let status = self.files.clone();
             lock(&self.intake).push(files::Files::start(files, file_services, pods, pipeline, worker, end, status)?);
         }
         if let Some(config) = journald {
-            let (pipeline, end, problems) = (self.pipeline.clone(), self.end_intake.clone(), self.problems.clone());
+            let pipeline = self.pipeline.clone();
+            let end = self.end_intake.clone();
+            let problems = self.problems.clone();
             lock(&self.intake).push(journald::start(config, pipeline, worker, end, problems)?);
         }
         Ok(())

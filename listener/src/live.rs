@@ -146,7 +146,8 @@ mod tests {
         let broadcast = Broadcast::new(Budget::default());
         broadcast.send(Table::Messages, &messages(1_000));
         assert!(!broadcast.has_readers());
-        let (mut slow, mut fast) = (broadcast.subscribe(), broadcast.subscribe());
+        let mut slow = broadcast.subscribe();
+        let mut fast = broadcast.subscribe();
         let empty = RecordBatch::new_empty(Table::Metrics.schema());
         for at in 0..LIVE_BATCHES + 10 {
             broadcast.send(Table::Messages, &messages(at));

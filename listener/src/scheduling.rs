@@ -39,7 +39,8 @@ impl Urgency {
             Urgency::Normal => return,
             Urgency::Background => attributes.sched_nice += BACKGROUND_NICENESS,
             Urgency::Bulk => {
-                (attributes.sched_policy, attributes.sched_runtime) = (libc::SCHED_BATCH as u32, BULK_SLICE_NANOS);
+                attributes.sched_policy = libc::SCHED_BATCH as u32;
+                attributes.sched_runtime = BULK_SLICE_NANOS;
                 attributes.sched_nice += BULK_NICENESS;
             }
         }

@@ -7,7 +7,8 @@ use std::io::Write;
 
 fn main() -> std::io::Result<()> {
     let mut numbers = std::env::args().skip(1).filter_map(|number| number.parse::<usize>().ok());
-    let (nodes, zones) = (numbers.next().unwrap_or(10_000), numbers.next().unwrap_or(50).max(1));
+    let nodes = numbers.next().unwrap_or(10_000);
+    let zones = numbers.next().unwrap_or(50).max(1);
     let names: Vec<(String, String)> =
         (0..nodes).map(|node| (format!("n{node}"), format!("z{}", node % zones))).collect();
     let places: Vec<Place<'_>> = names.iter().map(|(name, zone)| Place { name, zone }).collect();

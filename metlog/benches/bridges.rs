@@ -16,7 +16,8 @@ const ROUND_CALLS: u64 = 2_000;
 
 /// The time of `calls` calls on this thread.
 fn rounds(client: &Client, calls: u64, mut call: impl FnMut()) -> Duration {
-    let (mut timed, mut left) = (Duration::ZERO, calls);
+    let mut timed = Duration::ZERO;
+    let mut left = calls;
     while left > 0 {
         let round = left.min(ROUND_CALLS);
         let started = Instant::now();

@@ -46,7 +46,9 @@ fn paired(client: &Client, theirs: impl Fn() -> bool, ours: impl Fn() -> bool) {
         values.sort_by(f64::total_cmp);
         values[values.len() / 2]
     };
-    let (theirs, ours, ratio) = (median(|turn| turn.0), median(|turn| turn.1), median(|turn| turn.1 / turn.0));
+    let theirs = median(|turn| turn.0);
+    let ours = median(|turn| turn.1);
+    let ratio = median(|turn| turn.1 / turn.0);
     println!("medians of paired rounds: cadence count {theirs:.1} ns, send {ours:.1} ns, ratio {ratio:.2}");
 }
 

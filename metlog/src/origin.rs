@@ -105,7 +105,8 @@ mod tests {
 
     #[test]
     fn two_identities_of_one_process_differ() {
-        let (a, b) = (Origin::of_this_process(), Origin::of_this_process());
+        let a = Origin::of_this_process();
+        let b = Origin::of_this_process();
         assert_ne!(a.sender, b.sender);
         assert_eq!((a.pid, b.pid), (std::process::id(), std::process::id()));
     }

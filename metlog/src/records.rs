@@ -55,7 +55,9 @@ pub struct Log {
 
 impl Default for Log {
     fn default() -> Log {
-        let (client, levels, other) = Default::default();
+        let client = Default::default();
+        let levels = Default::default();
+        let other = Default::default();
         Log { client, r#type: LOG_TYPE_DEFAULT.into(), level: LevelFilter::Info, levels, other }
     }
 }

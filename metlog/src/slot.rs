@@ -62,7 +62,8 @@ mod tests {
     #[test]
     fn only_who_saw_the_newest_may_replace_it() {
         let slot = Slot::empty();
-        let (one, two) = (Arc::new(1), Arc::new(2));
+        let one = Arc::new(1);
+        let two = Arc::new(2);
         assert!(slot.replace(None, Some(one.clone())));
         let seen = slot.get();
         assert_eq!(seen, Some(&1));

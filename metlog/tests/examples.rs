@@ -7,7 +7,8 @@ use std::time::Duration;
 
 /// Runs an example to its end, and gives what it sent: the datagrams of messages, and the statsd lines.
 fn run(name: &str) -> (Vec<Vec<u8>>, Vec<String>) {
-    let (messages, statsd) = (socket(), socket());
+    let messages = socket();
+    let statsd = socket();
     let output: Output = command(name)
         .env("METLOG_DESTINATION", messages.local_addr().unwrap().to_string())
         .env("METLOG_STATSD_DESTINATION", statsd.local_addr().unwrap().to_string())

@@ -35,7 +35,10 @@ fn received(socket: &UdpSocket) -> Seen {
     let datagram = Datagram::decode(&bytes[..length]).unwrap();
     let header = datagram.header;
     let payloads = datagram.messages().map(|message| message.unwrap().payload.to_owned()).collect();
-    let (sender, sequence, dropped, pid) = (header.sender, header.sequence, header.dropped, header.pid);
+    let sender = header.sender;
+    let sequence = header.sequence;
+    let dropped = header.dropped;
+    let pid = header.pid;
     Seen { sender, sequence, dropped, pid, hostname: header.hostname.into(), payloads }
 }
 

@@ -84,8 +84,11 @@ fn over_sockets() {
     let client = metlog::Client::new(Config::from_toml(&toml).unwrap()).unwrap();
     client.send(["a"], "over the network");
     client.incr("logins");
-    let (mut first, mut second, mut lines) = ([0; 2_048], [0; 2_048], [0; 2_048]);
-    let (a, b) = (udp.recv(&mut first).unwrap(), unix.recv(&mut second).unwrap());
+    let mut first = [0; 2_048];
+    let mut second = [0; 2_048];
+    let mut lines = [0; 2_048];
+    let a = udp.recv(&mut first).unwrap();
+    let b = unix.recv(&mut second).unwrap();
     assert_eq!(first[..a], second[..b]);
     let message = metlog_wire::v1::Datagram::decode(&first[..a]).unwrap().messages().next().unwrap().unwrap();
     assert_eq!(message.payload, "over the network");

@@ -26,11 +26,14 @@ async fn alerts(State(alerts): State<Option<Arc<Alerts>>>, permissions: Permissi
     }
     let webhook_error = alerts.as_ref().and_then(|alerts| alerts.webhook_error());
     let sharing_error = alerts.as_ref().and_then(|alerts| alerts.sharing_error());
-    let (mut rules, mut receivers, mut silences) = (Vec::new(), Vec::new(), Vec::new());
+    let mut rules = Vec::new();
+    let mut receivers = Vec::new();
+    let mut silences = Vec::new();
     if let Some(alerts) = alerts {
         let (saved, _) = alerts.silences_for(&permissions, chrono::Utc::now().timestamp_micros()).await;
         silences = saved.into_iter().map(|saved| saved.silence).collect::<Vec<_>>();
-        (rules, receivers) = (alerts.seen(), alerts.receivers_for(&permissions));
+        rules = alerts.seen();
+        receivers = alerts.receivers_for(&permissions);
     }
     let body = json!({
         "rules": rules, "receivers": receivers, "silences": silences,

@@ -68,7 +68,8 @@ pub fn at_low_priority(inner: &Command) -> Command {
 
 /// Copies the command's output to `to`, and returns its lines.
 fn tee(command: &mut Command, mut to: impl Write + Send + 'static) -> std::io::Result<(ExitStatus, Vec<String>)> {
-    let ((reader, writer), (sender, lines)) = (std::io::pipe()?, mpsc::channel());
+    let (reader, writer) = std::io::pipe()?;
+    let (sender, lines) = mpsc::channel();
     let mut child = command.stdout(writer.try_clone()?).stderr(writer).spawn()?;
     // Closes this process's ends of the pipe.
     command.stdout(std::io::stdout()).stderr(std::io::stderr());

@@ -81,7 +81,8 @@ fn binary_for(stages: &[&Stage], arguments: &Arguments) -> Result<PathBuf, Strin
 }
 
 fn timed(stage: &Stage, work: impl FnOnce() -> Outcome) -> Outcome {
-    let (start, outcome) = (Instant::now(), work());
+    let start = Instant::now();
+    let outcome = work();
     let verdict = if outcome.is_ok() { "ok" } else { "FAILED" };
     eprintln!("stage {}: {verdict} after {} s", stage.name, start.elapsed().as_secs());
     outcome.map_err(|why| format!("{}: {why}", stage.name))
@@ -89,7 +90,8 @@ fn timed(stage: &Stage, work: impl FnOnce() -> Outcome) -> Outcome {
 
 fn both<A: Send, B>(first: impl FnOnce() -> A + Send, second: impl FnOnce() -> B) -> (A, B) {
     std::thread::scope(|scope| {
-        let (first, second) = (scope.spawn(first), second());
+        let first = scope.spawn(first);
+        let second = second();
         (first.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), second)
     })
 }

@@ -89,8 +89,8 @@ impl Tool {
             }),
             Tool::Node(name) => {
                 install(&[NODE, NPM])?;
-                let (source, directory) =
-                    (root().join("tests/environments/node").join(name), cache().join("node").join(name));
+                let source = root().join("tests/environments/node").join(name);
+                let directory = cache().join("node").join(name);
                 once(&directory, &read(source.join("package.json"))?, || {
                     run(Command::new("cp").arg("-RT").args([&source, &directory]))?;
                     let options = ["install", "--ignore-scripts", "--no-audit", "--no-fund", "--prefix"];

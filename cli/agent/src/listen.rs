@@ -19,7 +19,8 @@ static OPENAPI: LazyLock<String> = LazyLock::new(|| openapi::document(&[]));
 /// # Errors
 /// Exit code 2 if the configuration is invalid, 1 if it cannot start or messages remain in the journal.
 pub fn run(options: &ListenOptions) -> Result<(), Failure> {
-    let (file, data) = (options.config.config.as_deref(), options.config.data.as_deref());
+    let file = options.config.config.as_deref();
+    let data = options.config.data.as_deref();
     listen::run(config::load_for(Program::Agent, file, data, &options.addresses)?, bind, serve)
 }
 

@@ -24,7 +24,8 @@ pub struct Merging {
 impl Merging {
     /// Reports nothing.
     pub fn unknown() -> Merging {
-        let (warehouse, merging) = (watch::channel(Default::default()).1, watch::channel(Default::default()).1);
+        let warehouse = watch::channel(Default::default()).1;
+        let merging = watch::channel(Default::default()).1;
         Merging { warehouse, merging, is_unattended: Arc::default() }
     }
 
@@ -32,7 +33,8 @@ impl Merging {
     pub fn follow(store: Store, interval: Duration) -> Merging {
         let is_unattended = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&is_unattended);
-        let ((_, no_passes), started) = (mpsc::channel(1), Instant::now());
+        let (_, no_passes) = mpsc::channel(1);
+        let started = Instant::now();
         let (warehouse, merging) = warehouse::follow(store, interval, no_passes, move |warehouse, merging| {
             // The server of a new warehouse may have started together with this process.
             let is_early = warehouse.updated_at == 0 && started.elapsed() < 2 * interval;

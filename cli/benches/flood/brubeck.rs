@@ -13,7 +13,9 @@ use std::time::{Duration, Instant};
 
 /// Sends for less than a window, and measures until that window is flushed.
 pub fn run(program: &Path, shape: &Shape) -> Outcome {
-    let (folder, carbon, port) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap(), free_port());
+    let folder = tempfile::tempdir().unwrap();
+    let carbon = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = free_port();
     let config = json!({
         "sharding": false, "server_name": "self", "dumpfile": "dump", "capacity": 15,
         "backends": [{"type": "carbon", "address": "127.0.0.1", "port": carbon.local_addr().unwrap().port(), "frequency": 10}],
@@ -28,7 +30,8 @@ pub fn run(program: &Path, shape: &Shape) -> Outcome {
     std::thread::sleep(Duration::from_millis(500));
     let sent = (shape.send)(&connected(port), Instant::now() + Duration::from_secs(SECONDS));
     std::thread::sleep(Duration::from_secs(13 - SECONDS));
-    let (cpu_seconds, peak_mib) = (cpu_seconds(child.id()), peak_kib(child.id()).unwrap() / 1024);
+    let cpu_seconds = cpu_seconds(child.id());
+    let peak_mib = peak_kib(child.id()).unwrap() / 1024;
     let sockets = std::fs::read_to_string("/proc/net/udp").unwrap();
     let socket = sockets.lines().find(|line| line.contains(&format!(": 0100007F:{port:04X} "))).unwrap();
     let dropped = socket.split_whitespace().last().unwrap().parse().unwrap();

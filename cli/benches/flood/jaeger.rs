@@ -78,7 +78,8 @@ fn datagram(nth: u64) -> Vec<u8> {
 /// Sends until the deadline; returns the number of spans sent.
 pub fn send(socket: &UdpSocket, until: Instant, spans_per_second: u64) -> u64 {
     let datagrams: Vec<Vec<u8>> = (0..DATAGRAMS).map(datagram).collect();
-    let (begun, mut sent) = (Instant::now(), 0);
+    let begun = Instant::now();
+    let mut sent = 0;
     for datagram in datagrams.iter().cycle() {
         if socket.send(datagram).is_ok() {
             sent += SPANS;

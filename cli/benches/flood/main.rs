@@ -115,7 +115,8 @@ fn asked() -> Result<Asked, String> {
 
 /// Formats the minimum and maximum, as a single value if they print the same.
 fn range(values: impl Iterator<Item = f64> + Clone, digits: usize) -> String {
-    let (least, most) = (values.clone().fold(f64::INFINITY, f64::min), values.fold(f64::NEG_INFINITY, f64::max));
+    let least = values.clone().fold(f64::INFINITY, f64::min);
+    let most = values.fold(f64::NEG_INFINITY, f64::max);
     let [least, most] = [least, most].map(|value| format!("{value:.digits$}"));
     if least == most { least } else { format!("{least} to {most}") }
 }
@@ -156,7 +157,8 @@ fn main() {
         ratio_head.0, ratio_head.1
     );
     for shape in asked.shapes {
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        let mut ours = Vec::new();
+        let mut theirs = Vec::new();
         for _ in 0..asked.turns.max(1) {
             ours.push(run(&asked.binary, shape));
             theirs.extend(asked.against.iter().map(|binary| run(binary, shape)));

@@ -121,7 +121,8 @@ fn statsd_datagrams(bytes: usize) -> Vec<(Vec<u8>, u64)> {
 }
 
 fn send_lines(socket: &UdpSocket, until: Instant, bytes: usize, per_second: Option<u64>) -> u64 {
-    let (begun, mut sent) = (Instant::now(), 0);
+    let begun = Instant::now();
+    let mut sent = 0;
     for (datagram, lines) in statsd_datagrams(bytes).iter().cycle() {
         if socket.send(datagram).is_ok() {
             sent += lines;
@@ -151,7 +152,9 @@ fn json_datagrams(nested: bool) -> Vec<Vec<u8>> {
 pub fn send_wire(socket: &UdpSocket, until: Instant, per_second: Option<u64>) -> u64 {
     let mut encoder = Encoder::new(DATAGRAM_BYTES, now() as u64, 1, "app1.web.dev.svc.example.com", "shop", None);
     let payload = "x".repeat(100);
-    let (mut sent, mut sequence, begun) = (0u64, 0, Instant::now());
+    let mut sent = 0u64;
+    let mut sequence = 0;
+    let begun = Instant::now();
     while Instant::now() < until {
         let at = now();
         let draft = Draft { timestamp: at, r#type: "checkout", payload: &payload, ..Draft::default() };
@@ -175,7 +178,9 @@ fn send_json(socket: &UdpSocket, mut datagrams: Vec<Vec<u8>>, until: Instant) ->
         datagram.windows(key.len()).position(|at| at == key).expect("a message has a timestamp") + key.len()
     };
     let places: Vec<usize> = datagrams.iter().map(place).collect();
-    let (mut sent, mut second, mut text) = (0, 0, String::new());
+    let mut sent = 0;
+    let mut second = 0;
+    let mut text = String::new();
     for at in (0..datagrams.len()).cycle() {
         let time = now();
         if time / 1_000_000 != second {

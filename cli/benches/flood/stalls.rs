@@ -38,9 +38,11 @@ pub fn run(name: &str, binary: &Path) {
     let ledger = process.drained();
     assert_eq!(ledger["rejected"], 0, "{ledger}");
     let peak_mib = process.peak_mib();
-    let (delays, pause) = (histogram(&process, DELAYS), quantile(&histogram(&process, PAUSES), 0.999));
+    let delays = histogram(&process, DELAYS);
+    let pause = quantile(&histogram(&process, PAUSES), 0.999);
     let [p50, p99, p999, max] = [0.5, 0.99, 0.999, 1.0].map(|share| quantile(&delays, share));
-    let (dropped, scrape) = (&ledger["dropped_by_kernel"], quantile(&scrapes, 0.99));
+    let dropped = &ledger["dropped_by_kernel"];
+    let scrape = quantile(&scrapes, 0.99);
     println!(
         "| {name} | {pause:.1} | {p50:.1} | {p99:.1} | {p999:.1} | {max:.1} | {dropped} | {scrape:.1} | {peak_mib} |"
     );

@@ -86,7 +86,8 @@ fn every_help_has_the_exit_codes_and_the_logs_apart() {
     let said = |help| Arguments::try_parse_from(["metlog", "status", help]).unwrap_err().to_string();
     assert!(!said("-h").contains("--log-format"), "not in each short help");
     let long = said("--help");
-    let (own, logs) = (long.find("Write one JSON object").unwrap(), long.find("\nLogs:").unwrap());
+    let own = long.find("Write one JSON object").unwrap();
+    let logs = long.find("\nLogs:").unwrap();
     assert!(own < logs && long[logs..].contains("--log-format"), "under a heading of their own, at the end: {long}");
 }
 

@@ -124,7 +124,8 @@ impl Arrival {
         struct Synced {
             synced: Option<Vec<u64>>,
         }
-        let (sender, from) = (format!("{sender:016x}"), from.to_string());
+        let sender = format!("{sender:016x}");
+        let from = from.to_string();
         let pairs = [("sender", sender.as_str()), ("synced_from", from.as_str())];
         let response = self.runtime.block_on(self.server.get_with_timeout("/api/senders", &pairs))?;
         // Older servers reject the parameter, or ignore it.
@@ -141,13 +142,15 @@ impl Arrival {
     /// If something is missing, or the server does not respond.
     pub fn compare(&self, before: &Before, sent: &Sent) -> Result<String, Failure> {
         let mut found = (Row::default(), *before);
-        let (mut quiet, mut looked) = (Duration::ZERO, Instant::now());
+        let mut quiet = Duration::ZERO;
+        let mut looked = Instant::now();
         loop {
             let now = (self.row(sent.sender)?, self.begin()?);
             quiet += looked.elapsed().min(LOOK_MAX);
             looked = Instant::now();
             if now != found {
-                (found, quiet) = (now, Duration::ZERO);
+                found = now;
+                quiet = Duration::ZERO;
             }
             let missing = missing(before, sent, &found.0, &found.1);
             if missing.is_none() {

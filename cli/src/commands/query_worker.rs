@@ -46,7 +46,8 @@ pub fn pool(
 }
 
 fn object_cache(config: &Config) -> Result<Option<ObjectCache>, Failure> {
-    let (budget, data) = (config.listener.budget.clone(), &config.listener.data);
+    let budget = config.listener.budget.clone();
+    let data = &config.listener.data;
     let memory_bytes = config.query.object_cache_bytes.min(budget.bytes_max() / CACHE_FRACTION);
     let cache = ObjectCache::in_memory(memory_bytes, budget);
     if config.query.disk_cache_bytes == 0 {

@@ -47,7 +47,8 @@ fn payload(options: &SendOptions) -> Result<String, Failure> {
             Cow::Borrowed(text) => text.to_owned(),
             Cow::Owned(text) => {
                 let replaced = text.matches('\u{fffd}').count() as u64;
-                let (what, became) = (plural::counted(replaced, "byte sequence"), plural::verb(replaced, "is", "are"));
+                let what = plural::counted(replaced, "byte sequence");
+                let became = plural::verb(replaced, "is", "are");
                 logs::say(&format!("stdin: {what} {became} not valid UTF-8: sent as U+FFFD"));
                 text
             }

@@ -100,7 +100,8 @@ fn print(lines: &[u8], as_json: bool) -> std::io::Result<()> {
                 Some(messages) => (messages, "message"),
                 None => (missed, "batch"),
             };
-            let (what, are) = (counted(count, noun), verb(count, "is", "are"));
+            let what = counted(count, noun);
+            let are = verb(count, "is", "are");
             logs::say(&format!("(cannot keep up: {what} {are} not shown)"));
         } else if message[COUNTS].is_object() {
             // Counts are for readers that asked for a rate.

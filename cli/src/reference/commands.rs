@@ -19,7 +19,8 @@ pub fn page() -> String {
     let commands = || metlog.get_subcommands().filter(|command| !command.is_hide_set());
     let mut page = format!("{INTRODUCTION} {EXIT_CODES}\n\n| command | purpose |\n|---|---|\n");
     for command in commands() {
-        let (name, about) = (command.get_name(), about(command));
+        let name = command.get_name();
+        let about = about(command);
         let purpose = about.split(". ").next().unwrap_or_default();
         page += &format!("| [`{name}`](#metlog-{name}) | {purpose} |\n");
     }

@@ -22,7 +22,8 @@ pub fn page() -> String {
     let mut page = INTRODUCTION.to_owned();
     let mut rows = rows_by_tag(&document);
     for tag in list(&document["tags"]) {
-        let (name, about) = (text(&tag["name"]), escape(text(&tag["description"])));
+        let name = text(&tag["name"]);
+        let about = escape(text(&tag["description"]));
         page += &format!("\n## {name}\n\n{about}\n\n| route | purpose | parameters |\n|---|---|---|\n");
         page.extend(rows.remove(name).unwrap_or_default());
     }

@@ -59,8 +59,10 @@ pub fn start(
     if config.sinks.forward.is_some() {
         return Ok((watch::channel(WarehouseStatus::default()).1, watch::channel(MergeStatus::default()).1));
     }
-    let (parquet, warehouse) = (&config.sinks.parquet, &config.warehouse);
-    let (store, interval) = (open_warehouse(parquet)?, warehouse.interval);
+    let parquet = &config.sinks.parquet;
+    let warehouse = &config.warehouse;
+    let store = open_warehouse(parquet)?;
+    let interval = warehouse.interval;
     let (passes, finished) = mpsc::channel(1);
     if warehouse.compactor == Some(host) {
         let job = Job {

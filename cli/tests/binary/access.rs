@@ -75,7 +75,8 @@ impl Server {
         let (ann, ann_lines) = token(&["--loggers", "sync", "ann's"]);
         let (root, root_lines) = token(&["--role", "admin", "root's"]);
         let (old, old_lines) = token(&["--expires", "2020-01-01", "old"]);
-        let (password_of_ann, password_of_root) = (password("a:n n"), password("r\u{f6}\u{f6}t"));
+        let password_of_ann = password("a:n n");
+        let password_of_root = password("r\u{f6}\u{f6}t");
         let users = format!(
             "[[access.users]]\nname = \"ann\"\n{password_of_ann}loggers = [\"sync\"]\n\
              [[access.users]]\nname = \"root\"\nrole = \"admin\"\n{password_of_root}"

@@ -66,7 +66,8 @@ fn a_full_queue_and_what_is_too_large() {
     client.span("large").attribute("a", "x".repeat(2_000).as_str()); // sent, without its attribute
     flush(&client);
     let of = |outcome| outcomes.iter().filter(|of| **of == outcome).count() as u64;
-    let (queued, dropped) = (of(Outcome::Queued) + 1, of(Outcome::Dropped) + of(Outcome::Oversize));
+    let queued = of(Outcome::Queued) + 1;
+    let dropped = of(Outcome::Dropped) + of(Outcome::Oversize);
     assert_eq!((queued + dropped, of(Outcome::Oversize)), (20_003, 2), "nothing else became of any");
     let stats = client.stats();
     assert_eq!((stats.queued, stats.dropped, stats.oversize), (queued, dropped, 2));
@@ -102,7 +103,8 @@ fn a_client_that_is_killed() {
     child.kill().unwrap();
     child.wait().unwrap();
     // The listener may still be reading, so the row counts only if the ledger is the same before and after it.
-    let (mut ledger, mut last) = (counted(&listener), json!(null));
+    let mut ledger = counted(&listener);
+    let mut last = json!(null);
     until("nothing more comes", || {
         last = listener.query("select datagrams, lost, dropped from senders");
         std::mem::replace(&mut ledger, counted(&listener)) == ledger

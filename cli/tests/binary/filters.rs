@@ -28,7 +28,8 @@ fn a_rate_says_what_it_leaves_out() {
     let mut counts = lines.recv_timeout(Duration::from_secs(60)).unwrap()["live"].clone();
     let message = |severity: u8| json!({"type": "wanted", "payload": "yes", "severity": severity, "tokens": ["a b"]});
     let datagram = format!("{}\n{}\n", message(4), message(5)).repeat(20);
-    let (mut shown, mut sent) = (Vec::new(), 0);
+    let mut shown = Vec::new();
+    let mut sent = 0;
     until("more match than are shown", || {
         // A reader that falls 64 batches behind is meant to miss some.
         if sent < counts["received"].as_u64().unwrap() / 40 + 32 {

@@ -481,7 +481,8 @@ fn no_method_of_grpc_shows_what_others_sent() {
             let headers = [("authorization", authorization.as_str()), ("content-type", "application/grpc")];
             send_bytes(&server.running.http(), "POST", &path, &headers, &framed)
         };
-        let (admin, reader) = (ask(&server.root), ask(&server.ann));
+        let admin = ask(&server.root);
+        let reader = ask(&server.ann);
         assert!(admin.body.contains(SECRET) || admin.body.contains(OTHER), "{method}: {} {:?}", admin.head, admin.body);
         assert!(!reader.body.contains(SECRET) && !reader.body.contains(OTHER), "{method}: {:?}", reader.body);
         assert_eq!(reader.body.contains("sync"), is_shared, "{method}: {} {:?}", reader.head, reader.body);

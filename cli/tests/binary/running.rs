@@ -254,7 +254,8 @@ impl Running {
 
     /// Restarts it with the same folder and addresses, after it has exited; see [`Running::restartable`].
     pub fn start_again(&mut self, more: &str) {
-        let (metlog, http) = (self.address("metlog"), self.http());
+        let metlog = self.address("metlog");
+        let http = self.http();
         let folder = std::mem::replace(&mut self.folder, tempfile::tempdir().unwrap());
         *self = Running::start(folder, more, &["up", "--metlog", &metlog, "--http", &http]);
     }

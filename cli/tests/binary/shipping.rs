@@ -44,7 +44,8 @@ fn what_did_not_arrive_is_said() {
     let file = metlog.folder.path().join("app.log");
     std::fs::write(&file, numbered(0..500)).unwrap();
     let file = file.to_str().unwrap();
-    let (address, http) = (metlog.address("metlog"), metlog.http());
+    let address = metlog.address("metlog");
+    let http = metlog.http();
     let output = run(&["replay", "--to", &address, "--server", &http, "--rate", "0", file]);
     assert_eq!(output.status.code(), Some(0), "{}", text_of(&output.stderr));
     assert!(text_of(&output.stderr).contains("received everything"), "{}", text_of(&output.stderr));
@@ -245,7 +246,8 @@ fn append(file: &Path, text: &str) {
 #[test]
 fn a_log_is_followed_through_every_rotation() {
     let metlog = Running::up("");
-    let (folder, mut end) = (metlog.folder.path(), 0);
+    let folder = metlog.folder.path();
+    let mut end = 0;
     let file = folder.join("app.log");
     let shipper = Shipper::new(&metlog, &metlog.address("metlog"), &["--follow"]);
     let mut grow = |lines: u32| {

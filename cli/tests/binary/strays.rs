@@ -37,7 +37,9 @@ fn messages_of_all_times_come_to_few_objects() {
             json!([{"n": 20_000, "d": 20_000}])
         );
         for n in [0, 1, 777, 19_999] {
-            let (dt, of_day, time) = (hour(n).date(), hour(n).of_day(), rfc3339(hour(n).start() + HOUR / 2));
+            let dt = hour(n).date();
+            let of_day = hour(n).of_day();
+            let time = rfc3339(hour(n).start() + HOUR / 2);
             for filter in [format!("dt = '{dt}' and hour = {of_day}"), format!("timestamp = '{time}'")] {
                 let sql = format!("select payload, dt, hour from messages where {filter} order by payload");
                 let rows = query(&sql);

@@ -34,7 +34,8 @@ fn send_until_stored(metlog: &Running, sent: &AtomicU64) {
 #[test]
 fn every_message_is_seen_once_at_every_moment() {
     let mut metlog = Running::up("roll_after = \"100ms\"\n");
-    let (sent, mut seen) = (AtomicU64::new(0), 0);
+    let sent = AtomicU64::new(0);
+    let mut seen = 0;
     // In rounds, so that the sender cannot outrun slow queries and make them slower still.
     for _ in 0..ROUNDS {
         std::thread::scope(|scope| {

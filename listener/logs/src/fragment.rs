@@ -92,7 +92,9 @@ mod tests {
     #[test]
     fn reassembles_in_any_order_despite_duplicates_and_other_senders() {
         let whole: Vec<u8> = (0..100_000u32).map(|n| (n % 251) as u8).collect();
-        let (ours, theirs, mut reassembly) = (split(&whole, 1), split(&whole, 2), Reassembly::default());
+        let ours = split(&whole, 1);
+        let theirs = split(&whole, 2);
+        let mut reassembly = Reassembly::default();
         for fragment in [&ours[2], &theirs[1], &ours[0], &ours[2]] {
             assert_eq!(add(&mut reassembly, fragment), None);
         }
@@ -103,7 +105,8 @@ mod tests {
 
     #[test]
     fn bounds_what_is_held_and_rejects_invalid_headers() {
-        let (mut reassembly, mut first) = (Reassembly::default(), split(&vec![0; RECORD_BYTES_MAX], 0).remove(0));
+        let mut reassembly = Reassembly::default();
+        let mut first = split(&vec![0; RECORD_BYTES_MAX], 0).remove(0);
         for id in 0..20 {
             first[4] = id;
             assert_eq!(add(&mut reassembly, &first), None);

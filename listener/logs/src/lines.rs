@@ -145,7 +145,9 @@ impl Lines {
     /// # Errors
     /// If the source cannot be read or decompressed.
     pub fn read(&mut self, mut consumed: impl FnMut(&[u8])) -> io::Result<Option<Line>> {
-        let (mut line, mut bytes, mut half) = (Line::default(), Vec::new(), None);
+        let mut line = Line::default();
+        let mut bytes = Vec::new();
+        let mut half = None;
         while !line.is_terminated {
             let available = match self.reader.fill_buf() {
                 Ok([]) => break,

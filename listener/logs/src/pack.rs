@@ -100,7 +100,8 @@ impl Packer {
             return Some(vec![self.encoder.finish(sequence, 0).to_vec()]);
         }
         let bytes: usize = batch.iter().map(|record| record.bytes(NAME_BYTES_MAX)).sum();
-        let (mut long, now) = (self.origin.encoder(bytes.min(RECORD_BYTES_MAX)), now - now % FRAGMENTED_MICROSECONDS);
+        let mut long = self.origin.encoder(bytes.min(RECORD_BYTES_MAX));
+        let now = now - now % FRAGMENTED_MICROSECONDS;
         let fits = batch.iter().all(|record| self.origin.put(&mut long, record, now));
         fits.then(|| fragment::split(long.finish(sequence, 0), self.origin.sender))
     }

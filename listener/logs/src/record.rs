@@ -93,7 +93,8 @@ impl Fields {
 
     /// Adds a field that keeps its key even if an earlier one has the same.
     pub(crate) fn push_preferred(&mut self, key: &str, value: &str) {
-        let (same, last) = (self.iter().position(|(found, _)| found == key), self.len());
+        let same = self.iter().position(|(found, _)| found == key);
+        let last = self.len();
         self.push(key, value);
         self.spans.swap(same.unwrap_or(last), last);
     }

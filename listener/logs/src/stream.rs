@@ -20,7 +20,8 @@ impl Stream {
     /// # Errors
     /// As for [`Lines::open`].
     pub fn open(source: impl Read + Send + 'static, path: &Path, encoding: Encoding) -> io::Result<Stream> {
-        let (lines, joiner) = (Lines::open(source, encoding)?, Joiner::new(path));
+        let lines = Lines::open(source, encoding)?;
+        let joiner = Joiner::new(path);
         Ok(Stream { lines, joiner, previous: Previous::default(), number: 0 })
     }
 
@@ -65,7 +66,8 @@ pub fn to_metlog_json(
     mut each: impl FnMut(Vec<u8>) -> ControlFlow<()>,
 ) -> io::Result<()> {
     let mut stream = Stream::open(Cursor::new(text), Path::new(""), Encoding::Utf8)?;
-    let (mut items, mut has_more) = (Vec::new(), true);
+    let mut items = Vec::new();
+    let mut has_more = true;
     while has_more {
         has_more = stream.step(parser, now, &mut |parsed| {
             items.push(match parsed {

@@ -71,14 +71,21 @@ impl<'r> Batch<'r> {
     /// `received_at` is in µs since 1970 UTC. `reserve` is told the size of the batch as it grows, and may refuse it.
     pub fn new(received_at: i64, reserve: &'r mut dyn FnMut(usize) -> bool) -> Batch<'r> {
         // The listener's host is not that of these lines.
-        let (relay, bulk, rejected) = (Relay::default(), Bulk::new(""), Vec::new());
-        let (items, undated, label_bytes, response_bytes, reserved) = Default::default();
+        let relay = Relay::default();
+        let bulk = Bulk::new("");
+        let rejected = Vec::new();
+        let items = Default::default();
+        let undated = Default::default();
+        let label_bytes = Default::default();
+        let response_bytes = Default::default();
+        let reserved = Default::default();
         Batch { relay, bulk, rejected, received_at, items, undated, label_bytes, response_bytes, reserved, reserve }
     }
 
     /// Ends the request.
     pub fn finish(mut self) -> Decoded {
-        let (datagrams, truncated) = (self.bulk.take(), self.relay.truncated());
+        let datagrams = self.bulk.take();
+        let truncated = self.relay.truncated();
         Decoded { datagrams, rejected: self.rejected, undated: self.undated, truncated }
     }
 
@@ -89,7 +96,8 @@ impl<'r> Batch<'r> {
 
     /// Adds a line. Its metadata comes before the labels of its stream.
     pub(crate) fn line(&mut self, line: &str, time: Option<i64>, labels: [&Fields; 2]) -> Result<(), Error> {
-        let (now, labels) = (self.now(), labels[0].iter().chain(labels[1].iter()));
+        let now = self.now();
+        let labels = labels[0].iter().chain(labels[1].iter());
         self.label_bytes += labels.clone().map(|(key, value)| key.len() + value.len()).sum::<usize>();
         let timestamp = pack(&mut self.bulk, self.relay.line(line, time.unwrap_or(now), labels));
         self.undated += u64::from(time.is_none() && timestamp == Some(now));

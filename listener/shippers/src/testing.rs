@@ -21,7 +21,8 @@ pub fn decode<T>(read: impl FnOnce(&mut Batch<'_>) -> Result<T, Error>) -> Resul
     let mut reserve = |_| true;
     let mut batch = Batch::new(NOW, &mut reserve);
     let response = read(&mut batch)?;
-    let (decoded, mut messages) = (batch.finish(), Vec::new());
+    let decoded = batch.finish();
+    let mut messages = Vec::new();
     for datagram in &decoded.datagrams {
         for frame in Datagram::decode(datagram).unwrap().frames() {
             let Ok(Frame::Message(message)) = frame else { panic!("a frame is no message") };

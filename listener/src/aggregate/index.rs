@@ -165,7 +165,8 @@ impl Index {
         let hash = self.clean_hash(&identity);
         let at = self.insert(identity, hash);
         let series = self.at(at);
-        (series.last_value, series.gauge) = (last_value, gauge);
+        series.last_value = last_value;
+        series.gauge = gauge;
     }
 
     fn place_of(&self, identity: &Identity, hash: u32) -> Option<u32> {
@@ -271,7 +272,8 @@ impl Index {
                 series.last_value = series.last_value.min(latest);
             }
         }
-        (self.swept_until, self.alive) = (0, Census::default());
+        self.swept_until = 0;
+        self.alive = Census::default();
         for series in self.series.iter().filter(|series| !series.is_free && series.last_value > 0) {
             self.alive.add(series.last_value, Load::of(&series.identity));
         }

@@ -241,7 +241,8 @@ impl Aggregator {
         let data = &mut self.part.slots[series.slot as usize].1;
         self.part.bytes += match (sample.value, data) {
             (Value::Number(value), Data::Gauge(gauge)) => {
-                (*gauge, series.gauge) = (value, value);
+                *gauge = value;
+                series.gauge = value;
                 0
             }
             (Value::Delta(delta), Data::Gauge(gauge)) => {
@@ -293,14 +294,16 @@ impl Aggregator {
 
     /// Handles a series' first value in this part.
     fn begin(&mut self, at: u32) -> Result<(), Refused> {
-        let (end, dead_until) = (self.open.end, self.dead_until());
+        let end = self.open.end;
+        let dead_until = self.dead_until();
         if self.index.at(at).last_value != end && !self.index.revive(at, end, dead_until) {
             let name = self.index.at(at).identity.name.clone();
             overflowed(&mut self.overflow, &name);
             return Err(Refused::TooManySeries);
         }
         let series = self.index.at(at);
-        (series.slot, series.epoch) = (self.part.push(series.identity.clone()), self.epoch);
+        series.slot = self.part.push(series.identity.clone());
+        series.epoch = self.epoch;
         Ok(())
     }
 

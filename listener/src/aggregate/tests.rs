@@ -158,7 +158,8 @@ impl Model {
         let now = self.closed;
         self.closed += 1;
         self.series.retain(|_, series| now - series.last_window < IDLE_WINDOWS);
-        let (values, bad_lines) = (std::mem::take(&mut self.values), std::mem::take(&mut self.bad_lines));
+        let values = std::mem::take(&mut self.values);
+        let bad_lines = std::mem::take(&mut self.bad_lines);
         let Some(window) = found else {
             prop_assert_eq!((self.series.len(), values, bad_lines), (0, 0, 0));
             return Ok(());
@@ -236,7 +237,8 @@ proptest! {
     fn as_a_naive_model(steps in prop::collection::vec(step(), 1..200)) {
         let idle_after = config().flush_interval * IDLE_WINDOWS as u32;
         let begin = |state, now| Windows::new(WindowConfig { idle_after, ..config() }, "host".into(), state, now);
-        let (mut found, mut model) = (begin(State::default(), 0), Model::default());
+        let mut found = begin(State::default(), 0);
+        let mut model = Model::default();
         for step in steps.into_iter().chain([Step::Close]) {
             match step {
                 Step::Line(line) => {

@@ -66,7 +66,8 @@ impl Samples {
     /// top.
     pub fn statistics(&mut self, percents: &[f64]) -> Option<Timer> {
         self.settle();
-        let (lower, upper) = (self.runs.first()?.0, self.runs.last()?.0);
+        let lower = self.runs.first()?.0;
+        let upper = self.runs.last()?.0;
         let samples: u64 = self.runs.iter().map(|(_, count)| count).sum();
         let (sum, sum_squares) = sums(self.runs.iter().copied());
         let mean = sum / samples as f64;
@@ -120,7 +121,8 @@ impl Samples {
 /// Merges two sorted lists of runs.
 fn merged(a: &[(f64, u64)], b: &[(f64, u64)]) -> Vec<(f64, u64)> {
     let mut runs = Vec::with_capacity(a.len().max(b.len()));
-    let (mut a, mut b) = (a.iter().copied().peekable(), b.iter().copied().peekable());
+    let mut a = a.iter().copied().peekable();
+    let mut b = b.iter().copied().peekable();
     loop {
         let next = match (a.peek(), b.peek()) {
             (Some((x, n)), Some((y, m))) if x == y => {

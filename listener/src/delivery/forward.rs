@@ -53,7 +53,9 @@ async fn send(
         let syncer = syncer.clone();
         blocking(outbox, move |outbox| pack(outbox, &syncer, number, messages).map(Bytes::from))
     };
-    let (mut messages, mut is_recounted, mut backoff) = (outbox.expected(number), false, Backoff::default());
+    let mut messages = outbox.expected(number);
+    let mut is_recounted = false;
+    let mut backoff = Backoff::default();
     let mut envelope = packed(messages).await?;
     let _charged = outbox.config().budget.charge(Use::Sinks, envelope.len() as u64);
     loop {
@@ -65,7 +67,8 @@ async fn send(
         if refused.kinds.contains(&Kind::Undecodable) && !std::mem::replace(&mut is_recounted, true) {
             let readable = blocking(outbox, move |outbox| outbox.recount(number)).await?;
             if readable != messages {
-                (messages, envelope) = (readable, packed(readable).await?);
+                messages = readable;
+                envelope = packed(readable).await?;
                 continue;
             }
         }

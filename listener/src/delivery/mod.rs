@@ -122,7 +122,8 @@ async fn windows(
     states: &SinkStates,
     cursor: &mut (u64, usize),
 ) -> std::io::Result<bool> {
-    let (name, mut from) = (sink.name(), *cursor);
+    let name = sink.name();
+    let mut from = *cursor;
     // The cursor is returned even on error: it says which segment cannot be read.
     let (next, from) = blocking(outbox, move |outbox| Ok((outbox.next_windows(name, &mut from), from))).await?;
     let ClosedWindows { segment, windows, metrics, last } = match next {

@@ -35,7 +35,8 @@ impl Probe {
         if self.next.is_none_or(|next| next > Instant::now()) {
             return;
         }
-        let (name, result) = (sink.name(), probe::probe(sink).await);
+        let name = sink.name();
+        let result = probe::probe(sink).await;
         self.next = result.is_err().then(|| Instant::now() + AGAIN);
         match &result {
             Ok(()) => tracing::info!("{name}: start-up check passed"),

@@ -63,7 +63,8 @@ async fn send(reporter: &Reporter, pipeline: &Arc<Pipeline>, stopped: bool, is_q
 }
 
 fn report(pipeline: &Pipeline) -> Report {
-    let (ledger, backlog) = (pipeline.ledger(), pipeline.outbox.backlog());
+    let ledger = pipeline.ledger();
+    let backlog = pipeline.outbox.backlog();
     let sealed_at = backlog.into_iter().find(|(sink, _)| sink == NAME).and_then(|(_, (_, sealed_at))| sealed_at);
     Report {
         version: env!("CARGO_PKG_VERSION").to_owned(),

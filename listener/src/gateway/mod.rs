@@ -49,7 +49,8 @@ struct Counts {
 
 impl Gateway {
     pub fn new(relay: Relay, tokens: Vec<SubmitToken>, budget: &Budget) -> Arc<Gateway> {
-        let (tokens, turns) = (SubmitConfig { tokens, ..SubmitConfig::default() }, Semaphore::new(SEGMENTS_MAX));
+        let tokens = SubmitConfig { tokens, ..SubmitConfig::default() };
+        let turns = Semaphore::new(SEGMENTS_MAX);
         Arc::new(Gateway { relay, tokens, memory: Memory::new(budget), turns: turns.into(), counts: Mutex::default() })
     }
 
@@ -62,7 +63,8 @@ impl Gateway {
     pub(crate) async fn store(self: Arc<Self>, host: Host, envelope: Vec<u8>, mut room: Room) -> Result<u64, Refusal> {
         let turn = self.turns.clone().acquire_owned().await.map_err(|_| Refusal::Busy)?;
         let work = async move {
-            let (_turn, of) = (turn, host.clone());
+            let _turn = turn;
+            let of = host.clone();
             let decoding = tokio::task::spawn_blocking(move || {
                 let decoded = decode::decode(envelope, &mut room, |label| needs_claim(&of, &label.listener).map(drop));
                 (decoded, room)
@@ -101,7 +103,8 @@ impl Gateway {
 
     /// Prometheus text.
     pub fn metrics_text(&self) -> String {
-        let (counts, mut text) = (lock(&self.counts), String::new());
+        let counts = lock(&self.counts);
+        let mut text = String::new();
         for (name, count) in [("segments", counts.segments), ("messages", counts.messages)] {
             let _ = writeln!(text, "# TYPE metlog_gateway_{name}_total counter\nmetlog_gateway_{name}_total {count}");
         }

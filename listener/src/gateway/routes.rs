@@ -90,7 +90,8 @@ async fn json<T: DeserializeOwned>(body: Body) -> Result<T, Refusal> {
 async fn read(body: Body, room: &mut Room) -> Result<Vec<u8>, Refusal> {
     let announced = body.size_hint().exact();
     room.check(announced.unwrap_or_default())?;
-    let (mut bytes, mut frames) = (Vec::new(), body.into_data_stream());
+    let mut bytes = Vec::new();
+    let mut frames = body.into_data_stream();
     while let Some(frame) = frames.next().await {
         let frame = frame.map_err(Refusal::damaged)?;
         let needed = (bytes.len() + frame.len()) as u64;

@@ -71,7 +71,10 @@ pub fn messages(
     if matches!(options.format, Format::Auto | Format::Json) {
         body = as_lines(&body, items_max)?.unwrap_or(body);
     }
-    let (held, mut items, mut bytes, mut outcome) = (body.len(), Vec::new(), 0, Ok(()));
+    let held = body.len();
+    let mut items = Vec::new();
+    let mut bytes = 0;
+    let mut outcome = Ok(());
     let mut add = |item: Vec<u8>| {
         bytes += item.len();
         items.push(item);
@@ -119,7 +122,8 @@ fn as_lines(body: &[u8], items_max: usize) -> Result<Option<Vec<u8>>, Unconverte
 fn concatenated(text: &[u8], items_max: usize) -> Option<Vec<&[u8]>> {
     let first_line = text.split(|byte| *byte == b'\n').next()?.trim_ascii_end();
     let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
-    let (mut items, mut start) = (Vec::new(), 0);
+    let mut items = Vec::new();
+    let mut start = 0;
     while let Some(value) = values.next().filter(|_| items.len() <= items_max) {
         let end = values.byte_offset();
         if value.is_err() || end == first_line.len() && start == 0 {

@@ -64,7 +64,8 @@ enum SourceKind {
 /// # Errors
 /// The first bind failure, with its address.
 pub fn bind_all(config: &Config, options: &Options, left_out: &mut Vec<String>) -> std::io::Result<Vec<Source>> {
-    let (mut sources, mut backlog) = (Vec::new(), Backlog::default());
+    let mut sources = Vec::new();
+    let mut backlog = Backlog::default();
     let (yielding, firm): (Vec<_>, Vec<_>) = config.sockets.iter().partition(|listen| listen.is_default);
     for listen in firm {
         bind_one(listen, config, options, &mut backlog, &mut sources)?;
@@ -88,13 +89,15 @@ fn bind_one(
     backlog: &mut Backlog,
     sources: &mut Vec<Source>,
 ) -> std::io::Result<()> {
-    let (socket, unix) = (listen.socket, &options.unix);
+    let socket = listen.socket;
+    let unix = &options.unix;
     let zone = options.syslog_time_zone.as_deref().unwrap_or("UTC");
     let arrivals = metlog_formats::needs_arrival(socket.code).then(|| Arrivals::new(zone, &config.hostname));
     let mut add = |address, kind| sources.push(Source { socket, address, kind, arrivals: arrivals.clone() });
     match (&listen.at, socket.transport) {
         (At::Path(path), Transport::UnixLines) => {
-            let (listener, address) = (bind::unix_stream(path, unix)?, format!("unix:{}", path.display()));
+            let listener = bind::unix_stream(path, unix)?;
+            let address = format!("unix:{}", path.display());
             add(address, SourceKind::Lines(listener));
         }
         (At::Path(path), _) => {
@@ -129,7 +132,8 @@ impl Source {
     pub fn state(&self) -> Option<Arc<SocketState>> {
         match &self.kind {
             SourceKind::Datagrams(bound) => {
-                let (address, receive_buffer) = (self.address.clone(), bound.receive_buffer);
+                let address = self.address.clone();
+                let receive_buffer = bound.receive_buffer;
                 Some(Arc::new(SocketState { address, receive_buffer, kernel_dropped: 0.into() }))
             }
             SourceKind::Lines(_) => None,

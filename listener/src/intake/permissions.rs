@@ -35,8 +35,10 @@ fn group_id(group: &str) -> io::Result<u32> {
     if let Ok(id) = group.parse() {
         return Ok(id);
     }
-    let (name, mut buffer) = (CString::new(group)?, vec![0; GROUP_BYTES_MAX]);
-    let (mut entry, mut found) = (std::mem::MaybeUninit::<libc::group>::uninit(), std::ptr::null_mut());
+    let name = CString::new(group)?;
+    let mut buffer = vec![0; GROUP_BYTES_MAX];
+    let mut entry = std::mem::MaybeUninit::<libc::group>::uninit();
+    let mut found = std::ptr::null_mut();
     // SAFETY: every pointer is to a local that outlives the call, and the length is the buffer's. Afterwards `found` is
     // null or points to `entry`, which the call has filled in.
     let (error, id) = unsafe {

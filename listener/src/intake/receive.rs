@@ -64,7 +64,8 @@ pub fn receive(
 ) {
     crate::scheduling::Urgency::Urgent.apply();
     // Only the pages that datagrams reach become resident.
-    let (mut memory, batch) = (vec![0u8; BATCH * STRIDE_BYTES], scaled(ingest.budget(), BATCH));
+    let mut memory = vec![0u8; BATCH * STRIDE_BYTES];
+    let batch = scaled(ingest.budget(), BATCH);
     let mut parts = Vec::with_capacity(BATCH);
     let mut give_up_at = None;
     loop {

@@ -48,10 +48,12 @@ pub fn accept(
     arrivals: Option<Arrivals>,
 ) -> io::Result<()> {
     let connection_bytes = CONNECTION_BYTES + if arrivals.is_some() { 2 * BATCH_BYTES as u64 } else { 0 };
-    let (code, name) = (socket.code, socket.name);
+    let code = socket.code;
+    let name = socket.name;
     listener.set_nonblocking(true)?;
     let open = Arc::new(AtomicUsize::new(0));
-    let (most, turned_away) = (Limits::default().connections, TurnedAway::default());
+    let most = Limits::default().connections;
+    let turned_away = TurnedAway::default();
     let warned_at = Arc::new(Mutex::new(None));
     while !end.load(Ordering::Relaxed) {
         match listener.accept() {
@@ -61,9 +63,14 @@ pub fn accept(
                     turned_away.note(name, peer.as_socket());
                     continue;
                 };
-                let (ingest, end, open, warned_at) = (ingest.clone(), end.clone(), open.clone(), warned_at.clone());
+                let ingest = ingest.clone();
+                let end = end.clone();
+                let open = open.clone();
+                let warned_at = warned_at.clone();
                 open.fetch_add(1, Ordering::Relaxed);
-                let (counted, peer, tls) = (open.clone(), peer.as_socket(), tls.cloned());
+                let counted = open.clone();
+                let peer = peer.as_socket();
+                let tls = tls.cloned();
                 let frames = arrivals.clone().map(|arrivals| (Framer::default(), arrivals));
                 let thread = std::thread::Builder::new().name(name.into()).stack_size(STACK_BYTES);
                 let spawned = thread.spawn(move || {
@@ -120,7 +127,8 @@ impl Lines<'_> {
         // The handshake writes to a peer that might not read.
         stream.set_write_timeout(Some(WRITE_TIMEOUT))?;
         let Some(tls) = tls else { return self.read(stream, frames, many) };
-        let (mut stream, is_syslog) = (tls.blocking(stream)?, frames.is_some());
+        let mut stream = tls.blocking(stream)?;
+        let is_syslog = frames.is_some();
         let outcome = self.read(&mut stream, frames, many);
         if let Err(error) = &outcome
             && error.kind() == io::ErrorKind::InvalidData
@@ -227,7 +235,8 @@ impl Lines<'_> {
             }
             return whole;
         };
-        let (mut rest, now) = (bytes, crate::clock::wall());
+        let mut rest = bytes;
+        let now = crate::clock::wall();
         loop {
             batch.clear();
             while batch.memory_bytes() < BATCH_BYTES

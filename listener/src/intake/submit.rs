@@ -105,7 +105,8 @@ impl Room {
     /// # Errors
     /// [`Unavailable::Busy`] if the remaining memory is in use.
     pub fn reach(&mut self, bytes: usize) -> Result<(), Unavailable> {
-        let (budget, all) = (self.submit.ingest.budget(), self.submit.bytes_max());
+        let budget = self.submit.ingest.budget();
+        let all = self.submit.bytes_max();
         if is_small(budget) && bytes > all {
             return Err(TOO_LARGE);
         }
@@ -298,7 +299,8 @@ impl Submit {
     {
         let journal = move |this: &Submit, room: &mut Room| {
             let request = make(room)?;
-            let (request, worker) = (request.as_ref(), this.worker());
+            let request = request.as_ref();
+            let worker = this.worker();
             let outcome = match is_unique(request) {
                 true => this.ingest.offer_unique(worker, code, request, source),
                 false => this.ingest.offer(worker, code, std::iter::once((request, source)), Trust::Signature),

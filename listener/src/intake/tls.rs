@@ -176,7 +176,8 @@ mod tests {
     #[test]
     fn what_cannot_be_used_is_named() {
         let folder = tempfile::tempdir().unwrap();
-        let (certificate, key) = (folder.path().join("certificate.pem"), folder.path().join("key.pem"));
+        let certificate = folder.path().join("certificate.pem");
+        let key = folder.path().join("key.pem");
         let error = Tls::load(&certificate, &key).unwrap_err();
         assert!(error.contains("certificate.pem"), "{error}");
         std::fs::write(&certificate, "nothing").unwrap();

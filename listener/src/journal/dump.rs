@@ -56,7 +56,8 @@ fn describe(at: usize, record: &Record<'_>) -> Value {
     let counts = |totals: Option<Totals>| json!({"at": at, "kind": "tally", "received_at": received_at, "datagrams": [], "totals": totals});
     if let Some((positions, messages)) = record.split_files() {
         let mut value = describe(at, &messages);
-        (value["kind"], value["positions"]) = (json!("files"), json!(Positions::decode(positions)));
+        value["kind"] = json!("files");
+        value["positions"] = json!(Positions::decode(positions));
         return value;
     }
     match code {

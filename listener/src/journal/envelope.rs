@@ -46,7 +46,8 @@ pub fn pack(cold: &Cold, listener: &str, messages: u64) -> io::Result<Vec<u8>> {
     let mut frame = zstd::Encoder::new(Vec::new(), LEVEL)?;
     frame.include_checksum(true)?;
     writeln!(frame, "{}", serde_json::to_string(&label)?)?;
-    let (mut piece, mut at) = (vec![0; 128 << 10], 0);
+    let mut piece = vec![0; 128 << 10];
+    let mut at = 0;
     while at < label.bytes {
         match cold.read_at(&mut piece, at)? {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
@@ -71,7 +72,8 @@ impl<'b> Opened<'b> {
     pub fn new(envelope: &'b [u8]) -> io::Result<Opened<'b>> {
         let mut frame = zstd::Decoder::with_buffer(envelope)?;
         frame.window_log_max(WINDOW_LOG_MAX)?;
-        let (mut rest, mut line) = (BufReader::new(frame), Vec::new());
+        let mut rest = BufReader::new(frame);
+        let mut line = Vec::new();
         rest.by_ref().take(LABEL_BYTES_MAX).read_until(b'\n', &mut line)?;
         let label: Label = serde_json::from_slice(&line)?;
         match label {

@@ -68,7 +68,8 @@ impl<R: Read + Seek> Reader<R> {
 
     /// Passes on a range of the file, in pieces.
     pub fn read_range(&mut self, range: Range<u64>, mut take: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
-        let (mut at, end) = (range.start, range.end.min(self.input.len));
+        let mut at = range.start;
+        let end = range.end.min(self.input.len);
         while at < end {
             let piece = self.input.get(at, (end - at).min(CHUNK_BYTES as u64) as usize)?;
             at += piece.len() as u64;

@@ -313,7 +313,9 @@ mod tests {
     }
 
     fn read_all(mut bytes: &[u8]) -> (Vec<i64>, usize, usize) {
-        let (mut whole, mut corrupt, mut torn) = (Vec::new(), 0, 0);
+        let mut whole = Vec::new();
+        let mut corrupt = 0;
+        let mut torn = 0;
         while let Some(read) = read(FRAMING, bytes) {
             let length = match read {
                 Read::Record(record, length) => {

@@ -264,7 +264,8 @@ pub fn replay(
     }
     let ordered =
         Ordered { senders: state.senders, aggregator, context, revision: head.revision, is_v1: framing.is_v1() };
-    let (corrupt, unknown) = (Vec::new(), Vec::new());
+    let corrupt = Vec::new();
+    let unknown = Vec::new();
     let last_received_at = head.begun_at;
     let replayed =
         Replayed { ordered, closer, totals, facts: 0, corrupt, unknown, torn: None, records: 0, last_received_at };
@@ -380,7 +381,8 @@ impl<'k> Reading<'k> {
             None => (),
         }
         self.cut()?;
-        let (corrupt, unknown) = (self.replayed.corrupt.len() as u64, self.replayed.unknown.len() as u64);
+        let corrupt = self.replayed.corrupt.len() as u64;
+        let unknown = self.replayed.unknown.len() as u64;
         self.counted.received += corrupt + unknown;
         self.counted.corrupt_records += corrupt;
         self.counted.unknown_records += unknown;

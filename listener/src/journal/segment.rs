@@ -69,7 +69,9 @@ impl Content {
     /// Keeps only the counts.
     pub fn evict(&mut self) {
         self.evicted_bytes += self.memory_bytes;
-        (self.rows, self.windows, self.memory_bytes) = (None, None, 0);
+        self.rows = None;
+        self.windows = None;
+        self.memory_bytes = 0;
     }
 }
 

@@ -63,7 +63,8 @@ impl Note {
     /// # Errors
     /// On a disk error.
     pub fn keep(&self, data: &Path, number: u64) -> io::Result<()> {
-        let (journal, folder) = (data.join("journal"), data.join("set_aside"));
+        let journal = data.join("journal");
+        let folder = data.join("set_aside");
         // The state may be unwritten or thinned out, and the segments that it is rebuilt from will be deleted.
         if !state_file::path(&journal, number).exists()
             && let Ok(Some(state)) = replay::state_at(&journal, number)

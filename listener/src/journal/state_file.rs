@@ -72,8 +72,11 @@ pub fn read(folder: &Path, segment: u64) -> Option<StateAt> {
 /// Decodes a state file; `None` if it is not intact.
 pub fn decode(bytes: &[u8]) -> Option<StateAt> {
     let mut rest = bytes.strip_prefix(&MAGIC)?;
-    let (mut aggregate, mut senders, mut totals) = (None, None::<Senders>, Some(Totals::default()));
-    let (mut requests, mut positions) = (None, Some(Positions::default()));
+    let mut aggregate = None;
+    let mut senders = None::<Senders>;
+    let mut totals = Some(Totals::default());
+    let mut requests = None;
+    let mut positions = Some(Positions::default());
     while !rest.is_empty() {
         let Section { name, version, content, rest: after } = next(rest)?;
         match (name, version) {

@@ -139,7 +139,8 @@ impl Api {
 /// The API server of the pod that this process runs in.
 fn own_server() -> Result<String, String> {
     let variable = |name| std::env::var(name).map_err(|_| format!("{name} is not set: outside a pod, set `url`"));
-    let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
+    let host = variable("KUBERNETES_SERVICE_HOST")?;
+    let port = variable("KUBERNETES_SERVICE_PORT")?;
     Ok(if host.contains(':') { format!("https://[{host}]:{port}") } else { format!("https://{host}:{port}") })
 }
 

@@ -47,7 +47,8 @@ struct Owner {
 
 impl Metadata {
     fn fields(&self, node: &str) -> Fields {
-        let (mut fields, owners) = (Fields::default(), &self.owner_references);
+        let mut fields = Fields::default();
+        let owners = &self.owner_references;
         fields.push("node", node);
         if let Some(Owner { kind, name, .. }) = owners.iter().find(|owner| owner.controller).or(owners.first()) {
             // A Deployment names its ReplicaSets after itself and this hash, which saves asking for them.
@@ -117,7 +118,8 @@ pub struct Pods {
 impl Pods {
     /// With the annotations that were saved in this data directory.
     pub fn open(data: &Path, problems: Arc<Problems>) -> Pods {
-        let (file, mut known) = (data.join("pods.json"), BTreeMap::<_, Vec<_>>::new());
+        let file = data.join("pods.json");
+        let mut known = BTreeMap::<_, Vec<_>>::new();
         let saved = std::fs::read(&file).unwrap_or_else(|_| b"[]".to_vec());
         match serde_json::from_slice::<Vec<Pod>>(&saved) {
             Ok(pods) => pods.into_iter().for_each(|pod| known.entry(pod.name.clone()).or_default().push(pod)),
@@ -163,7 +165,8 @@ impl Pods {
     }
 
     pub(super) fn update(&self, mut metadata: Metadata, node: &str, is_gone: bool) {
-        let (name, fields) = (format!("{}/{}", metadata.namespace, metadata.name), metadata.fields(node));
+        let name = format!("{}/{}", metadata.namespace, metadata.name);
+        let fields = metadata.fields(node);
         let uid = metadata.annotations.remove(MIRROR).unwrap_or(metadata.uid);
         metadata.annotations.retain(|key, _| key.starts_with("metlog/"));
         let mut known = lock(&self.known);
@@ -174,7 +177,8 @@ impl Pods {
 
     /// Reports an invalid annotation, and saves the annotations if they have changed. This blocks.
     pub(super) fn save(&self) {
-        let (known, mut saved) = (lock(&self.known), lock(&self.saved));
+        let known = lock(&self.known);
+        let mut saved = lock(&self.saved);
         let annotated: Vec<&Pod> = known.values().flatten().filter(|pod| !pod.annotations.is_empty()).collect();
         let problem = annotated.iter().filter(|pod| pod.gone_since.is_none()).find_map(|pod| pod.problem());
         let bytes = serde_json::to_vec(&annotated).unwrap_or_default();

@@ -135,14 +135,16 @@ impl Active {
         for slot in self.slots.iter().filter(|_| is_small(&self.outbox.config().budget)) {
             let mut slot = slot.lock();
             if slot.decoded.rows.is_empty() {
-                (slot.builder, slot.decoded.rows) = Default::default();
+                slot.builder = Default::default();
+                slot.decoded.rows = Default::default();
             }
         }
     }
 
     /// Queries and other workers may hold the segments for a while, so this waits for them only if it must.
     pub(super) fn cut_if_full(&self, mut slot: Guard<'_, Slot>) {
-        let (bytes, budget) = (slot.decoded.rows.text_bytes(), &self.outbox.config().budget);
+        let bytes = slot.decoded.rows.text_bytes();
+        let budget = &self.outbox.config().budget;
         if slot.decoded.rows.len() < scaled(budget, SLOT_ROWS_MAX) && bytes < scaled(budget, SLOT_BYTES_MAX) {
             return;
         }
@@ -169,7 +171,8 @@ impl Active {
 
     /// The active segment's memory use, and whether it contains anything.
     pub(super) fn content(&self) -> (u64, bool) {
-        let (mut memory, mut has_content) = (0, false);
+        let mut memory = 0;
+        let mut has_content = false;
         for slot in &self.slots {
             let rows = &slot.lock().decoded.rows;
             memory += rows.text_bytes();

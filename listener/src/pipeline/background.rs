@@ -182,7 +182,8 @@ impl Background {
     /// # Errors
     /// On a disk error; the write will be retried.
     pub fn write_once(&self) -> io::Result<bool> {
-        let (folder, reserve) = (&self.writer.folder, &self.writer.reserve);
+        let folder = &self.writer.folder;
+        let reserve = &self.writer.reserve;
         match self.files.pop() {
             None => return Ok(false),
             Some(File::State(segment, state)) => {

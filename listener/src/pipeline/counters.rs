@@ -76,7 +76,8 @@ impl Counters {
         let steady = self.clock.now().steady;
         let mut drops = lock(&self.kernel);
         if !drops.is_recent(steady) {
-            (drops.recent, drops.socket) = (0, socket.to_owned());
+            drops.recent = 0;
+            drops.socket = socket.to_owned();
             tracing::error!("the kernel dropped {datagrams} datagrams at {socket}: its receive buffer was full");
         }
         drops.total += datagrams;

@@ -95,8 +95,10 @@ impl Ingest {
         memory: Arc<Memory>,
         syncer: Arc<Syncer>,
     ) -> Ingest {
-        let (admission, writer) = (Admission::new(config), active.writer.clone());
-        let (fragments, undated) = Default::default();
+        let admission = Admission::new(config);
+        let writer = active.writer.clone();
+        let fragments = Default::default();
+        let undated = Default::default();
         Ingest { admission, writer, active, counters, memory, syncer, fragments, undated }
     }
 
@@ -146,7 +148,8 @@ impl Ingest {
 
     /// True if log files may add this many bytes to the journal.
     pub fn has_room_for_files(&self, bytes: usize) -> bool {
-        let (total, budget) = (self.writer.total_bytes(), self.writer.budget_bytes());
+        let total = self.writer.total_bytes();
+        let budget = self.writer.budget_bytes();
         total <= budget - budget / FILES_LEAVE_NTH && total + bytes as u64 <= budget
     }
 

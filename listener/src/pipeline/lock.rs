@@ -136,7 +136,8 @@ mod tests {
 
     #[test]
     fn locks_are_taken_in_their_order() {
-        let (journal, ordered) = (Ranked::new(Rank::Journal, 1), Ranked::new(Rank::Ordered, 2));
+        let journal = Ranked::new(Rank::Journal, 1);
+        let ordered = Ranked::new(Rank::Ordered, 2);
         let first = journal.lock();
         assert_eq!(*first + *ordered.lock(), 3);
         drop(first);
@@ -158,7 +159,8 @@ mod tests {
     #[test]
     #[should_panic(expected = "Journal is taken while a later lock is held")]
     fn a_wrong_order_is_seen() {
-        let (journal, ordered) = (Ranked::new(Rank::Journal, ()), Ranked::new(Rank::Ordered, ()));
+        let journal = Ranked::new(Rank::Journal, ());
+        let ordered = Ranked::new(Rank::Ordered, ());
         let _second = ordered.lock();
         let _first = journal.lock();
     }

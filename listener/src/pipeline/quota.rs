@@ -27,7 +27,8 @@ pub struct SetAsideQuota {
 
 impl SetAsideQuota {
     pub(super) fn new(config: &Config, writer: Arc<Writer>) -> SetAsideQuota {
-        let (folder, budget_bytes) = (config.data.join("set_aside"), config.journal.budget_bytes);
+        let folder = config.data.join("set_aside");
+        let budget_bytes = config.journal.budget_bytes;
         let measured = Mutex::new((Usage::default(), Instant::now()));
         let quota = SetAsideQuota { folder, budget_bytes, writer, measured };
         quota.measure();

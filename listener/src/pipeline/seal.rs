@@ -78,7 +78,8 @@ impl Sealer {
     /// # Errors
     /// If the next file is not ready or cannot be written; the old segment stays active.
     pub fn seal(&self) -> io::Result<()> {
-        let (sealed, failure) = (self.switch(), &self.active.background.failure);
+        let sealed = self.switch();
+        let failure = &self.active.background.failure;
         match &sealed {
             Ok(()) => failure.ended(),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => (),
@@ -117,7 +118,9 @@ impl Sealer {
             return Err(error);
         }
         ordered.senders.requests.expire(now.wall);
-        let (cut, senders, number) = (ordered.aggregator.cut(), ordered.senders.clone(), journal.segment());
+        let cut = ordered.aggregator.cut();
+        let senders = ordered.senders.clone();
+        let number = journal.segment();
         drop((ordered, journal));
         // They are included in the totals in the first record.
         *self.counters.unjournaled.lock() = Totals::default();

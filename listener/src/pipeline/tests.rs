@@ -180,7 +180,8 @@ fn messages_are_dropped_and_counted_while_unsealed_rows_take_too_much_memory() {
 fn rows_are_sealed_at_roll_bytes() {
     let folder = tempfile::tempdir().unwrap();
     let mut config = config(folder.path());
-    (config.journal.roll_bytes, config.budget) = (80 << 20, metlog_model::budget::Budget::new(4 << 30));
+    config.journal.roll_bytes = 80 << 20;
+    config.budget = metlog_model::budget::Budget::new(4 << 30);
     let pipeline = pipeline_with(config);
     assert!(!pipeline.memory.measure(79 << 20));
     assert!(pipeline.memory.measure(80 << 20));

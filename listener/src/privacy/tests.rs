@@ -87,10 +87,12 @@ fn wire_is_rewritten_under_its_own_number() {
 
 #[test]
 fn json_is_rewritten_with_its_time() {
-    let (good, secret) = (as_json(&message("a"), Some("1970-01-01T00:00:01Z")), as_json(&message("secret"), None));
+    let good = as_json(&message("a"), Some("1970-01-01T00:00:01Z"));
+    let secret = as_json(&message("secret"), None);
     let kept = metlog_formats::redact(2, &[good, b"\n{bad\n".to_vec(), secret].concat(), &rules());
     assert_eq!(kept.rejected.iter().map(|(_, n)| n).sum::<u64>(), 2);
-    let (mut decoder, mut rows) = (Decoder::default(), MessageRows::default());
+    let mut decoder = Decoder::default();
+    let mut rows = MessageRows::default();
     let line = kept.datagram.unwrap();
     let row = decoder.decode(line.trim_ascii_end(), &mut rows).unwrap();
     assert_eq!(row.get(Text::Type), "a");

@@ -100,7 +100,8 @@ pub fn keep_unknown(config: &Config, number: u64, segment: &mut Reader<File>, pl
         journal::file_name(number),
         path.display()
     );
-    let (mut file, framing) = (File::create(path)?, segment.framing());
+    let mut file = File::create(path)?;
+    let framing = segment.framing();
     file.write_all(&framing.head())?;
     file.write_all(Builder::of(code::BEGIN, &begin.encode()).finish(framing, 0))?;
     places.iter().try_for_each(|place| segment.read_range(place.clone(), |piece| file.write_all(piece)))

@@ -188,7 +188,8 @@ fn begin(
     };
     let mut journal = reserve.with(start)?;
     let mut active = Segment::new(number, journal::path(folder, number));
-    (active.has_state, active.bytes) = (true, state_bytes);
+    active.has_state = true;
+    active.bytes = state_bytes;
     segments.list.push_back(active);
     reserve.with(|| write_receipts(&config.data, &segments.receipts))?;
     for retired in segments.take_retired() {
@@ -265,7 +266,9 @@ fn is_unused(path: &Path) -> io::Result<bool> {
         Some(_) => return Ok(false),
     };
     // The write was torn, or a power cut left zeros in its place. Anything else once held data.
-    let (framing, mut is_cut, mut is_zero) = (reader.framing(), None, true);
+    let framing = reader.framing();
+    let mut is_cut = None;
+    let mut is_zero = true;
     reader.read_range(rest.clone(), |piece| {
         let is_short = |length: usize| rest.end - rest.start < length as u64;
         is_cut.get_or_insert_with(|| framing.begins(piece) && length_of(piece).is_none_or(is_short));

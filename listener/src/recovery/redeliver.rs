@@ -198,7 +198,8 @@ async fn newer(
     store: &mut dyn Sink,
     receipts: &mut Receipts,
 ) -> io::Result<Redelivered> {
-    let (segment, mut found) = (fs::File::open(file)?, replay::Collected::default());
+    let segment = fs::File::open(file)?;
+    let mut found = replay::Collected::default();
     let replayed = match replay::replay(segment, Default::default(), None, &mut found) {
         Ok(mut replayed) if replayed.unknown.is_empty() => {
             let end = replayed.ordered.aggregator.window_end();

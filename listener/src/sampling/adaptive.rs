@@ -106,7 +106,8 @@ impl Adaptive {
 
     /// Records an operation's root spans: their number and, if reported, their sampling probability.
     pub fn count(&mut self, service: &str, operation: &str, spans: u64, probability: Option<f64>) {
-        let (step, initial) = (self.step, self.goal.initial_probability);
+        let step = self.step;
+        let initial = self.goal.initial_probability;
         let Some(service) = self.service(service) else {
             self.uncounted += spans;
             return;
@@ -129,7 +130,8 @@ impl Adaptive {
 
     /// The strategy for a service's client; also records the poll.
     pub fn strategy(&mut self, service: &str) -> Strategy {
-        let (goal, step) = (self.goal, self.step);
+        let goal = self.goal;
+        let step = self.step;
         let listed = match self.service(service) {
             Some(service) => {
                 service.polls[0] = service.polls[0].saturating_add(1);
@@ -237,7 +239,8 @@ impl Operation {
     fn step(&mut self, polls: &[u32; POLL_STEPS + 1], goal: &Goal) {
         let stood_for = self.told + self.untold / self.effective(polls);
         let is_unseen = self.told + self.untold == 0.0;
-        (self.told, self.untold) = (0.0, 0.0);
+        self.told = 0.0;
+        self.untold = 0.0;
         let now = self.probability();
         let next = if is_unseen && self.traffic.is_none_or(|traffic| traffic * now * STEP_SECONDS < 1.0) {
             now * RISE_UNSEEN

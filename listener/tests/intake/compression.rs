@@ -51,7 +51,8 @@ async fn grpc(listener: &Listener, encoding: &str, message: &[u8]) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn accepts_every_compression_over_http_and_grpc() {
-    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::default();
     let listener = start(with_otlp(&folder.path().join("data")), &store);
     let mut expected = Vec::new();
     for (nth, (encoding, compress)) in ENCODINGS.into_iter().enumerate() {
@@ -69,10 +70,12 @@ async fn accepts_every_compression_over_http_and_grpc() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rejects_truncated_and_oversized_compressed_requests() {
-    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::default();
     let listener = start(with_otlp(&folder.path().join("data")), &store);
     for (encoding, compress) in &ENCODINGS[1..5] {
-        let (whole, bomb) = (compress(&traces("cut")), compress(&vec![0; 21 << 20]));
+        let whole = compress(&traces("cut"));
+        let bomb = compress(&vec![0; 21 << 20]);
         for (body, status, code) in [(&whole[..whole.len() - 1], 400, "3"), (&bomb, 413, "8")] {
             assert_eq!(http(&listener, "otlp_http", encoding, body), status, "{encoding}");
             assert_eq!(grpc(&listener, encoding, body).await, code, "{encoding}");

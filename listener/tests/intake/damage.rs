@@ -45,13 +45,15 @@ where
 {
     let folder = tempfile::tempdir().unwrap();
     let mut data = folder.path().join("data0");
-    let (mut answered, send) = (Vec::new(), Arc::new(send));
+    let mut answered = Vec::new();
+    let send = Arc::new(send);
     for round in 0..rounds {
         let listener = start(configured(&data), store);
         let to = address(&listener, server);
         let sending: Vec<_> = (0..senders)
             .map(|sender| {
-                let (to, send) = (to.clone(), Arc::clone(&send));
+                let to = to.clone();
+                let send = Arc::clone(&send);
                 std::thread::spawn(move || send(&to, round, sender))
             })
             .collect();
@@ -136,7 +138,8 @@ async fn a_kill_loses_nothing_and_doubles_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_journal_starts_and_says_what_is_missing() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     store.down.store(true, Ordering::Relaxed);
     let mut calm = config(&data);
     calm.journal.roll_after = Duration::from_secs(60);
@@ -169,7 +172,8 @@ async fn a_damaged_journal_starts_and_says_what_is_missing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_journal_drops_and_counts() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     store.down.store(true, Ordering::Relaxed);
     let mut small = config(&data);
     small.journal.budget_bytes = 20_000;
@@ -198,7 +202,8 @@ async fn a_full_journal_drops_and_counts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_corrupt_checkpoint_costs_no_message() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     store.down.store(true, Ordering::Relaxed);
     let mut calm = config(&data);
     calm.journal.roll_after = Duration::from_secs(60);
@@ -225,7 +230,8 @@ async fn a_corrupt_checkpoint_costs_no_message() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_corrupt_checkpoint_before_others_leaves_the_ledger_right() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let listener = start(config(&data), &store);
     send(&address(&listener, "metlog"), (0..50).map(json));
     until("all is stored", || listener.ledger().stored == 50).await;
@@ -252,7 +258,8 @@ async fn a_corrupt_checkpoint_before_others_leaves_the_ledger_right() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_configuration_changes_nothing_that_was_accepted_before() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     store.down.store(true, Ordering::Relaxed);
     let mut before = config(&data);
     before.memory_bytes = 0;
@@ -281,7 +288,8 @@ async fn a_new_configuration_changes_nothing_that_was_accepted_before() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_waits_while_the_budget_is_used_up() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     store.down.store(true, Ordering::Relaxed);
     let mut small = config(&data);
     small.journal.budget_bytes = 600_000;
@@ -328,7 +336,9 @@ impl Sink for Other {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sink_that_is_no_more_gives_its_room_back_and_one_that_asks_for_time_gets_it() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, other, data) = (Store::default(), Other::default(), folder.path().join("data"));
+    let store = Store::default();
+    let other = Other::default();
+    let data = folder.path().join("data");
     let sinks: Vec<Box<dyn Sink>> = vec![Box::new(store.clone()), Box::new(other.clone())];
     let listener = Listener::start(config(&data), sinks, &tokio::runtime::Handle::current()).unwrap();
     for n in 1..=3 {
@@ -383,7 +393,9 @@ impl Sink for Windows {
 #[tokio::test(flavor = "multi_thread")]
 async fn windows_that_cannot_be_read_back_hold_up_nobody() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, windows, data) = (Store::default(), Windows::default(), folder.path().join("data"));
+    let store = Store::default();
+    let windows = Windows::default();
+    let data = folder.path().join("data");
     let sinks: Vec<Box<dyn Sink>> = vec![Box::new(store.clone()), Box::new(windows.clone())];
     // Nothing sealed stays in memory, so undelivered data is read back.
     let forgetful = Config { memory_bytes: 0, ..config(&data) };
@@ -436,7 +448,8 @@ impl Sink for Mirror {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_record_that_a_copy_sink_cannot_get_is_counted() {
     let folder = tempfile::tempdir().unwrap();
-    let (mirror, data) = (Store::default(), folder.path().join("data"));
+    let mirror = Store::default();
+    let data = folder.path().join("data");
     mirror.down.store(true, Ordering::Relaxed);
     let sinks: Vec<Box<dyn Sink>> = vec![Box::new(Store::default()), Box::new(Mirror(mirror.clone()))];
     let listener = Listener::start(config(&data), sinks, &tokio::runtime::Handle::current()).unwrap();

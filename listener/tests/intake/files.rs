@@ -10,7 +10,8 @@ use metlog_logs::record::Record;
 use std::io::Write;
 
 fn follow(config: Config, log: &Path, store: &Store) -> Listener {
-    let (mut options, parse) = (Options::default(), parse::Options { format: Format::Auto, ..Default::default() });
+    let mut options = Options::default();
+    let parse = parse::Options { format: Format::Auto, ..Default::default() };
     options.files = vec![Input { paths: vec![log.with_file_name("*.log")], parse, ..Input::default() }];
     Listener::start_with(config, options, vec![Box::new(store.clone())], &tokio::runtime::Handle::current()).unwrap()
 }
@@ -22,7 +23,8 @@ fn append(log: &Path, messages: &[String]) {
 }
 
 fn masking(data: &Path, key: &SigningKey) -> Config {
-    let (target, action) = (Target::Payload(regex::Regex::new("secret").unwrap()), Action::Mask("*".into()));
+    let target = Target::Payload(regex::Regex::new("secret").unwrap());
+    let action = Action::Mask("*".into());
     Config {
         privacy: vec![Rule { r#type: None, logger: None, target, action }],
         keys: vec![key.clone()],
@@ -32,7 +34,8 @@ fn masking(data: &Path, key: &SigningKey) -> Config {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn positions_survive_a_kill_and_the_removal_of_their_segment() {
-    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::default();
     let [data, copy, log] = ["data", "copy", "app.log"].map(|name| folder.path().join(name));
     let messages = Vec::from_iter((10..40).map(|n| n.to_string()));
     let mut unsealed = config(&data);
@@ -54,15 +57,18 @@ async fn positions_survive_a_kill_and_the_removal_of_their_segment() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn files_wait_for_a_full_journal_and_leave_room_for_datagrams() {
-    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
-    let (log, mut config) = (folder.path().join("app.log"), config(&folder.path().join("data")));
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::default();
+    let log = folder.path().join("app.log");
+    let mut config = config(&folder.path().join("data"));
     config.journal.budget_bytes = 2 << 20;
     let mut messages = Vec::from_iter((1_000..4_000).map(|n| n.to_string().repeat(250)));
     append(&log, &messages);
     store.down.store(true, Ordering::Relaxed);
     let listener = follow(config, &log, &store);
     until("reading waits", || listener.files().is_waiting).await;
-    let (received, lag) = (listener.ledger().received, listener.files().files[0].lag_bytes);
+    let received = listener.ledger().received;
+    let lag = listener.files().files[0].lag_bytes;
     assert_eq!(lag, (3_000 - received) * 1_011);
     send(&address(&listener, "metlog"), [json(0)]);
     until("the datagram is accepted", || listener.ledger().received > received).await;
@@ -75,14 +81,17 @@ async fn files_wait_for_a_full_journal_and_leave_room_for_datagrams() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn long_messages_arrive_whole_under_signatures_and_privacy_rules() {
-    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
-    let (log, key) = (folder.path().join("app.log"), SigningKey { id: "k".into(), secret: b"key".to_vec() });
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::default();
+    let log = folder.path().join("app.log");
+    let key = SigningKey { id: "k".into(), secret: b"key".to_vec() };
     let long = "a secret and more ".repeat(60_000);
     append(&log, std::slice::from_ref(&long));
     let listener = follow(masking(&folder.path().join("data"), &key), &log, &store);
     let batch = vec![Record { payload: long.clone(), timestamp: now(), ..Record::default() }];
     for key in [Some(key), None] {
-        let (is_signed, origin) = (key.is_some(), Origin { sender: 7, key, ..Origin::default() });
+        let is_signed = key.is_some();
+        let origin = Origin { sender: 7, key, ..Origin::default() };
         let fragments = Packer::new(&origin).encode(&batch, 0, now()).unwrap();
         let mut endless = fragments.iter().cycle();
         until("the datagram is complete", || {

@@ -28,7 +28,8 @@ async fn gauges_with_a_sign_mean_what_is_configured() {
         [(GaugeDeltas::Auto, -15.0, -5.0), (GaugeDeltas::Etsy, -15.0, -15.0), (GaugeDeltas::Dogstatsd, -5.0, -5.0)]
     {
         let folder = tempfile::tempdir().unwrap();
-        let (store, data) = (Store::default(), folder.path().join("data"));
+        let store = Store::default();
+        let data = folder.path().join("data");
         store.down.store(true, Ordering::Relaxed);
         let mut configured = Config { gauge_deltas, ..config(&data) };
         // A gauge must not expire between two datagrams.
@@ -59,7 +60,8 @@ async fn gauges_with_a_sign_mean_what_is_configured() {
 #[tokio::test(flavor = "multi_thread")]
 async fn repeated_tags_are_kept_in_metrics_and_messages() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let listener = start(config(&data), &store);
     let lines = ["hits:1|c|#team:a,team:b,plain", "hits:1|c|#plain,team:b,team:a", "_e{1,1}:t|x|#team:a,team:b,plain"];
     send(&address(&listener, "statsd"), lines);
@@ -76,7 +78,8 @@ async fn repeated_tags_are_kept_in_metrics_and_messages() {
 #[tokio::test(flavor = "multi_thread")]
 async fn fields_and_host_of_json_statistics_become_tags() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let json_tags = vec!["page".to_owned(), "hostname".to_owned()];
     let listener = start(Config { json_tags, ..config(&data) }, &store);
     let statistic = |kind: &str, page: &str| {
@@ -105,7 +108,8 @@ async fn fields_and_host_of_json_statistics_become_tags() {
 async fn unix_datagrams_that_are_too_long_are_counted() {
     const DATAGRAMS: u64 = 40;
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let listener = start(config(&data), &store);
     let unix = socket2::Socket::from(UnixDatagram::unbound().unwrap());
     unix.set_send_buffer_size(4 << 20).unwrap();
@@ -114,7 +118,8 @@ async fn unix_datagrams_that_are_too_long_are_counted() {
         assert_eq!(unix.send_to(bytes, &to).unwrap(), bytes.len());
     };
     let line = "cut:10|c|@0.1|#env:prod\n";
-    let (fits, longer) = (65_536 / line.len(), 65_536 / line.len() + 200);
+    let fits = 65_536 / line.len();
+    let longer = 65_536 / line.len() + 200;
     for n in 0..DATAGRAMS {
         // The buffer ends at a different point in a line each time.
         let begin = format!("{}:1|c\n", "b".repeat(n as usize + 1));
@@ -140,7 +145,8 @@ async fn unix_datagrams_that_are_too_long_are_counted() {
 async fn what_no_rule_can_reach_is_refused_and_not_shown() {
     const SECRET: &str = "hunter2-4711";
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     store.down.store(true, Ordering::Relaxed);
     let target = Target::Fields(Regex::new("email").unwrap());
     let privacy = vec![Rule { r#type: None, logger: None, target, action: Action::Drop }];
@@ -165,7 +171,8 @@ async fn what_no_rule_can_reach_is_refused_and_not_shown() {
 #[tokio::test(flavor = "multi_thread")]
 async fn datagrams_of_oslo_metrics_are_metrics() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let listener = start(config(&data), &store);
     let client = UnixDatagram::unbound().unwrap();
     let to = address(&listener, "oslo_metrics_unix").replace("unix:", "");

@@ -31,7 +31,8 @@ fn request(to: &str, target: &str, headers: &str, body: &[u8]) -> (u16, String, 
 #[tokio::test(flavor = "multi_thread")]
 async fn items_are_judged_one_by_one() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let listener = start(with_http(&data), &store);
     let to = address(&listener, "http");
     let all = json!({"accepted": 1, "rejected": 0, "errors": []});
@@ -59,7 +60,8 @@ async fn items_are_judged_one_by_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_has_no_room_is_refused_and_not_counted() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     store.down.store(true, Ordering::Relaxed);
     let mut small = with_http(&data);
     small.journal.budget_bytes = 260_000;
@@ -87,7 +89,8 @@ async fn what_was_answered_is_there_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stores_a_body_of_20_mib_and_a_long_message_in_every_compression() {
-    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::default();
     let listener = start(with_http(&folder.path().join("data")), &store);
     let line = |bytes: usize| format!("{{\"type\":\"t\",\"payload\":\"{}\"}}\n", "x".repeat(bytes - 26));
     let body = [line(4 << 20), line(8 << 10).repeat(2_048)].concat().into_bytes();
@@ -105,9 +108,11 @@ async fn stores_a_body_of_20_mib_and_a_long_message_in_every_compression() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn early_responses_reach_a_client_that_is_still_sending() {
-    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::default();
     let listener = start(with_http(&folder.path().join("data")), &store);
-    let (to, body) = (address(&listener, "http"), vec![b' '; 40 << 20]);
+    let to = address(&listener, "http");
+    let body = vec![b' '; 40 << 20];
     for (target, header, expected) in
         [("/api/messages", "", 413), ("/api/messages", "Content-Encoding: br\r\n", 415), ("/other", "", 404)]
     {
@@ -134,7 +139,8 @@ async fn reports_the_index_of_every_rejected_item() {
     let drop_secrets =
         Rule { r#type: Some("secret".into()), logger: None, target: Target::Message, action: Action::Drop };
     for privacy in [vec![], vec![drop_secrets]] {
-        let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::default();
         let kinds = [
             (r#"{"type":"secret"}"#, (!privacy.is_empty()).then_some("privacy")),
             (r#"{"type":"t"}"#, None),
@@ -148,7 +154,8 @@ async fn reports_the_index_of_every_rejected_item() {
         let error =
             |(index, (_, reason)): (usize, &(&str, Option<&str>))| Some(json!({"index": index, "reason": (*reason)?}));
         let errors: Vec<Value> = items.iter().enumerate().filter_map(error).collect();
-        let (accepted, rejected) = (items.len() - errors.len(), errors.len());
+        let accepted = items.len() - errors.len();
+        let rejected = errors.len();
         let (_, _, response) = post(&address(&listener, "http"), &body.join("\n"));
         assert_eq!(response, json!({"accepted": accepted, "rejected": rejected, "errors": errors}));
         assert_eq!(stop(&listener).await, 0);
@@ -158,7 +165,8 @@ async fn reports_the_index_of_every_rejected_item() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn format_reads_what_log_shippers_send() {
-    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::default();
     let listener = start(with_http(&folder.path().join("data")), &store);
     let to = address(&listener, "http");
     let fluent_bit = r#"{"date":1700000000.5,"log":"text"}"#;
@@ -192,7 +200,8 @@ async fn format_reads_what_log_shippers_send() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn format_keeps_repeated_keys_and_warns_of_what_it_cannot_read() {
-    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::default();
     let listener = start(with_http(&folder.path().join("data")), &store);
     let to = address(&listener, "http");
     let send = |body: &str| request(&to, "/api/messages?format=logfmt", "", body.as_bytes()).2;

@@ -3,7 +3,8 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clean_stop_stores_the_losses_of_the_last_window() {
-    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::default();
     let mut config = config(&folder.path().join("data"));
     config.statsd_windows.flush_interval = Duration::from_secs(3);
     let listener = start(config, &store);

@@ -264,7 +264,8 @@ async fn everything_that_comes_in_is_stored() {
 #[tokio::test(flavor = "multi_thread")]
 async fn hot_rows_are_there_at_once_and_once() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let listener = start(config(&data), &store);
     let seen = || {
         let hot = listener.hot();
@@ -302,7 +303,8 @@ async fn hot_rows_are_there_at_once_and_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_signed_datagrams_are_taken_and_each_once() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let key = |secret: &[u8]| SigningKey { id: "k".into(), secret: secret.to_vec() };
     let mut guarded = config(&data);
     guarded.keys = vec![key(b"secret")];
@@ -329,7 +331,8 @@ async fn what_the_kernel_drops_is_told() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();
     let mut tight = config(&folder.path().join("data"));
-    (tight.receive_buffer, tight.workers) = (4_096, 1);
+    tight.receive_buffer = 4_096;
+    tight.workers = 1;
     let listener = start(tight, &store);
     let to = address(&listener, "metlog");
     let mut sent = 0;

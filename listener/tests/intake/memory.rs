@@ -24,7 +24,9 @@ fn post(to: &str, bytes: usize) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_without_memory_are_refused_and_said() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data, budget) = (Store::default(), folder.path().join("data"), Budget::new(1 << 20));
+    let store = Store::default();
+    let data = folder.path().join("data");
+    let budget = Budget::new(1 << 20);
     let listener = start(with_budget(&data, &budget), &store);
     let to = address(&listener, "http");
     assert!(post(&to, 10).starts_with("http/1.1 200 "));
@@ -48,7 +50,9 @@ async fn requests_without_memory_are_refused_and_said() {
 #[tokio::test(flavor = "multi_thread")]
 async fn other_uses_of_memory_do_not_stop_intake() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data, budget) = (Store::default(), folder.path().join("data"), Budget::new(64 << 20));
+    let store = Store::default();
+    let data = folder.path().join("data");
+    let budget = Budget::new(64 << 20);
     store.down.store(true, Ordering::Relaxed);
     let listener = start(with_budget(&data, &budget), &store);
     let to = address(&listener, "metlog");

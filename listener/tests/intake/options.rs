@@ -17,7 +17,8 @@ fn start_with(config: Config, set: impl FnOnce(&mut Options)) -> Result<Listener
 
 /// The lower-cased response to a request without a body.
 fn exchange(to: &str, method: &str, path: &str, headers: &str) -> String {
-    let (mut stream, mut response) = (std::net::TcpStream::connect(to).unwrap(), String::new());
+    let mut stream = std::net::TcpStream::connect(to).unwrap();
+    let mut response = String::new();
     write!(stream, "{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}\r\n\r\n").unwrap();
     stream.read_to_string(&mut response).unwrap();
     response.to_lowercase()

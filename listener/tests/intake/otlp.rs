@@ -58,7 +58,8 @@ pub fn names(store: &Store) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_form_is_answered_in_its_own() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let listener = start(with_otlp(&data), &store);
     let to = address(&listener, "otlp_http");
     let good = spans(2, "json").to_string();
@@ -90,7 +91,8 @@ async fn each_form_is_answered_in_its_own() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_taken_is_said_and_counted() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let listener = start(with_otlp(&data), &store);
     let to = address(&listener, "otlp_http");
     let zipped = format!("{PROTOBUF}\r\nContent-Encoding: gzip");
@@ -129,7 +131,8 @@ async fn what_cannot_be_taken_is_said_and_counted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_has_no_room_may_come_again() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     store.down.store(true, Ordering::Relaxed);
     let mut small = with_otlp(&data);
     small.journal.budget_bytes = 260_000;

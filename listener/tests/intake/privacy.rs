@@ -29,7 +29,9 @@ fn secret_json(r#type: &str) -> String {
 }
 
 fn secret_wire() -> Vec<u8> {
-    let (now, payload, session) = (now(), format!("wire {SECRET}"), format!("session-{SECRET}"));
+    let now = now();
+    let payload = format!("wire {SECRET}");
+    let session = format!("session-{SECRET}");
     let mut encoder = Encoder::new(1_432, 7, 1, "h", "l", None);
     let draft = Draft { timestamp: now, r#type: "t", payload: &payload, ..Draft::default() };
     let fields = [("user", SECRET), ("n", "1")];
@@ -88,7 +90,8 @@ fn check_rows(store: &Store) {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_rule_takes_out_reaches_no_disk() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     store.down.store(true, Ordering::Relaxed);
     let listener = start(Config { privacy: rules(), ..config(&data) }, &store);
     let metlog = address(&listener, "metlog");

@@ -28,7 +28,8 @@ impl Sink for Checked {
 
 async fn check(found: Option<Result<(), SinkError>>, problems: &[&str], is_delivered: bool) {
     let folder = tempfile::tempdir().unwrap();
-    let (store, copies) = (Store::default(), Store::default());
+    let store = Store::default();
+    let copies = Store::default();
     let checked = Checked { store: copies.clone(), found };
     let sinks: Vec<Box<dyn Sink>> = vec![Box::new(store.clone()), Box::new(checked)];
     let listener =

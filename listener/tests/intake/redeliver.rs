@@ -29,7 +29,8 @@ impl Sink for Fussy {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_segment_is_offered_again() {
     let folder = tempfile::tempdir().unwrap();
-    let (fussy, data) = (Fussy::default(), folder.path().join("data"));
+    let fussy = Fussy::default();
+    let data = folder.path().join("data");
     let runtime = tokio::runtime::Handle::current();
     let listener = Listener::start(config(&data), vec![Box::new(fussy.clone())], &runtime).unwrap();
     send(&address(&listener, "metlog"), (0..30).map(json));
@@ -55,7 +56,8 @@ async fn a_refused_segment_is_offered_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_record_of_a_newer_program_is_kept_and_said() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     store.down.store(true, Ordering::Relaxed);
     let listener = start(config(&data), &store);
     send(&address(&listener, "metlog"), (0..3).map(json));
@@ -118,7 +120,8 @@ impl Sink for Copying {
 async fn refused_segment_is_redelivered_to_every_sink_that_lacks_it() {
     for store_refuses in [false, true] {
         let folder = tempfile::tempdir().unwrap();
-        let (data, [store, a, b]) = (folder.path().join("data"), std::array::from_fn(|_| Fussy::default()));
+        let data = folder.path().join("data");
+        let [store, a, b] = std::array::from_fn(|_| Fussy::default());
         store.takes.store(!store_refuses, Ordering::Relaxed);
         let copies =
             || -> Vec<Box<dyn Sink>> { vec![Box::new(Copying("a", a.clone())), Box::new(Copying("b", b.clone()))] };
@@ -150,7 +153,8 @@ async fn refused_segment_is_redelivered_to_every_sink_that_lacks_it() {
 async fn segment_is_redelivered_under_the_name_that_it_had() {
     for has_old_note in [false, true] {
         let folder = tempfile::tempdir().unwrap();
-        let (mut fussy, mut config) = (Fussy::default(), config(&folder.path().join("data")));
+        let mut fussy = Fussy::default();
+        let mut config = config(&folder.path().join("data"));
         config.name = "before".to_owned();
         let runtime = tokio::runtime::Handle::current();
         let listener = Listener::start(config.clone(), vec![Box::new(fussy.clone())], &runtime).unwrap();

@@ -93,7 +93,9 @@ fn assert_all_stored(listener: &Listener, data: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 async fn stores_everything_received_in_every_format() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data, copy) = (Store::default(), folder.path().join("data"), folder.path().join("copy"));
+    let store = Store::default();
+    let data = folder.path().join("data");
+    let copy = folder.path().join("copy");
     store.down.store(true, Ordering::Relaxed);
     let listener = start(config(&data), &store);
     let mut sent = 0;
@@ -125,7 +127,8 @@ fn total(rows: &[Value], column: &str) -> f64 {
 /// The rows that OTLP requests become, all of which must be accepted.
 async fn stored_points(requests: impl IntoIterator<Item = Vec<u8>>) -> Vec<Value> {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let listener = start(config(&data), &store);
     for request in requests {
         assert_eq!(submit(&listener, Signal::Metrics.code(), request).await, 1, "{:?}", listener.ledger());
@@ -196,7 +199,8 @@ async fn scopes_and_attribute_types_tell_series_apart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn statsd_values_with_a_timestamp_are_stored_at_that_time() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let listener = start(config(&data), &store);
     let many_tags: String = (0..11).map(|nth| format!("t{nth},")).collect();
     let lines = format!(
@@ -220,7 +224,8 @@ async fn statsd_values_with_a_timestamp_are_stored_at_that_time() {
 #[tokio::test(flavor = "multi_thread")]
 async fn replays_a_journal_of_the_first_revision_and_continues_its_totals() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     super::damage::killed(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/revision-1"), &data);
     let listener = start(config(&data), &store);
     assert_eq!((listener.ledger().received, listener.ledger().rejected), (12, 3));

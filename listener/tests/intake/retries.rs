@@ -69,7 +69,8 @@ fn masking(data: &Path) -> Config {
 #[tokio::test(flavor = "multi_thread")]
 async fn retries_are_acknowledged_and_stored_once_across_kills_and_stops() {
     for configured in [with_otlp, masking] {
-        let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::default();
         let [first, second] = ["first", "second"].map(|name| {
             let mut config = configured(&folder.path().join(name));
             config.journal.roll_after = PATIENCE;
@@ -100,7 +101,8 @@ async fn retries_are_acknowledged_and_stored_once_across_kills_and_stops() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn simultaneous_identical_requests_are_stored_once_whatever_their_compression() {
-    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::default();
     let listener = start(with_otlp(&folder.path().join("data")), &store);
     let plain = otlp("/v1/traces", spans(500, "s"));
     let zipped = (plain.0, plain.1, "Content-Type: application/json\r\nContent-Encoding: gzip", gzip(&plain.3));
@@ -116,7 +118,8 @@ async fn simultaneous_identical_requests_are_stored_once_whatever_their_compress
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_without_times_or_accepted_items_or_with_other_secrets_are_not_retries() {
-    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::default();
     for (name, configured) in [("plain", with_otlp as fn(&Path) -> Config), ("masked", masking)] {
         let listener = start(configured(&folder.path().join(name)), &store);
         for text in ["secret1", "secret2"] {
@@ -132,7 +135,8 @@ async fn requests_without_times_or_accepted_items_or_with_other_secrets_are_not_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn scribe_retries_are_recognised_only_with_spans() {
-    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::default();
     let listener = start(with_otlp(&folder.path().join("data")), &store);
     let mut span = Writer::default();
     thrift_span(&mut span, 4);

@@ -26,7 +26,8 @@ fn size_of(folder: &Path) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn rejected_segments_wait_in_the_journal_once_set_aside_is_full() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Fussy::default(), folder.path().join("data"));
+    let store = Fussy::default();
+    let data = folder.path().join("data");
     let listener = start_all(&data, vec![Box::new(store.clone())]);
     let large = format!(r#"{{"type":"t","payload":"{}"}}"#, "x".repeat(60_000));
     let is_waiting = || has_problem(&listener, "stays in the journal");
@@ -36,7 +37,8 @@ async fn rejected_segments_wait_in_the_journal_once_set_aside_is_full() {
         send(&address(&listener, "metlog"), [&large]);
         until("it is set aside or waits", || listener.ledger().set_aside == sent || is_waiting()).await;
     }
-    let (ledger, bytes) = (listener.ledger(), size_of(&data.join("set_aside")));
+    let ledger = listener.ledger();
+    let bytes = size_of(&data.join("set_aside"));
     assert_eq!((ledger.set_aside, ledger.held, ledger.dropped), (8, 1, 0));
     assert!(bytes <= BUDGET_BYTES / 2 && has_problem(&listener, &format!("bytes: {bytes} of")), "{bytes}");
     assert_eq!(listener.journal().budget_bytes, BUDGET_BYTES - bytes);
@@ -48,7 +50,8 @@ async fn rejected_segments_wait_in_the_journal_once_set_aside_is_full() {
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_set_aside_is_reported_until_deleted_and_leaves_the_journal_half() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     std::fs::create_dir_all(data.join("set_aside/http")).unwrap();
     std::fs::write(data.join("set_aside/http/old.json"), vec![b' '; 2 * BUDGET_BYTES as usize]).unwrap();
     let listener = start(small(&data), &store);
@@ -85,7 +88,8 @@ impl Sink for Rejecting {
 #[tokio::test(flavor = "multi_thread")]
 async fn copy_sink_that_fills_set_aside_pauses_until_there_is_room() {
     let folder = tempfile::tempdir().unwrap();
-    let (data, batches) = (folder.path().join("data"), Arc::new(AtomicU64::new(0)));
+    let data = folder.path().join("data");
+    let batches = Arc::new(AtomicU64::new(0));
     let file = data.join("set_aside/rejected");
     let copy = Rejecting { file: file.clone(), batches: batches.clone() };
     let listener = start_all(&data, vec![Box::new(Store::default()), Box::new(copy)]);

@@ -50,7 +50,8 @@ fn post(to: &str, path: &str, body: &str) -> Response {
 #[tokio::test(flavor = "multi_thread")]
 async fn documents_of_every_form_are_stored_under_the_logger_of_the_address() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let listener = start(with_submit(&data), &store);
     let to = address(&listener, "http");
     let Response(status, head, id) = post(&to, "/submit/web_shop", r#"{"type":"t","logger":"sync","payload":"one"}"#);
@@ -82,11 +83,13 @@ async fn documents_of_every_form_are_stored_under_the_logger_of_the_address() {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_may_not_post_is_refused_and_nothing_is_stored() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let listener = start(with_submit(&data), &store);
     let to = address(&listener, "http");
     let message = br#"{"type":"t"}"#;
-    let (wrong, right) = ("Authorization: Bearer abd", "Authorization: Bearer abc");
+    let wrong = "Authorization: Bearer abd";
+    let right = "Authorization: Bearer abc";
     let cases: &[(&str, &[&str], &[u8], u16)] = &[
         ("POST /submit/sync", &[], message, 403),
         ("POST /submit/sync", &[wrong], message, 403),
@@ -133,7 +136,8 @@ async fn who_may_not_post_is_refused_and_nothing_is_stored() {
 #[tokio::test(flavor = "multi_thread")]
 async fn hostile_documents_are_refused_and_counted() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let listener = start(with_submit(&data), &store);
     let to = address(&listener, "http");
     let bomb = {
@@ -162,7 +166,8 @@ async fn hostile_documents_are_refused_and_counted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_same_document_under_the_same_id_is_stored_once() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let listener = start(with_submit(&data), &store);
     let to = address(&listener, "http");
     let post_n = |n: u32| post(&to, "/submit/web_a/1", &format!(r#"{{"type":"t","payload":"{n}"}}"#)).0;
@@ -179,7 +184,8 @@ async fn the_same_document_under_the_same_id_is_stored_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_hangs_up_and_sends_again_is_stored_once() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let listener = start(with_submit(&data), &store);
     let to = address(&listener, "http");
     let ids: Vec<String> = (0..60).map(|n| format!("h{n:02}")).collect();
@@ -212,7 +218,8 @@ async fn who_hangs_up_and_sends_again_is_stored_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_of_datagrams_are_not_asked_of_who_may_post() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let keys = vec![SigningKey { id: "k".into(), secret: b"secret".to_vec() }];
     let listener = start(Config { keys, ..with_submit(&data) }, &store);
     let to = address(&listener, "http");
@@ -225,7 +232,8 @@ async fn keys_of_datagrams_are_not_asked_of_who_may_post() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_has_no_room_is_refused_with_a_time_to_come_back() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     store.down.store(true, Ordering::Relaxed);
     let mut small = with_submit(&data);
     small.journal.budget_bytes = 260_000;

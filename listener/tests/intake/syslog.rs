@@ -24,7 +24,9 @@ fn rows(store: &Store) -> Vec<Value> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replay_with_another_zone_and_host_name_gives_the_same_rows() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data, copy) = (Store::default(), folder.path().join("data"), folder.path().join("copy"));
+    let store = Store::default();
+    let data = folder.path().join("data");
+    let copy = folder.path().join("copy");
     store.down.store(true, Ordering::Relaxed);
     let listener = start_in_zone(config(&data), "Asia/Tokyo", &store);
     send(&address(&listener, "syslog"), ["<11>Mar  4 14:06:07 web app[7]: a", "b", ""]);
@@ -53,7 +55,8 @@ async fn a_replay_with_another_zone_and_host_name_gives_the_same_rows() {
 #[tokio::test(flavor = "multi_thread")]
 async fn privacy_rules_keep_secrets_out_of_the_journal() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     store.down.store(true, Ordering::Relaxed);
     let rule =
         |logger: Option<&str>, target, action| Rule { r#type: None, logger: logger.map(Into::into), target, action };

@@ -16,7 +16,8 @@ static CERTIFIED: LazyLock<CertifiedKey<KeyPair>> =
     LazyLock::new(|| rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap());
 
 fn with_tls(data: &Path, plain: &[&str]) -> Config {
-    let (certificate, key) = (data.with_extension("crt"), data.with_extension("key"));
+    let certificate = data.with_extension("crt");
+    let key = data.with_extension("key");
     std::fs::write(&certificate, CERTIFIED.cert.pem()).unwrap();
     std::fs::write(&key, CERTIFIED.signing_key.serialize_pem()).unwrap();
     let tls = TlsConfig { certificate, key, plain: plain.iter().map(|key| (*key).to_owned()).collect() };
@@ -57,7 +58,8 @@ fn http(path: &str, content_type: &str, body: &[u8]) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_port_speaks_tls() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let listener = start(with_tls(&data, &[]), &store);
     let at = |key: &str| address(&listener, key);
     let message = http("/api/messages", "application/json", br#"{"type":"t","payload":"tls"}"#);
@@ -104,7 +106,8 @@ async fn every_port_speaks_tls() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_taken_without_tls() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let listener = start(with_tls(&data, &["otlp_http"]), &store);
     let plain = |key: &str, bytes: &[u8]| {
         let mut stream = TcpStream::connect(address(&listener, key)).unwrap();
@@ -134,7 +137,8 @@ async fn nothing_is_taken_without_tls() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn plain_syslog_at_a_tls_port_is_counted() {
-    let (directory, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let directory = tempfile::tempdir().unwrap();
+    let store = Store::default();
     let listener = start(with_tls(&directory.path().join("data"), &[]), &store);
     TcpStream::connect(address(&listener, "syslog_tcp")).unwrap().write_all(b"<13>plain text\n").unwrap();
     until("it is counted", || listener.ledger().rejected_by_reason.get("tls_handshake_failed") == Some(&1)).await;

@@ -32,19 +32,22 @@ fn gauge(store: &Store, name: &str) -> Vec<f64> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_data_folder_of_version_0_1_is_taken_over_whole() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     copy_to(&data);
     store.down.store(true, Ordering::Relaxed);
     let mut patient = config(&data);
     patient.statsd_windows.idle_after = Duration::from_secs(100 * 365 * 86_400);
     let listener = start(patient.clone(), &store);
-    let (ledger, before) = (listener.ledger(), answer("ledger.json"));
+    let ledger = listener.ledger();
+    let before = answer("ledger.json");
     let now = [ledger.received, ledger.rejected, ledger.dropped, ledger.stored, ledger.set_aside, ledger.held];
     let then =
         ["received", "rejected", "dropped", "stored", "set_aside", "held"].map(|key| before[key].as_u64().unwrap());
     assert_eq!(now, then);
     assert!(ledger.is_balanced() && ledger.missing == 0);
-    let (senders, senders_before) = (listener.senders(), answer("senders.json"));
+    let senders = listener.senders();
+    let senders_before = answer("senders.json");
     assert_eq!((senders.len(), &Value::from(&*senders[0].sender)), (1, &senders_before[0]["sender"]));
     assert_eq!(&Value::from(senders[0].datagrams), &senders_before[0]["datagrams"]);
     // A gauge continues from its previous value.
@@ -81,7 +84,8 @@ async fn damage_each(copy_to: impl Fn(&Path), received_min: u64) {
     for name in names.into_iter().chain(["receipts.json".into()]) {
         for damage in ["gone", "empty", "corrupt"] {
             let folder = tempfile::tempdir().unwrap();
-            let (store, data) = (Store::default(), folder.path().join("data"));
+            let store = Store::default();
+            let data = folder.path().join("data");
             copy_to(&data);
             let path = data.join(&name);
             let mut bytes = std::fs::read(&path).unwrap();
@@ -115,7 +119,9 @@ async fn a_damaged_folder_of_version_0_1_starts_and_balances() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_folder_starts_and_balances() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data, copy) = (Store::default(), folder.path().join("data"), folder.path().join("copy"));
+    let store = Store::default();
+    let data = folder.path().join("data");
+    let copy = folder.path().join("copy");
     let listener = start(config(&data), &store);
     send(&address(&listener, "metlog"), (0..20).map(json));
     until("some is stored", || listener.ledger().stored == 20).await;

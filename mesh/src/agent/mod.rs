@@ -108,7 +108,8 @@ impl Agent {
     /// Runs until `stop` completes, then tells the others that it is leaving and waits for rounds in progress.
     pub async fn run(self, discovery: Box<dyn Discovery>, client: Client, stop: impl Future<Output = ()>) {
         let Agent { config, responder, listener, prober, .. } = self;
-        let (introduction, probes_lost_nodes) = (Introduction::of(&config.own), discovery.is_loss_a_fault());
+        let introduction = Introduction::of(&config.own);
+        let probes_lost_nodes = discovery.is_loss_a_fault();
         let mut tasks = JoinSet::new();
         tasks.spawn(logged(async move { respond::udp::respond(&responder).await }));
         tasks.spawn(respond::tcp::respond(listener, introduction.to_bytes().into()));
@@ -146,7 +147,8 @@ async fn logged(task: impl Future<Output = io::Result<()>>) {
 impl Running {
     fn new(shared: Arc<Shared>, probes_lost_nodes: bool) -> Running {
         let Config { own, probing, .. } = &shared.config;
-        let (schedule, limits) = (Schedule::new(&own.name).batched(probing.can_batch()), probing.kept(0));
+        let schedule = Schedule::new(&own.name).batched(probing.can_batch());
+        let limits = probing.kept(0);
         let now = Instant::now();
         Running {
             shared,

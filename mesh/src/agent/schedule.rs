@@ -125,7 +125,8 @@ impl Schedule {
     fn plan(&mut self, target: String, (now, wall): (Instant, SystemTime)) {
         let Some(peer) = self.peers.get_mut(&target) else { return };
         let wall = wall.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
-        let (interval, phase) = (self.interval.as_nanos().max(1), peer.phase.as_nanos());
+        let interval = self.interval.as_nanos().max(1);
+        let phase = peer.phase.as_nanos();
         let mut nth = wall.saturating_sub(phase).div_ceil(interval);
         if nth == u128::from(peer.last) {
             nth += 1;
@@ -153,7 +154,8 @@ mod tests {
     }
 
     fn run(schedule: &mut Schedule, clock: &Clock, until: Duration, step: Duration) -> Vec<(Duration, Round)> {
-        let (mut after, mut rounds) = (Duration::ZERO, Vec::new());
+        let mut after = Duration::ZERO;
+        let mut rounds = Vec::new();
         while after < until {
             after += step;
             while let Some(round) = schedule.take(clock.at(after)) {
@@ -231,7 +233,8 @@ mod tests {
             let schedule = Schedule { interval: INTERVAL, ..Schedule::new(own).batched(true) };
             (0..127).map(|peer| schedule.phase(&peer.to_string(), 127)).collect::<std::collections::BTreeSet<_>>()
         };
-        let (a, b) = (slots("a"), slots("b"));
+        let a = slots("a");
+        let b = slots("b");
         assert!(
             (SLOTS_MIN - 1..=SLOTS_MIN).contains(&a.len()) && a.is_disjoint(&b) && a.last() < Some(&INTERVAL),
             "{a:?}"

@@ -18,7 +18,8 @@ pub async fn report_usage(shared: Arc<Shared>) {
     let own = &shared.config.own;
     let labels: Vec<_> = own.labels.iter().map(|(key, value)| (format!("label.{key}"), value.as_str())).collect();
     loop {
-        let (since, cpu_before) = (Instant::now(), cpu_micros());
+        let since = Instant::now();
+        let cpu_before = cpu_micros();
         tokio::time::sleep(shared.config.probing.kept(0).interval * USAGE_INTERVALS).await;
         let mut message = shared
             .client

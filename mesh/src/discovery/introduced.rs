@@ -55,7 +55,8 @@ impl Introduction {
     }
 
     async fn ask(address: SocketAddr) -> Option<Introduction> {
-        let (mut stream, mut bytes) = (TcpStream::connect(address).await.ok()?, Vec::new());
+        let mut stream = TcpStream::connect(address).await.ok()?;
+        let mut bytes = Vec::new();
         stream.write_all(&WHO).await.ok()?;
         stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut bytes).await.ok()?;
         let answer: Introduction = serde_json::from_slice(&bytes).ok()?;
@@ -103,7 +104,8 @@ impl Introduced {
         let anonymous: Vec<&Node> = view.nodes.iter().filter(|node| self.is_anonymous(node)).collect();
         let addresses: HashSet<SocketAddr> = anonymous.iter().map(|node| node.address).collect();
         self.contacts.retain(|address, _| addresses.contains(address));
-        let (now, mut due) = (Instant::now(), Vec::new());
+        let now = Instant::now();
+        let mut due = Vec::new();
         for node in anonymous {
             let contact =
                 self.contacts.entry(node.address).or_insert(Contact { first_seen: now, due: now, answer: None });
@@ -137,7 +139,8 @@ impl Introduced {
                     if answer.instance == self.own.instance || (is_taken && !node.is_probed()) {
                         continue;
                     }
-                    (node.zone, node.rack) = (answer.zone.clone(), answer.rack.clone());
+                    node.zone = answer.zone.clone();
+                    node.rack = answer.rack.clone();
                     if !is_taken {
                         node.name.clone_from(&answer.name);
                     }
@@ -187,7 +190,8 @@ mod tests {
     /// Scenario: the list has a peer, this agent under another address, a peer with this agent's name, and one that answers junk.
     #[tokio::test]
     async fn peers_get_their_names_or_keep_their_addresses() {
-        let (own, of) = (Introduction::of(&identity("a")), |name| Introduction::of(&identity(name)).to_bytes());
+        let own = Introduction::of(&identity("a"));
+        let of = |name| Introduction::of(&identity(name)).to_bytes();
         let answers = [of("b"), own.to_bytes(), of("a"), vec![b'['; 100_000]];
         let peers = futures::future::join_all(answers.map(answering)).await;
         let mut discovery = Introduced::new(Box::new(Listed::new(&identity("a"), &peers).unwrap()), own);

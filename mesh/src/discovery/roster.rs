@@ -59,7 +59,8 @@ impl Roster {
     }
 
     fn seen(&mut self, sighting: Sighting, now: SystemTime) {
-        let (is_leaving, known) = (sighting.is_leaving, self.nodes.get(&sighting.name));
+        let is_leaving = sighting.is_leaving;
+        let known = self.nodes.get(&sighting.name);
         let (state, since) = match known.map(|node| (node.state, node.since)) {
             Some((State::Leaving, since)) if is_leaving => (State::Leaving, since),
             _ if is_leaving => (State::Leaving, now),
@@ -79,7 +80,8 @@ impl Roster {
 
     fn missed(&mut self, name: &str, now: SystemTime) {
         if let Some(node) = self.nodes.get_mut(name).filter(|node| !is_gone(node)) {
-            (node.state, node.since) = (State::Lost, now);
+            node.state = State::Lost;
+            node.since = now;
         }
     }
 }

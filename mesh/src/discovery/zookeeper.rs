@@ -70,7 +70,8 @@ pub struct ZooKeeper {
 impl ZooKeeper {
     /// Connects when the first view is requested.
     pub fn new(own: &Identity, config: Config) -> ZooKeeper {
-        let (own, backoff) = (own.clone(), BACKOFF.0);
+        let own = own.clone();
+        let backoff = BACKOFF.0;
         ZooKeeper {
             own,
             config,

@@ -64,7 +64,8 @@ impl Plan {
             }
         }
         if !is_full {
-            let (own_zone, own_nodes) = (own.zone, zones.remove(own.zone).unwrap_or_default());
+            let own_zone = own.zone;
+            let own_nodes = zones.remove(own.zone).unwrap_or_default();
             for (zone, nodes) in &zones {
                 self.add_between(me, (own_zone, &own_nodes), (zone, nodes), &mut peers);
             }
@@ -94,7 +95,8 @@ impl Plan {
                     let names = nodes.iter().map(|node| places[*node].name);
                     names.map(|name| (name, hash::with(pair, hash::of(&[name])))).unzip()
                 };
-                let (low_named, high_named) = (named(low_nodes), named(high_nodes));
+                let low_named = named(low_nodes);
+                let high_named = named(high_nodes);
                 for slot in 0..self.edges_between_zones as u64 {
                     let one = holder(&low_named.0, &low_named.1, slot).and_then(|name| find(low_nodes, places, name));
                     let other =

@@ -11,7 +11,8 @@ pub fn ports_for(paths: u16, probability: f64) -> u16 {
     if paths <= 1 {
         return 1;
     }
-    let (m, p) = (f64::from(paths), probability.clamp(0.5, 0.9999));
+    let m = f64::from(paths);
+    let p = probability.clamp(0.5, 0.9999);
     let n = ((1.0 - p.powf(1.0 / m)).ln() / ((m - 1.0) / m).ln()).ceil();
     (n as u16).clamp(1, PORTS_MAX)
 }

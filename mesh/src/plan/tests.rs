@@ -95,7 +95,8 @@ proptest! {
         let before = named(&zones);
         let mut after = before.clone();
         after.push(("newcomer".to_owned(), format!("z{at}")));
-        let (old, new) = (edges(&places(&before)), edges(&places(&after)));
+        let old = edges(&places(&before));
+        let new = edges(&places(&after));
         let own = |edge: &(String, String)| edge.0 == "newcomer" || edge.1 == "newcomer";
         let strange: Vec<_> = old.symmetric_difference(&new).filter(|edge| !own(edge)).collect();
         // It took slots from others in its zone: 16 in 30 are expected per other zone, each an edge in both directions.

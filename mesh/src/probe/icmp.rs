@@ -33,7 +33,8 @@ pub async fn echo(to: SocketAddr, payload_bytes: usize, timeout: Duration, late:
     if socket.send(&bytes, SocketAddr::new(to.ip(), 0)).is_err() {
         return Ok(single);
     }
-    let (mut left, mut came) = (None, None);
+    let mut left = None;
+    let mut came = None;
     let socket = socket.watch()?;
     let reply = async {
         while came.is_none() {

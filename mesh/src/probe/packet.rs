@@ -119,7 +119,8 @@ pub fn write_report(head: Head, heard: &Heard, bytes: &mut Vec<u8>) {
 /// Reads the header; `None` if the datagram is not ours or is too short.
 pub fn read_head(bytes: &[u8]) -> Option<Head> {
     let head = bytes.get(..HEADER_BYTES).filter(|head| head.starts_with(&MAGIC))?;
-    let (count, number) = (head[5], head[6]);
+    let count = head[5];
+    let number = head[6];
     let (kind, least) = match head[4] {
         1 => (PacketKind::Probe, PAYLOAD_BYTES_MIN),
         2 => (PacketKind::Reply, PAYLOAD_BYTES_MIN),
@@ -159,7 +160,8 @@ mod tests {
         ) {
             let head = Head { kind: PacketKind::Probe, count, number: number % count, prober, train };
             let stays: Vec<_> = stays.iter().map(|stay| stay.map(|nanos| Duration::from_nanos(nanos.into()))).collect();
-            let (mut asked, mut said) = (Vec::new(), Vec::new());
+            let mut asked = Vec::new();
+            let mut said = Vec::new();
             write_probe(head, payload, &mut asked);
             prop_assert_eq!(read_head(&asked), Some(head));
             write_reply(head, received, stays[0], asked.len(), &mut said);

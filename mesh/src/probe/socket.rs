@@ -179,7 +179,8 @@ fn receive(socket: &UdpSocket, bytes: &mut [u8], flags: MsgFlags) -> Result<Rece
     let mut parts = [io::IoSliceMut::new(bytes)];
     let flags = flags | MsgFlags::MSG_DONTWAIT;
     let message = recvmsg::<SockaddrStorage>(socket.as_raw_fd(), &mut parts, Some(&mut control.0), flags)?;
-    let (mut stamp, mut number) = (None, None);
+    let mut stamp = None;
+    let mut number = None;
     for control in message.cmsgs()? {
         match control {
             ControlMessageOwned::ScmTimestampsns(stamps) => stamp = nanos(stamps.system),
@@ -199,7 +200,8 @@ fn receive(socket: &UdpSocket, bytes: &mut [u8], flags: MsgFlags) -> Result<Rece
 }
 
 fn nanos(time: TimeSpec) -> Option<u64> {
-    let (seconds, nanos) = (u64::try_from(time.tv_sec()).ok()?, u64::try_from(time.tv_nsec()).ok()?);
+    let seconds = u64::try_from(time.tv_sec()).ok()?;
+    let nanos = u64::try_from(time.tv_nsec()).ok()?;
     (seconds > 0).then(|| seconds * 1_000_000_000 + nanos)
 }
 
@@ -210,14 +212,16 @@ mod tests {
     /// Guarantees: the kernel reports when each datagram left and when it arrived, in that order.
     #[tokio::test]
     async fn datagrams_are_stamped_at_both_ends() {
-        let (a, b) = (bound(), bound());
+        let a = bound();
+        let b = bound();
         let mut first = 0;
         loop {
             let before = wall_nanos();
             for number in 0..3_u8 {
                 a.send(&[number], ([127, 0, 0, 1], b.port()).into()).unwrap();
             }
-            let (mut sent, mut received) = (Vec::new(), Vec::new());
+            let mut sent = Vec::new();
+            let mut received = Vec::new();
             while sent.len() < 3 {
                 a.watch()
                     .unwrap()
@@ -258,7 +262,8 @@ mod tests {
     /// Guarantees: after a failed send, timestamps still match the right datagrams.
     #[tokio::test]
     async fn numbers_begin_anew_after_an_error() {
-        let (a, b) = (bound(), bound());
+        let a = bound();
+        let b = bound();
         let to = ([127, 0, 0, 1], b.port()).into();
         a.send(b"x", to).unwrap();
         let mut numbers = Vec::new();

@@ -154,7 +154,8 @@ mod tests {
         let of = |rtt_micros, retransmits, target| {
             direction(TcpInfo { rtt_micros, retransmits, ..TcpInfo::default() }, target)
         };
-        let (forward, reverse) = (Some(Outcome::LostForward), Some(Outcome::LostReverse));
+        let forward = Some(Outcome::LostForward);
+        let reverse = Some(Outcome::LostReverse);
         assert_eq!([of(48, 0, Some(0)), of(48, 0, Some(1))], [None; 2]);
         assert_eq!([of(1_000, 1, Some(0)), of(1_000, 1, None)], [forward; 2]);
         assert_eq!([of(1_024_000, 1, Some(2)), of(2_048_000, 2, None)], [reverse; 2]);

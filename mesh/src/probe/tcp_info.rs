@@ -25,7 +25,8 @@ const TCP_ESTABLISHED: u8 = 1;
 /// # Errors
 /// If it is not a TCP socket.
 pub fn defer_accept(listener: impl AsFd, seconds: libc::c_int) -> io::Result<()> {
-    let (fd, length) = (listener.as_fd().as_raw_fd(), size_of::<libc::c_int>() as libc::socklen_t);
+    let fd = listener.as_fd().as_raw_fd();
+    let length = size_of::<libc::c_int>() as libc::socklen_t;
     // SAFETY: the pointer and the length describe `seconds`, which outlives the call; the kernel only reads it.
     #[allow(unsafe_code)]
     let status =
@@ -88,7 +89,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         defer_accept(&listener, 60).unwrap();
         let connect = || TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let (_silent, mut second) = (connect(), connect());
+        let _silent = connect();
+        let mut second = connect();
         io::Write::write_all(&mut second, b"x").unwrap();
         assert_eq!(listener.accept().unwrap().1, second.local_addr().unwrap());
     }

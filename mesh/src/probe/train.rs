@@ -115,7 +115,8 @@ impl Train {
 impl Sent {
     /// (t4 − t1) − (t3 − t2), if no clock was set meanwhile.
     fn rtt(&self) -> Option<Duration> {
-        let ((came, elapsed), stay) = (self.came?, self.stay?);
+        let (came, elapsed) = self.came?;
+        let stay = self.stay?;
         let round = Duration::from_nanos(came.checked_sub(self.left.unwrap_or(self.at))?);
         let rtt = round.checked_sub(stay)?;
         (round <= elapsed + STEP_MIN).then_some(rtt)
@@ -129,7 +130,8 @@ mod tests {
     const START: u64 = 1_700_000_000_000_000_000;
 
     fn train(count: u8) -> (Train, Instant) {
-        let (mut train, since) = (Train::new(count), Instant::now());
+        let mut train = Train::new(count);
+        let since = Instant::now();
         (0..count).for_each(|_| train.sent(START, since, true));
         (train, since)
     }

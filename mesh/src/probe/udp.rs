@@ -142,10 +142,12 @@ impl Prober {
             port.crowded.notify_one();
         }
         let head = Head { kind: PacketKind::Probe, count, number: 0, prober: self.identity, train: rand::random() };
-        let (mut state, mut train) = (self.state(), Train::new(count));
+        let mut state = self.state();
+        let mut train = Train::new(count);
         for number in 0..count {
             packet::write_probe(Head { number, ..head }, order.payload_bytes, &mut state.bytes);
-            let (at, since) = (wall_nanos(), Instant::now());
+            let at = wall_nanos();
+            let since = Instant::now();
             let is_taken = port.socket.send(&state.bytes, order.to).is_ok();
             train.sent(at, since, is_taken);
             state.unstamped[order.socket].expect(is_taken, Some((head.train, number)));
@@ -213,7 +215,8 @@ impl InFlight<'_> {
             tokio::time::sleep_until(self.deadline.min(Instant::now() + POLL).into()).await;
         }
         let late = self.order.late.max(Instant::now().saturating_duration_since(self.deadline));
-        let (own, ports) = (self.order.socket, &self.prober.ports);
+        let own = self.order.socket;
+        let ports = &self.prober.ports;
         let others: [usize; REPORT_TRIES] = std::array::from_fn(|nth| (own + 1 + nth) % ports.len());
         let has_report = !self.is_complete() && self.ask(&others).await;
         let singles = self.train(|train| train.singles(ports[own].socket.port(), late));

@@ -35,7 +35,8 @@ pub async fn respond(listener: TcpListener, introduction: Arc<[u8]>) {
             let Ok(place) = places.clone().acquire_owned().await else { return };
             match listener.accept().await {
                 Ok((stream, _)) => {
-                    let (to_grpc, introduction) = (to_grpc.clone(), introduction.clone());
+                    let to_grpc = to_grpc.clone();
+                    let introduction = introduction.clone();
                     tokio::spawn(async move {
                         let _ = timeout(SILENCE_MAX, one(stream, to_grpc, &introduction)).await;
                         drop(place);
@@ -80,7 +81,8 @@ async fn one(mut stream: TcpStream, to_grpc: Sender<TcpStream>, introduction: &[
 
 /// Reads one request, and responds that the node is up.
 async fn http(mut stream: TcpStream) -> io::Result<()> {
-    let (mut head, mut part) = (Vec::new(), [0; 1_024]);
+    let mut head = Vec::new();
+    let mut part = [0; 1_024];
     while !head.windows(4).any(|four| four == b"\r\n\r\n") && head.len() < HEAD_BYTES_MAX {
         match stream.read(&mut part).await? {
             0 => return Ok(()),

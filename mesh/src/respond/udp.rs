@@ -130,7 +130,8 @@ impl Trains {
 /// # Errors
 /// If the socket cannot be waited for.
 pub async fn respond(socket: &Stamped) -> std::io::Result<()> {
-    let (mut trains, watched) = (Trains::default(), socket.watch()?);
+    let mut trains = Trains::default();
+    let watched = socket.watch()?;
     loop {
         // Send each response immediately: the next datagram waits in the kernel, already timestamped.
         let heard = watched.events(|event| {

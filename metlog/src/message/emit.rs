@@ -7,7 +7,8 @@ use metlog_wire::v1::Draft;
 impl Emitter {
     #[inline]
     pub fn send<S: AsRef<str>>(&self, tokens: &[S], payload: &str) -> Outcome {
-        let (severity, r#type) = (self.settings.severity, self.settings.r#type.as_str());
+        let severity = self.settings.severity;
+        let r#type = self.settings.r#type.as_str();
         let draft = Draft { severity, r#type, payload, ..Draft::default() };
         self.emit(None, draft, || tokens.iter().map(S::as_ref), std::iter::empty)
     }

@@ -31,7 +31,10 @@ pub struct MessageBuilder<'a, S = &'a str> {
 
 impl<'a> MessageBuilder<'a> {
     pub(crate) fn new(emitter: Option<&'a Emitter>, payload: &'a str) -> MessageBuilder<'a> {
-        let (r#type, logger, severity, timestamp) = Default::default();
+        let r#type = Default::default();
+        let logger = Default::default();
+        let severity = Default::default();
+        let timestamp = Default::default();
         MessageBuilder { emitter, r#type, logger, severity, timestamp, tokens: &[], fields: Fields::default(), payload }
     }
 }

@@ -99,7 +99,8 @@ impl Clock {
         let nanos = origin::nanos();
         let took = ticks().wrapping_sub(before);
         if before != 0 && took < self.rate.reach / INTERRUPTED_SHARE {
-            (self.read_at, self.read_nanos) = (before.wrapping_add(took / 2), nanos);
+            self.read_at = before.wrapping_add(took / 2);
+            self.read_nanos = nanos;
         }
         nanos / 1_000
     }
@@ -134,7 +135,8 @@ impl Measure {
     fn sample() -> (Instant, u64) {
         let mut best = (u64::MAX, Instant::now(), 0);
         for _ in 0..8 {
-            let (before, now) = (ticks(), Instant::now());
+            let before = ticks();
+            let now = Instant::now();
             let took = ticks().wrapping_sub(before);
             if took < best.0 {
                 best = (took, now, before);
@@ -172,7 +174,8 @@ mod tests {
     fn it_tells_the_systems_time() {
         let mut measure = Measure::new();
         let mut clock = Clock::default();
-        let (before, time) = (origin::now(), clock.micros(ticks()));
+        let before = origin::now();
+        let time = clock.micros(ticks());
         assert!((before..=origin::now()).contains(&time), "nothing measured yet");
         std::thread::sleep(std::time::Duration::from_millis(20));
         let rate = measure.rate();

@@ -66,7 +66,8 @@ pub(super) struct Sender {
 /// The two ends of a pipe.
 pub(super) fn prepare(settings: &Settings, origin: Origin) -> (State, Sender) {
     let encoder = |bytes| {
-        let (hostname, logger) = (&settings.hostname, &settings.logger);
+        let hostname = &settings.hostname;
+        let logger = &settings.logger;
         Encoder::new(bytes, origin.sender, origin.pid, hostname, logger, settings.key.clone())
     };
     let with_messages = (!settings.destinations.is_empty()).then(|| {
@@ -106,8 +107,10 @@ impl Sender {
         let run = move || {
             // By reference to the whole, so that the closure owns `ends` and drops it when it is dropped.
             let Ends(pipe) = &ends;
-            let (mut quiet, mut measure) = (0, Measure::new());
-            let (mut pause, mut last) = (TICK, Instant::now());
+            let mut quiet = 0;
+            let mut measure = Measure::new();
+            let mut pause = TICK;
+            let mut last = Instant::now();
             loop {
                 pipe.rest(quiet >= QUIET_TICKS, pause, self.heartbeats.pause(Instant::now()));
                 let now = Instant::now();
@@ -130,7 +133,8 @@ impl Sender {
     /// Sends everything queued so far. Later items wait for the next tick, so that this one terminates.
     fn tick(&mut self, pipe: &Pipe, measure: &mut Measure) -> Tick {
         let mut state = pipe.lock();
-        let (flush, closing) = (state.control.flush_wanted, state.control.life == Life::Closing);
+        let flush = state.control.flush_wanted;
+        let closing = state.control.life == Life::Closing;
         let asked = closing || flush > state.control.flush_done;
         let messages = Waiting::take(&mut state, &mut self.messages);
         let statsd = Waiting::take(&mut state, &mut self.statsd);
@@ -247,7 +251,8 @@ impl<D: Traffic> Drain<D> {
 
     /// Sends what waits, oldest first; a datagram that was sent is free again.
     fn run(&mut self, pipe: &Pipe, waiting: Waiting) {
-        let (mut left, mut taken) = (waiting.full, 0);
+        let mut left = waiting.full;
+        let mut taken = 0;
         while left > 0 || taken > 0 {
             // One lock a batch: those that were sent go back, and the next are taken.
             let mut state = pipe.lock();

@@ -69,7 +69,8 @@ mod tests {
 
     #[test]
     fn soon_at_first_and_then_seldom() {
-        let (mut schedule, now) = (Schedule::default(), Instant::now());
+        let mut schedule = Schedule::default();
+        let now = Instant::now();
         assert!(schedule.pause(now).is_none() && !schedule.take_due(now), "nothing was sent yet");
         schedule.after_traffic(now);
         assert!(!schedule.take_due(now));
@@ -83,7 +84,8 @@ mod tests {
 
     #[test]
     fn a_machine_that_slept_sends_one() {
-        let (mut schedule, now) = (Schedule::default(), Instant::now());
+        let mut schedule = Schedule::default();
+        let now = Instant::now();
         schedule.after_traffic(now);
         let later = now + Duration::from_secs(86_400);
         assert!(schedule.take_due(later) && !schedule.take_due(later));

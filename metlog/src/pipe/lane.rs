@@ -144,7 +144,8 @@ impl<D: Datagram> Lane<D> {
     /// site and is inlined. An empty datagram never answers "try the next".
     #[inline]
     pub fn push(&mut self, mut write: impl FnMut(&mut D, bool) -> Result<(), DoesNotFit>) -> (Outcome, bool) {
-        let (mut urgent, mut is_long) = (false, false);
+        let mut urgent = false;
+        let mut is_long = false;
         loop {
             let (datagram, is_largest) = match &mut self.long {
                 Some(long) if is_long => (long, true),

@@ -294,7 +294,8 @@ mod tests {
     fn look_up_follows_a_change_and_keeps_the_last_good_address() {
         let [old, new] = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
         let mut outlet = Outlet::new(Destination::from(format!("localhost:{}", new.local_addr().unwrap().port())));
-        (outlet.socket, outlet.looked_up) = (open_udp(old.local_addr().unwrap()).ok(), true);
+        outlet.socket = open_udp(old.local_addr().unwrap()).ok();
+        outlet.looked_up = true;
         outlet.opened_at = Instant::now().checked_sub(LOOK_UP_AGAIN_AFTER);
         assert!(outlet.send_lines(b"meanwhile"));
         assert_eq!(received(&old), b"meanwhile");

@@ -120,7 +120,9 @@ fn a_full_queue_drops_and_counts() {
 /// A pipe whose sender thread has not started.
 fn stalled_pipe(config: Config) -> (Arc<Pipe>, drain::Sender) {
     let (state, sender) = drain::prepare(&config.settings().unwrap(), Origin::of_this_process());
-    let (wake, done, filtered) = Default::default();
+    let wake = Default::default();
+    let done = Default::default();
+    let filtered = Default::default();
     (Arc::new(Pipe { generation: 0, state: Mutex::new(state), wake, done, filtered }), sender)
 }
 
@@ -146,7 +148,8 @@ fn long_messages_are_charged_to_the_queue_until_they_are_sent() {
 fn flush_and_close_time_out_while_the_sender_thread_is_stalled() {
     let (pipe, _sender) = stalled_pipe(Config::default().destination(Destination::noop()).statsd(false));
     push(&pipe, "waits");
-    let (started, limit) = (Instant::now(), Duration::from_millis(10));
+    let started = Instant::now();
+    let limit = Duration::from_millis(10);
     assert!(!pipe.flush(limit) && !pipe.close(limit));
     assert!(started.elapsed() >= 2 * limit);
 }

@@ -125,7 +125,8 @@ fn the_registry_is_bounded() {
         (0..series).for_each(|n| counter!("c", "n" => n.to_string()).absolute(2 + n % 2));
     });
     assert!(client.flush());
-    let (sent, dropped) = (captured.statsd_lines().len() as u64, client.stats().dropped);
+    let sent = captured.statsd_lines().len() as u64;
+    let dropped = client.stats().dropped;
     assert!(dropped >= 1_000, "{dropped}");
     let grown = |n: &u64| n % 2 == 1;
     assert!(sent <= (0..series).filter(grown).count() as u64 && sent > RECORDER_SERIES_MAX as u64 / 4, "{sent}");

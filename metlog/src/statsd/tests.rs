@@ -82,7 +82,8 @@ fn rates() {
     assert!(client.flush());
     let lines = captured.statsd_lines();
     assert!(lines.len() == queued && lines.iter().all(|line| line == "c:1|c|@0.5"));
-    let (timed, gauged) = (client.timing_with_rate("t", Duration::ZERO, 0.0), client.gauge_with_rate("g", 1, 0.0));
+    let timed = client.timing_with_rate("t", Duration::ZERO, 0.0);
+    let gauged = client.gauge_with_rate("g", 1, 0.0);
     let timer = client.timer_with_rate("t", 0.0);
     assert_eq!(
         (timed, gauged, timer.elapsed(), timer.stop()),

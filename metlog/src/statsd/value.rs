@@ -40,7 +40,9 @@ impl Statsd {
         }
         let mut number = InlineText::<NUMBER_BYTES_INLINE>::default();
         let _ = write!(number, "{value}"); // an `InlineText` takes everything
-        let (prefix, number, suffix) = (self.prefix.as_str(), number.as_str(), form.suffix());
+        let prefix = self.prefix.as_str();
+        let number = number.as_str();
+        let suffix = form.suffix();
         match (form, is_negative(&value)) {
             (Form::Delta, false) => pipe.push_statsd(&[prefix, head, "+", number, suffix, tags]),
             // As in `gauge`: set to 0 first, or the sign would make it a change.

@@ -57,7 +57,8 @@ pub(super) struct Counted {
 impl Counted {
     /// The logger, if the names are those that all services share and statsd leaves it as it is in a name.
     fn service<'e>(&self, emitter: &'e Emitter) -> Option<&'e str> {
-        let (logger, statsd) = (emitter.settings.logger.as_str(), emitter.settings.statsd.as_ref()?);
+        let logger = emitter.settings.logger.as_str();
+        let statsd = emitter.settings.statsd.as_ref()?;
         let is_plain = !logger.is_empty() && logger.chars().all(|c| c.is_alphanumeric() || "_.-".contains(c));
         (is_plain && self.prefix == "http." && statsd.prefix.is_empty()).then_some(logger)
     }
@@ -85,8 +86,12 @@ pub(super) struct Exchange {
 impl Exchange {
     pub fn begin(span: Span, to: To, counted: Option<std::sync::Arc<Counted>>, method: &'static str) -> Exchange {
         let began = Instant::now();
-        let (is_grpc, status, grpc_status) = Default::default();
-        let (speaks_grpc, is_whole, has_ended) = Default::default();
+        let is_grpc = Default::default();
+        let status = Default::default();
+        let grpc_status = Default::default();
+        let speaks_grpc = Default::default();
+        let is_whole = Default::default();
+        let has_ended = Default::default();
         Exchange { span, to, counted, method, began, is_grpc, status, grpc_status, speaks_grpc, is_whole, has_ended }
     }
 

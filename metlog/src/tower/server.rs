@@ -90,8 +90,10 @@ impl Layer {
     }
 
     fn describe<B>(&self, span: &Span, word: &str, is_grpc: bool, request: &Request<B>) {
-        let (method, uri, headers, extensions) =
-            (request.method(), request.uri(), request.headers(), request.extensions());
+        let method = request.method();
+        let uri = request.uri();
+        let headers = request.headers();
+        let extensions = request.extensions();
         span.kind(SpanKind::Server).attribute("http.request.method", word).attribute("url.path", clip(uri.path()));
         if let Some(agent) = headers.get(http::header::USER_AGENT).and_then(|agent| agent.to_str().ok()) {
             span.attribute("user_agent.original", clip(agent));

@@ -383,7 +383,8 @@ async fn headers_are_read_as_the_vectors_say() {
         }
         let response = service.call(builder.body(()).unwrap()).await.unwrap();
         let (context, baggage) = response.extensions().get::<(crate::Context, Vec<(String, String)>)>().unwrap();
-        let (name, expected) = (&vector["name"], &vector["context"]);
+        let name = &vector["name"];
+        let expected = &vector["context"];
         cases += 1;
         if expected.is_null() {
             let all = headers.iter().map(|(_, value)| value.to_lowercase()).collect::<String>();
@@ -412,7 +413,8 @@ async fn requests_go_on_as_the_w3c_says() {
     });
     let calls = ServiceBuilder::new().layer(ClientLayer::with_client(client.clone())).service(echo);
     let seen = service_fn(|request: Request<()>| {
-        let (calls, count) = (calls.clone(), *request.extensions().get::<u64>().unwrap());
+        let calls = calls.clone();
+        let count = *request.extensions().get::<u64>().unwrap();
         async move {
             let mut made = Vec::new();
             for _ in 0..count {
@@ -426,7 +428,8 @@ async fn requests_go_on_as_the_w3c_says() {
         }
     });
     let mut service = ServiceBuilder::new().layer(Layer::with_client(client.clone())).service(seen);
-    let (trace_id, span_id) = (examples["trace_id"].as_str().unwrap(), examples["span_id"].as_str().unwrap());
+    let trace_id = examples["trace_id"].as_str().unwrap();
+    let span_id = examples["span_id"].as_str().unwrap();
     let cases = examples["cases"].as_array().unwrap();
     for case in cases {
         let headers: Vec<(String, String)> = serde_json::from_value(case["headers"].clone()).unwrap();
@@ -435,7 +438,8 @@ async fn requests_go_on_as_the_w3c_says() {
             builder = builder.header(name, http::HeaderValue::from_bytes(value.as_bytes()).unwrap());
         }
         let response = service.call(builder.body(()).unwrap()).await.unwrap();
-        let (made, name) = (response.extensions().get::<Vec<HeaderMap>>().unwrap(), &case["name"]);
+        let made = response.extensions().get::<Vec<HeaderMap>>().unwrap();
+        let name = &case["name"];
         let mut spans = vec![span_id.to_owned()];
         for call in made {
             let value = |name: &str| call.get(name).map_or("", |value| value.to_str().unwrap()).to_owned();

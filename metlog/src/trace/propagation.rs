@@ -39,7 +39,8 @@ impl Context {
 
     /// Calls `header` with the name and value of each header that propagates this context.
     pub fn inject(&self, format: Format, mut header: impl FnMut(&str, &str)) {
-        let (trace, span) = (hex(&self.trace_id), hex(&self.span_id));
+        let trace = hex(&self.trace_id);
+        let span = hex(&self.span_id);
         let sampled = if self.sampled == Some(true) { "1" } else { "0" };
         match format {
             Format::W3c => {
@@ -110,7 +111,8 @@ fn w3c(headers: &[(&str, &str)]) -> Option<Context> {
 }
 
 fn remote(trace_id: [u8; 16], span_id: [u8; 8], sampled: Option<bool>, debug: bool) -> Context {
-    let (trace_state, baggage) = Default::default();
+    let trace_state = Default::default();
+    let baggage = Default::default();
     Context { trace_id, span_id, sampled, random: false, debug, trace_state, baggage, remote: true }
 }
 
@@ -151,7 +153,8 @@ fn b3(headers: &[(&str, &str)]) -> Option<Context> {
 
 fn b3_multi(headers: &[(&str, &str)]) -> Option<Context> {
     let value = |name| only(headers, name).map(str::trim);
-    let (trace, span) = (b3_trace_id(value("x-b3-traceid")?)?, b3_span_id(value("x-b3-spanid")?)?);
+    let trace = b3_trace_id(value("x-b3-traceid")?)?;
+    let span = b3_span_id(value("x-b3-spanid")?)?;
     let debug = value("x-b3-flags") == Some("1");
     let sampled = match value("x-b3-sampled") {
         _ if debug => Some(true),

@@ -97,8 +97,11 @@ impl Span {
             None => {
                 let trace_id = ids::trace_id();
                 let (sampled, trace_state) = sampling.map(|sampling| sampling.decide(trace_id)).unwrap_or_default();
-                let (span_id, sampled) = (ids::span_id(), Some(sampled));
-                let (random, debug, remote) = (true, false, false);
+                let span_id = ids::span_id();
+                let sampled = Some(sampled);
+                let random = true;
+                let debug = false;
+                let remote = false;
                 Context { trace_id, span_id, sampled, random, debug, trace_state, baggage, remote }
             }
         };

@@ -218,7 +218,8 @@ fn tasks_on_one_thread_keep_their_own_spans() {
 #[test]
 fn guards_may_be_dropped_in_any_order_and_on_other_threads() {
     let (client, captured) = client(Config::for_tests());
-    let (first, second) = (client.span("first"), client.span("second"));
+    let first = client.span("first");
+    let second = client.span("second");
     drop(first);
     assert_eq!(current().as_ref(), Some(second.context()));
     drop(second);

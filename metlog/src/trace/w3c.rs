@@ -19,7 +19,10 @@ pub(super) fn parent(header: &str) -> Option<Context> {
     let is_lower = |text: &str| text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     let (fixed, rest) = header.split_at_checked(PARENT_BYTES)?;
     let mut parts = fixed.split('-');
-    let (version, trace, span, flags) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
+    let version = parts.next()?;
+    let trace = parts.next()?;
+    let span = parts.next()?;
+    let flags = parts.next()?;
     let lengths = [version, trace, span, flags].map(str::len);
     if parts.next().is_some() || lengths != [2, 32, 16, 2] || ![version, trace, span, flags].into_iter().all(is_lower) {
         return None;

@@ -198,13 +198,15 @@ impl<'r> Evaluator<'r> {
         }
         let keeps_empty = scope.context.keeps_empty || call.pairs_by_position();
         let context = &Context { keeps_empty, ..scope.context.clone() };
-        let (mark, scope) = (self.state().budget.mark(), Scope { context, depth: scope.depth + 1, ..scope });
+        let mark = self.state().budget.mark();
+        let scope = Scope { context, depth: scope.depth + 1, ..scope };
         if call.pairs_by_position() {
             let mut paths = Vec::new();
             call.arguments.iter().for_each(|argument| target::paths(argument, scope.templates, &mut paths));
             self.prefetch(context, paths).await?;
         }
-        let (mut by_place, mut by_name) = (Vec::new(), Vec::new());
+        let mut by_place = Vec::new();
+        let mut by_name = Vec::new();
         for argument in &call.arguments {
             by_place.push(self.evaluate(scope, argument).await?);
         }
@@ -234,7 +236,8 @@ impl<'r> Evaluator<'r> {
 
     /// Rejects a call whose result could be far larger than its arguments.
     fn check_room(&self, spec: &Spec, args: &Args) -> Result<(), Error> {
-        let (state, count) = (self.state(), args.all_series().count());
+        let state = self.state();
+        let count = args.all_series().count();
         if spec.aligns_series() {
             let longest = args.all_series().map(|series| series.values.len()).max().unwrap_or_default();
             let total: usize = args.all_series().map(|series| series.values.len()).sum();
@@ -252,7 +255,8 @@ impl<'r> Evaluator<'r> {
         reads: Vec<Read>,
     ) -> BoxFuture<'e, Result<Vec<Vec<Series>>, Error>> {
         async move {
-            let (mut targets, mut found) = (Vec::new(), Vec::new());
+            let mut targets = Vec::new();
+            let mut found = Vec::new();
             for read in reads {
                 match read {
                     Read::Target(target) => targets.push(parse(&target)?),

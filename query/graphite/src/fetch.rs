@@ -242,14 +242,19 @@ impl Plan {
         let column = |name: &str| batch.column_by_name(name);
         let [name, kind, host] = ["name", "kind", "hostname"].map(|name| column(name).and_then(text_of));
         let [keys, values] = ["k", "v"].map(|name| column(name).and_then(list_of));
-        let (name, kind, host, keys, values) = (name?, kind?, host?, keys?, values?);
+        let name = name?;
+        let kind = kind?;
+        let host = host?;
+        let keys = keys?;
+        let values = values?;
         let seconds = column("window_seconds")?.as_primitive_opt::<Float64Type>()?;
         let times = column("t")?.as_list_opt::<i32>()?;
         let numbers: Option<Vec<&ListArray>> =
             (0..self.columns.len()).map(|nth| column(&format!("c{nth}"))?.as_list_opt::<i32>()).collect();
         let numbers = numbers?;
         for row in 0..batch.num_rows() {
-            let (tag_names, tag_values) = (keys.texts(row), values.texts(row));
+            let tag_names = keys.texts(row);
+            let tag_values = values.texts(row);
             let pairs = tag_names.iter().map(String::as_str).zip(tag_values.iter().map(String::as_str));
             let of_host = if names_hosts { host.value(row) } else { "" };
             let key = key_of(name.value(row), kind.value(row), of_host, pairs);

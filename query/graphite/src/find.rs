@@ -67,8 +67,8 @@ pub(super) fn found(tree: &Tree, parameters: &Parameters) -> Result<Value, ApiEr
         let why = format!("Invalid value for 'format' parameter; available: {}", FORMATS.join(", "));
         return Err(ApiError::request(why));
     }
-    let (has_wildcards, leaves_only) =
-        (parameters.integer("wildcards", 0)? != 0, parameters.integer("leavesOnly", 0)? != 0);
+    let has_wildcards = parameters.integer("wildcards", 0)? != 0;
+    let leaves_only = parameters.integer("leavesOnly", 0)? != 0;
     let base = query.rsplit_once('.').map_or(String::new(), |(base, _)| format!("{base}."));
     let has_variants = parameters.integer("automatic_variants", 0)? != 0;
     let asked = if format == "completer" { completed(query, has_variants) } else { query.to_owned() };
@@ -96,7 +96,8 @@ fn completed(query: &str, has_variants: bool) -> String {
 
 fn as_tree(found: &[Found], base: &str, has_wildcards: bool) -> Value {
     let node = |text: &str, is_leaf: bool| {
-        let (leaf, branch) = (i32::from(is_leaf), i32::from(!is_leaf));
+        let leaf = i32::from(is_leaf);
+        let branch = i32::from(!is_leaf);
         let id = format!("{base}{text}");
         json!({"text": text, "id": id, "allowChildren": branch, "expandable": branch, "leaf": leaf, "context": {}})
     };
@@ -156,8 +157,8 @@ pub(super) async fn expand(
 
 /// Matching paths, either combined or grouped by query.
 pub(super) fn expanded(tree: &Tree, parameters: &Parameters) -> Result<Value, ApiError> {
-    let (by_query, leaves_only) =
-        (parameters.integer("groupByExpr", 0)? != 0, parameters.integer("leavesOnly", 0)? != 0);
+    let by_query = parameters.integer("groupByExpr", 0)? != 0;
+    let leaves_only = parameters.integer("leavesOnly", 0)? != 0;
     let mut results: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for query in parameters.all("query") {
         let found = search(tree, &query)?.into_iter().filter(|found| found.leaf.is_some() || !leaves_only);
@@ -201,7 +202,8 @@ pub(super) async fn functions(parameters: Parameters) -> Response {
     let specs = functions::all().map(functions::Spec::described).chain([by_tag]);
     for info in specs.filter(|info| wanted.is_none_or(|group| info["group"] == group)) {
         let (Some(name), Some(group)) = (info["name"].as_str(), info["group"].as_str()) else { continue };
-        let (name, group) = (name.to_owned(), group.to_owned());
+        let name = name.to_owned();
+        let group = group.to_owned();
         if is_grouped {
             all.entry(group).or_insert_with(|| json!({}))[&name] = info;
         } else {

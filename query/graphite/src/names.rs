@@ -130,13 +130,15 @@ impl Names {
     /// # Errors
     /// Query errors, and [`ErrorKind::Limit`] if there are more than [`SERIES_MAX`] series.
     pub async fn tree(&self, rows: &dyn MetricSource, from: i64, until: i64, now: i64) -> Result<Arc<Tree>, Error> {
-        let (first, last) = (from.div_euclid(3_600), until.min(now + 3_600).div_euclid(3_600));
+        let first = from.div_euclid(3_600);
+        let last = until.min(now + 3_600).div_euclid(3_600);
         let first = first.min(last);
         if self.missing(rows.reader(), first, last, now, 1).is_some() {
             let turn = self.turn(rows.reader());
             let _turn = turn.lock().await;
             // The missing hours may have been read in the meantime.
-            let (mut newest, mut hours) = (last, HOURS_AT_FIRST);
+            let mut newest = last;
+            let mut hours = HOURS_AT_FIRST;
             while let Some((begin, end)) = self.missing(rows.reader(), first, newest, now, hours) {
                 let found = rows.rows(query(begin, end)).await?.complete()?;
                 self.keep(rows.reader(), begin, end, &found, now)?;
@@ -245,10 +247,16 @@ impl Names {
         let seconds = column("seconds")?.as_primitive_opt::<Float64Type>()?;
         let [name, kind, host] = ["name", "kind", "hostname"].map(|name| column(name).and_then(text_of));
         let [keys, values, parts] = ["k", "v", "p"].map(|name| column(name).and_then(list_of));
-        let (name, kind, host, keys, values, parts) = (name?, kind?, host?, keys?, values?, parts?);
+        let name = name?;
+        let kind = kind?;
+        let host = host?;
+        let keys = keys?;
+        let values = values?;
+        let parts = parts?;
         for row in 0..batch.num_rows() {
             let Some(kind) = kind_of(kind.value(row)) else { continue };
-            let (tag_names, tag_values) = (keys.texts(row), values.texts(row));
+            let tag_names = keys.texts(row);
+            let tag_values = values.texts(row);
             let tags = || tag_names.iter().map(String::as_str).zip(tag_values.iter().map(String::as_str));
             let host = if self.naming.names_hosts() { host.value(row) } else { "" };
             let key = key_of(name.value(row), kind.name(), host, tags());
@@ -309,7 +317,8 @@ fn sorted_tags<'t>(tags: impl Iterator<Item = (&'t str, &'t str)>) -> String {
 /// The query for the series in an inclusive range of hours.
 fn query(begin: i64, end: i64) -> String {
     let time = |hour: i64| format!("to_timestamp_micros({})", hour * 3_600 * SECOND);
-    let (first, last) = (Hour(begin).date(), Hour(end).date());
+    let first = Hour(begin).date();
+    let last = Hour(end).date();
     format!(
         "select date_trunc('hour', timestamp) as h, name, kind, map_keys(tags) as k, map_values(tags) as v, hostname, \
          map_keys(percentiles) as p, max(window_seconds) as seconds from {SERIES} \

@@ -49,7 +49,8 @@ pub fn interpolated(format: &str, value: f64) -> Option<String> {
         Regex::new(r"^((?:[^%]|%%)*)%([-+0]*)([0-9]{0,2})(?:\.([0-9]{1,2}))?([disfeg])((?:[^%]|%%)*)$").ok()
     });
     let parts = PLACEHOLDER.as_ref()?.captures(format)?;
-    let (flags, width) = (&parts[2], parts[3].parse().unwrap_or(0_usize));
+    let flags = &parts[2];
+    let width = parts[3].parse().unwrap_or(0_usize);
     let precision = parts.get(4).and_then(|digits| digits.as_str().parse().ok()).unwrap_or(6_usize);
     let mut text = match &parts[5] {
         "d" | "i" => fixed(value.trunc() + 0.0, 0),

@@ -75,7 +75,8 @@ fn variants(text: &str) -> Result<Vec<String>, String> {
 }
 
 fn parts(text: &str) -> Vec<Part> {
-    let (mut parts, characters) = (Vec::new(), text.chars().collect::<Vec<_>>());
+    let mut parts = Vec::new();
+    let characters = text.chars().collect::<Vec<_>>();
     let mut at = 0;
     while at < characters.len() {
         let part = match characters[at] {
@@ -104,7 +105,9 @@ fn class(characters: &[char]) -> Option<(Part, usize)> {
     let begin = usize::from(is_not);
     // A leading bracket is a member.
     let end = characters.iter().skip(begin + 1).position(|c| *c == ']')? + begin + 1;
-    let (members, mut ranges, mut at) = (&characters[begin..end], Vec::new(), 0);
+    let members = &characters[begin..end];
+    let mut ranges = Vec::new();
+    let mut at = 0;
     while at < members.len() {
         match members.get(at + 1..at + 3) {
             Some(['-', last]) => {
@@ -123,7 +126,8 @@ fn class(characters: &[char]) -> Option<(Part, usize)> {
 /// Takes time proportional to the product of the two lengths, for any pattern.
 fn is_match(parts: &[Part], node: &str) -> bool {
     let characters: Vec<char> = node.chars().collect();
-    let (mut part, mut at) = (0, 0);
+    let mut part = 0;
+    let mut at = 0;
     let mut last_run: Option<(usize, usize)> = None;
     while at < characters.len() {
         let is_here = match parts.get(part) {
@@ -140,10 +144,12 @@ fn is_match(parts: &[Part], node: &str) -> bool {
             None => false,
         };
         if is_here {
-            (part, at) = (part + 1, at + 1);
+            part = part + 1;
+            at = at + 1;
         } else if let Some((run, from)) = last_run {
             last_run = Some((run, from + 1));
-            (part, at) = (run + 1, from + 1);
+            part = run + 1;
+            at = from + 1;
         } else {
             return false;
         }

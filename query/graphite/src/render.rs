@@ -47,7 +47,8 @@ impl RenderRequest {
                 return Err(ApiError::request(why));
             }
         };
-        let (zone, now) = (parameters.zone(), parameters.now(now)?);
+        let zone = parameters.zone();
+        let now = parameters.now(now)?;
         let until = parameters.time("until", now)?.unwrap_or(now);
         let from = parameters.time("from", now)?.unwrap_or(now - 86_400);
         if from == until {

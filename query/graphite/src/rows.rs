@@ -86,12 +86,15 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn queries_of_one_request_share_its_time_limit() {
-        let (arguments, environment, store) = Default::default();
+        let arguments = Default::default();
+        let environment = Default::default();
+        let store = Default::default();
         // No query can start while another holds all the memory.
         let config = PoolConfig { budget: Budget::new(1 << 30), ..PoolConfig::default() };
         let _other = config.budget.charge(Use::Queries, config.budget.bytes_max());
         let pool = Pool::new(config, Launch { program: "/".into(), arguments, environment, store }, None);
-        let (started, time_max) = (Instant::now(), pool.config().query.time_max);
+        let started = Instant::now();
+        let time_max = pool.config().query.time_max;
         let rows = OfPool::new(pool, Permissions::everything());
         tokio::time::advance(time_max - Duration::from_secs(1)).await;
         assert_eq!(rows.rows("select 1".into()).await.err().map(|error| error.kind), Some(ErrorKind::Timeout));

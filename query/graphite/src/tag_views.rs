@@ -38,7 +38,8 @@ pub(super) async fn tags(
 
 /// All tags.
 pub(super) fn listed(tree: &Tree, parameters: &Parameters) -> Result<Value, ApiError> {
-    let (is_meant, limit) = (filter(parameters)?, limit(parameters, LIST_MAX)?);
+    let is_meant = filter(parameters)?;
+    let limit = limit(parameters, LIST_MAX)?;
     let all = tags::all(tree);
     let list: Vec<_> = all.iter().filter(|tag| is_meant(tag)).take(limit).map(|tag| json!({"tag": tag})).collect();
     Ok(list.into())
@@ -55,7 +56,8 @@ pub(super) async fn tag(
 
 /// Values of a tag.
 pub(super) fn of_tag(tree: &Tree, tag: &str, parameters: &Parameters) -> Result<Value, ApiError> {
-    let (is_meant, limit) = (filter(parameters)?, limit(parameters, LIST_MAX)?);
+    let is_meant = filter(parameters)?;
+    let limit = limit(parameters, LIST_MAX)?;
     let values = tags::values(tree, tag);
     if values.is_empty() {
         return Err(ApiError(StatusCode::NOT_FOUND, format!("no series has the tag `{tag}`")));

@@ -206,7 +206,8 @@ impl<'t> Parser<'t> {
             self.at = begin;
             return Ok(None);
         }
-        let (mut arguments, mut named) = (Vec::new(), Vec::new());
+        let mut arguments = Vec::new();
+        let mut named = Vec::new();
         if !self.take(')') {
             loop {
                 match self.name_of_argument() {
@@ -282,7 +283,9 @@ impl<'t> Parser<'t> {
     }
 
     fn path(&mut self) -> Result<Expression, Mistake> {
-        let (begin, mut path, mut in_braces) = (self.at, String::new(), false);
+        let begin = self.at;
+        let mut path = String::new();
+        let mut in_braces = false;
         let mut characters = self.rest().char_indices().peekable();
         let mut end = self.text.len();
         while let Some((at, character)) = characters.next() {

@@ -190,7 +190,8 @@ impl Tree {
         node.series.iter().find_map(|(series, namespace)| {
             let of_kind = self.naming.statistics(series.kind).iter();
             let own = of_kind.clone().find(|it| it.namespace == *namespace && it.suffix.is_empty())?;
-            let (series, wanted) = (Arc::clone(series), Wanted::Number(own.number));
+            let series = Arc::clone(series);
+            let wanted = Wanted::Number(own.number);
             Some(Leaf { path: path.to_owned(), series, wanted })
         })
     }

@@ -27,7 +27,8 @@ pub(crate) fn write_value(out: &mut String, value: f64) {
 
 /// Milliseconds as seconds.
 pub(crate) fn write_time(out: &mut String, time: i64) {
-    let (sign, size) = (if time < 0 { "-" } else { "" }, time.unsigned_abs());
+    let sign = if time < 0 { "-" } else { "" };
+    let size = time.unsigned_abs();
     _ = match size % 1_000 {
         0 => write!(out, "{}", time / 1_000),
         fraction => write!(out, "{sign}{}.{fraction:03}", size / 1_000),

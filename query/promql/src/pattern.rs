@@ -19,7 +19,9 @@ pub(crate) fn anchored(pattern: &str) -> Result<Regex, Error> {
 }
 
 fn translate(pattern: &str) -> String {
-    let (mut out, mut rest, mut in_class) = (String::new(), pattern, false);
+    let mut out = String::new();
+    let mut rest = pattern;
+    let mut in_class = false;
     // The length of the text up to and including a delimiter.
     let through = |text: &str, end: &str| text.find(end).map(|at| at + end.len());
     while let Some(first) = rest.chars().next() {

@@ -72,7 +72,8 @@ fn look_up<T: Ord + Serialize>(
             return Err(Error::new(ErrorKind::Limit, message));
         }
     }
-    let (mut found, mut notes) = (Vec::from_iter(found), Notes::default());
+    let mut found = Vec::from_iter(found);
+    let mut notes = Notes::default();
     truncate(&mut found, lookup.limit, &mut notes);
     json::of_data(&found, &notes)
 }

@@ -75,7 +75,8 @@ pub fn duration(text: &str) -> Option<i64> {
     let mut units =
         [("y", 365 * DAY), ("w", 7 * DAY), ("d", DAY), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)]
             .into_iter();
-    let (mut rest, mut sum) = (text, 0_i64);
+    let mut rest = text;
+    let mut sum = 0_i64;
     loop {
         let (count, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
         let (unit, after) = after.split_at(after.find(|c: char| c.is_ascii_digit()).unwrap_or(after.len()));

@@ -15,7 +15,8 @@ const LIBRARIES: [&str; 6] = ["site-packages", "dist-packages", "/lib/python", "
 pub fn of_messages(payloads: &StringArray, fields: &ArrayRef) -> Result<StringArray, ArrowError> {
     let mut exceptions = Vec::new();
     for (payload, fields) in payloads.iter().zip(entries(fields)?) {
-        let (mut kind, mut stack) = (None, None);
+        let mut kind = None;
+        let mut stack = None;
         for (key, value) in fields {
             kind = kind.or(TYPE_FIELDS.contains(&key).then_some(value));
             stack = stack.or(STACK_FIELDS.contains(&key).then_some(value));

@@ -95,7 +95,8 @@ pub trait InOrder {
     /// # Errors
     /// The refusal reason: the total is not newer than the previous one, or there are too many series.
     fn grown(&mut self, series: &[u8], total: Total, received_at: i64) -> Result<Delta, &'static str> {
-        let (_, _) = (series, received_at);
+        let _ = series;
+        let _ = received_at;
         Ok(Delta { since: total.start, by: total, is_whole: true })
     }
 
@@ -192,7 +193,9 @@ pub struct OwnedSample {
 impl OwnedSample {
     /// The value in the form an aggregator expects.
     pub fn sample(&self) -> Sample<'_> {
-        let (name, tags, value) = (self.name.as_bytes(), self.tags.as_bytes(), Value::Number(self.value));
+        let name = self.name.as_bytes();
+        let tags = self.tags.as_bytes();
+        let value = Value::Number(self.value);
         Sample { name, tags, kind: self.kind, value, rate: self.rate, is_dogstatsd: false }
     }
 }

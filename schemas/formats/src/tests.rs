@@ -100,10 +100,13 @@ fn codes_are_those_on_disk_and_each_has_one_name() {
 
 #[test]
 fn formats_share_a_record_and_each_datagram_keeps_its_verdict() {
-    let (first, second) = (wire(0), wire(1));
+    let first = wire(0);
+    let second = wire(1);
     let json = b"{\"type\":\"a\"}\n{\"type\":\"b\"}\n{bad";
     let datagrams: [&[u8]; 7] = [json, &first, b"neither", &second, &first, b"", &[0xF5, b'M', b'L', 9]];
-    let (mut scratch, mut order, mut out) = (Scratch::default(), Order::default(), Decoded::default());
+    let mut scratch = Scratch::default();
+    let mut order = Order::default();
+    let mut out = Decoded::default();
     run(METLOG, &datagrams, &mut scratch, &mut order, &mut out);
     assert_eq!(order.senders, [0, 1, 0]);
     assert_eq!(out.rows.of::<MessageRows>().len(), 2 + 2 + 2);
@@ -121,7 +124,9 @@ fn formats_share_a_record_and_each_datagram_keeps_its_verdict() {
 
 #[test]
 fn values_go_into_the_window_and_messages_beside_it() {
-    let (mut scratch, mut order, mut out) = (Scratch::default(), Order::default(), Decoded::default());
+    let mut scratch = Scratch::default();
+    let mut order = Order::default();
+    let mut out = Decoded::default();
     let lines = b"a:1:2|c|#x:y\nbad\nno:1|c\n_e{1,1}:t|x\n_e{1,1}:t|x|d:-5";
     run(STATSD, &[lines, b"\n"], &mut scratch, &mut order, &mut out);
     assert_eq!(order.added, ["a#x:y", "a#x:y"]);
@@ -134,7 +139,9 @@ fn values_go_into_the_window_and_messages_beside_it() {
 
 #[test]
 fn counters_of_metlog_json_wait_for_their_turn() {
-    let (mut scratch, mut order, mut out) = (Scratch::default(), Order::default(), Decoded::default());
+    let mut scratch = Scratch::default();
+    let mut order = Order::default();
+    let mut out = Decoded::default();
     let json = br#"{"type":"counter","logger":"l","metlog_hostname":"h","payload":"2",
         "fields":{"name":"n","page":"a,b","other":"x"}}
         {"type":"timer","payload":"1","fields":{"name":"no"}}
@@ -222,7 +229,8 @@ fn every_format_hands_its_fields_to_the_rules() {
         let kept = kept.unwrap();
         let text = String::from_utf8_lossy(&kept).into_owned();
         assert!(text.contains("hidden") && !text.contains("jo"), "{text}");
-        let (mut order, mut out) = (Order::default(), Decoded::default());
+        let mut order = Order::default();
+        let mut out = Decoded::default();
         run(code, &[&kept], &mut Scratch::default(), &mut order, &mut out);
         assert!(out.counts.rejected.is_empty());
         assert_eq!(rejected.len(), usize::from(code == STATSD || kept.starts_with(b"{")), "{rejected:?}");
@@ -263,7 +271,8 @@ fn a_datagram_of_an_unknown_code_is_described_by_whoever_can() {
 #[cfg(feature = "toy")]
 #[test]
 fn a_format_of_its_own_code_makes_rows_of_its_own_table() {
-    let (code, mut out) = (CODE_FIRST_NEW, Decoded::default());
+    let code = CODE_FIRST_NEW;
+    let mut out = Decoded::default();
     run(code, &[b"a=1;x;\nb=\nbad", b"none"], &mut Scratch::default(), &mut Order::default(), &mut out);
     assert_eq!((out.counts.facts, out.counts.datagrams), (2, 2));
     assert_eq!(out.counts.rejected, [("toy_bad_line", 1), ("not_metlog", 1)]);
@@ -275,7 +284,9 @@ fn a_format_of_its_own_code_makes_rows_of_its_own_table() {
 #[test]
 fn a_heartbeat_is_noted_and_is_no_message() {
     let heartbeat = Encoder::new(1_432, 9, 1, "h", "l", None).heartbeat(5, 300, 2);
-    let (mut scratch, mut order, mut out) = Default::default();
+    let mut scratch = Default::default();
+    let mut order = Default::default();
+    let mut out = Default::default();
     run(METLOG, &[&heartbeat, &wire(0)], &mut scratch, &mut order, &mut out);
     assert_eq!((order.heartbeats, order.senders), (vec![300], vec![0]));
     assert_eq!((out.counts.received, out.counts.facts, out.counts.rejected), (2, 2, vec![]));

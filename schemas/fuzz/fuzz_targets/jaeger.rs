@@ -7,7 +7,8 @@ use metlog_schemas::rows::MessageRows;
 use metlog_schemas::span::SpanRows;
 
 fuzz_target!(|bytes: &[u8]| {
-    let (mut scratch, mut out) = (Scratch::default(), Decoded::default());
+    let mut scratch = Scratch::default();
+    let mut out = Decoded::default();
     let at = Entry { index: 0, received_at: 1_700_000_000_000_000 };
     scratch.begin();
     format::decode(jaeger::CODE, bytes, at, &mut scratch, &mut out);

@@ -19,7 +19,8 @@ impl Redactor for Nothing {
 }
 
 fn decoded(bytes: &[u8]) -> Decoded {
-    let (mut scratch, mut out) = (Scratch::default(), Decoded::default());
+    let mut scratch = Scratch::default();
+    let mut out = Decoded::default();
     scratch.begin();
     format::decode(oslo_metrics::CODE, bytes, Entry { index: 0, received_at: 0 }, &mut scratch, &mut out);
     out

@@ -5,7 +5,8 @@ use metlog_schemas::format::otlp::{self, Signal, json};
 use metlog_schemas::format::{self, AcceptAll, Decoded, Entry, Scratch};
 
 fn check(signal: Signal, request: &[u8]) {
-    let (mut scratch, mut out) = (Scratch::default(), Decoded::default());
+    let mut scratch = Scratch::default();
+    let mut out = Decoded::default();
     let at = Entry { index: 0, received_at: 7 };
     scratch.begin();
     format::enter(signal.code(), request, at, &mut scratch, &mut AcceptAll, &mut out);

@@ -8,7 +8,8 @@ use metlog_schemas::format::{self, Arrival, Decoded, Entry, Scratch};
 fn check(message: &[u8], out: &mut Decoded) {
     let mut datagram = Vec::new();
     Arrival { time: 1_761_440_400_000_000, zone: "Europe/Berlin", host: "peer" }.write(message, &mut datagram);
-    let (at, rows) = (Entry { index: 0, received_at: 7 }, out.rows.len());
+    let at = Entry { index: 0, received_at: 7 };
+    let rows = out.rows.len();
     format::decode(syslog::CODE, &datagram, at, &mut Scratch::default(), out);
     assert_eq!(out.rows.len() - rows, usize::from(message.iter().any(|byte| !b"\r\n\0".contains(byte))));
 }
@@ -16,7 +17,8 @@ fn check(message: &[u8], out: &mut Decoded) {
 fuzz_target!(|bytes: &[u8]| {
     let mut out = Decoded::default();
     check(bytes, &mut out);
-    let (mut framer, mut rest) = (Framer::default(), bytes);
+    let mut framer = Framer::default();
+    let mut rest = bytes;
     let mut left = rest.len();
     while let Some(frame) = framer.take(&mut rest, Flow::Running) {
         assert!(rest.len() < std::mem::replace(&mut left, rest.len()));

@@ -26,7 +26,8 @@ fuzz_target!(|bytes: &[u8]| {
             describe_span(&view);
         }
     }
-    let (mut scratch, mut out) = (Scratch::default(), Decoded::default());
+    let mut scratch = Scratch::default();
+    let mut out = Decoded::default();
     scratch.begin();
     decode(Wire::CODE, bytes, Entry { index: 0, received_at: 1 }, &mut scratch, &mut out);
     let span_rows = out.rows.of::<SpanRows>();

@@ -83,7 +83,9 @@ impl Default for Budget {
 impl Budget {
     /// A budget of `bytes_max` bytes.
     pub fn new(bytes_max: u64) -> Budget {
-        let (used, refused, reserving) = (Default::default(), Default::default(), Mutex::default());
+        let used = Default::default();
+        let refused = Default::default();
+        let reserving = Mutex::default();
         Budget(Arc::new(Inner { bytes_max, used, refused, reserving }))
     }
 

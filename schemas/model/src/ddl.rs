@@ -105,7 +105,9 @@ impl Names<'_> {
     }
 
     fn hive_table(self, name: &str, folder: &str) -> Result<String, UnknownType> {
-        let (note, table, location) = (azure_note(folder), self.external_table(name)?, hadoop_location(folder));
+        let note = azure_note(folder);
+        let table = self.external_table(name)?;
+        let location = hadoop_location(folder);
         Ok(format!("{note}{table}\nLOCATION {location};\nMSCK REPAIR TABLE `{name}`;\n"))
     }
 
@@ -139,7 +141,8 @@ impl Names<'_> {
     }
 
     fn hive_raw(self, folder: &str) -> Result<String, UnknownType> {
-        let (name, raw) = (self.table, format!("{}_raw", self.table));
+        let name = self.table;
+        let raw = format!("{}_raw", self.table);
         let mut sql = self.hive_table(&raw, folder)?;
         let own = self.schema.fields().iter().map(|field| match field.data_type() {
             // Decimal seconds are exact, and avoid Hive's treatment of integers as milliseconds.
@@ -260,7 +263,8 @@ fn type_name(engine: Engine, r#type: &DataType, path: &str) -> Result<String, Un
         DataType::Map(entries, _) => {
             let DataType::Struct(parts) = entries.data_type() else { return Err(unknown()) };
             let [key, value] = parts.as_ref() else { return Err(unknown()) };
-            let (key, value) = (inner(key)?, inner(value)?);
+            let key = inner(key)?;
+            let value = inner(value)?;
             Ok(if is_standard { format!("MAP({key}, {value})") } else { format!("MAP<{key}, {value}>") })
         }
         DataType::Struct(parts) => {

@@ -3,7 +3,8 @@ use std::error::Error;
 
 /// An error and its causes, outermost first, in one line. A cause whose text is already included is not repeated.
 pub fn with_causes(error: &dyn Error) -> String {
-    let (mut words, mut next) = (error.to_string(), error.source());
+    let mut words = error.to_string();
+    let mut next = error.source();
     while let Some(cause) = next {
         let told = cause.to_string();
         if !words.contains(&told) {

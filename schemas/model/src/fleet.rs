@@ -91,7 +91,8 @@ pub struct ListenerRow {
 impl ListenerRow {
     /// What an operator should know about it, if anything. Contains text from the warehouse.
     pub fn warning(&self) -> Option<String> {
-        let (name, held) = (&self.name, self.report.ledger.held);
+        let name = &self.name;
+        let held = self.report.ledger.held;
         let unstored = format!("{held} unstored message{} at its last contact", if held == 1 { "" } else { "s" });
         let problem = self.problem.as_deref().unwrap_or("no response");
         match self.state {

@@ -44,7 +44,9 @@ pub type Decoder = Arc<dyn Fn(&str, &[u8]) -> Result<TableMap<Vec<RecordBatch>>,
 
 impl fmt::Debug for HotRows {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (listener, first_segment, cold) = (&self.listener, self.first_segment, self.cold.len());
+        let listener = &self.listener;
+        let first_segment = self.first_segment;
+        let cold = self.cold.len();
         let mut hot = f.debug_struct("HotRows");
         hot.field("listener", listener).field("first_segment", &first_segment).field("cold", &cold);
         for (table, batches) in self.batches.iter() {

@@ -79,7 +79,9 @@ impl MergeStatus {
 
     /// A sentence on each table that does not keep up, or one for all. `size` formats bytes.
     pub fn describe(&self, warehouse: &WarehouseStatus, now: i64, size: impl Fn(u64) -> String) -> Vec<String> {
-        let (tables, mut stopped, mut sentences) = (self.tables(warehouse), Vec::new(), Vec::new());
+        let tables = self.tables(warehouse);
+        let mut stopped = Vec::new();
+        let mut sentences = Vec::new();
         for table in &tables {
             let waiting = self.backlogs.get(*table).map(|backlog| (size(backlog.bytes), backlog));
             sentences.push(match (self.outlook(warehouse, table, now), waiting) {

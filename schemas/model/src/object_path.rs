@@ -39,7 +39,8 @@ impl Partition {
     }
 
     fn parse(date: &str, hour: &str) -> Option<Partition> {
-        let (date, hour) = (date.strip_prefix("dt=")?, hour.strip_prefix("hour=")?);
+        let date = date.strip_prefix("dt=")?;
+        let hour = hour.strip_prefix("hour=")?;
         if (date, hour) == (UNKNOWN_PARTITION, UNKNOWN_PARTITION) {
             return Some(Partition::Unknown);
         }
@@ -79,7 +80,8 @@ pub fn is_listener_name(name: &str) -> bool {
 impl ObjectPath {
     /// The whole key, relative to the warehouse.
     pub fn key(&self) -> String {
-        let (table, partition) = (self.table.name(), self.partition.folder());
+        let table = self.table.name();
+        let partition = self.partition.folder();
         format!("{table}/{partition}/{}-{:012}.parquet", self.listener, self.segment)
     }
 
@@ -89,7 +91,8 @@ impl ObjectPath {
         let table = Table::from_name(parts.next()?)?;
         let partition = Partition::parse(parts.next()?, parts.next()?)?;
         let (listener, segment) = parts.next()?.strip_suffix(".parquet")?.rsplit_once('-')?;
-        let (listener, segment) = (listener.to_owned(), segment.parse().ok()?);
+        let listener = listener.to_owned();
+        let segment = segment.parse().ok()?;
         let path = ObjectPath { table, partition, listener, segment };
         (is_listener_name(&path.listener) && path.key() == key).then_some(path)
     }

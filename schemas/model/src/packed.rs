@@ -154,7 +154,8 @@ pub fn last(ends: &[i32]) -> usize {
 
 /// Continues `ends` with the lengths that `other` describes, this many times.
 pub fn repeat_ends(ends: &mut Vec<i32>, other: &[i32], times: usize) {
-    let (start, step) = (last(ends) as i32, last(other) as i32);
+    let start = last(ends) as i32;
+    let step = last(other) as i32;
     let bases = (0..times as i32).map(|nth| start.wrapping_add(step.wrapping_mul(nth)));
     match other {
         [] => (),
@@ -230,7 +231,8 @@ mod tests {
     #[test]
     fn keys_are_unique_within_a_row_of_any_size() {
         for kept in [0, KeySet::FEW - 1, KeySet::FEW, KeySet::FEW + 1, 100] {
-            let (mut set, mut keys) = (KeySet::default(), Packed::default());
+            let mut set = KeySet::default();
+            let mut keys = Packed::default();
             keys.push("0");
             for known in [0, kept] {
                 for nth in 0..100 {

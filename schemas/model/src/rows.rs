@@ -233,7 +233,8 @@ impl Row<'_> {
     /// A field's value, preferring the message's own `fields`, where it may be the duplicate if another message key
     /// took its name.
     pub fn field_value(&self, key: &str) -> Option<&str> {
-        let (all, second) = (self.fields(), format!("{key}#2"));
+        let all = self.fields();
+        let second = format!("{key}#2");
         let own = all.start + self.own_fields.start..all.start + self.own_fields.end;
         let find = |places, key: &str| self.rows.keys.find(places, key.as_bytes());
         let at = find(own.clone(), key).or_else(|| find(own, &second)).or_else(|| find(all, key))?;
@@ -290,7 +291,8 @@ impl Row<'_> {
         if let Some(Order { latest, delay }) = &mut rows.order {
             let stated = self.timestamp.unwrap_or(received_at);
             *delay += i64::from(stated <= *latest);
-            (*latest, received_at) = (stated.max(*latest), received_at.saturating_add(*delay));
+            *latest = stated.max(*latest);
+            received_at = received_at.saturating_add(*delay);
         }
         let committed = rows.timestamp.len() + 1;
         for column in &mut rows.texts {

@@ -63,8 +63,11 @@ pub const fn civil_from_days(days: i64) -> (i64, i64, i64) {
 
 /// Formats a timestamp in µs as RFC 3339: `2026-01-02T03:04:05.000006Z`.
 pub fn rfc3339(timestamp: i64) -> String {
-    let (hour, in_hour) = (Hour::of(timestamp), timestamp.rem_euclid(HOUR));
-    let (minute, second, micros) = (in_hour / (60 * SECOND), in_hour / SECOND % 60, in_hour % SECOND);
+    let hour = Hour::of(timestamp);
+    let in_hour = timestamp.rem_euclid(HOUR);
+    let minute = in_hour / (60 * SECOND);
+    let second = in_hour / SECOND % 60;
+    let micros = in_hour % SECOND;
     format!("{}T{:02}:{minute:02}:{second:02}.{micros:06}Z", hour.date(), hour.of_day())
 }
 

@@ -61,8 +61,9 @@ impl IndexPath {
         let name = key.strip_prefix(FOLDER)?.strip_prefix('/')?.strip_suffix(".parquet")?;
         let mut parts = name.split('-');
         let listener = parts.next()?.to_owned();
-        let (level, first, last) =
-            (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        let level = parts.next()?.parse().ok()?;
+        let first = parts.next()?.parse().ok()?;
+        let last = parts.next()?.parse().ok()?;
         let path = IndexPath { listener, level, first, last };
         (is_listener_name(&path.listener) && first <= last && path.key() == key).then_some(path)
     }

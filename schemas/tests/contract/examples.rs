@@ -74,7 +74,8 @@ fn every_file_is_one_that_a_test_reads() {
 #[test]
 fn oslo_metrics_that_must_fail() {
     for (case, name) in cases("oslo_metrics.", ".fail.json") {
-        let (mut scratch, mut out) = (Scratch::default(), Decoded::default());
+        let mut scratch = Scratch::default();
+        let mut out = Decoded::default();
         format::decode(oslo_metrics::CODE, &read(&name), Entry { index: 0, received_at: 0 }, &mut scratch, &mut out);
         assert!(out.samples.is_empty());
         assert_eq!(out.counts.rejected, [(reason_of(&case), 1)], "{name}");

@@ -13,7 +13,8 @@ use proptest::prelude::*;
 use prost::Message;
 
 fn decode(signal: Signal, request: &[u8]) -> Decoded {
-    let (mut scratch, mut out) = (Scratch::default(), Decoded::default());
+    let mut scratch = Scratch::default();
+    let mut out = Decoded::default();
     let at = Entry { index: 0, received_at: 7 };
     scratch.begin();
     format::enter(signal.code(), request, at, &mut scratch, &mut AcceptAll, &mut out);
@@ -103,7 +104,8 @@ fn request(spans: Vec<Span>) -> Vec<u8> {
 
 #[test]
 fn ids_are_judged_span_by_span() {
-    let (trace, id) = ([1u8; 16], [2u8; 8]);
+    let trace = [1u8; 16];
+    let id = [2u8; 8];
     let late = Span { start_time_unix_nano: u64::MAX, ..span(&trace, &id, b"") };
     let out = decode(
         Signal::Traces,
@@ -265,7 +267,8 @@ fn points_are_rows_of_metrics() {
         let bytes = arrow::array::AsArray::as_binary::<i32>(bytes.as_ref()).value(at).to_vec();
         sketches_ddsketch::DDSketch::from_java_bytes(&bytes).unwrap()
     };
-    let (took, spread) = (sketch("took"), sketch("spread"));
+    let took = sketch("took");
+    let spread = sketch("spread");
     assert_eq!((took.count(), spread.count()), (4, 6));
     let near = |found: Option<f64>, expected: f64| assert!((found.unwrap() / expected - 1.0).abs() < 0.02, "{found:?}");
     near(took.quantile(0.5).unwrap(), 6.0);

@@ -22,7 +22,9 @@ impl Redactor for Permissive {
 /// How many items are accepted and how many rejected, which must not depend on whether there are privacy rules.
 fn outcome(code: u8, request: &[u8]) -> (u64, u64) {
     let decode = |request: &[u8]| {
-        let (mut scratch, mut out, at) = (Scratch::default(), Decoded::default(), Entry { index: 0, received_at: 7 });
+        let mut scratch = Scratch::default();
+        let mut out = Decoded::default();
+        let at = Entry { index: 0, received_at: 7 };
         format::enter(code, request, at, &mut scratch, &mut AcceptAll, &mut out);
         format::decode(code, request, at, &mut scratch, &mut out);
         assert_eq!(out.rows.len() as u64, out.counts.facts);

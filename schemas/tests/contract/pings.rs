@@ -11,7 +11,8 @@ const OPENED_AT: i64 = 1_700_000_000_000_000;
 const WIRE: u8 = 2;
 
 fn decoded(bytes: &[u8]) -> Decoded {
-    let (mut scratch, mut out) = (Scratch::default(), Decoded::default());
+    let mut scratch = Scratch::default();
+    let mut out = Decoded::default();
     format::decode(WIRE, bytes, Entry { index: 0, received_at: OPENED_AT }, &mut scratch, &mut out);
     out
 }

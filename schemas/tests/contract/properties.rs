@@ -41,7 +41,8 @@ impl Lines for Told {
             assert!(number.is_finite());
         }
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let (name, tags) = (text(sample.name), text(sample.tags));
+        let name = text(sample.name);
+        let tags = text(sample.tags);
         self.samples.push(Owned { name, tags, kind: sample.kind, value, rate: sample.rate });
     }
     fn message(&mut self, annotation: &Annotation<'_>) {

@@ -45,11 +45,13 @@ fn personal() -> Encoded {
 }
 
 fn datagram(service: &str) -> Vec<u8> {
-    let (mut events, mut links) = (Encoded::default(), Encoded::default());
+    let mut events = Encoded::default();
+    let mut links = Encoded::default();
     let pairs = [("email", Value::Str(SECRET)), ("kept", Value::Bool(true))];
     events.event(1, SECRET, pairs.into_iter());
     links.link([3; 16], [4; 8], "", 0, pairs.into_iter());
-    let (resource, attributes) = (personal(), personal());
+    let resource = personal();
+    let attributes = personal();
     let span = SpanDraft {
         trace_id: [1; 16],
         span_id: [2; 8],
@@ -69,7 +71,8 @@ fn datagram(service: &str) -> Vec<u8> {
 }
 
 fn rows(datagram: &[u8]) -> Spans {
-    let (mut scratch, mut out) = (Scratch::default(), Decoded::default());
+    let mut scratch = Scratch::default();
+    let mut out = Decoded::default();
     format::decode(METLOG, datagram, Entry { index: 0, received_at: 7 }, &mut scratch, &mut out);
     assert_eq!(out.counts.rejected, []);
     Spans::new(&out.rows.of::<SpanRows>().finish().unwrap()).unwrap()
@@ -79,7 +82,8 @@ fn rows(datagram: &[u8]) -> Spans {
 fn nothing_personal_of_a_span_is_journaled() {
     assert_eq!(format::count(METLOG, &datagram("shop")), 1);
     let redacted = format::redact(METLOG, &datagram("shop"), &Rules);
-    let (kept, expected) = (redacted.datagram.unwrap(), []);
+    let kept = redacted.datagram.unwrap();
+    let expected = [];
     assert_eq!(redacted.rejected, expected);
     assert!(!String::from_utf8_lossy(&kept).contains(SECRET));
     let spans = rows(&kept);

@@ -31,7 +31,8 @@ fn type_name(of: &DataType) -> String {
 }
 
 fn row(column: &Column) -> String {
-    let (name, kind) = (column.field.name(), type_name(column.field.data_type()));
+    let name = column.field.name();
+    let kind = type_name(column.field.data_type());
     let kind = if kind.contains('<') { format!("`{kind}`") } else { kind };
     let null = if column.field.is_nullable() { "yes" } else { "no" };
     format!("| `{name}` | {kind} | {null} | {} |\n", column.meaning)

@@ -40,11 +40,13 @@ pub fn append(to: &mut Vec<u8>, bytes: &[u8]) {
         // By value, or the compiler merges the copies of all sizes into one call of `memcpy`.
         let piece = |at: usize| std::array::from_fn::<_, N, _>(|nth| bytes[at..][..N][nth]);
         let last = bytes.len() - N;
-        let (head, tail) = (piece(0), piece(last));
+        let head = piece(0);
+        let tail = piece(last);
         to[..N].write_copy_of_slice(&head);
         to[last..][..N].write_copy_of_slice(&tail);
     }
-    let (start, len) = (to.len(), bytes.len());
+    let start = to.len();
+    let len = bytes.len();
     match to.spare_capacity_mut().get_mut(..len) {
         Some(_) if len == 0 => return,
         Some(spare) if len < 4 => {

@@ -185,7 +185,8 @@ impl<'a> Datagram<'a> {
         let header_end = PREAMBLE_BYTES + header_bytes;
         let header = bytes[..body_end].get(PREAMBLE_BYTES..header_end).ok_or(Refusal::Truncated)?;
         let (later, header) = header_fields(header, signed).map_err(refusal)?;
-        let (header, frames) = (header?, &bytes[header_end..body_end]);
+        let header = header?;
+        let frames = &bytes[header_end..body_end];
         Ok(Datagram {
             header,
             heartbeat: Heartbeat::read(&header, later, frames),

@@ -83,7 +83,9 @@ proptest! {
         for message in &mut messages {
             message.timestamp = message.timestamp.clamp(i64::MIN / 2, i64::MAX / 2);
         }
-        let (id, pid, key) = (sender.sender, sender.pid, sender.key.clone());
+        let id = sender.sender;
+        let pid = sender.pid;
+        let key = sender.key.clone();
         let mut encoder = Encoder::new(sender.capacity, id, pid, &sender.hostname, &sender.logger, key);
         messages.retain(|message| push(&mut encoder, &sender, message));
         let bytes = encoder.finish(sequence, dropped).to_vec();
@@ -112,7 +114,9 @@ proptest! {
         message in message(),
         (next, dropped) in any::<(u64, u64)>(),
     ) {
-        let (id, pid, key) = (sender.sender, sender.pid, sender.key.clone());
+        let id = sender.sender;
+        let pid = sender.pid;
+        let key = sender.key.clone();
         let mut encoder = Encoder::new(sender.capacity, id, pid, &sender.hostname, &sender.logger, key);
         let _ = push(&mut encoder, &sender, &message);
         let before = encoder.finish(3, 4).to_vec();
@@ -141,7 +145,9 @@ proptest! {
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..6),
         cut in any::<prop::sample::Index>(),
     ) {
-        let (id, pid, key) = (sender.sender, sender.pid, sender.key.clone());
+        let id = sender.sender;
+        let pid = sender.pid;
+        let key = sender.key.clone();
         let mut encoder = Encoder::new(sender.capacity, id, pid, &sender.hostname, &sender.logger, key);
         while encoder.messages() < 3 && push(&mut encoder, &sender, &message) {}
         let mut bytes = encoder.finish(1, 2).to_vec();
@@ -233,7 +239,8 @@ proptest! {
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..6),
     ) {
         let own = resource.as_ref().map(encoded);
-        let (mut encoded_events, mut encoded_links) = (Encoded::default(), Encoded::default());
+        let mut encoded_events = Encoded::default();
+        let mut encoded_links = Encoded::default();
         for (after, name, pairs, dropped) in &events {
             encoded_events.event(i64::from(*after), name, borrowed(pairs));
             encoded_events.dropped_attributes(*dropped);

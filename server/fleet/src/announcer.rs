@@ -47,7 +47,8 @@ impl Announcer {
         let interval = config.announce_interval.unwrap_or(usual).min(heartbeat);
         let sweep = delete_expired(store.clone());
         let mut writer = Writer { member, store, interval, heartbeat, last: None, oldest: i64::MAX, is_failing: false };
-        let ((stop, mut stopped), (started, has_started)) = (oneshot::channel(), oneshot::channel());
+        let (stop, mut stopped) = oneshot::channel();
+        let (started, has_started) = oneshot::channel();
         let task = tokio::spawn(async move {
             let mut wait = writer.step(false).await;
             let _ = started.send(());
@@ -137,7 +138,8 @@ impl Writer {
         self.last = None;
         let started = Instant::now();
         announcement.write(&self.store).await?;
-        (self.last, self.oldest) = (Some((started, announcement)), oldest);
+        self.last = Some((started, announcement));
+        self.oldest = oldest;
         Ok(())
     }
 }

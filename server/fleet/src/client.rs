@@ -172,12 +172,17 @@ impl Client {
 
     /// Only the judged address is ever connected to: the endpoint's name is not resolved, and there are no proxies.
     fn dial(&self) -> Connection {
-        let (address, tls, limit, is_single_use) = (self.address, self.tls.clone(), self.timeout, self.needs_token);
+        let address = self.address;
+        let tls = self.tls.clone();
+        let limit = self.timeout;
+        let is_single_use = self.needs_token;
         let attempts = Arc::new(AtomicUsize::new(0));
-        let (counted, is_in_doubt) = (Arc::clone(&attempts), Arc::clone(&self.is_in_doubt));
+        let counted = Arc::clone(&attempts);
+        let is_in_doubt = Arc::clone(&self.is_in_doubt);
         let connector = tower::service_fn(move |_: Uri| {
             let is_spent = is_single_use && counted.fetch_add(1, Ordering::SeqCst) > 0;
-            let (tls, is_in_doubt) = (tls.clone(), Arc::clone(&is_in_doubt));
+            let tls = tls.clone();
+            let is_in_doubt = Arc::clone(&is_in_doubt);
             async move {
                 if is_spent {
                     return Err(io::Error::other("the connection to it was interrupted"));

@@ -85,7 +85,8 @@ impl Directory {
 
     /// The peers, and why there may be others.
     pub(crate) async fn peers(self: &Arc<Self>) -> (Vec<Arc<Peer>>, Option<String>) {
-        let (mut late, limit) = (None, self.dialer.config.timeout);
+        let mut late = None;
+        let limit = self.dialer.config.timeout;
         let (age, AgeLimits { refresh_after, wait_after }) = {
             let known = self.known();
             (known.listed.map(|listed| listed.elapsed()), self.age_limits(&known))
@@ -118,7 +119,9 @@ impl Directory {
         if let (Some(error), None) = (&error, &known.error) {
             tracing::warn!("cannot list `{DIRECTORY}` of the warehouse: {error}");
         }
-        (known.listed, known.error, known.running) = (Some(started), error, None);
+        known.listed = Some(started);
+        known.error = error;
+        known.running = None;
     }
 
     async fn update(&self) -> std::io::Result<()> {

@@ -81,8 +81,9 @@ impl Fleet {
     async fn take_snapshot(&self, latest: i64, permissions: Permissions) -> PeerSnapshot {
         let (peers, discovery_error) = self.directory.peers().await;
         let (wanted, mut others): (Vec<_>, Vec<_>) = peers.into_iter().partition(|peer| peer.may_hold(latest));
-        let (mut coverage, mut of_peers, mut open) =
-            (Coverage { discovery_error, ..Coverage::default() }, vec![], vec![]);
+        let mut coverage = Coverage { discovery_error, ..Coverage::default() };
+        let mut of_peers = vec![];
+        let mut open = vec![];
         for (peer, reply) in self.call(wanted, Call::Snapshot, &permissions).await {
             let Some(Reply { summary, rest }) = reply else {
                 coverage.missing.extend(self.problem(&peer).map(|why| (peer.name.clone(), why)));
@@ -107,7 +108,9 @@ impl Fleet {
         let mut rows: Vec<_> =
             outcomes.into_iter().map(|(peer, reply)| peer.row(reply.is_some(), self.config())).collect();
         if let Some(own) = &self.own {
-            let (name, address, (_, report)) = (own.name.clone(), Some(own.address.to_string()), own.observe().await?);
+            let name = own.name.clone();
+            let address = Some(own.address.to_string());
+            let (_, report) = own.observe().await?;
             rows.push(ListenerRow { name, state: State::Up, address, last_contact: now(), problem: None, report });
         }
         Ok(FleetStatus::new(rows, error))
@@ -147,7 +150,8 @@ impl PeerRows for Snapshots {
 
 impl Snapshot {
     fn new(peer: Arc<Peer>, summary: Summary, permissions: Permissions, timeout: Duration) -> Snapshot {
-        let (name, snapshot) = (peer.name.clone(), summary.snapshot);
+        let name = peer.name.clone();
+        let snapshot = summary.snapshot;
         let limit = timeout * (1 + summary.cold_segments.min(COLD_TIMEOUTS_MAX));
         let source = Source::new(name, limit, move |selection| {
             let response = request(Arc::clone(&peer), Call::Rows { snapshot, selection }, permissions.clone());

@@ -32,7 +32,8 @@ impl Member {
 
     /// Its unstored rows, and its state.
     pub(crate) async fn observe(&self) -> Result<(HotRows, Report), ArrowError> {
-        let (rows, local) = (self.local.rows().await?, Arc::clone(&self.local));
+        let rows = self.local.rows().await?;
+        let local = Arc::clone(&self.local);
         let mut report = blocking(move || Ok(local.report())).await?;
         // A new journal does not start at zero.
         report.stored_segment = rows.first_segment.checked_sub(1).filter(|_| report.ledger.stored > 0);

@@ -88,7 +88,8 @@ impl Peer {
                 Err(_) => Route::Blocked(format!("{} is not in fleet.networks", announcement.address.ip())),
             },
         };
-        let (name, announced_at) = (announcement.name.clone(), crate::announcement::written_at(&object));
+        let name = announcement.name.clone();
+        let announced_at = crate::announcement::written_at(&object);
         let is_news = |old: &Peer| old.announced_at < announced_at || old.announcement.as_ref() != Some(&announcement);
         if let Route::Call(link) = &route
             && previous.is_some_and(is_news)
@@ -149,7 +150,8 @@ impl Peer {
 
     /// Calls it, and waits only as long as it deserves.
     pub(crate) async fn call(&self, call: &Call, permissions: &Permissions, config: &Config) -> Option<Reply> {
-        let (link, is_silent) = (self.link()?, self.is_silent(config));
+        let link = self.link()?;
+        let is_silent = self.is_silent(config);
         if is_silent {
             link.client.set_in_doubt(true);
         }

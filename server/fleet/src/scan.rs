@@ -131,7 +131,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn any_number_of_stalled_peers_is_named_and_waited_for_once() {
-        let (calls, mut sources) = (Arc::new(AtomicUsize::new(0)), vec![healthy(3)]);
+        let calls = Arc::new(AtomicUsize::new(0));
+        let mut sources = vec![healthy(3)];
         for number in 0..1_000 {
             let calls = Arc::clone(&calls);
             sources.push(Source::new(number.to_string(), LONG, move |_| {

@@ -152,7 +152,8 @@ impl Service {
     }
 
     fn keep(&self, number: u64, rows: HotRows) -> Result<Arc<HotRows>, Status> {
-        let (mut snapshots, rows) = (self.snapshots(), Arc::new(rows));
+        let mut snapshots = self.snapshots();
+        let rows = Arc::new(rows);
         snapshots.retain(|_, rows| rows.strong_count() > 0);
         if snapshots.len() >= SNAPSHOTS_MAX {
             return Err(Status::resource_exhausted(format!("it is already serving {SNAPSHOTS_MAX} queries")));
@@ -204,7 +205,8 @@ impl Service {
 
 /// The selected rows of these batches, computed as they are read.
 fn select(selector: Arc<Selector>, batches: &[RecordBatch]) -> BoxStream<'static, Result<RecordBatch, ArrowError>> {
-    let (mut groups, mut rows) = (Vec::<Vec<RecordBatch>>::new(), 0);
+    let mut groups = Vec::<Vec<RecordBatch>>::new();
+    let mut rows = 0;
     for batch in batches {
         rows += batch.num_rows();
         match groups.last_mut() {

@@ -33,7 +33,8 @@ pub enum TailEvent {
 impl Fleet {
     /// Returns once the peers that respond are being followed. `parameters` are those of `/api/tail`.
     pub async fn tail(&self, parameters: Value, permissions: Permissions) -> mpsc::Receiver<TailEvent> {
-        let ((events, received), (started, has_started)) = (mpsc::channel(EVENTS_MAX), oneshot::channel());
+        let (events, received) = mpsc::channel(EVENTS_MAX);
+        let (started, has_started) = oneshot::channel();
         let fleet = self.clone();
         tokio::spawn(async move {
             tokio::select! {
@@ -52,7 +53,9 @@ impl Fleet {
         events: &mpsc::Sender<TailEvent>,
         started: oneshot::Sender<()>,
     ) {
-        let (mut tails, mut followed, mut started) = (JoinSet::new(), HashSet::new(), Some(started));
+        let mut tails = JoinSet::new();
+        let mut followed = HashSet::new();
+        let mut started = Some(started);
         let mut reported = HashSet::new();
         loop {
             while let Some(Ok(ended)) = tails.try_join_next() {

@@ -80,12 +80,14 @@ impl Ports {
         let guarded = |routes: &Router, address| protect(&access, routes.clone(), address, tls.is_some());
         let mut servers = JoinSet::new();
         for (address, socket) in self.http {
-            let (routes, limits) = (guarded(http, address), Limits::default());
+            let routes = guarded(http, address);
+            let limits = Limits::default();
             servers.spawn(metlog_listener::serve(socket, routes, HTTP_KEY, limits, budget.clone(), tls.clone()));
         }
         let Some(flight) = flight else { return servers };
         for (address, socket) in self.flight {
-            let (routes, limits) = (guarded(flight, address), Limits::default());
+            let routes = guarded(flight, address);
+            let limits = Limits::default();
             servers.spawn(metlog_listener::serve_grpc(socket, routes, FLIGHT_KEY, limits, budget.clone(), tls.clone()));
         }
         servers

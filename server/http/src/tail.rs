@@ -190,7 +190,8 @@ impl Tail {
         filter: Filter,
         rate: Option<u32>,
     ) -> Tail {
-        let (counts, budget) = (Counts::default(), rate.map(Budget::new));
+        let counts = Counts::default();
+        let budget = rate.map(Budget::new);
         Tail { live, peers, peer_counts: HashMap::new(), permissions, filter, counts, budget }
     }
 

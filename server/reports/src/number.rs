@@ -52,7 +52,8 @@ fn plain(value: f64, digits: usize) -> String {
 /// `1536` as `1.5 KiB`.
 pub fn bytes(count: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let (mut size, mut unit) = (count as f64, 0);
+    let mut size = count as f64;
+    let mut unit = 0;
     while size >= 1024.0 && unit + 1 < UNITS.len() {
         size /= 1024.0;
         unit += 1;

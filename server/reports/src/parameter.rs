@@ -192,7 +192,9 @@ fn name_length(text: &[u8]) -> usize {
 /// `label_replace`.
 fn found_in_promql(text: &str) -> Vec<Place> {
     let bytes = text.as_bytes();
-    let (mut found, mut at, mut is_in_braces) = (Vec::new(), 0, false);
+    let mut found = Vec::new();
+    let mut at = 0;
+    let mut is_in_braces = false;
     // What ends the string or comment that `at` is in.
     let mut closing = None;
     while let Some(&byte) = bytes.get(at) {

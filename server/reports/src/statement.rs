@@ -77,7 +77,8 @@ impl Statement {
     /// For a time range. PromQL is evaluated once for each bucket, counted back from the end so that the latest samples
     /// show.
     pub fn over(&self, range: &Range) -> Prepared {
-        let (end, step) = (range.end / 1_000, parameter::bucket_seconds(range) * 1_000);
+        let end = range.end / 1_000;
+        let step = parameter::bucket_seconds(range) * 1_000;
         self.prepare(range, Timing::range(end - (end - range.start / 1_000) / step * step, end, step))
     }
 

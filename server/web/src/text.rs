@@ -190,7 +190,8 @@ mod tests {
     #[test]
     fn both_ends_of_a_long_stack_trace_are_in_sight() {
         let shown = block(&format!("first\n{}<last>\n", "  ä frame\n".repeat(20_000))).into_string();
-        let (head, tail) = (shown.split("<details").next().unwrap(), shown.rsplit("</details>").next().unwrap());
+        let head = shown.split("<details").next().unwrap();
+        let tail = shown.rsplit("</details>").next().unwrap();
         assert!(head.contains("first") && tail.contains("&lt;last&gt;") && tail.contains("32 KiB of"), "{head} {tail}");
         assert!(!shown.contains("\\n") && shown.matches("frame</span>").count() < 7_000);
     }

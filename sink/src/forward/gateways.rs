@@ -92,7 +92,9 @@ impl Gateways {
         stored: u64,
         limit: Duration,
     ) -> Result<(), Refused> {
-        let (first, mut kinds, mut messages) = (self.first.load(Ordering::Relaxed), Vec::new(), Vec::new());
+        let first = self.first.load(Ordering::Relaxed);
+        let mut kinds = Vec::new();
+        let mut messages = Vec::new();
         for at in (0..self.urls.len()).map(|nth| (first + nth) % self.urls.len()) {
             // If the caller gives up on this one, its next request does not begin here again.
             self.first.store(at + 1, Ordering::Relaxed);
@@ -118,7 +120,8 @@ impl Gateways {
 
 /// The status, and the body if it is JSON of a plausible size.
 async fn exchange(request: reqwest::RequestBuilder) -> reqwest::Result<(StatusCode, Value)> {
-    let (mut response, mut body) = (request.send().await?, Vec::new());
+    let mut response = request.send().await?;
+    let mut body = Vec::new();
     while body.len() <= RESPONSE_BYTES_MAX
         && let Some(chunk) = response.chunk().await?
     {

@@ -66,7 +66,8 @@ impl Graphite {
         // One at a time: after an outage there are many, and their combined points would be large.
         for window in &batch.windows {
             let bytes = self.bytes_of(window);
-            let (started, length) = (Instant::now(), bytes.len());
+            let started = Instant::now();
+            let length = bytes.len();
             if let Err(error) = self.connection.write(bytes).await {
                 self.last.failed_at = seconds_now();
                 return Err(error);

@@ -192,12 +192,15 @@ fn pickles_are_cut_below_carbons_limit() {
     let point = |nth: i64| points::Point { path: format!("a.{nth}"), value: nth as f64, at: (1 << 30) * nth };
     let all: Vec<_> = (0..30_000).map(point).collect();
     let bytes = pickles(&all);
-    let (mut rest, mut frames, mut found) = (&bytes[..], 0, Vec::new());
+    let mut rest = &bytes[..];
+    let mut frames = 0;
+    let mut found = Vec::new();
     while let Some((length, behind)) = rest.split_first_chunk::<4>() {
         let (frame, behind) = behind.split_at(u32::from_be_bytes(*length) as usize);
         assert!(frame.len() < 1 << 20);
         found.extend(unpickled(frame));
-        (rest, frames) = (behind, frames + 1);
+        rest = behind;
+        frames = frames + 1;
     }
     assert!(frames > 1 && found == all);
     assert!(pickles(&[]).is_empty());
@@ -252,7 +255,8 @@ impl Carbon {
         socket.bind(&SockAddr::from(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))).unwrap();
         socket.listen(16).unwrap();
         let listener = TcpListener::from(socket);
-        let (address, heard) = (listener.local_addr().unwrap(), Arc::new(Heard::default()));
+        let address = listener.local_addr().unwrap();
+        let heard = Arc::new(Heard::default());
         let shared = heard.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -304,7 +308,8 @@ impl Heard {
 }
 
 fn config_for(address: SocketAddr) -> Config {
-    let (connect_timeout, write_timeout) = (Duration::from_secs(60), Duration::from_secs(60));
+    let connect_timeout = Duration::from_secs(60);
+    let write_timeout = Duration::from_secs(60);
     Config { connect_timeout, write_timeout, ..Config::new(address.to_string()) }
 }
 
@@ -335,7 +340,8 @@ impl Place for Carbon {
     }
 
     async fn contents(&self) -> Vec<String> {
-        let (own_counters, num_stats) = (3, 1);
+        let own_counters = 3;
+        let num_stats = 1;
         let all = 2 * (SERIES + own_counters) + num_stats;
         self.until("all points", |carbon| carbon.heard.values.lock().unwrap().len() >= all).await;
         self.values()

@@ -116,7 +116,8 @@ fn message(json: &mut Vec<u8>, columns: &Columns, row: usize) -> serde_json::Res
     text(json, ",\"payload\":", columns.payload.value(row))?;
     json.extend_from_slice(b",\"fields\":{");
     let entries = columns.fields.value(row);
-    let (keys, values) = (entries.column(0).as_string::<i32>(), entries.column(1).as_string::<i32>());
+    let keys = entries.column(0).as_string::<i32>();
+    let values = entries.column(1).as_string::<i32>();
     for at in 0..entries.len() {
         text(json, if at == 0 { "" } else { "," }, keys.value(at))?;
         text(json, ":", values.value(at))?;

@@ -103,8 +103,10 @@ impl Http {
         columns: &Arc<[Columns]>,
         documents: Vec<Document>,
     ) -> Result<Vec<Parcel>, SinkError> {
-        let (batch, columns) = (batch.clone(), columns.clone());
-        let (poster, template) = (self.poster.clone(), self.config.url.clone());
+        let batch = batch.clone();
+        let columns = columns.clone();
+        let poster = self.poster.clone();
+        let template = self.config.url.clone();
         let parcel = move |document: Document| {
             let body = body(&document, &columns)?;
             let uuid = uuid(&batch, &document, &body);
@@ -131,7 +133,9 @@ impl Http {
             Answer::Refused(reason) => reason,
         };
         tracing::warn!(uuid = %parcel.uuid, reason, "http: a document was permanently refused and is set aside");
-        let (folder, uuid, body) = (self.config.set_aside.clone(), parcel.uuid, parcel.body.clone());
+        let folder = self.config.set_aside.clone();
+        let uuid = parcel.uuid;
+        let body = parcel.body.clone();
         let keep = move || set_aside(&folder, &uuid.to_string(), "json", &body, &reason);
         let kept = tokio::task::spawn_blocking(keep).await.map_err(SinkError::retry)?;
         kept.map_err(|error| SinkError::retry(format!("{}: {error}", self.config.set_aside.display())))?;

@@ -43,7 +43,9 @@ async fn post(
     file: PathBuf,
     unavailable: &mut HashMap<String, SinkError>,
 ) -> Result<u64, SinkError> {
-    let (config, packer, listener) = (config.clone(), poster.clone(), listener.to_owned());
+    let config = config.clone();
+    let packer = poster.clone();
+    let listener = listener.to_owned();
     let request = crate::in_background(move || read(&config, &packer, &listener, &file)).await?;
     if let Some(error) = unavailable.get(&request.route) {
         return Err(error.clone());

@@ -251,7 +251,8 @@ async fn set_aside_documents_are_redelivered_under_their_uuids() {
     let batch = sample_batch().unwrap();
     let reference = Server::new(Receiver::default());
     reference.sink().write(&batch).await.unwrap();
-    let (web, other) = ("payload \"0\"\n", "payload \"5\"\n");
+    let web = "payload \"0\"\n";
+    let other = "payload \"5\"\n";
     let payload_answers = Mutex::new(vec![(web, 400, ""), (other, 422, "")]);
     let server = Server::new(Receiver { payload_answers, ..Receiver::default() });
     assert_eq!(server.sink().write(&batch).await.unwrap().set_aside, 6);

@@ -112,7 +112,9 @@ impl Parquet {
             first = first.or(rows.first_partition());
             // Sequentially, so that only one encoded object is in memory at a time.
             for at in 0..rows.len() {
-                let (rows, batch, config) = (rows.clone(), shared.clone(), self.config.clone());
+                let rows = rows.clone();
+                let batch = shared.clone();
+                let config = self.config.clone();
                 let encoded = in_background(move || encode(&rows, at, &batch, &config));
                 if let Some((key, bytes)) = encoded.await? {
                     self.writer.put(&key, bytes).await?;
@@ -120,7 +122,8 @@ impl Parquet {
                 }
             }
             // The index is written after the objects, so everything it refers to exists.
-            let (batch, config) = (shared.clone(), self.config.clone());
+            let batch = shared.clone();
+            let config = self.config.clone();
             if let Some((path, bytes)) = in_background(move || traces::of_batch(&rows, &batch, &config)).await? {
                 let size = bytes.len() as u64;
                 self.writer.put(&path.key(), bytes).await?;

@@ -130,7 +130,9 @@ impl OrderedRows {
         config: &Config,
     ) -> Option<Result<(ObjectPath, Bytes), ParquetError>> {
         let (partition, runs) = self.parts.get(at)?;
-        let (table, partition, listener) = (self.table, *partition, batch.listener.to_string());
+        let table = self.table;
+        let partition = *partition;
+        let listener = batch.listener.to_string();
         let path = ObjectPath { table, partition, listener, segment: batch.segment };
         let write = |layout| Ok((path, object(self.definition.schema(), &self.batches, runs, layout)?));
         Some(object_properties(self.definition, partition, config).and_then(write))

@@ -64,7 +64,9 @@ fn sorted(batches: &[&[i64]]) -> Vec<(Hour, Run)> {
     order.sort_by_key(|(time, ..)| *time);
     let mut runs: Vec<(Hour, Run)> = Vec::new();
     for (time, batch, row) in order {
-        let (hour, batch, row) = (Hour::of(time), batch as usize, row as usize);
+        let hour = Hour::of(time);
+        let batch = batch as usize;
+        let row = row as usize;
         match runs.last_mut() {
             Some((last, run)) if *last == hour && run.batch == batch && run.rows.end == row => run.rows.end += 1,
             _ => runs.push((hour, Run { batch, rows: row..row + 1 })),
@@ -125,7 +127,8 @@ impl Ranks {
         }
         let mut sorted: Vec<Run> = Vec::new();
         for (_, batch, row) in rows {
-            let (batch, row) = (batch as usize, row as usize);
+            let batch = batch as usize;
+            let row = row as usize;
             match sorted.last_mut() {
                 Some(run) if run.batch == batch && run.rows.end == row => run.rows.end += 1,
                 _ => sorted.push(Run { batch, rows: row..row + 1 }),

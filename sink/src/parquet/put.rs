@@ -89,7 +89,8 @@ impl ObjectWriter {
     }
 
     async fn put_file(&self, path: PathBuf, bytes: Bytes) -> Result<(), SinkError> {
-        let (writing, number) = (self.writing.clone(), self.number);
+        let writing = self.writing.clone();
+        let number = self.number;
         let write = move || {
             let _writing = match writing.try_lock() {
                 Ok(writing) => writing,

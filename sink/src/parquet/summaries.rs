@@ -31,7 +31,8 @@ pub(super) fn of_batch(batch: &Batch, config: &Config) -> Result<Vec<(String, By
         }
         let mut writer = ArrowWriter::try_new(Vec::new(), schema().clone(), Some(summary_properties(config)?))?;
         of_hour.iter().try_for_each(|(_, rows)| writer.write(rows))?;
-        let (partition, listener) = (of_hour[0].0.into(), batch.listener.to_string());
+        let partition = of_hour[0].0.into();
+        let listener = batch.listener.to_string();
         let path = ObjectPath { table: Table::Spans, partition, listener, segment: batch.segment };
         objects.push((key(&path), Bytes::from(writer.into_inner()?)));
     }

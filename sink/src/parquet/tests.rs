@@ -175,7 +175,8 @@ proptest! {
             let mut rest = all.as_slice();
             for part in &mut parts {
                 let (first, behind) = rest.split_at(part.len());
-                (*part, rest) = (first.to_vec(), behind);
+                *part = first.to_vec();
+                rest = behind;
             }
         }
         let mut expected: Vec<(i64, usize, usize)> = Vec::new();
@@ -214,7 +215,8 @@ impl Folder {
 
     /// The object that is written last.
     fn last(&self) -> std::path::PathBuf {
-        let (table, hour) = (Table::Metrics, Hour(1_767_322_800 / 3_600));
+        let table = Table::Metrics;
+        let hour = Hour(1_767_322_800 / 3_600);
         let path = ObjectPath { table, partition: hour.into(), listener: "listener_1".into(), segment: 7 };
         self.root.path().join(path.key())
     }

@@ -192,7 +192,8 @@ impl Merger {
                 let object = store.objects.get(&store.path(&input.key())).await.map_err(SinkError::retry)?;
                 bytes.push(object.bytes().await.map_err(SinkError::retry)?);
             }
-            let (level, config) = (merged.level, config.clone());
+            let level = merged.level;
+            let config = config.clone();
             let bytes = in_background(move || merged_bytes(bytes, level, &config).map_err(SinkError::retry)).await?;
             let size = bytes.len() as u64;
             destination.put(&merged.key(), bytes).await?;
@@ -245,7 +246,9 @@ impl Input {
 
 fn entries_of(rows: &RecordBatch) -> Option<Vec<Entry>> {
     let numbers = |at: usize| rows.columns().get(at)?.as_primitive_opt::<Int64Type>();
-    let (ids, segments, hours) = (rows.columns().first()?.as_string_opt::<i32>()?, numbers(1)?, numbers(2)?);
+    let ids = rows.columns().first()?.as_string_opt::<i32>()?;
+    let segments = numbers(1)?;
+    let hours = numbers(2)?;
     Some((0..rows.num_rows()).map(|row| (Id::of(ids.value(row)), segments.value(row), hours.value(row))).collect())
 }
 

@@ -30,7 +30,8 @@ pub fn object(
     let mut compressor = Compressor::new(layout.compression(&"".into()))?;
     let (mut file, factory) =
         ArrowWriter::try_new(Vec::new(), schema.clone(), Some(layout))?.into_serialized_writer()?;
-    let (layout, parquet_schema) = (file.properties().clone(), file.schema_descr().clone());
+    let layout = file.properties().clone();
+    let parquet_schema = file.schema_descr().clone();
     let (sources, runs) = used(batches.len(), runs);
     let batches: Vec<_> = sources.into_iter().map(|at| &batches[at]).collect();
     let column = |(at, field)| Column::new(at, field, &batches, &parquet_schema, &layout);
@@ -63,7 +64,8 @@ pub fn object(
 
 /// The batches that take part, which may be few of many, and the runs renumbered to match.
 fn used(batches: usize, runs: &[Run]) -> (Vec<usize>, Vec<Run>) {
-    let (mut used, mut places) = (Vec::new(), vec![None; batches]);
+    let mut used = Vec::new();
+    let mut places = vec![None; batches];
     let renumbered = |run: &Run| {
         let batch = *places[run.batch].get_or_insert_with(|| {
             used.push(run.batch);
@@ -77,12 +79,15 @@ fn used(batches: usize, runs: &[Run]) -> (Vec<usize>, Vec<Run>) {
 
 /// Splits runs into parts of `rows_max` rows, and a rest.
 fn split(runs: &[Run], rows_max: usize) -> Vec<Vec<Run>> {
-    let (mut parts, mut part, mut room) = (Vec::new(), Vec::new(), rows_max);
+    let mut parts = Vec::new();
+    let mut part = Vec::new();
+    let mut room = rows_max;
     for Run { batch, mut rows } in runs.iter().cloned() {
         while !rows.is_empty() {
             let taken = rows.len().min(room);
             part.push(Run { batch, rows: rows.start..rows.start + taken });
-            (rows.start, room) = (rows.start + taken, room - taken);
+            rows.start = rows.start + taken;
+            room = room - taken;
             if room == 0 {
                 parts.push(std::mem::take(&mut part));
                 room = rows_max;

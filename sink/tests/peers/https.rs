@@ -45,7 +45,8 @@ async fn server() -> (u16, Arc<AtomicUsize>) {
     let port = listener.local_addr().expect("an address").port();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (acceptor, service) = (acceptor.clone(), TowerToHyperService::new(routes.clone()));
+            let acceptor = acceptor.clone();
+            let service = TowerToHyperService::new(routes.clone());
             tokio::spawn(async move {
                 let Ok(stream) = acceptor.accept(stream).await else { return };
                 let _ = Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service).await;

@@ -78,7 +78,8 @@ impl Topics {
         let group = format!("conformance-{:x}", rand::random::<u64>());
         let topic = |table, format| Topic { name: format!("{group}-{format:?}"), ..Topic::new(table, format) };
         let topics = vec![topic(Table::Messages, Format::Json), topic(Table::Spans, Format::Arrow)];
-        let (brokers, timeout) = (vec![PROXY.clone()], Duration::from_secs(15));
+        let brokers = vec![PROXY.clone()];
+        let timeout = Duration::from_secs(15);
         Topics { config: Config { brokers, topics, group, timeout, ..Config::new(std::env::temp_dir()) }, lost }
     }
 }
@@ -98,12 +99,14 @@ impl Place for Topics {
     }
 
     fn sink_to(&self, black_hole: SocketAddr) -> Self::Sink {
-        let (brokers, timeout) = (vec![black_hole.to_string()], Duration::from_secs(1));
+        let brokers = vec![black_hole.to_string()];
+        let timeout = Duration::from_secs(1);
         kafka::open(Config { brokers, timeout, ..self.config.clone() }).unwrap()
     }
 
     async fn contents(&self) -> Vec<String> {
-        let (committed, all) = (consumer("read_committed"), consumer("read_uncommitted"));
+        let committed = consumer("read_committed");
+        let all = consumer("read_uncommitted");
         let mut partitions = TopicPartitionList::new();
         for Topic { name, .. } in &self.config.topics {
             for partition in all.fetch_metadata(Some(name), PATIENCE).unwrap().topics()[0].partitions() {
@@ -116,7 +119,8 @@ impl Place for Topics {
             }
         }
         committed.assign(&partitions).unwrap();
-        let (mut contents, mut ended) = (Vec::new(), 0);
+        let mut contents = Vec::new();
+        let mut ended = 0;
         while ended < partitions.count() {
             match committed.poll(PATIENCE).unwrap() {
                 Ok(record) => contents.push(record.payload().unwrap().escape_ascii().to_string()),
@@ -129,7 +133,8 @@ impl Place for Topics {
     }
 
     fn fail_part_way(&self, failing: bool) {
-        let (mut faults, group) = (FAULTS.lock().unwrap(), self.config.group.clone());
+        let mut faults = FAULTS.lock().unwrap();
+        let group = self.config.group.clone();
         if failing {
             faults.insert(group, self.lost)
         } else {

@@ -56,10 +56,13 @@ fn ping<'a>(
 #[test]
 fn a_probe_takes_ten_bytes() {
     let mut random = StdRng::seed_from_u64(11);
-    let (mut rows, mut singles, mut sent) = (pings::Rows::default(), probes::Rows::default(), 0);
+    let mut rows = pings::Rows::default();
+    let mut singles = probes::Rows::default();
+    let mut sent = 0;
     for sequence in 0..INTERVALS {
         for target in 0..TARGETS {
-            let (name, rack) = (format!("node-{target:03}.example.org"), format!("rack-{}", target / 16));
+            let name = format!("node-{target:03}.example.org");
+            let rack = format!("rack-{}", target / 16);
             let pair = Pair {
                 source: "node-127.example.org",
                 source_zone: "a",

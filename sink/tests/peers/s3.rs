@@ -75,7 +75,8 @@ impl Server {
         std::fs::create_dir(root.path().join("bucket")).expect("a bucket");
         let mut service = S3ServiceBuilder::new(FileSystem::new(root.path()).expect("a file system"));
         service.set_auth(SimpleAuth::from_single("key", "secret"));
-        let (service, state) = (service.build(), Arc::new(State::default()));
+        let service = service.build();
+        let state = Arc::new(State::default());
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         listener.set_nonblocking(true).expect("non-blocking");
         let address = listener.local_addr().expect("an address");
@@ -96,7 +97,8 @@ impl Server {
 
 async fn serve(stream: TcpStream, service: S3Service, state: Arc<State>) {
     let answer = service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
-        let (service, state) = (service.clone(), state.clone());
+        let service = service.clone();
+        let state = state.clone();
         async move {
             let is_late_put = request.method() == Method::PUT && state.puts.fetch_add(1, Ordering::SeqCst) > 0;
             if is_late_put && state.failing.load(Ordering::SeqCst) {

@@ -177,7 +177,8 @@ impl Storage {
         let corrupt = || ParquetError::General("it is corrupt".to_owned());
         let builder = ParquetPushDecoderBuilder::try_new_decoder(self.footer(meta).await?.ok_or_else(corrupt)?.into())?;
         let projection = ProjectionMask::columns(builder.parquet_schema(), [column]);
-        let (mut decoder, mut values) = (builder.with_projection(projection).build()?, BTreeSet::new());
+        let mut decoder = builder.with_projection(projection).build()?;
+        let mut values = BTreeSet::new();
         loop {
             match catch_unwind(AssertUnwindSafe(|| decoder.try_decode())).map_err(|_| corrupt())?? {
                 DecodeResult::NeedsData(ranges) if ranges.iter().any(|range| range.end > meta.size) => {

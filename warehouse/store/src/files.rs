@@ -37,7 +37,9 @@ pub async fn put(root: &Path, key: &str, bytes: Bytes) -> io::Result<()> {
 /// # Errors
 /// If `from` is missing or `to` exists, or on a disk error.
 pub async fn link(root: &Path, from: &str, to: &str) -> io::Result<()> {
-    let (root, from, to) = (root.to_owned(), root.join(from), root.join(to));
+    let from = root.join(from);
+    let to = root.join(to);
+    let root = root.to_owned();
     blocking(move || publish(&root, &from, &to, |from, to| fs::hard_link(from, to))).await
 }
 
@@ -46,7 +48,8 @@ async fn blocking(work: impl FnOnce() -> io::Result<()> + Send + 'static) -> io:
 }
 
 async fn write(root: &Path, key: &str, bytes: Bytes, link: Link) -> io::Result<()> {
-    let (root, target) = (root.to_owned(), root.join(key));
+    let target = root.join(key);
+    let root = root.to_owned();
     blocking(move || {
         create_directory(&root.join(TEMPORARY))?;
         let temporary = root.join(TEMPORARY).join(format!("{:016x}", rand::random::<u64>()));

@@ -326,7 +326,8 @@ mod tests {
 
     #[test]
     fn faults_are_laid_to_the_option_that_is_wrong() {
-        let (id, secret) = (("access_key_id", "k"), ("secret_access_key", "s"));
+        let id = ("access_key_id", "k");
+        let secret = ("secret_access_key", "s");
         assert_eq!(found("s3://b", &[id, secret, ("allow_http", "true"), ("timeout", "5s")], &[]), [""; 0]);
         assert_eq!(found("s3://b", &[id], &[("AWS_SECRET_ACCESS_KEY", "s")]), [""; 0], "the environment counts");
         assert_eq!(found("s3://b", &[id], &[]), ["access_key_id: Missing SecretAccessKey"]);

@@ -175,7 +175,8 @@ mod tests {
 
     #[test]
     fn configured_endpoint_wins_over_every_variable() {
-        let (configured, other) = ("http://127.0.0.1:1", "http://127.0.0.1:2");
+        let configured = "http://127.0.0.1:1";
+        let other = "http://127.0.0.1:2";
         for variable in ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"] {
             for option in ["endpoint", "endpoint_url", "AWS_ENDPOINT", "aws_endpoint_url_s3"] {
                 let value = |name| s3(&[(option, configured)], &[(variable, other)], name);
@@ -191,7 +192,8 @@ mod tests {
     fn http_endpoint_implies_allow_http() {
         let allows =
             |options: Pairs<'_>, environment: Pairs<'_>| s3(options, environment, "allow_http").unwrap() == "true";
-        let (http, https) = ("http://127.0.0.1:1", "https://127.0.0.1:1");
+        let http = "http://127.0.0.1:1";
+        let https = "https://127.0.0.1:1";
         assert!(allows(&[("endpoint", http)], &[]));
         assert!(allows(&[("aws_endpoint", "HTTP://127.0.0.1:1")], &[]));
         assert!(allows(&[], &[("AWS_ENDPOINT_URL", http)]));
@@ -217,7 +219,8 @@ mod tests {
 
     #[test]
     fn standard_identity_endpoints_are_passed_on() {
-        let (standard, own) = ("http://127.0.0.1:1/a", "http://127.0.0.1:2/b");
+        let standard = "http://127.0.0.1:1/a";
+        let own = "http://127.0.0.1:2/b";
         let aws = [("AWS_EC2_METADATA_SERVICE_ENDPOINT", standard)];
         assert_eq!(s3(&[], &aws, "metadata_endpoint").unwrap(), standard);
         let both = [("AZURE_MSI_ENDPOINT", own), ("IDENTITY_ENDPOINT", standard)];
@@ -252,8 +255,8 @@ mod tests {
         let server = format!("http://{}", listener.local_addr().unwrap());
         tokio::spawn(axum::serve(listener, routes).into_future());
         let identity = format!("{server}/token");
-        let (options, environment) =
-            ([("account_name", "a"), ("endpoint", &server)], [("IDENTITY_ENDPOINT", &*identity)]);
+        let options = [("account_name", "a"), ("endpoint", &server)];
+        let environment = [("IDENTITY_ENDPOINT", &*identity)];
         // Before any request: without these two, the client would turn to its default addresses.
         assert_eq!(azure(&options, &environment, "msi_endpoint").as_ref(), Some(&identity));
         assert_eq!(azure(&options, &environment, "endpoint").as_ref(), Some(&server));

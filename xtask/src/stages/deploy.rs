@@ -42,7 +42,8 @@ pub fn package(binary: &Path, directory: &Path, names: &[String]) -> Outcome {
 
 /// Runs all checks, or those named.
 pub fn test(context: &Context) -> Outcome {
-    let (cache, arguments) = (cache(), &context.arguments);
+    let cache = cache();
+    let arguments = &context.arguments;
     debian(&cache.join("debian.tar"))?;
     if arguments.selects("deb") || arguments.selects("wheel") {
         let packages = cache.join("packages");

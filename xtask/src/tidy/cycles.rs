@@ -37,7 +37,8 @@ fn graph<'a>(parent: &Path, parent_text: &'a str, sources: &[&'a Source]) -> Opt
     let directory = directory_of(parent);
     let path = directory.strip_prefix(directory.ancestors().find(|it| it.ends_with("src"))?).ok()?;
     let from_root = path.iter().fold("crate::".to_owned(), |prefix, name| prefix + &name.to_string_lossy() + "::");
-    let (exported, mut graph) = (reexports(without_tests(parent_text)), Graph::new());
+    let exported = reexports(without_tests(parent_text));
+    let mut graph = Graph::new();
     for (file, text) in sources.iter().filter(|(file, _)| file != parent) {
         let Ok(inside) = file.strip_prefix(&directory) else { continue };
         // Below the top level, single files may depend on each other.
@@ -117,7 +118,8 @@ fn leading_name(text: &str) -> &str {
 
 /// A path from `start` back to it, both ends included.
 fn shortest_cycle<'a>(graph: &Graph<'a>, start: &'a str) -> Option<Vec<&'a str>> {
-    let (mut paths, mut reached) = (std::collections::VecDeque::from([vec![start]]), BTreeSet::new());
+    let mut paths = std::collections::VecDeque::from([vec![start]]);
+    let mut reached = BTreeSet::new();
     while let Some(path) = paths.pop_front() {
         for &next in graph.get(path.last()?).into_iter().flat_map(BTreeMap::keys) {
             let longer = [&path[..], &[next]].concat();

@@ -16,7 +16,8 @@ const DIRECTORY_FILES_MAX: usize = 20;
 
 /// Checks all rules and reports every violation.
 pub fn check() -> Outcome {
-    let (mut breaches, mut sources) = (Vec::new(), Vec::new());
+    let mut breaches = Vec::new();
+    let mut sources = Vec::new();
     for file in files()? {
         match file.extension().and_then(|extension| extension.to_str()) {
             Some("rs") => {

@@ -175,7 +175,8 @@ async fn stop_when_told(
         none if none.is_empty() => String::new(),
         sinks => format!(", waiting for {}", sinks.join(" and ")),
     };
-    let (messages, are) = (counted(held, "message"), verb(held, "is", "are"));
+    let messages = counted(held, "message");
+    let are = verb(held, "is", "are");
     logs::say(&format!(
         "stopping: {messages} {are} yet to be stored{waiting}; interrupt again to leave them in the journal"
     ));
@@ -188,7 +189,9 @@ async fn stop_when_told(
             "all messages are stored, but delivery to {sinks} is incomplete; the rest is in the journal and will be delivered after the next start"
         ))),
         held => {
-            let (messages, are, them) = (counted(held, "message"), verb(held, "is", "are"), verb(held, "it", "them"));
+            let messages = counted(held, "message");
+            let are = verb(held, "is", "are");
+            let them = verb(held, "it", "them");
             Err(Failure::failed(format!("{messages} {are} left in the journal; the next start will store {them}")))
         }
     }

@@ -81,7 +81,8 @@ async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
         true => wrong(&json!({"ok": true}), &value["total"]),
         false => Some("some listeners need attention".to_owned()),
     };
-    (value["ok"], value["wrong"]) = (wrong.is_none().into(), json!(wrong));
+    value["ok"] = wrong.is_none().into();
+    value["wrong"] = json!(wrong);
     print(&match as_json {
         true => format!("{value}\n"),
         false => crate::output::fleet::describe(&status, chrono::Utc::now().timestamp_micros()),
@@ -175,8 +176,8 @@ fn sample(rejected: &Value) -> String {
     let mut text = String::new();
     for one in rejected.as_array().into_iter().flatten().take(SAMPLE_MAX) {
         let begins = if text.is_empty() { "\nRecently rejected (full sample: /api/rejected):\n" } else { "" };
-        let (reason, source) =
-            (one["reason"].as_str().unwrap_or_default(), one["source"].as_str().unwrap_or("a Unix socket"));
+        let reason = one["reason"].as_str().unwrap_or_default();
+        let source = one["source"].as_str().unwrap_or("a Unix socket");
         let shown: String = one["text"].as_str().unwrap_or_default().chars().take(SAMPLE_CHARACTERS_MAX).collect();
         let _ = writeln!(text, "{begins}  {reason} from {source}: {}", metlog_read::harmless(&shown));
     }

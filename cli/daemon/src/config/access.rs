@@ -69,7 +69,8 @@ pub(super) fn tls<T>(section: &mut Section<'_>, more: impl FnOnce(&mut Section<'
 }
 
 fn users(section: &mut Section<'_>, may_lack_passwords: bool) -> Vec<User> {
-    let (mut users, mut names) = (Vec::new(), BTreeSet::new());
+    let mut users = Vec::new();
+    let mut names = BTreeSet::new();
     for mut user in section.sections("users") {
         let name = name(&mut user, &mut names);
         let password = user.read("password", password_hash);
@@ -84,7 +85,8 @@ fn users(section: &mut Section<'_>, may_lack_passwords: bool) -> Vec<User> {
 }
 
 fn tokens(section: &mut Section<'_>) -> Vec<Token> {
-    let (mut tokens, mut names) = (Vec::new(), BTreeSet::new());
+    let mut tokens = Vec::new();
+    let mut names = BTreeSet::new();
     for mut token in section.sections("tokens") {
         let name = name(&mut token, &mut names);
         let sha256 = token.read("sha256", sha256);

@@ -58,8 +58,10 @@ pub fn read(root: &mut Section<'_>, listen: &[SocketAddr]) -> AlertConfig {
 fn receiver(section: &mut Section<'_>) -> Option<ReceiverConfig> {
     use ReceiverKind::{Alertmanager, Slack, Webhook};
     let kinds = [("webhook", Webhook), ("alertmanager", Alertmanager), ("slack", Slack)];
-    let (name, kind) = (section.read("name", receiver_name), section.read("type", values::choice(&kinds)));
-    let (url, headers) = (section.read("url", http_url), headers(section));
+    let name = section.read("name", receiver_name);
+    let kind = section.read("type", values::choice(&kinds));
+    let url = section.read("url", http_url);
+    let headers = headers(section);
     for key in ["name", "url"].into_iter().filter(|key| !section.has(key)) {
         section.problem(key, "is required");
     }

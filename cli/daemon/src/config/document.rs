@@ -104,7 +104,8 @@ impl<'t> Document<'t> {
 
     /// True if the file gives the key with this full path a value other than an empty table, list or string.
     pub fn sets(&self, path: &str) -> bool {
-        let (mut table, mut value) = (Some(self.root.get_ref()), None);
+        let mut table = Some(self.root.get_ref());
+        let mut value = None;
         for name in path.split('.') {
             value = table.into_iter().flatten().find(|(key, _)| key.get_ref() == name).map(|(_, it)| it.get_ref());
             table = value.and_then(DeValue::as_table);
@@ -139,7 +140,8 @@ impl<'t> Document<'t> {
     pub fn finish(self) -> Result<(), ConfigError> {
         let mut problems = self.notes.into_inner().problems;
         problems.iter_mut().for_each(|problem| {
-            (problem.key, problem.message) = (redact(&problem.key), redact(&problem.message));
+            problem.key = redact(&problem.key);
+            problem.message = redact(&problem.message);
         });
         problems.sort();
         problems.dedup();

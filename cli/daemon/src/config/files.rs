@@ -45,8 +45,9 @@ fn input(mut section: Section<'_>) -> (Input, Option<String>) {
 
 /// Reads `[listener.journald]`, which may be empty.
 pub fn journald(listener: &mut Section<'_>) -> Option<JournaldConfig> {
-    let (is_on, mut section, mut config) =
-        (listener.has("journald"), listener.section("journald"), JournaldConfig::default());
+    let is_on = listener.has("journald");
+    let mut section = listener.section("journald");
+    let mut config = JournaldConfig::default();
     config.directory = section.read("directory", values::path);
     config.selection.units = section.read("units", patterns).unwrap_or_default();
     config.selection.exclude_units = section.read("exclude_units", patterns).unwrap_or_default();
@@ -58,7 +59,8 @@ pub fn journald(listener: &mut Section<'_>) -> Option<JournaldConfig> {
 /// Reads `[listener.kubernetes]`.
 pub fn kubernetes(listener: &mut Section<'_>) -> Option<KubernetesConfig> {
     let is_on = listener.has("kubernetes");
-    let (mut section, mut config) = (listener.section("kubernetes"), KubernetesConfig::default());
+    let mut section = listener.section("kubernetes");
+    let mut config = KubernetesConfig::default();
     if is_on && !section.has("node") {
         section.problem("node", "is required: the name of the node whose logs are read");
     }

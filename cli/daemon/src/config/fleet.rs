@@ -21,10 +21,12 @@ pub struct FleetConfig {
 
 /// Reads the section; `None` if the fleet is turned off.
 pub fn read(root: &mut Section<'_>) -> Option<FleetConfig> {
-    let (mut section, default) = (root.section("fleet"), Config::default());
+    let mut section = root.section("fleet");
+    let default = Config::default();
     let is_enabled = section.read("enabled", values::boolean).unwrap_or(true);
     let (certificate, verification) = tls(&mut section, |tls| {
-        let (ca, name) = (tls.read("ca", values::path), tls.read("name", values::text));
+        let ca = tls.read("ca", values::path);
+        let name = tls.read("name", values::text);
         if let Some(key) = ["certificate", "name"].into_iter().find(|key| tls.has(key) && !tls.has("ca")) {
             tls.problem(key, "needs a `ca` as well, to verify the certificates of peers");
         }

@@ -39,7 +39,8 @@ pub fn read(mut section: Section<'_>, data: &Path) -> Config {
 
 fn topic(section: &mut Section<'_>, earlier: &[Topic]) -> Option<Topic> {
     let format = section.read("format", values::choice(FORMATS)).unwrap_or(Format::Json);
-    let (name, key) = (section.read("name", name), section.read("key", values::texts));
+    let name = section.read("name", name);
+    let key = section.read("key", values::texts);
     if !section.has("table") {
         section.problem("table", "is required");
     }
@@ -63,7 +64,8 @@ fn topic(section: &mut Section<'_>, earlier: &[Topic]) -> Option<Topic> {
 }
 
 fn table(value: &DeValue<'_>) -> Result<Table, String> {
-    let (name, known) = (values::text(value)?, Table::ALL.map(Table::name).join(", "));
+    let name = values::text(value)?;
+    let known = Table::ALL.map(Table::name).join(", ");
     Table::from_name(&name).ok_or_else(|| format!("must be one of {known}, not `{name}`"))
 }
 

@@ -157,7 +157,8 @@ pub fn with_environment(config: &mut MeshConfig, variable: impl Fn(&str) -> Opti
         let found = (host.as_str(), config.listen.port()).to_socket_addrs().ok().and_then(|mut found| found.next());
         config.listen = found.ok_or_else(|| format!("REGISTER_LISTENER_DNS: `{host}` does not resolve"))?;
     }
-    let (host, port) = (variable("REGISTER_PUBLIC_DNS"), port("REGISTER_PUBLIC_PORT")?);
+    let host = variable("REGISTER_PUBLIC_DNS");
+    let port = port("REGISTER_PUBLIC_PORT")?;
     if host.is_some() || port.is_some() {
         let port = port.unwrap_or(config.listen.port());
         let host = host.unwrap_or_else(|| "localhost".to_owned());

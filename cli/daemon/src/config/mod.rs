@@ -234,7 +234,9 @@ fn check_addresses(
     mesh: &MeshConfig,
     fleet: Option<&fleet::FleetConfig>,
 ) {
-    let (mut udp, mut tcp, mut paths) = (Vec::new(), Vec::new(), Vec::new());
+    let mut udp = Vec::new();
+    let mut tcp = Vec::new();
+    let mut paths = Vec::new();
     // An optional default address is skipped at start-up if something else needs its port.
     let firm = |listen: &&Listen| !listen.is_default;
     for Listen { socket, at, .. } in listener.sockets.iter().filter(firm) {

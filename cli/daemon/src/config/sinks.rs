@@ -107,7 +107,8 @@ fn parquet(mut section: Section<'_>, data: &Path, environment: Option<&[(String,
     let mut objects = parquet::Config::default();
     let level = section.read("compression_level", values::integer(1..=22));
     let zstd = level.map_or(objects.compression_level, |level| level as i32);
-    let (snappy, lz4) = (parquet::Config::SNAPPY, parquet::Config::LZ4);
+    let snappy = parquet::Config::SNAPPY;
+    let lz4 = parquet::Config::LZ4;
     // Merged objects are kept for long and searched by their indexes, so LZ4 would only make them larger.
     let codecs = [("zstd", (zstd, zstd)), ("snappy", (snappy, snappy)), ("lz4", (lz4, zstd))];
     let (level, merged_compression_level) =

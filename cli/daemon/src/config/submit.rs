@@ -24,7 +24,8 @@ pub fn tokens(
     hint: &str,
     patterns: fn(&DeValue<'_>) -> Result<Vec<LoggerPattern>, String>,
 ) -> Vec<SubmitToken> {
-    let (mut tokens, mut names) = (Vec::new(), BTreeSet::new());
+    let mut tokens = Vec::new();
+    let mut names = BTreeSet::new();
     for mut token in section.sections("tokens") {
         access::name(&mut token, &mut names);
         let sha256 = token.read("sha256", access::sha256);

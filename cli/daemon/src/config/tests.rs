@@ -46,7 +46,8 @@ fn the_documented_file_says_the_defaults() {
 
 #[test]
 fn the_documented_file_has_every_key() {
-    let (all, context) = (all_keys(), context());
+    let all = all_keys();
+    let context = context();
     let document = Document::parse("metlog.toml", &all).unwrap();
     read(&document, &context);
     let known = document.asked();

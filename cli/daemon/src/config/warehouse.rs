@@ -108,7 +108,8 @@ mod tests {
         let text = "[warehouse]\nretention = { messages = \"2d\" }\nlogger_retention = { \"a.b\" = \"1h\" }\n\
                     service_retention = { cart = \"3h\" }";
         let retention = config(text).warehouse.settings.retention;
-        let (messages, spans) = (&retention["messages"], &retention["spans"]);
+        let messages = &retention["messages"];
+        let spans = &retention["spans"];
         assert_eq!((messages.default, messages.owners["a.b"]), (Some(48 * HOUR), HOUR));
         assert_eq!((spans.default, spans.owners["cart"]), (None, 3 * HOUR));
     }

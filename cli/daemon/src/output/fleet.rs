@@ -14,7 +14,8 @@ pub fn describe(status: &FleetStatus, now: i64) -> String {
     let mut lines = vec![HEADS.into_iter().chain(COUNTS.map(|(name, _)| name)).map(str::to_owned).collect::<Vec<_>>()];
     for row in &status.listeners {
         let ago = format!("{} s ago", grouped((now.saturating_sub(row.last_contact) / SECOND).max(0).unsigned_abs()));
-        let (state, lag) = (row.state.name().to_owned(), format!("{:.0} s", row.report.lag_seconds));
+        let state = row.state.name().to_owned();
+        let lag = format!("{:.0} s", row.report.lag_seconds);
         lines.push(line([harmless(&row.name), state, harmless(&row.report.version), ago, lag], &row.report.ledger));
     }
     lines.push(line(["total", "", "", "", ""].map(str::to_owned), &status.total));

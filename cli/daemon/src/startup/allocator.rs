@@ -55,11 +55,14 @@ pub fn release() {
 /// Watches the process for one [`PURGE_INTERVAL`], and then purges in any case.
 fn purge_when_high(high: u64, is_small: bool) {
     let mut resident = resident_bytes();
-    let (mut left, mut is_trimmed, mut checks) = (resident, false, 0);
+    let mut left = resident;
+    let mut is_trimmed = false;
+    let mut checks = 0;
     while checks < CHECKS {
         let step = if resident < high / u64::from(CALM_FACTOR) { CALM_FACTOR } else { 1 };
         std::thread::sleep(PURGE_INTERVAL / CHECKS * step);
-        (resident, checks) = (resident_bytes(), checks + step);
+        resident = resident_bytes();
+        checks = checks + step;
         // A small budget cannot afford to grow by a fraction at a time.
         if is_high(resident, if is_small { 0 } else { left }, high) {
             purge();

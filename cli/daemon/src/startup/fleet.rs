@@ -23,7 +23,8 @@ pub async fn join(
     listener: &Listener,
     warehouse: &Store,
 ) -> Option<(Arc<Member>, Announcer)> {
-    let (name, budget) = (config.listener.name.clone(), config.listener.budget.clone());
+    let name = config.listener.name.clone();
+    let budget = config.listener.budget.clone();
     Some(port?.join(listener, name, warehouse.clone(), config.access.is_required(), budget).await)
 }
 

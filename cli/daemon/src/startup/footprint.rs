@@ -34,7 +34,8 @@ pub fn release_startup_pages() {
 /// The code mappings of files, and their read-only first segments. Relocated data is read-only too, but never starts a file.
 fn unmodified_files(smaps: &str) -> Vec<Range<usize>> {
     let address = |hex| usize::from_str_radix(hex, 16).ok();
-    let (mut found, mut current) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut current = None;
     for line in smaps.lines() {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             [range, "r-xp", _, _, _, path] | [range, "r--p", "00000000", _, _, path] if path.starts_with('/') => {

@@ -205,7 +205,8 @@ mod tests {
     #[test]
     #[allow(unsafe_code)]
     fn a_huge_zeroed_block_is_from_the_c_library_until_it_grows() {
-        let (heaps, layout) = (Heaps::new(), |size| Layout::from_size_align(size, 8).unwrap());
+        let heaps = Heaps::new();
+        let layout = |size| Layout::from_size_align(size, 8).unwrap();
         heaps.is_sharing.store(true, Ordering::Relaxed);
         // SAFETY: each call gets the block's size, and the bytes that are used lie within it.
         unsafe {
@@ -222,7 +223,8 @@ mod tests {
     #[test]
     #[allow(unsafe_code)]
     fn a_block_keeps_its_content_as_it_moves_between_the_heaps() {
-        let (heaps, mut size) = (Heaps::new(), 100 << 10);
+        let heaps = Heaps::new();
+        let mut size = 100 << 10;
         let layout = |size| Layout::from_size_align(size, 8).unwrap();
         let steps = [
             (SMALL_BYTES_MAX + 1, true),
@@ -239,7 +241,8 @@ mod tests {
             block.write_bytes(7, SMALL_BYTES_MAX);
             heaps.is_sharing.store(true, Ordering::Relaxed);
             for (next, should_be_shared) in steps {
-                (block, size) = (heaps.realloc(block, layout(size), next), next);
+                block = heaps.realloc(block, layout(size), next);
+                size = next;
                 assert_eq!(!mi_is_in_heap_region(block.cast_const().cast()), should_be_shared, "{size}");
                 assert!(std::slice::from_raw_parts(block, SMALL_BYTES_MAX).iter().all(|byte| *byte == 7), "{size}");
             }

@@ -135,7 +135,8 @@ mod tests {
         let (destination, captured) = Destination::capture();
         let client = metlog::Client::new(metlog::Config::default().destination(destination).statsd(false)).unwrap();
         let pair = metlog::Pair { source: "a", target: "b", kind: "udp", ..Default::default() };
-        let (mut queue, memory) = (Queue::new(captured, "a"), Memory::default());
+        let mut queue = Queue::new(captured, "a");
+        let memory = Memory::default();
         let mut sink = Fail::new(memory.clone(), [Some(fail::Failure::Before(Next::Retry(None))); 13]);
         for _ in 0..13 {
             for _ in 0..1_000 {

@@ -59,7 +59,9 @@ fn has_one(pid: u32, inodes: &[String]) -> bool {
 fn sockets(table: &str, protocol: Protocol, wanted: SocketAddr) -> Vec<String> {
     let inode = |line: &str| {
         let columns: Vec<&str> = line.split_whitespace().collect();
-        let (local, state, inode) = (columns.get(1)?, columns.get(3)?, columns.get(9)?);
+        let local = columns.get(1)?;
+        let state = columns.get(3)?;
+        let inode = columns.get(9)?;
         let listens = protocol == Protocol::Udp || *state == TCP_LISTEN;
         let held = address(local)?;
         let meets = held.port() == wanted.port()

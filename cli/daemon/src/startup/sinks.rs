@@ -97,7 +97,8 @@ fn open_forward(config: &forward::Config, name: &str) -> Result<Forward, Failure
 }
 
 fn with_others(store: impl Sink + 'static, config: &Config) -> Result<Vec<Box<dyn Sink>>, Failure> {
-    let (flush_interval, config) = (config.listener.statsd_windows.flush_interval, &config.sinks);
+    let flush_interval = config.listener.statsd_windows.flush_interval;
+    let config = &config.sinks;
     let mut sinks: Vec<Box<dyn Sink>> = vec![Box::new(store)];
     if let Some(graphite) = &config.graphite {
         sinks.push(Box::new(Graphite::new(graphite.clone()).with_flush_interval(flush_interval)));

@@ -17,7 +17,8 @@ pub fn follow(
     let (sender, receiver) = watch::channel(WarehouseStatus::default());
     let (merging, merging_receiver) = watch::channel(MergeStatus::default());
     tokio::spawn(async move {
-        let (mut stored, mut own_error) = (WarehouseStatus::default(), None);
+        let mut stored = WarehouseStatus::default();
+        let mut own_error = None;
         loop {
             // Whichever process ran the last pass has left it in the warehouse.
             let found = metlog_compactor::status(&store).await;

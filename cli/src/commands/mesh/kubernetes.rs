@@ -38,7 +38,8 @@ async fn node(name: &str) -> Result<Value, Box<dyn Error>> {
         let path = format!("{SERVICE_ACCOUNT}/{file}");
         std::fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"))
     };
-    let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
+    let host = variable("KUBERNETES_SERVICE_HOST")?;
+    let port = variable("KUBERNETES_SERVICE_PORT")?;
     let host = if host.contains(':') { format!("[{host}]") } else { host };
     let client = Client::builder().no_proxy().timeout(TIMEOUT).tls_built_in_root_certs(false);
     let authorities = Certificate::from_pem_bundle(read("ca.crt")?.as_bytes())?;

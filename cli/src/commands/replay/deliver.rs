@@ -55,7 +55,8 @@ impl<'o> Delivery<'o> {
             (0..window.batches.len()).filter(|at| !synced.contains(&(window.sequence + *at as u64))).collect()
         };
         let mut backoff = Backoff::new(self.options);
-        let (mut synced, mut is_untouched) = (self.synced(window)?, !window.is_resumed);
+        let mut synced = self.synced(window)?;
+        let mut is_untouched = !window.is_resumed;
         for round in 0.. {
             let Some(missing) = synced.as_deref().map(missing_from) else {
                 self.deliver_by_counts(window, is_untouched)?;
@@ -84,7 +85,8 @@ impl<'o> Delivery<'o> {
     /// is not certain, because the server has lost its count, the datagrams are confirmed one at a time.
     fn deliver_by_counts(&mut self, window: &Window, is_untouched: bool) -> Result<(), Failure> {
         let all: Vec<usize> = (0..window.batches.len()).collect();
-        let (mut has, mut idle) = (self.row()?.datagrams, 0);
+        let mut has = self.row()?.datagrams;
+        let mut idle = 0;
         let due = if is_untouched { has } else { window.sequence } + all.len() as u64;
         for round in 0.. {
             if has == due {
@@ -95,7 +97,8 @@ impl<'o> Delivery<'o> {
             }
             self.send_round(window, &all, round)?;
             let count = settle(QUIET, || Ok(self.row()?.datagrams), |count| *count >= due)?;
-            (has, idle) = (count, if count == has { idle + 1 } else { 0 });
+            idle = if count == has { idle + 1 } else { 0 };
+            has = count;
         }
         let received = |this: &Self| this.row().map(|row| row.datagrams + row.duplicates);
         for at in all {
@@ -116,7 +119,8 @@ impl<'o> Delivery<'o> {
     /// Sends as many of these batches as a receive buffer holds, and returns which. They are encoded anew each time,
     /// because a listener rejects old signatures.
     fn send_round(&mut self, window: &Window, batches: &[usize], round: usize) -> Result<Vec<usize>, Failure> {
-        let (mut sent, mut bytes) = (Vec::new(), 0);
+        let mut sent = Vec::new();
+        let mut bytes = 0;
         for &at in batches.iter().cycle().skip(round * TURN % batches.len()).take(batches.len()) {
             let datagrams = self.packer.encode(&window.batches[at], window.sequence + at as u64, now());
             let datagrams =
@@ -146,7 +150,8 @@ impl<'o> Delivery<'o> {
     }
 
     fn not_receiving(&self) -> String {
-        let (address, to) = (self.arrival.address(), &self.options.to);
+        let address = self.arrival.address();
+        let to = &self.options.to;
         format!(
             "{address} is not receiving the data sent to {to}: check that it listens there and that the signing keys match"
         )
@@ -177,13 +182,16 @@ fn settle<T: PartialEq>(
     poll: impl Fn() -> Result<T, Failure>,
     is_enough: impl Fn(&T) -> bool,
 ) -> Result<T, Failure> {
-    let (mut last, mut changed, mut wait) = (poll()?, Instant::now(), Duration::from_millis(1));
+    let mut last = poll()?;
+    let mut changed = Instant::now();
+    let mut wait = Duration::from_millis(1);
     while !is_enough(&last) && changed.elapsed() <= quiet {
         std::thread::sleep(wait);
         wait = (wait * 2).min(Duration::from_millis(20));
         let response = poll()?;
         if response != last {
-            (last, changed) = (response, Instant::now());
+            last = response;
+            changed = Instant::now();
         }
     }
     Ok(last)

@@ -35,7 +35,9 @@ pub fn run(
     if options.files.iter().any(|file| file.as_os_str() == "-") {
         return Err(Failure::usage("--state works only with files, not with stdin"));
     }
-    let (paths, follow, encoding) = (options.files.clone(), options.follow, options.encoding);
+    let paths = options.files.clone();
+    let follow = options.follow;
+    let encoding = options.encoding;
     let inputs = vec![files::Input { paths, exclude: Vec::new(), encoding, parse: parse_options(options) }];
     let open_max = metlog_listener::raise_descriptor_limit() / DESCRIPTOR_FRACTION;
     let files = files::Options { inputs, excluded: Vec::new(), follow, open_max };
@@ -43,8 +45,10 @@ pub fn run(
     shipper.follower.set_services([options.service.clone()]);
     let address = arrival.address().to_owned();
     let mut delivery = Delivery::new(options, transport, arrival, &shipper.origin);
-    let (started, rate_limit) = (Instant::now(), RateLimit::new(options.rate));
-    let (mut totals, mut reporter) = (Totals::default(), Reporter::default());
+    let started = Instant::now();
+    let rate_limit = RateLimit::new(options.rate);
+    let mut totals = Totals::default();
+    let mut reporter = Reporter::default();
     loop {
         let window = shipper.next_window(Now { wall: now(), monotonic: Instant::now() }).map_err(failure)?;
         let is_idle = window.is_none();

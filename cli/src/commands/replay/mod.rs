@@ -56,10 +56,13 @@ pub fn run(options: &ReplayOptions) -> Result<(), Failure> {
         return follow::run(options, state, transport, arrival, origin);
     }
     let before = arrival.as_ref().map(Arrival::begin).transpose()?;
-    let (packer, totals) = (Packer::new(&origin), Totals::default());
+    let packer = Packer::new(&origin);
+    let totals = Totals::default();
     let mut replay = Replay { to: &options.to, transport, sender: origin.sender, packer, sequence: 0, totals };
-    let (mut parser, rate_limit) = (parser(options), RateLimit::new(options.rate));
-    let (files, started) = (files(options)?, Instant::now());
+    let mut parser = parser(options);
+    let rate_limit = RateLimit::new(options.rate);
+    let files = files(options)?;
+    let started = Instant::now();
     let bar = bar(&files);
     read_files(options, &files, &mut parser, &bar, |parsed| {
         let may_block = parsed.is_none();
@@ -284,7 +287,8 @@ impl Replay<'_> {
     }
 
     fn refused(&self, error: &std::io::Error) -> Failure {
-        let (to, messages) = (self.to, counted(self.totals.messages, "message"));
+        let to = self.to;
+        let messages = counted(self.totals.messages, "message");
         match error.kind() {
             ErrorKind::ConnectionRefused => {
                 Failure::failed(format!("nothing is listening on {to} (after {messages}): is `metlog up` running?"))
@@ -317,7 +321,8 @@ mod tests {
 
     fn receive(socket: &UdpSocket, messages: usize) -> Received {
         let mut received = Received { json: Vec::new(), texts: Vec::new(), sequences: Vec::new() };
-        let (mut bytes, mut fragments) = (vec![0; DATAGRAM_BYTES_MAX], Reassembly::default());
+        let mut bytes = vec![0; DATAGRAM_BYTES_MAX];
+        let mut fragments = Reassembly::default();
         while received.json.len() + received.texts.len() < messages {
             let length = socket.recv(&mut bytes).unwrap();
             let whole = Fragment::decode(&bytes[..length]).map(|fragment| fragments.add(fragment, 0));

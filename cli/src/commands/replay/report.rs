@@ -18,7 +18,8 @@ pub struct Totals {
 
 /// A one-line summary of what was sent.
 pub fn summary(totals: &Totals, counts: &Counts, seconds: f64) -> String {
-    let (all, texts) = (counted(totals.messages, "message"), counted(counts.texts, "line"));
+    let all = counted(totals.messages, "message");
+    let texts = counted(counts.texts, "line");
     let datagrams = counted(totals.datagrams, "datagram");
     format!("{all} ({} Metlog JSON, {texts} as plain text) in {datagrams}, {seconds:.1} s", counts.json)
 }

@@ -151,7 +151,8 @@ pub fn short(number: f64) -> String {
     for (unit, sign) in [(1e12, "T"), (1e9, "G"), (1e6, "M"), (1e4, "k")] {
         if size >= unit {
             let unit = if sign == "k" { 1e3 } else { unit };
-            let (value, places) = (number / unit, usize::from((size / unit) < 100.0));
+            let value = number / unit;
+            let places = usize::from((size / unit) < 100.0);
             return format!("{value:.places$}{sign}");
         }
     }

@@ -22,7 +22,8 @@ pub fn written(model: &Model) -> String {
     let _ = writeln!(text, "\n{:<20} {:>15} {:>10}  state", "SINK", "waiting", "behind");
     for sink in &sample.sinks.sinks {
         let state = sink.failing.as_ref().map_or("ok".to_owned(), |why| format!("failing: {why}"));
-        let (waiting, behind) = (sink.segments_waiting, span(sink.lag_seconds));
+        let waiting = sink.segments_waiting;
+        let behind = span(sink.lag_seconds);
         let _ = writeln!(text, "{:<20} {waiting:>15} {behind:>10}  {state}", sink.sink);
     }
     for pane in Pane::ALL {

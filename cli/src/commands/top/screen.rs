@@ -247,7 +247,8 @@ fn footer(model: &Model, theme: Theme) -> Line<'static> {
 
 fn help(frame: &mut Frame, area: Rect) {
     let lines: Vec<Line> = HELP.iter().map(|(keys, meaning)| Line::from(format!(" {keys:<26}{meaning}"))).collect();
-    let (columns, rows) = (area.width.min(78), lines.len() as u16 + 2);
+    let columns = area.width.min(78);
+    let rows = lines.len() as u16 + 2;
     let place = Rect {
         x: area.x + (area.width - columns) / 2,
         y: area.y + area.height.saturating_sub(rows) / 2,

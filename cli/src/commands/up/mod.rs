@@ -54,9 +54,11 @@ fn serve_until_stopped(
     let serve = async |(server, needs_history): (Server, bool), started: Started<'_>| {
         let Started { config, listener, warehouse, fleet } = started;
         let server = server.with_fleet(fleet.clone());
-        let (directory, hot) = (warehouse.folder.clone(), metlog_server::hot_rows(listener));
+        let directory = warehouse.folder.clone();
+        let hot = metlog_server::hot_rows(listener);
         let pool = has_sql.then(|| query_worker::pool(config, directory, Some(hot), fleet)).transpose()?;
-        let (http, flight) = (server.addresses(), server.flight_addresses());
+        let http = server.addresses();
+        let flight = server.flight_addresses();
         let library = Library::new(warehouse.objects.clone(), warehouse.prefix.clone(), warehouse.folder.clone());
         let servers = server::serve(server, config, Some(listener), pool, warehouse)?;
         if needs_history && let Err(error) = add_history(config, listener, &library).await {

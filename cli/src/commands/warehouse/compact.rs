@@ -91,7 +91,8 @@ fn compact(options: &CompactOptions, mut steps: File, crashes: &[Step]) -> Resul
     }
     let cap = compactor.cap_outcome();
     if let Some(hour) = cap.deleted_before {
-        let (date, hour) = (hour.date(), hour.of_day());
+        let date = hour.date();
+        let hour = hour.of_day();
         text += &format!("{erased} all rows before {date} {hour:02}:00 UTC, to meet `warehouse.max_bytes`\n");
     }
     let merging = (!options.dry_run).then(|| runtime.block_on(merge_status(&store)).ok()).flatten();

@@ -49,7 +49,8 @@ impl RowFilter for Matching {
 
 /// One line, with the columns that are not empty.
 fn describe_row(rows: &RecordBatch, row: usize) -> Result<String, ArrowError> {
-    let (mut line, options) = (String::new(), FormatOptions::default());
+    let mut line = String::new();
+    let options = FormatOptions::default();
     for (field, column) in rows.schema_ref().fields().iter().zip(rows.columns()) {
         let mut value = ArrayFormatter::try_new(column, &options)?.value(row).try_to_string()?;
         if let Some((end, _)) = value.char_indices().nth(VALUE_CHARS_MAX) {
@@ -70,7 +71,8 @@ pub fn run(options: &DeleteOptions) -> Result<(), Failure> {
     let table = options.table;
     let condition =
         Condition::new(table, &options.condition).map_err(|error| Failure::usage(format!("--where: {error}")))?;
-    let (filter, runtime) = (Matching::from(condition), runtime()?);
+    let filter = Matching::from(condition);
+    let runtime = runtime()?;
     let Opened { mut compactor, bar, emptiness, .. } = open(&options.target, !options.dry_run, &runtime)?;
     emptiness.map_or(Ok(()), Err)?;
     let result = runtime.block_on(compactor.count(table, &filter));

@@ -53,8 +53,10 @@ fn assert_shows(response: &Response, status: u16, texts: &[&str]) {
 
 /// Two servers with these lines in `[sink.parquet]` create, edit and delete one report.
 pub fn assert_servers_share_reports(store: &str) {
-    let (one, two) = (Running::up(store), Running::up(store));
-    let (one, two) = (User(&one, ""), User(&two, ""));
+    let one = Running::up(store);
+    let two = Running::up(store);
+    let one = User(&one, "");
+    let two = User(&two, "");
     let path = one.save(NEW, &[("title", "First"), ("sql", "select 6 * 7 as n")]);
     let edit = format!("{path}/edit");
     assert_shows(&two.get("/reports"), 200, &[&path]);
@@ -168,7 +170,8 @@ fn dashboard_gives_its_range_and_parameters_to_all_reports() {
             user.save(NEW, &[("title", prefix), ("sql", &sql), ("from", "-5m"), ("parameters.who.default", prefix)]);
         path.rsplit('/').next().unwrap().to_owned()
     };
-    let (a, b) = (report("a"), report("b"));
+    let a = report("a");
+    let b = report("b");
     let panels = [("panels.0.report", &*a), ("panels.1.report", "gone"), ("panels.2.report", &*b)];
     let path = user.save(
         "/dashboards/-/new",

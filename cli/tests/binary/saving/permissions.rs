@@ -63,7 +63,8 @@ fn saved_reports_and_alerts_follow_current_permissions() {
         let sql = "select payload, count(*) as n from messages group by 1";
         [("version", "1"), ("title", title), ("sql", sql), ("alert.threshold", "0"), ("alert.every", "1s")]
     };
-    let (of_ann, of_eve) = (ann.save(NEW, &rule("Ann")), eve.save(NEW, &rule("Eve")));
+    let of_ann = ann.save(NEW, &rule("Ann"));
+    let of_eve = eve.save(NEW, &rule("Eve"));
     for (user, path) in [(&bob, &of_ann), (&ann, &of_eve), (&jo, &of_ann)] {
         let edit = format!("{path}/edit");
         let statuses =
@@ -84,7 +85,8 @@ fn saved_reports_and_alerts_follow_current_permissions() {
         User(metlog, "root").rules().into_iter().map(of_rule).collect()
     };
     until("both rules fire", || firing(&metlog) == ["fine", "fine hunter2"]);
-    let (for_jo, for_bob) = (jo.get("/alerts").body, bob.get("/alerts").body);
+    let for_jo = jo.get("/alerts").body;
+    let for_bob = bob.get("/alerts").body;
     assert!(
         for_jo.contains("Ann") && for_jo.contains("fine") && !for_jo.contains("Eve") && !for_jo.contains(SECRET),
         "{for_jo}"

@@ -26,7 +26,9 @@ impl Shop {
     fn start(more: &str) -> Shop {
         let server = Server::with("otlp_http = \"127.0.0.1:0\"\n", more);
         let now = chrono::Utc::now().timestamp();
-        let (current, previous, end) = (now - 100, now - 1_100, now + 500);
+        let current = now - 100;
+        let previous = now - 1_100;
+        let end = now + 500;
         let shop = Shop { server, end };
         for (logger, at, severity, payload) in [
             ("sync", current - 20, 3, "timed out after 5000 ms"),
@@ -58,7 +60,8 @@ impl Shop {
             let name = json!({"key": "service.name", "value": {"stringValue": service}});
             json!({"resource": {"attributes": [name]}, "scopeSpans": [{"spans": spans}]})
         });
-        let (running, body) = (&shop.server.running, json!({"resourceSpans": spans}).to_string());
+        let running = &shop.server.running;
+        let body = json!({"resourceSpans": spans}).to_string();
         let sent =
             send(&running.address("otlp_http"), "POST", "/v1/traces", &[("content-type", "application/json")], &body);
         assert_eq!(sent.status, 200, "{}", sent.body);
@@ -74,7 +77,9 @@ impl Shop {
 
     fn message(&self, logger: &str, at: i64, mut message: Value) {
         let time = chrono::DateTime::from_timestamp(at, 0).unwrap().to_rfc3339();
-        (message["type"], message["logger"], message["timestamp"]) = ("log".into(), logger.into(), time.into());
+        message["type"] = "log".into();
+        message["logger"] = logger.into();
+        message["timestamp"] = time.into();
         self.server.running.send("metlog", &message.to_string());
     }
 
@@ -117,8 +122,10 @@ impl Shop {
 
 fn span(trace: u64, id: u64, parent: u64, name: &str, at: i64, ms: i64, mut span: Value) -> Value {
     let start = at * 1_000_000_000;
-    (span["traceId"], span["spanId"]) = (format!("{trace:032x}").into(), format!("{id:016x}").into());
-    (span["name"], span["startTimeUnixNano"]) = (name.into(), start.to_string().into());
+    span["traceId"] = format!("{trace:032x}").into();
+    span["spanId"] = format!("{id:016x}").into();
+    span["name"] = name.into();
+    span["startTimeUnixNano"] = start.to_string().into();
     span["endTimeUnixNano"] = (start + ms * 1_000_000).to_string().into();
     if parent > 0 {
         span["parentSpanId"] = format!("{parent:016x}").into();
@@ -200,7 +207,8 @@ fn list_finds_loggers_span_services_tags_and_prefixes() {
         let sql = format!("select sketch_quantile(sketch, 0.95) as q from metrics where max = {ms} limit 1");
         shop.server.sql(&sql, &shop.server.root).json()[0]["q"].as_f64().unwrap()
     };
-    let (short, long) = (quantile(100), quantile(9_000));
+    let short = quantile(100);
+    let long = quantile(9_000);
     assert!((short - 100.0).abs() <= 1.0 && (long - 9_000.0).abs() <= 90.0);
     let short = metlog_web::number::rounded(short);
     let (services, prefixes) = card(&list, "all-services").split_once("These metrics name no service").unwrap();

@@ -19,7 +19,9 @@ pub struct Changes {
 impl Changes {
     /// Resumes from the stored keys and values. Also returns how many of them cannot be read.
     pub fn restore<'s>(stored: impl Iterator<Item = (u64, &'s str)>) -> (Changes, Tracked, usize) {
-        let (mut changes, mut tracked, mut unreadable) = (Changes::default(), Tracked::default(), 0);
+        let mut changes = Changes::default();
+        let mut tracked = Tracked::default();
+        let mut unreadable = 0;
         for (key, value) in stored {
             let read = match key {
                 LOGS => serde_json::from_str(value).map(|logs| tracked.logs = logs),
@@ -34,7 +36,8 @@ impl Changes {
 
     /// What has changed since the last call. It must be stored together with the messages that were read meanwhile.
     pub fn take(&mut self, follower: &mut Follower) -> Vec<Change> {
-        let (Tracked { logs, files }, mut changes) = (&mut follower.tracked, Vec::new());
+        let Tracked { logs, files } = &mut follower.tracked;
+        let mut changes = Vec::new();
         let mut set = |key: u64, value: serde_json::Result<String>| {
             // Only a path that is not UTF-8 cannot be encoded, and neither patterns nor a configuration yield one.
             if let Some(value) = value.ok().filter(|value| self.stored.get(&key) != Some(value)) {

@@ -59,7 +59,8 @@ impl Sample {
 
     /// Like [`Sample::position`], but reuses what is the same as at an `earlier` position in this file.
     fn position_after(&self, earlier: Position) -> Position {
-        let (offset, tail) = (self.offset, Mark::of(&self.tail));
+        let offset = self.offset;
+        let tail = Mark::of(&self.tail);
         if earlier.head.bytes == MARK_BYTES {
             return Position { offset, tail, ..earlier };
         }
@@ -152,7 +153,8 @@ fn seek(file: &Arc<File>, offset: u64) -> io::Result<(Sample, Source)> {
     let mut head = Vec::new();
     source.by_ref().take(MARK_BYTES as u64).read_to_end(&mut head)?;
     let mut source = io::Cursor::new(head.clone()).chain(source);
-    let (mut sample, mut buffer) = (Sample { is_compressed: true, ..Sample::default() }, vec![0; 64 << 10]);
+    let mut sample = Sample { is_compressed: true, ..Sample::default() };
+    let mut buffer = vec![0; 64 << 10];
     while sample.offset < offset {
         let wanted = (offset - sample.offset).min(buffer.len() as u64) as usize;
         match source.read(&mut buffer[..wanted])? {
@@ -184,7 +186,8 @@ impl Read for Verified {
 
 /// Reads `length` bytes, or up to the end.
 fn read_at(file: &File, offset: u64, length: usize) -> io::Result<Vec<u8>> {
-    let (mut bytes, mut filled) = (vec![0; length], 0);
+    let mut bytes = vec![0; length];
+    let mut filled = 0;
     while filled < length {
         match file.read_at(&mut bytes[filled..], offset + filled as u64)? {
             0 => break,

@@ -151,7 +151,9 @@ impl Tracked {
             match files.iter_mut().find(|entry| entry.id == *id && entry.log.target == log.target) {
                 Some(entry) => entry.imported.push(index),
                 None => {
-                    let (id, position, imported) = (*id, *position, vec![index]);
+                    let id = *id;
+                    let position = *position;
+                    let imported = vec![index];
                     files.push(Entry { log, id, stamp, position, is_current: true, imported, ..Entry::default() });
                 }
             }

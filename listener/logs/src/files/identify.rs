@@ -156,8 +156,9 @@ impl<'s> Identification<'s> {
             }
             if let Some(sample) = sample {
                 entry.verified = candidate.is_settled.then_some(candidate.stamp);
-                (entry.position, entry.is_compressed, entry.is_complete) =
-                    (sample.position(), sample.is_compressed, false);
+                entry.position = sample.position();
+                entry.is_compressed = sample.is_compressed;
+                entry.is_complete = false;
             }
             entry.found = Some(candidate);
         }
@@ -227,7 +228,8 @@ impl<'s> Identification<'s> {
             false => self.sample(&candidate, u64::MAX).ok(),
         };
         let position = end.map(|end| end.position()).unwrap_or_default();
-        let (log, found) = (self.logs[log].clone(), Some(candidate));
+        let log = self.logs[log].clone();
+        let found = Some(candidate);
         self.tracked.files.push(Entry { log, role, position, is_compressed, found, ..Entry::default() });
         self.join_family(self.tracked.files.len() - 1);
     }
@@ -279,7 +281,8 @@ impl<'s> Identification<'s> {
     }
 
     fn finish(mut self, candidates: &[Candidate]) -> Identified {
-        let (mut exists, mut truncated) = (vec![false; self.logs.len()], Vec::new());
+        let mut exists = vec![false; self.logs.len()];
+        let mut truncated = Vec::new();
         candidates.iter().filter_map(|candidate| candidate.named).for_each(|log| exists[log] = true);
         let listed: HashSet<_> = candidates.iter().map(|candidate| candidate.id.number()).collect();
         for mut entry in std::mem::take(&mut self.tracked.files) {
@@ -319,7 +322,8 @@ impl<'s> Identification<'s> {
     fn update(&self, entry: &mut Entry, found: &Candidate) {
         if let Some(log) = found.named {
             if entry.role == Role::Ignored || (entry.role == Role::Copy && found.is_live()) {
-                let (log, is_compressed) = (self.logs[log].clone(), entry.is_compressed);
+                let log = self.logs[log].clone();
+                let is_compressed = entry.is_compressed;
                 *entry = Entry { log, is_compressed, found: Some(found.clone()), ..Entry::default() };
             } else if found.is_live() {
                 entry.log = self.logs[log].clone();
@@ -350,7 +354,8 @@ impl<'s> Identification<'s> {
 
 fn set_stamp(entry: &mut Entry, stamp: Option<Stamp>) {
     if let Some(stamp) = stamp.filter(|stamp| *stamp != entry.stamp) {
-        (entry.stamp, entry.active_at) = (stamp, None);
+        entry.stamp = stamp;
+        entry.active_at = None;
     }
 }
 

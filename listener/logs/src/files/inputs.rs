@@ -62,7 +62,8 @@ impl Watched {
         before: &Watched,
         problems: &mut BTreeSet<String>,
     ) -> Watched {
-        let (mut watched, mut resolver) = (Watched::default(), Resolver::default());
+        let mut watched = Watched::default();
+        let mut resolver = Resolver::default();
         for (at, input) in inputs.iter().enumerate() {
             for path in &input.paths {
                 let pattern = as_pattern(path).map(resolve_pattern);
@@ -155,7 +156,8 @@ fn matches(pattern: &str, mut problem: impl FnMut(io::Error)) -> Vec<PathBuf> {
     let Ok(all) = all else { return Vec::new() };
     // The library's own option for this panics on names that are not UTF-8.
     let is_hidden = |path: &Path| path.file_name().is_some_and(|name| name.as_bytes().starts_with(b"."));
-    let (mut paths, mut has_failed) = (Vec::new(), false);
+    let mut paths = Vec::new();
+    let mut has_failed = false;
     for found in all {
         match found {
             Ok(path) if is_hidden(&path) && !is_hidden(Path::new(pattern)) => (),

@@ -149,7 +149,8 @@ pub fn list(
     let mut directories: Vec<&OsStr> = of_logs.chain(more_directories.iter().copied()).map(Path::as_os_str).collect();
     directories.sort_unstable();
     directories.dedup();
-    let (mut found, mut targets) = (Found { files: BTreeMap::new(), excluded }, HashSet::new());
+    let mut found = Found { files: BTreeMap::new(), excluded };
+    let mut targets = HashSet::new();
     let mut indexes = HashMap::new();
     for (index, log) in logs.iter().enumerate() {
         if let Some(candidate) = found.add(&log.target) {
@@ -191,7 +192,8 @@ impl Found<'_> {
     fn add(&mut self, path: &Path) -> Option<&mut Candidate> {
         let is_excluded = self.excluded.iter().any(|excluded| excluded.as_os_str() == path);
         let metadata = path.metadata().ok().filter(|metadata| metadata.is_file() && !is_excluded)?;
-        let (id, stamp) = (FileId::of(&metadata), Stamp::of(&metadata));
+        let id = FileId::of(&metadata);
+        let stamp = Stamp::of(&metadata);
         let age = metadata.modified().ok().and_then(|modified| modified.elapsed().ok());
         let is_settled = age.is_some_and(|age| age > STAMP_GRANULARITY);
         let new = || Candidate { path: path.to_owned(), id, stamp, is_settled, named: None, rotation_of: None };
@@ -229,7 +231,8 @@ pub fn originals(path: &Path) -> Vec<PathBuf> {
         }
         _ => suffix == b".old",
     };
-    let (plain, mut names) = (uncompressed_name(path), Vec::new());
+    let plain = uncompressed_name(path);
+    let mut names = Vec::new();
     let (stem, extension) = plain.split_at(plain.iter().rposition(|byte| *byte == b'.').unwrap_or(0));
     for at in (1..plain.len()).filter(|at| matches!(plain[*at], b'.' | b'-' | b'_')) {
         names.extend(is_suffix(&plain[at..]).then(|| plain[..at].to_vec()));

@@ -155,7 +155,8 @@ impl Follower {
     /// Each file that is being read.
     pub fn lags(&self) -> Vec<Lag> {
         let lag = |entry: &Entry| {
-            let (bytes, read) = (entry.stamp.size, if entry.is_compressed { 0 } else { entry.position.offset });
+            let bytes = entry.stamp.size;
+            let read = if entry.is_compressed { 0 } else { entry.position.offset };
             let lag_bytes = if entry.has_unread() { bytes - read } else { 0 };
             Lag { path: entry.path().to_string_lossy().into_owned(), bytes, lag_bytes }
         };
@@ -187,7 +188,9 @@ impl Follower {
     /// # Errors
     /// If a directory cannot be read.
     pub fn scan(&mut self, now: Instant) -> io::Result<()> {
-        (self.reading, self.has_more, self.touched) = (None, true, None);
+        self.reading = None;
+        self.has_more = true;
+        self.touched = None;
         self.queue.clear();
         let started = Instant::now();
         for attempt in 1..=SCAN_ATTEMPTS {
@@ -211,7 +214,8 @@ impl Follower {
     /// Identifies the files that were listed `before`, and queues them. If some have moved since, it does nothing and
     /// returns false, except in the last attempt: then only they are left for the next scan.
     fn conclude(&mut self, before: &[Candidate], is_last: bool, now: Instant) -> io::Result<bool> {
-        let (logs, is_known) = (&self.watched.logs, self.known_logs());
+        let logs = &self.watched.logs;
+        let is_known = self.known_logs();
         let mut identified = Identification::run(logs, &is_known, before, self.tracked.clone(), &mut self.cache);
         let after = self.list()?;
         let is_same = |(a, b): (&Candidate, &Candidate)| a.id == b.id && a.path.as_os_str() == b.path;
@@ -230,7 +234,8 @@ impl Follower {
             self.problems
                 .insert(format!("{directory}: some files are renamed or removed during every scan: they wait"));
         }
-        (self.tracked, self.has_more) = (identified.tracked, false);
+        self.tracked = identified.tracked;
+        self.has_more = false;
         self.notices.extend(identified.notices.iter().map(|(path, notice)| format!("{}: {notice}", path.display())));
         let present: HashSet<_> = after.iter().map(|it| (it.id, it.stamp)).collect();
         self.cache.retain(|(id, stamp, _), _| present.contains(&(*id, *stamp)));
@@ -274,7 +279,8 @@ impl Follower {
                 return true;
             }
             if entry.missing_since.is_none() && entry.role == Role::Read && entry.has_unread() {
-                let (path, offset) = (entry.log.name.display(), entry.position.offset);
+                let path = entry.log.name.display();
+                let offset = entry.position.offset;
                 self.notices.push(format!("{path}: the file is gone: the data after byte {offset} was not read"));
             }
             now.duration_since(*entry.missing_since.get_or_insert(now)) < FORGET_AFTER
@@ -282,13 +288,16 @@ impl Follower {
     }
 
     fn enqueue(&mut self, now: Instant) {
-        let (scope, mut queue, mut openable) = (Scope::new(&self.watched.logs), Vec::new(), Vec::new());
+        let scope = Scope::new(&self.watched.logs);
+        let mut queue = Vec::new();
+        let mut openable = Vec::new();
         for (at, entry) in self.tracked.files.iter_mut().enumerate() {
             // What an earlier scan found has that scan's indexes of logs.
             let found = entry.found.as_ref().filter(|_| !entry.is_unsettled);
             let log = scope.log_of(entry).or(found.and_then(|found| found.named.or(found.rotation_of)));
             let log = log.filter(|_| entry.role == Role::Read && !entry.is_missing());
-            (entry.input, entry.stays_open) = (log.map(|log| self.watched.reasons[log].input), false);
+            entry.input = log.map(|log| self.watched.reasons[log].input);
+            entry.stays_open = false;
             if log.is_none() {
                 continue;
             }

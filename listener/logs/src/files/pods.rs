@@ -37,7 +37,9 @@ pub(super) type Describe = Box<dyn Fn(ContainerName<'_>) -> Option<Container> + 
 
 /// The container of a log, from its path and the fields that were found in that.
 pub(super) fn find(path: &Path, fields: &Fields, describe: &Describe) -> Option<Container> {
-    let (namespace, pod, container) = (fields.get("namespace")?, fields.get("pod")?, fields.get("container")?);
+    let namespace = fields.get("namespace")?;
+    let pod = fields.get("pod")?;
+    let container = fields.get("container")?;
     let directory = path.ancestors().nth(2).and_then(|directory| directory.file_name()?.to_str());
     let uid = directory.and_then(|name| name.strip_prefix(&format!("{namespace}_{pod}_")));
     describe(ContainerName { namespace, pod, uid, container })

@@ -88,8 +88,11 @@ impl Follower {
     /// Reads a line of the open file, which is closed if there is none.
     fn read(&mut self, now: i64, each: &mut dyn FnMut(Parsed<'_>)) {
         let Some(Reading { entry: at, input, reader, joiner, is_final, turn_end }) = &mut self.reading else { return };
-        let (at, start, parser) = (*at, reader.position, &mut self.parsers[*input]);
-        let (files, undated) = (&mut self.tracked.files, parser.undated());
+        let at = *at;
+        let start = reader.position;
+        let parser = &mut self.parsers[*input];
+        let files = &mut self.tracked.files;
+        let undated = parser.undated();
         // What was written after the scan waits for the next one, so that a file cannot keep the others waiting.
         let is_due = files[at].is_compressed || start.offset < files[at].stamp.size;
         let has_line = match if is_due { reader.read(*is_final) } else { Ok(None) } {
@@ -108,7 +111,8 @@ impl Follower {
                     let Some(next) = successor(files, at).filter(|it| files[*it].previous.is_untouched(stream)) else {
                         continue;
                     };
-                    let (position, encoding) = (files[next].position, self.options.inputs[*input].encoding);
+                    let position = files[next].position;
+                    let encoding = self.options.inputs[*input].encoding;
                     let open = |file| Reader::open(&file, &position, position.offset + CONTINUATION_BYTES, encoding);
                     // Reading that file in its own turn reports any error.
                     let Some(Ok(mut rest)) = files[next].open().map(|file| file.and_then(open)) else { continue };
@@ -162,7 +166,8 @@ impl Follower {
 
 /// The file of the same log that was written after this one.
 fn successor(files: &[Entry], at: usize) -> Option<usize> {
-    let (own, order) = (&files[at], |entry: &Entry| (entry.is_current, entry.stamp.modified));
+    let own = &files[at];
+    let order = |entry: &Entry| (entry.is_current, entry.stamp.modified);
     let is_later = |entry: &Entry| {
         entry.input.is_some() && !entry.is_unsettled && order(entry) > order(own) && entry.log.name == own.log.name
     };

@@ -18,7 +18,10 @@ struct Journal {
 
 impl Journal {
     fn new() -> Journal {
-        let (positions, payloads, records, running) = Default::default();
+        let positions = Default::default();
+        let payloads = Default::default();
+        let records = Default::default();
+        let running = Default::default();
         Journal { directory: tempfile::tempdir().unwrap(), positions, payloads, records, running, now: Instant::now() }
     }
 
@@ -33,7 +36,8 @@ impl Journal {
 
     /// Lets time pass, scans, and takes at most this many steps.
     fn run(&mut self, seconds: u64, steps: usize) -> &mut Follower {
-        let (paths, exclude) = (vec![self.path("*.log")], vec![Pattern::new("own*").unwrap()]);
+        let paths = vec![self.path("*.log")];
+        let exclude = vec![Pattern::new("own*").unwrap()];
         let (follower, _) = self.running.get_or_insert_with(|| {
             let parse = parse::Options { format: Format::Auto, ..Default::default() };
             let inputs = vec![Input { paths, exclude, parse, ..Input::default() }];
@@ -117,7 +121,8 @@ fn patterns_find_later_files_with_their_rotations() {
 
 #[test]
 fn keeps_few_files_open_and_forgets_deleted_ones() {
-    let (mut journal, names) = (Journal::new(), Vec::from_iter((10..50).map(|n| format!("app-{n}.log"))));
+    let mut journal = Journal::new();
+    let names = Vec::from_iter((10..50).map(|n| format!("app-{n}.log")));
     names.iter().for_each(|name| journal.append(name, format!("{name}\n")));
     assert!(journal.run(0, 1).lags().iter().all(|lag| lag.lag_bytes == 11));
     assert_eq!(journal.drain(), names);
@@ -202,7 +207,9 @@ fn any_split_of_a_file_with_any_restarts_gives_the_same_rows() {
     .map(String::as_str)
     .collect::<Vec<_>>());
     for (seed, text) in (0..6).zip([&text, &in_container].into_iter().cycle()) {
-        let (mut random, mut journal, mut rest) = (StdRng::seed_from_u64(seed), Journal::new(), text.as_bytes());
+        let mut random = StdRng::seed_from_u64(seed);
+        let mut journal = Journal::new();
+        let mut rest = text.as_bytes();
         while !rest.is_empty() {
             let piece = rest.split_off(..random.random_range(1..300).min(rest.len())).unwrap();
             journal.append("app.log", piece);
@@ -217,8 +224,8 @@ fn any_split_of_a_file_with_any_restarts_gives_the_same_rows() {
         let mut stream =
             crate::stream::Stream::open(fs::File::open(&path).unwrap(), &path, Default::default()).unwrap();
         stream.add_path(&path);
-        let (mut parser, mut whole) =
-            (Parser::new(parse::Options { format: Format::Auto, ..Default::default() }), Vec::new());
+        let mut parser = Parser::new(parse::Options { format: Format::Auto, ..Default::default() });
+        let mut whole = Vec::new();
         let mut each = |parsed: Parsed<'_>| {
             let Parsed::Text(record) = parsed else { panic!("{parsed:?}") };
             whole.push(record.clone());
@@ -292,7 +299,8 @@ fn containers_get_their_fields_and_format_or_are_excluded() {
     follower.set_containers(|ContainerName { namespace, pod, uid, container }| {
         assert_eq!((namespace, pod, uid), ("shop", "web-1", Some("u7")));
         let fields = vec![("node".to_owned(), "n1".to_owned())].into();
-        let (is_excluded, format) = (container == "excluded", container.parse().ok());
+        let is_excluded = container == "excluded";
+        let format = container.parse().ok();
         (container != "unknown").then_some(Container { fields, is_excluded, format })
     });
     follower.scan(Instant::now()).unwrap();

@@ -34,7 +34,8 @@ impl Unsettled {
             let of_logs = file.named.into_iter().chain(file.rotation_of).flat_map(|log| logs[log].paths());
             of_logs.chain([&file.path]).map(|path| this.name(path)).chain([Key::Inode(file.id)]).collect()
         };
-        let (earlier, later) = (places(before), places(after));
+        let earlier = places(before);
+        let later = places(after);
         let has_moved = |file: &&Candidate| !(earlier.contains(&place(file)) && later.contains(&place(file)));
         let mut keys: HashSet<Key> = files().filter(has_moved).chain(&new.truncated).flat_map(of_file).collect();
         let of_entries = old.iter().chain(&new.tracked.files).map(|entry| this.of_entry(entry));

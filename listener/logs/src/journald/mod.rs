@@ -56,14 +56,17 @@ pub struct Entries {
 impl Entries {
     /// `cursor` is that of the last entry that was read before.
     pub fn new(selection: Selection, cursor: Option<String>) -> Entries {
-        let (export, relay, record) = (Export::default(), Relay::of_payloads(Format::Auto), Record::default());
+        let export = Export::default();
+        let relay = Relay::of_payloads(Format::Auto);
+        let record = Record::default();
         Entries { selection, export, relay, record, cursor, is_resuming: false, has_gap: false, truncated: 0 }
     }
 
     /// Begins with another output, which starts at [`Entries::cursor`]. `--after-cursor` will not do: it skips an entry
     /// even if the cursor's own is gone.
     pub fn restart(&mut self) {
-        (self.export, self.is_resuming) = (Export::default(), self.cursor.is_some());
+        self.export = Export::default();
+        self.is_resuming = self.cursor.is_some();
     }
 
     /// That of the last whole entry, whether it was selected or not.
@@ -118,8 +121,11 @@ fn fill(record: &mut Record, entry: &Fields, now: i64) {
     "line".clone_into(&mut record.r#type);
     record.payload.clear();
     record.fields.clear();
-    let (mut time, mut severity, mut has_message) = (None, None, false);
-    (record.hostname, record.pid) = (None, None);
+    let mut time = None;
+    let mut severity = None;
+    let mut has_message = false;
+    record.hostname = None;
+    record.pid = None;
     for (name, value) in entry.iter() {
         match name {
             "__REALTIME_TIMESTAMP" => time = value.parse().ok(),
@@ -136,5 +142,6 @@ fn fill(record: &mut Record, entry: &Fields, now: i64) {
             _ => record.fields.push(name, value),
         }
     }
-    (record.timestamp, record.severity) = (time.unwrap_or(now), severity.unwrap_or_default().number());
+    record.timestamp = time.unwrap_or(now);
+    record.severity = severity.unwrap_or_default().number();
 }

@@ -53,7 +53,8 @@ fn pieces_of_any_size_give_the_same_messages() {
 
 #[test]
 fn output_that_ends_anywhere_is_resumed_without_loss_or_repeat() {
-    let (sample, whole) = (sample(), sample().concat());
+    let whole = sample().concat();
+    let sample = sample();
     for end in 0..=whole.len() {
         let mut entries = Entries::new(Selection::default(), None);
         let mut records = feed(&mut entries, &whole[..end]);
@@ -76,7 +77,8 @@ fn only_a_missing_entry_is_a_gap() {
 #[test]
 fn selects_units_and_priorities_and_moves_past_the_rest() {
     let patterns = |texts: &[&str]| texts.iter().map(|text| Pattern::new(text).unwrap()).collect();
-    let (units, exclude_units) = (patterns(&["nginx", "shop-*"]), patterns(&["shop-debug.service"]));
+    let units = patterns(&["nginx", "shop-*"]);
+    let exclude_units = patterns(&["shop-debug.service"]);
     let mut entries = Entries::new(Selection { units, exclude_units, priority: Some(Severity::WARNING) }, None);
     let all = [
         entry(1, &[("_SYSTEMD_UNIT", "nginx.service"), ("PRIORITY", "4")]),
@@ -92,7 +94,9 @@ fn selects_units_and_priorities_and_moves_past_the_rest() {
 
 #[test]
 fn huge_entry_is_cut_and_keeps_its_message() {
-    let (mut entries, dump, text) = (Entries::new(Selection::default(), None), "\n".repeat(3 << 20), "m".repeat(9_999));
+    let mut entries = Entries::new(Selection::default(), None);
+    let dump = "\n".repeat(3 << 20);
+    let text = "m".repeat(9_999);
     let huge = entry(1, &[("COREDUMP", &dump), ("MORE", &dump), ("MOST", &dump), ("MESSAGE", &text)]);
     let records = feed(&mut entries, &[huge, entry(2, &[])].concat());
     assert_eq!((times(&records), &records[0].payload, entries.truncated()), (vec![1, 2], &text, 1));

@@ -85,8 +85,11 @@ pub fn extract(
     read_time: impl Fn(&str) -> Option<i64>,
     counts: &mut Counts,
 ) -> Found {
-    let (mut found, mut ids) = (Found::default(), [None, None]);
-    let (mut ranks, mut taken, mut is_expected) = ([u8::MAX; COLUMNS], [usize::MAX; COLUMNS], [false; COLUMNS]);
+    let mut found = Found::default();
+    let mut ids = [None, None];
+    let mut ranks = [u8::MAX; COLUMNS];
+    let mut taken = [usize::MAX; COLUMNS];
+    let mut is_expected = [false; COLUMNS];
     for (at, (key, value)) in record.fields.iter().enumerate() {
         let Some((column, rank)) = column_of(key, &record.fields).filter(|(it, rank)| *rank < ranks[*it as usize])
         else {
@@ -113,7 +116,8 @@ pub fn extract(
         };
         is_expected[column as usize] |= rank < AMBIGUOUS;
         if read.is_some() {
-            (ranks[column as usize], taken[column as usize]) = (rank, at);
+            ranks[column as usize] = rank;
+            taken[column as usize] = at;
         }
     }
     counts.without_time += u64::from(is_expected[Column::Time as usize] && found.time.is_none());

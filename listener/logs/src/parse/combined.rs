@@ -24,7 +24,9 @@ pub fn read<'l>(line: &'l str, value: &mut String, record: &mut Record) -> Optio
         },
     };
     let mut words = unquote(rest, &mut record.payload)?.strip_prefix(' ')?.splitn(3, ' ');
-    let (status, bytes, mut rest) = (words.next()?, words.next()?, words.next().unwrap_or_default());
+    let status = words.next()?;
+    let bytes = words.next()?;
+    let mut rest = words.next().unwrap_or_default();
     let is_number = |text: &str| text == "-" || text.parse::<u64>().is_ok();
     if !is_number(status) || !is_number(bytes) {
         return None;

@@ -36,7 +36,8 @@ pub fn unwrap(line: &mut Line, format: Format, path: &mut String, fields: &mut F
 }
 
 fn docker(line: &mut Line, fields: &Fields) -> Option<Envelope> {
-    let (mut envelope, log) = (envelope(fields.get("time")?, fields.get("stream")?)?, fields.get("log")?);
+    let mut envelope = envelope(fields.get("time")?, fields.get("stream")?)?;
+    let log = fields.get("log")?;
     for (key, value) in fields.iter().filter(|(key, _)| !matches!(*key, "log" | "stream" | "time")) {
         // With any other key it is what a log forwarder has made of the line.
         envelope.attributes.push(key.starts_with("attrs").then_some(key)?, value);
@@ -51,13 +52,16 @@ fn docker(line: &mut Line, fields: &Fields) -> Option<Envelope> {
 /// `2025-03-04T05:06:07.123456789Z stdout F text`, with `P` for a partial line.
 fn cri(line: &mut Line) -> Option<Envelope> {
     let mut words = line.text.splitn(4, ' ');
-    let (time, stream, tags) = (words.next()?, words.next()?, words.next()?);
+    let time = words.next()?;
+    let stream = words.next()?;
+    let tags = words.next()?;
     let is_partial = match tags.split(':').next()? {
         "P" => true,
         "F" => false,
         _ => return None,
     };
-    let (envelope, start) = (envelope(time, stream)?, line.text.len() - words.next().map_or(0, str::len));
+    let envelope = envelope(time, stream)?;
+    let start = line.text.len() - words.next().map_or(0, str::len);
     line.text.drain(..start);
     line.invalid.iter_mut().for_each(|bytes| drop(bytes.drain(..start.min(bytes.len()))));
     Some(Envelope { is_partial, ..envelope })
@@ -78,7 +82,8 @@ pub fn kubernetes_fields(path: &Path) -> Fields {
         ];
         layouts.into_iter().filter_map(|layout| Regex::new(layout).ok()).collect()
     });
-    let (mut fields, path) = (Fields::default(), path.to_string_lossy());
+    let mut fields = Fields::default();
+    let path = path.to_string_lossy();
     if let Some(groups) = LAYOUTS.iter().find_map(|layout| layout.captures(&path)) {
         ["namespace", "pod", "container"].into_iter().for_each(|key| fields.push(key, &groups[key]));
     }

@@ -46,7 +46,8 @@ pub struct Remark {
 impl Counts {
     /// One remark for each reason why lines could not be taken as expected.
     pub fn remarks(&self) -> Vec<Remark> {
-        let (has, is) = (("has", "have"), ("is", "are"));
+        let has = ("has", "have");
+        let is = ("is", "are");
         let all = [
             (self.lossy, has, "bytes that are not UTF-8, sent as U+FFFD: see --encoding"),
             (self.carriage_returns, has, "a carriage return inside: only LF and CRLF end a line"),

@@ -218,8 +218,8 @@ fn blank_lines_around_json_add_no_rows() {
 
 #[test]
 fn start_pattern_decides_what_is_joined() {
-    let (multiline, pattern) =
-        (Regex::new("^#").ok().map(Multiline::Start), Regex::new("^#(?<n>.) (?<payload>.*)$").ok());
+    let multiline = Regex::new("^#").ok().map(Multiline::Start);
+    let pattern = Regex::new("^#(?<n>.) (?<payload>.*)$").ok();
     let records = read(Options { multiline, pattern, ..Options::default() }, "app", "#1 a\nb\n\nc\n#2 d\n").0;
     assert_eq!((payloads(&records), fields(&records[0]).as_str()), (vec!["a\nb\n\nc", "d"], "n=1"));
 }

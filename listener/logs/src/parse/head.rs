@@ -226,7 +226,8 @@ impl Head {
             }
             // The line number after the name of a file.
             let number = rest.strip_prefix(':').map(|rest| rest.trim_start_matches(|c: char| c.is_ascii_digit()));
-            (text, self.names) = (number.unwrap_or(rest), self.names + 1);
+            text = number.unwrap_or(rest);
+            self.names = self.names + 1;
         }
         None
     }
@@ -234,7 +235,8 @@ impl Head {
     /// False if a column that names a severity cannot be meant as one here. Otherwise notes how doubtful it is.
     fn believe(&mut self, column: &str) -> bool {
         let name = column.trim_start_matches("level=").trim_matches(|c: char| !c.is_ascii_alphabetic());
-        let (is_common, is_bracketed) = (COMMON.contains(&name), column.starts_with(['[', '<']));
+        let is_common = COMMON.contains(&name);
+        let is_bracketed = column.starts_with(['[', '<']);
         match (self.names, self.words) {
             // Brackets are enough to tell it from the word before.
             (_, 1) if is_common && is_bracketed => self.words = 0,

@@ -93,7 +93,8 @@ impl<P: Copy> Joiner<P> {
         if other.overtaken > OVERTAKEN_BYTES_MAX {
             other.flush(Settled::ALL, &self.source, output);
         }
-        let (stream, Line { text, invalid, is_truncated, .. }) = (&mut self.streams[at], line);
+        let stream = &mut self.streams[at];
+        let Line { text, invalid, is_truncated, .. } = line;
         let text = Text { lines: text, head: None, envelope, is_truncated, is_lossy: invalid.is_some() };
         let held = Held { text, start, first_end: end, end, traceback: None, doubtful: Vec::new() };
         stream.overtaken = 0;
@@ -121,7 +122,9 @@ impl<P: Copy> Joiner<P> {
         mut next: impl FnMut() -> Option<(Line, u64)>,
         output: &mut Output<'_>,
     ) -> Option<u64> {
-        let (parser, mut rest, mut is_truncated) = (&mut *output.parser, Vec::new(), false);
+        let parser = &mut *output.parser;
+        let mut rest = Vec::new();
+        let mut is_truncated = false;
         let end = loop {
             let (mut line, end) = next()?;
             let envelope = container::unwrap(&mut line, parser.format, &mut parser.scratch, &mut parser.record.fields)?;
@@ -150,7 +153,8 @@ impl<P: Copy> Joiner<P> {
 
 impl<P> Stream<P> {
     fn push(&mut self, mut line: Held<P>, source: &Source, output: &mut Output<'_>) {
-        let (text, parser) = (line.text.lines.as_str(), &*output.parser);
+        let text = line.text.lines.as_str();
+        let parser = &*output.parser;
         let multiline = &parser.multiline;
         if parser.format != Format::Lines || matches!(multiline, Multiline::Auto) {
             line.text.head = Head::of(text, &parser.times);
@@ -181,7 +185,8 @@ impl<P> Stream<P> {
             }
             held.text.lines.extend(["\n", text]);
             held.text.is_lossy |= line.text.is_lossy;
-            (held.end, *trace) = (line.end, next);
+            held.end = line.end;
+            *trace = next;
             return;
         }
         // Blank lines after JSON are dropped like those after any other message.
@@ -216,7 +221,8 @@ impl<P> Stream<P> {
     fn end_partial(&mut self, source: &Source, output: &mut Output<'_>) {
         let Some((mut held, bytes)) = self.partial.take() else { return };
         let (text, invalid) = Encoding::Utf8.decode(bytes);
-        (held.text.lines, held.text.is_lossy) = (text, invalid.is_some());
+        held.text.lines = text;
+        held.text.is_lossy = invalid.is_some();
         self.push(held, source, output);
     }
 

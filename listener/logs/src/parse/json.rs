@@ -47,7 +47,8 @@ impl Reading<'_, '_> {
 
     /// Adds the current value, flattening `depth` more levels.
     fn value(&mut self, peek: Peek, depth: usize) -> Option<()> {
-        let (length, opens) = (self.path.len(), depth > 0 && self.path.len() <= PATH_BYTES_MAX);
+        let length = self.path.len();
+        let opens = depth > 0 && self.path.len() <= PATH_BYTES_MAX;
         match peek {
             Peek::String => self.fields.push(self.path, self.jiter.known_str().ok()?),
             Peek::Object if opens => match self.jiter.known_object().ok()? {
@@ -66,7 +67,8 @@ impl Reading<'_, '_> {
                 self.fields.push(self.path, &String::from_utf8_lossy(&bytes));
             }
             Peek::Array if opens => {
-                let (mut next, mut index) = (self.jiter.known_array().ok()?, 0);
+                let mut next = self.jiter.known_array().ok()?;
+                let mut index = 0;
                 if next.is_none() {
                     self.fields.push(self.path, "[]");
                 }
@@ -74,7 +76,8 @@ impl Reading<'_, '_> {
                     self.path.truncate(length);
                     write!(self.path, "[{index}]").ok()?;
                     self.value(peek, depth - 1)?;
-                    (next, index) = (self.jiter.array_step().ok()?, index + 1);
+                    next = self.jiter.array_step().ok()?;
+                    index = index + 1;
                 }
             }
             _ => {

@@ -18,7 +18,8 @@ pub struct Sample {
 }
 
 pub fn messages() -> Vec<Sample> {
-    let (mut file, mut samples) = ("", Vec::<Sample>::new());
+    let mut file = "";
+    let mut samples = Vec::<Sample>::new();
     for line in include_str!("../../fixtures/layouts.txt").lines() {
         if let Some(name) = line.strip_prefix("== ") {
             file = name;
@@ -46,7 +47,8 @@ fn fields(record: &Record) -> String {
 
 #[test]
 fn each_layout_reads_its_samples() {
-    let (samples, times) = (messages(), TimeReader::new(None, Zone::default()));
+    let samples = messages();
+    let times = TimeReader::new(None, Zone::default());
     let layout = |sample: &Sample| Head::of(&sample.text, &times).map_or("", |head| head.layout.name);
     let wrong = samples.iter().filter(|it| layout(it) != it.layout).map(|it| (layout(it), it.text.as_str()));
     assert_eq!(Vec::from_iter(wrong), []);
@@ -57,7 +59,8 @@ fn each_layout_reads_its_samples() {
 
 #[test]
 fn messages_of_known_programs_stay_whole_with_their_time_and_severity() {
-    let (samples, mut wrong) = (messages(), Vec::new());
+    let samples = messages();
+    let mut wrong = Vec::new();
     for file in samples.chunk_by(|a, b| a.file == b.file) {
         let text = String::from_iter(file.iter().map(|sample| format!("{}\n", sample.text)));
         let expected = Vec::from_iter(file.iter().map(|it| (it.severity, it.timestamp, it.text.as_str())));

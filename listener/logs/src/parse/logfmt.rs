@@ -5,7 +5,8 @@ use metlog_formats::metlog_json::FIELDS_MAX;
 /// Adds the pairs of a line; `None` if it has none, or is malformed. A key without a value is `true` if `allows_flags`,
 /// unless the line begins with it, as prose does.
 pub fn read(line: &str, allows_flags: bool, value: &mut String, fields: &mut Fields) -> Option<()> {
-    let (mut rest, mut has_pair) = (line.trim_ascii(), false);
+    let mut rest = line.trim_ascii();
+    let mut has_pair = false;
     while !rest.is_empty() {
         let (key, after) = rest.split_at(rest.find(['=', ' ', '\t', '"']).unwrap_or(rest.len()));
         rest = match after.strip_prefix('=') {

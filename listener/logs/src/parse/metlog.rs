@@ -85,18 +85,21 @@ impl Reader {
 }
 
 fn has_envelope(text: &str, expects_others: bool) -> bool {
-    let (mut json, [mut has_type, mut has_ours, mut has_version, mut is_other]) =
-        (Jiter::new(text.as_bytes()), [false; 4]);
+    let mut json = Jiter::new(text.as_bytes());
+    let [mut has_type, mut has_ours, mut has_version, mut is_other] = [false; 4];
     let mut read = || -> Result<(), JiterError> {
         let mut next = json.next_object()?;
         while let Some(key) = next {
-            let (is_type, is_version) = (key == "type", key == "env_version");
-            let (is_ours, is_foreign) = (matches!(key, "payload" | "fields"), columns::is_foreign(key));
+            let is_type = key == "type";
+            let is_version = key == "env_version";
+            let is_ours = matches!(key, "payload" | "fields");
+            let is_foreign = columns::is_foreign(key);
             let value = json.peek()?;
             has_type |= is_type && value == Peek::String;
             if value != Peek::Null {
-                (has_ours, has_version, is_other) =
-                    (has_ours | is_ours, has_version | is_version, is_other | is_foreign);
+                has_ours = has_ours | is_ours;
+                has_version = has_version | is_version;
+                is_other = is_other | is_foreign;
             }
             json.known_skip(value)?;
             next = json.next_key()?;

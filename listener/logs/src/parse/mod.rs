@@ -234,7 +234,8 @@ impl Parser {
         self.counts.lossy += u64::from(text.is_lossy);
         self.counts.truncated += u64::from(text.is_truncated);
         self.counts.carriage_returns += u64::from(memchr::memchr(b'\r', text.lines.as_bytes()).is_some());
-        let (trimmed, envelope) = (text.lines.trim_ascii_end(), text.envelope.as_ref());
+        let trimmed = text.lines.trim_ascii_end();
+        let envelope = text.envelope.as_ref();
         let written_at = envelope.map_or(now, |envelope| envelope.time);
         let kind = self.metlog.read(trimmed, self.format != Format::Lines, written_at, &mut self.record);
         match kind {
@@ -282,7 +283,9 @@ impl Parser {
         let is_in_container = text.envelope.is_some();
         let container = source.fields.get("container").filter(|_| self.format != Format::Lines);
         let takes_logger = self.logger.is_none() && container.is_none();
-        let (before, shown, has_layout) = (previous.timestamp, previous.shown, text.head.is_some());
+        let before = previous.timestamp;
+        let shown = previous.shown;
+        let has_layout = text.head.is_some();
         let context = Context { now, before, is_in_container, shown, has_layout, takes_logger };
         if self.is_verbatim() && self.counts.texts <= EXAMINED_LINES && self.suggestion.is_none() {
             self.suggestion = self.suggest(&text.lines, context);
@@ -290,7 +293,9 @@ impl Parser {
         let record = &mut self.record;
         short(&self.r#type).clone_into(&mut record.r#type);
         short(self.logger.as_deref().or(container).unwrap_or(&source.name)).clone_into(&mut record.logger);
-        (record.hostname, record.pid, record.env_version) = (None, None, None);
+        record.hostname = None;
+        record.pid = None;
+        record.env_version = None;
         record.tokens.clear();
         let format = if is_in_container { Format::Auto } else { self.format };
         let stated = (self.read_pattern(&text.lines, context))
@@ -315,7 +320,8 @@ impl Parser {
     }
 
     fn read_pattern(&mut self, lines: &str, context: Context) -> Option<Stated> {
-        let (pattern, (first, rest)) = (self.pattern.as_ref()?, split_first(lines));
+        let pattern = self.pattern.as_ref()?;
+        let (first, rest) = split_first(lines);
         // A pattern may be written for the first line, or for all of them.
         let whole = || pattern.captures(lines).filter(|all| all.get(0).is_some_and(|all| all.end() == lines.len()));
         let whole = (!rest.is_empty()).then(whole).flatten();
@@ -323,7 +329,8 @@ impl Parser {
             Some(groups) => (groups, lines, ""),
             None => (pattern.captures(first)?, first, rest),
         };
-        let (record, (mut time, mut severity)) = (&mut self.record, (None, None));
+        let record = &mut self.record;
+        let (mut time, mut severity) = (None, None);
         record.fields.clear();
         groups.name("payload").map_or(line, |found| found.as_str()).clone_into(&mut record.payload);
         record.payload.push_str(rest);
@@ -406,7 +413,8 @@ impl Parser {
     fn read_plain(&mut self, text: &Text, previous: &mut Previous, context: Context) -> Stated {
         self.record.fields.clear();
         self.record.payload.clone_from(&text.lines);
-        let (first, has_pattern) = (text.first_line(), self.pattern.is_some());
+        let first = text.first_line();
+        let has_pattern = self.pattern.is_some();
         self.counts.unmatched += u64::from(has_pattern);
         if self.format == Format::Lines && !has_pattern {
             return (None, None);
@@ -416,7 +424,8 @@ impl Parser {
         let is_open = has_more_lines && text.head.is_some_and(|head| head.severity.is_none());
         let head = if is_open { Head::of(&text.lines, &self.times) } else { text.head };
         let head = head.filter(|_| self.format != Format::Lines);
-        let (is_message, severity) = (head.is_some(), head.and_then(|head| previous.shown.severity(&head)));
+        let is_message = head.is_some();
+        let severity = head.and_then(|head| previous.shown.severity(&head));
         previous.in_stack_trace = !is_message && (previous.in_stack_trace || trace::is_part(first));
         let is_expected = context.is_in_container || matches!(self.format, Format::Auto | Format::Lines);
         self.counts.unparsed += u64::from(!is_expected && !previous.in_stack_trace && !first.is_empty());
@@ -425,7 +434,8 @@ impl Parser {
         let time = head.filter(|_| !context.is_in_container).and_then(|head| head.read_time(&text.lines, read_time));
         self.counts.without_time += u64::from(time == Some(None));
         if is_message {
-            (previous.timestamp, previous.severity) = (time.flatten(), severity.map(Severity::number));
+            previous.timestamp = time.flatten();
+            previous.severity = severity.map(Severity::number);
         } else if self.format != Format::Lines && trace::is_failure(first, split_first(&text.lines).1) {
             previous.severity = Some(previous.severity.unwrap_or(u8::MAX).min(Severity::ERROR.number()));
             previous.in_stack_trace = true;

@@ -6,7 +6,8 @@ use crate::stream::Stream;
 pub const NOW: i64 = 1_767_323_045_000_000;
 
 pub fn read(options: Options, path: &str, bytes: impl Into<Vec<u8>>) -> (Vec<Record>, Parser) {
-    let (mut parser, mut records) = (Parser::new(Options { r#type: "line".into(), ..options }), Vec::new());
+    let mut parser = Parser::new(Options { r#type: "line".into(), ..options });
+    let mut records = Vec::new();
     let mut stream = Stream::open(std::io::Cursor::new(bytes.into()), Path::new(path), Encoding::Utf8).unwrap();
     let mut each = |parsed: Parsed<'_>| {
         if let Parsed::Text(record) | Parsed::Json(record, _) = parsed {

@@ -214,7 +214,8 @@ pub(super) fn storable(time: i64) -> Option<i64> {
 /// Returns the fields of a timestamp, its zone, and the text after it. Fractions and zones are read here: chrono takes
 /// `%f` for a number of nanoseconds, and skips `%Z`.
 fn fields<'t>(format: &[Item<'static>], mut text: &'t str) -> Option<(Parsed, Option<&'t str>, &'t str)> {
-    let (mut parsed, mut zone) = (Parsed::new(), None);
+    let mut parsed = Parsed::new();
+    let mut zone = None;
     for item in format {
         text = match item {
             Item::Numeric(Numeric::Nanosecond, _) => fraction(text, &mut parsed)?,

@@ -43,7 +43,10 @@ impl Default for Relay {
 impl Relay {
     fn new(format: Format, logger: Option<String>) -> Relay {
         let options = Options { format, r#type: "line".to_owned(), logger, ..Options::default() };
-        let (lines, documents, record, wrapper) = Default::default();
+        let lines = Default::default();
+        let documents = Default::default();
+        let record = Default::default();
+        let wrapper = Default::default();
         Relay { options, lines, documents, record, wrapper, truncated: 0 }
     }
 

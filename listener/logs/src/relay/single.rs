@@ -33,7 +33,9 @@ impl Single {
 
     /// Replaces `record` with the line's message. `now` is its time unless it has one.
     pub fn read(&mut self, text: &str, now: i64, record: &mut Record) -> Read {
-        let (mut previous, mut statistic, metlog_before) = (Previous::default(), None, self.parser.counts.json);
+        let mut previous = Previous::default();
+        let mut statistic = None;
+        let metlog_before = self.parser.counts.json;
         let mut each = |parsed: Parsed<'_>| {
             if let Parsed::Statistic(text) = parsed {
                 statistic = Some(text.to_owned());
@@ -43,12 +45,14 @@ impl Single {
         self.joiner.push(Line { text: text.to_owned(), ..Line::default() }, (), 1, &mut output);
         self.joiner.flush(Settled::ALL, &mut output);
         std::mem::swap(&mut self.parser.record, record);
-        let (is_metlog, is_statistic) = (self.parser.counts.json > metlog_before, statistic.is_some());
+        let is_metlog = self.parser.counts.json > metlog_before;
+        let is_statistic = statistic.is_some();
         if let Some(payload) = statistic {
             *record = Record { payload, timestamp: now, ..Record::default() };
         }
         let is_whole = !is_metlog && record.payload == text;
-        let (has_severity, is_local) = (is_metlog || previous.severity.is_some(), self.parser.take_was_local());
+        let has_severity = is_metlog || previous.severity.is_some();
+        let is_local = self.parser.take_was_local();
         Read { is_metlog, is_statistic, has_severity, is_whole, is_local }
     }
 }

@@ -49,7 +49,8 @@ fn line_gives_the_message_of_a_file_whichever_way_it_comes() {
         r#"192.0.2.1 - - [04/Mar/2025:05:06:07 +0000] "GET / HTTP/1.1" 200 5 "-" "curl""#,
         "2025-03-04T05:06:07.5Z stderr F WARN: low",
     ] {
-        let (expected, labels) = (in_file(line), [("job", "shop")].into_iter());
+        let expected = in_file(line);
+        let labels = [("job", "shop")].into_iter();
         let wrapped = json!({"log": line}).to_string();
         assert_eq!(record(relay.line(&format!("\u{feff}{line}\r\n"), NOW, labels.clone())), expected);
         assert_eq!(record(relay.line(&wrapped, NOW, labels)), expected);
@@ -120,7 +121,8 @@ fn wrapper_adds_its_columns_and_fields() {
 
 #[test]
 fn counters_stay_as_they_are_and_long_lines_are_cut() {
-    let (mut relay, counter) = (Relay::default(), r#"{"type":"counter","payload":"1","fields":{"name":"hits"}}"#);
+    let mut relay = Relay::default();
+    let counter = r#"{"type":"counter","payload":"1","fields":{"name":"hits"}}"#;
     assert_eq!(relay.line(counter, TIME, [("job", "a")].into_iter()), Parsed::Statistic(counter));
     assert_eq!(relay.document(&json!({"log": counter}).to_string(), "a", TIME), Some(Parsed::Statistic(counter)));
     let long = record(relay.line(&"€".repeat(LINE_BYTES_MAX / 2), TIME, std::iter::empty()));

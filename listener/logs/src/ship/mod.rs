@@ -88,8 +88,11 @@ impl Shipper {
         let (file, state) = StateFile::open(path).map_err(|error| Error::State { path: path.to_owned(), error })?;
         origin.sender = state.sender.unwrap_or(origin.sender);
         files.excluded.extend(StateFile::paths(path));
-        let (follower, packer) = (Follower::new(files, state.tracked), Packer::new(&origin));
-        let (path, window, parts_v1) = (path.to_owned(), Window { is_resumed: true, ..state.window }, state.parts_v1);
+        let follower = Follower::new(files, state.tracked);
+        let packer = Packer::new(&origin);
+        let path = path.to_owned();
+        let window = Window { is_resumed: true, ..state.window };
+        let parts_v1 = state.parts_v1;
         Ok(Shipper { follower, origin, packer, path, file, window, parts_v1 })
     }
 
@@ -128,7 +131,8 @@ impl Shipper {
     }
 
     fn gather(&mut self, now: i64) {
-        let (window, mut bytes) = (&mut self.window, 0);
+        let window = &mut self.window;
+        let mut bytes = 0;
         // Lines without a time of their own keep their order.
         for now in now.. {
             let has_more = self.follower.step(now, &mut |parsed| {
@@ -151,9 +155,11 @@ impl Shipper {
     /// Version 1 stored ranges of the files instead of batches.
     fn rebuild_v1(&mut self, now: Now) -> Result<(), Error> {
         self.follower.scan(now.monotonic).map_err(Error::Scan)?;
-        let (window, mut never_sent) = (&mut self.window, Vec::new());
+        let window = &mut self.window;
+        let mut never_sent = Vec::new();
         for (part, path) in std::mem::take(&mut self.parts_v1) {
-            let (mut batch, mut bytes) = (Batch::new(), 0);
+            let mut batch = Batch::new();
+            let mut bytes = 0;
             let is_named = self.follower.read_imported(part.file, part.end, now.wall, &mut |parsed| {
                 let Some(record) = record(parsed, &mut window.unnumbered) else { return };
                 let more = record.bytes(NAME_BYTES_MAX);

@@ -45,13 +45,16 @@ impl Model {
         use Style::*;
         let mut random = StdRng::seed_from_u64(seed);
         let style = [Numbered, NumberedInside, Dated, CopyTruncate, CopyTruncateWithHole][seed as usize % 5];
-        let (mut harness, has_header) = (Harness::new(random.random()), random.random());
+        let mut harness = Harness::new(random.random());
+        let has_header = random.random();
         harness.format = if seed.is_multiple_of(3) { Format::Auto } else { Format::Lines };
         let writer = File::create(harness.path("app.log")).unwrap();
         fs::create_dir(harness.path("links")).unwrap();
         std::os::unix::fs::symlink("../app.log", harness.path("links/web.log")).unwrap();
         harness.ship();
-        let (unfinished, rotations, written) = Default::default();
+        let unfinished = Default::default();
+        let rotations = Default::default();
+        let written = Default::default();
         let mut model =
             Model { random, harness, style, has_header, writer, unfinished, rotations, rotated: 0, written };
         model.write_header();
@@ -135,7 +138,8 @@ impl Model {
             self.harness.rename(&self.rotations[at], &name);
             self.rotations[at] = name;
         }
-        let (name, log) = (self.name(1), self.harness.path("app.log"));
+        let name = self.name(1);
+        let log = self.harness.path("app.log");
         let copies = matches!(self.style, Style::CopyTruncate | Style::CopyTruncateWithHole);
         if copies {
             fs::copy(&log, self.harness.path(&name)).unwrap();
@@ -165,7 +169,8 @@ impl Model {
 
     fn compress(&mut self) {
         let Some(at) = self.rotations.iter().position(|name| !name.ends_with(".gz")) else { return };
-        let (plain, name) = (self.harness.path(&self.rotations[at]), format!("{}.gz", self.rotations[at]));
+        let plain = self.harness.path(&self.rotations[at]);
+        let name = format!("{}.gz", self.rotations[at]);
         let bytes = gzip(&fs::read(&plain).unwrap());
         for half in bytes.chunks(bytes.len() / 2 + 1) {
             self.harness.append(&name, half);
@@ -185,7 +190,8 @@ fn every_line_arrives_exactly_once() {
         let mut model = Model::new(seed);
         (0..STEPS).for_each(|_| model.step());
         model.write();
-        let (mut extra, mut missing) = (model.harness.ship(), Vec::new());
+        let mut extra = model.harness.ship();
+        let mut missing = Vec::new();
         for line in model.written {
             match extra.iter().position(|received| *received == line) {
                 Some(at) => drop(extra.remove(at)),
@@ -195,7 +201,9 @@ fn every_line_arrives_exactly_once() {
         let notices = &model.harness.notices;
         if !(extra.is_empty() && missing.is_empty() && notices.is_empty()) {
             [&mut extra, &mut missing].into_iter().flatten().for_each(|line| line.truncate(9));
-            let (style, header, follow) = (model.style, model.has_header, model.harness.follow);
+            let style = model.style;
+            let header = model.has_header;
+            let follow = model.harness.follow;
             failures.push(format!(
                 "seed {seed}, {style:?}, header {header}, follow {follow}: extra {extra:?}, missing {missing:?}, {notices:?}"
             ));

@@ -82,7 +82,9 @@ impl StateFile {
 
     /// Replaces the file if its content has changed; it is on disk when this returns.
     pub fn save(&mut self, sender: u64, window: &Window, tracked: &Tracked) -> io::Result<()> {
-        let (sender, window, tracked) = (format!("{sender:016x}"), Cow::Borrowed(window), Cow::Borrowed(tracked));
+        let sender = format!("{sender:016x}");
+        let window = Cow::Borrowed(window);
+        let tracked = Cow::Borrowed(tracked);
         let bytes = serde_json::to_vec(&Stored { version: VERSION, sender, window, tracked })?;
         if bytes == self.saved {
             return Ok(());
@@ -126,7 +128,8 @@ fn decode(bytes: &[u8], path: &Path) -> io::Result<State> {
         }
         VERSION => {
             let Stored { sender, window, tracked, .. } = serde_json::from_slice(bytes)?;
-            let (window, tracked) = (window.into_owned(), tracked.into_owned());
+            let window = window.into_owned();
+            let tracked = tracked.into_owned();
             Ok(State { sender: sender_of(&sender)?, window, tracked, parts_v1: Vec::new() })
         }
         version => Err(invalid(format!("unsupported version {version}, expected {VERSION}"))),

@@ -22,8 +22,11 @@ pub struct Harness {
 impl Harness {
     pub fn new(follow: bool) -> Harness {
         let directory = tempfile::tempdir().unwrap();
-        let (paths, now) = (vec![directory.path().join("app.log")], Now { wall: 1, monotonic: Instant::now() });
-        let (format, received, notices) = Default::default();
+        let paths = vec![directory.path().join("app.log")];
+        let now = Now { wall: 1, monotonic: Instant::now() };
+        let format = Default::default();
+        let received = Default::default();
+        let notices = Default::default();
         Harness { directory, paths, follow, format, shipper: None, received, notices, now }
     }
 

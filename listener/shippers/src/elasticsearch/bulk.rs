@@ -32,13 +32,16 @@ struct Action<'b> {
 
 impl<'b> Action<'b> {
     fn read(line: &'b str, index: &str) -> Option<Action<'b>> {
-        let (mut jiter, mut index, mut id) = (Jiter::new(line.as_bytes()), index.to_owned(), String::new());
+        let mut jiter = Jiter::new(line.as_bytes());
+        let mut index = index.to_owned();
+        let mut id = String::new();
         let name = jiter.next_object().ok()??;
         let name = ACTIONS.into_iter().find(|known| *known == name)?;
         let kind_of = |key: &str| (key == "_index", key == "_id");
         let mut next = jiter.next_object().ok()?.map(kind_of);
         while let Some((is_index, is_id)) = next {
-            let (peek, start) = (jiter.peek().ok()?, jiter.current_index());
+            let peek = jiter.peek().ok()?;
+            let start = jiter.current_index();
             match peek {
                 Peek::String if is_index => jiter.known_str().ok()?.clone_into(&mut index),
                 _ => jiter.known_skip(peek).ok()?,
@@ -61,8 +64,10 @@ impl<'b> Action<'b> {
 /// [`Error`]. After an invalid action, documents could not be told from actions.
 pub fn read_bulk(body: &[u8], index: &str, batch: &mut Batch<'_>) -> Result<String, Error> {
     let text = text_of_body(body);
-    let (mut lines, mut action, mut items, mut has_errors) =
-        (text.lines().zip(1..), Action::default(), String::new(), false);
+    let mut lines = text.lines().zip(1..);
+    let mut action = Action::default();
+    let mut items = String::new();
+    let mut has_errors = false;
     while let Some((line, number)) = lines.find(|(line, _)| !line.trim_ascii().is_empty()) {
         // Most senders repeat one action.
         if line != action.line {

@@ -33,7 +33,8 @@ pub enum Call<'p> {
 
 /// `path` has the parts of the path below the API's root.
 pub fn call<'p>(method: &str, path: &[&'p str]) -> Call<'p> {
-    let (reads, writes) = (matches!(method, "GET" | "HEAD"), matches!(method, "POST" | "PUT"));
+    let reads = matches!(method, "GET" | "HEAD");
+    let writes = matches!(method, "POST" | "PUT");
     let is_index = |name: &str| !name.starts_with('_');
     // Whatever is looked for exists, so that senders skip most of their setup.
     let setup = || Call::Fixed(if reads { json!({}) } else { json!({"acknowledged": true}) });

@@ -55,7 +55,8 @@ fn invalid_action_refuses_the_request() {
 
 #[test]
 fn items_past_a_limit_are_rejected() {
-    let (index, document) = (json!({"index": {"_index": "x".repeat(256)}}), "x".repeat(6 << 20));
+    let index = json!({"index": {"_index": "x".repeat(256)}});
+    let document = "x".repeat(6 << 20);
     let outcome = bulk(format!("{index}\n{{}}\n{{\"index\":{{}}}}\n{{\"message\":\"{document}\"}}\n")).unwrap();
     assert_eq!(outcome.rejected, [("bulk_bad_index", 1), ("message_too_long", 1)]);
 }

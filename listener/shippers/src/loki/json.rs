@@ -18,7 +18,9 @@ impl From<JiterError> for Error {
 pub fn read(body: &[u8], batch: &mut Batch<'_>) -> Result<(), Error> {
     let text = text_of_body(body);
     let text = without_lone_surrogates(&text).map_or(text, Into::into);
-    let (mut jiter, mut push, mut has_streams) = (Jiter::new(text.as_bytes()), Push::new(batch), false);
+    let mut jiter = Jiter::new(text.as_bytes());
+    let mut push = Push::new(batch);
+    let mut has_streams = false;
     let mut next = jiter.next_object()?.map(|key| key == "streams");
     while let Some(is_streams) = next {
         match is_streams {
@@ -47,7 +49,10 @@ fn elements<'j>(jiter: &mut Jiter<'j>, mut each: impl FnMut(&mut Jiter<'j>) -> R
 
 fn stream(jiter: &mut Jiter<'_>, push: &mut Push<'_, '_>) -> Result<(), Error> {
     let kind_of = |key: &str| (key == "stream", key == "values");
-    let (mut has_labels, mut has_values, mut early, mut line) = (false, false, Vec::new(), String::new());
+    let mut has_labels = false;
+    let mut has_values = false;
+    let mut early = Vec::new();
+    let mut line = String::new();
     push.labels.clear();
     let mut next = jiter.next_object()?.map(kind_of);
     while let Some((is_labels, is_values)) = next {
@@ -60,7 +65,8 @@ fn stream(jiter: &mut Jiter<'_>, push: &mut Push<'_, '_>) -> Result<(), Error> {
             jiter.next_skip()?;
             early.extend(is_values.then(|| jiter.slice_to_current(start)));
         }
-        (has_labels, has_values) = (has_labels || is_labels, has_values || is_values);
+        has_labels = has_labels || is_labels;
+        has_values = has_values || is_values;
         next = jiter.next_key()?.map(kind_of);
     }
     for values in early {
@@ -98,7 +104,8 @@ fn labels(jiter: &mut Jiter<'_>, labels: &mut Labels) -> Result<(), Error> {
 
 /// A string, or any other value as it is written: senders copy numbers into labels. Null is empty.
 fn text<'j>(jiter: &'j mut Jiter<'_>) -> Result<&'j str, JiterError> {
-    let (peek, start) = (jiter.peek()?, jiter.current_index());
+    let peek = jiter.peek()?;
+    let start = jiter.current_index();
     if peek == Peek::String {
         return jiter.known_str();
     }

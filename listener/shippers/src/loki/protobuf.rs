@@ -34,7 +34,8 @@ fn stream(message: &[u8], push: &mut Push<'_, '_>) -> Result<(), Error> {
 }
 
 fn entry(message: &[u8], push: &mut Push<'_, '_>) -> Result<(), Error> {
-    let (mut time, mut line) = (Time::Missing, &[][..]);
+    let mut time = Time::Missing;
+    let mut line = &[][..];
     push.metadata.clear();
     fields(message, |number, value| {
         match number {
@@ -52,7 +53,8 @@ fn entry(message: &[u8], push: &mut Push<'_, '_>) -> Result<(), Error> {
 }
 
 fn timestamp(message: &[u8]) -> Result<Time, Error> {
-    let (mut seconds, mut nanoseconds) = (0, 0);
+    let mut seconds = 0;
+    let mut nanoseconds = 0;
     fields(message, |number, value| {
         match (number, value) {
             (1, Value::Number(value)) => seconds = value,

@@ -23,7 +23,8 @@ pub fn read(text: &str, labels: &mut Labels) -> Option<()> {
 /// A string in Go's syntax, and what follows the `separator` after it. winston-loki escapes nothing, so other quotes and
 /// unknown escapes stand for themselves.
 fn unquote(text: &str, separator: char) -> Option<(String, &str)> {
-    let (mut rest, mut value) = (text.strip_prefix('"')?, Vec::new());
+    let mut rest = text.strip_prefix('"')?;
+    let mut value = Vec::new();
     loop {
         let (plain, special) = rest.split_at(rest.find(['"', '\\'])?);
         value.extend_from_slice(plain.as_bytes());

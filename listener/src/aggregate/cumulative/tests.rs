@@ -79,17 +79,21 @@ struct Recorded {
 
 /// Simulates a process: notes what it records in `model`, and returns its reports, a baseline apart.
 fn simulate_writer(rng: &mut StdRng, series: u8, start: u64, model: &mut Recorded) -> (Option<Total>, Vec<Total>) {
-    let (mut samples, mut scale, mut sum) = (Vec::new(), 3, 0.0);
+    let mut samples = Vec::new();
+    let mut scale = 3;
+    let mut sum = 0.0;
     let report = |samples: &[i32], time, sum, scale| {
         let mut buckets = BTreeMap::new();
         samples.iter().for_each(|sample| *buckets.entry(sample >> (3 - scale)).or_default() += 1);
         histogram(start, time, sum, scale, &buckets.into_iter().collect::<Vec<_>>())
     };
     let baseline = rng.random_bool(0.3).then(|| {
-        (samples, sum) = (vec![7; 50], 350.0);
+        samples = vec![7; 50];
+        sum = 350.0;
         report(&samples, start, sum, scale)
     });
-    let (mut reports, last) = (Vec::new(), rng.random_range(1..8));
+    let mut reports = Vec::new();
+    let last = rng.random_range(1..8);
     for nth in 1..=last {
         for _ in 0..rng.random_range(0..5) {
             let sample = rng.random_range(-40..40);
@@ -111,8 +115,10 @@ fn simulate_writer(rng: &mut StdRng, series: u8, start: u64, model: &mut Recorde
 #[test]
 fn increases_add_up_to_what_all_writers_recorded() {
     for seed in 0..300 {
-        let (mut rng, mut model) = (StdRng::seed_from_u64(seed), Recorded::default());
-        let (mut baselines, mut reports) = (Vec::new(), Vec::new());
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut model = Recorded::default();
+        let mut baselines = Vec::new();
+        let mut reports = Vec::new();
         // Starts are close, so writers of a series overlap; different series share them.
         for (series, start) in (0..3).flat_map(|series| (1..6).map(move |start| (series, 7 * start))) {
             let (baseline, own) = simulate_writer(&mut rng, series, start, &mut model);
@@ -123,7 +129,8 @@ fn increases_add_up_to_what_all_writers_recorded() {
         if seed % 2 == 0 {
             reports.sort_by_key(|(_, total)| total.time);
         }
-        let (mut totals, mut counted) = (Totals::default(), Recorded::default());
+        let mut totals = Totals::default();
+        let mut counted = Recorded::default();
         for (series, total) in baselines.into_iter().chain(reports) {
             if rng.random_bool(0.05) {
                 totals = postcard::from_bytes(&postcard::to_allocvec(&totals).unwrap()).unwrap();

@@ -9,7 +9,8 @@ fn addresses_are_validated() {
     assert_eq!(address("/submit/sync"), some("sync", None));
     assert_eq!(address("/submit/sync/"), some("sync", None));
     assert_eq!(address("/submit/a%20b%2Fc/1-2_3.x"), some("a b/c", Some("1-2_3.x")));
-    let (long, long_id) = ("x".repeat(256), format!("/submit/a/{}", "1".repeat(65)));
+    let long = "x".repeat(256);
+    let long_id = format!("/submit/a/{}", "1".repeat(65));
     for wrong in ["/submit/", "/submit/%ff", "/submit/%0a", "/submit/a/b/c", "/submit/a/b%20", &long_id] {
         assert!(address(wrong).is_err(), "{wrong}");
     }

@@ -109,7 +109,8 @@ pub async fn serve(
     tls: Option<Tls>,
 ) {
     let serve = move |stream, peer| {
-        let (router, tls) = (router.clone(), tls.clone());
+        let router = router.clone();
+        let tls = tls.clone();
         async move {
             // Without TLS, gRPC uses HTTP/2 from the first byte.
             let Some(tls) = tls else { return http1_or_2(stream, &peer, router, limits).await };
@@ -133,7 +134,8 @@ pub async fn serve_grpc(
     tls: Option<Tls>,
 ) {
     let serve = move |stream, peer| {
-        let (router, tls) = (router.clone(), tls.clone());
+        let router = router.clone();
+        let tls = tls.clone();
         async move {
             let Some(tls) = tls else { return http2(stream, &peer, router, limits).await };
             let Some(stream) = handshake(&tls, stream, &peer, name, limits).await else { return };

@@ -105,7 +105,8 @@ impl Roster {
         let mut counts = HashMap::from([(newcomer, 1)]);
         open.iter().for_each(|peer| *counts.entry(peer.address.ip()).or_default() += 1_usize);
         let candidates = open.into_iter().filter_map(|peer| {
-            let (count, activity) = (counts[&peer.address.ip()], *crate::lock(&peer.activity));
+            let count = counts[&peer.address.ip()];
+            let activity = *crate::lock(&peer.activity);
             let is_busy = activity.requests > 0;
             let must_yield = count >= counts[&newcomer] + usize::from(is_busy);
             must_yield.then_some(((Reverse(count), is_busy, activity.idle_since), peer))

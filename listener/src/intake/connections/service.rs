@@ -85,7 +85,8 @@ impl Server {
             (Service::Stream(serve), tls) => {
                 let name = self.name;
                 let served = move |stream, peer: Arc<Peer>| {
-                    let (serve, tls) = (Arc::clone(&serve), tls.clone());
+                    let serve = Arc::clone(&serve);
+                    let tls = tls.clone();
                     async move {
                         // Calls are not visible from here, so the connection never counts as idle.
                         let _busy = peer.busy();

@@ -51,7 +51,8 @@ pub struct Admission<'a> {
 
 impl ActiveSeries {
     pub fn new(series_max: Option<usize>) -> ActiveSeries {
-        let (hasher, known) = Default::default();
+        let hasher = Default::default();
+        let known = Default::default();
         ActiveSeries { series_max: series_max.unwrap_or(SERIES_MAX), hasher, started: Instant::now(), known }
     }
 
@@ -96,7 +97,8 @@ impl Admission<'_> {
 
 impl Receiver for Admission<'_> {
     fn admit(&mut self, labels: &[(&str, &str)], ends: bool) -> Result<(), &'static str> {
-        let (id, stored_as) = (self.active.hasher.hash_one(labels), self.rewritten(labels));
+        let id = self.active.hasher.hash_one(labels);
+        let stored_as = self.rewritten(labels);
         let Known { series, rewritten, minute, .. } = &mut *crate::lock(&self.active.known);
         // The samples of two counters in one series would look like a reset at every scrape.
         let other = stored_as.and_then(|stored_as| rewritten.get(&stored_as)).filter(|other| **other != id);
@@ -140,7 +142,8 @@ mod tests {
 
     #[test]
     fn metadata_is_wanted_until_it_is_journaled_and_again_each_hour() {
-        let (active, rules) = (ActiveSeries::new(None), Rules::new(Vec::new()));
+        let active = ActiveSeries::new(None);
+        let rules = Rules::new(Vec::new());
         for (minute, is_journaled, is_wanted) in
             [(0, false, true), (0, true, true), (59, true, false), (60, true, true)]
         {

@@ -77,10 +77,13 @@ async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request)
     if !["snappy", "zstd"].iter().any(|name| encoding.as_bytes().eq_ignore_ascii_case(name.as_bytes())) {
         return Err(unsupported("the content encoding must be snappy or zstd"));
     }
-    let (source, series_max, outcome) = (peer_of(&request), active.series_max, Arc::new(OnceLock::new()));
+    let source = peer_of(&request);
+    let series_max = active.series_max;
+    let outcome = Arc::new(OnceLock::new());
     let journaled = async {
         let (body, room) = Body::read(submit, request, BODY_BYTES_MAX).await?;
-        let (this, outcome) = (submit.clone(), Arc::clone(&outcome));
+        let this = submit.clone();
+        let outcome = Arc::clone(&outcome);
         let make = move |room: &mut Room| {
             let (record, prepared) = prepare(&this, &active, version, body, source, room)?;
             outcome.get_or_init(|| prepared);
@@ -122,7 +125,8 @@ fn prepare(
     source: Source,
     room: &mut Room,
 ) -> Result<(Vec<u8>, Prepared), Failed> {
-    let (body, mut admission) = (body.into_bytes(room)?, active.begin(submit.ingest.privacy_rules()));
+    let body = body.into_bytes(room)?;
+    let mut admission = active.begin(submit.ingest.privacy_rules());
     let mut prepared = prometheus::prepare(version, &body, &mut admission).map_err(|invalid| match invalid {
         Invalid::TooLarge => {
             let why = format!("its samples and their labels exceed {ROW_BYTES_MAX} bytes: send fewer at a time");

@@ -40,7 +40,8 @@ async fn serve(intake: &Intake, request: Request) -> Result<Response, Failed> {
             Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
         }
         Call::Document { index, id } => {
-            let (index, id) = (index.to_owned(), id.unwrap_or_default().to_owned());
+            let index = index.to_owned();
+            let id = id.unwrap_or_default().to_owned();
             let decode = move |body: &[u8], batch: &mut Batch<'_>| read_document(body, &index, &id, batch);
             let ((status, body), _) = intake.take(request, UNREADABLE, Body::into_text, decode).await?;
             Ok((StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_REQUEST), Json(body)).into_response())

@@ -42,7 +42,8 @@ fn a_segment_is_told_record_by_record() {
     let mut totals = Totals::default();
     totals.reject("empty", 2);
     let framing = Framing::salted(7);
-    let (mut lines, mut tally) = (Builder::default(), Builder::default());
+    let mut lines = Builder::default();
+    let mut tally = Builder::default();
     lines.begin(3);
     lines.datagram(b"a:1|c\nbad");
     lines.datagram(b"b:2|c");

@@ -35,7 +35,8 @@ pub(super) struct Gateways {
 impl Gateways {
     fn new(data: &Path) -> Gateways {
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-        let (warehouse, host) = (data.join("gateways"), Host::new("test", "0123456789ab").unwrap());
+        let warehouse = data.join("gateways");
+        let host = Host::new("test", "0123456789ab").unwrap();
         let store = open_store(&format!("file://{}", warehouse.display()), &[], []).unwrap();
         let relay = |(compression_level, row_group_rows)| {
             let config = Config { compression_level, row_group_rows, ..Config::default() };
@@ -54,7 +55,8 @@ impl Gateways {
     }
 
     fn keys(&self) -> BTreeSet<String> {
-        let (mut keys, mut folders) = (BTreeSet::new(), vec![self.warehouse.clone()]);
+        let mut keys = BTreeSet::new();
+        let mut folders = vec![self.warehouse.clone()];
         while let Some(folder) = folders.pop() {
             for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
                 if path.is_dir() {
@@ -93,7 +95,8 @@ impl Gateways {
 
 impl World {
     fn envelope(&mut self, number: u64) -> Vec<u8> {
-        let (outbox, messages) = (&self.pipeline.outbox, self.pipeline.outbox.expected(number));
+        let outbox = &self.pipeline.outbox;
+        let messages = self.pipeline.outbox.expected(number);
         match self.fault {
             Fault::UnsyncedEnvelope => envelope::pack(&outbox.cold(number).unwrap(), "test", messages).unwrap(),
             // As if a gateway stored under a name of its own.
@@ -111,7 +114,8 @@ impl World {
     /// One attempt through any gateway. Unless it `may_fail`, it succeeds.
     pub(super) fn forward(&mut self, number: u64, may_fail: bool) -> &'static str {
         let mut envelope = self.envelope(number);
-        let (random, gateways) = (&mut self.random, self.gateways.as_mut().unwrap());
+        let random = &mut self.random;
+        let gateways = self.gateways.as_mut().unwrap();
         let at = random.random_range(0..SETTINGS.len());
         match if may_fail { random.random_range(0..8) } else { 7 } {
             0 => {

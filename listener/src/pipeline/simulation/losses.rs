@@ -60,7 +60,8 @@ fn store(pipeline: &Pipeline) -> Vec<String> {
 
 #[test]
 fn losses_are_counted_by_logger_and_window_across_a_kill() {
-    let (folder, clock) = (tempfile::tempdir().unwrap(), Arc::new(SimulatedClock::default()));
+    let folder = tempfile::tempdir().unwrap();
+    let clock = Arc::new(SimulatedClock::default());
     clock.wall.store(1_000 * SECOND, Ordering::Relaxed);
     let pipeline = open(folder.path(), &clock);
     let first = [([1, 0, 0], "a"), ([1, 4, 5], "a"), ([2, 2, 0], "a"), ([3, 1, 0], "b,c:d"), ([4, 0, 0], "fine")];
@@ -95,7 +96,8 @@ fn losses_are_counted_by_logger_and_window_across_a_kill() {
 
 #[test]
 fn a_window_with_only_losses_keeps_its_time_across_restarts() {
-    let (folder, clock) = (tempfile::tempdir().unwrap(), Arc::new(SimulatedClock::default()));
+    let folder = tempfile::tempdir().unwrap();
+    let clock = Arc::new(SimulatedClock::default());
     clock.wall.store(1_000 * SECOND, Ordering::Relaxed);
     let pipeline = open(folder.path(), &clock);
     take(&pipeline, &[datagram([1, 3, 0], "a", &[])]);
@@ -110,7 +112,8 @@ fn a_window_with_only_losses_keeps_its_time_across_restarts() {
 
 #[test]
 fn drops_that_predate_the_listener_are_only_in_the_ledger() {
-    let (folder, clock) = (tempfile::tempdir().unwrap(), Arc::new(SimulatedClock::default()));
+    let folder = tempfile::tempdir().unwrap();
+    let clock = Arc::new(SimulatedClock::default());
     clock.wall.store(1_000 * SECOND, Ordering::Relaxed);
     let pipeline = open(folder.path(), &clock);
     take(

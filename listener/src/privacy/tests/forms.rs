@@ -349,7 +349,8 @@ fn played(lines: &[u8], deltas: statsd::GaugeDeltas) -> Vec<String> {
             self.0.push("bad".into());
         }
     }
-    let (mut scratch, mut played) = (format::Scratch::default(), Played::default());
+    let mut scratch = format::Scratch::default();
+    let mut played = Played::default();
     scratch.options.gauge_deltas = deltas;
     let at = Entry { index: 0, received_at: 0 };
     let mut out = format::Decoded::default();

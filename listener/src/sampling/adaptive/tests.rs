@@ -68,7 +68,9 @@ fn goal() -> Goal {
 #[test]
 fn traffic_that_changes_is_followed_by_both_kinds_of_clients() {
     for tell in [true, false] {
-        let (mut clients, mut adaptive, mut clock) = (Clients::new(12, tell), Adaptive::new(goal()), 0);
+        let mut clients = Clients::new(12, tell);
+        let mut adaptive = Adaptive::new(goal());
+        let mut clock = 0;
         run(&mut clients, &mut adaptive, &mut clock, 300, 2_000.0);
         for traffic in [2_000.0, 200.0, 5_000.0, 50.0, 1_000.0] {
             // One minute for the clients to poll, one for the estimate to settle, and a third to measure.
@@ -81,7 +83,9 @@ fn traffic_that_changes_is_followed_by_both_kinds_of_clients() {
 #[test]
 fn what_is_served_follows_within_a_minute() {
     for tell in [true, false] {
-        let (mut clients, mut adaptive, mut clock) = (Clients::new(60, tell), Adaptive::new(goal()), 0);
+        let mut clients = Clients::new(60, tell);
+        let mut adaptive = Adaptive::new(goal());
+        let mut clock = 0;
         run(&mut clients, &mut adaptive, &mut clock, 600, 1_000.0);
         for (traffic, seconds) in [(8_000.0, 60), (800.0, 60)] {
             run(&mut clients, &mut adaptive, &mut clock, seconds, traffic);
@@ -94,7 +98,9 @@ fn what_is_served_follows_within_a_minute() {
 
 #[test]
 fn a_rare_operation_is_raised_until_it_is_seen() {
-    let (mut clients, mut adaptive, mut clock) = (Clients::new(4, false), Adaptive::new(goal()), 0);
+    let mut clients = Clients::new(4, false);
+    let mut adaptive = Adaptive::new(goal());
+    let mut clock = 0;
     adaptive.count("shop", "GET /cart", 1, None);
     run(&mut clients, &mut adaptive, &mut clock, 600, 0.5);
     assert_eq!(adaptive.rows().map(|row| row.2).collect::<Vec<_>>(), [1.0]);
@@ -104,7 +110,9 @@ fn a_rare_operation_is_raised_until_it_is_seen() {
 
 #[test]
 fn a_restart_goes_on_where_it_was() {
-    let (mut clients, mut adaptive, mut clock) = (Clients::new(12, false), Adaptive::new(goal()), 0);
+    let mut clients = Clients::new(12, false);
+    let mut adaptive = Adaptive::new(goal());
+    let mut clock = 0;
     run(&mut clients, &mut adaptive, &mut clock, 600, 2_000.0);
     let saved = adaptive.save().unwrap();
     let mut again = Adaptive::load(goal(), &saved).unwrap();

@@ -63,7 +63,9 @@ fn rejected(listener: &Listener) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_samples_are_stored_once_after_retries_and_a_kill() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data, copy) = (Store::default(), folder.path().join("data"), folder.path().join("copy"));
+    let store = Store::default();
+    let data = folder.path().join("data");
+    let copy = folder.path().join("copy");
     store.down.store(true, Ordering::Relaxed);
     let listener = start(with_http(&data), &store);
     let first = series(&[("__name__", "load"), ("instance", "a"), ("job", "node")], &[(2_000, 0.5), (1_000, 7.0)]);
@@ -90,10 +92,12 @@ async fn acknowledged_samples_are_stored_once_after_retries_and_a_kill() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn valid_samples_are_kept_and_the_response_names_the_rest() {
-    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::default();
     let mut options = Options::default();
     options.remote_write_series_max = Some(2);
-    let (config, runtime) = (with_http(&folder.path().join("data")), tokio::runtime::Handle::current());
+    let config = with_http(&folder.path().join("data"));
+    let runtime = tokio::runtime::Handle::current();
     let listener = Listener::start_with(config, options, vec![Box::new(store.clone())], &runtime).unwrap();
     let named = |name| series(&[("__name__", name)], &[(1, 1.0)]);
     let with_exemplar = field(1, &[&named("up")[2..], &field(3, b"")[..]].concat());
@@ -122,7 +126,8 @@ async fn valid_samples_are_kept_and_the_response_names_the_rest() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_journal_asks_for_a_retry_and_counts_nothing() {
-    let (folder, store) = (tempfile::tempdir().unwrap(), Store::default());
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::default();
     let mut config = with_http(&folder.path().join("data"));
     config.journal.budget_bytes = 260_000;
     let listener = start(config, &store);
@@ -134,7 +139,8 @@ async fn a_full_journal_asks_for_a_retry_and_counts_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn privacy_rules_apply_to_labels_before_the_disk() {
     let folder = tempfile::tempdir().unwrap();
-    let (store, data) = (Store::default(), folder.path().join("data"));
+    let store = Store::default();
+    let data = folder.path().join("data");
     let rule = |pattern, action| Rule {
         r#type: None,
         logger: None,

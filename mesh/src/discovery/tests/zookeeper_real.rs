@@ -9,10 +9,12 @@ use zookeeper_client::Client;
 /// Relays connections to `server`. Returns its address, and a switch that cuts all connections while it is on.
 async fn relay(server: String) -> (String, watch::Sender<bool>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, (switch, is_cut)) = (listener.local_addr().unwrap().to_string(), watch::channel(false));
+    let address = listener.local_addr().unwrap().to_string();
+    let (switch, is_cut) = watch::channel(false);
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
-            let (server, mut is_cut) = (server.clone(), is_cut.clone());
+            let server = server.clone();
+            let mut is_cut = is_cut.clone();
             tokio::spawn(async move {
                 let copy =
                     async { tokio::io::copy_bidirectional(&mut client, &mut TcpStream::connect(server).await?).await };
@@ -48,7 +50,8 @@ async fn old_and_new_agents_see_each_other_in_a_real_zookeeper() {
     let servers = std::env::var("METLOG_TEST_ZOOKEEPER").expect("METLOG_TEST_ZOOKEEPER names a server");
     let root = std::env::var("METLOG_TEST_ZOOKEEPER_ROOT").expect("METLOG_TEST_ZOOKEEPER_ROOT names a znode");
     let (relayed, is_cut) = relay(servers.clone()).await;
-    let (short, long) = (Duration::from_secs(10), Duration::from_secs(60));
+    let short = Duration::from_secs(10);
+    let long = Duration::from_secs(60);
     let config = Config { servers: servers.clone(), root: root.clone(), session_timeout: long, ..Config::default() };
     let mut b = ZooKeeper::new(&identity("b", 7002), config.clone());
     let mut a = ZooKeeper::new(&identity("a", 7001), Config { servers: relayed, session_timeout: short, ..config });

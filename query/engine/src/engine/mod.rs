@@ -190,9 +190,12 @@ impl Engine {
         time: Duration,
         is_strict: bool,
     ) -> Result<ResultRows, Error> {
-        let (until, gaps, time_max) = (Instant::now() + time, Gaps::new(is_strict), self.config.time_max);
+        let until = Instant::now() + time;
+        let gaps = Gaps::new(is_strict);
+        let time_max = self.config.time_max;
         let pool: Arc<dyn MemoryPool> = Arc::new(GreedyMemoryPool::new(self.config.memory_bytes));
-        let (sql, permissions) = (sql.to_owned(), permissions.clone());
+        let sql = sql.to_owned();
+        let permissions = permissions.clone();
         let run = Run { engine: self.clone(), sql, permissions, gaps: gaps.clone(), pool: Arc::clone(&pool), until };
         let (rows, plan) = timeout_at(until, run.start()).await.map_err(|_| crate::error::too_late(time_max))??;
         let schema = rows.schema();
@@ -285,7 +288,8 @@ impl SpanSource for Engine {
     fn rows(&self, sql: String, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>> {
         async move {
             let rows = self.query_within(&sql, &permissions, self.config().time_max, false).await?;
-            let (schema, gaps) = (rows.schema(), rows.gaps().clone());
+            let schema = rows.schema();
+            let gaps = rows.gaps().clone();
             // Unreadable objects show only during the scan.
             let batches = rows.collect().await?;
             Ok(Batches { schema, batches, partial: gaps.reason() })

@@ -45,7 +45,8 @@ impl ResultRows {
 
     /// A result that was computed without a plan.
     pub(crate) fn of_batch(batch: RecordBatch, config: &Config, until: Instant) -> ResultRows {
-        let (schema, pool) = (batch.schema(), Arc::new(GreedyMemoryPool::new(config.memory_bytes)));
+        let schema = batch.schema();
+        let pool = Arc::new(GreedyMemoryPool::new(config.memory_bytes));
         let bounds = Bounds { rows_max: config.rows_max, until, time_max: config.time_max, pool };
         let stream = RecordBatchStreamAdapter::new(Arc::clone(&schema), futures::stream::iter([Ok(batch)]));
         ResultRows::new(Box::pin(stream), bounds, Gaps::new(true), Arc::new(EmptyExec::new(schema)))

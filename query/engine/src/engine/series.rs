@@ -33,10 +33,12 @@ impl Engine {
         new: impl Fn() -> G,
         add: impl Fn(&mut G, Table, &RecordBatch) -> Result<(), Error>,
     ) -> Result<G, Error> {
-        let (gaps, mut restarts) = (Gaps::new(true), RESTARTS_MAX);
+        let gaps = Gaps::new(true);
+        let mut restarts = RESTARTS_MAX;
         let gather = async {
             loop {
-                let (mut gathered, mut rows) = (new(), self.start_scans_boxed(scans, permissions, &gaps).await?);
+                let mut gathered = new();
+                let mut rows = self.start_scans_boxed(scans, permissions, &gaps).await?;
                 loop {
                     match rows.try_next().await {
                         Ok(Some((table, rows))) => add(&mut gathered, table, &rows)?,
@@ -72,7 +74,10 @@ impl Engine {
         let memory_pool = Arc::new(GreedyMemoryPool::new(self.config.memory_bytes));
         let runtime = Arc::new(RuntimeEnv { memory_pool, ..self.state.runtime_env().as_ref().clone() });
         // These plans call no function, so the session's lists of them are not copied.
-        let (scalar, higher, aggregate, window) = (HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new());
+        let scalar = HashMap::new();
+        let higher = HashMap::new();
+        let aggregate = HashMap::new();
+        let window = HashMap::new();
         let config = self.state.config().clone();
         let context =
             Arc::new(TaskContext::new(None, String::new(), config, scalar, higher, aggregate, window, runtime));

@@ -180,8 +180,10 @@ fn found(rows: &dyn Array, key: &str) -> Result<ListArray> {
     };
     let maps: &MapArray = maps.ok_or_else(|| exec_datafusion_err!("attribute_values: items without attributes"))?;
     let text = |column: &Arc<dyn Array>| arrow::compute::cast(column, &DataType::Utf8);
-    let (keys, values) = (text(maps.keys())?, text(maps.values())?);
-    let (keys, values): (&StringArray, &StringArray) = (keys.as_string(), values.as_string());
+    let keys = text(maps.keys())?;
+    let values = text(maps.values())?;
+    let keys: &StringArray = keys.as_string();
+    let values: &StringArray = values.as_string();
     let element = Field::new("element", DataType::Utf8, true);
     let mut builder = ListBuilder::new(StringBuilder::new()).with_field(element);
     let first_map = |row: usize| list.map_or(row, |list| list.value_offsets()[row] as usize);

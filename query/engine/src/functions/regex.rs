@@ -107,7 +107,8 @@ impl ScalarUDFImpl for Extract {
         let is_scalar = call.args.iter().all(|value| matches!(value, ColumnarValue::Scalar(_)));
         let rows = if is_scalar { 1 } else { call.number_rows };
         let arrays = call.args.iter().map(|value| value.to_array(rows)).collect::<Result<Vec<ArrayRef>>>()?;
-        let (texts, patterns) = (arrays[0].as_string::<i32>(), arrays[1].as_string::<i32>());
+        let texts = arrays[0].as_string::<i32>();
+        let patterns = arrays[1].as_string::<i32>();
         let groups = arrays.get(2).map(|groups| groups.as_primitive::<Int64Type>());
         // The pattern is nearly always the same for every row.
         let mut compiled: Option<(&str, Regex)> = None;

@@ -135,7 +135,8 @@ impl Accumulator for Merge {
 fn quantiles(arguments: &[ColumnarValue]) -> Result<ColumnarValue> {
     let is_scalar = arguments.iter().all(|argument| matches!(argument, ColumnarValue::Scalar(_)));
     let arrays = ColumnarValue::values_to_arrays(arguments)?;
-    let (sketches, quantiles) = (as_binary_array(&arrays[0])?, as_float64_array(&arrays[1])?);
+    let sketches = as_binary_array(&arrays[0])?;
+    let quantiles = as_float64_array(&arrays[1])?;
     let found: Float64Array =
         sketches.iter().zip(quantiles).map(|(sketch, q)| quantile_of(sketch, q)).collect::<Result<_>>()?;
     match is_scalar {

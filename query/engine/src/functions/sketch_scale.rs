@@ -39,7 +39,8 @@ fn scaled(bytes: &[u8], factor: f64) -> Result<Vec<u8>> {
         if !(value * factor).is_finite() {
             return Err(exec_datafusion_err!("sketch_scale: {value} times {factor} is not a finite number"));
         }
-        let (mut last, mut end) = (first, count);
+        let mut last = first;
+        let mut end = count;
         while end - last > 1 {
             let middle = last + (end - last) / 2;
             if value_at(middle) == value {

@@ -81,8 +81,10 @@ impl Accumulator for Spans {
         let [ids, parents, starts, durations] = values else {
             return Err(exec_datafusion_err!("trace_tree takes a span ID, a parent span ID, a start and a duration"));
         };
-        let (ids, parents): (&StringArray, &StringArray) = (ids.as_string(), parents.as_string());
-        let (starts, durations) = (starts.as_primitive::<Int64Type>(), durations.as_primitive::<Int64Type>());
+        let ids: &StringArray = ids.as_string();
+        let parents: &StringArray = parents.as_string();
+        let starts = starts.as_primitive::<Int64Type>();
+        let durations = durations.as_primitive::<Int64Type>();
         for row in 0..ids.len() {
             let id = |column: &StringArray| {
                 let text = if column.is_valid(row) { column.value(row) } else { "" };

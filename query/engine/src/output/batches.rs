@@ -39,6 +39,7 @@ fn slice_bytes(array: &dyn Array) -> usize {
 }
 
 fn items_bytes(offsets: &[i32], items: &dyn Array) -> usize {
-    let (first, end) = (offsets[0] as usize, offsets[offsets.len() - 1] as usize);
+    let first = offsets[0] as usize;
+    let end = offsets[offsets.len() - 1] as usize;
     size_of_val(offsets) + slice_bytes(items.slice(first, end - first).as_ref())
 }

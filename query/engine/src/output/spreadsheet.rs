@@ -13,7 +13,8 @@ use std::sync::Arc;
 /// If Arrow cannot read a string column.
 pub(super) fn quoted(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
     let schema = batch.schema();
-    let (mut fields, mut columns) = (Vec::new(), Vec::new());
+    let mut fields = Vec::new();
+    let mut columns = Vec::new();
     for (field, column) in schema.fields().iter().zip(batch.columns()) {
         let name = text(field.name());
         let column = if is_text(field.data_type()) { texts(column)? } else { Arc::clone(column) };

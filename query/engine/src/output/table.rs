@@ -179,7 +179,8 @@ fn layout(columns: &[Column], sample: &[Vec<String>], total: Option<usize>) -> L
     let fits = |widths: &[usize]| frame + widths.iter().sum::<usize>() <= total;
     // The highest cap that fits; the sum grows with the cap.
     let natural = bounds.iter().map(|(natural, _)| *natural).max().unwrap_or(0);
-    let (mut low, mut high) = (0, natural);
+    let mut low = 0;
+    let mut high = natural;
     while low < high {
         let middle = (low + high).div_ceil(2);
         if fits(&cut(middle)) { low = middle } else { high = middle - 1 }

@@ -188,7 +188,8 @@ fn long_results_are_written_as_they_come() {
         (0..100).for_each(|_| writer.write(&batch).unwrap());
         let before = counted.bytes.get();
         writer.finish().unwrap();
-        let (all, most) = (counted.bytes.get(), counted.most.get());
+        let all = counted.bytes.get();
+        let most = counted.most.get();
         assert!(before > all / 2, "{format:?}: {before} of {all}");
         assert!(most < all / 4, "{format:?}: {most} of {all} at once");
     }

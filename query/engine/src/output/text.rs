@@ -70,8 +70,8 @@ impl<'a> Cells<'a> {
 fn binary(bytes: &[u8]) -> String {
     let unit = if bytes.len() == 1 { "byte" } else { "bytes" };
     let shown = hex::encode(&bytes[..bytes.len().min(BINARY_BYTES_SHOWN)]);
-    let (colon, more) =
-        (if bytes.is_empty() { "" } else { ": " }, if bytes.len() > BINARY_BYTES_SHOWN { "…" } else { "" });
+    let colon = if bytes.is_empty() { "" } else { ": " };
+    let more = if bytes.len() > BINARY_BYTES_SHOWN { "…" } else { "" };
     format!("<{} {unit}{colon}{shown}{more}>", bytes.len())
 }
 

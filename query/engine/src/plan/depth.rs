@@ -50,7 +50,8 @@ struct Level {
 impl Level {
     fn divide(&mut self) {
         self.deepest = self.deepest.max(self.run + self.below);
-        (self.run, self.below) = (0, 0);
+        self.run = 0;
+        self.below = 0;
     }
 
     fn depth(mut self) -> usize {

@@ -130,7 +130,8 @@ fn starts_any_of_list(parser: &Parser) -> bool {
 /// Reads that as `IN`. DataFusion would make it false, and not null, if the list has a null and not the value.
 fn any_of_list(parser: &mut Parser, left: &Expr) -> Result<Expr, ParserError> {
     (0..3).for_each(|_| parser.advance_token());
-    let (left, right) = (Box::new(left.clone()), parser.parse_expr()?);
+    let left = Box::new(left.clone());
+    let right = parser.parse_expr()?;
     parser.expect_token(&Token::RParen)?;
     Ok(match right {
         Expr::Array(list) if !list.elem.is_empty() => Expr::InList { expr: left, list: list.elem, negated: false },

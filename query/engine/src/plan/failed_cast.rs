@@ -80,7 +80,8 @@ impl RowSearch {
         // The analyzer inserts the implicit casts.
         let plan =
             self.state.analyzer().execute_and_check(self.plan.clone(), self.state.config_options(), |_, _| ())?;
-        let (mut lookups, mut traced) = (Vec::new(), 0);
+        let mut lookups = Vec::new();
+        let mut traced = 0;
         plan.apply_with_subqueries(|node| {
             node.apply_expressions(|root| {
                 root.apply(|expr| {
@@ -124,7 +125,8 @@ fn reported_value(error: &DataFusionError) -> Option<String> {
 }
 
 fn fails_on(failed: &Cast, value: &str) -> Expr {
-    let (operand, target) = (failed.expr.as_ref(), failed.field.data_type());
+    let operand = failed.expr.as_ref();
+    let target = failed.field.data_type();
     let text = cast(operand.clone(), DataType::Utf8);
     // Arrow normalises a would-be boolean before it reports it.
     let text = if *target == DataType::Boolean { lower(btrim(vec![text])) } else { text };
@@ -176,7 +178,8 @@ fn on_input(condition: &Expr, node: &LogicalPlan, input: &LogicalPlan) -> Option
         };
         Ok(Transformed::yes(source.map_or(expr, Expr::unalias)))
     });
-    let (rewritten, mut nodes) = (rewritten.ok()?.data, 0);
+    let rewritten = rewritten.ok()?.data;
+    let mut nodes = 0;
     let is_too_large = rewritten.exists(|_| {
         nodes += 1;
         Ok(nodes > NODES_MAX)

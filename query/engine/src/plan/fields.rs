@@ -27,7 +27,8 @@ impl PhysicalOptimizerRule for PushDownFields {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
         let rewritten = plan.transform_up(|plan| {
             let Some(projection) = plan.downcast_ref::<ProjectionExec>() else { return Ok(Transformed::no(plan)) };
-            let (columns, input) = (projection.projection_expr(), projection.input());
+            let columns = projection.projection_expr();
+            let input = projection.input();
             let expressions: Vec<_> = columns.expr_iter().collect();
             // As in `select 1`: a scan that is asked for constants need not decode the columns of its conditions.
             let is_constant =

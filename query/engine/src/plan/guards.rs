@@ -117,7 +117,8 @@ impl OptimizerRule for PushDownGuards {
         let LogicalPlan::Filter(filter) = &plan else { return self.0.rewrite(plan, config) };
         let (conditions, input) = conditions_of(filter)?;
         let is_split = conditions.iter().any(|condition| stays_above_projection(condition, &input));
-        let (mut above, mut below) = (Vec::new(), Vec::new());
+        let mut above = Vec::new();
+        let mut below = Vec::new();
         for condition in conditions {
             let is_fallible = can_fail(&condition, input.schema());
             let sealed = |seal: Seal| seal.apply(condition.clone(), input.schema(), &props(config.options())).ok();
@@ -207,7 +208,8 @@ impl OptimizerRule for ShareUnguarded {
 }
 
 fn repeats_guarded(node: &LogicalPlan) -> bool {
-    let (schema, expressions) = (merge_schema(&node.inputs()), node.expressions());
+    let schema = merge_schema(&node.inputs());
+    let expressions = node.expressions();
     if !matches!(node, LogicalPlan::Filter(_)) && !expressions.iter().any(|expr| has_guard(expr, &schema)) {
         return false;
     }

@@ -122,7 +122,8 @@ impl NewestRows {
             return None;
         }
         let time = sort.input.schema().maybe_index_of_column(column)?;
-        let (state, sources) = (Arc::new(state.clone()), Arc::clone(sources));
+        let state = Arc::new(state.clone());
+        let sources = Arc::clone(sources);
         Some(NewestRows { sort: sort.clone(), limit, table, filters, time, state, sources })
     }
 
@@ -163,11 +164,13 @@ struct Windows {
 impl Windows {
     /// The next window, which has at least this many stored hours, or all that are left.
     fn next(&mut self, hours: usize) -> HourWindow {
-        let (before, wanted) = (self.from, self.hours_read + hours);
+        let before = self.from;
+        let wanted = self.hours_read + hours;
         while self.hours_read < wanted
             && let Some(period) = self.unread.pop()
         {
-            (self.from, self.hours_read) = (Some(period.first), self.hours_read + period.iter().count());
+            self.from = Some(period.first);
+            self.hours_read = self.hours_read + period.iter().count();
         }
         self.from = self.from.filter(|_| !self.unread.is_empty());
         HourWindow { from: self.from, before }
@@ -306,7 +309,8 @@ mod tests {
     /// The hours of the windows after the first, given its minutes so far, and its rows for a limit of 100. No other
     /// window has any.
     fn lengths(minutes: i64, found: usize, is_search: bool) -> Vec<i64> {
-        let (unread, start) = ((0..=1_000).map(|hour| Hours::of_object(Hour(hour))).collect(), Hour(1_000).start());
+        let unread = (0..=1_000).map(|hour| Hours::of_object(Hour(hour))).collect();
+        let start = Hour(1_000).start();
         let mut windows = Windows { unread, hours_read: 0, from: None, end: start + minutes * HOUR / 60, is_search };
         assert_eq!(windows.next(1), HourWindow { from: Some(Hour(1_000)), before: None });
         let length = |window: HourWindow| window.before.unwrap().0 - window.from.map_or(0, |from| from.0);

@@ -36,7 +36,8 @@ fn one(plan: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn ExecutionPlan>>> 
         None => first.input(),
     };
     let all: Arc<dyn ExecutionPlan> = Arc::new(CoalescePartitionsExec::new(Arc::clone(input)));
-    let (functions, filters) = (first.aggr_expr().to_vec(), first.filter_expr().to_vec());
+    let functions = first.aggr_expr().to_vec();
+    let filters = first.filter_expr().to_vec();
     let groups = first.group_expr().clone();
     let one = AggregateExec::try_new(AggregateMode::Single, groups, functions, filters, all, first.input_schema())?;
     Ok(Some(Arc::new(one)))

@@ -48,7 +48,8 @@ fn add(plan: &Arc<dyn ExecutionPlan>, sum: &mut Scanned) {
                 }
                 MetricValue::Count { name, count } if name == GROUPS_SEARCHED => sum.row_groups += count.value() as u64,
                 MetricValue::PruningMetrics { name, pruning_metrics } => {
-                    let (pruned, matched) = (pruning_metrics.pruned() as u64, pruning_metrics.matched() as u64);
+                    let pruned = pruning_metrics.pruned() as u64;
+                    let matched = pruning_metrics.matched() as u64;
                     match name.as_ref() {
                         "files_ranges_pruned_statistics" => sum.objects_pruned += pruned,
                         "row_groups_pruned_statistics" => sum.row_groups_pruned += pruned,

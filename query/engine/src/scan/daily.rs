@@ -39,7 +39,8 @@ pub(super) fn plan(
         }),
         false => scan(schema.clone(), daily, reading),
     };
-    let (mut plans, mut whole) = (Vec::new(), Vec::new());
+    let mut plans = Vec::new();
+    let mut whole = Vec::new();
     for Substitute { object, hours, .. } in substitutes {
         let Some(hours) = hours else {
             whole.push(Arc::new(object));

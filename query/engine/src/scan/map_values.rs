@@ -38,7 +38,8 @@ pub(crate) async fn rows_with(
         if pages.is_empty() {
             return Ok(BooleanBuffer::new_unset(count));
         }
-        let (with_page_index, mut found) = (file.get_metadata(None).await?, BooleanBufferBuilder::new(count));
+        let with_page_index = file.get_metadata(None).await?;
+        let mut found = BooleanBufferBuilder::new(count);
         found.append_n(count, false);
         for (leaf, page) in pages {
             let of_page = page_rows(&with_page_index, group, leaf).and_then(|pages| pages.into_iter().nth(page));
@@ -59,7 +60,8 @@ async fn pages_with(
         return Ok(None);
     }
     let chunks = group.columns().iter().enumerate().filter(|(_, chunk)| terms.iter().any(|term| term.is_of(chunk)));
-    let (chunks, mut found) = (chunks.collect::<Vec<_>>(), Vec::new());
+    let chunks = chunks.collect::<Vec<_>>();
+    let mut found = Vec::new();
     // Dictionaries first: they are small, and a frequent value is in them.
     for part in 0..2 {
         let (chunks, ranges): (Vec<(usize, &ColumnChunkMetaData)>, Vec<_>) =
@@ -88,7 +90,8 @@ async fn pages_with(
 
 /// The bytes of a chunk's dictionary page, and those of its data pages.
 pub(crate) fn dictionary_and_data(chunk: &ColumnChunkMetaData) -> [Range<u64>; 2] {
-    let ((start, length), data) = (chunk.byte_range(), chunk.data_page_offset().unsigned_abs());
+    let (start, length) = chunk.byte_range();
+    let data = chunk.data_page_offset().unsigned_abs();
     [start..data, data..start.saturating_add(length)]
 }
 
@@ -109,7 +112,8 @@ pub(crate) fn page_rows(
     let pages = footer.offset_index()?.get(group)?.get(leaf)?.page_locations();
     let ends = pages.iter().skip(1).map(|page| page.first_row_index).chain([footer.row_group(group).num_rows()]);
     let of_page = |(page, end): (&PageLocation, i64)| {
-        let (start, size) = (u64::try_from(page.offset).ok()?, u64::try_from(page.compressed_page_size).ok()?);
+        let start = u64::try_from(page.offset).ok()?;
+        let size = u64::try_from(page.compressed_page_size).ok()?;
         (page.first_row_index < end).then(|| (page.first_row_index as usize..end as usize, start..start + size))
     };
     (pages.first()?.first_row_index == 0).then(|| pages.iter().zip(ends).map(of_page).collect())?

@@ -83,7 +83,8 @@ impl ExecutionPlan for PassThrough {
         mut children: Vec<Arc<dyn ExecutionPlan>>,
         _: ReplaceChildrenOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let (input, through) = (children.swap_remove(0), Arc::clone(&self.through));
+        let input = children.swap_remove(0);
+        let through = Arc::clone(&self.through);
         Ok(match self.reshaped {
             Some(_) => PassThrough::reshaping(self.name, input, self.schema(), through),
             None => PassThrough::over(self.name, input, through),

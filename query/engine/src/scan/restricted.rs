@@ -101,7 +101,8 @@ impl Filtered {
             let columns = DFSchema::try_from(plan.schema())?;
             plan = Arc::new(FilterExec::try_new(state.create_physical_expr(filter, &columns)?, plan)?);
         }
-        let (table, permissions) = (self.table, Arc::clone(&self.permissions));
+        let table = self.table;
+        let permissions = Arc::clone(&self.permissions);
         let through =
             move |rows: SendableRecordBatchStream, _: &TaskContext| filter(rows, table, Arc::clone(&permissions));
         let plan = PassThrough::over("Permissions", plan, Arc::new(through));

@@ -69,7 +69,8 @@ impl Rollups {
         filters: &[Expr],
         _limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let (schema, times) = (self.schema(), Times::of(Table::Metrics.definition().time, filters));
+        let schema = self.schema();
+        let times = Times::of(Table::Metrics.definition().time, filters);
         let columns = projection.cloned().unwrap_or_else(|| (0..schema.fields().len()).collect());
         let (_, warehouse) = self.sources.get().await?;
         let objects = warehouse.list(Table::Metrics, &Pruning::new(state, &schema, filters)).await?;
@@ -100,7 +101,8 @@ async fn unrolled(
         Some(it) => ident(it.source),
         None => ident(*name),
     };
-    let (values, schema): (Vec<Expr>, _) = (names.iter().map(value).collect(), rows.schema());
+    let values: Vec<Expr> = names.iter().map(value).collect();
+    let schema = rows.schema();
     let read = values.iter().flat_map(Expr::column_refs).map(|column| schema.index_of(&column.name));
     let read = Vec::from_iter(read.collect::<Result<BTreeSet<usize>, _>>()?);
     let input = rows.scan(state, Some(&read), filters, None).await?;

@@ -59,11 +59,14 @@ impl SeriesScan {
         permissions: &Permissions,
         context: &Arc<TaskContext>,
     ) -> Result<BoxStream<'static, Result<RecordBatch>>> {
-        let (table, definition) = (self.table, self.table.definition());
+        let table = self.table;
+        let definition = self.table.definition();
         if !permissions.sees_table(table) || self.times.0 > self.times.1 {
             return Ok(futures::stream::empty().boxed());
         }
-        let (plain, schema, time) = (table.schema(), self.schema(), definition.time);
+        let plain = table.schema();
+        let schema = self.schema();
+        let time = definition.time;
         let owner = definition.owner.filter(|_| permissions.is_restricted()).map(|owner| columns_of(table, owner));
         let mut names = [&self.columns[..], &[time], &owner.unwrap_or_default()].concat();
         let places = |names: &[&str]| -> Vec<usize> {
@@ -87,7 +90,8 @@ impl SeriesScan {
         }
         let mut streams = Vec::new();
         for plan in unstored {
-            let (filter, output) = (Arc::clone(&filter), Arc::new(schema.project(&returned)?));
+            let filter = Arc::clone(&filter);
+            let output = Arc::new(schema.project(&returned)?);
             let rows = execute_stream(plan, Arc::clone(context))?;
             streams.push(rows.map(move |batch| filter.select(&batch?, &filter.conditions, &output)).boxed());
         }

@@ -80,7 +80,8 @@ impl TextCondition {
                 bits.append_n(run.len(), key.is_some_and(|key| self.accepts(texts.value(key))));
             }
         } else {
-            let (texts, mut last) = (texts(column, self.column)?, None);
+            let texts = texts(column, self.column)?;
+            let mut last = None;
             for text in texts.iter().map(Option::unwrap_or_default) {
                 let known = last.filter(|(before, _)| *before == text);
                 bits.append(last.insert(known.unwrap_or_else(|| (text, self.accepts(text)))).1);

@@ -30,7 +30,8 @@ pub(crate) fn is_exact(time: &str, filter: &Expr) -> bool {
 fn range(time: &str, filter: &Expr) -> Option<Range> {
     match filter {
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::And, right }) => {
-            let ((a, b), (c, d)) = (range(time, left)?, range(time, right)?);
+            let (a, b) = range(time, left)?;
+            let (c, d) = range(time, right)?;
             Some((a.max(c), b.min(d)))
         }
         Expr::BinaryExpr(BinaryExpr { left, op, right }) => match (is_time(time, left), is_time(time, right)) {
@@ -213,7 +214,8 @@ mod tests {
     fn an_hour_is_within_only_where_all_of_it_is() {
         let hour = Hour(1_000);
         let holds = |filters: &[Expr]| Times::of("timestamp", filters).hold_throughout(Partition::Hour(hour));
-        let (time, start) = (|| col("timestamp"), hour.start());
+        let time = || col("timestamp");
+        let start = hour.start();
         assert!(holds(&[]) && holds(&[col("payload").eq(lit("x"))]), "what is not about time is for others");
         assert!(holds(&[time().gt_eq(at(start)), time().lt(at(start + HOUR))]));
         for outside in [

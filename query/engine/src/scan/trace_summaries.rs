@@ -107,7 +107,8 @@ impl Warehouse {
         let directories: Vec<String> = days.iter().map(|day| format!("{NAME}/dt={day}")).collect();
         let listed = self.files(&directories).await?.into_iter().map(|meta| (meta.location.clone(), meta));
         let mut listed: HashMap<_, _> = listed.collect();
-        let (mut summaries, mut checks) = (Vec::new(), Vec::new());
+        let mut summaries = Vec::new();
+        let mut checks = Vec::new();
         for object in objects {
             let summary = match object.is_merged() {
                 true => object.side(Side::Summary).cloned(),
@@ -162,7 +163,8 @@ async fn computed(
 
 fn summarized(spans: SendableRecordBatchStream, chunk_bytes: usize) -> impl Stream<Item = Result<RecordBatch>> {
     let chunks = stream::try_unfold(spans.fuse(), move |mut spans| async move {
-        let (mut chunk, mut bytes) = (Vec::new(), 0);
+        let mut chunk = Vec::new();
+        let mut bytes = 0;
         while bytes <= chunk_bytes
             && let Some(batch) = spans.try_next().await?
         {

@@ -33,7 +33,8 @@ pub(crate) fn scan(
     projection: Option<&[usize]>,
     read: impl FnOnce(TableSchema, Vec<usize>) -> Result<Arc<dyn ExecutionPlan>>,
 ) -> Result<Arc<dyn ExecutionPlan>> {
-    let (schema, own) = (whole.table_schema(), Arc::clone(whole.file_schema()));
+    let schema = whole.table_schema();
+    let own = Arc::clone(whole.file_schema());
     let wanted = projection.map_or_else(|| (0..schema.fields().len()).collect(), <[usize]>::to_vec);
     let time = own.index_of(time)?;
     let mut columns: Vec<usize> = wanted.iter().copied().filter(|at| *at < own.fields().len()).collect();

@@ -184,7 +184,8 @@ impl Part {
 
 /// A backslash escapes the next character, or is itself if it is the last.
 pub(crate) fn pattern_parts(pattern: &str) -> Vec<Part> {
-    let (mut parts, mut letters) = (Vec::new(), pattern.chars());
+    let mut parts = Vec::new();
+    let mut letters = pattern.chars();
     while let Some(letter) = letters.next() {
         match letter {
             '%' => parts.push(Part::AnyText),

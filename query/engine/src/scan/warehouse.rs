@@ -177,7 +177,9 @@ impl Warehouse {
         if let Some(listing) = self.known(&of) {
             return Ok(listing);
         }
-        let (made, store, mut listing) = (Instant::now(), self.bounded(), Listing::default());
+        let made = Instant::now();
+        let store = self.bounded();
+        let mut listing = Listing::default();
         let listed = match &of {
             Of::Directories(path) => {
                 store.list_with_delimiter(Some(path)).await.map(|found| listing.directories = found.common_prefixes)

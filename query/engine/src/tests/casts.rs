@@ -5,7 +5,8 @@ use super::*;
 
 /// Engines with the same messages: one has them hot, the other stored.
 async fn hot_and_stored(payloads: &[&str]) -> [Engine; 2] {
-    let (rows, store) = (messages(HOUR, payloads), Arc::new(InMemory::new()));
+    let rows = messages(HOUR, payloads);
+    let store = Arc::new(InMemory::new());
     put(&*store, &key(Table::Messages, HOUR, "a", 1), &rows).await;
     [engine(&Arc::new(InMemory::new()), Some(FakeHot::new(0, vec![rows]))), engine(&store, None)]
 }

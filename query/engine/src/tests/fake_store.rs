@@ -50,7 +50,10 @@ pub(super) struct FakeStore {
 impl FakeStore {
     pub(super) fn new(inner: Arc<InMemory>) -> Arc<FakeStore> {
         let [listing, reading] = [Behavior::Fine, Behavior::Fine].map(Mutex::new);
-        let (reading_of, in_flight, listed, reads) = Default::default();
+        let reading_of = Default::default();
+        let in_flight = Default::default();
+        let listed = Default::default();
+        let reads = Default::default();
         Arc::new(FakeStore { inner, listing, reading, reading_of, in_flight, listed, reads })
     }
 
@@ -125,7 +128,8 @@ impl ObjectStore for FakeStore {
     }
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, StoreResult<ObjectMeta>> {
         let name = prefix.map(ToString::to_string).unwrap_or_default();
-        let (behavior, objects) = (*self.listing.lock().unwrap(), self.inner.list(prefix));
+        let behavior = *self.listing.lock().unwrap();
+        let objects = self.inner.list(prefix);
         let all = self.inner.list(prefix).try_collect::<Vec<_>>().now_or_never().unwrap().unwrap();
         let pages = all.len().div_ceil(PAGE).max(1);
         self.listed.lock().unwrap().extend(std::iter::repeat_n(name, pages));

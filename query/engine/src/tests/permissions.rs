@@ -34,7 +34,8 @@ pub(super) fn series(names: &[(&str, &[(&str, &str)])]) -> RecordBatch {
         fresh: true,
     };
     let rows = names.iter().map(metric).collect();
-    let (end, length) = (HOUR.start() + 10_000_000, 10_000_000);
+    let end = HOUR.start() + 10_000_000;
+    let length = 10_000_000;
     metrics_rows([&Window { end, length, hostname: "h1".into(), values: 6, bad_lines: 0, packets: 1, lines: 6, rows }])
         .unwrap()
 }
@@ -76,7 +77,8 @@ pub(super) async fn ask_as(permissions: &Permissions, engine: &Engine, sql: &str
 /// Guarantees: results are as if the warehouse held only the reader's rows.
 #[tokio::test]
 async fn a_reader_of_a_logger_sees_its_rows_only() {
-    let (engine, reader) = (two_services().await, reader());
+    let engine = two_services().await;
+    let reader = reader();
     for (sql, expected) in [
         (
             "select payload from messages order by 1",
@@ -129,7 +131,8 @@ async fn a_reader_of_a_logger_sees_its_rows_only() {
 /// Guarantees: they are never evaluated for such a row, and reveal nothing about it.
 #[tokio::test]
 async fn what_fails_on_others_rows_does_not_fail() {
-    let (engine, reader) = (two_services().await, reader());
+    let engine = two_services().await;
+    let reader = reader();
     for sql in [
         "select 1 / severity as x from messages where 1 / severity >= 0",
         "select count(*) from messages where 10 / severity > 1",
@@ -151,7 +154,8 @@ async fn what_fails_on_others_rows_does_not_fail() {
 /// Guarantees: execution details reveal nothing about hidden rows.
 #[tokio::test]
 async fn explaining_tells_nothing() {
-    let (engine, reader) = (two_services().await, reader());
+    let engine = two_services().await;
+    let reader = reader();
     let sql = "select count(*) from messages where payload = 'hunter2'";
     for form in ["analyze", "verbose", "analyze verbose", "format tree", "format pgjson"] {
         let error = ask_as(&reader, &engine, &format!("explain {form} {sql}")).await.unwrap_err();

@@ -21,7 +21,8 @@ fn lettered(messages: &[(&str, &[(&str, &str)])]) -> RecordBatch {
     let mut rows = MessageRows::default();
     for ((logger, fields), payload) in messages.iter().zip('a'..) {
         let fields = fields.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect();
-        let (logger, payload) = ((*logger).into(), payload.into());
+        let logger = (*logger).into();
+        let payload = payload.into();
         rows.push_message(&Message { timestamp: HOUR.start(), logger, payload, fields, ..Message::default() }, 1);
     }
     rows.finish().unwrap()
@@ -93,7 +94,8 @@ async fn series_belongs_to_its_prefixes_tags_and_rules() {
     ]);
     let store = Arc::new(InMemory::new());
     put(&*store, &key(Table::Metrics, HOUR, "a", 1), &rows).await;
-    let (engine, expected) = (engine(&store, None), ["a", "b", "legacy.db.query", "notes.hits"]);
+    let engine = engine(&store, None);
+    let expected = ["a", "b", "legacy.db.query", "notes.hits"];
     let filter = Filter::parse(Table::Metrics, "service=notes").unwrap();
     assert_eq!(texts(&filter.apply(&rows).unwrap(), "name"), expected);
     let from = format!("metrics where {}", filter.to_sql());

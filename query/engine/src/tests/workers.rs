@@ -204,7 +204,8 @@ async fn running(hot: &FakeHot, queries: usize) {
 /// Guarantees: each ends at its deadline along with its process, and SQL keeps working.
 #[tokio::test]
 async fn what_never_pauses_ends_with_its_time() {
-    let (hot, time_max) = (FakeHot::new(0, Vec::new()), Duration::from_secs(30));
+    let hot = FakeHot::new(0, Vec::new());
+    let time_max = Duration::from_secs(30);
     let server = Server::stuck(config(Config { time_max, concurrency: 2, ..Config::default() }), hot.clone());
     server.check("select 1 as n", json!([{"n": 1}])).await;
     *hot.calls.lock().unwrap() = 0;
@@ -225,7 +226,8 @@ async fn what_never_pauses_ends_with_its_time() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_query_ends_when_nobody_waits_for_it() {
-    let (hot, query) = (FakeHot::new(0, Vec::new()), Config { concurrency: 1, ..Config::default() });
+    let hot = FakeHot::new(0, Vec::new());
+    let query = Config { concurrency: 1, ..Config::default() };
     let server = Server::new(config(query), tempfile::tempdir().unwrap(), Some(hot.clone()));
     let endless = "select count(*) from range(10000000) a, range(10000000) b where a.value * b.value = 7";
     let sql = format!("select ({endless}) as n, (select count(*) from messages) as m");
@@ -321,7 +323,8 @@ async fn stalled_reader_is_dropped_after_its_wait() {
 /// Guarantees: another worker still finds the rows, in the server's cache.
 #[tokio::test(flavor = "multi_thread")]
 async fn workers_share_the_object_cache() {
-    let (folder, own) = (tempfile::tempdir().unwrap(), key(Table::Messages, HOUR, "a", 1));
+    let folder = tempfile::tempdir().unwrap();
+    let own = key(Table::Messages, HOUR, "a", 1);
     put(&LocalFileSystem::new_with_prefix(&folder).unwrap(), &own, &messages(HOUR, &["x", "y"])).await;
     let cache = Arc::new(crate::ObjectCache::in_memory(1 << 20, Default::default()));
     for _ in 0..2 {

@@ -55,7 +55,8 @@ fn add(whole: &mut Span, half: Span) {
         joined.attributes.push(Attribute::text(CLIENT, client.service));
     }
     if client.status == Status::Error && joined.status != Status::Error {
-        (joined.status, joined.status_message) = (client.status, client.status_message);
+        joined.status = client.status;
+        joined.status_message = client.status_message;
     }
     let pair = |attribute: &Attribute| (attribute.key.clone(), attribute.value.to_text());
     let known: HashSet<_> = joined.attributes.iter().map(pair).collect();

@@ -74,7 +74,8 @@ pub fn self_nanos<'a>(span: &Span, children: impl Iterator<Item = &'a Span>) -> 
     let clipped = children.map(|child| (child.start.max(span.start), child.end.min(span.end)));
     let mut pieces: Vec<(u64, u64)> = clipped.filter(|(start, end)| start < end).collect();
     pieces.sort_unstable();
-    let (mut covered, mut until) = (0, span.start);
+    let mut covered = 0;
+    let mut until = span.start;
     for (start, end) in pieces {
         covered += end.saturating_sub(start.max(until));
         until = until.max(end);

@@ -40,7 +40,8 @@ impl Streamed {
     async fn new(reply: Reply) -> Result<Streamed, Error> {
         let partial = reply.begin.partial.clone();
         let schema = SchemaRef::new(arrow::datatypes::Schema::empty());
-        let (decoder, buffer) = (StreamDecoder::new(), Buffer::default());
+        let decoder = StreamDecoder::new();
+        let buffer = Buffer::default();
         let mut streamed = Streamed { reply, decoder, buffer, schema, partial, first: None, bytes: 0 };
         streamed.first = streamed.read_until(|decoder| decoder.schema().is_some()).await?;
         let schema = streamed.decoder.schema();

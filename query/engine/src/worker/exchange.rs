@@ -290,7 +290,8 @@ impl Exchange {
                 to_ipc(&cut(hot, &rows)?)
             }
             FrameKind::Lookup => {
-                let (lookup, hot) = (frame.value::<Lookup>()?, self.hot.clone().ok_or_else(|| missing("snapshot"))?);
+                let lookup = frame.value::<Lookup>()?;
+                let hot = self.hot.clone().ok_or_else(|| missing("snapshot"))?;
                 let found =
                     tokio::task::spawn_blocking(move || lookup.apply(&hot)?.as_ref().map_or(Ok(Vec::new()), to_ipc));
                 found.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))?

@@ -40,7 +40,8 @@ pub(crate) struct Setup {
 
 impl Setup {
     pub(crate) fn new(config: &Config, store: Value, has_hot: bool, options: &StoreOptions) -> Setup {
-        let (has_cache, directory) = (options.cache.is_some(), options.directory.clone().map(Into::into));
+        let has_cache = options.cache.is_some();
+        let directory = options.directory.clone().map(Into::into);
         let Config { memory_bytes, cache_bytes, rows_max, time_max, store_wait, .. } = *config;
         let has_peers = options.peers.is_some();
         Setup {

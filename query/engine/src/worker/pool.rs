@@ -226,7 +226,8 @@ impl Pool {
 
     /// If memory is short, spare workers go first. One query may always run, so that senders cannot stop all SQL.
     fn try_memory(&self, bytes: u64) -> Option<Reservation> {
-        let (budget, mut idle) = (&self.config.budget, self.idle.lock().unwrap_or_else(PoisonError::into_inner));
+        let budget = &self.config.budget;
+        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         if budget.committed().saturating_add(bytes) > budget.bytes_max() {
             idle.retain(|worker| worker.spare.is_none());
         }

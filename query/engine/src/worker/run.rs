@@ -168,7 +168,8 @@ async fn run(
     query: Query,
     line: &Arc<Channel>,
 ) -> (Result<(), Error>, bool) {
-    let (engine, line) = (Arc::clone(engine), Arc::clone(line));
+    let engine = Arc::clone(engine);
+    let line = Arc::clone(line);
     let mut task = JoinSet::new();
     task.spawn(async move {
         let rows = match query.is_for_evaluator {

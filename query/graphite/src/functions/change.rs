@@ -194,7 +194,8 @@ fn keep_last(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
         _ => usize::MAX,
     };
     let kept = |mut series: Series| {
-        let (mut missing, mut last) = (0, None);
+        let mut missing = 0;
+        let mut last = None;
         let length = series.values.len();
         for at in 0..=length {
             let value = series.values.get(at).copied().flatten();
@@ -205,7 +206,8 @@ fn keep_last(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
             if missing > 0 && missing <= limit && last.is_some() {
                 series.values[at - missing..at].fill(last);
             }
-            (missing, last) = (0, value);
+            missing = 0;
+            last = value;
         }
         let name = format!("keepLastValue({})", series.name);
         series.renamed(name)
@@ -228,7 +230,8 @@ fn growth(value: Option<f64>, before: Option<f64>, max: Option<f64>, min: Option
 }
 
 fn non_negative(args: &mut Args, function: &str, of: fn(f64, i64) -> f64) -> Result<Vec<Series>, CallError> {
-    let (max, min) = (args.number(1), args.number(2));
+    let max = args.number(1);
+    let min = args.number(2);
     let grown = |series: Series| {
         let mut before = None;
         let point = |value| {

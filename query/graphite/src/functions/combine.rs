@@ -31,7 +31,8 @@ pub(super) const ALL: &[Spec] = &[
         "Aggregates all series with the given function.",
         &[SERIES, needed("func", Type::Aggregation), optional("xFilesFactor", Type::Float, "null")],
         |c, a| {
-            let (name, factor) = (a.shown(1, "average"), a.number(2));
+            let name = a.shown(1, "average");
+            let factor = a.number(2);
             by_factor(a.series(0), &name, factor.unwrap_or(c.x_files_factor))
         },
     ),
@@ -59,7 +60,8 @@ pub(super) const ALL: &[Spec] = &[
         "Groups series by several nodes of the name.",
         &[SERIES, needed("callback", Type::Aggregation), many("nodes", Type::NodeOrTag)],
         |c, a| {
-            let (callback, nodes) = (a.shown(1, "average"), a.values(2).to_vec());
+            let callback = a.shown(1, "average");
+            let nodes = a.values(2).to_vec();
             group_by(c, a.series(0), &callback, |series| key_of(series, &nodes))
         },
     ),
@@ -158,7 +160,8 @@ fn count(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
 }
 
 fn percentile_of(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
-    let (percent, is_interpolated) = (args.number(1).unwrap_or_default(), args.is_true(2));
+    let percent = args.number(1).unwrap_or_default();
+    let is_interpolated = args.is_true(2);
     if percent <= 0.0 {
         return Err("the percentile must be greater than 0".into());
     }
@@ -247,7 +250,8 @@ fn without_nodes(context: &Context, args: &mut Args, name: &str, place: usize) -
 }
 
 pub(super) fn divided(a: Option<f64>, b: Option<f64>) -> Option<f64> {
-    let (a, b) = (a?, b?);
+    let a = a?;
+    let b = b?;
     (b != 0.0).then(|| a / b)
 }
 
@@ -266,7 +270,8 @@ pub(super) fn paired(
 }
 
 fn divide(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
-    let (dividends, divisors) = (args.series(0), args.series(1));
+    let dividends = args.series(0);
+    let divisors = args.series(1);
     let divisor = match divisors.as_slice() {
         [] => {
             let missing = |series: Series| {
@@ -303,7 +308,8 @@ fn as_percent(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallErr
     }
     let of_all = |series: &[Series], totals: &[Option<f64>], text: &str| {
         let made = series.iter().map(|series| {
-            let (points, longest) = (series.points(), series.points().len().max(totals.len()));
+            let points = series.points();
+            let longest = series.points().len().max(totals.len());
             let at = |of: &[Option<f64>], row: usize| of.get(row).copied().flatten();
             let values = (0..longest).map(|row| percent(at(&points, row), at(totals, row))).collect();
             let text = if text.is_empty() { &series.expression } else { text };

@@ -24,7 +24,8 @@ pub(super) const ALL: &[Spec] = &[
         "Marks series as dashed, in name and tags.",
         &[SERIES, optional("dashLength", Type::Number, "5")],
         |_, a| {
-            let (shown, tag) = (format!(", {}", general(a.number(1).unwrap_or(5.0))), a.shown(1, "5"));
+            let shown = format!(", {}", general(a.number(1).unwrap_or(5.0)));
+            let tag = a.shown(1, "5");
             Ok(marked(a, "dashed", &shown, &tag))
         },
     ),
@@ -65,7 +66,8 @@ pub(super) fn area(function: &str, [lower, upper]: [Series; 2]) -> [Series; 2] {
 }
 
 fn stacked(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
-    let (stack, series) = (args.shown(1, DEFAULT_STACK), args.series(0));
+    let stack = args.shown(1, DEFAULT_STACK);
+    let series = args.series(0);
     if args.request.stacks.values().map(Vec::len).sum::<usize>() > POINTS_MAX as usize {
         return Err(format!("the stacks have more than {POINTS_MAX} points").into());
     }
@@ -78,7 +80,8 @@ fn stacked(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
         }
         let mut name = series.name.clone();
         if stack == DEFAULT_STACK {
-            (name, series) = (format!("stacked({name})"), series.tagged("stacked", DEFAULT_STACK));
+            name = format!("stacked({name})");
+            series = series.tagged("stacked", DEFAULT_STACK);
         }
         series.renamed(name)
     };

@@ -85,7 +85,9 @@ impl Forecast {
     /// Triple exponential smoothing over a season of at least two points. A gap resets the level and the trend.
     fn new(input: Series, season: usize, bootstrap_seconds: i64) -> Forecast {
         let count = input.values.len();
-        let (mut seasonal, mut deviations, mut predictions) = (vec![0.0; count], vec![0.0; count], vec![None; count]);
+        let mut seasonal = vec![0.0; count];
+        let mut deviations = vec![0.0; count];
+        let mut predictions = vec![None; count];
         let season_before = |of: &[f64], at: usize| at.checked_sub(season).map_or(0.0, |at| of[at]);
         let blend = |weight: f64, new: f64, old: f64| weight * new + (1.0 - weight) * old;
         let mut state: Option<(f64, f64)> = None;
@@ -123,7 +125,8 @@ impl Forecast {
 
 /// The bootstrap interval is at `place`, and the seasonality follows it.
 fn forecasts(args: &mut Args, place: usize) -> Result<Vec<Forecast>, CallError> {
-    let (bootstrap, season) = (bootstrap(args, place)?, parse_offset(args.text(place + 1).unwrap_or("1d"))?);
+    let bootstrap = bootstrap(args, place)?;
+    let season = parse_offset(args.text(place + 1).unwrap_or("1d"))?;
     let forecast = |series: Series| match season / series.step {
         ..2 => Err(format!("the seasonality must be at least two steps of {} seconds", series.step).into()),
         points => Ok(Forecast::new(series, points as usize, bootstrap)),
@@ -170,7 +173,8 @@ fn aberration(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
 }
 
 fn exponential_average(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
-    let (seconds, tag) = (preview(args)?, args.shown(1, ""));
+    let seconds = preview(args)?;
+    let tag = args.shown(1, "");
     let (points, shown) = match args.value(1) {
         Some(Value::Integer(..0)) => return Err("the window must not be negative".into()),
         Some(Value::Integer(points)) => (Some(*points), tag.clone()),
@@ -205,10 +209,17 @@ fn source_range(context: &Context, args: &Args) -> Result<Context, CallError> {
 
 /// The slope per second and the value at time zero; `None` for fewer than two values.
 fn fit(series: &Series) -> Option<(f64, f64)> {
-    let (mut count, mut sum_x, mut sum_xx, mut sum_y, mut sum_xy) = (0_i128, 0, 0, 0.0, 0.0);
+    let mut count = 0_i128;
+    let mut sum_x = 0;
+    let mut sum_xx = 0;
+    let mut sum_y = 0.0;
+    let mut sum_xy = 0.0;
     for (x, y) in (0_i128..).zip(&series.values).filter_map(|(x, y)| Some((x, (*y)?))) {
-        (count, sum_x, sum_xx) = (count + 1, sum_x + x, sum_xx + x * x);
-        (sum_y, sum_xy) = (sum_y + y, sum_xy + x as f64 * y);
+        count = count + 1;
+        sum_x = sum_x + x;
+        sum_xx = sum_xx + x * x;
+        sum_y = sum_y + y;
+        sum_xy = sum_xy + x as f64 * y;
     }
     let spread = (count * sum_xx - sum_x * sum_x) as f64;
     let slope = (count as f64 * sum_xy - sum_x as f64 * sum_y) / spread / series.step as f64;

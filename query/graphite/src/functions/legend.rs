@@ -94,7 +94,8 @@ fn cacti_style(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let system = args.text(1).filter(|system| !system.is_empty());
     let unknown = |name| format!("unknown system `{name}`; available: si, binary");
     let prefixes = system.map(|name| Prefixes::from_name(name).ok_or_else(|| unknown(name))).transpose()?;
-    let (unit, mut all) = (args.shown(2, ""), args.series(0));
+    let unit = args.shown(2, "");
+    let mut all = args.series(0);
     let widest = |texts: &mut dyn Iterator<Item = String>| {
         texts.map(|text| text.chars().count()).max().unwrap_or_default().min(WIDTH_MAX)
     };
@@ -114,7 +115,8 @@ fn cacti_style(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
 }
 
 fn change_case(args: &mut Args, change: fn(&str) -> String) -> Vec<Series> {
-    let (series, positions) = (args.series(0), args.integers(1));
+    let series = args.series(0);
+    let positions = args.integers(1);
     let changed = |series: Series| {
         if positions.is_empty() {
             return Series { name: change(&series.name), ..series };

@@ -97,7 +97,8 @@ fn sine(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
 }
 
 fn random_walk(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
-    let (random, mut position) = (RandomState::new(), 0.0);
+    let random = RandomState::new();
+    let mut position = 0.0;
     generate(context, args, 1, |at| {
         let next = position + random.hash_one(at) as f64 / u64::MAX as f64 - 0.5;
         std::mem::replace(&mut position, next)

@@ -83,7 +83,8 @@ fn power(base: Option<f64>, exponent: Option<f64>) -> Option<f64> {
 }
 
 fn logarithm(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
-    let (base, shown) = (args.number(1).unwrap_or(10.0), args.shown(1, "10"));
+    let base = args.number(1).unwrap_or(10.0);
+    let shown = args.shown(1, "10");
     if !(base > 0.0 && base != 1.0) {
         return Err("the base must be greater than 0, and not 1".into());
     }

@@ -52,7 +52,8 @@ impl Band {
 }
 
 fn remove_between(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
-    let (percent, series) = (percent(args)?, args.series(0));
+    let percent = percent(args)?;
+    let series = args.series(0);
     let mut aligned = series.clone();
     normalize(&mut aligned);
     let mut is_outlier = vec![false; series.len()];

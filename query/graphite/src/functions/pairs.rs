@@ -90,7 +90,8 @@ fn aggregate_pairs(context: &Context, args: &mut Args, function: &str) -> Result
 
 fn weighted_average(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     check_lengths(args)?;
-    let (factor, nodes) = (context.x_files_factor, args.values(2).to_vec());
+    let factor = context.x_files_factor;
+    let nodes = args.values(2).to_vec();
     let expressions = |list: &[Series]| {
         let sorted: BTreeSet<&str> = list.iter().map(|series| series.expression.as_str()).collect();
         Vec::from_iter(sorted).join(",")
@@ -98,7 +99,8 @@ fn weighted_average(context: &Context, args: &mut Args) -> Result<Vec<Series>, C
     let shown: Vec<String> = nodes.iter().map(Value::shown).collect();
     let name =
         format!("weightedAverage({}, {}, {})", expressions(args.seen(0)), expressions(args.seen(1)), shown.join(","));
-    let (averages, weights) = (args.series(0), args.series(1));
+    let averages = args.series(0);
+    let weights = args.series(1);
     // Of several series with one key, the last counts.
     let by_key: HashMap<String, &Series> = weights.iter().map(|series| (key_of(series, &nodes), series)).collect();
     let product = |(key, group): &(String, Vec<Series>)| {
@@ -116,7 +118,8 @@ fn map(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
 }
 
 fn reduce(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
-    let (name, node) = (args.shown(1, ""), args.integer(2, 0));
+    let name = args.shown(1, "");
+    let node = args.integer(2, 0);
     let function = super::find(&name).filter(|function| function.again.is_none() && function.reads.is_none());
     let function = function.ok_or_else(|| format!("`{name}` is not a function that combines series"))?;
     let matchers: Vec<String> = args.values(3).iter().map(Value::shown).collect();

@@ -51,7 +51,8 @@ pub(super) const ALL: &[Spec] = &[
         "Names series after a range of their nodes.",
         &[SERIES, optional("start", Type::Node, "0"), optional("stop", Type::Node, "0")],
         |_, a| {
-            let (start, stop) = (a.integer(1, 0), a.integer(2, 0));
+            let start = a.integer(1, 0);
+            let stop = a.integer(2, 0);
             Ok(a.series(0).into_iter().map(|series| substr(series, start, stop)).collect())
         },
     ),
@@ -77,7 +78,8 @@ impl Substitution {
     /// Replaces all matches, unless the name grows too much: nested calls would multiply its length.
     pub(super) fn apply(&self, name: &str) -> Result<String, CallError> {
         let too_long = || CallError::from(format!("a name grows by more than {GROWTH_BYTES_MAX} bytes"));
-        let (mut result, mut end) = (String::new(), 0);
+        let mut result = String::new();
+        let mut end = 0;
         let groups = self.1.matches('$').count();
         for captures in self.0.captures_iter(name) {
             let Some(found) = captures.get(0) else { continue };
@@ -97,7 +99,8 @@ impl Substitution {
 
 /// Converts `\1` to `${1}`.
 fn replacement(text: &str) -> String {
-    let (mut made, mut rest) = (String::new(), text);
+    let mut made = String::new();
+    let mut rest = text;
     while let Some(at) = rest.find(['\\', '$']) {
         made.push_str(&rest[..at]);
         let behind = &rest[at + 1..];

@@ -28,7 +28,8 @@ pub(super) const ALL: &[Spec] = &[
         "Series whose aggregate satisfies a comparison with a threshold.",
         &[SERIES, needed("func", Type::Aggregation), needed("operator", Type::Text), needed("threshold", Type::Float)],
         |_, a| {
-            let (name, operator) = (a.text(1).unwrap_or("last").to_owned(), a.text(2).unwrap_or(">").to_owned());
+            let name = a.text(1).unwrap_or("last").to_owned();
+            let operator = a.text(2).unwrap_or(">").to_owned();
             kept(a.series(0), &name, &operator, a.number(3).unwrap_or_default())
         },
     ),
@@ -107,7 +108,8 @@ pub(super) const ALL: &[Spec] = &[
         "Sorts by an aggregate.",
         &[SERIES, optional("func", Type::Aggregation, "\"average\""), optional("reverse", Type::Boolean, "false")],
         |_, a| {
-            let (name, is_reverse) = (a.text(1).unwrap_or("average").to_owned(), a.is_true(2));
+            let name = a.text(1).unwrap_or("average").to_owned();
+            let is_reverse = a.is_true(2);
             Ok(sorted(a.series(0), &name, is_reverse))
         },
     ),
@@ -180,7 +182,8 @@ fn grep(args: &mut Args, is_kept: bool) -> Result<Vec<Series>, CallError> {
 
 /// A name with each run of digits padded to ten.
 fn natural(name: &str) -> String {
-    let (mut made, mut digits) = (String::new(), String::new());
+    let mut made = String::new();
+    let mut digits = String::new();
     for character in name.chars() {
         if character.is_ascii_digit() {
             digits.push(character);
@@ -196,7 +199,8 @@ fn natural(name: &str) -> String {
 }
 
 fn by_name(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
-    let (is_natural, is_reverse) = (args.is_true(1), args.is_true(2));
+    let is_natural = args.is_true(1);
+    let is_reverse = args.is_true(2);
     let key = |series: &Series| if is_natural { natural(&series.name) } else { series.name.clone() };
     let mut series = args.series(0);
     series.sort_by(|a, b| if is_reverse { key(b).cmp(&key(a)) } else { key(a).cmp(&key(b)) });

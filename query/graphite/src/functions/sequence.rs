@@ -68,7 +68,8 @@ pub(super) const ALL: &[Spec] = &[
 const X_FILES_FACTOR: &[super::Param] = &[SERIES, needed("xFilesFactor", Type::Float)];
 
 fn set_x_files_factor(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
-    let (x_files_factor, shown) = (args.number(1).unwrap_or_default(), args.shown(1, ""));
+    let x_files_factor = args.number(1).unwrap_or_default();
+    let shown = args.shown(1, "");
     args.request.x_files_factor = Some(x_files_factor);
     let set = |series: Series| Series { x_files_factor, ..series }.tagged("xFilesFactor", shown.clone());
     Ok(args.series(0).into_iter().map(set).collect())
@@ -111,7 +112,8 @@ fn integral_by_interval(context: &Context, args: &mut Args) -> Result<Vec<Series
 }
 
 fn time_slice(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
-    let (start, end) = (args.time(1, context)?.unwrap_or(context.from), args.time(2, context)?.unwrap_or(context.now));
+    let start = args.time(1, context)?.unwrap_or(context.from);
+    let end = args.time(2, context)?.unwrap_or(context.now);
     let sliced = |mut series: Series| {
         // graphite-web counts from the start of the range, which is up to a step before the first point.
         for (nth, value) in (0..).zip(&mut series.values) {
@@ -128,12 +130,16 @@ fn moving_deviation(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallErr
     let length = length.ok_or("the number of points must be greater than 0")?;
     let tolerance = args.number(2).unwrap_or(0.1);
     let deviations = |series: Series| {
-        let (mut count, mut sum, mut squares) = (0.0_f64, 0.0, 0.0);
+        let mut count = 0.0_f64;
+        let mut sum = 0.0;
+        let mut squares = 0.0;
         let deviation = |at: usize| {
             let leaving = at.checked_sub(length).and_then(|at| series.values[at]);
             for (sign, value) in [(-1.0, leaving), (1.0, series.values[at])] {
                 if let Some(value) = value {
-                    (count, sum, squares) = (count + sign, sum + sign * value, squares + sign * value * value);
+                    count = count + sign;
+                    sum = sum + sign * value;
+                    squares = squares + sign * value * value;
                 }
             }
             let spread = count * squares - sum * sum;
@@ -151,7 +157,8 @@ fn moving_deviation(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallErr
 fn period(values: &[Option<f64>]) -> Option<(usize, usize)> {
     let is_set = |at: &usize| values.get(*at).is_some_and(|value| value.is_some_and(|value| value != 0.0));
     let mut set = (1..values.len()).filter(is_set);
-    let (first, second) = (set.next()?, set.next()?);
+    let first = set.next()?;
+    let second = set.next()?;
     let third = 2 * second - first;
     let is_alone = is_set(&third) && [third - 1, third + 1].iter().all(|at| values.get(*at) == Some(&None));
     (second - first > 1 && is_alone).then_some((first, second - first))
@@ -160,7 +167,8 @@ fn period(values: &[Option<f64>]) -> Option<(usize, usize)> {
 fn compress_gaps(series: Series) -> Series {
     let name = format!("compressPeriodicGaps({})", series.name);
     let Some((first, distance)) = period(&series.values) else { return series.renamed(name) };
-    let (start, step) = (series.start + first as i64 * series.step, distance as i64 * series.step);
+    let start = series.start + first as i64 * series.step;
+    let step = distance as i64 * series.step;
     let (values, end) = summarized(&series, |values| Aggregation::Last.of(values), step, start, series.end);
     Series { start, end: end - step, step, ..series.with(name, values) }
 }

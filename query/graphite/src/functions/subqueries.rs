@@ -99,7 +99,9 @@ pub(super) const ALL: &[Spec] = &[
 
 /// Each multiple of the interval, and its length in seconds.
 fn shifts(args: &Args) -> Result<Vec<(i64, i64)>, CallError> {
-    let (unit, start, end) = (parse_offset(&shift(args))?, args.integer(2, 0), args.integer(3, 7));
+    let unit = parse_offset(&shift(args))?;
+    let start = args.integer(2, 0);
+    let end = args.integer(3, 7);
     if end.saturating_sub(start) > SHIFTS_MAX {
         return Err(format!("more than {SHIFTS_MAX} shifts").into());
     }
@@ -111,7 +113,8 @@ fn shifts(args: &Args) -> Result<Vec<(i64, i64)>, CallError> {
 }
 
 fn time_stack(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
-    let (unit, original) = (shift(args), args.seen(0).first().map(|series| (series.start, series.end)));
+    let unit = shift(args);
+    let original = args.seen(0).first().map(|series| (series.start, series.end));
     let mut stack = Vec::new();
     for ((nth, seconds), found) in shifts(args)?.into_iter().zip(std::mem::take(&mut args.reads)) {
         for series in found {

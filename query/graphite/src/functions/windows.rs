@@ -134,9 +134,12 @@ pub(super) fn summarized(
     let count = times.min(points.len());
     let time = |nth: usize| series.start + nth as i64 * series.step;
     let expected = interval as f64 / series.step as f64;
-    let (mut values, mut at, mut nth) = (Vec::new(), start, 0);
+    let mut values = Vec::new();
+    let mut at = start;
+    let mut nth = 0;
     while at < end {
-        let (mut first, mut present) = (nth, 0);
+        let mut first = nth;
+        let mut present = 0;
         while nth < count && time(nth) < at + interval {
             if time(nth) <= at {
                 first = nth;
@@ -165,7 +168,9 @@ fn bounded(series: &[Series], interval: i64) -> Result<(), CallError> {
 }
 
 fn summarize(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
-    let (seconds, (name, aggregation), is_from) = (interval(args)?, aggregation(args, 2)?, args.is_true(3));
+    let seconds = interval(args)?;
+    let (name, aggregation) = aggregation(args, 2)?;
+    let is_from = args.is_true(3);
     let text = args.text(1).unwrap_or_default().to_owned();
     let series = args.series(0);
     bounded(&series, seconds)?;
@@ -187,7 +192,8 @@ fn summarize(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
 }
 
 fn smart_summarize(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
-    let (seconds, (name, aggregation)) = (interval(args)?, aggregation(args, 2)?);
+    let seconds = interval(args)?;
+    let (name, aggregation) = aggregation(args, 2)?;
     let text = args.text(1).unwrap_or_default().to_owned();
     let series = args.again.take().unwrap_or_else(|| args.series(0));
     bounded(&series, seconds)?;
@@ -223,7 +229,8 @@ fn aligned(context: &Context, unit: Unit, word: &str) -> Result<i64, CallError> 
 }
 
 fn hitcount(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
-    let (seconds, is_aligned) = (interval(args)?, args.is_true(2));
+    let seconds = interval(args)?;
+    let is_aligned = args.is_true(2);
     let text = args.text(1).unwrap_or_default().to_owned();
     let mut series = args.again.take().unwrap_or_else(|| args.series(0));
     bounded(&series, seconds)?;
@@ -256,10 +263,13 @@ fn hits(series: &Series, start: i64, interval: i64, count: usize) -> Vec<Option<
         let Some(value) = value else { continue };
         let from = series.start + nth as i64 * series.step - start;
         let until = from + series.step;
-        let (first, first_part) = (from.div_euclid(interval), from.rem_euclid(interval));
-        let (mut last, mut last_part) = (until.div_euclid(interval), until.rem_euclid(interval));
+        let first = from.div_euclid(interval);
+        let first_part = from.rem_euclid(interval);
+        let mut last = until.div_euclid(interval);
+        let mut last_part = until.rem_euclid(interval);
         if last >= count as i64 {
-            (last, last_part) = (count as i64 - 1, interval);
+            last = count as i64 - 1;
+            last_part = interval;
         }
         if first == last {
             add(first, value * (last_part - first_part) as f64);
@@ -299,7 +309,8 @@ fn capitalized(name: &str) -> String {
 
 fn moved(_: &Context, args: &mut Args, name: &str, factor_at: usize) -> Result<Vec<Series>, CallError> {
     let Some(again) = args.again.take() else { return Ok(Vec::new()) };
-    let (seconds, factor) = (preview(args)?, args.number(factor_at));
+    let seconds = preview(args)?;
+    let factor = args.number(factor_at);
     let aggregation = Aggregation::from_name(name).ok_or_else(|| format!("unsupported aggregation `{name}`"))?;
     let function = format!("moving{}", capitalized(name));
     let (size, shown) = match args.value(1) {
@@ -308,7 +319,8 @@ fn moved(_: &Context, args: &mut Args, name: &str, factor_at: usize) -> Result<V
         _ => (None, String::new()),
     };
     let visits = |series: &Series| {
-        let (count, length) = (series.values.len() as i64, size.unwrap_or(seconds / series.step).max(0));
+        let count = series.values.len() as i64;
+        let length = size.unwrap_or(seconds / series.step).max(0);
         (count - length).max(0) * length
     };
     if again.iter().map(visits).sum::<i64>() > WINDOW_VALUES_MAX {
@@ -339,10 +351,12 @@ pub(super) fn shift(args: &Args) -> String {
 }
 
 fn time_shift(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
-    let (shift, does_reset) = (shift(args), args.value(2).is_none() || args.is_true(2));
+    let shift = shift(args);
+    let does_reset = args.value(2).is_none() || args.is_true(2);
     let shifted = args.again.take().unwrap_or_default();
     let Some(original) = args.seen(0).first() else { return Ok(Vec::new()) };
-    let (start, end) = (original.start, original.end);
+    let start = original.start;
+    let end = original.end;
     let moved = |series: Series| {
         let name = format!("timeShift({}, \"{shift}\")", series.name);
         let end = if does_reset { end } else { series.end - series.start + start };

@@ -96,7 +96,8 @@ async fn rejects_partial_reads_and_does_not_cache_them() {
     let at = NOW - 3 * 86_400;
     let windows = [window(at, "h", vec![metric("depth", &[], MetricData::Gauge { value: 4.0 })])];
     let fixture = Fixture::new(&windows, Naming::default(), 0);
-    let (from, until) = ((at - 10).to_string(), at.to_string());
+    let from = (at - 10).to_string();
+    let until = at.to_string();
     let request = [("target", "stats.gauges.depth"), ("from", &from), ("until", &until), ("format", "json")];
     // First the names are unreadable; the second time they are cached, and the points are unreadable.
     for _ in 0..2 {

@@ -9,7 +9,9 @@ const HOUR: i64 = 1_772_600_400;
 
 /// Renders a target over some seconds from the start; `@` abbreviates the prefix of gauges.
 async fn render(fixture: &Fixture, target: &str, seconds: i64) -> Result<Value, String> {
-    let (target, from, until) = (target.replace('@', "stats.gauges."), HOUR.to_string(), (HOUR + seconds).to_string());
+    let target = target.replace('@', "stats.gauges.");
+    let from = HOUR.to_string();
+    let until = (HOUR + seconds).to_string();
     fixture.render(&[("target", &target), ("from", &from), ("until", &until), ("format", "json")], HOUR + 1_800).await
 }
 
@@ -32,7 +34,8 @@ fn compares_every_function_with_graphite_web() {
 #[tokio::test]
 async fn rejects_calls_that_would_exhaust_time_or_memory() {
     let fixture = fixture(&vectors());
-    let (huge, day) = (i64::MAX, 86_400);
+    let huge = i64::MAX;
+    let day = 86_400;
     let lines = format!("verticalLine('{HOUR}'),").repeat(600);
     let applied = format!("applyByNode(@web.a.cpu,4,'%{}')", "|absolute()".repeat(60));
     for (target, seconds, why) in [
@@ -71,7 +74,8 @@ async fn survives_extreme_arguments_in_every_position() {
     candidates.extend([0, 2, -1, i64::MAX, i64::MIN].map(Integer));
     candidates.extend(["", "sum", "-1min", "4000000000y", "é%"].map(|text| Text(text.to_owned())));
     for spec in functions::all() {
-        let (mut lists, mut calls) = (vec![Vec::new()], 0);
+        let mut lists = vec![Vec::new()];
+        let mut calls = 0;
         for _ in 0..spec.params.len().min(4) {
             let longer =
                 lists.iter().flat_map(|list| candidates.iter().map(|next| [list.clone(), vec![next.clone()]].concat()));

@@ -34,7 +34,8 @@ fn timer(samples: u64, sum: f64, sum_squares: f64) -> MetricData {
 }
 
 async fn values(fixture: &Fixture, target: &str, from: i64, until: i64) -> Value {
-    let (from, until) = (from.to_string(), until.to_string());
+    let from = from.to_string();
+    let until = until.to_string();
     let parameters = [("target", target), ("from", &from), ("until", &until), ("now", &until), ("format", "json")];
     let found = fixture.render(&parameters, 0).await.unwrap();
     let points = found[0]["datapoints"].as_array().unwrap_or_else(|| panic!("{target}: nothing"));
@@ -229,7 +230,8 @@ async fn a_long_time_has_coarser_points() {
         ("stats.timers.t.mean_90", [20.0 / 6.0, 3.0]),
         ("stats.timers.t.upper_90", [16.0, 9.0]),
     ] {
-        let (from, until) = ((HOUR - 3 * 86_400).to_string(), (HOUR + 120).to_string());
+        let from = (HOUR - 3 * 86_400).to_string();
+        let until = (HOUR + 120).to_string();
         let asked = [
             ("target", target),
             ("from", &from),
@@ -262,7 +264,8 @@ async fn long_range_keeps_each_window_in_its_point_when_the_step_is_not_whole_mi
 #[tokio::test]
 async fn long_ranges_come_from_rollups_with_the_same_points() {
     let row = |nth: i64| {
-        let (number, samples) = ((nth * 7 % 11) as f64, nth as u64 % 3 + 1);
+        let number = (nth * 7 % 11) as f64;
+        let samples = nth as u64 % 3 + 1;
         let MetricData::Timer(Some(timer)) = timer(samples, number * 6.0, 4_000.0) else { unreachable!() };
         let sketch = sketches_ddsketch::DDSketch::new(sketches_ddsketch::Config::defaults()).to_java_bytes();
         let timer = MetricData::Timer(Some(Box::new(Timer { sketch, ..*timer })));
@@ -286,7 +289,8 @@ async fn long_ranges_come_from_rollups_with_the_same_points() {
     let merged = Fixture { engine, ..Fixture::new(&[], Naming::default(), 0) };
     let targets = ["stats.counters.c.rate", "stats.gauges.g", "stats.timers.t.{upper,std,mean_90,upper_90}"];
     for days in [3, 101] {
-        let (from, until) = ((HOUR - days * 86_400).to_string(), (HOUR + 3_600).to_string());
+        let from = (HOUR - days * 86_400).to_string();
+        let until = (HOUR + 3_600).to_string();
         let request = [("from", &*from), ("until", &until), ("format", "json"), ("noNullPoints", "1")];
         let request: Vec<_> = targets.iter().map(|it| ("target", *it)).chain(request).collect();
         let expected = hot.render(&request, HOUR + 3_600).await.unwrap();
@@ -300,7 +304,8 @@ async fn older_names_are_read_only_if_a_path_needs_them() {
     let row = |end, name| window(end, "h", vec![metric(name, &[], counter(1.0))]);
     let windows = [row(HOUR - 20 * 3_600, "old"), row(HOUR - 20 * 3_600, "new"), row(HOUR, "new")];
     for (name, series, queries) in [("new", 1, 2), ("old", 1, 3), ("*", 2, 2)] {
-        let (fixture, target) = (Fixture::new(&windows, Naming::default(), 0), format!("stats.counters.{name}.count"));
+        let fixture = Fixture::new(&windows, Naming::default(), 0);
+        let target = format!("stats.counters.{name}.count");
         let request = [("target", target.as_str()), ("format", "json"), ("noNullPoints", "1")];
         let found = fixture.render(&request, HOUR + 60).await.unwrap();
         assert_eq!(found[0]["datapoints"][0], serde_json::json!([1.0, HOUR - 20 * 3_600]), "{name}");

@@ -10,9 +10,12 @@ pub(super) fn vectors() -> Value {
 
 #[test]
 fn times_as_graphite_web() {
-    let (mut wrong, mut count) = (Vec::new(), 0);
+    let mut wrong = Vec::new();
+    let mut count = 0;
     for each in vectors()["times"].as_array().unwrap() {
-        let (text, zone, now) = (each[0].as_str().unwrap(), each[1].as_str().unwrap(), each[2].as_i64().unwrap());
+        let text = each[0].as_str().unwrap();
+        let zone = each[1].as_str().unwrap();
+        let now = each[2].as_i64().unwrap();
         let found = attime::parse(text, Tz::from_str(zone).unwrap(), now).ok();
         count += 1;
         if found != each[3].as_i64() {
@@ -29,7 +32,8 @@ pub(super) fn fixture(vectors: &Value) -> Fixture {
         let mut parts = path.split(';');
         let name = parts.next().unwrap();
         let tags: Vec<(&str, &str)> = parts.map(|tag| tag.split_once('=').unwrap()).collect();
-        let (start, step) = (series["start"].as_i64().unwrap(), series["step"].as_i64().unwrap());
+        let start = series["start"].as_i64().unwrap();
+        let step = series["step"].as_i64().unwrap();
         for (nth, value) in series["values"].as_array().unwrap().iter().enumerate() {
             let Some(value) = value.as_f64() else { continue };
             let made = window(start + nth as i64 * step, "h", vec![metric(name, &tags, MetricData::Gauge { value })]);
@@ -48,7 +52,8 @@ fn is_near(a: &Value, b: &Value) -> bool {
             a.len() == b.len() && a.iter().all(|(key, a)| b.get(key).is_some_and(|b| is_near(a, b)))
         }
         (Value::Number(a), Value::Number(b)) => {
-            let (a, b) = (a.as_f64().unwrap(), b.as_f64().unwrap());
+            let a = a.as_f64().unwrap();
+            let b = b.as_f64().unwrap();
             (a - b).abs() <= 1e-9 * a.abs().max(b.abs()).max(1e-3)
         }
         _ => a == b,
@@ -59,7 +64,8 @@ fn is_near(a: &Value, b: &Value) -> bool {
 async fn renders_as_graphite_web() {
     let vectors = vectors();
     let fixture = fixture(&vectors);
-    let (mut wrong, mut count) = (Vec::new(), 0);
+    let mut wrong = Vec::new();
+    let mut count = 0;
     for each in vectors["renders"].as_array().unwrap() {
         let parameters: Vec<(&str, &str)> = each["parameters"]
             .as_array()

@@ -62,7 +62,8 @@ impl FromRequest<Arc<Pool>> for Call {
         let (mut parts, body) = request.into_parts();
         let permissions = Permissions::from_request_parts(&mut parts, pool).await?;
         let wants_rows = parts.headers.get(header::ACCEPT).is_some_and(|accept| accept == Format::Arrow.media_type());
-        let (query, has_form) = (parts.uri.query().unwrap_or_default().to_owned(), parts.method == Method::POST);
+        let query = parts.uri.query().unwrap_or_default().to_owned();
+        let has_form = parts.method == Method::POST;
         let form =
             Bytes::from_request(axum::extract::Request::from_parts(parts, body), pool).await.map_err(|rejection| {
                 ApiError(Error::new(ErrorKind::Request, format!("invalid form: {}", rejection.body_text())))

@@ -75,7 +75,8 @@ impl Parameters {
 
     pub(super) fn range(&self) -> Result<Evaluation, Error> {
         let required = |name: &str, value: Option<i64>| value.ok_or_else(|| invalid(name, "it is required"));
-        let (start, end) = (required("start", self.time("start")?)?, required("end", self.time("end")?)?);
+        let start = required("start", self.time("start")?)?;
+        let end = required("end", self.time("end")?)?;
         self.evaluation(Timing::range(start, end, required("step", self.duration("step")?)?)?)
     }
 
@@ -97,7 +98,8 @@ impl Parameters {
         if selectors.len() > SELECTORS_MAX {
             return Err(invalid("match[]", &format!("it is given more than {SELECTORS_MAX} times")));
         }
-        let (start, end) = (self.time("start")?.unwrap_or(i64::MIN), self.time("end")?.unwrap_or(i64::MAX));
+        let start = self.time("start")?.unwrap_or(i64::MIN);
+        let end = self.time("end")?.unwrap_or(i64::MAX);
         Ok(Lookup { selectors, start, end, limit: self.limit("limit")? })
     }
 }

@@ -65,7 +65,8 @@ impl Evaluator<'_> {
             }
             Ok(())
         })?;
-        let (groups, mut out) = (groups.sorted(), self.filled(timing, ABSENT)?);
+        let groups = groups.sorted();
+        let mut out = self.filled(timing, ABSENT)?;
         for (labels, row) in &groups.rows {
             for (out, (accumulator, count)) in out.values.iter_mut().zip(row) {
                 *out = if *count == 0 { ABSENT } else { finish(accumulator.result(f64::from(*count))) };
@@ -85,7 +86,9 @@ impl Evaluator<'_> {
     ) -> Result<(), Error> {
         let quantiles = self.scalar(quantile, timing)?;
         self.check_quantiles(&quantiles);
-        let (all, mut out, mut values) = (self.collect(input, timing)?, self.filled(timing, ABSENT)?, Vec::new());
+        let all = self.collect(input, timing)?;
+        let mut out = self.filled(timing, ABSENT)?;
+        let mut values = Vec::new();
         for (labels, members) in groups(&all.rows, grouping) {
             for (step, out) in out.values.iter_mut().enumerate() {
                 self.limits.work(members.len())?;
@@ -112,7 +115,8 @@ impl Evaluator<'_> {
         if counts.iter().any(|count| count.is_nan()) {
             return Err(Error::new(ErrorKind::Sql, "the first argument of `topk` or `bottomk` is NaN"));
         }
-        let (mut all, mut ranked) = (self.collect(input, timing)?, Vec::new());
+        let mut all = self.collect(input, timing)?;
+        let mut ranked = Vec::new();
         for mut members in groups(&all.rows, grouping).into_values() {
             for (step, count) in counts.iter().map(|count| *count as usize).enumerate() {
                 self.limits.work(members.len())?;

@@ -101,7 +101,8 @@ impl Evaluator<'_> {
                 }
             }
         }
-        let (mut results, mut matched) = (self.table(timing, ABSENT), self.table(timing, false));
+        let mut results = self.table(timing, ABSENT);
+        let mut matched = self.table(timing, false);
         let mut out = self.filled(timing, ABSENT)?;
         self.vector(&join.many, timing, &mut |labels, values| {
             if let Some((_, clash)) = clashes.iter().find(|(step, _)| is_present(values[**step])) {
@@ -148,7 +149,8 @@ fn result_labels(join: &Join, many: &Labels, one: &Labels) -> Labels {
 }
 
 fn many_to_many(join: &Join, [first, second]: [&Labels; 2]) -> Error {
-    let (group, side) = (join.matching.of(first), if join.is_many_left { "right" } else { "left" });
+    let group = join.matching.of(first);
+    let side = if join.is_many_left { "right" } else { "left" };
     let message = format!(
         "many-to-many matching not allowed: found duplicate series for the match group {group} on the {side} side: \
          {first} and {second}"

@@ -26,7 +26,9 @@ impl Evaluator<'_> {
             self.check_quantiles(&first);
         }
         let all = self.collect(input, timing)?;
-        let (mut results, mut out, mut found) = (self.table(timing, ABSENT), self.filled(timing, ABSENT)?, Vec::new());
+        let mut results = self.table(timing, ABSENT);
+        let mut out = self.filled(timing, ABSENT)?;
+        let mut found = Vec::new();
         for (labels, mut series) in self.histograms(&all.rows) {
             series.sort_by(|a, b| a.0.total_cmp(&b.0));
             let mut was_wrong = false;

@@ -84,7 +84,8 @@ pub(crate) fn evaluate(
     limits: &Limits,
 ) -> Result<Outcome, Error> {
     let evaluator = Evaluator { storage, limits, lookback, notes: RefCell::default() };
-    let (mut series, mut memory) = (Vec::new(), limits.memory());
+    let mut series = Vec::new();
+    let mut memory = limits.memory();
     let mut keep = |labels: Labels, times: &[i64], values: &[f64]| -> Result<(), Error> {
         if !times.is_empty() {
             memory.grow(labels.bytes() + size_of_val(times) + size_of_val(values))?;
@@ -182,7 +183,8 @@ impl<'e> Evaluator<'e> {
                 Ok(only)
             }
             Scalar::Binary(operator, left, right) => {
-                let (mut left, right) = (self.scalar(left, timing)?, self.scalar(right, timing)?);
+                let mut left = self.scalar(left, timing)?;
+                let right = self.scalar(right, timing)?;
                 update(&mut left.values, |step, value| Some(operator.apply(value, right[step])));
                 Ok(left)
             }

@@ -70,7 +70,8 @@ impl Evaluator<'_> {
                 self.select(&Selection { matchers, start, end, function }, &mut |labels, times, values| {
                     let inside =
                         times.partition_point(|time| *time < start)..times.partition_point(|time| *time <= end);
-                    let (times, values) = (&times[inside.clone()], &values[inside]);
+                    let times = &times[inside.clone()];
+                    let values = &values[inside];
                     if !values.iter().any(|value| is_stale(*value)) {
                         return visit(labels, times, values);
                     }
@@ -129,20 +130,24 @@ impl Evaluator<'_> {
     ) -> Result<(), Error> {
         let is_constant = range.shift.at.is_some() && arguments.is_none();
         let computed = if is_constant { 1 } else { timing.count() };
-        let (mut out, mut resets) = (self.filled(timing, ABSENT)?, Vec::new());
+        let mut out = self.filled(timing, ABSENT)?;
+        let mut resets = Vec::new();
         let mut compute = |apply: Apply, labels: Labels, times: &[i64], values: &[f64], starts: &[i64]| {
             resets.clear();
             if function.needs_resets {
                 resets.extend(window::find_resets(times, values));
             }
-            let (mut first, mut after) = (0, 0);
+            let mut first = 0;
+            let mut after = 0;
             for (step, out) in out.values[..computed].iter_mut().enumerate() {
                 let now = timing.at(step);
                 let end = range.shift.apply(now);
                 let start = end - range.length;
-                (first, after) = (count_until(times, first, start), count_until(times, after, end));
+                first = count_until(times, first, start);
+                after = count_until(times, after, end);
                 self.limits.work(after - first)?;
-                let (times, values) = (&times[first..after], &values[first..after]);
+                let times = &times[first..after];
+                let values = &values[first..after];
                 let argument = arguments.map_or(0.0, |arguments| arguments[step]);
                 let starts = starts.get(first..after).unwrap_or_default();
                 let window = Window { times, values, starts, resets: &resets, start, end, now, argument };

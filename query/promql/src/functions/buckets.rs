@@ -15,7 +15,8 @@ pub(crate) struct Bucket {
 pub(crate) fn make_monotonic(buckets: &mut [Bucket]) -> bool {
     let mut was_wrong = false;
     for at in 1..buckets.len() {
-        let (before, count) = (buckets[at - 1].count, buckets[at].count);
+        let before = buckets[at - 1].count;
+        let count = buckets[at].count;
         let is_noise = (count - before).abs() < NOISE * (count.abs() + before.abs());
         if is_noise || count < before {
             buckets[at].count = before;
@@ -43,7 +44,8 @@ pub(crate) fn quantile(quantile: f64, buckets: &[Bucket]) -> f64 {
     let Some(total) = total(buckets).filter(|_| buckets.len() > 1) else { return f64::NAN };
     let rank = quantile * total;
     let at = buckets.iter().position(|bucket| bucket.count >= rank).unwrap_or(buckets.len() - 1);
-    let (low, high) = (floor(buckets, at), buckets[at]);
+    let low = floor(buckets, at);
+    let high = buckets[at];
     if high.bound == f64::INFINITY {
         low.bound
     } else if at == 0 && high.bound <= 0.0 {
@@ -60,7 +62,8 @@ pub(crate) fn fraction(lower: f64, upper: f64, buckets: &[Bucket]) -> f64 {
     }
     let rank = |value: f64| {
         let Some(at) = buckets.iter().position(|bucket| bucket.bound > value) else { return total };
-        let (low, high) = (floor(buckets, at), buckets[at]);
+        let low = floor(buckets, at);
+        let high = buckets[at];
         let rank = if value <= low.bound {
             low.count
         } else if low.bound == f64::NEG_INFINITY {

@@ -31,7 +31,8 @@ impl Window<'_> {
     /// The time in which its increments accumulated. The first may have begun before the range, and one that is still
     /// running at its end is missing.
     fn seconds_of_increments(&self) -> f64 {
-        let (last, since) = (self.times[self.times.len() - 1], self.starts[self.starts.len() - 1]);
+        let last = self.times[self.times.len() - 1];
+        let since = self.starts[self.starts.len() - 1];
         let end = if self.end - last < last - since { last } else { self.end };
         seconds(end - self.start.min(self.starts[0]))
     }
@@ -153,7 +154,8 @@ fn regression(window: &Window<'_>, origin: i64) -> Option<(f64, f64)> {
         let x = seconds(time - origin);
         sums.iter_mut().zip([x, *y, x * y, x * x]).for_each(|(sum, term)| sum.add(term));
     }
-    let ([x, y, xy, xx], count) = (sums.map(|sum| sum.total()), window.values.len() as f64);
+    let [x, y, xy, xx] = sums.map(|sum| sum.total());
+    let count = window.values.len() as f64;
     let slope = (xy - x * y / count) / (xx - x * x / count);
     Some((slope, y / count - slope * x / count))
 }

@@ -9,7 +9,8 @@ const MATCHER_BYTES_MAX: usize = 8 << 10;
 
 /// The µs from the start of one millisecond to the end of another, as far as rows can have them.
 pub(super) fn times(start: i64, end: i64) -> (i64, i64) {
-    let (first, last) = (start.saturating_mul(1_000), end.saturating_mul(1_000).saturating_add(999));
+    let first = start.saturating_mul(1_000);
+    let last = end.saturating_mul(1_000).saturating_add(999);
     (first.max(TIMESTAMP_MIN), last.min(TIMESTAMP_END - 1))
 }
 
@@ -36,7 +37,8 @@ fn accepted(matcher: &Matcher) -> Option<Vec<Values>> {
 
 /// What a pattern without alternatives starts with.
 fn alternative(pattern: &str) -> Option<Values> {
-    let (mut text, mut letters) = (String::new(), pattern.chars().peekable());
+    let mut text = String::new();
+    let mut letters = pattern.chars().peekable();
     while let Some(letter) = letters.next() {
         let literal = match letter {
             '\\' => letters.next_if(char::is_ascii_punctuation),

@@ -70,7 +70,8 @@ fn block_on<T>(work: impl Future<Output = T>) -> T {
 
 impl Source {
     pub(crate) fn new(engine: Engine, permissions: Permissions, deadline: Instant) -> Source {
-        let (now, (increments, steps, warnings)) = (chrono::Utc::now().timestamp_millis(), Default::default());
+        let now = chrono::Utc::now().timestamp_millis();
+        let (increments, steps, warnings) = Default::default();
         Source { engine, permissions, deadline, now, increments, steps, warnings }
     }
 
@@ -246,7 +247,8 @@ impl Storage for Source {
         for rows in self.sample_metadata(name, start)? {
             let text = |name: &str, row| column::<StringArray>(&rows, name).map(|texts| texts.value(row).to_owned());
             for row in 0..rows.num_rows() {
-                let (name, kind) = (text("name", row)?, text("type", row)?);
+                let name = text("name", row)?;
+                let kind = text("type", row)?;
                 found.insert(Metadata { name, kind, help: text("help", row)?, unit: text("unit", row)? });
             }
         }

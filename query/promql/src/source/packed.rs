@@ -36,7 +36,8 @@ impl Packed {
         let [of_change, of_value] = [change, flipped].map(|number| 8 - number.leading_zeros() as usize / 8);
         // Copies of a fixed size are several times faster.
         let mut sample = [0; SAMPLE_BYTES_MAX];
-        (sample[0], sample[1]) = (of_change as u8, (zeros as u8) << 4 | of_value as u8);
+        sample[0] = of_change as u8;
+        sample[1] = (zeros as u8) << 4 | of_value as u8;
         sample[2..10].copy_from_slice(&change.to_le_bytes());
         sample[2 + of_change..10 + of_change].copy_from_slice(&flipped.to_le_bytes());
         let end = self.bytes.len() + 2 + of_change + of_value;
@@ -55,14 +56,17 @@ impl Packed {
 
     /// Appends its samples as they were pushed.
     pub(super) fn append_to(mut self, times: &mut Vec<i64>, values: &mut Vec<f64>) {
-        let (end, mut at, mut last) = (self.bytes.len(), 0, Last::default());
+        let end = self.bytes.len();
+        let mut at = 0;
+        let mut last = Last::default();
         self.bytes.extend_from_slice(&[0; size_of::<u64>()]);
         let number = |at: usize, length: usize| {
             let bytes = self.bytes[at..].first_chunk().copied().unwrap_or_default();
             u64::from_le_bytes(bytes) & ((1_u128 << (8 * length)) - 1) as u64
         };
         while at < end {
-            let (of_change, lengths) = (usize::from(self.bytes[at]), usize::from(self.bytes[at + 1]));
+            let of_change = usize::from(self.bytes[at]);
+            let lengths = usize::from(self.bytes[at + 1]);
             let change = number(at + 2, of_change);
             last.interval += (change >> 1).cast_signed() ^ -(change & 1).cast_signed();
             last.time += last.interval;
@@ -98,7 +102,9 @@ mod tests {
     use crate::storage::STALE;
 
     fn unpacked(samples: &[(i64, f64)]) -> Vec<(i64, u64)> {
-        let (mut packed, mut times, mut values) = (Packed::default(), vec![1], vec![1.0]);
+        let mut packed = Packed::default();
+        let mut times = vec![1];
+        let mut values = vec![1.0];
         samples.iter().for_each(|(time, value)| packed.push(*time, *value));
         packed.unpack(&mut times, &mut values);
         times.into_iter().zip(values.into_iter().map(f64::to_bits)).collect()

@@ -83,7 +83,8 @@ pub(super) fn scan(selection: &Selection<'_>, has_values: bool) -> Option<Series
 impl<'s> Samples<'s> {
     /// `bytes_max` is the limit on [`Samples::memory_bytes`].
     pub(super) fn new(selection: &Selection<'s>, bytes_max: usize) -> Samples<'s> {
-        let (name, (known, samples)) = (only_name(selection), Default::default());
+        let name = only_name(selection);
+        let (known, samples) = Default::default();
         Samples { selection: *selection, name, known, samples, bytes: 0, spare_bytes: bytes_max / 8 }
     }
 
@@ -92,7 +93,8 @@ impl<'s> Samples<'s> {
         let mut keys: Vec<_> = self.known.into_iter().filter_map(|(key, at)| Some((key, at?))).collect();
         // Sums of floats depend on their order, which must not depend on what has been merged.
         keys.sort_unstable();
-        let (mut times, mut values) = (Vec::new(), Vec::new());
+        let mut times = Vec::new();
+        let mut values = Vec::new();
         keys.into_iter().try_for_each(|(key, at)| {
             std::mem::take(&mut self.samples[at]).unpack(&mut times, &mut values);
             visit(labels(&key)?, &times, &values)
@@ -115,14 +117,16 @@ impl<'s> Samples<'s> {
 
     pub(super) fn add(&mut self, rows: &RecordBatch) -> Result<(), Error> {
         let labels = column::<Int32DictionaryArray>(rows, "labels")?;
-        let (keys, texts) = (labels.keys().values(), labels.values().as_string::<i32>());
+        let keys = labels.keys().values();
+        let texts = labels.values().as_string::<i32>();
         let names = self.name.is_none().then(|| column::<StringArray>(rows, "name")).transpose()?;
         let times = column::<TimestampMicrosecondArray>(rows, "timestamp")?.values();
         let values = column::<Float64Array>(rows, "value").ok();
         // Any part of a batch keeps all of it in memory.
         let mut unpaid_bytes = times.inner().capacity() + values.map_or(0, |it| it.values().inner().capacity());
         let has_long_runs = keys.chunk_by(|a, b| a == b).take(2).map(<[i32]>::len).sum::<usize>() >= RUN_ROWS_MIN;
-        let (mut start, mut key) = (0, Vec::new());
+        let mut start = 0;
+        let mut key = Vec::new();
         while start < keys.len() {
             let name = names.map(|names| names.value(start));
             let rest = &keys[start..];
@@ -138,7 +142,8 @@ impl<'s> Samples<'s> {
             key.push(SEPARATOR);
             key.extend_from_slice(texts.value(keys[start] as usize).as_bytes());
             if let Some((place, values)) = self.place(&key)?.zip(values) {
-                let (Series { runs, packed }, count) = (&mut self.samples[place], end - start);
+                let Series { runs, packed } = &mut self.samples[place];
+                let count = end - start;
                 // The rest of a run at either end is in another batch, and all of it should stay in order.
                 let is_long = count >= RUN_ROWS_MIN || ((start == 0 || end == keys.len()) && has_long_runs);
                 if is_long && values.null_count() == 0 && unpaid_bytes <= self.spare_bytes {

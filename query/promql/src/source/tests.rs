@@ -34,7 +34,8 @@ impl Hot for Listener {
 /// Runs a test on a thread that may block.
 fn with_source(table: Table, rows: RecordBatch, config: Config, permissions: Permissions, test: impl FnOnce(&Source)) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let (_entered, mut tables) = (runtime.enter(), TableMap::default());
+    let _entered = runtime.enter();
+    let mut tables = TableMap::default();
     // Copied into small batches, as a listener holds them.
     let batch = |first: usize| UInt32Array::from_iter_values(first as u32..rows.num_rows().min(first + 4_096) as u32);
     tables[table] =
@@ -58,7 +59,8 @@ fn samples(rows: &[(&str, &str, i64, Option<f64>)]) -> RecordBatch {
         Arc::new(StringArray::from_iter_values(rows.iter().map(|row| of(row.0, row.1))))
     };
     let times = TimestampMicrosecondArray::from_iter_values(rows.iter().map(|row| row.2 * 1_000)).with_timezone("UTC");
-    let (name, job) = (text(|name, _| name.into()), text(|_, job| job.into()));
+    let name = text(|name, _| name.into());
+    let job = text(|_, job| job.into());
     let labels = text(|_, job| serde_json::json!({"instance": job, "job": job}).to_string());
     let values = Arc::new(Float64Array::from_iter(rows.iter().map(|row| row.3)));
     RecordBatch::try_new(Table::Samples.schema(), vec![Arc::new(times), name, job.clone(), job, labels, values])
@@ -75,7 +77,8 @@ fn matchers(texts: &[&str]) -> Vec<Matcher> {
 }
 
 fn select(source: &Source, texts: &[&str], (start, end): (i64, i64), function: Option<&'static str>) -> Found {
-    let (selection, mut found) = (Selection { matchers: &matchers(texts), start, end, function }, Found::new());
+    let selection = Selection { matchers: &matchers(texts), start, end, function };
+    let mut found = Found::new();
     let mut visit = |labels: Labels, times: &[i64], values: &[f64]| {
         let samples = times.iter().copied().zip(values.iter().copied()).collect();
         assert!(found.insert(labels.to_string(), samples).is_none() && times.is_sorted_by(|a, b| a < b), "{labels}");
@@ -173,8 +176,10 @@ fn timers_of_all_hosts_share_their_bounds() {
     let timer = |hostname, values: &[f64]| {
         let mut sketch = DDSketch::new(sketches_ddsketch::Config::defaults());
         values.iter().for_each(|value| sketch.add_with_count(*value, 2));
-        let (count, sum) = (Some(2.0 * values.len() as f64), Some(values.iter().sum()));
-        let (samples, sketch) = (Some(values.len() as i64), Some(sketch.to_java_bytes()));
+        let count = Some(2.0 * values.len() as f64);
+        let sum = Some(values.iter().sum());
+        let samples = Some(values.len() as i64);
+        let sketch = Some(sketch.to_java_bytes());
         Row { count, sum, samples, sketch, ..window("wait", "timer", hostname, 1_010) }
     };
     with_metrics(&[timer("a", &[250.0]), timer("b", &[42.0, 42.0, 3_100.0])], |source| {
@@ -210,7 +215,8 @@ fn timers_of_all_hosts_share_their_bounds() {
 
 /// The values of an expression's only series, as a worker evaluates it.
 fn values(source: &Source, expression: &str, timing: Timing) -> Result<Vec<f64>, Error> {
-    let (parsed, limits) = (crate::syntax::parse(expression, timing)?, Limits::new(source.deadline, 64 << 20));
+    let parsed = crate::syntax::parse(expression, timing)?;
+    let limits = Limits::new(source.deadline, 64 << 20);
     let evaluate = || crate::eval::evaluate(&parsed, timing, LOOKBACK, source, &limits);
     let first = evaluate();
     let mut series = if source.needs_another_evaluation() { evaluate() } else { first }?.series;
@@ -255,7 +261,8 @@ fn steady_counter_has_a_steady_rate_whatever_its_windows() {
         ..window("sent", "counter", "h", end)
     };
     // The first point of a counter that has been running for a hundred days, and then one every minute.
-    let (first, minutes) = (8_640_000, (0..10).map(|minute| 8_640_000 + 60 * minute));
+    let first = 8_640_000;
+    let minutes = (0..10).map(|minute| 8_640_000 + 60 * minute);
     let rows: Vec<_> = [point(0, first)].into_iter().chain(minutes.map(|start| point(start, start + 60))).collect();
     with_metrics(&rows, |source| {
         let timing = Timing::range(first * 1_000, (first + 600) * 1_000, 15_000).unwrap();

@@ -176,12 +176,17 @@ impl Arguments<'_> {
                 Vector::OfNativeHistograms(self.name.to_owned(), self.vector()?)
             }
             "label_replace" => {
-                let (input, label, replacement, source) = (self.vector()?, self.label()?, self.text()?, self.text()?);
+                let input = self.vector()?;
+                let label = self.label()?;
+                let replacement = self.text()?;
+                let source = self.text()?;
                 let pattern = pattern::anchored(&self.text()?)?;
                 Vector::Relabel(input, label, Relabelling::Replace { source, pattern, replacement })
             }
             "label_join" => {
-                let (input, label, separator) = (self.vector()?, self.label()?, self.text()?);
+                let input = self.vector()?;
+                let label = self.label()?;
+                let separator = self.text()?;
                 let sources = (0..self.given.len()).map(|_| self.label()).collect::<Result<_, _>>()?;
                 Vector::Relabel(input, label, Relabelling::Join { sources, separator })
             }

@@ -127,7 +127,8 @@ impl<'t> Cursor<'t> {
         let Some((&quote @ (b'"' | b'\'' | b'`'), mut rest)) = self.rest.as_bytes().split_first() else {
             return Ok(None);
         };
-        let (mut bytes, is_raw) = (Vec::new(), quote == b'`');
+        let mut bytes = Vec::new();
+        let is_raw = quote == b'`';
         loop {
             rest = match rest {
                 [byte, after @ ..] if *byte == quote => {

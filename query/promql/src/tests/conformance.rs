@@ -3,7 +3,8 @@ use super::script::Tally;
 
 #[test]
 fn own_script_passes() {
-    let (script, mut tally) = (include_str!("language.test"), Tally::default());
+    let script = include_str!("language.test");
+    let mut tally = Tally::default();
     tally.run("language.test", script);
     assert!(tally.failures.is_empty(), "{}", tally.failures.join("\n"));
     assert_eq!(tally.passed, script.matches("\neval").count());

@@ -70,7 +70,8 @@ fn aggregation_holds_only_its_groups() {
         memory.floats.insert(labels, [(0, 0.0), (1, 1.0)].into());
     }
     // All series together take 1.6 MB.
-    let (timing, limits) = (Timing::range(1, 1_000, 1).unwrap(), Limits::new(far_deadline(), 200_000));
+    let timing = Timing::range(1, 1_000, 1).unwrap();
+    let limits = Limits::new(far_deadline(), 200_000);
     for expression in ["abs(sent)", "sum(topk(1, sent))", "sum(sent + sent)", "sum_over_time(sent[1y:1ms])"] {
         assert_eq!(
             memory.evaluate_within(expression, timing, &limits).unwrap_err().kind,

@@ -153,7 +153,8 @@ fn in_sql(text: &str) -> String {
         renamed.push_str(&rest[..start]);
         let word = &rest[start..];
         let end = word.find(|c: char| !c.is_ascii_alphanumeric()).unwrap_or(word.len()).max(1);
-        let (written, after) = (&word[..end], &word[end..]);
+        let written = &word[..end];
+        let after = &word[end..];
         rest = after;
         if matches!(written, "'" | "`") {
             quote = if quote == Some(written) { None } else { quote.or(Some(written)) };
@@ -258,7 +259,8 @@ pub fn shortened(text: &str) -> String {
         Some(_) => {
             // The end of the message says what was expected; the middle is the value.
             let chars: Vec<char> = text.chars().collect();
-            let (head, tail) = (TEXT_CHARS_MAX * 2 / 3, TEXT_CHARS_MAX / 3);
+            let head = TEXT_CHARS_MAX * 2 / 3;
+            let tail = TEXT_CHARS_MAX / 3;
             let ends = (&chars[..head], &chars[chars.len() - tail..]);
             format!("{}…{}", ends.0.iter().collect::<String>(), ends.1.iter().collect::<String>())
         }

@@ -106,7 +106,8 @@ fn any(column: &Column, test: &Test, array: &ArrayRef) -> Result<BooleanArray, A
 /// The value under a key in each row.
 fn of_key(column: &Column, array: &ArrayRef, key: &str) -> Result<ArrayRef, ArrowError> {
     let maps = array.as_map_opt().ok_or_else(|| other_type(column))?;
-    let (keys, values) = (texts(column, maps.keys())?, texts(column, maps.values())?);
+    let keys = texts(column, maps.keys())?;
+    let values = texts(column, maps.values())?;
     let found = maps.offsets().windows(2).enumerate().map(|(row, ends)| {
         let mut range = ends[0] as usize..ends[1] as usize;
         let at = range.find(|at| keys.value(*at) == key)?;

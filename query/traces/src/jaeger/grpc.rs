@@ -168,7 +168,8 @@ async fn get_operations(
     request: GetOperationsRequest,
 ) -> Result<MaybePartial<GetOperationsResponse>, Status> {
     let filled = |text: &'_ str| (!text.is_empty()).then(|| text.to_owned());
-    let (service, kind) = (filled(&request.service), filled(&request.span_kind));
+    let service = filled(&request.service);
+    let kind = filled(&request.span_kind);
     let list = |traces: Traces| async move {
         let found = traces.operations(service.as_deref(), kind.as_deref()).await?;
         let operations = found.into_iter().map(|of| Operation { name: of.name, span_kind: of.kind });
@@ -197,7 +198,8 @@ fn wanted(query: &TraceQueryParameters) -> Result<Search, Status> {
     let (Some(from), Some(until)) = (&query.start_time_min, &query.start_time_max) else {
         return Err(Status::invalid_argument("start_time_min and start_time_max are required"));
     };
-    let (from, until) = (from.nanos(), until.nanos());
+    let from = from.nanos();
+    let until = until.nanos();
     if from > until {
         return Err(Status::invalid_argument("start_time_min must be before start_time_max"));
     }

@@ -206,7 +206,8 @@ mod tests {
             Span { source: OWN.to_owned(), kind: SpanKind::Server, status: Status::Error, ..Span::default() };
         span.attributes =
             vec![Attribute::text("error", "true".to_owned()), Attribute::text("span.kind", "server".to_owned())];
-        (span.flags, span.parent_id) = (1, crate::trace::SpanId(7));
+        span.flags = 1;
+        span.parent_id = crate::trace::SpanId(7);
         span.links = vec![Link {
             span_id: span.parent_id,
             attributes: vec![Attribute::text(REF_TYPE, "follows_from".to_owned())],

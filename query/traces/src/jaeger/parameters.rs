@@ -114,7 +114,8 @@ impl Wanted {
             Some(text) => texts::integer(text).map_err(ApiError::bad)?,
             None => LIMIT as i64,
         };
-        let (duration_min, duration_max) = (parameters.positive("minDuration")?, parameters.positive("maxDuration")?);
+        let duration_min = parameters.positive("minDuration")?;
+        let duration_max = parameters.positive("maxDuration")?;
         let mut ids = Vec::new();
         for id in parameters.all("traceID") {
             ids.push(trace_id(id).map_err(|error| ApiError::bad(format!("cannot parse traceID param: {error}")))?);

@@ -43,7 +43,8 @@ fn read_span(of: &Json, resources: &HashMap<&str, (String, Arc<Resource>)>) -> R
         span.resource = Arc::clone(resource);
     }
     for reference in list(of, "references") {
-        let (trace, id) = (self::trace_id(reference)?, span_id(reference, "spanID")?);
+        let trace = self::trace_id(reference)?;
+        let id = span_id(reference, "spanID")?;
         let is_parent = text(reference, "refType") == "CHILD_OF";
         if is_parent && trace == trace_id && span.is_root() {
             span.parent_id = id;

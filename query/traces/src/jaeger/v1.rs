@@ -174,7 +174,8 @@ pub(super) async fn dependencies(
 fn calls(found: Vec<Dependency>, of: Option<&str>) -> Envelope<Vec<DependencyJson>> {
     let mut calls: BTreeMap<(String, String), u64> = BTreeMap::new();
     for dependency in found {
-        let (parent, child) = (shown_service(&dependency.parent), shown_service(&dependency.child));
+        let parent = shown_service(&dependency.parent);
+        let child = shown_service(&dependency.child);
         if of.is_none_or(|service| parent == service || child == service) {
             *calls.entry((parent.to_owned(), child.to_owned())).or_default() += dependency.calls;
         }

@@ -81,7 +81,8 @@ pub(super) async fn operations(
     permissions: Permissions,
     parameters: Parameters,
 ) -> Result<Response, Failure> {
-    let (name, kind) = (parameters.filled("service"), get(&parameters, "spanKind"));
+    let name = parameters.filled("service");
+    let kind = get(&parameters, "spanKind");
     let read = |traces: Traces| async move { traces.operations(name, kind).await };
     let found = service.traces(permissions).allow_partial(read).await?;
     let operation = |of: crate::trace::find::Operation| {
@@ -182,7 +183,8 @@ fn wanted(parameters: &Parameters) -> Result<Search, Failure> {
     let filter = read(parameters, "query.filter", |text| {
         crate::filter::Filter::parse(metlog_model::table::Table::Spans, text).map_err(|error| error.to_string())
     })?;
-    let (duration_min, duration_max) = (nanos("query.durationMin")?, nanos("query.durationMax")?);
+    let duration_min = nanos("query.durationMin")?;
+    let duration_max = nanos("query.durationMax")?;
     if duration_min.zip(duration_max).is_some_and(|(min, max)| max < min) {
         return Err(Failure::bad("query.durationMax must not be less than query.durationMin"));
     }

@@ -152,7 +152,8 @@ pub(super) async fn traces(
         return Err(ApiError::bad(format!("limit must be from 1 to {LIMIT_MAX}")));
     }
     let micros = |name| Ok::<_, ApiError>(number(&parameters, name)?.map(|micros| micros.saturating_mul(1_000)));
-    let (duration_min, duration_max) = (micros("minDuration")?, micros("maxDuration")?);
+    let duration_min = micros("minDuration")?;
+    let duration_max = micros("maxDuration")?;
     if duration_max.is_some() && duration_min.is_none() {
         return Err(ApiError::bad("maxDuration is only valid with minDuration"));
     }
@@ -189,7 +190,8 @@ fn annotations(query: &str) -> Vec<String> {
     let terms = query.split(" and ").map(str::trim).filter(|term| !term.is_empty());
     let condition = |term: &str| match term.split_once('=') {
         Some((key, value)) => {
-            let (name, value) = (literal(key.trim()), literal(value.trim()));
+            let name = literal(key.trim());
+            let value = literal(value.trim());
             // Tags that `json::tags` derives for spans of other formats.
             let derived = match key.trim() {
                 "error" => format!("status = 'error' and coalesce(nullif(status_message, ''), 'true') = {value}"),
@@ -267,7 +269,8 @@ pub(super) async fn dependencies(
     if end == 0 || lookback == 0 {
         return Err(ApiError::bad("endTs and lookback must be positive"));
     }
-    let (from, until) = (end.saturating_sub(lookback).saturating_mul(1_000_000), end.saturating_mul(1_000_000));
+    let from = end.saturating_sub(lookback).saturating_mul(1_000_000);
+    let until = end.saturating_mul(1_000_000);
     let (found, _) = Traces::complete(rows, permissions).dependencies(from, until).await?;
     let link = |of: &crate::trace::find::Dependency| {
         let mut link =

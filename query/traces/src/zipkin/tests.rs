@@ -52,7 +52,8 @@ impl Server {
 
     async fn send(&self, request: Request<Body>) -> (u16, axum::http::HeaderMap, String) {
         let response = self.0.clone().oneshot(request).await.unwrap();
-        let (status, headers) = (response.status().as_u16(), response.headers().clone());
+        let status = response.status().as_u16();
+        let headers = response.headers().clone();
         let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
         (status, headers, String::from_utf8(body.to_vec()).unwrap())
     }

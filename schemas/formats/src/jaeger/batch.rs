@@ -109,8 +109,12 @@ fn read_process<'a, P: Protocol<'a>>(mut from: P, rows: &mut SpanRows) -> Result
 
 /// Reads a span; false if its start time is out of range for a row.
 fn read_span<'a, P: Protocol<'a>>(from: &mut P, row: &mut SpanRow<'_>) -> Result<bool> {
-    let (mut low, mut high, mut parent) = (0, 0, 0);
-    let (mut start, mut duration, mut flags) = (0, 0, 0);
+    let mut low = 0;
+    let mut high = 0;
+    let mut parent = 0;
+    let mut start = 0;
+    let mut duration = 0;
+    let mut flags = 0;
     let mut references = None;
     let mut learned = Learned::default();
     let mut last = 0;
@@ -203,7 +207,8 @@ pub(super) enum Reference {
 }
 
 fn parent_of<'a, P: Protocol<'a>>(from: &mut P, trace: [u8; 16]) -> Result<i64> {
-    let (mut child_of, mut follows_from) = (None, None);
+    let mut child_of = None;
+    let mut follows_from = None;
     each_reference(from, |kind, of_trace, span| {
         if of_trace == trace {
             let found = if kind == Reference::ChildOf { &mut child_of } else { &mut follows_from };
@@ -220,7 +225,10 @@ fn each_reference<'a, P: Protocol<'a>>(from: &mut P, mut then: impl FnMut(Refere
             from.skip_element(kind)?;
             continue;
         }
-        let (mut reference, mut low, mut high, mut span) = (Reference::ChildOf, 0, 0, 0);
+        let mut reference = Reference::ChildOf;
+        let mut low = 0;
+        let mut high = 0;
+        let mut span = 0;
         let mut last = 0;
         while let Some((id, kind)) = from.field(&mut last)? {
             match (id, kind) {
@@ -244,7 +252,8 @@ fn read_logs<'a, P: Protocol<'a>>(from: &mut P, row: &mut SpanRow<'_>) -> Result
             from.skip_element(kind)?;
             continue;
         }
-        let (mut timestamp, mut fields) = (0, None);
+        let mut timestamp = 0;
+        let mut fields = None;
         let mut last = 0;
         while let Some((id, kind)) = from.field(&mut last)? {
             match (id, kind) {
@@ -283,7 +292,8 @@ pub(super) fn each_tag<'a, P: Protocol<'a>>(from: &mut P, mut then: impl FnMut(&
             from.skip_element(kind)?;
             continue;
         }
-        let (mut key, mut r#type) = (&b""[..], 0);
+        let mut key = &b""[..];
+        let mut r#type = 0;
         let mut values = [const { None }; 5];
         let mut last = 0;
         while let Some((id, kind)) = from.field(&mut last)? {

@@ -89,7 +89,10 @@ fn read_process(process: &[u8], rows: &mut SpanRows) -> Result<(), Malformed> {
 
 /// Reads a span; false if its start time is out of range for a row.
 fn read_span(span: &[u8], row: &mut SpanRow<'_>) -> Result<bool, Malformed> {
-    let (mut trace, mut flags, mut start, mut duration) = ([0; 16], 0, 0, 0);
+    let mut trace = [0; 16];
+    let mut flags = 0;
+    let mut start = 0;
+    let mut duration = 0;
     let mut learned = Learned::default();
     let mut cursor = Cursor::new(span);
     while let Some((field, value)) = cursor.next()? {
@@ -136,7 +139,8 @@ fn id<const N: usize>(value: Field<'_>) -> Result<[u8; N], Malformed> {
 
 /// A `Timestamp` or `Duration` in ns; out-of-range values become the minimum value.
 fn nanos(message: &[u8]) -> Result<i64, Malformed> {
-    let (mut seconds, mut nanos) = (0, 0);
+    let mut seconds = 0;
+    let mut nanos = 0;
     let mut cursor = Cursor::new(message);
     while let Some((field, value)) = cursor.next()? {
         match field {
@@ -151,7 +155,8 @@ fn nanos(message: &[u8]) -> Result<i64, Malformed> {
 /// The parent is the first `CHILD_OF` reference in the same trace, or else the first `FOLLOWS_FROM`. All except a
 /// `CHILD_OF` to the parent become links.
 fn read_references(span: &[u8], trace: [u8; 16], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
-    let (mut child_of, mut follows_from) = (None, None);
+    let mut child_of = None;
+    let mut follows_from = None;
     for reference in each(span, 4) {
         let (kind, of_trace, span) = read_reference(reference)?;
         if of_trace == trace {
@@ -205,7 +210,8 @@ fn read_log(log: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
 }
 
 fn read_tag(tag: &[u8]) -> Result<(Cow<'_, str>, Value<'_>), Malformed> {
-    let (mut key, mut r#type) = (Cow::Borrowed(""), 0);
+    let mut key = Cow::Borrowed("");
+    let mut r#type = 0;
     // Omitted fields default to their zero value.
     let mut values = [Value::Str(""), Value::Bool(false), Value::Int(0), Value::Double(0.0), Value::Bytes(&[])];
     let mut cursor = Cursor::new(tag);

@@ -72,7 +72,8 @@ impl Format for MetlogJson {
     }
 
     fn describe(datagram: &[u8]) -> Result<Vec<Value>, String> {
-        let (mut decoder, mut rows) = (Decoder::default(), MessageRows::default());
+        let mut decoder = Decoder::default();
+        let mut rows = MessageRows::default();
         let describe = |object| match decoder.decode(object, &mut rows) {
             Ok(row) => describe::message(&row.to_message(0), row.timestamp),
             Err(refusal) => describe::refused(refusal.reason(), object),

@@ -111,7 +111,8 @@ impl<'t> Lexer<'t> {
     /// Consumes a string. `None` if it has escapes, and so is in `unescaped`.
     #[inline(always)]
     fn string(&mut self) -> Result<Option<&'t str>, Invalid> {
-        let (start, bytes) = (self.at + 1, self.text.as_bytes());
+        let start = self.at + 1;
+        let bytes = self.text.as_bytes();
         let special = |word| is_byte(word, b'"') | is_byte(word, b'\\') | is_below(word, b' ');
         let end = start + find(&bytes[start..], special).ok_or(Invalid)?;
         if bytes[end] != b'"' {
@@ -132,7 +133,8 @@ impl<'t> Lexer<'t> {
     /// A number, as written.
     #[inline]
     pub fn known_number_bytes(&mut self, peek: Peek) -> Result<&'t [u8], Invalid> {
-        let (start, rest) = (self.at, &self.text.as_bytes()[self.at..]);
+        let start = self.at;
+        let rest = &self.text.as_bytes()[self.at..];
         let digits = rest.iter().take(18).take_while(|byte| byte.is_ascii_digit()).count();
         match rest.split_at(digits) {
             ([_] | [b'1'..=b'9', ..], [b',' | b'}' | b']', ..]) => self.at += digits,

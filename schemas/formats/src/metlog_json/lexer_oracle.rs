@@ -38,7 +38,8 @@ tokens!(of_jiter, Jiter);
 
 /// Panics unless both read the same tokens, and both accept or both refuse the text.
 pub fn compare(text: &str) {
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let mut ours = Vec::new();
+    let mut theirs = Vec::new();
     let expected = of_jiter(&mut Jiter::new(text.as_bytes()).with_allow_inf_nan(), 0, &mut theirs);
     assert_eq!((of_lexer(&mut Lexer::new(text), 0, &mut ours), ours), (expected, theirs), "{text:?}");
 }

@@ -150,7 +150,8 @@ pub fn objects(datagram: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let mut from = 0;
         while let Some(at) = memchr(b'\n', &rest[from..]).map(|at| from + at) {
-            let (before, after) = (rest[..at].trim_ascii_end(), rest[at..].trim_ascii_start());
+            let before = rest[..at].trim_ascii_end();
+            let after = rest[at..].trim_ascii_start();
             let goes_on = matches!(before.last(), Some(b'{' | b'[' | b',' | b':'))
                 || matches!(after.first(), Some(b'}' | b']' | b',' | b':'));
             if !goes_on {
@@ -218,7 +219,9 @@ impl Decoder {
         self.rest.clear();
         let lexer = Lexer::new(text);
         let budget = EXPANSION_BYTES + EXPANSION_FACTOR * text.len();
-        let (path, open, rest) = (&mut self.path, &mut self.open, &mut self.rest);
+        let path = &mut self.path;
+        let open = &mut self.open;
+        let rest = &mut self.rest;
         let mut reading =
             Reading { text, lexer, path, open, row: &mut row, rest, budget, bytes_max: 0, is_over: false };
         reading.message().map(|()| row)

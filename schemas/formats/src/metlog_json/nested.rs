@@ -164,12 +164,14 @@ impl Writing<'_> {
     /// A member or item, with the text that precedes its value.
     fn inner(&mut self, before: &str, name_at: usize, at: At) -> Result<(), Stop> {
         let peek = self.jiter.peek()?;
-        let (start, written) = (self.jiter.current_index(), self.out.len());
+        let start = self.jiter.current_index();
+        let written = self.out.len();
         if !self.out.ends_with(['{', '[']) {
             self.out.push(',');
         }
         self.out.push_str(before);
-        let (path, within) = (self.path.as_str(), self.path[at.root..].trim_start_matches('.'));
+        let path = self.path.as_str();
+        let within = self.path[at.root..].trim_start_matches('.');
         let is_found = !at.is_taken && self.taken.covers(path, within, &path[name_at..]);
         let value_at = self.out.len();
         self.value(peek, At { depth: at.depth + 1, is_taken: at.is_taken || is_found, ..at })?;

@@ -230,7 +230,8 @@ impl Reading<'_, '_, '_> {
     /// Adds a top-level member, keyed by the path, within the expansion limits. `is_all` means that it is `fields`
     /// itself, so its elements are the members.
     fn member(&mut self, peek: Peek, is_all: bool) -> Result<(), Refusal> {
-        let (fields, start) = (self.row.field_count(), self.lexer.current_index());
+        let fields = self.row.field_count();
+        let start = self.lexer.current_index();
         if fields >= FIELDS_MAX {
             self.skip(peek)?;
             let value = self.text.get(start..self.lexer.current_index()).ok_or(Refusal::NotJson)?;
@@ -240,7 +241,8 @@ impl Reading<'_, '_, '_> {
         if !matches!(peek, Peek::Object | Peek::Array) {
             return self.flatten(peek, 1);
         }
-        let (key_bytes, bytes) = (self.path.len(), self.row.field_bytes());
+        let key_bytes = self.path.len();
+        let bytes = self.row.field_bytes();
         self.bytes_max = bytes + self.budget;
         self.is_over = false;
         if is_all && peek == Peek::Array {
@@ -318,7 +320,8 @@ impl Reading<'_, '_, '_> {
 
     fn elements(&mut self, first: Option<Peek>, depth: usize) -> Result<(), Refusal> {
         let length = self.path.len();
-        let (mut next, mut index) = (first, 0usize);
+        let mut next = first;
+        let mut index = 0usize;
         while let Some(peek) = next {
             self.path.push('[');
             push_number(self.path, index);

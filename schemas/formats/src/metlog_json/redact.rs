@@ -8,7 +8,8 @@ use metlog_wire::Message;
 pub(super) fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
     let mut redacted = Redacted::default();
     let mut lines = Vec::new();
-    let (mut decoder, mut rows) = (Decoder::default(), MessageRows::default());
+    let mut decoder = Decoder::default();
+    let mut rows = MessageRows::default();
     for object in objects(datagram) {
         match decoder.decode(object, &mut rows) {
             Ok(row) => {

@@ -133,7 +133,8 @@ fn depth_costs_neither_the_stack_nor_the_message() {
 
 #[test]
 fn a_long_key_is_not_repeated() {
-    let (key, short) = ("k".repeat(PATH_BYTES_MAX + 1), "k".repeat(PATH_BYTES_MAX));
+    let key = "k".repeat(PATH_BYTES_MAX + 1);
+    let short = "k".repeat(PATH_BYTES_MAX);
     let message = decode(&format!(r#"{{"type":"t","fields":{{"{key}":[1,[2]],"{short}":[3]}}}}"#)).unwrap();
     assert_eq!(message.fields, [(key, "[1,[2]]".to_owned()), (format!("{short}[0]"), "3".to_owned())]);
 }

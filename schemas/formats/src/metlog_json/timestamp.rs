@@ -22,8 +22,11 @@ fn moment(text: &[u8]) -> Option<i64> {
         return None;
     }
     let year = two_digits(fixed, 0)? * 100 + two_digits(fixed, 2)?;
-    let (month, day) = (two_digits(fixed, 5)?, two_digits(fixed, 8)?);
-    let (hour, minute, second) = (two_digits(fixed, 11)?, two_digits(fixed, 14)?, two_digits(fixed, 17)?);
+    let month = two_digits(fixed, 5)?;
+    let day = two_digits(fixed, 8)?;
+    let hour = two_digits(fixed, 11)?;
+    let minute = two_digits(fixed, 14)?;
+    let second = two_digits(fixed, 17)?;
     if !(1..=12).contains(&month) || !(1..=days_in(year, month)).contains(&day) {
         return None;
     }
@@ -37,7 +40,8 @@ fn moment(text: &[u8]) -> Option<i64> {
 }
 
 fn two_digits(text: &[u8], at: usize) -> Option<i64> {
-    let (tens, ones) = (text[at].wrapping_sub(b'0'), text[at + 1].wrapping_sub(b'0'));
+    let tens = text[at].wrapping_sub(b'0');
+    let ones = text[at + 1].wrapping_sub(b'0');
     (tens <= 9 && ones <= 9).then(|| i64::from(tens * 10 + ones))
 }
 

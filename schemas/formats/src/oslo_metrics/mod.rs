@@ -92,7 +92,9 @@ impl Format for OsloMetrics {
         let reading = Reading::of(datagram)?;
         let tags: serde_json::Map<_, _> =
             reading.tags.iter().map(|(key, value)| (key.clone(), value.as_str().into())).collect();
-        let (name, kind, value) = (reading.name(), reading.kind.name(), reading.value);
+        let name = reading.name();
+        let kind = reading.kind.name();
+        let value = reading.value;
         Ok(vec![json!({"name": name, "kind": kind, "value": value, "tags": tags})])
     }
 }

@@ -48,7 +48,8 @@ impl Reading {
         })?;
         // These are parts of a Prometheus name, which is ASCII.
         let part = |text: &str| sanitise(text).replace(|c: char| !c.is_ascii(), "").replace([';', '='], "_");
-        let (module, name) = (part(&metric.module), part(&metric.name));
+        let module = part(&metric.module);
+        let name = part(&metric.name);
         if module.is_empty() || name.is_empty() {
             return Err("no_name");
         }

@@ -6,7 +6,8 @@ use crate::Scratch as All;
 const REAL: &str = include_str!("../../../examples/oslo_metrics.real.pass.txt");
 
 fn decoded(datagram: &str) -> Decoded {
-    let (mut scratch, mut out) = (All::default(), Decoded::default());
+    let mut scratch = All::default();
+    let mut out = Decoded::default();
     scratch.begin();
     crate::decode(CODE, datagram.as_bytes(), Entry { index: 0, received_at: 0 }, &mut scratch, &mut out);
     out

@@ -88,13 +88,15 @@ impl Reader<'_> {
     /// Moves past the value that starts at `start`.
     fn skip(&mut self, start: usize) -> Result<(), Error> {
         let rest = &self.text[start..];
-        (self.offset, self.json) = (start, parser(rest));
+        self.offset = start;
+        self.json = parser(rest);
         let Err(error) = self.json.next_skip() else { return Ok(()) };
         let is_deep = error.error_type == JiterErrorType::JsonError(JsonErrorType::RecursionLimitExceeded);
         let Some(length) = is_deep.then(|| nested_length(rest)).flatten() else {
             return Err(Error { is_fatal: true, ..self.error(&error) });
         };
-        (self.offset, self.json) = (start + length, parser(&rest[length..]));
+        self.offset = start + length;
+        self.json = parser(&rest[length..]);
         Ok(())
     }
 
@@ -129,7 +131,8 @@ impl Reader<'_> {
         to: &mut Vec<u8>,
         read: impl FnOnce(&mut Self, &mut Vec<u8>) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let (start, written) = (self.index(), to.len());
+        let start = self.index();
+        let written = to.len();
         match read(self, to) {
             Err(error) if !error.is_fatal => {
                 self.skip(start)?;
@@ -148,7 +151,8 @@ impl Reader<'_> {
         if !(field.is_item() || is(&METRIC) || is(&SCOPE) || is(&RESOURCE)) {
             return self.message(of, depth, to);
         }
-        let (start, outside) = (to.len(), std::mem::take(&mut self.spoilt));
+        let start = to.len();
+        let outside = std::mem::take(&mut self.spoilt);
         self.recovering(to, |reader, to| reader.message(of, depth, to))?;
         match std::mem::replace(&mut self.spoilt, outside) {
             0 => self.valid_items += usize::from(field.is_item()),
@@ -291,7 +295,8 @@ fn spoil_metric(start: usize, to: &mut Vec<u8>) {
 
 /// The length of the array or object at the start of `json`, by its brackets alone, at any depth.
 fn nested_length(json: &[u8]) -> Option<usize> {
-    let (mut depth, mut in_string) = (0_usize, false);
+    let mut depth = 0_usize;
+    let mut in_string = false;
     let mut bytes = json.iter().enumerate();
     while let Some((at, byte)) = bytes.next() {
         match (byte, in_string) {

@@ -311,7 +311,8 @@ mod tests {
 
     #[test]
     fn packed_numbers_are_read_like_single_ones() {
-        let (mut fixed, mut varints) = (Vec::new(), Vec::new());
+        let mut fixed = Vec::new();
+        let mut varints = Vec::new();
         Value::Bytes(&[1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]).fixed64s(&mut fixed).unwrap();
         Value::Fixed64(3).fixed64s(&mut fixed).unwrap();
         Value::Bytes(&[1, 0x80, 1]).varints(&mut varints).unwrap();

@@ -88,7 +88,8 @@ impl Writer<'_> {
         if is(of, &ANY_VALUE) && is(outer, &LOG_RECORD) {
             return self.body(number, bytes, context, to);
         }
-        let (start, refused) = (to.len(), self.rejected.len());
+        let start = to.len();
+        let refused = self.rejected.len();
         let written = put_message(number, to, |to| self.message(of, bytes, &own_context(of, bytes, context)?, to));
         let Err(reason) = written else { return Ok(()) };
         // A container of items is refused as a whole; a failure inside an item refuses that item.

@@ -31,7 +31,8 @@ pub fn attribute(pair: &[u8]) -> Result<(&str, Value<'_>), Malformed> {
 }
 
 fn any_attribute(pair: &[u8]) -> Result<(&str, Value<'_>), Malformed> {
-    let (mut key, mut value) = ("", Value::Missing);
+    let mut key = "";
+    let mut value = Value::Missing;
     let mut cursor = Cursor::new(pair);
     while let Some((number, field)) = cursor.next()? {
         match number {

@@ -136,7 +136,12 @@ fn record(bytes: &[u8], shared: &Shared, received_at: i64, rows: &mut MessageRow
 }
 
 fn fill(bytes: &[u8], row: &mut Row<'_>) -> Result<(), Malformed> {
-    let (mut time, mut observed, mut number, mut word, mut event, mut named) = (0, 0, 0, "", "", None);
+    let mut time = 0;
+    let mut observed = 0;
+    let mut number = 0;
+    let mut word = "";
+    let mut event = "";
+    let mut named = None;
     let mut cursor = Cursor::new(bytes);
     while let Some((at, field)) = cursor.next()? {
         match at {

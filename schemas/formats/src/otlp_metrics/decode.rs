@@ -87,7 +87,9 @@ fn walk(
 
 /// A metric and its data; `None` if it has none.
 fn metric(bytes: &[u8]) -> Result<Option<(Metric<'_>, &[u8])>, Malformed> {
-    let (mut name, mut unit, mut data) = ("", "", None);
+    let mut name = "";
+    let mut unit = "";
+    let mut data = None;
     let mut cursor = Cursor::new(bytes);
     while let Some((number, field)) = cursor.next()? {
         let kind = match number {
@@ -216,15 +218,20 @@ fn push(
         PointKind::Sum => "counter",
         _ => "timer",
     };
-    let (name, hostname, tags) = (metric.name, &shared.hostname, &series.tags);
+    let name = metric.name;
+    let hostname = &shared.hostname;
+    let tags = &series.tags;
     let mut row = Row { time, start, name, kind, hostname, tags, ..Row::default() };
     match metric.kind {
         _ if !point.has_value => (),
         _ if metric.is_level() => row.value = point.value,
         PointKind::Sum => (row.count, row.sum) = (point.value, point.value),
         _ => {
-            (row.count, row.sum, row.samples) = (Some(point.count as f64), point.sum, Some(point.count.cast_signed()));
-            (row.min, row.max) = (point.min.filter(|_| is_whole), point.max.filter(|_| is_whole));
+            row.count = Some(point.count as f64);
+            row.sum = point.sum;
+            row.samples = Some(point.count.cast_signed());
+            row.min = point.min.filter(|_| is_whole);
+            row.max = point.max.filter(|_| is_whole);
             row.sketch = point.sketch(metric.kind);
         }
     }

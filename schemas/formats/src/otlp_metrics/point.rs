@@ -113,7 +113,8 @@ impl<'a> Point<'a> {
             6 => self.scale = zigzag(field.varint()?),
             7 => self.zeros = field.fixed64()?,
             8 | 9 => {
-                let (mut offset, mut counts) = (0, Vec::new());
+                let mut offset = 0;
+                let mut counts = Vec::new();
                 let mut cursor = Cursor::new(field.bytes()?);
                 while let Some((number, field)) = cursor.next()? {
                     match number {
@@ -137,7 +138,8 @@ impl<'a> Point<'a> {
             4 => self.count = field.fixed64()?,
             5 => self.sum = Some(field.double()?),
             6 => {
-                let (mut quantile, mut value) = (0.0, 0.0);
+                let mut quantile = 0.0;
+                let mut value = 0.0;
                 let mut cursor = Cursor::new(field.bytes()?);
                 while let Some((number, field)) = cursor.next()? {
                     match number {
@@ -184,10 +186,13 @@ impl<'a> Point<'a> {
             return Err(Malformed);
         }
         let finite = |number: Option<f64>| number.filter(|number| number.is_finite());
-        (self.value, self.sum) = (finite(self.value), finite(self.sum));
-        (self.min, self.max) = (finite(self.min), finite(self.max));
+        self.value = finite(self.value);
+        self.sum = finite(self.sum);
+        self.min = finite(self.min);
+        self.max = finite(self.max);
         if self.min.zip(self.max).is_some_and(|(min, max)| min > max) {
-            (self.min, self.max) = (None, None);
+            self.min = None;
+            self.max = None;
         }
         self.buckets.retain(|(_, count)| *count > 0);
         self.buckets.sort_unstable_by_key(|(key, _)| *key);
@@ -220,8 +225,11 @@ impl<'a> Point<'a> {
         match kind {
             PointKind::Gauge | PointKind::Sum => self.value = number(0),
             _ => {
-                (self.count, self.zeros) = (number(0).unwrap_or_default() as u64, number(1).unwrap_or_default() as u64);
-                (self.sum, self.scale, self.buckets) = (number(2), increase.scale, increase.buckets);
+                self.count = number(0).unwrap_or_default() as u64;
+                self.zeros = number(1).unwrap_or_default() as u64;
+                self.sum = number(2);
+                self.scale = increase.scale;
+                self.buckets = increase.buckets;
             }
         }
     }

@@ -123,7 +123,8 @@ impl Series {
         shared: &Shared,
         point: &Point<'_>,
     ) -> Result<Series, Malformed> {
-        let (mut tags, mut own_details) = (Tags::new(), Vec::new());
+        let mut tags = Tags::new();
+        let mut own_details = Vec::new();
         for pair in &point.attributes {
             let (key, value) = value::attribute(pair)?;
             own_details.push(detail(Origin::Point, key, value));
@@ -185,7 +186,8 @@ fn detail(origin: Origin, key: &str, value: Value<'_>) -> Vec<u8> {
 
 /// Renames repeated keys to `key#2`, `key#3` and so on, and sorts the tags.
 fn number_and_sort(tags: &mut Tags) {
-    let (mut seen, mut numbers) = (HashSet::new(), HashMap::new());
+    let mut seen = HashSet::new();
+    let mut numbers = HashMap::new();
     for (key, _) in tags.iter_mut() {
         if seen.insert(key.clone()) {
             continue;

@@ -30,7 +30,8 @@ pub(super) fn decode(request: &[u8], at: Entry, out: &mut Decoded) {
 }
 
 fn resource(resource_spans: &[u8], at: Entry, out: &mut Decoded) -> Result<(), Malformed> {
-    let (mut described, mut schema_url) = (None, "");
+    let mut described = None;
+    let mut schema_url = "";
     let mut cursor = Cursor::new(resource_spans);
     while let Some((number, field)) = cursor.next()? {
         match number {
@@ -83,7 +84,8 @@ fn describe_resource(resource: &[u8], set: &mut Set<'_>) -> Result<(), Malformed
 }
 
 fn scope(scope_spans: &[u8], at: Entry, out: &mut Decoded) -> Result<(), Malformed> {
-    let (mut described, mut schema_url) = (None, "");
+    let mut described = None;
+    let mut schema_url = "";
     let mut cursor = Cursor::new(scope_spans);
     while let Some((number, field)) = cursor.next()? {
         match number {
@@ -186,7 +188,8 @@ fn parent(field: Field<'_>, row: &mut SpanRow<'_>) -> Result<(), Refused> {
 }
 
 fn status(bytes: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
-    let (mut message, mut code) = ("", 0);
+    let mut message = "";
+    let mut code = 0;
     let mut cursor = Cursor::new(bytes);
     while let Some((number, field)) = cursor.next()? {
         match number {
@@ -201,7 +204,9 @@ fn status(bytes: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
 }
 
 fn event(bytes: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
-    let (mut time, mut name, mut dropped) = (0, "", 0);
+    let mut time = 0;
+    let mut name = "";
+    let mut dropped = 0;
     let mut cursor = Cursor::new(bytes);
     while let Some((number, field)) = cursor.next()? {
         match number {
@@ -220,7 +225,11 @@ fn event(bytes: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
 }
 
 fn link(bytes: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
-    let (mut trace_id, mut span_id, mut state, mut flags, mut dropped) = (&b""[..], &b""[..], "", 0, 0);
+    let mut trace_id = &b""[..];
+    let mut span_id = &b""[..];
+    let mut state = "";
+    let mut flags = 0;
+    let mut dropped = 0;
     let mut cursor = Cursor::new(bytes);
     while let Some((number, field)) = cursor.next()? {
         match number {

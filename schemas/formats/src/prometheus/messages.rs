@@ -57,7 +57,8 @@ impl<'a> Series<'a> {
         self.labels.clear();
         *self = Series { labels: std::mem::take(&mut self.labels), is_readable: true, message, ..Series::default() };
         self.is_plain = symbols.is_none();
-        let (mut fields, mut name) = (Cursor::new(message), None);
+        let mut fields = Cursor::new(message);
+        let mut name = None;
         while let Some((number, value)) = fields.next()? {
             self.is_plain &= number <= 2;
             match (number, symbols) {
@@ -82,7 +83,8 @@ impl<'a> Series<'a> {
 
     #[inline]
     fn read_label(&mut self, label: &'a [u8]) -> Result<(), Malformed> {
-        let (mut fields, mut texts) = (Cursor::new(label), [Some(""); 2]);
+        let mut fields = Cursor::new(label);
+        let mut texts = [Some(""); 2];
         while let Some((number, value)) = fields.next()? {
             if let 1 | 2 = number {
                 texts[number as usize - 1] = metlog_wire::short::utf8(value.bytes()?).ok();
@@ -114,7 +116,8 @@ impl<'a> Series<'a> {
 
     pub fn each_sample(&self, mut visit: impl FnMut(Sample)) -> Result<(), Malformed> {
         crate::otlp::each(self.message, 2, |message| {
-            let (mut fields, mut sample) = (Cursor::new(message), Sample::default());
+            let mut fields = Cursor::new(message);
+            let mut sample = Sample::default();
             while let Some((number, value)) = fields.next()? {
                 match number {
                     1 => sample.bits = value.fixed64()?,
@@ -168,7 +171,9 @@ impl Sample {
 impl<'a> Metadata<'a> {
     /// Reads the message of 1.0; `None` if it has no name, or a text is not UTF-8.
     pub fn read(message: &'a [u8]) -> Result<Option<Metadata<'a>>, Malformed> {
-        let (mut fields, mut kind, mut texts) = (Cursor::new(message), 0, [Some(""); 3]);
+        let mut fields = Cursor::new(message);
+        let mut kind = 0;
+        let mut texts = [Some(""); 3];
         while let Some((number, value)) = fields.next()? {
             match number {
                 1 => kind = value.varint()?,
@@ -184,7 +189,9 @@ impl<'a> Metadata<'a> {
 
     /// Reads that of 2.0; `None` if it says nothing, or refers to no symbol.
     fn read_second(message: &[u8], symbols: &[Option<&'a str>]) -> Result<Option<Metadata<'a>>, Malformed> {
-        let (mut fields, mut kind, mut texts) = (Cursor::new(message), 0, [Some(""); 2]);
+        let mut fields = Cursor::new(message);
+        let mut kind = 0;
+        let mut texts = [Some(""); 2];
         while let Some((number, value)) = fields.next()? {
             match number {
                 1 => kind = value.varint()?,

@@ -96,7 +96,8 @@ pub fn prepare(version: Version, request: &[u8], receiver: &mut impl Receiver) -
         Version::First => (SERIES, None),
         Version::Second => (5, Some(symbols(request)?)),
     };
-    let (mut series, mut fields) = (Series::default(), super::otlp::proto::Cursor::new(request));
+    let mut series = Series::default();
+    let mut fields = super::otlp::proto::Cursor::new(request);
     while let Some((number, value)) = fields.next()? {
         match (number, version) {
             _ if number == field => {
@@ -114,7 +115,8 @@ pub fn prepare(version: Version, request: &[u8], receiver: &mut impl Receiver) -
 
 /// `None` for a symbol that is not UTF-8.
 fn symbols(request: &[u8]) -> Result<Vec<Option<&str>>, Invalid> {
-    let (mut symbols, mut is_complete) = (Vec::new(), true);
+    let mut symbols = Vec::new();
+    let mut is_complete = true;
     each(request, 4, |symbol| {
         is_complete = symbols.len() < ROW_BYTES_MAX / ROW_BYTES;
         symbols.extend(is_complete.then(|| std::str::from_utf8(symbol).ok()));
@@ -132,7 +134,8 @@ struct Reader<'a, 'r, R> {
 impl<'a, R: Receiver> Reader<'a, '_, R> {
     fn add_series(&mut self, series: &mut Series<'a>) -> Result<(), Invalid> {
         self.spend((series.label_bytes.min(LABEL_BYTES_MAX) + ROW_BYTES) * series.samples.max(1) as usize)?;
-        let (mut valid, mut ends) = (0, false);
+        let mut valid = 0;
+        let mut ends = false;
         series.each_sample(|sample| {
             valid += u64::from(sample.time().is_some());
             ends = sample.value().is_none();

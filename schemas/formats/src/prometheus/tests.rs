@@ -83,7 +83,9 @@ fn both_versions_give_the_same_rows() {
 
 #[test]
 fn what_is_not_kept_is_counted_by_reason() {
-    let (name, two, long) = ((&b"__name__"[..], &b"m"[..]), samples(&[(1, 1.0), (2, 2.0)]), [b'x'; LABEL_BYTES_MAX]);
+    let name = (&b"__name__"[..], &b"m"[..]);
+    let two = samples(&[(1, 1.0), (2, 2.0)]);
+    let long = [b'x'; LABEL_BYTES_MAX];
     for (version, exemplar, histogram) in [(Version::First, 3, 4), (Version::Second, 4, 3)] {
         let check = |labels: &[(&[u8], &[u8])], rest: &[u8], rejected: &[(&str, u64)], kept| {
             let prepared = prepare(version, &request(version, labels, rest), &mut Limit).unwrap();

@@ -98,7 +98,8 @@ fn each_metadata<'a>(request: &'a [u8], mut visit: impl FnMut(Metadata<'a>)) -> 
 }
 
 fn decode(request: &[u8], at: Entry, json: &mut Vec<u8>, out: &mut Decoded) -> Result<(), Malformed> {
-    let (rows, counts) = (out.rows.of::<samples::Rows>(), &mut out.counts);
+    let rows = out.rows.of::<samples::Rows>();
+    let counts = &mut out.counts;
     each_series(request, |series| {
         write_labels(&series.labels, json).map_err(|_| Malformed)?;
         let [name, job, instance] = [NAME, "job", "instance"].map(|name| series.label(name).as_bytes());
@@ -132,7 +133,8 @@ fn write_labels(labels: &[(&str, &str)], json: &mut Vec<u8>) -> serde_json::Resu
 
 /// The rules for tags apply to labels. Like any metric's name, `__name__` stays as it is.
 fn redact(request: &[u8], rules: &dyn Redactor) -> Result<Vec<u8>, Malformed> {
-    let (mut kept, mut covered) = (Vec::with_capacity(request.len()), HashMap::new());
+    let mut kept = Vec::with_capacity(request.len());
+    let mut covered = HashMap::new();
     each_series(request, |series| {
         let mut is_covered = |name| *covered.entry(name).or_insert_with(|| rules.covers_tag(name));
         let (hidden, mut labels): (Vec<_>, Vec<_>) =

@@ -29,7 +29,8 @@ pub fn entries<'a>(entries: impl ExactSizeIterator<Item = (&'a [u8], &'a [u8])>)
 
 /// Category and message of the next entry.
 fn read<'a>(from: &mut Binary<'a>) -> ThriftResult<(&'a [u8], &'a [u8])> {
-    let (mut category, mut message) = (&b""[..], &b""[..]);
+    let mut category = &b""[..];
+    let mut message = &b""[..];
     let mut last = 0;
     while let Some((id, kind)) = from.field(&mut last)? {
         match (id, kind) {

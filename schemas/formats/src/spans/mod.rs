@@ -57,7 +57,8 @@ struct Extra {
 
 /// Decodes a datagram in isolation.
 fn decoded<F: Format>(datagram: &[u8], received_at: i64) -> Decoded {
-    let (mut scratch, mut out) = (super::Scratch::default(), Decoded::default());
+    let mut scratch = super::Scratch::default();
+    let mut out = Decoded::default();
     F::decode(datagram, Entry { index: 0, received_at }, &mut scratch, &mut out);
     out
 }

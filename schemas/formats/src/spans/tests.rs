@@ -59,7 +59,8 @@ fn what_no_rule_is_about_is_equal() {
     let harmless = String::from_utf8(ZIPKIN.to_vec()).unwrap().replace("secret", "cart");
     let jaeger = metlog_model::span::unhex(jaeger::COMPACT).unwrap();
     for (code, datagram) in [(zipkin::CODE, harmless.as_bytes()), (jaeger::CODE, &jaeger)] {
-        let (left, right) = (left(code, datagram, &rules), rows(&mut decode(code, datagram)));
+        let left = left(code, datagram, &rules);
+        let right = rows(&mut decode(code, datagram));
         for (at, field) in left.schema().fields().iter().enumerate() {
             assert_eq!(left.column(at), right.column(at), "{} of {code}", field.name());
         }

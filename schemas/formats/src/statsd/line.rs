@@ -25,7 +25,8 @@ pub(super) fn read(revision: Revision, text: &[u8], lines: &mut impl Lines) {
     let Some(name_end) = name_end(text, is_strict) else {
         return lines.bad(text, Reason::NoValue);
     };
-    let (name, rest) = (&text[..name_end], &text[name_end + 1..]);
+    let name = &text[..name_end];
+    let rest = &text[name_end + 1..];
     let line = Line { text, name, rest, tags: tags_of(rest), is_strict };
     let mut groups = line.groups().peekable();
     let Some(first) = groups.next() else { return };
@@ -103,7 +104,8 @@ impl<'a> Line<'a> {
         let mut sections = self.rest.split(|byte| *byte == b'|');
         let mut next = sections.next();
         std::iter::from_fn(move || {
-            let (r#type, is_dogstatsd) = (Err(Reason::NoType), self.tags.is_some());
+            let r#type = Err(Reason::NoType);
+            let is_dogstatsd = self.tags.is_some();
             let mut group = Group { values: next?, r#type, rate: Ok(1.0), timestamp: None, is_dogstatsd };
             next = self.read_sections(&mut group, &mut sections);
             Some(group)
@@ -133,7 +135,8 @@ impl<'a> Line<'a> {
                         let fraction = (seconds.fract() * SECOND as f64).round() as i64;
                         (seconds as i64).saturating_mul(SECOND).saturating_add(fraction)
                     };
-                    (group.timestamp, group.is_dogstatsd) = (Some(seconds.map_or(i64::MIN, micros)), true);
+                    group.timestamp = Some(seconds.map_or(i64::MIN, micros));
+                    group.is_dogstatsd = true;
                 }
                 [] => group.rate = Err(Reason::BadRate),
                 _ => group.is_dogstatsd |= gauge::is_of_dogstatsd(section),
@@ -187,7 +190,9 @@ impl<'a> Line<'a> {
         // A set's member may contain colons.
         for text in group.values.split(|byte| *byte == b':' && !is_set) {
             let sample = named.and_then(|r#type| {
-                let (name, tags, is_dogstatsd) = (self.name, self.tags.unwrap_or_default(), group.is_dogstatsd);
+                let name = self.name;
+                let tags = self.tags.unwrap_or_default();
+                let is_dogstatsd = group.is_dogstatsd;
                 Ok(Sample {
                     name,
                     tags,

@@ -57,7 +57,8 @@ pub(super) struct Parts<'a> {
 }
 
 pub(super) fn parts<'a>(revision: Revision, name: &'a [u8], tags: &'a [u8]) -> Result<Parts<'a>, Reason> {
-    let (mut rest, tags) = (utf8(name)?, utf8(tags)?);
+    let mut rest = utf8(name)?;
+    let tags = utf8(tags)?;
     let pair = |tag: &'a str| tag.split_once('=').unwrap_or((tag, ""));
     let mut parts = Parts { name: String::new(), tags: Vec::new() };
     while let Some((before, inside, after)) = bracket_tags(rest).filter(|_| revision != Revision::First) {
@@ -111,10 +112,12 @@ fn numbered(mut tags: Vec<(String, String)>) -> Vec<(String, String)> {
     }
     let mut keys: HashSet<String> = tags.iter().map(|(key, _)| key.clone()).collect();
     let mut numbered: Vec<(String, String)> = Vec::with_capacity(tags.len());
-    let (mut first, mut number) = (String::new(), 2u64);
+    let mut first = String::new();
+    let mut number = 2u64;
     for (key, value) in tags {
         if numbered.is_empty() || key != first {
-            (first, number) = (key.clone(), 2);
+            first = key.clone();
+            number = 2;
             numbered.push((key, value));
             continue;
         }
@@ -136,7 +139,8 @@ fn split_name(name: &str) -> (&str, char, &str) {
     let Some(at) = name.find([';', ',', '#']) else {
         return (name, ';', "");
     };
-    let (name_only, tags) = (&name[..at], &name[at + 1..]);
+    let name_only = &name[..at];
+    let tags = &name[at + 1..];
     if name[at..].starts_with(';') {
         return (name_only, ';', tags);
     }

@@ -31,10 +31,14 @@ pub fn values(metrics: &RecordBatch) -> Option<Vec<Timestamped>> {
     let rows = rows(metrics)?;
     let text = |name: &str| rows.column_by_name(name)?.as_string_opt::<i32>();
     let number = |name: &str| rows.column_by_name(name)?.as_primitive_opt::<Float64Type>();
-    let (names, hosts, counts, gauges) = (text("name")?, text("hostname")?, number("count")?, number("value")?);
+    let names = text("name")?;
+    let hosts = text("hostname")?;
+    let counts = number("count")?;
+    let gauges = number("value")?;
     let times = rows.column_by_name("timestamp")?.as_primitive_opt::<TimestampMicrosecondType>()?;
     let tags = rows.column_by_name("tags")?.as_map_opt()?;
-    let (keys, values) = (tags.keys().as_string_opt::<i32>()?, tags.values().as_string_opt::<i32>()?);
+    let keys = tags.keys().as_string_opt::<i32>()?;
+    let values = tags.values().as_string_opt::<i32>()?;
     let value = |row: usize| {
         let entries = tags.value_offsets()[row] as usize..tags.value_offsets()[row + 1] as usize;
         let tags = entries.map(|entry| (keys.value(entry).to_owned(), values.value(entry).to_owned())).collect();

@@ -117,7 +117,8 @@ impl Framer {
     /// Where a message with a priority ends: at a NUL that comes before the next such message, or else at its first
     /// newline. For one that is too long, any place beyond the limit.
     fn end_of_lines(&self, bytes: &[u8], flow: Flow) -> Option<usize> {
-        let (found, uses_nul) = (boundary(bytes), self.ending == Some(Ending::Nul));
+        let found = boundary(bytes);
+        let uses_nul = self.ending == Some(Ending::Nul);
         match found {
             Ok(at) | Err(at) if at > MESSAGE_BYTES_MAX => uses_nul.then_some(at).or_else(|| end_of_line(bytes, flow)),
             Ok(at) => memchr(b'\n', &bytes[..at]).filter(|_| bytes[at] != 0).or(Some(at)),

@@ -107,7 +107,8 @@ fn rfc5424(mut line: Line<'_>) -> Option<Line<'_>> {
         if found.is_empty() || found.len() > WORD_BYTES_MAX {
             return None;
         }
-        (*part, rest) = (if found == "-" { "" } else { found }, after);
+        *part = if found == "-" { "" } else { found };
+        rest = after;
     }
     line.time = time::rfc3339(line.timestamp);
     if line.time.is_none() && !line.timestamp.is_empty() && !time::is_out_of_range(line.timestamp) {
@@ -135,11 +136,13 @@ fn rfc3164(mut line: Line<'_>) -> Line<'_> {
         is_time.then_some((time, &start[timestamp.len()..]))
     };
     if let Some((time, rest)) = time::rfc3164(start).map(|(time, rest)| (Some(time), rest)).or_else(modern) {
-        (line.time, line.timestamp) = (time, &start[..start.len() - rest.len()]);
+        line.time = time;
+        line.timestamp = &start[..start.len() - rest.len()];
         line.text = rest.strip_prefix(':').unwrap_or(rest).trim_start_matches(' ');
         let (hostname, rest) = word(line.text);
         if is_hostname(hostname) {
-            (line.hostname, line.text) = (hostname, rest);
+            line.hostname = hostname;
+            line.text = rest;
         }
     }
     let follows_time = !line.timestamp.is_empty();

@@ -109,7 +109,9 @@ fn frames(stream: &[u8], piece: usize) -> (Vec<String>, usize) {
 }
 
 fn frames_of<'p>(pieces: impl Iterator<Item = &'p [u8]>) -> (Vec<String>, usize) {
-    let (mut framer, mut held, mut found) = (Framer::default(), Vec::new(), Vec::new());
+    let mut framer = Framer::default();
+    let mut held = Vec::new();
+    let mut found = Vec::new();
     for piece in pieces.chain([&[][..]]) {
         held.extend_from_slice(piece);
         let mut rest = &held[..];
@@ -147,7 +149,8 @@ fn text_that_starts_with_a_number_has_no_length() {
 
 #[test]
 fn a_pause_ends_the_last_line_and_is_longest_for_senders_of_nul() {
-    let (mut framer, mut rest) = (Framer::default(), &b"<1>a\n"[..]);
+    let mut framer = Framer::default();
+    let mut rest = &b"<1>a\n"[..];
     let unknown = framer.pause();
     assert_eq!(framer.take(&mut rest, Flow::Running), None);
     assert_eq!(framer.take(&mut rest, Flow::Paused), Some(Frame::Message(b"<1>a")));
@@ -169,9 +172,12 @@ fn skips_all_lines_of_a_traceback_that_is_too_long() {
 #[test]
 fn skips_only_the_message_that_is_too_long() {
     let text = |bytes: usize| format!("<1>{}", "x".repeat(bytes - 3));
-    let (longest, over, far) = (text(MESSAGE_BYTES_MAX), text(MESSAGE_BYTES_MAX + 1), text(3 * MESSAGE_BYTES_MAX));
+    let longest = text(MESSAGE_BYTES_MAX);
+    let over = text(MESSAGE_BYTES_MAX + 1);
+    let far = text(3 * MESSAGE_BYTES_MAX);
     let texts = [&over, &longest, &far, "<2>a"];
-    let (lines, counted) = (texts.join("\n"), texts.map(|text| format!("{} {text}", text.len())).concat());
+    let lines = texts.join("\n");
+    let counted = texts.map(|text| format!("{} {text}", text.len())).concat();
     for (stream, piece) in [(&lines, 5_000), (&lines, 1 << 20), (&counted, 5_000), (&counted, 1 << 20)] {
         assert!(frames(stream.as_bytes(), piece).0 == ["too long", &longest, "too long", "<2>a"], "{piece}");
     }
@@ -197,7 +203,8 @@ proptest! {
         messages in prop::collection::vec((0..3usize, prop::collection::vec("[a <1]{0,4}", 1..4)), 1..6),
         piece in 1..40usize,
     ) {
-        let (mut stream, mut expected) = (String::new(), Vec::new());
+        let mut stream = String::new();
+        let mut expected = Vec::new();
         for (framing, lines) in messages {
             let message = format!("<13>{}", lines.join(if framing == 0 { " " } else { "\n" }));
             stream += &match framing {

@@ -94,11 +94,13 @@ impl<'a> Protocol<'a> for Binary<'a> {
     }
 
     fn map(&mut self) -> Result<(FieldType, FieldType, usize)> {
-        let (key, value) = (self.u8()?, self.u8()?);
+        let key = self.u8()?;
+        let value = self.u8()?;
         if key == 0 || value == 0 {
             return if self.i32()? == 0 { Ok((FieldType::Byte, FieldType::Byte, 0)) } else { Err(Error::Malformed) };
         }
-        let (key, value) = (Binary::kind(key)?, Binary::kind(value)?);
+        let key = Binary::kind(key)?;
+        let value = Binary::kind(value)?;
         Ok((key, value, self.len(Binary::least(key) + Binary::least(value))?))
     }
 

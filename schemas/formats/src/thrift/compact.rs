@@ -105,7 +105,8 @@ impl<'a> Protocol<'a> for Compact<'a> {
         if head == 0 {
             return Ok(None);
         }
-        let (delta, code) = (head >> 4, head & 0x0f);
+        let delta = head >> 4;
+        let code = head & 0x0f;
         let id = if delta == 0 { self.i16()? } else { last.wrapping_add(i16::from(delta)) };
         *last = id;
         self.bool = code == 1;
@@ -115,7 +116,8 @@ impl<'a> Protocol<'a> for Compact<'a> {
     #[inline(always)]
     fn list(&mut self) -> Result<(FieldType, usize)> {
         let head = self.u8()?;
-        let (len, code) = (head >> 4, head & 0x0f);
+        let len = head >> 4;
+        let code = head & 0x0f;
         let len = if len == 15 { self.varint()? } else { u64::from(len) };
         if code == 0 && len == 0 {
             return Ok((FieldType::Byte, 0));
@@ -130,7 +132,8 @@ impl<'a> Protocol<'a> for Compact<'a> {
             return Ok((FieldType::Byte, FieldType::Byte, 0));
         }
         let kinds = self.u8()?;
-        let (key, value) = (Compact::kind(kinds >> 4)?, Compact::kind(kinds & 0x0f)?);
+        let key = Compact::kind(kinds >> 4)?;
+        let value = Compact::kind(kinds & 0x0f)?;
         Ok((key, value, self.fitting(len, Compact::least(key) + Compact::least(value))?))
     }
 

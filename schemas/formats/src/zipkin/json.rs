@@ -47,7 +47,9 @@ fn write(span: JsonSpan<'_>, at: Entry, out: &mut Decoded, item: &[u8]) -> Resul
     let (trace_id, id, parent_id) = ids(&span)?;
     if !span.binary_annotations.is_empty() || span.annotations.iter().any(|of| of.endpoint.is_some()) {
         let mut old = V1Span { trace_id, id, parent_id, name: span.name.0, ..V1Span::default() };
-        (old.timestamp, old.duration, old.debug) = (span.timestamp, span.duration, span.debug);
+        old.timestamp = span.timestamp;
+        old.duration = span.duration;
+        old.debug = span.debug;
         old.annotations = span
             .annotations
             .into_iter()

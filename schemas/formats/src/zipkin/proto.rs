@@ -84,7 +84,8 @@ fn read_endpoint(bytes: &[u8]) -> Result<Endpoint<'_>, Malformed> {
 }
 
 fn read_annotation(bytes: &[u8]) -> Result<(u64, Cow<'_, str>), Malformed> {
-    let (mut timestamp, mut what) = (0, Cow::Borrowed(""));
+    let mut timestamp = 0;
+    let mut what = Cow::Borrowed("");
     let mut cursor = Cursor::new(bytes);
     while let Some((field, value)) = cursor.next()? {
         match field {

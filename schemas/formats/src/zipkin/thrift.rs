@@ -39,7 +39,8 @@ fn text<'a, P: Protocol<'a>>(from: &mut P) -> Result<Cow<'a, str>> {
 
 fn read_span<'a, P: Protocol<'a>>(from: &mut P) -> Result<V1Span<'a>> {
     let mut span = V1Span::default();
-    let (mut low, mut high) = (0, 0);
+    let mut low = 0;
+    let mut high = 0;
     let mut last = 0;
     while let Some((id, kind)) = from.field(&mut last)? {
         match (id, kind) {
@@ -67,7 +68,9 @@ fn read_annotations<'a, P: Protocol<'a>>(from: &mut P, span: &mut V1Span<'a>) ->
             from.skip_element(kind)?;
             continue;
         }
-        let (mut timestamp, mut value, mut endpoint) = (0, Cow::Borrowed(""), None);
+        let mut timestamp = 0;
+        let mut value = Cow::Borrowed("");
+        let mut endpoint = None;
         let mut last = 0;
         while let Some((id, kind)) = from.field(&mut last)? {
             match (id, kind) {
@@ -89,7 +92,10 @@ fn read_binary<'a, P: Protocol<'a>>(from: &mut P, span: &mut V1Span<'a>) -> Resu
             from.skip_element(kind)?;
             continue;
         }
-        let (mut key, mut value, mut r#type, mut endpoint) = (Cow::Borrowed(""), &b""[..], 6, None);
+        let mut key = Cow::Borrowed("");
+        let mut value = &b""[..];
+        let mut r#type = 6;
+        let mut endpoint = None;
         let mut last = 0;
         while let Some((id, kind)) = from.field(&mut last)? {
             match (id, kind) {

@@ -50,7 +50,8 @@ impl<'a> V1Span<'a> {
 
     /// The span for one side; uses annotation times if the span has none of its own.
     fn side(&self, (kind, begin, end, address): (SpanKind, &str, &str, &str), is_only: bool) -> Option<Span<'a>> {
-        let (begins, ends) = (self.first(begin), self.first(end));
+        let begins = self.first(begin);
+        let ends = self.first(end);
         let endpoint = begins.or(ends)?.2.clone().unwrap_or_default();
         let mut span = self.bare(kind, endpoint);
         if let Some((at, ..)) = begins {
@@ -93,7 +94,9 @@ impl<'a> V1Span<'a> {
             (None, None) => (SpanKind::Unspecified, Endpoint::default()),
         };
         let mut span = self.bare(kind, local.unwrap_or_default());
-        (span.timestamp, span.duration, span.remote) = (self.timestamp, self.duration, remote);
+        span.timestamp = self.timestamp;
+        span.duration = self.duration;
+        span.remote = remote;
         span
     }
 }

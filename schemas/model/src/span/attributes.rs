@@ -61,7 +61,9 @@ struct Open {
 impl Open {
     fn clear(&mut self) {
         self.types.clear();
-        (self.is_plain, self.keys, self.number) = (true, KeySet::default(), 2);
+        self.is_plain = true;
+        self.keys = KeySet::default();
+        self.number = 2;
     }
 }
 
@@ -191,7 +193,8 @@ impl Attributes {
         self.ends.truncate(sets);
         self.nested_ends.truncate(sets);
         self.types.truncate(sets);
-        let (keys, nested) = (last(&self.ends), last(&self.nested_ends));
+        let keys = last(&self.ends);
+        let nested = last(&self.nested_ends);
         self.keys.truncate(keys);
         self.values.truncate(keys);
         self.nested.truncate(nested);

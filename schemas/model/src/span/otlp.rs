@@ -11,7 +11,8 @@ use std::collections::HashMap;
 /// Spans as OTLP, grouped by resource and scope in order of first appearance.
 pub fn traces<'b>(spans: impl IntoIterator<Item = read::Span<'b>>) -> TracesData {
     let mut data = TracesData::default();
-    let (mut resources, mut scopes) = (HashMap::new(), HashMap::new());
+    let mut resources = HashMap::new();
+    let mut scopes = HashMap::new();
     for span in spans {
         let resource = ResourceSpans {
             resource: (span.presence() & presence::NO_RESOURCE == 0).then(|| resource(span)),

@@ -88,7 +88,8 @@ impl<'b> Iterator for Attributes<'b> {
 
     fn next(&mut self) -> Option<Attribute<'b>> {
         let at = self.at.next()?;
-        let (key, text) = (self.keys.value(at), self.values.value(at));
+        let key = self.keys.value(at);
+        let text = self.values.value(at);
         let letter = self.types.split_off_first().copied().unwrap_or(letter::STR);
         let key = match letter.is_ascii_uppercase() {
             true => key.rsplit_once('#').map_or(key, |(key, _)| key),
@@ -409,7 +410,8 @@ impl<'b> Span<'b> {
 
     /// All format-specific data.
     pub fn extras(self) -> impl Iterator<Item = (&'b str, &'b str)> {
-        let (keys, values) = (self.of.extras.keys().as_string::<i32>(), self.of.extras.values().as_string::<i32>());
+        let keys = self.of.extras.keys().as_string::<i32>();
+        let values = self.of.extras.values().as_string::<i32>();
         let offsets = self.of.extras.value_offsets();
         (offsets[self.row] as usize..offsets[self.row + 1] as usize).map(|at| (keys.value(at), values.value(at)))
     }

@@ -278,7 +278,8 @@ impl SpanRows {
 
     /// Copies the resource and the scope into all their rows at once.
     fn share(&mut self) {
-        let (rows, times) = (self.len(), self.unshared_rows());
+        let rows = self.len();
+        let times = self.unshared_rows();
         if times == 0 {
             return;
         }

@@ -20,7 +20,9 @@ impl Shared {
         self.name.clear();
         self.version.clear();
         self.schema_url.clear();
-        (self.dropped, self.is_given, self.refusal) = (0, true, None);
+        self.dropped = 0;
+        self.is_given = true;
+        self.refusal = None;
     }
 
     pub(super) fn bytes(&self) -> usize {

@@ -46,7 +46,8 @@ pub(super) fn write_value(value: Value<'_>, to: &mut Vec<u8>) -> Option<()> {
 #[inline]
 pub(super) fn write_int(number: i64, to: &mut Vec<u8>) {
     let mut digits = [0_u8; 20];
-    let (mut rest, mut at) = (number.unsigned_abs(), digits.len());
+    let mut rest = number.unsigned_abs();
+    let mut at = digits.len();
     loop {
         at -= 1;
         digits[at] = b'0' + (rest % 10) as u8;
@@ -220,7 +221,8 @@ fn write_pairs(mut pairs: &[u8], depth: usize, to: &mut Vec<u8>) -> Option<()> {
         if !std::mem::take(&mut is_first) {
             to.push(b',');
         }
-        let (mut key, mut value): (&[u8], &[u8]) = (b"", b"");
+        let mut key: &[u8] = b"";
+        let mut value: &[u8] = b"";
         while !pair.is_empty() {
             match field(&mut pair)? {
                 (1, Field::Bytes(bytes)) => key = bytes,

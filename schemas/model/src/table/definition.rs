@@ -143,7 +143,8 @@ impl Definition {
     /// Marks its rows as descriptions of other rows, which the ledger does not count.
     #[must_use]
     pub fn uncounted(mut self) -> Definition {
-        (self.is_counted, self.rows_are_facts) = (false, false);
+        self.is_counted = false;
+        self.rows_are_facts = false;
         self
     }
 

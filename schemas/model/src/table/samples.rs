@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 /// See [`super::Table::definition`].
 pub(super) fn definition() -> Definition {
-    let (label, word) = (&[ColumnEncoding::Label], &[ColumnEncoding::Word]);
+    let label = &[ColumnEncoding::Label];
+    let word = &[ColumnEncoding::Word];
     let labels = "all labels but `__name__`, as a JSON object with sorted keys: `json_get_str(labels, 'mode')`";
     let columns = vec![
         Column::new("timestamp", timestamp_type(), &[ColumnEncoding::Time], "the sample's time, in whole milliseconds"),

@@ -46,7 +46,8 @@ const LINK_ENCODINGS: &[ColumnEncoding] = &[
 
 /// The columns that span queries rely on.
 fn promised() -> Vec<Column> {
-    let (label, text) = (&[ColumnEncoding::Label], &[ColumnEncoding::Text]);
+    let label = &[ColumnEncoding::Label];
+    let text = &[ColumnEncoding::Text];
     let list = |fields| list_of(DataType::Struct(fields));
     vec![
         Column::new("timestamp", timestamp_type(), &[ColumnEncoding::Time], "when it started, by the sender's clock"),

@@ -92,7 +92,8 @@ fn a_row_of_a_timer_has_what_graphite_gets() {
     };
     let row = |data| Metric { name: "n".into(), tags: std::sync::Arc::new([]), fresh: true, data };
     let rows = vec![row(MetricData::Timer(Some(Box::new(timer)))), row(MetricData::Counter { count: 1.0 })];
-    let (hostname, length) = ("h".into(), 10_000_000);
+    let hostname = "h".into();
+    let length = 10_000_000;
     let window = Window { end: 10_000_000, length, hostname, values: 9, bad_lines: 0, packets: 1, lines: 9, rows };
     let rows = metrics_rows([&window]).unwrap();
     for (name, expected) in [("sum_squares", 3_036_278.0), ("std", 260.5), ("median", 524.5)] {

@@ -34,7 +34,8 @@ const BATCH_BYTES: usize = 8 << 20;
 pub fn summarize(spans: &[RecordBatch]) -> Result<Vec<(Hour, RecordBatch)>, ArrowError> {
     let batches = spans.iter().map(Spans::new).collect::<Result<Vec<_>, _>>()?;
     let places = by_trace(&batches);
-    let (mut summaries, mut rows) = (Vec::new(), Rows::default());
+    let mut summaries = Vec::new();
+    let mut rows = Rows::default();
     for of_hour in places.chunk_by(|a, b| a.hour == b.hour) {
         let hour = Hour(of_hour[0].hour.into());
         for part in of_hour.chunk_by(|a, b| a.trace == b.trace).flat_map(|trace| trace.chunks(SPANS_MAX)) {
@@ -63,7 +64,8 @@ fn by_trace(batches: &[Spans<'_>]) -> Vec<Place> {
         // Spans of a trace tend to arrive together.
         let mut previous = None;
         for (row, time) in (0..).zip(spans.times.values()) {
-            let (id, next) = (spans.traces.value(row as usize), numbers.len() as u32);
+            let id = spans.traces.value(row as usize);
+            let next = numbers.len() as u32;
             let trace = match previous {
                 Some((previous, trace)) if previous == id => trace,
                 _ => *numbers.entry(id).or_insert(next),
@@ -141,14 +143,22 @@ struct Rows<'a> {
 impl<'a> Rows<'a> {
     /// Adds the summary of at least one span.
     fn push(&mut self, batches: &[Spans<'a>], part: &[Place]) {
-        let (mut time, mut start, mut end, mut errors) = (i64::MAX, i64::MAX, i64::MIN, 0);
+        let mut time = i64::MAX;
+        let mut start = i64::MAX;
+        let mut end = i64::MIN;
+        let mut errors = 0;
         let mut root: Option<(i64, &str, &str)> = None;
         self.outline.clear();
         for place in part {
-            let (spans, row) = (&batches[place.batch as usize], place.row as usize);
-            let (parent, service, flags) = (spans.parents.value(row), spans.services.value(row), spans.flags(row));
+            let spans = &batches[place.batch as usize];
+            let row = place.row as usize;
+            let parent = spans.parents.value(row);
+            let service = spans.services.value(row);
+            let flags = spans.flags(row);
             let begin = spans.starts.value(row);
-            (time, start, end) = (time.min(spans.times.value(row)), start.min(begin), end.max(spans.end(row)));
+            time = time.min(spans.times.value(row));
+            start = start.min(begin);
+            end = end.max(spans.end(row));
             errors += i64::from(flags & ERROR != 0);
             if parent.is_empty() && root.is_none_or(|(earliest, ..)| begin < earliest) {
                 root = Some((begin, service, spans.names.value(row)));

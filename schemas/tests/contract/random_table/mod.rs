@@ -97,7 +97,8 @@ pub fn definition() -> impl Strategy<Value = &'static Definition> {
     let picks = || prop::collection::vec(any::<prop::sample::Index>(), 1..8);
     let times = prop::collection::vec((Just(timestamp_type()), any::<bool>(), picks()), 1..3);
     let others = prop::collection::vec((nested_type(plain_type()), any::<bool>(), picks()), 0..6);
-    let (keys, is_named) = (prop::collection::vec(any::<prop::sample::Index>(), 1..5), any::<bool>());
+    let keys = prop::collection::vec(any::<prop::sample::Index>(), 1..5);
+    let is_named = any::<bool>();
     (times, others, any::<prop::sample::Index>(), keys, is_named, any::<bool>()).prop_map(
         |(mut times, others, time, keys, is_named, of_sums)| {
             // One of them is never null: partitions come from it.

@@ -341,7 +341,8 @@ fn copy(to: &mut [u8], from: &[u8]) {
     #[inline]
     fn ends<const N: usize>(to: &mut [u8], from: &[u8]) {
         if let (Some(first), Some(last)) = (from.first_chunk::<N>(), from.last_chunk::<N>()) {
-            let (first, last) = (*first, *last);
+            let first = *first;
+            let last = *last;
             if let Some(to) = to.first_chunk_mut::<N>() {
                 *to = first;
             }

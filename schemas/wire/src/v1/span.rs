@@ -234,7 +234,8 @@ fn count(input: &[u8]) -> IResult<&[u8], u32> {
 /// Reads a count and that many items, and returns their bytes.
 fn listed<'a>(input: &'a [u8], item: impl Fn(&'a [u8]) -> Read<'a, ()>) -> Read<'a, &'a [u8]> {
     let (start, count) = varint(input)?;
-    let (mut rest, mut fault) = (start, None);
+    let mut rest = start;
+    let mut fault = None;
     for _ in 0..count {
         let (after, read) = item(rest)?;
         fault = fault.or(read.err());

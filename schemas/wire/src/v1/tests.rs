@@ -146,7 +146,8 @@ fn what_is_no_heartbeat_is_an_ordinary_datagram() {
 #[test]
 fn long_frames_round_trip_between_short_ones() {
     for length in (65_500..65_540).chain([1 << 20]) {
-        let (mut encoder, long) = (encoder(length + 512, None), "x".repeat(length));
+        let mut encoder = encoder(length + 512, None);
+        let long = "x".repeat(length);
         let payloads = ["before", &long, "after"];
         payloads.iter().for_each(|payload| push(&mut encoder, &Draft { payload, ..draft() }).unwrap());
         let datagram = Datagram::decode(encoder.finish(0, 0)).unwrap();

@@ -43,7 +43,8 @@ async fn restriction_to_loggers_is_applied_by_the_peer() {
     let warehouse = Warehouse::new();
     warehouse.listener("peer", &["a1", "b1", "b2"]).await;
     let spy = Spy::new(warehouse.fleet(config()));
-    let (server, reader) = (warehouse.engine(spy.clone(), None), Permissions::reader("r", Some(vec!["a".to_owned()])));
+    let server = warehouse.engine(spy.clone(), None);
+    let reader = Permissions::reader("r", Some(vec!["a".to_owned()]));
     for (sql, expected) in [(ALL, "a1"), ("select hostname || logger from senders", "peera")] {
         assert_eq!(query_as(&server, sql, &reader).await, (vec![expected.to_owned()], None));
         assert_eq!(spy.transferred().0, 1, "{sql}");
@@ -55,10 +56,12 @@ async fn restriction_to_loggers_is_applied_by_the_peer() {
 
 #[tokio::test]
 async fn tls_verifies_the_peer_and_is_never_skipped() {
-    let (warehouse, folder) = (Warehouse::new(), tempfile::tempdir().unwrap());
+    let warehouse = Warehouse::new();
+    let folder = tempfile::tempdir().unwrap();
     let [(certificate, key), (stranger, _)] = ["own", "stranger"].map(|name| {
         let made = rcgen::generate_simple_self_signed(["fleet.test".to_owned(), "127.0.0.1".to_owned()]).unwrap();
-        let (certificate, key) = (folder.path().join(name), folder.path().join(format!("{name}.key")));
+        let certificate = folder.path().join(name);
+        let key = folder.path().join(format!("{name}.key"));
         std::fs::write(&certificate, made.cert.pem()).unwrap();
         std::fs::write(&key, made.signing_key.serialize_pem()).unwrap();
         (certificate, key)
@@ -84,7 +87,8 @@ async fn false_announcements_duplicate_and_hide_nothing() {
     let warehouse = Warehouse::new();
     warehouse.listener("a", &["a1"]).await;
     Warehouse::fake("b", &["b1"]).store(&warehouse.store).await;
-    let (server, real) = (warehouse.server(config()), warehouse.announcement("a").await);
+    let server = warehouse.server(config());
+    let real = warehouse.announcement("a").await;
     let mut renamed = real.clone();
     renamed["name"] = "b".into();
     let mut by_host_name = renamed.clone();

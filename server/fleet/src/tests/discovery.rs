@@ -20,7 +20,8 @@ async fn skip(time: Duration) {
 #[tokio::test]
 async fn restart_and_clean_stop_are_noticed_before_the_next_listing() {
     let warehouse = remote();
-    let (first, server) = (warehouse.listener("a", &["a1"]).await, warehouse.server(config()));
+    let first = warehouse.listener("a", &["a1"]).await;
+    let server = warehouse.server(config());
     assert_eq!(complete(&server, ALL).await, ["a1"]);
     first.journal().health = Health::Failing;
     let mut second = warehouse.start(Warehouse::fake("a", &["a1", "a2"]), Options::default()).await;
@@ -47,7 +48,8 @@ async fn new_and_restarted_listeners_are_in_the_first_query_after_a_second() {
 
 #[tokio::test]
 async fn single_host_sees_its_first_peer_in_the_first_query_after_five_seconds() {
-    let (warehouse, own) = (remote(), Warehouse::fake("own", &["o1"]));
+    let warehouse = remote();
+    let own = Warehouse::fake("own", &["o1"]);
     let member = Member::new("own".to_owned(), config().listen, own.clone());
     let fleet = Fleet::new(config(), warehouse.store.clone(), Some(member)).unwrap();
     let server = warehouse.engine(fleet, Some(own));
@@ -61,7 +63,8 @@ async fn single_host_sees_its_first_peer_in_the_first_query_after_five_seconds()
 async fn busy_listener_announces_itself_early_only_for_late_rows() {
     let warehouse = remote();
     let process = warehouse.start(Warehouse::fake("a", &[]), Options::default()).await;
-    let (first, calls) = (warehouse.announcement("a").await, process.calls.load(Ordering::SeqCst));
+    let first = warehouse.announcement("a").await;
+    let calls = process.calls.load(Ordering::SeqCst);
     process.accept("a1");
     until(async || process.calls.load(Ordering::SeqCst) >= calls + 2).await;
     assert_eq!(warehouse.announcement("a").await, first);
@@ -86,7 +89,8 @@ async fn week_old_announcements_are_ignored_and_deleted() {
 async fn large_fleet_is_read_once_and_queried_whole() {
     let count = std::env::var("METLOG_FLEET_LISTENERS").map_or(100, |count| count.parse().unwrap());
     metlog_listener::raise_descriptor_limit();
-    let (warehouse, mut expected) = (remote(), Vec::new());
+    let warehouse = remote();
+    let mut expected = Vec::new();
     for number in 0..count {
         let payloads: Vec<String> = (0..10).map(|row| format!("{number:05}.{row}")).collect();
         warehouse.listener(&format!("host{number}"), &payloads.iter().map(String::as_str).collect::<Vec<_>>()).await;

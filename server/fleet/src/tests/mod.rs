@@ -179,7 +179,8 @@ impl Local for Fake {
     fn report(&self) -> Report {
         let journal = self.journal();
         let count = |segments: &[Vec<Row>]| segments.iter().map(Vec::len).sum::<usize>() as u64;
-        let (stored, held) = (count(&journal.segments[..journal.stored]), count(&journal.segments[journal.stored..]));
+        let stored = count(&journal.segments[..journal.stored]);
+        let held = count(&journal.segments[journal.stored..]);
         Report { ledger: Ledger { received: stored + held, stored, held, ..Ledger::default() }, ..Report::default() }
     }
 
@@ -265,7 +266,8 @@ impl Warehouse {
     }
 
     fn engine(&self, peers: impl Peers, own: Option<Arc<Fake>>) -> Engine {
-        let (store, own) = (self.store.clone(), own.map(|own| (own as Arc<dyn Hot>, decoder())));
+        let store = self.store.clone();
+        let own = own.map(|own| (own as Arc<dyn Hot>, decoder()));
         let limits = metlog_engine::Config { time_max: 10 * PATIENCE, store_wait: PATIENCE, ..Default::default() };
         Engine::new(limits, store.objects, store.prefix, own).unwrap().with_peers(Some(Arc::new(peers)))
     }

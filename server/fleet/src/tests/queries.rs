@@ -9,7 +9,8 @@ use metlog_model::time::{Hour, rfc3339};
 #[tokio::test]
 async fn down_peer_is_named_and_its_stored_rows_are_read() {
     let warehouse = Warehouse::new();
-    let (_a, b) = (warehouse.listener("a", &["a1"]).await, warehouse.listener("b", &["b1"]).await);
+    let _a = warehouse.listener("a", &["a1"]).await;
+    let b = warehouse.listener("b", &["b1"]).await;
     let server = warehouse.server(config());
     b.write(&warehouse.store).await;
     b.accept("b2");
@@ -75,8 +76,10 @@ async fn old_ranges_contact_only_peers_with_old_rows() {
     let time = hours_ago(72);
     late.accept_at(time, "l0");
     until(async || warehouse.announcement("late").await["oldest"] == time).await;
-    let (server, calls) = (warehouse.server(config()), recent.calls.load(Ordering::SeqCst));
-    let (before, date) = (rfc3339(hours_ago(1)), Hour::of(time).date());
+    let server = warehouse.server(config());
+    let calls = recent.calls.load(Ordering::SeqCst);
+    let before = rfc3339(hours_ago(1));
+    let date = Hour::of(time).date();
     for sql in [
         format!("{ALL} where timestamp < '{before}'"),
         format!("{ALL} where dt = '{date}'"),
@@ -143,7 +146,8 @@ async fn peers_send_only_the_rows_and_columns_that_can_match() {
     let payloads = ["a", "10", "9", "Ab.c", "a b", "q\"(\\", "=x or y", "é%_", "and"];
     let peer = warehouse.listener("peer", &payloads).await;
     let spy = Spy::new(warehouse.fleet(config()));
-    let (server, local) = (warehouse.engine(spy.clone(), None), Some((peer.fake.clone() as Arc<dyn Hot>, decoder())));
+    let server = warehouse.engine(spy.clone(), None);
+    let local = Some((peer.fake.clone() as Arc<dyn Hot>, decoder()));
     let local = Engine::new(Default::default(), warehouse.store.objects.clone(), Default::default(), local).unwrap();
     let equalities = payloads.map(|payload| (format!("payload = '{payload}' or fields['k'] = '{payload}'"), 1));
     let conditions = [

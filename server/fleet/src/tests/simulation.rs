@@ -21,7 +21,8 @@ impl World {
     async fn steps(&mut self) {
         for _ in 0..self.random.random_range(0..6) {
             let at = self.random.random_range(0..self.listeners.len());
-            let (listener, store) = (Arc::clone(&self.listeners[at]), &self.warehouse.store);
+            let listener = Arc::clone(&self.listeners[at]);
+            let store = &self.warehouse.store;
             match self.random.random_range(0..14) {
                 _ if listener.journal().health != Health::Good => self.restart(at).await,
                 0..5 => {
@@ -49,7 +50,8 @@ impl World {
         if at == 0 {
             return;
         }
-        let (old, new) = (&self.listeners[at], Warehouse::fake(&self.listeners[at].name, &[]));
+        let old = &self.listeners[at];
+        let new = Warehouse::fake(&self.listeners[at].name, &[]);
         {
             let mut old = old.journal();
             old.health = Health::Failing;
@@ -63,7 +65,8 @@ impl World {
 
     /// The rows that a query must see, and the listeners that it must name.
     fn expected(&self) -> (BTreeSet<String>, Vec<String>) {
-        let (mut rows, mut down) = (BTreeSet::new(), Vec::new());
+        let mut rows = BTreeSet::new();
+        let mut down = Vec::new();
         for listener in &self.listeners {
             let journal = listener.journal();
             let is_up = journal.health == Health::Good;
@@ -98,8 +101,8 @@ async fn run(seed: u64) {
         let grouped =
             "select payload || case when count(*) > 1 then ' twice' else '' end from messages group by payload";
         let (rows, partial) = query(&engine, if number % 2 == 0 { ALL } else { grouped }).await;
-        let (seen, context) =
-            (BTreeSet::from_iter(rows.iter().cloned()), format!("seed {seed}, query {number}: {rows:?}"));
+        let seen = BTreeSet::from_iter(rows.iter().cloned());
+        let context = format!("seed {seed}, query {number}: {rows:?}");
         assert!(seen.len() == rows.len() && !context.contains("twice"), "{context}");
         assert!(seen.is_superset(&expected), "{context} lacks some of {expected:?}");
         assert_eq!(partial.is_some(), !down.is_empty(), "{context}, {partial:?}");

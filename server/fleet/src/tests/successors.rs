@@ -79,7 +79,8 @@ async fn call(address: SocketAddr, authorization: &str, ticket: Vec<u8>) -> Resu
 
 #[tokio::test]
 async fn what_a_successor_receives_opens_no_listener() {
-    let (warehouse, (socket, address)) = (Warehouse::new(), free_socket().await);
+    let warehouse = Warehouse::new();
+    let (socket, address) = free_socket().await;
     let dead = announce(&warehouse, address, true).await;
     let calls = successor(socket, OTHER_TOKEN);
     refusal(&warehouse, own()).await;
@@ -106,7 +107,8 @@ async fn what_a_successor_receives_opens_no_listener() {
 
 #[tokio::test]
 async fn listener_that_knows_only_the_token_is_served_unless_that_is_turned_off() {
-    let (warehouse, (socket, address)) = (Warehouse::new(), free_socket().await);
+    let warehouse = Warehouse::new();
+    let (socket, address) = free_socket().await;
     let member = announce(&warehouse, address, false).await;
     let only_bearer = |request: Request, next: Next| async move {
         match request.headers()["authorization"] == bearer() {
@@ -122,7 +124,8 @@ async fn listener_that_knows_only_the_token_is_served_unless_that_is_turned_off(
 
 #[tokio::test]
 async fn successor_of_such_a_listener_gets_no_token() {
-    let (warehouse, (socket, address)) = (Warehouse::new(), free_socket().await);
+    let warehouse = Warehouse::new();
+    let (socket, address) = free_socket().await;
     announce(&warehouse, address, false).await;
     let calls = successor(socket, "some other service");
     refusal(&warehouse, own()).await;

@@ -49,7 +49,9 @@ pub fn protect(access: &Arc<Access>, routes: Router, address: SocketAddr, is_tls
 async fn admit(access: &Access, mut request: Request, endpoint: Endpoint) -> Result<Request, Box<Response>> {
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|peer| peer.0.ip());
     let peer = peer.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-    let (method, uri, headers) = (request.method(), request.uri(), request.headers());
+    let method = request.method();
+    let uri = request.uri();
+    let headers = request.headers();
     let is_trusted = access.is_trusted(peer);
     // A proxy forwards other hosts' requests, under any name.
     let is_local = endpoint.is_loopback && !is_trusted;

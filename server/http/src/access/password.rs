@@ -109,7 +109,8 @@ impl Passwords {
         }
         let Ok(_slot) = self.queue.try_acquire() else { return Outcome::TooMany };
         let Ok(_permit) = self.running.acquire().await else { return Outcome::TooMany };
-        let (expected, password) = (hash.map(str::to_owned), password.to_owned());
+        let expected = hash.map(str::to_owned);
+        let password = password.to_owned();
         let compared = tokio::task::spawn_blocking(move || match (&expected, &*DUMMY_HASH) {
             (Some(hash), _) => is_right(hash, &password),
             (None, Some(hash)) => {

@@ -70,7 +70,8 @@ mod tests {
 
     #[test]
     fn sessions_end() {
-        let (sessions, now) = (Sessions::new(Duration::from_secs(60)), Instant::now());
+        let sessions = Sessions::new(Duration::from_secs(60));
+        let now = Instant::now();
         let [a, b] = [(); 2].map(|()| sessions.start(Permissions::admin("ann"), now));
         assert_ne!(a, b);
         let user =
@@ -84,7 +85,8 @@ mod tests {
 
     #[test]
     fn sessions_are_bounded() {
-        let (sessions, now) = (Sessions::new(Duration::from_secs(60)), Instant::now());
+        let sessions = Sessions::new(Duration::from_secs(60));
+        let now = Instant::now();
         let first = sessions.start(Permissions::admin("first"), now);
         for second in 0..SESSIONS_MAX {
             sessions.start(Permissions::admin("ann"), now + Duration::from_micros(1 + second as u64));

@@ -36,7 +36,8 @@ mod tests {
 
     #[test]
     fn tokens_are_known_by_their_hashes() {
-        let (a, b) = (generate(), generate());
+        let a = generate();
+        let b = generate();
         assert_ne!(a, b);
         assert!(a.starts_with(PREFIX) && a.len() == PREFIX.len() + 64, "{a}");
         assert_eq!(parse_hash(&hex::encode(hash(&a))), Some(hash(&a)));

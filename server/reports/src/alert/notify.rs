@@ -103,7 +103,8 @@ impl Alerts {
 
     /// The same as [`Alerts::tell`] for one receiver.
     pub(super) async fn tell_one(&self, receiver: &Receiver, now: Micros) -> bool {
-        let (repeat, expires) = (receiver.repeat_interval(), receiver.is_alertmanager());
+        let repeat = receiver.repeat_interval();
+        let expires = receiver.is_alertmanager();
         let to = Audience { receiver: &receiver.name, repeat, expires };
         let mut failure = None;
         for rule in self.due_and_unsilenced(to, now).await {
@@ -128,7 +129,8 @@ impl Alerts {
         rule: &str,
         now: Micros,
     ) -> Result<(), ReceiverError> {
-        let (log, mut claim) = (self.shared_log().filter(|_| !receiver.is_alertmanager()), None);
+        let log = self.shared_log().filter(|_| !receiver.is_alertmanager());
+        let mut claim = None;
         if let Some(log) = log {
             let every = lock(&self.rules).iter().find(|it| it.name == rule).map_or(0, |it| it.every);
             let due = Notification { webhook: &receiver.identity, to, rule, every, now };

@@ -66,7 +66,8 @@ fn status(phase: Phase) -> &'static str {
 /// The webhook body. `url` is this server's, without a trailing slash.
 pub fn for_webhook(url: &str, group: &Group) -> Value {
     let one = |tracked: &Tracked| {
-        let (alert, labels) = (&tracked.alert, labels(group, tracked));
+        let alert = &tracked.alert;
+        let labels = labels(group, tracked);
         json!({
             "status": status(alert.phase), "fingerprint": fingerprint(&labels), "labels": labels,
             "annotations": annotations(alert), "startsAt": rfc3339(alert.since),

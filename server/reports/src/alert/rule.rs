@@ -151,7 +151,9 @@ impl Rule {
         let shown =
             report.get("from").and_then(Value::as_str).and_then(|from| moment(from, 0).ok()).filter(|at| *at < 0);
         let shown = shown.map_or(WINDOW, |at| Duration::from_micros(at.unsigned_abs()));
-        let (every, hold, window) = (time("every", EVERY)?, time("for", Duration::ZERO)?, time("window", shown)?);
+        let every = time("every", EVERY)?;
+        let hold = time("for", Duration::ZERO)?;
+        let window = time("window", shown)?;
         if every < EVERY_MIN {
             return Err(wrong("alert.every: must be at least 1s".to_owned()));
         }
@@ -271,7 +273,8 @@ fn duration(alert: &Table, key: &str, default: Duration) -> Result<Duration, Str
 }
 
 fn length(text: &str) -> Option<Duration> {
-    let (mut rest, mut seconds) = (text.trim(), 0_u64);
+    let mut rest = text.trim();
+    let mut seconds = 0_u64;
     if rest.is_empty() {
         return None;
     }

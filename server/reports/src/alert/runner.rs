@@ -106,7 +106,8 @@ impl Alerts {
         saved_rules: SavedRules,
         receivers: &[ReceiverConfig],
     ) -> Result<Alerts, String> {
-        let (name, headers) = (DEFAULT_RECEIVER.to_owned(), config.headers.clone());
+        let name = DEFAULT_RECEIVER.to_owned();
+        let headers = config.headers.clone();
         let default = config.webhook.clone().map(|url| ReceiverConfig { name, kind: None, url, headers });
         let open = |it: &ReceiverConfig| {
             Receiver::new(it, &config.url).map_err(|error| format!("receiver {}: {error}", it.name))
@@ -116,8 +117,11 @@ impl Alerts {
         let rules = read_folder(&config.rules).unwrap_or_default().valid;
         let mut state = saved.clone();
         state.upgrade(&rules);
-        let (state, saved, rules) = (Mutex::new(state), Mutex::new(saved), Mutex::new(rules));
-        let (silences, log) = Default::default();
+        let state = Mutex::new(state);
+        let saved = Mutex::new(saved);
+        let rules = Mutex::new(rules);
+        let silences = Default::default();
+        let log = Default::default();
         Ok(Alerts { config, run_query, saved, receivers, saved_rules, state, rules, silences, log })
     }
 

@@ -183,7 +183,8 @@ impl NotificationLog {
             record.told.remove(&digest(key));
         }
         let lease = (self.server.clone(), due.now + due.every + LEASE_MARGIN);
-        let (previous_lease, version) = (std::mem::replace(&mut record.lease, lease), version.saturating_add(1));
+        let previous_lease = std::mem::replace(&mut record.lease, lease);
+        let version = version.saturating_add(1);
         let bytes = serde_json::to_vec(&record)?.into();
         match self.store.put_opts(&path(&directory, version), bytes, PutMode::Create.into()).await {
             Ok(_) => Ok(Some(Claim { directory, version, record, previous_lease })),
@@ -210,7 +211,8 @@ impl NotificationLog {
             None => record.lease = previous_lease,
         }
         let write = async {
-            let (own, bytes) = (path(&directory, version), serde_json::to_vec(&record)?);
+            let own = path(&directory, version);
+            let bytes = serde_json::to_vec(&record)?;
             if self.store.put(&own, bytes.clone().into()).await.is_err() {
                 // The claim was written to the same object a moment ago.
                 tokio::time::sleep(REWRITE_PAUSE).await;

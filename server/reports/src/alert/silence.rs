@@ -133,8 +133,8 @@ impl Alerts {
             let mut known = lock(&self.silences);
             // A listing that began later may have ended sooner.
             if known.listed.is_none_or(|(at, _)| at <= started) {
-                (known.listed, known.error) =
-                    (Some((started, changes)), listed.as_ref().err().map(ToString::to_string));
+                known.listed = Some((started, changes));
+                known.error = listed.as_ref().err().map(ToString::to_string);
                 if let Ok(items) = listed {
                     known.all = items.into_iter().filter_map(SavedSilence::of).collect();
                 }
@@ -196,7 +196,8 @@ impl Alerts {
         for item in expired {
             library.change(Kind::Silence, &item.name, item.version, None, &Permissions::everything()).await?;
         }
-        let (mut copy, mut warning) = (None, None);
+        let mut copy = None;
+        let mut warning = None;
         // It would go on reminding of the alerts that it has.
         let receiver = self.receiver(state.receiver.as_deref().unwrap_or(DEFAULT_RECEIVER));
         if let Some(alertmanager) = receiver.filter(|receiver| receiver.is_alertmanager()) {

@@ -85,9 +85,11 @@ pub struct Audience<'a> {
 
 impl Tracked {
     fn new(labels: Labels, title: &str, severity: &str, now: Micros) -> Tracked {
-        let (summary, phase) = (String::new(), Phase::Pending);
+        let summary = String::new();
+        let phase = Phase::Pending;
         let alert = Alert { labels, summary, value: None, phase, since: now, until: None, told: None };
-        let (title, severity) = (title.to_owned(), Some(severity.to_owned()));
+        let title = title.to_owned();
+        let severity = Some(severity.to_owned());
         Tracked { alert, title, severity, was_posted: false, receiver: None, is_silenced: None }
     }
 
@@ -117,7 +119,8 @@ impl Tracked {
         if self.alert.phase == phase {
             return;
         }
-        (self.alert.phase, self.alert.until) = (phase, (phase == Phase::Resolved).then_some(now));
+        self.alert.phase = phase;
+        self.alert.until = (phase == Phase::Resolved).then_some(now);
         let Alert { labels, summary, .. } = self.alert.clone();
         history.push_front(Transition { at: now, phase, labels, summary });
         history.truncate(HISTORY_MAX);
@@ -217,7 +220,8 @@ impl State {
             let severity = rules.iter().find(|rule| rule.name == *name).map_or(DEFAULT_SEVERITY, |rule| &rule.severity);
             for (mut key, mut tracked) in std::mem::take(&mut known.alerts) {
                 if tracked.severity.is_none() {
-                    (tracked.title, tracked.severity) = (known.title.clone(), Some(severity.to_owned()));
+                    tracked.title = known.title.clone();
+                    tracked.severity = Some(severity.to_owned());
                     tracked.was_posted = tracked.alert.phase != Phase::Pending;
                     key = if key == BROKEN { key } else { tracked.key() };
                 }
@@ -230,7 +234,9 @@ impl State {
     pub fn evaluated(&mut self, rule: &Rule, evaluation: Evaluation, now: Micros) {
         let known = self.rules.entry(rule.name.clone()).or_default();
         known.title.clone_from(&rule.title);
-        (known.evaluated, known.error, known.value) = (Some(now), None, evaluation.worst);
+        known.evaluated = Some(now);
+        known.error = None;
+        known.value = evaluation.worst;
         let mut breaching = BTreeSet::new();
         for (labels, value) in evaluation.breaches {
             let new =
@@ -239,7 +245,8 @@ impl State {
             let tracked = known.alerts.entry(key.clone()).or_insert(new);
             breaching.insert(key);
             let alert = &mut tracked.alert;
-            (alert.value, alert.summary) = (Some(value), format!("{}: {}", rule.title, rounded(value)));
+            alert.value = Some(value);
+            alert.summary = format!("{}: {}", rule.title, rounded(value));
             // If it is resolved, the webhook has not accepted that yet, so to receivers it may still be firing.
             if alert.phase == Phase::Resolved || now - alert.since >= rule.hold {
                 tracked.enter(Phase::Firing, now, &mut known.history);
@@ -255,7 +262,9 @@ impl State {
         if let Some(rule) = rule {
             known.title.clone_from(&rule.title);
         }
-        (known.evaluated, known.error, known.value) = (Some(now), Some(why.to_owned()), None);
+        known.evaluated = Some(now);
+        known.error = Some(why.to_owned());
+        known.value = None;
         let labels = Labels::from([("problem".to_owned(), "rule_cannot_be_evaluated".to_owned())]);
         let new = Tracked::new(labels, &known.title, rule.map_or(DEFAULT_SEVERITY, |rule| &rule.severity), now);
         let key = format!("{BROKEN}{}", known.receiver.as_deref().unwrap_or_default());
@@ -267,7 +276,9 @@ impl State {
     /// Keeps only these rules, resolving the alerts of all others.
     pub fn keep_rules(&mut self, names: &[&str], now: Micros) {
         for (_, known) in self.rules.iter_mut().filter(|(name, _)| !names.contains(&name.as_str())) {
-            (known.error, known.value, known.unknown_receiver) = (None, None, None);
+            known.error = None;
+            known.value = None;
+            known.unknown_receiver = None;
             known.resolve_all_but(&BTreeSet::new(), now);
         }
         self.rules.retain(|name, known| names.contains(&name.as_str()) || !known.alerts.is_empty());

@@ -29,7 +29,8 @@ fn files(directory: &TempDir) -> Vec<PathBuf> {
 #[tokio::test]
 async fn second_server_sees_each_change() {
     let directory = tempfile::tempdir().unwrap();
-    let (one, two) = (open(&directory), open(&directory));
+    let one = open(&directory);
+    let two = open(&directory);
     let name = one.create(Kind::Report, "../Slow <pages>!", "a", &ROOT).await.unwrap();
     assert!(name.starts_with("slow-pages-"), "{name}");
     assert_eq!(current(&two, &name).await.text.unwrap(), "a");
@@ -90,7 +91,8 @@ async fn editors_change_only_items_within_their_loggers() {
     let library = Library::new(Arc::new(InMemory::new()), Path::from("prefix"), None);
     let create = async |by: &Permissions| library.create(Kind::Report, "t", "a", by).await;
     assert_eq!(create(&Permissions::reader("jo", None)).await, Err(Error::NotAnEditor));
-    let (of_sync, of_all) = (create(&editor("ann", &["sync"])).await.unwrap(), create(&ROOT).await.unwrap());
+    let of_sync = create(&editor("ann", &["sync"])).await.unwrap();
+    let of_all = create(&ROOT).await.unwrap();
     for (name, by, expected) in [
         (&of_all, editor("ann", &["sync"]), Err(Error::OtherLoggers)),
         (&of_sync, editor("bob", &["push"]), Err(Error::OtherLoggers)),

@@ -44,7 +44,8 @@ fn named(sql: &str) -> impl Iterator<Item = i64> {
     let calls = CALL.iter().flat_map(move |call| call.captures_iter(sql));
     calls.filter_map(|call| {
         let length = |group: usize| {
-            let (count, unit) = (call.get(group)?.as_str(), call.get(group + 1)?.as_str());
+            let count = call.get(group)?.as_str();
+            let unit = call.get(group + 1)?.as_str();
             let singular = unit.strip_suffix('s').filter(|rest| rest.len() > 1).unwrap_or(unit);
             let (_, seconds) = UNITS.iter().find(|(name, _)| name.starts_with(singular))?;
             count.parse().unwrap_or(1_i64).checked_mul(seconds * SECOND).filter(|length| *length > 0)

@@ -167,7 +167,8 @@ impl Chart {
 
     /// The no-script fallback: lines with the same position and size.
     fn drawn(&self, shown: &[Series], styles: &[String]) -> Markup {
-        let (first, last) = (self.times.first().copied().unwrap_or(0), self.times.last().copied().unwrap_or(0));
+        let first = self.times.first().copied().unwrap_or(0);
+        let last = self.times.last().copied().unwrap_or(0);
         let (start, end) = self.range.unwrap_or((first, last));
         let width = (end - start).max(1) as f64;
         let all = shown.iter().flat_map(|series| series.values.iter().flatten().copied());

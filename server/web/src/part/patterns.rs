@@ -50,13 +50,15 @@ pub(crate) async fn table(
              from ({buckets}) group by pattern) \
            where n > 0 order by n desc, pattern limit {limit})"
     );
-    let (mut patterns, mut total) = (BTreeMap::<String, Pattern>::new(), 0);
+    let mut patterns = BTreeMap::<String, Pattern>::new();
+    let mut total = 0;
     for row in request.query(&sql).await?.rows() {
         let number = |name: &str| row[name].number().unwrap_or_default();
         let micros = |name: &str| row[name].time().unwrap_or_default();
         let pattern = patterns.entry(row["pattern"].text()).or_default();
         pattern.counts = [number("n"), number("before")];
-        (pattern.first, pattern.last) = (micros("earliest"), micros("latest"));
+        pattern.first = micros("earliest");
+        pattern.last = micros("latest");
         pattern.trend.insert(micros("at"), number("in_bucket"));
         total = row["patterns"].count();
     }

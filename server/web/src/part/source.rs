@@ -102,7 +102,8 @@ impl Source {
         };
         let before = &tokens[..words[from]];
         let length = outermost(before.iter().rev(), |token| is_any(token, &[Keyword::SELECT, Keyword::DISTINCT]));
-        let (mut list, mut selected) = (&before[before.len() - length..], Vec::new());
+        let mut list = &before[before.len() - length..];
+        let mut selected = Vec::new();
         while !list.is_empty() {
             let (item, rest) = list.split_at(outermost(list.iter(), |token| *token == Token::Comma));
             selected.push(item.to_vec());
@@ -115,7 +116,8 @@ impl Source {
     /// the query narrows nothing.
     fn narrowed(&self, values: &[(&str, &str)]) -> String {
         let equal = |(column, value): &(&str, &str)| {
-            let (expression, literal) = (self.expression(column)?, string(value));
+            let expression = self.expression(column)?;
+            let literal = string(value);
             Some(match expression.get(..7).filter(|start| start.eq_ignore_ascii_case("unnest(")) {
                 Some(_) => format!("array_has({}, {literal})", &expression[6..]),
                 None if value.is_empty() => format!("coalesce(cast({expression} as varchar), '') = ''"),

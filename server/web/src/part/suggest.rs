@@ -95,7 +95,8 @@ fn barred(rows: &ResultSet, origin: Option<&Origin<'_>>, text: &str, number: &st
         .rows()
         .take(BARS_MAX)
         .filter_map(|row| {
-            let (name, value) = (row[text].text(), row[number].number().filter(|value| *value >= 0.0)?);
+            let name = row[text].text();
+            let value = row[number].number().filter(|value| *value >= 0.0)?;
             let link = origin.and_then(|origin| origin.link(&[(text, &name)])).filter(|_| !name.is_empty());
             Some(Bar { label: link_to(link, visible(&name)), value, shown: short(value) })
         })

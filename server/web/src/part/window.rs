@@ -48,7 +48,8 @@ pub(crate) fn overlapping(range: &Range, now: Micros) -> String {
 pub(crate) fn over(ranges: &[Range], select: impl Fn(&str) -> String) -> String {
     let mut queries = Vec::new();
     for (period, range) in ranges.iter().enumerate() {
-        let (first, last) = (range.start.div_euclid(HOUR) * HOUR + HOUR, range.end.div_euclid(HOUR) * HOUR);
+        let first = range.start.div_euclid(HOUR) * HOUR + HOUR;
+        let last = range.end.div_euclid(HOUR) * HOUR;
         let late = range.end + if period == 0 { LATE.1 } else { 1 };
         let parts = match first < last {
             true => vec![ending(range, range.start, first), between(first, last), ending(range, last, late)],
@@ -62,7 +63,8 @@ pub(crate) fn over(ranges: &[Range], select: impl Fn(&str) -> String) -> String 
 /// The seconds of a bucket that the range's windows cover, if they end at multiples of their length.
 pub(crate) fn seconds_covered(range: &Range, bucket: std::ops::Range<Micros>, window_seconds: f64) -> f64 {
     let window = ((window_seconds * 1e6) as Micros).max(1);
-    let (start, end) = (range.start - range.start.rem_euclid(window), range.end + (-range.end).rem_euclid(window));
+    let start = range.start - range.start.rem_euclid(window);
+    let end = range.end + (-range.end).rem_euclid(window);
     (bucket.end.min(end) - bucket.start.max(start)).max(window) as f64 / 1e6
 }
 

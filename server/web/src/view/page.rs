@@ -37,7 +37,8 @@ enum Part {
 impl RequestContext {
     /// A page for this request.
     pub fn page(&self, title: impl Into<String>) -> Page {
-        let (request, title) = (self.clone(), title.into());
+        let request = self.clone();
+        let title = title.into();
         Page { request, title, status: StatusCode::OK, scripts: Vec::new(), refresh_seconds: None, parts: Vec::new() }
     }
 }

@@ -155,9 +155,14 @@ fn json(rows: &RecordBatch) -> Result<Vec<Vec<u8>>, ArrowError> {
 }
 
 fn trace_reports(rows: &RecordBatch) -> Result<Vec<Vec<u8>>, ArrowError> {
-    let (text, number) = (|name| column::<StringArray>(rows, name), |name| column::<Int64Array>(rows, name));
-    let (source, target, kind) = (text("source")?, text("target")?, text("kind")?);
-    let (received, rtt_count, rtt_sum) = (number("received")?, number("rtt_count")?, number("rtt_sum")?);
+    let text = |name| column::<StringArray>(rows, name);
+    let number = |name| column::<Int64Array>(rows, name);
+    let source = text("source")?;
+    let target = text("target")?;
+    let kind = text("kind")?;
+    let received = number("received")?;
+    let rtt_count = number("rtt_count")?;
+    let rtt_sum = number("rtt_sum")?;
     let timestamp = column::<TimestampMicrosecondArray>(rows, "timestamp")?;
     let report = |row| {
         let [source, target, kind] = [source, target, kind].map(|column| Value::from(column.value(row)));
@@ -230,7 +235,8 @@ mod tests {
             r#""isTransmissionSuccess":false"#,
             r#""responseTiming":4294967295,"isTransmissionSuccess":true"#,
         ] {
-            let (record, time) = (records.next().unwrap().unwrap(), rfc3339(0));
+            let record = records.next().unwrap().unwrap();
+            let time = rfc3339(0);
             let expected = format!(
                 r#"{{"fromHostAddr":"a:4000","toHostAddr":"b\"",{result},"timestamp":"{time}","kind":"grpc"}}"#
             );

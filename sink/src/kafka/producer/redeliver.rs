@@ -64,12 +64,14 @@ mod tests {
 
     #[tokio::test]
     async fn oversized_rows_are_redelivered_once_they_fit() {
-        let (cluster, directory) = (MockCluster::new(1).unwrap(), tempfile::tempdir().unwrap());
+        let cluster = MockCluster::new(1).unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let batch = sample_batch().unwrap();
         for (table, format) in [(Table::Spans, Format::Json), (Table::Messages, Format::Arrow)] {
             let topic = Topic::new(table, format);
             cluster.create_topic(&topic.name, 1, 1).unwrap();
-            let (brokers, topics) = (vec![cluster.bootstrap_servers()], vec![topic.clone()]);
+            let brokers = vec![cluster.bootstrap_servers()];
+            let topics = vec![topic.clone()];
             let config = Config { brokers, topics, transactions: false, ..Config::new(directory.path().into()) };
             let mut small = open(Config { record_bytes: 1_000, ..config.clone() }).unwrap();
             let rows = batch.row_count(table);
@@ -83,7 +85,8 @@ mod tests {
 
             let mut client = ClientConfig::new();
             client.set("bootstrap.servers", cluster.bootstrap_servers()).set("group.id", "test");
-            let (consumer, mut partitions) = (client.create::<BaseConsumer>().unwrap(), TopicPartitionList::new());
+            let consumer = client.create::<BaseConsumer>().unwrap();
+            let mut partitions = TopicPartitionList::new();
             partitions.add_partition_offset(&topic.name, 0, Offset::Beginning).unwrap();
             consumer.assign(&partitions).unwrap();
             for expected in Records::new(&topic, &batch, 0, 0).map(Result::unwrap) {

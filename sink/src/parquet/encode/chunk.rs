@@ -135,14 +135,21 @@ impl<'a, 'c> Chunk<'a, 'c> {
     pub fn finish(mut self, dictionary: &[u8], distinct: usize) -> Result<(Bytes, ColumnCloseResult), ParquetError> {
         let has_dictionary = self.pages.first().is_some_and(|(page, _)| page.encoding() == Encoding::RLE_DICTIONARY);
         if has_dictionary {
-            let (buf, num_values) = (self.compress(dictionary)?, distinct as u32);
+            let buf = self.compress(dictionary)?;
+            let num_values = distinct as u32;
             let page = Page::DictionaryPage { buf, num_values, encoding: Encoding::PLAIN, is_sorted: false };
             self.pages.insert(0, (CompressedPage::new(page, dictionary.len()), 0));
         }
-        let (encodings, statistics, column_index) = (self.encodings(), self.statistics(), self.column_index()?);
+        let encodings = self.encodings();
+        let statistics = self.statistics();
+        let column_index = self.column_index()?;
         let capacity = self.pages.iter().map(|(page, _)| page.compressed_size() + PAGE_HEADER_BYTES).sum();
-        let (mut bytes, mut offsets) = (TrackedWrite::new(Vec::with_capacity(capacity)), OffsetIndexBuilder::new());
-        let (mut rows_written, mut levels, mut uncompressed, mut data_start) = (0, 0, 0, 0);
+        let mut bytes = TrackedWrite::new(Vec::with_capacity(capacity));
+        let mut offsets = OffsetIndexBuilder::new();
+        let mut rows_written = 0;
+        let mut levels = 0;
+        let mut uncompressed = 0;
+        let mut data_start = 0;
         for (page, rows) in self.pages {
             let written = SerializedPageWriter::new(&mut bytes).write_page(page)?;
             uncompressed += written.uncompressed_size as i64;
@@ -172,7 +179,8 @@ impl<'a, 'c> Chunk<'a, 'c> {
             filter.fold_to_target_fpp(false_positives);
             filter
         });
-        let (metadata, offset_index) = (metadata.build()?, Some(offsets.build()));
+        let metadata = metadata.build()?;
+        let offset_index = Some(offsets.build());
         let closed =
             ColumnCloseResult { bytes_written, rows_written, metadata, bloom_filter, column_index, offset_index };
         Ok((bytes.into_inner()?.into(), closed))

@@ -55,7 +55,8 @@ impl Dictionary {
             return (index, std::mem::replace(&mut self.entries[index as usize].page, page) != page);
         }
         push_plain(&mut self.page, value);
-        let (index, end) = (self.entries.len() as u32, self.page.len() as u32);
+        let index = self.entries.len() as u32;
+        let end = self.page.len() as u32;
         self.entries.push(Entry { start: end - value.len() as u32, end, hash, page });
         self.table.insert_unique(hash, index, |index| self.entries[*index as usize].hash);
         (index, true)

@@ -105,7 +105,8 @@ impl<'a> Encoder<'a, '_> {
     fn push_runs(&mut self, batches: &[Leaf<'a>], runs: &[Run]) -> Result<(), ParquetError> {
         let mut located = Vec::with_capacity(LOCATED_ROWS);
         for run in runs {
-            let (leaf, mut rows) = (&batches[run.batch], run.rows.clone());
+            let leaf = &batches[run.batch];
+            let mut rows = run.rows.clone();
             while !rows.is_empty() {
                 let (cell, times) = leaf.constant.map_or_else(|| (leaf.cell(rows.start), 1), |cell| (cell, rows.len()));
                 std::hint::black_box(cell.bytes.last().copied());

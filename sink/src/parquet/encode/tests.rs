@@ -26,7 +26,8 @@ fn batch(rows: &[Vec<String>], is_nullable: bool) -> RecordBatch {
         maps.append(true).unwrap();
     }
     let joined: ArrayRef = Arc::new(StringArray::from_iter_values(rows.iter().map(|row| row.concat())));
-    let (lists, maps) = (Arc::new(lists.finish()), Arc::new(maps.finish()));
+    let lists = Arc::new(lists.finish());
+    let maps = Arc::new(maps.finish());
     let short = Arc::new(Int32Array::from_iter_values(rows.iter().map(|row| 1 - row.len() as i32)));
     let long = Arc::new(Int64Array::from_iter_values(rows.iter().map(|row| (row.len() as i64) << 40)));
     let columns = [

@@ -92,7 +92,8 @@ impl Claim<'_> {
     async fn compete(&self, stored: Stored) -> Result<(), ClaimError> {
         let store = self.writer.store();
         let directory = format!("{DIRECTORY}/{}", self.name);
-        let (owner, claim) = (format!("{directory}/owner.json"), format!("{directory}/{}.claim", self.id));
+        let owner = format!("{directory}/owner.json");
+        let claim = format!("{directory}/{}.claim", self.id);
         let list = || {
             store.objects.list(Some(&store.path(&directory))).map_ok(|object| object.location).try_collect::<Vec<_>>()
         };

@@ -58,7 +58,8 @@ impl Owner {
         last_segment: Option<u64>,
         registry: &impl Registry,
     ) -> io::Result<Owner> {
-        let (wanted, warehouse) = (visible_to_hive(name), registry.warehouse());
+        let wanted = visible_to_hive(name);
+        let warehouse = registry.warehouse();
         let found = Record::read(data)?;
         // A copy that brought its warehouse along shares nothing with the original.
         let has_warehouse = registry.folder().zip(data.canonicalize().ok()).is_some_and(|(w, d)| w.starts_with(d));
@@ -133,7 +134,8 @@ impl Owner {
         if self.is_confirmed {
             return Ok(());
         }
-        let (name, was_granted) = (&self.record.name, self.record.warehouse.is_some());
+        let name = &self.record.name;
+        let was_granted = self.record.warehouse.is_some();
         // A name that was granted is used even while it cannot be confirmed.
         let stored = if was_granted { Stored::Unknown } else { self.stored };
         let message = match registry.acquire(name, &self.record.id, stored, !was_granted).await {
@@ -146,7 +148,8 @@ impl Owner {
             Err(error) => format!("the name `{name}` cannot be claimed: {error}; restart to store under a unique name"),
         };
         if self.record.warehouse.take().is_some() {
-            let (record, data) = (self.record.clone(), self.data.clone());
+            let record = self.record.clone();
+            let data = self.data.clone();
             super::in_background(move || record.write(&data).map_err(SinkError::retry)).await?;
         }
         Err(SinkError::retry(message))

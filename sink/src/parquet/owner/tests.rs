@@ -39,7 +39,8 @@ async fn put_unclaimed(store: &Faulty, hours_ago: i64, segment: u64) {
 
 #[tokio::test]
 async fn a_new_name_withdraws_only_its_own_announcement() {
-    let (store, [first, twin]) = (Faulty::default(), directories());
+    let store = Faulty::default();
+    let [first, twin] = directories();
     let announcement = store.store().path("listeners/web.json");
     start("web", &first, &store).await;
     store.objects.put(&announcement, "{}".into()).await.unwrap();
@@ -69,8 +70,10 @@ fn directories<const N: usize>() -> [TempDir; N] {
 
 #[tokio::test]
 async fn first_directory_keeps_the_name_and_others_get_their_own() {
-    let (store, [first, second]) = (Faulty::default(), directories());
-    let (a, b) = (start("web", &first, &store).await, start("web", &second, &store).await);
+    let store = Faulty::default();
+    let [first, second] = directories();
+    let a = start("web", &first, &store).await;
+    let b = start("web", &second, &store).await;
     assert_eq!(a.name(), "web");
     assert_eq!(b.name(), format!("web.{}", b.record.id));
     write(&a, &store).await.unwrap();
@@ -87,7 +90,8 @@ async fn first_directory_keeps_the_name_and_others_get_their_own() {
 async fn racing_directories_never_share_a_name() {
     let mut winners = 0;
     for seed in 0..30 {
-        let (store, all) = (Faulty::with_latency(seed), directories::<3>());
+        let store = Faulty::with_latency(seed);
+        let all = directories::<3>();
         if seed % 2 == 0 {
             store.fail(Request::Delete, Fault::Denied);
         }
@@ -103,7 +107,8 @@ async fn racing_directories_never_share_a_name() {
 async fn new_directory_stores_under_a_unique_name_if_it_cannot_claim() {
     for request in [Request::Get, Request::List, Request::Put] {
         for fault in [Fault::Denied, Fault::Unavailable, Fault::Stalled] {
-            let (store, [data]) = (Faulty::default(), directories());
+            let store = Faulty::default();
+            let [data] = directories();
             store.fail(request, fault);
             if request == Request::Get {
                 store.fail(Request::List, fault);
@@ -119,7 +124,8 @@ async fn new_directory_stores_under_a_unique_name_if_it_cannot_claim() {
 
 #[tokio::test]
 async fn unclaimed_name_with_recent_objects_is_left_to_their_writer() {
-    let (store, [old, new]) = (Faulty::default(), directories());
+    let store = Faulty::default();
+    let [old, new] = directories();
     put_unclaimed(&store, 0, LAST_SEGMENT).await;
     assert_ne!(start("web", &new, &store).await.name(), "web");
     assert_eq!(start("we", &tempdir().unwrap(), &store).await.name(), "we");
@@ -129,7 +135,8 @@ async fn unclaimed_name_with_recent_objects_is_left_to_their_writer() {
 #[tokio::test(start_paused = true)]
 async fn upgraded_directory_gives_up_a_name_that_has_higher_segments() {
     for hours_ago in [0, 1_000] {
-        let (store, [data]) = (Faulty::default(), directories());
+        let store = Faulty::default();
+        let [data] = directories();
         put_unclaimed(&store, hours_ago, LAST_SEGMENT + 1).await;
         assert_ne!(upgrade("web", &data, &store).await.name(), "web", "{hours_ago}");
     }
@@ -137,7 +144,8 @@ async fn upgraded_directory_gives_up_a_name_that_has_higher_segments() {
 
 #[tokio::test]
 async fn missing_record_is_recognised_when_reading_it_is_denied() {
-    let (store, [first, second]) = (Faulty::default(), directories());
+    let store = Faulty::default();
+    let [first, second] = directories();
     store.fail(Request::Get, Fault::Denied);
     assert_eq!(start("web", &first, &store).await.name(), "web");
     assert_ne!(start("web", &second, &store).await.name(), "web");
@@ -145,9 +153,11 @@ async fn missing_record_is_recognised_when_reading_it_is_denied() {
 
 #[tokio::test]
 async fn upgrade_during_an_outage_claims_before_it_writes() {
-    let (store, [first, second]) = (Faulty::default(), directories());
+    let store = Faulty::default();
+    let [first, second] = directories();
     store.fail(Request::Get, Fault::Unavailable);
-    let (a, b) = (upgrade("web", &first, &store).await, upgrade("web", &second, &store).await);
+    let a = upgrade("web", &first, &store).await;
+    let b = upgrade("web", &second, &store).await;
     assert_eq!([a.name(), b.name()], ["web"; 2]);
     assert!(write(&a, &store).await.unwrap_err().message.contains("cannot be claimed yet"));
     assert_eq!(store.keys("").await, [""; 0]);
@@ -162,7 +172,8 @@ async fn upgrade_during_an_outage_claims_before_it_writes() {
 
 #[tokio::test]
 async fn write_only_credentials_keep_working() {
-    let (store, [settled, upgraded]) = (Faulty::default(), directories());
+    let store = Faulty::default();
+    let [settled, upgraded] = directories();
     start("a", &settled, &store).await;
     for request in [Request::Get, Request::List, Request::Delete] {
         store.fail(request, Fault::Denied);
@@ -173,7 +184,8 @@ async fn write_only_credentials_keep_working() {
 
 #[tokio::test]
 async fn name_is_claimed_again_in_another_warehouse() {
-    let ([first, second], shared) = (directories(), Faulty::default());
+    let [first, second] = directories();
+    let shared = Faulty::default();
     let separate = [Faulty::default(), Faulty::default()];
     assert_eq!(start("web", &first, &separate[0]).await.name(), "web");
     assert_eq!(start("web", &second, &separate[1]).await.name(), "web");
@@ -183,7 +195,8 @@ async fn name_is_claimed_again_in_another_warehouse() {
 
 #[tokio::test]
 async fn name_lost_with_an_emptied_warehouse_is_not_written_to() {
-    let (store, [first, second]) = (Faulty::default(), directories());
+    let store = Faulty::default();
+    let [first, second] = directories();
     start("web", &first, &store).await;
     for key in store.keys("").await {
         store.objects.delete(&key.into()).await.unwrap();
@@ -196,7 +209,8 @@ async fn name_lost_with_an_emptied_warehouse_is_not_written_to() {
 
 #[tokio::test]
 async fn copied_or_damaged_directory_gets_its_own_name_and_a_renamed_one_does_not() {
-    let (store, [original, copy, damaged, renamed]) = (Faulty::default(), directories());
+    let store = Faulty::default();
+    let [original, copy, damaged, renamed] = directories();
     start("web", &original, &store).await;
     let file = |data: &TempDir| data.path().join("owner.json");
     let created = |data: &TempDir| file(data).metadata().unwrap().created().ok();
@@ -221,7 +235,8 @@ async fn every_name_is_valid_and_visible_to_hive() {
     assert_eq!(start("_web", &tempdir().unwrap(), &store).await.name(), "listener_web");
     for name in ["_".repeat(LISTENER_BYTES_MAX), "x".repeat(LISTENER_BYTES_MAX)] {
         let [first, second] = directories();
-        let (a, b) = (upgrade(&name, &first, &store).await, start(&name, &second, &store).await);
+        let a = upgrade(&name, &first, &store).await;
+        let b = start(&name, &second, &store).await;
         for stored in [a.name(), &format!("{}.recovered", b.name())] {
             assert!(is_listener_name(stored) && !stored.starts_with('_'), "{stored}");
         }

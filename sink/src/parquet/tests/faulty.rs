@@ -123,7 +123,8 @@ impl ObjectStore for Faulty {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        let (store, prefix) = (self.clone(), prefix.cloned());
+        let store = self.clone();
+        let prefix = prefix.cloned();
         let listing = async move { store.admit(Request::List).await.map(|()| store.objects.list(prefix.as_ref())) };
         stream::once(listing).try_flatten().boxed()
     }
@@ -145,7 +146,8 @@ struct Upload(Faulty, Box<dyn MultipartUpload>);
 #[async_trait]
 impl MultipartUpload for Upload {
     fn put_part(&mut self, data: PutPayload) -> UploadPart {
-        let (store, part) = (self.0.clone(), self.1.put_part(data));
+        let store = self.0.clone();
+        let part = self.1.put_part(data);
         Box::pin(async move {
             store.admit(Request::Part).await?;
             part.await

@@ -9,7 +9,8 @@ async fn denied_deletes_cost_one_request_a_batch_and_are_made_up_for() {
     let store = Faulty::default();
     store.fail(Request::Delete, Fault::Denied);
     let mut sink = Parquet::new(Config::default(), store.store());
-    let (first_merge, last) = (MERGED_AT_ONCE as u64, 3 * MERGED_AT_ONCE as u64);
+    let first_merge = MERGED_AT_ONCE as u64;
+    let last = 3 * MERGED_AT_ONCE as u64;
     for segment in 1..=last {
         sink.write(&spans(segment)).await.unwrap();
         assert_eq!(store.take_count(Request::Delete), usize::from(segment >= first_merge), "{segment}");
@@ -26,7 +27,8 @@ async fn denied_deletes_cost_one_request_a_batch_and_are_made_up_for() {
 
 #[tokio::test]
 async fn probe_without_delete_permission_leaves_one_object_across_restarts() {
-    let (store, data) = (Faulty::default(), tempfile::tempdir().unwrap());
+    let store = Faulty::default();
+    let data = tempfile::tempdir().unwrap();
     let owner = Owner::settle("web", data.path(), None, &store.store()).await.unwrap();
     let start = || Parquet::new(Config::default(), store.store()).owned_by(owner.clone());
     store.fail(Request::Delete, Fault::Denied);
@@ -46,7 +48,8 @@ async fn probe_without_delete_permission_leaves_one_object_across_restarts() {
 
 #[tokio::test(start_paused = true)]
 async fn failed_and_abandoned_uploads_are_aborted() {
-    let (bytes, minute) = (Bytes::from(vec![0; 20 << 20]), Duration::from_secs(60));
+    let bytes = Bytes::from(vec![0; 20 << 20]);
+    let minute = Duration::from_secs(60);
     for request in [Request::Part, Request::Complete] {
         for fault in [Fault::Unavailable, Fault::Stalled] {
             let store = Faulty::default();

@@ -48,7 +48,8 @@ fn expected(
     files: &BTreeMap<String, Bytes>,
 ) -> BTreeMap<String, Vec<Row>> {
     let column = |name: &str| definition.schema().index_of(name).unwrap();
-    let (time, order) = (column(definition.time), definition.order.iter().map(|name| column(name)).collect::<Vec<_>>());
+    let time = column(definition.time);
+    let order = definition.order.iter().map(|name| column(name)).collect::<Vec<_>>();
     let mut expected: BTreeMap<String, Vec<Row>> = BTreeMap::new();
     for row in batches.iter().flat_map(cells) {
         let own = folder(&row[time]);
@@ -167,7 +168,8 @@ fn check_group(definition: &Definition, bytes: &Bytes, nth: usize) {
         leaf += column.lays.len();
     }
     for (at, (leaf, encoding)) in found.iter().zip(definition.encodings()).enumerate() {
-        let (chunk, name) = (group.column(at), group.column(at).column_path().string());
+        let chunk = group.column(at);
+        let name = group.column(at).column_path().string();
         let filter = reader.get_row_group_column_bloom_filter(nth, at).unwrap();
         assert_eq!(
             filter.is_some(),

@@ -113,7 +113,8 @@ mod toy {
             for part in rows.chunks(7) {
                 let mut builder = toy::Rows::default();
                 for (name, time) in part {
-                    let (name, timestamp) = (name.clone(), time * spread);
+                    let name = name.clone();
+                    let timestamp = time * spread;
                     builder.push(toy::Toy { timestamp, name, ..toy::Toy::default() });
                 }
                 batches.push(builder.finish().unwrap());

@@ -34,7 +34,8 @@ pub(super) async fn index_of(store: &InMemory) -> (Vec<IndexPath>, BTreeSet<(Str
         let ids: Vec<_> = batch.column(0).as_string::<i32>().iter().flatten().collect();
         assert!(ids.is_sorted(), "{path:?}");
         let number = |column: usize| batch.column(column).as_primitive::<arrow::datatypes::Int64Type>().clone();
-        let (segments, hours) = (number(1), number(2));
+        let segments = number(1);
+        let hours = number(2);
         rows.extend((0..ids.len()).map(|row| (ids[row].to_owned(), segments.value(row), hours.value(row))));
     }
     (current, rows)

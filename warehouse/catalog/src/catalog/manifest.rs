@@ -118,7 +118,8 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 impl HourState {
     /// Lets readers do without a listing, if the hour was closed at this one, and it found only what is merged.
     pub fn seal(&mut self, hour: Hour, listing: &[Listed]) {
-        let (mut covered, mut replacements) = (0, Vec::new());
+        let mut covered = 0;
+        let mut replacements = Vec::new();
         for merged in &self.merged {
             let listed = merged.replacement_in(listing).map(|listed| (listed.meta.size, listed.meta.e_tag.clone()));
             match (merged.state, listed) {
@@ -131,7 +132,8 @@ impl HourState {
             }
         }
         if covered == self.listed.objects && self.listed_at >= layout::end(hour) + CLOSED_AFTER_MICROS {
-            (self.is_sealed, self.sealed_replacements) = (replacements.is_empty(), replacements);
+            self.is_sealed = replacements.is_empty();
+            self.sealed_replacements = replacements;
         }
     }
 

@@ -66,7 +66,8 @@ pub fn substitute_daily<'p, O: Borrow<Object>>(
             wanted.entry(&daily.object.meta.location).or_insert((daily.as_ref(), Vec::new())).1.push((*hour, at));
         }
     }
-    let (mut substitutes, mut is_kept) = (Vec::new(), vec![true; objects.len()]);
+    let mut substitutes = Vec::new();
+    let mut is_kept = vec![true; objects.len()];
     for (Daily { object, hours: all }, parts) in wanted.into_values() {
         let lacks_part = |hour: &Hour| {
             parts.iter().filter(|it| it.0 == *hour).count() != all.iter().filter(|it| *it == hour).count()
@@ -133,7 +134,8 @@ impl TableView {
             e_tag: None,
             version: None,
         });
-        let (path, meta) = (stored.id.path(self.table, marked.first()?.0), files.next()?);
+        let path = stored.id.path(self.table, marked.first()?.0);
+        let meta = files.next()?;
         let object = Object { path, meta, sides: files.map(|meta| (Side::Search, meta)).collect(), is_summary: true };
         let daily = Arc::new(Daily { object, hours: marked.iter().map(|(hour, ..)| *hour).collect() });
         let parts = marked.iter().filter_map(|(hour, id, mark)| {

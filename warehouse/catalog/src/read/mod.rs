@@ -93,7 +93,8 @@ impl Catalog {
         paths.retain(|path| !resolver.is_hot(path));
         let heads = stream::iter(paths).map(|path| async move { Result::Ok((storage.head(&path.key()).await?, path)) });
         let heads: Vec<_> = heads.buffered(CONCURRENT_REQUESTS).try_collect().await?;
-        let (mut objects, mut missing) = (Vec::new(), BTreeMap::<Hour, Vec<ObjectPath>>::new());
+        let mut objects = Vec::new();
+        let mut missing = BTreeMap::<Hour, Vec<ObjectPath>>::new();
         for (meta, path) in heads {
             match (meta.filter(|meta| meta.size > 0), path.partition) {
                 (Some(meta), _) => objects.push(Object { path, meta, sides: Vec::new(), is_summary: false }),
@@ -187,7 +188,8 @@ impl TableView {
     }
 
     async fn days_objects(&self, mut days: BTreeMap<Day, Vec<Hour>>) -> Result<Vec<Object>> {
-        let (mut objects, mut newer) = (Vec::<Object>::new(), None);
+        let mut objects = Vec::<Object>::new();
+        let mut newer = None;
         for _ in 0..ATTEMPTS_MAX {
             let versions = newer.as_ref().unwrap_or(&self.versions);
             let drafts = stream::iter(std::mem::take(&mut days)).map(|(day, hours)| self.draft(versions, day, hours));
@@ -263,7 +265,8 @@ impl TableView {
 
     /// Lists at least these hours of a day, sorted by path.
     async fn list(&self, day: Day, manifest: &Manifest, hours: &[Hour]) -> Result<Vec<Listed>> {
-        let (root, mut hours) = (self.table.name(), hours.to_vec());
+        let root = self.table.name();
+        let mut hours = hours.to_vec();
         if hours.len() > FEW_HOURS {
             let is_replaced = |merged: &Merged| merged.state == State::Replaced;
             let is_wanted = hours.len() == 24 || manifest.merged().next().is_some();

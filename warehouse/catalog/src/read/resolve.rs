@@ -116,7 +116,8 @@ impl Resolver<'_> {
         listing: &[Listed],
         is_usable: impl Fn(&Merged) -> bool,
     ) -> Result<Vec<Object>> {
-        let (mut objects, mut used) = (Vec::new(), Vec::new());
+        let mut objects = Vec::new();
+        let mut used = Vec::new();
         for merged in &manifest.hour(hour).merged {
             let object = match merged.state {
                 State::Copy if self.has_hot_rows(merged) || !is_usable(merged) || !merged.is_intact(listing) => {

@@ -103,7 +103,8 @@ impl ColumnBuilder {
 
     /// The same values, if all are numbers.
     pub(super) fn into_numbers(mut self) -> Option<NumbersBuilder> {
-        let (dictionary, mut numbers) = (self.values.finish(), NumbersBuilder::default());
+        let dictionary = self.values.finish();
+        let mut numbers = NumbersBuilder::default();
         let texts = dictionary.values().as_string::<i32>();
         for (row, code) in self.rows.iter().zip(dictionary.keys()) {
             numbers.add(*row, code.map(|code| texts.value(code as usize)))?;

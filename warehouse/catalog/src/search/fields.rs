@@ -37,8 +37,11 @@ pub fn exception_texts(column: &dyn Array) -> Option<StringArray> {
 }
 
 fn join(maps: &MapArray, rows: &dyn Array, maps_of: impl Fn(usize) -> Range<usize>) -> Option<StringArray> {
-    let (keys, values) = (maps.keys().as_string_opt::<i32>()?, maps.values().as_string_opt::<i32>()?);
-    let (mut texts, mut found, ends) = (StringBuilder::with_capacity(rows.len(), 0), Vec::new(), maps.value_offsets());
+    let keys = maps.keys().as_string_opt::<i32>()?;
+    let values = maps.values().as_string_opt::<i32>()?;
+    let mut texts = StringBuilder::with_capacity(rows.len(), 0);
+    let mut found = Vec::new();
+    let ends = maps.value_offsets();
     for row in 0..rows.len() {
         let own = if rows.is_valid(row) { maps_of(row) } else { 0..0 };
         let entries = ends[own.start] as usize..ends[own.end] as usize;

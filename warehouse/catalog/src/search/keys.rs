@@ -54,7 +54,8 @@ impl Keys {
             hashes[at] = hashes[at].min(hashes[at + 1]).min(hashes[at + 2]);
         }
         // Without a branch, since nothing predicts when the least changes.
-        let (mut kept, mut last) = (0, 0);
+        let mut kept = 0;
+        let mut last = 0;
         for at in 0..windows {
             let least = hashes[at].min(hashes[at + THIRD]).min(hashes[at + 2 * THIRD]);
             hashes[kept] = least;
@@ -79,7 +80,8 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn text_has_the_least_gram_of_each_window(text in "[ab0-3 ]{0,60}") {
-            let (mut keys, mut found) = (Keys::of("payload"), Vec::new());
+            let mut keys = Keys::of("payload");
+            let mut found = Vec::new();
             keys.text(&text, |key| found.push(key));
             let hash = |gram: &[u8; GRAM_BYTES]| u64::from_le_bytes(*gram).wrapping_mul(0x9e37_79b9_7f4a_7c15);
             let least = |window: &[u8]| window.array_windows().map(hash).min().unwrap();

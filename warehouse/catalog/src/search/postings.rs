@@ -34,12 +34,14 @@ pub(super) fn encode(postings: &mut [u64], blocks: usize, mut write: impl FnMut(
     let keys = postings.chunk_by(|a, b| a & !BLOCK_MASK == b & !BLOCK_MASK).count() as u64;
     let fingerprints = keys.max(1) * FINGERPRINTS_PER_KEY;
     let of = |posting: &u64| fingerprint(*posting, fingerprints);
-    let (mut rest, mut found) = (&*postings, Vec::new());
+    let mut rest = &*postings;
+    let mut found = Vec::new();
     for first in (0..fingerprints).step_by(BUCKET_FINGERPRINTS as usize) {
         let own;
         (own, rest) = rest.split_at(rest.partition_point(|posting| of(posting) < first + BUCKET_FINGERPRINTS));
         let groups = || own.chunk_by(|a, b| of(a) == of(b));
-        let (mut bits, mut next) = (BitWriter::default(), first);
+        let mut bits = BitWriter::default();
+        let mut next = first;
         bits.write(groups().count() as u64, COUNT_BITS);
         for group in groups() {
             found.clear();
@@ -62,14 +64,17 @@ pub(super) fn encode(postings: &mut [u64], blocks: usize, mut write: impl FnMut(
 
 /// The blocks of a fingerprint, given its bucket.
 pub(super) fn find(bucket: &[u8], fingerprint: u64, blocks: usize) -> Option<Vec<usize>> {
-    let (mut bits, mut next, mut found) = (BitReader { bytes: bucket, at: 0 }, 0, Vec::new());
+    let mut bits = BitReader { bytes: bucket, at: 0 };
+    let mut next = 0;
+    let mut found = Vec::new();
     let wanted = (fingerprint % BUCKET_FINGERPRINTS) as usize;
     for _ in 0..bits.read(COUNT_BITS)? {
         let current = next + bits.read(GAP_BITS)?;
         if current > wanted {
             break;
         }
-        let (count, mut next_block) = (bits.read(0)? + 1, 0);
+        let count = bits.read(0)? + 1;
+        let mut next_block = 0;
         let low_bits = block_bits(blocks, count);
         for _ in 0..count {
             next_block += bits.read(low_bits)? + 1;
@@ -92,7 +97,8 @@ struct BitWriter {
 impl BitWriter {
     fn write(&mut self, value: u64, low_bits: u32) {
         self.at += (value >> low_bits) as usize;
-        let (start, code) = (self.at / 8, ((value & ((1 << low_bits) - 1)) << 1 | 1) << (self.at % 8));
+        let start = self.at / 8;
+        let code = ((value & ((1 << low_bits) - 1)) << 1 | 1) << (self.at % 8);
         self.at += 1 + low_bits as usize;
         self.bytes.resize(self.at.div_ceil(8), 0);
         self.bytes[start..].iter_mut().zip(code.to_le_bytes()).for_each(|(byte, bits)| *byte |= bits);
@@ -121,7 +127,8 @@ impl BitReader<'_> {
         loop {
             let word = self.peek()?;
             let zeros = (word.trailing_zeros() as usize).min(STEP);
-            (high, self.at) = (high + zeros, self.at + zeros);
+            high = high + zeros;
+            self.at = self.at + zeros;
             if zeros < STEP {
                 self.at += 1 + low_bits as usize;
                 return Some(high << low_bits | (word >> (zeros + 1)) as usize & ((1 << low_bits) - 1));

@@ -10,7 +10,8 @@ fn is_of_word(byte: u8) -> bool {
 /// Replaces `shape` with that of `text`.
 pub(super) fn write(text: &str, shape: &mut String) {
     shape.clear();
-    let (bytes, mut copied) = (text.as_bytes(), 0);
+    let bytes = text.as_bytes();
+    let mut copied = 0;
     while let Some(digit) = bytes[copied..].iter().position(u8::is_ascii_digit).map(|at| copied + at) {
         let run = |is_in: fn(&u8) -> bool| digit + bytes[digit..].iter().take_while(|byte| is_in(byte)).count();
         let start = digit - bytes[copied..digit].iter().rev().take_while(|byte| byte.is_ascii_hexdigit()).count();

@@ -29,7 +29,8 @@ fn index() -> (Vec<u8>, Directory) {
         fields.push(("mixed".into(), if row == 2_500 { "none".into() } else { format!("{row}.0000001") }));
         rows.push_message(&Message { payload: format!("request {} done", id(row)), fields, ..Message::default() }, 0);
     }
-    let (rows, mut writer) = (rows.finish().unwrap(), Writer::new(&Table::Messages.schema()));
+    let rows = rows.finish().unwrap();
+    let mut writer = Writer::new(&Table::Messages.schema());
     writer.section_rows_max = 2 * BLOCK_ROWS;
     (0..ROWS).step_by(625).for_each(|start| writer.add(&rows.slice(start, 625)).unwrap());
     let index = writer.finish().unwrap().to_vec();
@@ -64,7 +65,8 @@ fn keys_never_change() {
 fn patterns_never_change() {
     let words =
         [" ", " ", "=", ":", "/", ".", "(", ")", "\"", "-", "7", "face", "user", "Jun", "Mon", "KB", "ms", "a@b", "é"];
-    let (mut state, mut all) = (1_u64, String::new());
+    let mut state = 1_u64;
+    let mut all = String::new();
     for _ in 0..2_000 {
         let word = |_| {
             state = state.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
@@ -105,7 +107,8 @@ fn sections_name_the_keys_that_have_ids() {
 fn lookup_finds_the_block_of_a_key_and_few_others() {
     let (index, directory) = index();
     assert_eq!(directory.sections.iter().map(|it| it.rows.len()).collect::<Vec<_>>(), [2_048, 2_048, 904]);
-    let (mut lookups, mut blocks) = (0, 0);
+    let mut lookups = 0;
+    let mut blocks = 0;
     for row in (0..ROWS).step_by(31).chain([1_023, 1_024, 2_047, 2_048, ROWS - 1]) {
         for key in [text_keys(&id(row))[0], Keys::of("fields").entry("id", &id(row))] {
             let found = directory.sections.iter().flat_map(|section| {
@@ -114,7 +117,8 @@ fn lookup_finds_the_block_of_a_key_and_few_others() {
             });
             let found: Vec<usize> = found.collect();
             assert!(found.contains(&(row / BLOCK_ROWS)), "{row}");
-            (lookups, blocks) = (lookups + 1, blocks + found.len());
+            lookups = lookups + 1;
+            blocks = blocks + found.len();
         }
     }
     assert!(blocks < lookups * 3 / 2, "{blocks} blocks for {lookups} lookups");
@@ -160,8 +164,10 @@ fn long_numbers_get_a_column_of_numbers_and_all_numbers_get_bounds() {
 #[test]
 fn damaged_parts_are_rejected() {
     let (mut index, intact) = index();
-    let (section, key) = (&intact.sections[1], 7);
-    let (bucket, column) = (section.bucket(key).unwrap(), section.column("payload", None).unwrap());
+    let section = &intact.sections[1];
+    let key = 7;
+    let bucket = section.bucket(key).unwrap();
+    let column = section.column("payload", None).unwrap();
     for at in [bucket.start, column.start + 5, index.len() as u64 - 20] {
         index[at as usize] ^= 1;
     }
@@ -174,11 +180,13 @@ fn damaged_parts_are_rejected() {
 fn substrings_keep_their_keys_and_preserved_literals_their_matches() {
     let mut random = SmallRng::seed_from_u64(1);
     let letters: Vec<char> = "aaFe019 -gxk\u{212a}é".chars().collect();
-    let (mut shape, mut preserved) = (String::new(), 0);
+    let mut shape = String::new();
+    let mut preserved = 0;
     for _ in 0..1_000 {
         let text: Vec<char> = (0..30).map(|_| letters[random.random_range(..letters.len())]).collect();
         let whole = String::from_iter(&text);
-        let (start, keys) = (random.random_range(..12_usize), text_keys(&whole));
+        let start = random.random_range(..12_usize);
+        let keys = text_keys(&whole);
         let long = String::from_iter(&text[start..start + 18]).to_ascii_uppercase().replace('\u{212a}', "k");
         assert!(text_keys(&long).iter().all(|key| keys.contains(key)), "{long} in {whole}");
         shape::write(&whole, &mut shape);

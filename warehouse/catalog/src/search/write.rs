@@ -189,8 +189,8 @@ impl Writer {
     }
 
     fn end_section(&mut self) -> Result<()> {
-        let (rows, first) =
-            (std::mem::take(&mut self.rows), self.directory.sections.last().map_or(0, |it| it.rows.end));
+        let rows = std::mem::take(&mut self.rows);
+        let first = self.directory.sections.last().map_or(0, |it| it.rows.end);
         if rows == 0 {
             return Ok(());
         }
@@ -199,7 +199,9 @@ impl Writer {
         let fingerprints = postings::encode(&mut self.postings.all, rows.div_ceil(BLOCK_ROWS), write);
         self.postings.all.clear();
         self.postings.recent.fill(NO_POSTING);
-        let (mut columns, mut numbers, mut maps) = (Vec::new(), Vec::new(), Vec::new());
+        let mut columns = Vec::new();
+        let mut numbers = Vec::new();
+        let mut maps = Vec::new();
         for (input, name) in self.inputs.iter_mut().zip(&self.directory.indexed) {
             let mut kept: Vec<_> = input.columns.drain().collect();
             kept.iter_mut().for_each(|(_, column)| column.trim(name, 0));
@@ -211,8 +213,8 @@ impl Writer {
                     Candidate::Numbers(column) => (column.encode(rows)?, &mut numbers),
                     Candidate::GivenUp => continue,
                 };
-                let (key, bytes) =
-                    ((name != TEXT || !key.is_empty()).then_some(key), append_part(&mut self.index, &content));
+                let key = (name != TEXT || !key.is_empty()).then_some(key);
+                let bytes = append_part(&mut self.index, &content);
                 of_kind.push(StoredColumn { name: name.clone(), key, bytes, bounds });
             }
             let Some(map) = &mut input.map else { continue };
@@ -247,7 +249,8 @@ impl Writer {
             for input in &mut self.inputs {
                 input.add(&rows.column(input.at).slice(start, length), self.rows as u32, &mut self.postings)?;
             }
-            (start, self.rows) = (start + length, self.rows + length);
+            start = start + length;
+            self.rows = self.rows + length;
             if self.trim() >= SECTION_BYTES_MAX || self.rows >= self.section_rows_max {
                 self.end_section()?;
             }
@@ -284,7 +287,8 @@ impl Postings {
             let values = entries(maps).filter_map(|(_, name, value)| Some(keys.entry(name, value?)));
             values.for_each(|key| self.add(key));
         } else if let Some(lists) = array.as_list_opt::<i32>() {
-            let (first, end) = (lists.value_offsets()[0] as usize, lists.value_offsets()[lists.len()] as usize);
+            let first = lists.value_offsets()[0] as usize;
+            let end = lists.value_offsets()[lists.len()] as usize;
             let items = lists.values().slice(first, end - first);
             match items.as_string_opt::<i32>() {
                 Some(items) => items.iter().flatten().for_each(|item| self.add(keys.item(item))),

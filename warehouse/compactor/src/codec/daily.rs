@@ -82,7 +82,8 @@ mod tests {
             fresh: true,
             data: MetricData::Gauge { value: 1.0 },
         };
-        let (rows, hostname) = (names.iter().map(gauge).collect(), "h".into());
+        let rows = names.iter().map(gauge).collect();
+        let hostname = "h".into();
         let window = Window { end: 1, length: 1, hostname, values: 1, bad_lines: 0, packets: 1, lines: 1, rows };
         let mut writer = ArrowWriter::try_new(Vec::new(), Table::Metrics.schema(), None).unwrap();
         writer.write(&metrics_rows([&window]).unwrap()).unwrap();

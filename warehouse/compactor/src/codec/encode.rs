@@ -158,7 +158,8 @@ impl Encoder {
 
 impl SpanGroups {
     fn flush(&mut self, writer: &mut ArrowWriter<Vec<u8>>, sides: &mut Sides) -> Result<()> {
-        (self.rows, self.bytes) = (0, 0);
+        self.rows = 0;
+        self.bytes = 0;
         sides.add_unsorted(&self.batches)?;
         for block in self.order.sort(std::mem::take(&mut self.batches))? {
             let block = block?;

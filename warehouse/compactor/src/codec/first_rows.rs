@@ -32,7 +32,8 @@ impl FirstRows {
 impl SideWriter for FirstRows {
     fn add(&mut self, rows: &RecordBatch) -> Result<()> {
         let Some(others) = rows.num_rows().checked_sub(1) else { return Ok(()) };
-        let (last, rest) = (self.last.replace(rows.slice(others, 1)), rows.slice(1, others));
+        let last = self.last.replace(rows.slice(others, 1));
+        let rest = rows.slice(1, others);
         let rest = self.differ(&rest, &rows.slice(0, others))?;
         let mut is_first = BooleanBufferBuilder::new(rest.len() + 1);
         is_first.append(last.map_or(Ok(true), |last| self.differ(&rows.slice(0, 1), &last).map(|it| it.value(0)))?);

@@ -32,7 +32,8 @@ pub(crate) fn prune_index(
         .set_column_dictionary_enabled("trace_id".into(), false)
         .set_column_encoding("trace_id".into(), Encoding::DELTA_BYTE_ARRAY);
     let mut writer = ArrowWriter::try_new(Vec::new(), schema().clone(), Some(properties.build()))?;
-    let (mut entries, mut left) = (0, 0);
+    let mut entries = 0;
+    let mut left = 0;
     for batch in builder.build()? {
         let batch = batch?;
         let traces = batch.column(0).as_string::<i32>();
@@ -40,7 +41,8 @@ pub(crate) fn prune_index(
         let hours = batch.column(2).as_primitive::<Int64Type>();
         let is_kept = |row| Some(keep(traces.value(row), segments.value(row).cast_unsigned(), hours.value(row)));
         let kept: BooleanArray = (0..batch.num_rows()).map(is_kept).collect();
-        (entries, left) = (entries + batch.num_rows(), left + kept.true_count());
+        entries = entries + batch.num_rows();
+        left = left + kept.true_count();
         writer.write(&filter_record_batch(&batch, &kept)?)?;
     }
     Ok(if left < entries { Some((writer.into_inner()?.into(), left)) } else { None })

@@ -45,8 +45,8 @@ impl SeriesSummary {
     fn new_rows(&mut self, rows: &RecordBatch) -> Option<BooleanArray> {
         let text = |name| rows.column_by_name(name)?.as_string_opt::<i32>();
         let labels = [text("name")?, text("kind")?, text("hostname")?];
-        let (tags, percentiles) =
-            (rows.column_by_name("tags")?.as_map_opt()?, rows.column_by_name("percentiles")?.as_map_opt()?);
+        let tags = rows.column_by_name("tags")?.as_map_opt()?;
+        let percentiles = rows.column_by_name("percentiles")?.as_map_opt()?;
         let lists = [
             (tags, tags.keys().as_string_opt::<i32>()?),
             (tags, tags.values().as_string_opt::<i32>()?),

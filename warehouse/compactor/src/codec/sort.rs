@@ -119,7 +119,9 @@ impl Sorter {
             return last.try_for_each(|block| write(block?));
         }
         self.runs.push(last);
-        let (mut blocks, mut runs, mut cursors) = (Vec::new(), Vec::new(), BinaryHeap::new());
+        let mut blocks = Vec::new();
+        let mut runs = Vec::new();
+        let mut cursors = BinaryHeap::new();
         for mut run in self.runs {
             if let Some((block, keys)) = self.order.next_block(&mut run, None)? {
                 cursors.push(Cursor { keys, row: 0, run: runs.len() });

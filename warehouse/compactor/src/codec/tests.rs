@@ -66,7 +66,8 @@ fn merge_lazily(inputs: impl IntoIterator<Item = Bytes>) -> Result<Output> {
 #[test]
 fn sorted_and_unsorted_inputs_merge_into_one_stable_order() {
     let mut random = SmallRng::seed_from_u64(1);
-    let (mut rows, mut inputs) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut inputs = Vec::new();
     // More than are read lazily; some overlap, and some follow each other.
     for input in 0..20 {
         let times = if input < 6 { input * 50..input * 50 + 50 } else { 150..400 };

@@ -31,7 +31,8 @@ impl Pace {
 impl Compactor {
     /// For a round that has left jobs undone.
     pub(super) async fn publish_backlog(&mut self, table: Table, is_waiting: impl Fn(Hour) -> bool) -> Result<()> {
-        let (now, mut arrived) = (self.now(), 0);
+        let now = self.now();
+        let mut arrived = 0;
         // The pass has left the newest hours behind, so their listings are out of date.
         for hour in (Hour::of(now - WINDOW_MICROS).0..=Hour::of(now).0).map(Hour) {
             let listing = self.storage.list_objects(&layout::directory(table.name(), hour)).await?;

@@ -101,7 +101,8 @@ impl Compactor {
     /// Needs the outlines of a finished pass over `tables`.
     pub(super) async fn plan_cap(&self, tables: &[Table], max_bytes: u64, report: &mut Report) -> Result<CapPlan> {
         let now = Hour::of(self.now());
-        let (inventory, next) = (self.inventory(tables, now).await?, Hour(now.0 + 1));
+        let inventory = self.inventory(tables, now).await?;
+        let next = Hour(now.0 + 1);
         // Room is made for the current hour, unless no amount of deleting would be enough.
         let has_room = self.size(&inventory, Some(now), next, report).await? <= max_bytes;
         let end = if has_room { next } else { now };
@@ -111,13 +112,16 @@ impl Compactor {
         let past: BTreeSet<Hour> = inventory.hours.keys().chain(sparse).copied().filter(|hour| *hour < now).collect();
         let past: Vec<Hour> = past.into_iter().collect();
         let floor_after = |deleted: usize| deleted.checked_sub(1).map(|last| Hour(past[last].0 + 1));
-        let (mut low, mut high, mut step) = (0, past.len(), 1);
+        let mut low = 0;
+        let mut high = past.len();
+        let mut step = 1;
         while low < high {
             let middle = (low + step - 1).min(low.midpoint(high));
             if self.size(&inventory, floor_after(middle), end, report).await? <= max_bytes {
                 high = middle;
             } else {
-                (low, step) = (middle + 1, step * 2);
+                low = middle + 1;
+                step = step * 2;
             }
         }
         let floor = floor_after(low);
@@ -150,10 +154,13 @@ impl Compactor {
     async fn inventory(&self, tables: &[Table], now: Hour) -> Result<Inventory> {
         let mut inventory = Inventory::default();
         for table in tables.iter().copied() {
-            let (retention, mut last_day, mut is_idle) = (self.cutoffs(table, 0), None, true);
+            let retention = self.cutoffs(table, 0);
+            let mut last_day = None;
+            let mut is_idle = true;
             for ((_, day), outline) in self.outlines.iter().filter(|((of, _), _)| *of == table) {
                 for hour in day.hours().filter(|hour| outline.hour(*hour).listed.objects > 0) {
-                    (last_day, is_idle) = (Some(*day), is_idle && hour != now);
+                    last_day = Some(*day);
+                    is_idle = is_idle && hour != now;
                     if retention.expires_all(hour) {
                         continue;
                     }
@@ -223,7 +230,8 @@ impl Compactor {
         }
         let mut unpartitioned_spans = BTreeSet::new();
         for (object, hours) in &inventory.unpartitioned {
-            let (outside, meta) = (outside(object.path.table), &object.meta);
+            let outside = outside(object.path.table);
+            let meta = &object.meta;
             let size = if hours.range(kept.clone()).all(|hour| outside.expires_all(*hour)) {
                 0
             } else if hours.iter().all(|hour| kept.contains(hour) && outside.rules(*hour).is_none()) {

@@ -67,8 +67,10 @@ impl<'j> DayJob<'j> {
         markers: BTreeMap<Hour, Vec<Path>>,
         report: &'j mut Report,
     ) -> DayJob<'j> {
-        let (expired, ignores_hold) = (Expired::default(), task.mode != Mode::Background);
-        let (started_at, (uncommitted, copies, is_behind)) = (compactor.now(), Default::default());
+        let expired = Expired::default();
+        let ignores_hold = task.mode != Mode::Background;
+        let started_at = compactor.now();
+        let (uncommitted, copies, is_behind) = Default::default();
         DayJob {
             compactor,
             task,
@@ -102,7 +104,8 @@ impl<'j> DayJob<'j> {
                 self.collect_garbage(versions, Collect::IfDue).await
             };
         }
-        let (mut conflicts, mut actions) = (0, BTreeMap::<Hour, usize>::new());
+        let mut conflicts = 0;
+        let mut actions = BTreeMap::<Hour, usize>::new();
         while !queue.is_empty() {
             let counts = (self.report.replaced, self.report.expired, self.report.erased_rows);
             let outcome = self.round(&mut queue).await;
@@ -223,7 +226,9 @@ impl<'j> DayJob<'j> {
         let lists_copies = manifest.merged().next().is_some() || self.task.mode != Mode::Background;
         let copies = if lists_copies { storage.list_copies(self.table, self.day).await? } else { BTreeMap::new() };
         manifest.drop_lost_daily(self.table, self.day, |key| copies.get(&storage.path(key)).copied());
-        let (mut outcomes, mut jobs, mut objects) = (Vec::new(), Vec::new(), 0);
+        let mut outcomes = Vec::new();
+        let mut jobs = Vec::new();
+        let mut objects = 0;
         // A dry run stores nothing that another round could start from.
         let deadline = if self.task.mode == Mode::DryRun { i64::MAX } else { started + ROUND_MICROS };
         for hour in queue.iter().copied().rev() {
@@ -250,11 +255,14 @@ impl<'j> DayJob<'j> {
         self.copies = copies;
         let results = self.run_jobs(&jobs, deadline).await?;
         self.is_behind = results.iter().any(Option::is_none) || (!jobs.is_empty() && outcomes.len() < queue.len());
-        let (mut finished, mut actions, mut results) = (Vec::new(), Vec::new(), results.into_iter());
+        let mut finished = Vec::new();
+        let mut actions = Vec::new();
+        let mut results = results.into_iter();
         for (hour, mut outcome) in outcomes {
             if let Outcome::Merge(merges, listing) = outcome {
                 self.compactor.crashes.step(Some(Step::new(self.table, hour)));
-                let (version, state) = (manifest.version + 1, manifest.hour_mut(hour));
+                let version = manifest.version + 1;
+                let state = manifest.hour_mut(hour);
                 if self.enter(state, &listing, &merges, &mut results).await? {
                     continue;
                 }

@@ -81,7 +81,8 @@ impl Compactor {
             // Listed again, because another compactor may have exported a day that this pass has not seen.
             Refresh::Changed | Refresh::All => storage.days(table.name()).await?.into_iter().collect(),
         };
-        let (mut manifests, mut view) = (Vec::new(), None);
+        let mut manifests = Vec::new();
+        let mut view = None;
         for day in days {
             let hours: Vec<Hour> = day.hours().filter(|hour| !cutoffs.expires_all(*hour)).collect();
             let digest = self.digest(table, day, &hours).filter(|_| refresh != Refresh::Expiring);
@@ -110,7 +111,8 @@ impl Compactor {
 
     /// Identifies the objects of these hours of a day, as last listed. `None` while work on them is unfinished.
     fn digest(&self, table: Table, day: Day, hours: &[Hour]) -> Option<u32> {
-        let (outline, mut text) = (self.outlines.get(&(table, day))?, String::new());
+        let outline = self.outlines.get(&(table, day))?;
+        let mut text = String::new();
         for state in hours.iter().map(|hour| outline.hour(*hour)) {
             if state.pending_since.is_some() {
                 return None;

@@ -22,7 +22,8 @@ pub(super) enum Collect {
 
 impl DayJob<'_> {
     pub(super) async fn collect_garbage(&mut self, versions: &Versions, collect: Collect) -> Result<()> {
-        let (storage, now) = (&self.compactor.storage.clone(), self.compactor.now());
+        let storage = &self.compactor.storage.clone();
+        let now = self.compactor.now();
         let all: Vec<_> = versions.all(self.day).collect();
         let Some((newest, _)) = all.last() else { return Ok(()) };
         // The newest version that is past the grace is the oldest that a running query can have read.

@@ -104,7 +104,10 @@ impl Lease {
 
     /// Ends what [`Lease::acquire`] began, so that a pass outside any turn does all the work.
     pub(super) fn end_turn(&mut self, has_succeeded: bool) {
-        (self.interval, self.is_guest, self.table, self.is_failing) = (0, false, None, !has_succeeded);
+        self.interval = 0;
+        self.is_guest = false;
+        self.table = None;
+        self.is_failing = !has_succeeded;
     }
 
     pub(super) fn is_guest(&self) -> bool {

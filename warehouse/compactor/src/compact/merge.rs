@@ -150,7 +150,8 @@ impl DayJob<'_> {
             }
             has_more |= done.left > 0 || done.copy.is_none();
             let Some(Uploaded { id, size, sides }) = done.copy else { continue };
-            let (mut originals, mut new) = (Vec::new(), 0);
+            let mut originals = Vec::new();
+            let mut new = 0;
             let added = inputs.iter().take(inputs.len().saturating_sub(done.left)).enumerate();
             for (_, input) in added.filter(|(at, _)| !done.unreadable.contains_key(at)) {
                 match *input {
@@ -206,7 +207,8 @@ impl DayJob<'_> {
 
     /// Logs an original that there is no memory to copy, and leaves it out from now on.
     fn skip_for_memory(&mut self, original: &Listed) {
-        let (key, size) = (original.path.key(), original.meta.size);
+        let key = original.path.key();
+        let size = original.meta.size;
         let mib = size.saturating_mul(policy::MEMORY_FACTOR).div_ceil(1 << 20);
         tracing::warn!("warehouse: skipping {key}: to index it, raise `warehouse.memory` to {mib}MiB");
         self.compactor.skipped.insert((key, size));

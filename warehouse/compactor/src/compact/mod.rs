@@ -203,7 +203,8 @@ impl Compactor {
         if mode != Mode::DryRun {
             self.check_conditional_writes().await?;
         }
-        let (mut report, mut status) = (Report::default(), read_status(&self.storage).await?.unwrap_or_default());
+        let mut report = Report::default();
+        let mut status = read_status(&self.storage).await?.unwrap_or_default();
         let sweeps = mode != Mode::Background || self.now() >= status.swept_at + catalog::TRUST_MICROS / 2;
         self.decide_replacement(mode).await?;
         report.is_low_on_memory = mode != Mode::Background && self.crashes.has_given_up();
@@ -280,7 +281,8 @@ impl Compactor {
     /// If the store or the filter fails.
     pub async fn count(&mut self, table: Table, filter: &dyn RowFilter) -> Result<Report> {
         let view = self.verified_view(table).await?;
-        let (days, mut report) = (view.days().await?, Report::default());
+        let days = view.days().await?;
+        let mut report = Report::default();
         let hours = days.iter().map(|day| day.hours().map(Partition::Hour).collect());
         for (days_done, partitions) in hours.chain([vec![Partition::Unknown]]).enumerate() {
             (self.on_progress)(Progress { table, days_done, days: days.len() });
@@ -418,7 +420,8 @@ impl Compactor {
         filter: &dyn RowFilter,
         report: &mut Report,
     ) -> Result<u64> {
-        let (mut rows, mut downloads) = (0, std::pin::pin!(download(&self.storage, objects)));
+        let mut rows = 0;
+        let mut downloads = std::pin::pin!(download(&self.storage, objects));
         while let Some((meta, bytes)) = downloads.next().await.transpose()? {
             rows += self.skip_unreadable(&meta, self.codec.count(table, bytes, filter), report)?.unwrap_or_default();
         }

@@ -32,7 +32,8 @@ impl Compactor {
     /// Keeps originals, and makes that the warehouse's default, so that a compactor without this setting keeps them too.
     #[must_use]
     pub fn without_replacement(mut self) -> Compactor {
-        (self.replacement, self.settings.replace_after) = (Replacement::Never, None);
+        self.replacement = Replacement::Never;
+        self.settings.replace_after = None;
         self
     }
 

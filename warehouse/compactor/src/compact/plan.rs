@@ -88,7 +88,8 @@ impl DayJob<'_> {
             manifest.hour_mut(hour).pending_since = Some(listing.started_at);
             return Ok(Outcome::Act(action));
         }
-        let (state, objects) = (manifest.hour_mut(hour), listing.objects);
+        let state = manifest.hour_mut(hour);
+        let objects = listing.objects;
         let merges = self.plan_merges(state, hour, &objects, version + 1).await?;
         if merges.jobs.is_empty() {
             return self.conclude(state, hour, objects, version + 1).await;
@@ -142,15 +143,18 @@ impl DayJob<'_> {
         });
         let listed = catalog::fingerprint(objects);
         state.checked_rules = state.checked_rules.filter(|_| listed == state.listed);
-        (state.listed, state.listed_at) = (listed, listing.started_at);
+        state.listed = listed;
+        state.listed_at = listing.started_at;
         state.summary_bytes = listing.summaries.iter().map(|meta| meta.size).sum();
-        (state.is_sealed, state.pending_since) = (false, None);
+        state.is_sealed = false;
+        state.pending_since = None;
         state.sealed_replacements.clear();
     }
 
     /// What must be deleted or rewritten before anything is merged, if anything.
     async fn removal(&mut self, manifest: &mut Manifest, hour: Hour, listing: &Listing) -> Result<Option<Action>> {
-        let (state, objects) = (manifest.hour(hour), &listing.objects);
+        let state = manifest.hour(hour);
+        let objects = &listing.objects;
         if state.merged.iter().any(|merged| merged.state == State::Replacing) {
             return Ok(Some(Action::Replace(objects.clone())));
         }
@@ -168,7 +172,8 @@ impl DayJob<'_> {
         hour: Hour,
         objects: &[Listed],
     ) -> Result<Option<Action>> {
-        let (state, cutoffs) = (manifest.hour(hour), &self.task.cutoffs);
+        let state = manifest.hour(hour);
+        let cutoffs = &self.task.cutoffs;
         let rules = cutoffs.rules(hour).filter(|rules| state.checked_rules != Some(*rules));
         let action = if objects.is_empty() {
             return Ok(None);
@@ -228,7 +233,8 @@ impl DayJob<'_> {
             if !is_settled || merged.created_at > created_before {
                 continue;
             }
-            (merged.state, has_started) = (State::Replacing, true);
+            merged.state = State::Replacing;
+            has_started = true;
         }
         if has_started {
             state.epoch += 1;

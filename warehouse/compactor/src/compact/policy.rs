@@ -72,12 +72,14 @@ pub(super) struct Plan {
 }
 
 pub(super) fn plan(hour: &Situation) -> Plan {
-    let (size, stored_at) = (|at: &usize| hour.originals[*at].size, |at: &usize| hour.originals[*at].stored_at);
+    let size = |at: &usize| hour.originals[*at].size;
+    let stored_at = |at: &usize| hour.originals[*at].stored_at;
     let (large, small): (Vec<usize>, Vec<usize>) =
         (0..hour.originals.len()).partition(|at| size(at) >= hour.original_bytes_max);
     let fits = |at: &usize| size(at).saturating_mul(MEMORY_FACTOR) <= hour.memory_bytes;
     let (large, too_large): (Vec<usize>, Vec<usize>) = large.into_iter().filter(|_| hour.has_index).partition(fits);
-    let (bytes, oldest) = (small.iter().map(size).sum(), small.iter().map(stored_at).min());
+    let bytes = small.iter().map(size).sum();
+    let oldest = small.iter().map(stored_at).min();
     let copies = if hour.is_over { small_copies(&hour.copies, bytes) } else { Vec::new() };
     let is_due = hour.is_over
         || oldest.is_some_and(|since| since + PENDING_MICROS_MAX <= hour.now)
@@ -104,7 +106,9 @@ fn divide(hour: &Situation, copies: &[usize], mut originals: Vec<usize>) -> Vec<
     originals.sort_by_key(|at| hour.originals[*at].stored_at);
     let sizes =
         copies.iter().map(|at| hour.copies[*at].size).chain(originals.iter().map(|at| hour.originals[*at].size));
-    let (sizes, mut ends, mut bytes): (Vec<u64>, _, _) = (sizes.collect(), vec![0], 0);
+    let sizes: Vec<u64> = sizes.collect();
+    let mut ends = vec![0];
+    let mut bytes = 0;
     let total: u64 = sizes.iter().sum();
     let share = total.div_ceil(total.div_ceil(hour.job_bytes).max(1));
     for (end, size) in (1..).zip(&sizes) {
@@ -128,7 +132,8 @@ fn divide(hour: &Situation, copies: &[usize], mut originals: Vec<usize>) -> Vec<
 fn small_copies(copies: &[Candidate], original_bytes: u64) -> Vec<usize> {
     let mut chosen: Vec<usize> = (0..copies.len()).filter(|at| copies[*at].size < COPY_BYTES_MAX).collect();
     chosen.sort_by_key(|at| copies[*at].size);
-    let (mut bytes, mut count) = (original_bytes, 0);
+    let mut bytes = original_bytes;
+    let mut count = 0;
     for (nth, size) in chosen.iter().map(|at| copies[*at].size).enumerate() {
         if size <= bytes || bytes + size <= TINY_BYTES {
             count = nth + 1;
@@ -177,7 +182,8 @@ mod tests {
         let at = |now, hour| Situation { now, ..hour };
         let unindexed = |hour| Situation { has_index: false, ..hour };
         let fifty: Vec<usize> = (0..50).collect();
-        let (alone, if_indexed) = (|at| merge(&[], &[at]), Work::CopyIfIndexed(0));
+        let alone = |at| merge(&[], &[at]);
+        let if_indexed = Work::CopyIfIndexed(0);
         for (case, hour, work, pending_since) in [
             ("empty", over(&[], &[]), vec![], None),
             ("open, few originals", open(&[9; 49], &[]), vec![], Some(0)),

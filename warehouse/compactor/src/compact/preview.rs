@@ -23,7 +23,8 @@ impl DayJob<'_> {
 
     /// Reports what would happen to an hour, and leaves in `manifest` what it would hold then, unless it expires.
     pub(super) async fn preview(&mut self, manifest: &mut Manifest, hour: Hour, listing: &Listing) -> Result<()> {
-        let (objects, version) = (&listing.objects, manifest.version + 1);
+        let objects = &listing.objects;
+        let version = manifest.version + 1;
         let leftovers: BTreeSet<_> = self.leftovers(manifest.hour(hour), listing).into_iter().collect();
         let summaries: BTreeMap<_, _> = listing.summaries.iter().map(|it| (it.location.filename(), it.size)).collect();
         let mut sizes = Sizes::new();

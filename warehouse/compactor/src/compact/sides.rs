@@ -38,7 +38,8 @@ impl DayJob<'_> {
         listing: &[Listed],
         version: u64,
     ) -> Result<bool> {
-        let (storage, worker) = (self.compactor.storage.clone(), self.worker());
+        let storage = self.compactor.storage.clone();
+        let worker = self.worker();
         for merged in &mut state.merged {
             let missing: Vec<Side> = Side::of(self.table).filter(|it| !merged.sides.contains_key(it.name())).collect();
             if missing.is_empty()

@@ -54,7 +54,8 @@ impl Compactor {
         let Some(path) = IndexPath::parse(self.storage.key(&meta.location)) else { return Ok(()) };
         let Some(bytes) = self.storage.get(&meta.location).await? else { return Ok(()) };
         // An entry is written after its spans, so a later listing has the spans of all entries that are still needed.
-        let (root, mut hours) = (Table::Spans.name(), BTreeSet::new());
+        let root = Table::Spans.name();
+        let mut hours = BTreeSet::new();
         for (nth, day) in self.storage.days(root).await?.into_iter().enumerate() {
             if nth == 0 || cutoffs.expires_all(Hour(day.0 * 24)) {
                 hours.extend(self.storage.hours(root, day).await?);

@@ -68,7 +68,8 @@ impl Compactor {
     pub(super) async fn forget_traces(&self, report: &mut Report) -> Result<()> {
         let mut conflicts = 0;
         loop {
-            let (mut notes, mut bytes) = (self.storage.list(NOTES).await?, 0);
+            let mut notes = self.storage.list(NOTES).await?;
+            let mut bytes = 0;
             notes.retain(|note| {
                 bytes += note.size;
                 bytes - note.size < NOTE_BYTES_MAX

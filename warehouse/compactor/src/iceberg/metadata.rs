@@ -16,7 +16,9 @@ pub(super) struct Metadata<'m> {
 
 impl Metadata<'_> {
     pub(super) fn to_json(&self) -> Value {
-        let (version, millis, schema_id) = (self.version, self.time / 1_000, &self.schema.json["schema-id"]);
+        let version = self.version;
+        let millis = self.time / 1_000;
+        let schema_id = &self.schema.json["schema-id"];
         let manifests = || self.manifests.iter();
         json!({
             "format-version": 2,

@@ -105,13 +105,15 @@ impl Transaction {
         digest: Option<u32>,
     ) -> Result<Option<ManifestFile>> {
         let (Some(first), Some(last)) = (objects.first(), objects.last()) else { return Ok(None) };
-        let (first, last) = (first.path.partition.hour(), last.path.partition.hour());
+        let first = first.path.partition.hour();
+        let last = last.path.partition.hour();
         let old = self.manifest(first.map(Day::from));
         let old_files: Vec<DataFile> = match old {
             Some(old) => self.get(&old.name).await?.and_then(|bytes| avro::source(&bytes)).unwrap_or_default(),
             None => Vec::new(),
         };
-        let (storage, known) = (&self.storage, &old_files.iter().map(|it| (&*it.key, it)).collect::<HashMap<_, _>>());
+        let storage = &self.storage;
+        let known = &old_files.iter().map(|it| (&*it.key, it)).collect::<HashMap<_, _>>();
         let files = stream::iter(objects).map(|object| async move {
             match known.get(storage.key(&object.meta.location)).filter(|file| file.describes(&object.meta)) {
                 Some(file) => Ok((*file).clone()),
@@ -157,7 +159,9 @@ impl Transaction {
     }
 
     async fn create(&mut self, manifests: &[ManifestFile], now: i64) -> Result<(u64, Bytes)> {
-        let (version, location, list_name) = (self.base.number + 1, self.location(), self.new_name("list"));
+        let version = self.base.number + 1;
+        let location = self.location();
+        let list_name = self.new_name("list");
         let directory = format!("{location}/metadata");
         self.unwritten.push((list_name.clone(), manifest::encode_list(&directory, version, manifests)?));
         let this = &*self;

@@ -28,7 +28,8 @@ impl TableSchema {
             FIRST_PARTITION_ID => FIRST_ID_AFTER_PARTITIONS,
             id => id,
         };
-        let (mut fields, mut last_id) = (Vec::new(), 0);
+        let mut fields = Vec::new();
+        let mut last_id = 0;
         for (index, field) in schema.fields().iter().enumerate() {
             last_id = column_id(index) - 1;
             fields.push(Node::new(field, &mut last_id)?);
@@ -130,9 +131,11 @@ mod tests {
     #[test]
     fn appending_a_column_keeps_ids_unique_and_unchanged() {
         for table in Table::ALL {
-            let (schema, time) = (table.schema(), table.definition().time);
+            let schema = table.schema();
+            let time = table.definition().time;
             let older = schema.project(&(0..schema.fields().len() - 1).collect::<Vec<_>>()).unwrap();
-            let (old, new) = (TableSchema::new(&older, time).unwrap(), TableSchema::new(&schema, time).unwrap());
+            let old = TableSchema::new(&older, time).unwrap();
+            let new = TableSchema::new(&schema, time).unwrap();
             let fields = new.json["fields"].as_array().unwrap();
             assert!(old.json["fields"].as_array().unwrap().iter().all(|field| fields.contains(field)));
             assert_ne!(old.json["schema-id"], new.json["schema-id"]);

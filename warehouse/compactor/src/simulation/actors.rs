@@ -96,7 +96,9 @@ impl Run {
 
     /// Checks that no row was seen twice, all of `required` that may not be gone were seen, and none of `forbidden`.
     pub(super) fn check(&self, reader: &str, seen: Vec<Row>, required: &BTreeSet<Row>, forbidden: &BTreeSet<Row>) {
-        let (now, mut model, mut distinct) = (self.now(), self.model.borrow_mut(), BTreeSet::new());
+        let now = self.now();
+        let mut model = self.model.borrow_mut();
+        let mut distinct = BTreeSet::new();
         let twice = seen.into_iter().filter(|row| !distinct.insert(*row)).last();
         let may_be_gone =
             |row: &Row| self.is_expired(*row, now) || (model.has_started_erasing && row.logger() == SECRET);
@@ -111,7 +113,8 @@ impl Run {
     pub(super) fn check_directory(&self) {
         let objects: Vec<_> = self.client.world().below("messages/").map(|(_, bytes)| bytes.clone()).collect();
         if objects.iter().all(|bytes| bytes[0] == 0) {
-            let (stored, erased) = (self.model.borrow().stored(), self.model.borrow().erased.clone());
+            let stored = self.model.borrow().stored();
+            let erased = self.model.borrow().erased.clone();
             self.check(
                 "another engine",
                 objects.iter().flat_map(|bytes| rows::decode(bytes)).collect(),
@@ -159,7 +162,8 @@ impl Run {
         for keep in settings.retention.values_mut().filter_map(|retention| retention.default.as_mut()) {
             *keep -= Duration::from_secs(if self.has(Bug::ExpiresEarly) { 3_600 } else { 0 });
         }
-        let (client, has_faults) = (self.client.clone(), !self.model.borrow().is_settling);
+        let client = self.client.clone();
+        let has_faults = !self.model.borrow().is_settling;
         let mut compactor = Compactor::new(store, settings).with_clock(move || client.world().now);
         compactor.codec = Arc::new(self.codec.clone());
         // One in three is like a compactor of an earlier release: a single worker that shares nothing, and has no default.
@@ -167,10 +171,12 @@ impl Run {
             let role = if self.below(4) == 0 { Role::Host } else { Role::Server };
             compactor = compactor.with_default_replacement().with_role(role).with_workers(1 + self.below(2));
             compactor.job_bytes = [1, 1 << 20][self.below(2)];
-            (compactor.patience.polls, compactor.patience.pause) = (1 + self.below(40), Duration::ZERO);
+            compactor.patience.polls = 1 + self.below(40);
+            compactor.patience.pause = Duration::ZERO;
         }
         if self.copies_alone {
-            (compactor.indexed_rows_min, compactor.original_bytes_max) = (0, 5);
+            compactor.indexed_rows_min = 0;
+            compactor.original_bytes_max = 5;
         }
         compactor.daily_parts_min = if self.builds_daily { 2 } else { usize::MAX };
         compactor.random = StdRng::seed_from_u64(self.below(usize::MAX) as u64);
@@ -179,7 +185,8 @@ impl Run {
 
     /// Runs some passes in one process. Returns true if the last had no errors.
     pub(super) async fn compact(&self, mode: Mode, passes: usize) -> Result<bool> {
-        let (mut compactor, mut is_complete) = (self.compactor(), false);
+        let mut compactor = self.compactor();
+        let mut is_complete = false;
         for _ in 0..passes {
             let takes_turns = mode == Mode::Background && (self.model.borrow().is_settling || self.below(3) == 0);
             let report = match takes_turns {
@@ -216,8 +223,11 @@ impl Run {
 
     /// Reads the whole table, or looks up some objects as the trace index does, with or without a listener's hot rows.
     pub(super) async fn query(&self, is_lookup: bool, has_hot_rows: bool) -> Result<()> {
-        let (mut required, forbidden) = (self.model.borrow().stored(), self.model.borrow().erased.clone());
-        let (mut seen, mut hot, mut wanted) = (Vec::new(), None, BTreeMap::new());
+        let mut required = self.model.borrow().stored();
+        let forbidden = self.model.borrow().erased.clone();
+        let mut seen = Vec::new();
+        let mut hot = None;
+        let mut wanted = BTreeMap::new();
         for (listener, journal) in self.model.borrow().journals.iter().enumerate() {
             if listener == 0 && has_hot_rows {
                 seen = journal.segments[journal.stored..].concat();

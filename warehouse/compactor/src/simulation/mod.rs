@@ -69,8 +69,9 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
     let mut random = SmallRng::seed_from_u64(seed);
     let mut hours =
         |choices: &[u64]| choices.get(random.random_range(0..=choices.len())).map(|it| Duration::from_secs(it * 3_600));
-    let (replace_after, default, debug) =
-        (hours(&[0, 0, 1]), hours(&[6]), hours(&[2, 9]).filter(|_| seed.is_multiple_of(3)));
+    let replace_after = hours(&[0, 0, 1]);
+    let default = hours(&[6]);
+    let debug = hours(&[2, 9]).filter(|_| seed.is_multiple_of(3));
     let retention = Retention { default, owners: debug.map(|keep| (DEBUG.to_owned(), keep)).into_iter().collect() };
     let settings =
         Settings { replace_after, retention: [("messages".to_owned(), retention)].into(), ..Settings::default() };
@@ -90,8 +91,10 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
         world.write(&metlog_store::ONE_COPY_KEY.into(), Some(Default::default()));
     }
     let catalog = Arc::new(Catalog::new(Default::default(), None));
-    let (copies_alone, builds_daily) = (seed % 5 >= 3, seed.is_multiple_of(2));
-    let (client, model) = (Client::new(world), Default::default());
+    let copies_alone = seed % 5 >= 3;
+    let builds_daily = seed.is_multiple_of(2);
+    let client = Client::new(world);
+    let model = Default::default();
     Run { client, catalog, settings, codec, copies_alone, builds_daily, is_new, model }
 }
 
@@ -119,7 +122,8 @@ fn spawn(run: &Run, slot: usize) -> LocalBoxFuture<'_, ()> {
 
 fn interleave(run: &Run) {
     let mut processes: [Option<LocalBoxFuture<'_, ()>>; HELPER + 1] = Default::default();
-    let (mut stalled_until, mut checked) = ([0; HELPER], 0);
+    let mut stalled_until = [0; HELPER];
+    let mut checked = 0;
     for turn in 0..TURNS {
         let jump = [0, 0, 0, 0, 0, 60, 60, 240, 900, if run.below(30) == 0 { 50_000 } else { 3_000 }][run.below(10)];
         let now = run.client.world().now;
@@ -159,7 +163,8 @@ fn interleave(run: &Run) {
 
 /// Once faults stop, one pass finishes all work, and after the grace another leaves nothing that should be gone.
 async fn settle(run: &Run) -> crate::Result<()> {
-    (run.client.world().failure_rate, run.model.borrow_mut().is_settling) = (0.0, true);
+    run.client.world().failure_rate = 0.0;
+    run.model.borrow_mut().is_settling = true;
     for listener in 0..LISTENERS {
         run.store_segment(listener, false).await?;
     }
@@ -171,7 +176,8 @@ async fn settle(run: &Run) -> crate::Result<()> {
     is_complete &= run.compact(Mode::Background, 1).await?;
     run.query(true, false).await?;
     run.check_directory();
-    let (world, mut model) = (run.client.world(), run.model.borrow_mut());
+    let world = run.client.world();
+    let mut model = run.model.borrow_mut();
     let mut problems = BTreeSet::new();
     problems.extend((!is_complete).then(|| "a pass without faults failed".to_owned()));
     // After 13 hours, each hour with objects is due to be listed, which ends in a commit.

@@ -47,7 +47,8 @@ impl World {
     }
 
     pub(super) fn write(&mut self, path: &Path, bytes: Option<Bytes>) {
-        let (key, is_in_table) = (path.to_string(), path.as_ref().starts_with("messages/"));
+        let key = path.to_string();
+        let is_in_table = path.as_ref().starts_with("messages/");
         self.writes += 1;
         self.table_changes += u64::from(is_in_table);
         let age = if is_in_table && self.bug == Some(Bug::ReplacesUnsettled) { 8 * 86_400 * SECOND } else { 0 };
@@ -150,13 +151,15 @@ impl Client {
         if let Some(cached) = cache.and_then(|cache| cache.lock().unwrap().clone()) {
             return Ok(cached);
         }
-        let (mut listed, mut started) = (Vec::<ObjectMeta>::new(), None);
+        let mut listed = Vec::<ObjectMeta>::new();
+        let mut started = None;
         loop {
             let page = self.request(|world| {
                 if world.now > *started.get_or_insert(world.now) + LISTING_MICROS_MAX {
                     return Err(failure());
                 }
-                let (last, before) = (listed.last().map_or(prefix.clone(), |it| it.location.to_string()), listed.len());
+                let last = listed.last().map_or(prefix.clone(), |it| it.location.to_string());
+                let before = listed.len();
                 listed.extend(world.after(&prefix, &last).take(world.page_size).map(|(meta, _)| meta.clone()));
                 Ok(listed.len() - before == world.page_size)
             });
@@ -231,7 +234,8 @@ impl ObjectStore for Client {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        let (client, prefix) = (self.clone(), format!("{}/", prefix.unwrap()));
+        let client = self.clone();
+        let prefix = format!("{}/", prefix.unwrap());
         let listed = stream::once(async move { client.list_all(prefix).await });
         listed.map_ok(|listed| stream::iter(listed).map(Ok)).try_flatten().boxed()
     }

@@ -43,7 +43,8 @@ impl Warehouse {
     /// Stores messages in the unknown partition, without the 64 other hours that the sink needs for that.
     async fn store_unpartitioned(&self, rows: &RecordBatch) {
         self.segment.set(self.segment.get() + 1);
-        let (listener, segment) = ("import".to_owned(), self.segment.get());
+        let listener = "import".to_owned();
+        let segment = self.segment.get();
         let path = ObjectPath { table: Table::Messages, partition: Partition::Unknown, listener, segment };
         let mut writer = parquet::arrow::ArrowWriter::try_new(Vec::new(), rows.schema(), None).unwrap();
         writer.write(rows).unwrap();
@@ -127,7 +128,8 @@ async fn check_cap(segments: Vec<(Segment, usize)>, percent: u64) {
     let now = Hour::of(warehouse.started);
     let directory = |age: i64| Partition::Hour(Hour(now.0 - age)).folder();
     // Parts of the keys of all objects that hold future rows, and rows of the current hour.
-    let (mut future, mut current) = (vec![directory(AHEAD)], vec![directory(0)]);
+    let mut future = vec![directory(AHEAD)];
+    let mut current = vec![directory(0)];
     warehouse.store_aged(Table::Messages, [3], 10).await;
     for (segment, bytes) in segments {
         match segment {
@@ -142,7 +144,8 @@ async fn check_cap(segments: Vec<(Segment, usize)>, percent: u64) {
             }
         }
     }
-    let (before, ages) = (warehouse.duplicate().await, warehouse.ages().await);
+    let before = warehouse.duplicate().await;
+    let ages = warehouse.ages().await;
     let cap = warehouse.bytes_except(&future).await * percent / 100;
     let (report, outcome) = warehouse.announced_pass(&capped(cap)).await;
 

@@ -14,7 +14,8 @@ async fn supervise(warehouse: &Warehouse, starts: usize, dies_at: fn(&serde_json
     let crashes = Rc::new(RefCell::new(Vec::new()));
     for _ in 0..starts {
         warehouse.ahead.set(warehouse.ahead.get() + 10 * SECOND);
-        let (earlier, later): (Vec<Step>, _) = (crashes.borrow().clone(), Rc::clone(&crashes));
+        let earlier: Vec<Step> = crashes.borrow().clone();
+        let later = Rc::clone(&crashes);
         let mut compactor = warehouse.compactor(&Settings::default()).supervised(&earlier, move |step| {
             if let Some(step) = step.filter(|step| dies_at(&serde_json::to_value(step).unwrap())) {
                 later.borrow_mut().push(step);

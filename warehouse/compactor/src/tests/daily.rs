@@ -121,7 +121,8 @@ async fn part_that_was_overwritten_after_the_build_is_read_itself() {
     warehouse.fill_day().await;
     warehouse.compact(Mode::Complete, &replacing()).await;
     // As an erasure does that had committed before the daily object was built.
-    let (keys, objects) = (warehouse.keys("messages").await, &warehouse.store.objects);
+    let keys = warehouse.keys("messages").await;
+    let objects = &warehouse.store.objects;
     let empty = crate::codec::Codec::empty(&crate::codec::Parquet::new(1), Table::Messages).unwrap();
     objects.put(&warehouse.store.path(&keys[3]), empty.into()).await.unwrap();
     assert_eq!(warehouse.reads().await, (2, 2));

@@ -207,7 +207,8 @@ async fn rewrites_paths_after_the_warehouse_has_moved() {
 
 #[tokio::test]
 async fn racing_compactors_export_each_row_once() {
-    let (warehouse, settings) = (Warehouse::local(), Settings::default());
+    let warehouse = Warehouse::local();
+    let settings = Settings::default();
     let mut expected = Vec::new();
     for round in 0..4 {
         let payloads = [format!("{round}a"), format!("{round}b")];

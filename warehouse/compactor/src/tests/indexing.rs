@@ -138,7 +138,8 @@ async fn index_under_an_unknown_name_is_ignored_rebuilt_and_deleted() {
     const INDEXES: &str = "merged/message_search";
     let cases = [(Mode::Background, None), (Mode::Complete, None), (Mode::Background, Some(Duration::ZERO))];
     for (mode, replace_after) in cases {
-        let (warehouse, settings) = (Warehouse::remote(), Settings { replace_after, ..Settings::default() });
+        let warehouse = Warehouse::remote();
+        let settings = Settings { replace_after, ..Settings::default() };
         // After a week, even a listener's last segment may be replaced.
         warehouse.ahead.set(8 * 24 * HOUR);
         store_short(&warehouse, 3, ROWS).await;

@@ -87,7 +87,8 @@ async fn merging_gives_one_object_an_hour_and_leaves_the_table_alone() {
 
 #[tokio::test]
 async fn background_passes_write_each_row_twice_after_its_listener() {
-    let (warehouse, mut copies) = (Warehouse::remote(), BTreeMap::new());
+    let warehouse = Warehouse::remote();
+    let mut copies = BTreeMap::new();
     for minute in (5..=120).step_by(5) {
         // Enough originals for a merge, four times in the hour.
         if minute < 60 && minute % 15 == 5 {
@@ -208,7 +209,8 @@ async fn store_without_conditional_writes_is_left_unmerged() {
 
 #[tokio::test]
 async fn one_compactor_works_in_each_interval() {
-    let (warehouse, interval) = (Warehouse::local(), Duration::from_secs(300));
+    let warehouse = Warehouse::local();
+    let interval = Duration::from_secs(300);
     let at = |seconds: i64| warehouse.compactor(&Settings::default()).with_clock(move || seconds * SECOND);
     assert!(at(3_000).run_in_turn(interval).await.unwrap().is_some());
     assert!(at(3_299).run_in_turn(interval).await.unwrap().is_none());
@@ -256,7 +258,8 @@ async fn replaced_spans_are_located_with_their_summary() {
         }
         let paths = warehouse.keys("spans").await.iter().filter_map(|key| ObjectPath::parse(key)).collect();
         warehouse.compact(Mode::Complete, &replacing()).await;
-        let (catalog, store) = (Arc::clone(&warehouse.catalog), Arc::clone(&warehouse.store.objects));
+        let catalog = Arc::clone(&warehouse.catalog);
+        let store = Arc::clone(&warehouse.store.objects);
         let objects = tokio::spawn(async move { catalog.locate(store, paths, None).await.unwrap() }).await.unwrap();
         let [merged, last] = &objects[..] else { panic!("{objects:?}") };
         assert_eq!(strings(&warehouse.get(&merged.meta.location).await, "name"), ["a", "b"]);

@@ -47,7 +47,8 @@ pub(crate) fn strings(rows: &RecordBatch, column: &str) -> Vec<String> {
 pub(crate) fn messages(rows: &[(i64, &str, impl AsRef<str>)]) -> RecordBatch {
     let mut builder = MessageRows::default();
     for (timestamp, logger, payload) in rows {
-        let (logger, payload) = ((*logger).to_owned(), payload.as_ref().to_owned());
+        let logger = (*logger).to_owned();
+        let payload = payload.as_ref().to_owned();
         builder.push_message(&Message { timestamp: *timestamp, logger, payload, ..Message::default() }, 0);
     }
     builder.finish().unwrap()
@@ -172,7 +173,9 @@ impl Warehouse {
     }
 
     async fn objects(&self, table: Table) -> Vec<Object> {
-        let (catalog, store, now) = (Arc::clone(&self.catalog), Arc::clone(&self.store.objects), self.now());
+        let catalog = Arc::clone(&self.catalog);
+        let store = Arc::clone(&self.store.objects);
+        let now = self.now();
         // On another thread, as in the engine.
         let objects = tokio::spawn(async move {
             let view = catalog.table(store, table, None, now).await.unwrap();

@@ -34,7 +34,8 @@ async fn older_release_is_exact_or_fails_after_every_write_of_a_replacement() {
     let objects = Arc::new(ThrottledStore::new(Arc::clone(&warehouse.store.objects), delays));
     let settings = Settings { replace_after: Some(Duration::ZERO), ..Settings::default() };
     let mut compactor = Compactor::new(Store { objects, ..warehouse.store.clone() }, settings);
-    let (mut pass, mut seen) = (std::pin::pin!(compactor.run(Mode::Complete)), Vec::new());
+    let mut pass = std::pin::pin!(compactor.run(Mode::Complete));
+    let mut seen = Vec::new();
     while tokio::time::timeout(step, &mut pass).await.is_err() {
         seen.push(payloads(&warehouse).await);
     }

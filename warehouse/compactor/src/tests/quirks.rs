@@ -84,7 +84,8 @@ fn compactor(warehouse: &Warehouse, quirk: Quirk) -> Compactor {
 
 #[tokio::test]
 async fn merging_goes_on_where_nothing_can_be_deleted() {
-    let (warehouse, interval) = (Warehouse::remote(), Duration::from_secs(300));
+    let warehouse = Warehouse::remote();
+    let interval = Duration::from_secs(300);
     let at = |seconds: i64| {
         let now = Hour::of(warehouse.started).start() + seconds * SECOND;
         compactor(&warehouse, Quirk::DeniesDeletes).with_clock(move || now)

@@ -42,7 +42,8 @@ async fn workers_merge_disjoint_parts_of_an_hour_for_one_commit() {
 async fn another_server_takes_a_share_of_the_jobs() {
     let warehouse = Warehouse::local();
     let payloads = fill(&warehouse).await;
-    let (mut planner, mut helper) = (in_pairs(&warehouse, Role::Server), in_pairs(&warehouse, Role::Server));
+    let mut planner = in_pairs(&warehouse, Role::Server);
+    let mut helper = in_pairs(&warehouse, Role::Server);
     let is_done = Cell::new(false);
     let plan = async {
         let report = planner.run_in_turn(INTERVAL).await;
@@ -113,9 +114,11 @@ async fn host_with_a_retention_of_its_own_goes_on_beside_a_server() {
 async fn backlog_is_published_while_it_lasts() {
     let warehouse = Warehouse::local();
     fill(&warehouse).await;
-    let (clock, seen) = (Rc::new(Cell::new(warehouse.now() + HOUR)), Rc::new(std::cell::RefCell::new(Vec::new())));
+    let clock = Rc::new(Cell::new(warehouse.now() + HOUR));
+    let seen = Rc::new(std::cell::RefCell::new(Vec::new()));
     let file = warehouse.store.folder.as_ref().unwrap().join("catalog/merging.json");
-    let (time, published) = (Rc::clone(&clock), Rc::clone(&seen));
+    let time = Rc::clone(&clock);
+    let published = Rc::clone(&seen);
     // A job takes 20 s, so a round has time for two.
     let on_step = move |step: Option<crate::Step>| match step.map(|step| serde_json::to_value(step).unwrap()) {
         Some(step) if step["input"].is_array() => time.set(time.get() + 10 * SECOND),
@@ -127,7 +130,8 @@ async fn backlog_is_published_while_it_lasts() {
     let status = compactor.run(Mode::Background).await.unwrap().status;
 
     let first: MergeStatus = serde_json::from_slice(&seen.borrow()[0]).unwrap();
-    let (backlog, original) = (first.backlogs["messages"], warehouse.keys("messages").await.remove(0));
+    let backlog = first.backlogs["messages"];
+    let original = warehouse.keys("messages").await.remove(0);
     let size = warehouse.store.objects.head(&warehouse.store.path(&original)).await.unwrap().size;
     assert_eq!((backlog.bytes / size, backlog.stored_per_second), (20, 0));
     let outlook = first.outlook(&status, "messages", backlog.updated_at);
@@ -181,8 +185,8 @@ async fn single_settled_original_waits_in_one_copy_with_the_last_segment() {
 
 #[tokio::test]
 async fn listeners_last_segment_is_indexed_while_it_waits_to_be_replaced() {
-    let (warehouse, settings) =
-        (Warehouse::remote(), Settings { replace_after: Some(Duration::ZERO), ..Settings::default() });
+    let warehouse = Warehouse::remote();
+    let settings = Settings { replace_after: Some(Duration::ZERO), ..Settings::default() };
     warehouse.store(50, "app", &["a", "b"]).await;
     warehouse.store_rows(Table::Messages, messages(&vec![(warehouse.hours_ago(50), "app", "last"); 3_000])).await;
     let report = warehouse.compact(Mode::Complete, &settings).await;

@@ -45,7 +45,8 @@ fn echo(request: &Request) -> (StatusCode, String) {
 #[tokio::test]
 async fn errors_keep_their_kind_and_cause_but_no_credential() {
     for store in s3_and_azure(&serve(echo).await.0) {
-        let (objects, path) = (&store.objects, store.path("a"));
+        let objects = &store.objects;
+        let path = store.path("a");
         let errors = [
             objects.get(&path).await.unwrap_err(),
             objects.put(&path, "x".into()).await.unwrap_err(),

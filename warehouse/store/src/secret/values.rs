@@ -132,7 +132,8 @@ impl Secrets {
 
 fn mask_word(text: &str, secret: &str) -> String {
     let is_in_word = |c: char| c.is_alphanumeric() || c == '_';
-    let (mut masked, mut done) = (String::new(), 0);
+    let mut masked = String::new();
+    let mut done = 0;
     for (at, _) in text.match_indices(secret) {
         if !text[..at].ends_with(is_in_word) && !text[at + secret.len()..].starts_with(is_in_word) {
             masked.extend([&text[done..at], MASK]);

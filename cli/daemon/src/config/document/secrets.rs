@@ -79,7 +79,8 @@ mod tests {
              alert = { webhook = 'https://h/MARKER-f', headers.x-key = 'MARKER-g' }\n\
              listener.keys.a = 'MARKER-h'\nprivacy.rules = [{ action = 'hash', fields = 'a', key = 'MARKER-i' }]",
         );
-        let (text, bytes) = (format!("{config:?}"), format!("{:?}", b"MARKER"));
+        let text = format!("{config:?}");
+        let bytes = format!("{:?}", b"MARKER");
         assert!(!text.contains("MARKER") && !text.contains(bytes.trim_matches(['[', ']'])), "{text}");
         assert_eq!(config.sinks.parquet.url, "az://c/p");
     }

@@ -30,7 +30,8 @@ pub fn read(mut section: Section<'_>, roll_after: &mut Duration, roll_bytes: &mu
     }
     section.finish();
     let mut config = forward::Config::new(gateways?, token?);
-    (*roll_after, *roll_bytes) = (after.unwrap_or(60 * SECOND), bytes.unwrap_or(ROLL_BYTES));
+    *roll_after = after.unwrap_or(60 * SECOND);
+    *roll_bytes = bytes.unwrap_or(ROLL_BYTES);
     config.timeout = timeout.unwrap_or(config.timeout);
     config.report_interval = Some((*roll_after).clamp(SECOND, 60 * SECOND));
     Some(config)

@@ -38,9 +38,10 @@ impl Datagrams {
     }
 
     fn add_span(&mut self, now: i64, trace_id: [u8; 16], span: &Span) {
-        let (name, duration_nanos) =
-            (format!("{} {}", span.method, span.route), (span.time.end - span.time.start) * 1_000);
-        let (mut attributes, mut events) = (Encoded::default(), Encoded::default());
+        let name = format!("{} {}", span.method, span.route);
+        let duration_nanos = (span.time.end - span.time.start) * 1_000;
+        let mut attributes = Encoded::default();
+        let mut events = Encoded::default();
         attributes.attribute("http.request.method", span.method.into());
         attributes.attribute("http.route", span.route.into());
         attributes.attribute("http.response.status_code", Value::Int(span.status.into()));

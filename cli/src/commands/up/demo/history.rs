@@ -62,7 +62,9 @@ fn scrapes(now: i64) -> Vec<i64> {
 
 /// Messages and spans as datagrams, and metrics as an OTLP request in JSON.
 fn generate(mut shop: Shop) -> (Vec<Vec<u8>>, Value) {
-    let (now, mut datagrams, mut metrics) = (shop.start, Datagrams::new("demo", None), Vec::new());
+    let now = shop.start;
+    let mut datagrams = Datagrams::new("demo", None);
+    let mut metrics = Vec::new();
     shop.releases().iter().for_each(|log| datagrams.add_log(now, log));
     let mut start = (now / HOUR - HOURS) * HOUR;
     let mut at = shop.next(start);
@@ -99,7 +101,8 @@ fn metric(samples: &[Sample], start: i64, end: i64) -> Option<Value> {
     let sum: f64 = values.clone().sum();
     let (kind, mut point) =
         if is_timer { ("histogram", histogram(values, sum)) } else { ("sum", json!({"asDouble": sum})) };
-    (point["startTimeUnixNano"], point["timeUnixNano"]) = ((start * 1_000).into(), (end * 1_000).into());
+    point["startTimeUnixNano"] = (start * 1_000).into();
+    point["timeUnixNano"] = (end * 1_000).into();
     point["attributes"] = json!([attribute("service", service.name)]);
     Some(json!({"name": name, kind: {"aggregationTemporality": 1, "isMonotonic": true, "dataPoints": [point]}}))
 }

@@ -25,7 +25,8 @@ fn request(times: &[i64]) -> Vec<u8> {
     let mut request = Vec::new();
     for (nth, instance) in (0..).map(f64::from).zip(HOSTS) {
         // The share of time that a host is busy: a level, and waves of a day and of some minutes.
-        let (level, waves) = (0.4 - 0.08 * nth, [(0.12, 86_400.0), (0.06, 600.0 + 170.0 * nth)]);
+        let level = 0.4 - 0.08 * nth;
+        let waves = [(0.12, 86_400.0), (0.06, 600.0 + 170.0 * nth)];
         let busy =
             |at: f64| level + waves.iter().map(|(height, period)| height * (TAU * at / period).cos()).sum::<f64>();
         let busy_seconds = |at: f64| {
@@ -41,7 +42,8 @@ fn request(times: &[i64]) -> Vec<u8> {
                 put_bytes(1, &pair, &mut series);
             }
             for time in times {
-                let (mut sample, value) = (Vec::new(), value((time / SECOND) as f64 - BOOT));
+                let mut sample = Vec::new();
+                let value = value((time / SECOND) as f64 - BOOT);
                 put_fixed64(1, ((value * 100.0).round() / 100.0).to_bits(), &mut sample);
                 put_number(2, (time / SECOND * 1_000).cast_unsigned(), &mut sample);
                 put_bytes(2, &sample, &mut series);

@@ -44,7 +44,8 @@ fn nodes() -> Vec<Node> {
 pub(super) fn run(socket: &Socket, key: Option<SigningKey>, end: &AtomicBool) {
     let mut random = StdRng::from_rng(&mut rand::rng());
     let mut encoder = Encoder::new(DATAGRAM_BYTES, random.random(), std::process::id(), "demo", "mesh", key);
-    let (nodes, mut sequence) = (nodes(), 0);
+    let nodes = nodes();
+    let mut sequence = 0;
     let mut at = (now() / 1_000_000 - BEFORE_SECONDS) / INTERVAL_SECONDS * INTERVAL_SECONDS;
     while !end.load(Ordering::Relaxed) {
         if (at + INTERVAL_SECONDS) * 1_000_000 > now() {
@@ -89,7 +90,8 @@ fn ping<'n>(at: i64, (source, target): (&'n Node, &'n Node), random: &mut StdRng
     let lost_reverse = lost(PROBES - lost_forward, leaves(target, source));
     let received = PROBES - lost_forward - lost_reverse;
     let median = median(source, target);
-    let (rtt_min, rtt_max) = (median - median / 10, median + random.random_range(median / 10..median));
+    let rtt_min = median - median / 10;
+    let rtt_max = median + random.random_range(median / 10..median);
     Ping {
         timestamp: at * 1_000_000,
         interval: INTERVAL_SECONDS as u64 * 1_000_000,
@@ -139,7 +141,8 @@ mod tests {
 
     #[test]
     fn the_way_up_from_one_rack_loses_packets_for_three_minutes_of_ten() {
-        let (nodes, mut random) = (nodes(), StdRng::seed_from_u64(7));
+        let nodes = nodes();
+        let mut random = StdRng::seed_from_u64(7);
         assert_eq!(nodes.len(), 12);
         let mut lost = |minute: i64, source: usize, target: usize| {
             let rows =
@@ -148,7 +151,8 @@ mod tests {
             (rows.iter().map(|row| row.lost_forward).sum::<u64>(), rows.iter().map(|row| row.lost_reverse).sum::<u64>())
         };
         assert_eq!((lost(3, 11, 0), lost(7, 11, 0), lost(5, 11, 10), lost(5, 0, 1)), ((0, 0), (0, 0), (0, 0), (0, 0)));
-        let (up, down) = (lost(5, 11, 0), lost(15, 0, 11));
+        let up = lost(5, 11, 0);
+        let down = lost(15, 0, 11);
         assert!(up.0 > 10 && up.1 == 0 && down.0 == 0 && down.1 > 10, "{up:?} {down:?}");
     }
 }

@@ -52,9 +52,12 @@ impl Demo {
         };
         let metlog = || outlet("metlog")?.ok_or_else(|| "--demo: no listener.metlog to send to".to_owned());
         let mut demo = Demo::default();
-        let (socket, statsd, signing) = (metlog()?, outlet("statsd")?, key.cloned());
+        let socket = metlog()?;
+        let statsd = outlet("statsd")?;
+        let signing = key.cloned();
         demo.spawn("demo", move |end| run(&socket, statsd.as_ref(), signing, end))?;
-        let (socket, signing) = (metlog()?, key.cloned());
+        let socket = metlog()?;
+        let signing = key.cloned();
         demo.spawn("demo-mesh", move |end| mesh::run(&socket, signing, end))?;
         Ok(demo)
     }
@@ -111,7 +114,8 @@ fn this_host() -> String {
 /// Sends each of the shop's requests once it is over, until `end`.
 fn run(metlog: &Socket, statsd: Option<&Socket>, key: Option<SigningKey>, end: &AtomicBool) {
     let mut shop = Shop { random: StdRng::from_rng(&mut rand::rng()), start: now() };
-    let (mut datagrams, mut at) = (Datagrams::new(&this_host(), key), shop.start);
+    let mut datagrams = Datagrams::new(&this_host(), key);
+    let mut at = shop.start;
     let mut request = shop.request(at);
     while !end.load(Ordering::Relaxed) {
         if now() < request.end {

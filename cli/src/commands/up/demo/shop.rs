@@ -194,7 +194,8 @@ impl Shop {
 
     /// A server's latency in µs around a median in ms: log-normal, with a long tail.
     fn micros(&mut self, median: f64) -> i64 {
-        let (radius, angle) = (self.random.random_range(f64::EPSILON..1.0), self.random.random::<f64>());
+        let radius = self.random.random_range(f64::EPSILON..1.0);
+        let angle = self.random.random::<f64>();
         let normal = (-2.0 * radius.ln()).sqrt() * (std::f64::consts::TAU * angle).cos();
         (1e3 * median * (0.5 * normal).exp()) as i64
     }
@@ -249,7 +250,8 @@ impl Shop {
         request.span(PAYMENTS, ("POST", "/authorise"), called..answered, if exception.is_some() { 500 } else { 200 });
         if waited > 0 {
             let log = request.log("database", Severity::WARNING, "connection pool exhausted, waiting".to_owned());
-            (log.at, log.logger) = (called + 1_000, "shop.payments.db");
+            log.at = called + 1_000;
+            log.logger = "shop.payments.db";
         }
         let end = answered + self.micros(6.0);
         request.time(PAYMENTS, "shop.authorise", answered - called);

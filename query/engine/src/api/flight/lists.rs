@@ -44,7 +44,8 @@ impl Flight {
             let column = |at: usize| batch.column(at).as_string_opt::<i32>();
             let (Some(schemas), Some(names), Some(kinds)) = (column(0), column(1), column(2)) else { continue };
             for row in 0..batch.num_rows() {
-                let (schema, name) = (schemas.value(row), names.value(row));
+                let schema = schemas.value(row);
+                let name = names.value(row);
                 let kind = if kinds.value(row) == "VIEW" { "VIEW" } else { "TABLE" };
                 let columns = match builder.include_schema() {
                     true => self.schema(&format!("select * from \"{schema}\".\"{name}\""), permissions).await?,

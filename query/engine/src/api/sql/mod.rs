@@ -135,7 +135,8 @@ async fn answer(
 }
 
 fn response(reply: Reply, format: Format) -> Response {
-    let (length, partial) = (reply.begin.length, reply.begin.partial.clone());
+    let length = reply.begin.length;
+    let partial = reply.begin.partial.clone();
     let chunks = stream::unfold(Some(reply), |reply| async {
         let mut reply = reply?;
         match reply.chunks.recv().await {

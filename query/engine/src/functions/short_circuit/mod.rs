@@ -116,11 +116,14 @@ impl ShortCircuit {
 
     /// Tries each operand, and then those that failed on the rows that the others left undecided.
     fn decide(&self, rows: &RecordBatch) -> Result<BooleanArray> {
-        let (count, is_or) = (rows.num_rows(), self.logic == Logic::Or);
+        let count = rows.num_rows();
+        let is_or = self.logic == Logic::Or;
         let mut known = BooleanArray::from(vec![!is_or; count]);
-        let (mut pending, mut is_retry): (Vec<&Expression>, _) = (self.operands.iter().collect(), false);
+        let mut pending: Vec<&Expression> = self.operands.iter().collect();
+        let mut is_retry = false;
         loop {
-            let (tried, mut last_error) = (pending.len(), None);
+            let tried = pending.len();
+            let mut last_error = None;
             for operand in std::mem::take(&mut pending) {
                 let undecided = self.undecided(&known);
                 let outcome = match undecided.true_count() {
@@ -130,7 +133,8 @@ impl ShortCircuit {
                 };
                 match outcome {
                     Ok(values) => {
-                        let (values, combine) = (values.into_array(count)?, if is_or { or_kleene } else { and_kleene });
+                        let values = values.into_array(count)?;
+                        let combine = if is_or { or_kleene } else { and_kleene };
                         known = combine(&known, as_boolean_array(&values)?)?;
                     }
                     Err(error) if is_limit(&error) => return Err(error),
@@ -151,8 +155,8 @@ impl ShortCircuit {
     /// For operands that all fail, since each may guard the rows that the others fail for.
     fn decide_halves(&self, rows: &RecordBatch) -> Result<BooleanArray> {
         let half = rows.num_rows() / 2;
-        let (first, second) =
-            (self.decide(&rows.slice(0, half))?, self.decide(&rows.slice(half, rows.num_rows() - half))?);
+        let first = self.decide(&rows.slice(0, half))?;
+        let second = self.decide(&rows.slice(half, rows.num_rows() - half))?;
         Ok(concat(&[&first as &dyn Array, &second])?.as_boolean().clone())
     }
 }

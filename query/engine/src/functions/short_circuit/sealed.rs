@@ -54,7 +54,8 @@ impl Seal {
     /// # Errors
     /// If the sealed part has more than scalar operations, such as `EXISTS`.
     pub(crate) fn apply(self, expr: Expr, schema: &DFSchema, props: &ExecutionProps) -> Result<Expr> {
-        let (returns, is_nullable) = (expr.get_type(schema)?, expr.nullable(schema)?);
+        let returns = expr.get_type(schema)?;
+        let is_nullable = expr.nullable(schema)?;
         let is_volatile = self == Seal::Held || expr.is_volatile();
         let (body, arguments) = self.split(expr)?;
         let types = arguments.iter().map(|argument| argument.get_type(schema)).collect::<Result<Vec<_>>>()?;

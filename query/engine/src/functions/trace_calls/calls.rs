@@ -241,7 +241,8 @@ impl State for Spans {
             call.count += 1;
             call.errors += u64::from(child & ERROR != 0);
         };
-        let (mut table, mut shared) = (Table::default(), HashSet::new());
+        let mut table = Table::default();
+        let mut shared = HashSet::new();
         for part in &mut self.parts {
             table.fill(&part.spans);
             for (key, what) in part.spans.iter().filter(|(_, what)| what & SERVER != 0) {

@@ -109,7 +109,8 @@ impl State for Summaries {
     }
 
     fn written(self) -> Vec<u8> {
-        let (shapes, mut out) = (by_number(self.shape_numbers), Vec::new());
+        let shapes = by_number(self.shape_numbers);
+        let mut out = Vec::new();
         for bucket in self.buckets {
             for row in &bucket {
                 let ids = &row.ids(&self.blocks)[..self.shapes[row.shape as usize].ids];
@@ -136,7 +137,8 @@ impl State for Summaries {
     }
 
     fn calls(self) -> Calls {
-        let (mut counted, mut spans) = (HashMap::new(), Vec::new());
+        let mut counted = HashMap::new();
+        let mut spans = Vec::new();
         let mut whole_traces = vec![0; self.shapes.len()];
         for mut rows in self.buckets {
             rows.sort_unstable_by_key(|row| row.trace);

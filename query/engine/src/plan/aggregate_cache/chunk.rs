@@ -43,7 +43,8 @@ pub(super) fn split(objects: &[Object], threads: usize) -> Option<Vec<Range<usiz
     let share = objects.iter().map(bytes).sum::<u64>() / (4 * threads as u64);
     // A power of two, so that it rarely changes as the scan grows.
     let bytes_max = share.next_power_of_two().clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
-    let (mut chunks, mut chunk_bytes) = (Vec::<Range<usize>>::new(), 0);
+    let mut chunks = Vec::<Range<usize>>::new();
+    let mut chunk_bytes = 0;
     for (at, object) in objects.iter().enumerate() {
         match chunks.last_mut() {
             Some(chunk) if chunk_bytes < bytes_max && period(&objects[chunk.start]) == period(object) => chunk.end += 1,

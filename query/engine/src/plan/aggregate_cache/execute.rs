@@ -55,13 +55,15 @@ impl CachedAggregateExec {
     fn start_next_task(&self, context: &Arc<TaskContext>) -> Option<Result<BoxStream<'static, Result<RecordBatch>>>> {
         Some(match self.tasks.get(self.next_task.fetch_add(1, Ordering::Relaxed))?.clone() {
             Task::Hit { states, .. } => {
-                let (rows, step) = (states.num_rows(), context.session_config().batch_size());
+                let rows = states.num_rows();
+                let step = context.session_config().batch_size();
                 Ok(stream::iter((0..rows).step_by(step))
                     .map(move |at| Ok(states.slice(at, step.min(rows - at))))
                     .boxed())
             }
             Task::Miss { key, plan } => plan.execute(0, Arc::clone(context)).map(|input| {
-                let (session, gaps) = (self.session.clone(), self.gaps.clone());
+                let session = self.session.clone();
+                let gaps = self.gaps.clone();
                 let recorder = Recorder { input, key, session, gaps, batches: Vec::new(), bytes: 0 };
                 stream::try_unfold(recorder, Recorder::advance).boxed()
             }),
@@ -119,7 +121,8 @@ impl ExecutionPlan for CachedAggregateExec {
     }
 
     fn replace_children(self: Arc<Self>, children: Vec<Plan>, _: ReplaceChildrenOptions) -> Result<Plan> {
-        let (mut rest, mut tasks) = (self.rest.clone(), self.tasks.to_vec());
+        let mut rest = self.rest.clone();
+        let mut tasks = self.tasks.to_vec();
         let misses =
             tasks.iter_mut().filter_map(|task| if let Task::Miss { plan, .. } = task { Some(plan) } else { None });
         rest.iter_mut().chain(misses).zip(children).for_each(|(old, new)| *old = new);

@@ -65,7 +65,8 @@ impl Recipe {
             Recipe::default().then(Step::Group { output: plan.schema() }, aggregate.group_expr().input_exprs())?;
         for (function, filter) in aggregate.aggr_expr().iter().zip(aggregate.filter_expr()) {
             // DataFusion's own comparison of functions leaves these two out.
-            let (is_distinct, ignores_nulls) = (function.is_distinct(), function.ignore_nulls());
+            let is_distinct = function.is_distinct();
+            let ignores_nulls = function.ignore_nulls();
             let step = Step::Aggregate { function: Arc::clone(function), is_distinct, ignores_nulls };
             recipe = recipe.then(step, function.expressions().into_iter().chain(filter.clone()))?;
         }
@@ -85,7 +86,8 @@ impl Recipe {
             return self.clone().then(Step::Project, projection.expr().iter().map(|column| Arc::clone(&column.expr)));
         }
         let unnest = plan.downcast_ref::<UnnestExec>()?;
-        let (lists, structs) = (unnest.list_column_indices().to_vec(), unnest.struct_column_indices().to_vec());
+        let lists = unnest.list_column_indices().to_vec();
+        let structs = unnest.struct_column_indices().to_vec();
         self.clone().then(Step::Unnest { lists, structs, options: unnest.options().clone() }, [])
     }
 

@@ -54,7 +54,8 @@ pub(super) fn operation(mut expr: Expr, schema: &DFSchema) -> Result<Transformed
     };
     let mut has_changed = false;
     for operand in compared.into_iter().filter(|operand| is_interval(operand, schema)) {
-        (*operand, has_changed) = (in_days(std::mem::take(operand)), true);
+        *operand = in_days(std::mem::take(operand));
+        has_changed = true;
     }
     Ok(Transformed::new_transformed(expr, has_changed))
 }

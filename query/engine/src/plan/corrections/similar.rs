@@ -16,7 +16,8 @@ pub(super) fn to_regex_match(like: Like, schema: &DFSchema) -> Result<Expr> {
         kind if kind.is_string() || kind.is_null() => expr.cast_to(&DataType::Utf8, schema),
         _ => Err(Error::new(ErrorKind::Sql, "SIMILAR TO compares text: use CAST(x AS VARCHAR)").into()),
     };
-    let (escape, pattern) = (like.escape_char.unwrap_or('\\'), as_text(*like.pattern)?);
+    let escape = like.escape_char.unwrap_or('\\');
+    let pattern = as_text(*like.pattern)?;
     let regex = match pattern.as_literal().and_then(|literal| literal.try_as_str().flatten()) {
         Some(pattern) => lit(translate(pattern, escape)?),
         None => simple::function("similar_to_regex", vec![DataType::Utf8; 2], DataType::Utf8, translate_each)
@@ -56,7 +57,8 @@ type Why = &'static str;
 
 impl Translation<'_> {
     fn whole(mut self) -> Result<String, Why> {
-        let (mut depth, mut can_repeat) = (0usize, false);
+        let mut depth = 0usize;
+        let mut can_repeat = false;
         while let Some(letter) = self.rest.next() {
             let is_bound = letter == '{' && self.rest.peek().is_some_and(char::is_ascii_digit);
             match letter {
@@ -117,7 +119,8 @@ impl Translation<'_> {
     fn class(&mut self) -> Result<(), Why> {
         self.regex.push('[');
         self.regex.extend(self.rest.next_if_eq(&'^'));
-        let (mut is_first, mut can_start_range) = (true, false);
+        let mut is_first = true;
+        let mut can_start_range = false;
         loop {
             let letter = self.rest.next().ok_or("a bracket is not closed")?;
             let is_range = letter == '-' && can_start_range && self.rest.peek() != Some(&']');
@@ -128,7 +131,8 @@ impl Translation<'_> {
                 _ if is_range => self.regex.push('-'),
                 _ => self.literal(letter),
             }
-            (is_first, can_start_range) = (false, !is_range);
+            is_first = false;
+            can_start_range = !is_range;
         }
         self.regex.push(']');
         Ok(())

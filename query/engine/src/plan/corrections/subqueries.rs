@@ -114,7 +114,8 @@ fn by_exists(test: InSubquery, schema: &DFSchema) -> Result<Expr> {
     let values = renamed(&subquery)?;
     let exists = |condition: Expr| -> Result<Expr> {
         let plan = values.clone().filter(condition)?.limit(0, Some(1))?.build()?;
-        let (outer_ref_columns, spans) = (plan.all_out_ref_exprs(), subquery.spans.clone());
+        let outer_ref_columns = plan.all_out_ref_exprs();
+        let spans = subquery.spans.clone();
         Ok(Expr::Exists(Exists::new(Subquery { subquery: Arc::new(plan), outer_ref_columns, spans }, false)))
     };
     let from_outside = expr.as_ref().clone().transform_up(|part| match part {

@@ -16,15 +16,18 @@ pub(super) fn widen(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         LogicalPlan::Window(window) => (Arc::clone(&window.input), &window.window_expr),
         _ => return Ok(Transformed::no(node)),
     };
-    let (mut functions, mut columns) = (functions.clone(), node.schema().iter().map(Expr::from).collect::<Vec<_>>());
-    let (first, mut is_changed) = (columns.len() - functions.len(), false);
+    let mut functions = functions.clone();
+    let mut columns = node.schema().iter().map(Expr::from).collect::<Vec<_>>();
+    let first = columns.len() - functions.len();
+    let mut is_changed = false;
     for (at, function) in functions.iter_mut().enumerate() {
         let Some(wide) = widened(function.clone().unalias(), input.schema()) else { continue };
         let (table, field) = node.schema().qualified_field(first + at);
         let name = format!("wide {}", field.name());
         columns[first + at] =
             cast(ident(&name), field.data_type().clone()).alias_qualified(table.cloned(), field.name());
-        (*function, is_changed) = (wide.alias(name), true);
+        *function = wide.alias(name);
+        is_changed = true;
     }
     let wide = match node {
         _ if !is_changed => return Ok(Transformed::no(node)),

@@ -45,7 +45,8 @@ impl Outputs {
                 return Some(self.add(call.clone(), argument.clone()));
             }
             ("avg", _) => {
-                let (total, count) = (stored(argument, Combine::Sum)?, stored(argument, Combine::Count)?);
+                let total = stored(argument, Combine::Sum)?;
+                let count = stored(argument, Combine::Count)?;
                 return Some(self.add(sum(), total) / self.add(sum(), count));
             }
             ("count", _) => {

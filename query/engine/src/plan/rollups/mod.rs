@@ -56,7 +56,8 @@ fn rewrite(
     permissions: &Permissions,
 ) -> Option<LogicalPlan> {
     let input = Input::of(&aggregate.input)?;
-    let (groups, functions) = (input.inline_all(&aggregate.group_expr)?, input.inline_all(&aggregate.aggr_expr)?);
+    let groups = input.inline_all(&aggregate.group_expr)?;
+    let functions = input.inline_all(&aggregate.aggr_expr)?;
     let (times, filters): (Vec<_>, Vec<_>) = input.filters.into_iter().partition(|it| time_range::is_exact(TIME, it));
     if !groups.iter().chain(&filters).all(|expr| is_uniform(expr, resolution)) {
         return None;

@@ -70,7 +70,9 @@ impl Lookup {
         let table = Table::from_name(&self.table).ok_or_else(|| super::missing("table"))?;
         let sets = |clause: &Clause| Vec::from_iter(clause.values().cloned().map(TextSet::new));
         let sets: Vec<Vec<TextSet>> = self.clauses.iter().map(sets).collect();
-        let (mut found, mut count, mut bytes) = (Vec::new(), 0, 0);
+        let mut found = Vec::new();
+        let mut count = 0;
+        let mut bytes = 0;
         for batch in &rows.batches[table] {
             let matches = self.matches(batch, table, &sets).ok_or_else(|| super::missing("column"))?;
             let new = matches.count_set_bits();
@@ -92,7 +94,8 @@ impl Lookup {
 
     fn matches(&self, batch: &RecordBatch, table: Table, sets: &[Vec<TextSet>]) -> Option<BooleanBuffer> {
         let times = batch.column_by_name(table.definition().time)?.as_primitive_opt::<TimestampMicrosecondType>()?;
-        let (times, (first, last)) = (times.values(), self.times.unwrap_or((i64::MIN, i64::MAX)));
+        let times = times.values();
+        let (first, last) = self.times.unwrap_or((i64::MIN, i64::MAX));
         let mut matches = BooleanBuffer::collect_bool(times.len(), |row| (first..=last).contains(&times[row]));
         for (clause, sets) in self.clauses.iter().zip(sets) {
             if matches.count_set_bits() == 0 {
@@ -126,8 +129,10 @@ fn equalities(filter: &Expr) -> Option<Vec<(String, String)>> {
 /// The rows that have one of the values, at any depth. All rows, if the array is of a type that is not searched.
 fn rows_with(array: &dyn Array, values: &TextSet) -> BooleanBuffer {
     let of_items = |offsets: &[i32], items: &dyn Array| {
-        let (first, end) = (offsets[0] as usize, offsets[array.len()] as usize);
-        let (mut rows, mut row) = (BooleanBufferBuilder::new(array.len()), 0);
+        let first = offsets[0] as usize;
+        let end = offsets[array.len()] as usize;
+        let mut rows = BooleanBufferBuilder::new(array.len());
+        let mut row = 0;
         rows.append_n(array.len(), false);
         for item in rows_with(&items.slice(first, end - first), values).set_indices() {
             row += offsets[row + 1..].iter().take_while(|end| **end as usize <= first + item).count();
@@ -169,7 +174,8 @@ mod tests {
             events: vec![Event { attributes: user(id, 3), ..Event::default() }; id as usize % 4],
             ..span(id, 0, id * 1_000, id * 1_000 + 1)
         };
-        let (all, mut batches) = (batch(&Vec::from_iter((1..=count).map(of))), TableMap::default());
+        let all = batch(&Vec::from_iter((1..=count).map(of)));
+        let mut batches = TableMap::default();
         batches[Table::Spans] = vec![all.slice(0, 7), all.slice(7, all.num_rows() - 7)];
         HotRows { listener: "a".into(), first_segment: 0, batches, cold: Vec::new() }
     }

@@ -222,12 +222,14 @@ impl PartitionStream for Partition {
 
     fn execute(&self, context: Arc<TaskContext>) -> SendableRecordBatchStream {
         let rows_max = context.session_config().batch_size().max(1);
-        let (hot, columns) = (Arc::clone(&self.hot), Arc::clone(&self.columns));
+        let hot = Arc::clone(&self.hot);
+        let columns = Arc::clone(&self.columns);
         let warm = stream::iter(self.part.batches.clone()).flat_map(move |(batch, rows)| {
             let place = RowRange { table: columns.table, batch, from: 0, rows_max };
             warm(Arc::clone(&hot), place, rows, Arc::clone(&columns.read))
         });
-        let (hot, columns) = (Arc::clone(&self.hot), Arc::clone(&self.columns));
+        let hot = Arc::clone(&self.hot);
+        let columns = Arc::clone(&self.columns);
         let cold = stream::iter(self.part.cold.clone())
             .then(move |at| cold(Arc::clone(&hot), at, Arc::clone(&columns), Arc::clone(&context)))
             .try_flatten();
@@ -248,7 +250,8 @@ fn warm(
     columns: Arc<[usize]>,
 ) -> impl Stream<Item = Result<RecordBatch>> {
     stream::try_unfold(first, move |place| {
-        let (hot, columns) = (Arc::clone(&hot), Arc::clone(&columns));
+        let hot = Arc::clone(&hot);
+        let columns = Arc::clone(&columns);
         async move {
             if place.from >= rows {
                 return Ok(None);

@@ -122,7 +122,9 @@ impl ObjectScan {
             .with_limit(reading.limit)
             .build();
         let partitions = stream::count_pieces(&objects).clamp(1, options.execution.target_partitions);
-        let (share, listed, metrics) = (0..objects.len(), objects.into(), Arc::default());
+        let share = 0..objects.len();
+        let listed = objects.into();
+        let metrics = Arc::default();
         let conditions = Vec::new();
         Ok(DataSourceExec::from_data_source(ObjectScan {
             config,
@@ -239,7 +241,8 @@ impl DataSource for ObjectScan {
         options: &ConfigOptions,
     ) -> Result<FilterPushdownPropagation<Arc<dyn DataSource>>> {
         let source = &self.config.file_source;
-        let (columns, table) = (source.projection(), source.table_schema().table_schema());
+        let columns = source.projection();
+        let table = source.table_schema().table_schema();
         let on_table = |filter: &Arc<dyn PhysicalExpr>| match columns {
             Some(columns) => reassign_expr_columns(columns.unproject_expr(filter)?, table),
             None => Ok(Arc::clone(filter)),

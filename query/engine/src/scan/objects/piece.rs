@@ -66,7 +66,8 @@ impl Partition {
 
     /// The request for a piece as the scan was planned.
     pub(super) fn request(&self, piece: &Piece) -> Result<Request> {
-        let (planned, reading) = (self.planned()?, &self.scan.reading);
+        let planned = self.planned()?;
+        let reading = &self.scan.reading;
         Ok(Request {
             is_of_search: false,
             rows: reading.rows.get(&piece.object.path).cloned(),
@@ -79,7 +80,8 @@ impl Partition {
 
     /// Decodes rows of a piece's object.
     pub(super) fn decode(&self, piece: &Piece, request: Request) -> Result<Rows> {
-        let (object, source) = (&piece.object, self.source(piece, &request)?);
+        let object = &piece.object;
+        let source = self.source(piece, &request)?;
         let mut file = PartitionedFile::new_from_meta(object.meta.clone());
         if !request.is_of_search && piece.bytes != (0..object.meta.size) {
             file = file.with_range(piece.bytes.start.cast_signed(), piece.bytes.end.cast_signed());

@@ -170,7 +170,8 @@ pub(super) struct ReaderFactory {
 
 impl ReaderFactory {
     pub(super) fn reader(&self, bytes_scanned: Count) -> Box<dyn AsyncFileReader + Send> {
-        let (object, allowance) = (Arc::clone(&self.object), Some(self.allowance.clone()));
+        let object = Arc::clone(&self.object);
+        let allowance = Some(self.allowance.clone());
         Box::new(Reader { object, allowance, held: None, bytes_scanned, needs_page_index: self.needs_page_index })
     }
 }
@@ -215,7 +216,8 @@ impl AsyncFileReader for Reader {
             if is_in_tail && self.object.tail.initialized() {
                 return self.object.read(&ranges).await;
             }
-            let (object, allowance) = (Arc::clone(&self.object), self.allowance.clone().filter(|_| !is_in_tail));
+            let object = Arc::clone(&self.object);
+            let allowance = self.allowance.clone().filter(|_| !is_in_tail);
             let read = spawned(async move {
                 let held = match allowance {
                     Some(allowance) => allowance.take(bytes).await,

@@ -54,7 +54,8 @@ impl SeriesFilter {
         output: &SchemaRef,
     ) -> Result<RecordBatch> {
         let times = cast(column(rows, self.time)?, output.field_with_name(self.time)?.data_type())?;
-        let (times, (first, last)) = (times.as_primitive::<TimestampMicrosecondType>().values(), self.times);
+        let times = times.as_primitive::<TimestampMicrosecondType>().values();
+        let (first, last) = self.times;
         let in_time = BooleanBuffer::collect_bool(times.len(), |row| (first..=last).contains(&times[row]));
         let rows = filter_record_batch(rows, &test(rows, conditions, in_time)?)?;
         let columns = output.fields().iter().map(|field| match rows.column_by_name(field.name()) {
@@ -66,7 +67,8 @@ impl SeriesFilter {
 
     /// The rows of a row group that its bounds and those of its pages leave; `None` if there are none.
     fn candidates(&self, footer: &ParquetMetaData, group: usize) -> Option<RowSelection> {
-        let (chunks, rows) = (footer.row_group(group).columns(), footer.row_group(group).num_rows().max(0) as usize);
+        let chunks = footer.row_group(group).columns();
+        let rows = footer.row_group(group).num_rows().max(0) as usize;
         let leaf = |name: &str| chunks.iter().position(|chunk| chunk.column_path().parts() == [name]);
         // Another tool may have rewritten the object with another unit.
         let is_micros = |at: &usize| chunks[*at].column_descr().converted_type() == ConvertedType::TIMESTAMP_MICROS;
@@ -98,7 +100,9 @@ impl SeriesFilter {
     /// The wanted rows of a piece.
     pub(super) fn read(self: &Arc<Self>, partition: &Partition, piece: Piece, output: &SchemaRef) -> Rows {
         let mut reader: Box<dyn AsyncFileReader> = partition.readers(&piece, true).reader(Count::new());
-        let (filter, output, batch_rows) = (Arc::clone(self), Arc::clone(output), partition.batch_rows);
+        let filter = Arc::clone(self);
+        let output = Arc::clone(output);
+        let batch_rows = partition.batch_rows;
         let open = async move {
             let footer = reader.get_metadata(None).await?;
             let start = |group: usize| footer.row_group(group).columns().first().map(|chunk| chunk.data_page_offset());
@@ -110,7 +114,8 @@ impl SeriesFilter {
             if groups.is_empty() {
                 return Ok::<Rows, DataFusionError>(stream::empty().boxed());
             }
-            let (file, leaves) = (footer.file_metadata(), footer.file_metadata().schema_descr());
+            let file = footer.file_metadata();
+            let leaves = footer.file_metadata().schema_descr();
             let stored = parquet_to_arrow_schema(leaves, file.key_value_metadata())?;
             let is_tested = |field: &FieldRef| filter.conditions.iter().any(|it| it.column == field.name());
             let output_type = |field: &FieldRef| output.field_with_name(field.name()).ok().map(|it| it.data_type());

@@ -49,10 +49,13 @@ pub(super) struct Queue {
 impl Queue {
     pub(super) fn new(scan: &ObjectScan) -> Queue {
         let count = AtomicUsize::new(count_pieces(scan.objects()));
-        let (scan, is_reversed) = (scan.clone(), scan.reading.newest_first_by.is_some());
+        let is_reversed = scan.reading.newest_first_by.is_some();
+        let scan = scan.clone();
         let pieces = (0..scan.objects().len()).flat_map(move |at| {
-            let (object, index) = (Arc::clone(&scan.objects()[at]), Arc::default());
-            let (size, open) = (object.meta.size, OpenObject::for_scan(Arc::clone(&scan.store), &object));
+            let object = Arc::clone(&scan.objects()[at]);
+            let index = Arc::default();
+            let size = object.meta.size;
+            let open = OpenObject::for_scan(Arc::clone(&scan.store), &object);
             (0..size.div_ceil(PIECE_BYTES)).map(move |piece| Piece {
                 object: Arc::clone(&object),
                 open: Arc::clone(&open),
@@ -154,7 +157,8 @@ impl ObjectStream {
     }
 
     fn open(&self, piece: Piece) -> Result<OpenPiece> {
-        let (object, size) = (Arc::clone(&piece.object), piece.object.meta.size);
+        let object = Arc::clone(&piece.object);
+        let size = piece.object.meta.size;
         let holds_columns = self.search.as_ref().is_some_and(|search| search.holds_columns());
         let bytes = if holds_columns { size } else { piece.open.tail_bytes() }.min(PIECE_BYTES);
         let rows = match (&self.partition.scan.reading.series, &self.search) {

@@ -57,7 +57,8 @@ impl PeerView {
             filters: pushdown::filters(table, filters),
             ..Selection::default()
         };
-        let (read, schema) = (Arc::new(table.schema().project(&columns.read)?), Arc::clone(&columns.schema));
+        let read = Arc::new(table.schema().project(&columns.read)?);
+        let schema = Arc::clone(&columns.schema);
         let partition = Arc::new(Partition { view: Arc::clone(self), selection, read, columns });
         Ok(Some(Arc::new(StreamingTableExec::try_new(schema, vec![partition], None, None, false, None)?)))
     }
@@ -69,7 +70,8 @@ impl PeerView {
         schema: SchemaRef,
     ) -> impl Stream<Item = Result<RecordBatch>> + use<> {
         let columns = schema.fields().iter().map(|field| field.name().clone()).collect();
-        let (gaps, mut schemas) = (self.gaps.clone(), HashMap::new());
+        let gaps = self.gaps.clone();
+        let mut schemas = HashMap::new();
         let pieces = self.rows.read(Selection { columns, ..selection }).map_err(|error| HotError(error).into());
         pieces.try_filter_map(move |piece| {
             ready(decode(&piece, &mut schemas, &schema).or_else(|error| {

@@ -32,7 +32,8 @@ pub(crate) fn latest_time(plan: &LogicalPlan, state: &dyn Session) -> Result<i64
 }
 
 fn latest_of_scan(scan: &TableScan, state: &dyn Session) -> Result<i64> {
-    let (schema, name) = (scan.source.schema(), scan.table_name.table());
+    let schema = scan.source.schema();
+    let name = scan.table_name.table();
     if schema.column_with_name(TIME).is_none() {
         return Ok(if name == super::SENDERS || Table::from_name(name).is_some() { i64::MAX } else { i64::MIN });
     }

@@ -40,8 +40,9 @@ impl ObjectStore for Bounded {
                 return Ok(response);
             }
             // The body is read here, so that the timeout covers it.
-            let (meta, range, attributes) =
-                (response.meta.clone(), response.range.clone(), response.attributes.clone());
+            let meta = response.meta.clone();
+            let range = response.range.clone();
+            let attributes = response.attributes.clone();
             let payload = GetResultPayload::Stream(stream::iter([Ok(response.bytes().await?)]).boxed());
             Ok(GetResult { payload, meta, range, attributes })
         };

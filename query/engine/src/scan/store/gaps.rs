@@ -51,7 +51,8 @@ impl State {
         Some(match self.listeners.len() {
             1 => format!("unstored rows of the listener {first} are missing: {}", line(why)),
             count => {
-                let (names, more) = (names.join(", "), if count > NAMES_MAX { ", ..." } else { "" });
+                let names = names.join(", ");
+                let more = if count > NAMES_MAX { ", ..." } else { "" };
                 format!("unstored rows of {count} listeners are missing ({names}{more}); {first}: {}", line(why))
             }
         })

@@ -143,7 +143,9 @@ mod tests {
 
     #[test]
     fn a_listing_is_not_reused_after_a_peer_has_changed() {
-        let (listings, of, made) = (Listings::default(), Of::Directories(Path::from("messages")), Instant::now());
+        let listings = Listings::default();
+        let of = Of::Directories(Path::from("messages"));
+        let made = Instant::now();
         let with = |peers: &[(&str, u64)], others| {
             let peers = peers.iter().map(|(name, first)| ((*name).to_owned(), *first));
             Progress::new(Some(("a".to_owned(), 7)), peers, others)
@@ -159,7 +161,9 @@ mod tests {
 
     #[test]
     fn a_listing_is_used_again_while_it_is_complete() {
-        let (listings, of, made) = (Listings::default(), Of::Directories(Path::from("messages")), Instant::now());
+        let listings = Listings::default();
+        let of = Of::Directories(Path::from("messages"));
+        let made = Instant::now();
         let kept = |first_segment, now| listings.fresh(&of, &own(first_segment), now).is_some();
         listings.keep(of.clone(), made, &own(Some(7)), Listing::default());
         assert!(kept(Some(7), made));

@@ -64,7 +64,8 @@ impl SharedStore {
     /// Declares that the warehouse is this local directory.
     pub(crate) fn set_directory(&mut self, directory: PathBuf) {
         self.catalog = Arc::new(Catalog::new(self.prefix.clone(), Some(directory)));
-        (self.ranges, self.is_local) = (None, true);
+        self.ranges = None;
+        self.is_local = true;
     }
 
     /// Forgets which objects exist, because one of them no longer does.
@@ -76,7 +77,8 @@ impl SharedStore {
     /// The view of a new query, which waits for each request for at most `wait`, and whose listings take at most
     /// `memory_bytes`.
     pub(crate) fn for_query(&self, wait: Duration, memory_bytes: usize, gaps: Gaps) -> Arc<QueryStore> {
-        let (requests, listed_max) = (Semaphore::new(REQUESTS_MAX), memory_bytes / LISTED_OBJECT_BYTES);
+        let requests = Semaphore::new(REQUESTS_MAX);
+        let listed_max = memory_bytes / LISTED_OBJECT_BYTES;
         Arc::new(QueryStore { shared: self.clone(), wait, gaps, requests, listed: AtomicUsize::new(0), listed_max })
     }
 }

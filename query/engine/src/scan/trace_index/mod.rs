@@ -174,7 +174,9 @@ async fn search(
         .with_row_selection(selection)
         .with_row_selection_policy(RowSelectionPolicy::Selectors)
         .build()?;
-    let (mut found, mut endings, mut left) = (Vec::new(), Vec::new(), &ids[..]);
+    let mut found = Vec::new();
+    let mut endings = Vec::new();
+    let mut left = &ids[..];
     while (digest.is_some() || !left.is_empty())
         && let Some(rows) = batches.try_next().await?
     {
@@ -188,7 +190,8 @@ async fn search(
                     UNKNOWN_HOUR => Partition::Unknown,
                     hour => Partition::Hour(Hour(hour)),
                 };
-                let (listener, segment) = (index.listener.clone(), number(1, row).cast_unsigned());
+                let listener = index.listener.clone();
+                let segment = number(1, row).cast_unsigned();
                 found.push(ObjectPath { table: Table::Spans, partition, listener, segment });
             }
         }
@@ -210,7 +213,8 @@ fn pages_with(footer: &ParquetMetaData, group: usize, ids: &[String]) -> Option<
     let pages = footer.offset_index()?.get(group)?.first()?.page_locations();
     let selector = |page: usize| {
         let end = pages.get(page + 1).map_or(footer.row_group(group).num_rows(), |next| next.first_row_index);
-        let (min, max) = (bounds.min_value(page)?, bounds.max_value(page)?);
+        let min = bounds.min_value(page)?;
+        let max = bounds.max_value(page)?;
         let next = ids.get(ids.partition_point(|id| id.as_bytes() < min));
         let row_count = usize::try_from(end - pages[page].first_row_index).ok()?;
         Some(RowSelector { row_count, skip: next.is_none_or(|id| id.as_bytes() > max) })

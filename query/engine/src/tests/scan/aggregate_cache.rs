@@ -60,7 +60,8 @@ async fn cached_objects(engine: &Engine, sql: &str, permissions: &crate::Permiss
 #[test]
 fn results_stay_exact_while_objects_are_added_overwritten_and_deleted() {
     on_a_workers_stack(async {
-        let (store, hot) = (store().await, FakeHot::new(1, vec![messages(HOUR, &["hot"])]));
+        let store = store().await;
+        let hot = FakeHot::new(1, vec![messages(HOUR, &["hot"])]);
         let cached = store.engine(Config::default(), Some(hot.clone()));
         let plain = store.engine(Config { cache_bytes: 0, ..Config::default() }, Some(hot.clone()));
         let compare = async || {

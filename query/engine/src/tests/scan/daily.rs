@@ -17,10 +17,12 @@ const MIDNIGHT: Hour = Hour(HOUR.0 - 5);
 
 /// Two segments with rows of three tables in each of the first seven hours of some days, up to that of [`HOUR`].
 pub(super) async fn filled(days: i64, tables: &[Table]) -> Arc<FakeStore> {
-    let (store, mut random) = (FakeStore::new(Arc::default()), StdRng::seed_from_u64(1));
+    let store = FakeStore::new(Arc::default());
+    let mut random = StdRng::seed_from_u64(1);
     let hours = (1 - days..=0).flat_map(|day| (0..7).map(move |hour| Hour(MIDNIGHT.0 + 24 * day + hour)));
     for (segment, hour) in (0..).zip(hours.flat_map(|hour| [hour, hour])) {
-        let (start, host) = (hour.start().unsigned_abs() * 1_000 + segment, ["b", "c"][segment as usize % 2]);
+        let start = hour.start().unsigned_abs() * 1_000 + segment;
+        let host = ["b", "c"][segment as usize % 2];
         let windows: Vec<_> = (0..6).map(|nth| window(hour.start() + nth * 10 * SECOND, host, &mut random)).collect();
         let span = Span { trace_id: TraceId(u128::from(segment / 3) + 1), ..span(segment + 1, 0, start, start + 9) };
         let mut rows = vec![
@@ -68,7 +70,8 @@ async fn results_from_daily_objects_equal_those_from_originals() {
     let store = filled(2, &[Table::Messages, Table::Metrics, Table::Spans]).await;
     let queries = QUERIES.iter().flat_map(|sql| TIMES.map(|times| sql.replace('?', times)));
     let queries = queries.filter(|sql| !(sql.contains("trace_summaries") && sql.contains("hour")));
-    let (engine, mut expected) = (store.engine(Config::default(), None), Vec::new());
+    let engine = store.engine(Config::default(), None);
+    let mut expected = Vec::new();
     for sql in queries {
         expected.push((rows(&engine, &sql).await.unwrap(), sql));
     }
@@ -125,8 +128,8 @@ async fn late_and_hot_rows_of_a_daily_object_count_once() {
 async fn restricted_reader_sees_only_their_rows_of_a_daily_object() {
     let store = filled(1, &[Table::Metrics]).await;
     compact(&store, 0, None).await;
-    let (engine, reader) =
-        (store.engine(Config::default(), None), Permissions::reader("ann", Some(vec!["disk".into()])));
+    let engine = store.engine(Config::default(), None);
+    let reader = Permissions::reader("ann", Some(vec!["disk".into()]));
     for sql in ["select count(*) from metrics", "select count(window_start) from metrics"] {
         let result = engine.query_within(sql, &reader, PATIENCE, true).await.unwrap();
         assert_eq!(Int64Array::from(result.collect().await.unwrap()[0].column(0).to_data()).value(0), 14 * 6);

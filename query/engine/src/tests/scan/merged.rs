@@ -62,7 +62,8 @@ async fn results_do_not_change_while_objects_are_merged_and_replaced() {
     let store = FakeStore::new(Arc::default());
     for (listener, segment) in ["b", "c"].into_iter().flat_map(|listener| (0..16).map(move |n| (listener, n))) {
         let hour = Hour(HOUR.0 + segment as i64 / 2);
-        let (id, start) = (segment * 2 + u64::from(listener == "b") + 1, hour.start().unsigned_abs() * 1_000);
+        let id = segment * 2 + u64::from(listener == "b") + 1;
+        let start = hour.start().unsigned_abs() * 1_000;
         let spans = batch(&[Span { trace_id: TraceId(u128::from(id % 3) + 1), ..span(id, 0, start, start + 1) }]);
         let rows = messages(hour, &[&format!("{listener}{segment:02}")]);
         store_segment(&store, listener, segment, vec![(Table::Messages, rows), (Table::Spans, spans)]).await;
@@ -201,7 +202,8 @@ async fn series_of_a_merged_hour_come_from_its_summary() {
             data: MetricData::Gauge { value: 1.0 },
         };
         let rows = vec![metric("depth", segment % 2), metric(if segment == 17 { "rare" } else { "width" }, 0)];
-        let (end, length) = (HOUR.start() + segment as i64 * SECOND, if segment > 25 { 2 * SECOND } else { SECOND });
+        let end = HOUR.start() + segment as i64 * SECOND;
+        let length = if segment > 25 { 2 * SECOND } else { SECOND };
         let window = Window { end, length, hostname: "h1".into(), values: 2, bad_lines: 0, packets: 1, lines: 2, rows };
         store_segment(&store, "b", segment, vec![(Table::Metrics, metrics_rows([&window]).unwrap())]).await;
     }

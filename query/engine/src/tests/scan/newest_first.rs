@@ -8,7 +8,8 @@ use serde_json::json;
 async fn filled(hours: i64) -> Arc<FakeStore> {
     let store = FakeStore::new(Arc::default());
     for age in 0..hours {
-        let (hour, payloads) = (Hour(HOUR.0 - age), [0, 1, 2].map(|second| format!("{age}.{second}")));
+        let hour = Hour(HOUR.0 - age);
+        let payloads = [0, 1, 2].map(|second| format!("{age}.{second}"));
         let rows = messages(hour, &payloads.each_ref().map(String::as_str));
         put(&*store.inner, &key(Table::Messages, hour, "b", 1), &rows).await;
     }
@@ -17,7 +18,8 @@ async fn filled(hours: i64) -> Arc<FakeStore> {
 
 #[tokio::test]
 async fn reads_and_lists_only_the_newest_hours() {
-    let (short, long) = (filled(50).await, filled(500).await);
+    let short = filled(50).await;
+    let long = filled(500).await;
     for (rest, last, objects) in [
         ("order by timestamp desc limit 2", "0.1", 1),
         ("order by timestamp desc limit 4", "1.2", 2),

@@ -30,7 +30,8 @@ const LAST_HOURS: [&str; 4] = [
 /// Guarantees: the same few requests.
 #[tokio::test]
 async fn the_last_hour_costs_a_handful() {
-    let (few, many) = (filled(100).await, filled(20_000).await);
+    let few = filled(100).await;
+    let many = filled(20_000).await;
     for filter in LAST_HOURS {
         let sql = format!("select count(payload) as n from messages where {filter}");
         let mut counts = Vec::new();

@@ -19,7 +19,9 @@ pub(super) fn window(end: i64, hostname: &str, random: &mut StdRng) -> Window {
     let [a, b, c, d] = [(); 4].map(|()| f64::from(random.random_range(1..1_000)));
     let mut sketch = DDSketch::new(sketches_ddsketch::Config::defaults());
     [a, b].into_iter().for_each(|sample| sketch.add(sample));
-    let (sum, sum_squares, upper) = (a + b, a * a + b * b, a.max(b));
+    let sum = a + b;
+    let sum_squares = a * a + b * b;
+    let upper = a.max(b);
     let timer = Timer {
         count: 20.0,
         samples: 2,
@@ -49,7 +51,8 @@ pub(super) fn window(end: i64, hostname: &str, random: &mut StdRng) -> Window {
 
 /// The first three minutes of two hours, from two hosts; and a listener with one more window.
 async fn filled() -> (Arc<FakeStore>, Arc<FakeHot>) {
-    let (store, mut random) = (FakeStore::new(Arc::default()), StdRng::seed_from_u64(1));
+    let store = FakeStore::new(Arc::default());
+    let mut random = StdRng::seed_from_u64(1);
     for (segment, host) in [(0, "b"), (0, "c"), (1, "b"), (1, "c")] {
         let start = Hour(HOUR.0 + segment).start();
         let windows: Vec<Window> = (0..18).map(|nth| window(start + nth * 10 * SECOND, host, &mut random)).collect();
@@ -195,7 +198,8 @@ async fn unreadable_rollup_costs_only_the_rows_of_its_own_hour() {
     const COUNT: &str = "select count(*) as n, count(value) as v from metrics";
     let (store, _) = filled().await;
     compact(&store, 0, None).await;
-    let (rollups, copies) = (keys(&store, "merged/metric_hours").await, keys(&store, "merged/metrics").await);
+    let rollups = keys(&store, "merged/metric_hours").await;
+    let copies = keys(&store, "merged/metrics").await;
     let archive = |key: &str| store.reading_of.lock().unwrap().extend([(key.to_owned(), Behavior::Archived)]);
     archive(&rollups[0]);
     archive(&copies[1]);

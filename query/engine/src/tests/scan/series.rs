@@ -48,9 +48,12 @@ async fn compare(engine: &Engine, reader: &Permissions) -> Vec<usize> {
         [(0, HOUR.start() + 9 * HOUR_MICROS), (HOUR.start() - 26 * HOUR_MICROS + SECOND, HOUR.start() + SECOND)]
     {
         for (conditions, sql) in conditions() {
-            let (first, last) = (rfc3339(times.0), rfc3339(times.1));
+            let first = rfc3339(times.0);
+            let last = rfc3339(times.1);
             let sql = format!("select * from metrics where {sql} and timestamp between '{first}' and '{last}'");
-            let (table, columns, dictionary) = (Table::Metrics, COLUMNS.to_vec(), Some("hostname"));
+            let table = Table::Metrics;
+            let columns = COLUMNS.to_vec();
+            let dictionary = Some("hostname");
             let scans = [SeriesScan { table, columns, dictionary, times, conditions, needs_all_rows: true }];
             let add = |all: &mut Vec<_>, _, rows: &RecordBatch| {
                 all.push(rows.clone());
@@ -68,8 +71,8 @@ async fn compare(engine: &Engine, reader: &Permissions) -> Vec<usize> {
 
 /// Two days, and an object of many row groups and pages.
 async fn stored() -> Arc<FakeStore> {
-    let (store, mut many) =
-        (filled(2, &[Table::Metrics]).await, window(HOUR.start(), "d", &mut StdRng::seed_from_u64(1)));
+    let store = filled(2, &[Table::Metrics]).await;
+    let mut many = window(HOUR.start(), "d", &mut StdRng::seed_from_u64(1));
     let gauge = |nth: u32| Metric {
         name: format!("n{nth:03}").into(),
         tags: Default::default(),
@@ -85,12 +88,15 @@ async fn stored() -> Arc<FakeStore> {
 
 #[tokio::test]
 async fn scans_agree_with_sql_on_hot_stored_merged_and_daily_rows() {
-    let (store, hot) = (stored().await, FakeHot::new(1, Vec::new()));
+    let store = stored().await;
+    let hot = FakeHot::new(1, Vec::new());
     let unstored = window(HOUR.start() + SECOND, "a", &mut StdRng::seed_from_u64(2));
     *hot.metrics.lock().unwrap() = vec![metrics_rows([&unstored]).unwrap()];
-    let (engine, everyone) = (store.engine(Config::default(), Some(hot)), Permissions::everything());
+    let engine = store.engine(Config::default(), Some(hot));
+    let everyone = Permissions::everything();
     let reader = Permissions::reader("ann", Some(vec!["disk".into()]));
-    let (all, few) = (compare(&engine, &everyone).await, compare(&engine, &reader).await);
+    let all = compare(&engine, &everyone).await;
+    let few = compare(&engine, &reader).await;
     assert_eq!((all[0], all[2], few[0]), (28 * 6 * 5 + 300 + 5, 100, 28 * 6 + 1));
     for replace_after in [None, Some(Duration::ZERO)] {
         compact(&store, 8, replace_after).await;
@@ -100,7 +106,8 @@ async fn scans_agree_with_sql_on_hot_stored_merged_and_daily_rows() {
 
 #[tokio::test]
 async fn scan_starts_again_without_an_unreadable_daily_object() {
-    let (store, everyone) = (stored().await, Permissions::everything());
+    let store = stored().await;
+    let everyone = Permissions::everything();
     let expected = compare(&store.engine(Config::default(), None), &everyone).await;
     compact(&store, 8, None).await;
     let keys = daily_keys(&store).await;

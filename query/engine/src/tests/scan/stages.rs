@@ -45,7 +45,8 @@ fn batch(rows: &[Row]) -> RecordBatch {
         let v = row.v.map_or("n/a".to_owned(), |v| v.to_string());
         let mut fields = vec![("parts".into(), row.parts.to_string()), ("v".into(), v.clone())];
         fields.extend(row.v.map(|_| ("unit".into(), "ms".to_owned())));
-        let (timestamp, pid) = (Hour(HOUR.0 + row.hours).start() + row.pid as i64 * 500_000, row.pid as _);
+        let timestamp = Hour(HOUR.0 + row.hours).start() + row.pid as i64 * 500_000;
+        let pid = row.pid as _;
         batch.push_message(
             &Message { timestamp, pid, logger: row.logger.into(), payload: v, fields, ..Message::default() },
             1,
@@ -97,8 +98,8 @@ async fn stages() -> Vec<(&'static str, Engine)> {
     let daily = stored(&[batch(&even), batch(&odd)]).await;
     compact(&daily, 0, None).await;
     assert_eq!(keys(&daily, "merged").await.iter().filter(|key| key.contains(".daily-")).count(), 2);
-    let (hot, peer) =
-        (|rows: &[_]| Some(FakeHot::new(0, rows.to_vec())), |rows: &[_]| Some(Arc::new(Peer(rows.to_vec())) as _));
+    let hot = |rows: &[_]| Some(FakeHot::new(0, rows.to_vec()));
+    let peer = |rows: &[_]| Some(Arc::new(Peer(rows.to_vec())) as _);
     vec![
         ("hot", engine(&Arc::default(), hot(&batches))),
         ("on a peer", engine(&Arc::default(), None).with_peers(peer(&batches))),
@@ -146,7 +147,8 @@ enum Tree {
 impl Tree {
     fn random(random: &mut StdRng, depth: usize) -> Tree {
         let mut pick = |terms: &[Term]| Tree::Of(terms[random.random_range(0..terms.len())]);
-        let (guard, fallible) = (pick(&GUARDS), pick(&FALLIBLE));
+        let guard = pick(&GUARDS);
+        let fallible = pick(&FALLIBLE);
         if depth == 0 {
             return fallible;
         }
@@ -178,7 +180,8 @@ impl Tree {
             Tree::Of((_, truth)) => Ok(truth(row)? == Some(wanted)),
             Tree::Not(inner) => inner.is(!wanted, row),
             Tree::Both(is_and, of) => {
-                let (decisive, both) = (*is_and != wanted, [of[0].is(wanted, row), of[1].is(wanted, row)]);
+                let decisive = *is_and != wanted;
+                let both = [of[0].is(wanted, row), of[1].is(wanted, row)];
                 if both.contains(&Ok(decisive)) { Ok(decisive) } else { both[0].and(both[1]) }
             }
             Tree::Case(of) => of[if of[0].is(true, row)? { 1 } else { 2 }].is(wanted, row),
@@ -203,9 +206,12 @@ async fn count(engine: &Engine, sql: &str) -> Result<u64, ErrorKind> {
 #[tokio::test(start_paused = true)]
 async fn random_conditions_have_one_outcome_in_every_stage_and_in_delete() {
     let number = |name: &str, default| std::env::var(name).ok().and_then(|it| it.parse().ok()).unwrap_or(default);
-    let (mut random, cases) = (StdRng::seed_from_u64(number("PROPTEST_RNG_SEED", 1)), number("PROPTEST_CASES", 72));
-    let (stages, rows) = (stages().await, rows());
-    let (mut wrong, mut counted) = (Vec::new(), 0);
+    let mut random = StdRng::seed_from_u64(number("PROPTEST_RNG_SEED", 1));
+    let cases = number("PROPTEST_CASES", 72);
+    let stages = stages().await;
+    let rows = rows();
+    let mut wrong = Vec::new();
+    let mut counted = 0;
     for case in 0..cases as usize {
         let depth = random.random_range(1..4);
         let tree = Tree::random(&mut random, depth);

@@ -59,10 +59,8 @@ async fn agree(spans: Vec<(u64, Span)>) {
     let hot = FakeHot::new(5, Vec::new());
     hot.cold.lock().unwrap().push(FakeCold::of(&[(Table::Spans, batch(&at(5)))]));
     let engine = engine(&store, Some(hot));
-    let (of_spans, of_summaries) = (
-        "trace_calls(trace_id, span_id, parent_span_id, service, kind, status)",
-        "summary_calls(trace_id, shape, span_ids)",
-    );
+    let of_spans = "trace_calls(trace_id, span_id, parent_span_id, service, kind, status)";
+    let of_summaries = "summary_calls(trace_id, shape, span_ids)";
     let one = format!("trace_id = '{}'", TraceId(100));
     for wanted in ["true", "timestamp between '2026-03-04T05:10:00Z' and '2026-03-04T06:30:00Z'", &one] {
         let expected = ask(&engine, &format!("select {of_spans} as c from spans where {wanted}")).await.unwrap();

@@ -83,7 +83,8 @@ async fn a_trace_is_found_by_its_id_with_few_requests() {
     assert!(reads <= 30, "{reads} reads");
     check(ask(&engine, &query(&id(other(7)))).await, json!([{"n": 1, "hours": 1}]));
     check(ask(&engine, &query(&id([9; 16]))).await, json!([{"n": 0, "hours": 0}]));
-    let (one, two) = (id(TRACE), id(other(3)));
+    let one = id(TRACE);
+    let two = id(other(3));
     let several = format!("select count(*) as n from spans where trace_id in ('{one}', '{two}') and service = 'shop'");
     check(ask(&engine, &several).await, json!([{"n": 4}]));
     let either = format!("select count(*) as n from spans where trace_id = '{one}' or service = 'shop'");

@@ -73,7 +73,9 @@ async fn a_message_counts_once_while_its_segment_is_stored() {
     let engine = engine(&store, Some(hot.clone()));
     let count = "select count(*) as n from messages";
     check(ask(&engine, count).await, json!([{"n": 1}]));
-    let (behind, forgetting, object) = (store.clone(), hot.clone(), rows.clone());
+    let behind = store.clone();
+    let forgetting = hot.clone();
+    let object = rows.clone();
     *hot.after.lock().unwrap() = Some(Box::pin(async move {
         put(&*behind, &key(Table::Messages, HOUR, "a", 3), &object).await;
         *forgetting.first_segment.lock().unwrap() = 4;

@@ -22,7 +22,8 @@ pub(super) fn separate(trace: &mut Trace) {
         while used.contains(&SpanId(candidate)) {
             candidate += 1;
         }
-        let (shared, new) = (span.span_id, SpanId(candidate));
+        let shared = span.span_id;
+        let new = SpanId(candidate);
         used.insert(new);
         servers.entry(shared).or_insert_with(|| (new, span.service.clone()));
         span.parent_id = shared;

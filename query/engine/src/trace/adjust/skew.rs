@@ -67,9 +67,12 @@ fn host(span: &Span) -> String {
 
 /// How far to shift a child so that it fits its parent.
 fn delta(parent: &Span, child: &Span) -> i128 {
-    let (parent_start, child_start) = (i128::from(parent.start), i128::from(child.start));
-    let (parent_duration, child_duration) = (i128::from(parent.duration()), i128::from(child.duration()));
-    let (parent_end, child_end) = (parent_start + parent_duration, child_start + child_duration);
+    let parent_start = i128::from(parent.start);
+    let child_start = i128::from(child.start);
+    let parent_duration = i128::from(parent.duration());
+    let child_duration = i128::from(child.duration());
+    let parent_end = parent_start + parent_duration;
+    let child_end = child_start + child_duration;
     if child_duration > parent_duration {
         // It cannot fit inside the parent, but at least it should not start earlier.
         return (parent_start - child_start).max(0);
@@ -105,7 +108,8 @@ fn shift(span: &mut Span, delta: i128, delta_max: Duration) {
 
 /// Formats a duration as Go does, which readers of these warnings are used to: `1.5ms`, `-2m3s`.
 pub(crate) fn go_duration(nanos: i128) -> String {
-    let (sign, size) = (if nanos < 0 { "-" } else { "" }, nanos.unsigned_abs());
+    let sign = if nanos < 0 { "-" } else { "" };
+    let size = nanos.unsigned_abs();
     let decimal = |unit: u128, name: &str| {
         let fraction = format!("{:0width$}", size % unit, width = unit.ilog10() as usize);
         let fraction = fraction.trim_end_matches('0');
@@ -118,7 +122,8 @@ pub(crate) fn go_duration(nanos: i128) -> String {
         1_000..1_000_000 => decimal(1_000, "µs"),
         1_000_000..1_000_000_000 => decimal(1_000_000, "ms"),
         _ => {
-            let (minutes, rest) = (size / 60_000_000_000, size % 60_000_000_000);
+            let minutes = size / 60_000_000_000;
+            let rest = size % 60_000_000_000;
             let seconds = go_seconds(rest);
             match (minutes / 60, minutes % 60) {
                 (0, 0) => format!("{sign}{seconds}"),

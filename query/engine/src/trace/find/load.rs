@@ -94,15 +94,18 @@ impl Traces {
             "select trace_id, span_id, start_unix_nanos, duration_nanos, status from spans where {condition} {page}"
         );
         let keys = self.sql(keys).await?;
-        let (mut places, mut starts) = (HashMap::new(), (u64::MAX, 0));
+        let mut places = HashMap::new();
+        let mut starts = (u64::MAX, 0);
         let mut found = Found { partial: keys.partial.clone(), ..Found::default() };
         for batch in &keys.batches {
             let columns = Columns(batch);
-            let (traces, spans) = (columns.texts("trace_id")?, columns.texts("span_id")?);
+            let traces = columns.texts("trace_id")?;
+            let spans = columns.texts("span_id")?;
             for (row, start) in columns.numbers("start_unix_nanos")?.into_iter().enumerate() {
                 let start = start.cast_unsigned();
                 starts = (starts.0.min(start), starts.1.max(start));
-                let (trace, span) = (TraceId::parse(text(&traces, row)), SpanId::parse(text(&spans, row)));
+                let trace = TraceId::parse(text(&traces, row));
+                let span = SpanId::parse(text(&spans, row));
                 let key = (trace.unwrap_or_default(), span.unwrap_or_default(), start.cast_signed());
                 let place = places.len();
                 places.entry(key).or_insert(place);
@@ -117,7 +120,8 @@ impl Traces {
             let spans: Vec<String> = keys.iter().map(|(_, span, _)| format!("'{span}'")).collect();
             let mut traces: Vec<TraceId> = keys.iter().map(|(trace, ..)| *trace).collect();
             traces.dedup();
-            let (within, traces) = (sql::within(starts.0, starts.1), sql::of_traces(&traces));
+            let within = sql::within(starts.0, starts.1);
+            let traces = sql::of_traces(&traces);
             let query =
                 format!("select * from spans where {within} and {traces} and span_id in ({})", spans.join(", "));
             found.add(self.sql(query).await?)?;
@@ -172,7 +176,8 @@ fn pieces(starts: &[i64], spans_max: usize) -> Vec<(i64, i64, usize)> {
     for start in starts {
         match pieces.last_mut() {
             Some((_, last, count)) if *count < spans_max.max(1) || last == start => {
-                (*last, *count) = (*start, *count + 1);
+                *last = *start;
+                *count = *count + 1;
             }
             _ => pieces.push((*start, *start, 1)),
         }

@@ -76,12 +76,19 @@ impl Outline {
     fn add(&mut self, columns: &Columns<'_>, rows: usize) -> Result<(), Error> {
         let [ids, parents, services, names] =
             ["span_id", "parent_span_id", "service", "name"].map(|name| columns.texts(name));
-        let (ids, parents, services, names) = (ids?, parents?, services?, names?);
-        let (kinds, statuses, sources) = (columns.texts("kind")?, columns.texts("status")?, columns.texts("source")?);
-        let (starts, durations) = (columns.numbers("start_unix_nanos")?, columns.numbers("duration_nanos")?);
+        let ids = ids?;
+        let parents = parents?;
+        let services = services?;
+        let names = names?;
+        let kinds = columns.texts("kind")?;
+        let statuses = columns.texts("status")?;
+        let sources = columns.texts("source")?;
+        let starts = columns.numbers("start_unix_nanos")?;
+        let durations = columns.numbers("duration_nanos")?;
         let [host_ids, ips, host_names] = HOSTS.map(|key| columns.texts(key));
         let hosts = [host_ids?, ips?, host_names?];
-        let (mut resources, blank) = (HashMap::new(), Span::default());
+        let mut resources = HashMap::new();
+        let blank = Span::default();
         for row in 0..rows {
             let host = hosts.each_ref().map(|column| text(column, row));
             let resource = resources.entry(host).or_insert_with(|| {
@@ -119,7 +126,8 @@ impl Outline {
         }
         let list: Vec<String> = ids.iter().map(|id| format!("'{id}'")).collect();
         let of = sql::of_traces(&[self.trace.id]);
-        let (list, limit) = (list.join(", "), ids.len().saturating_mul(4));
+        let list = list.join(", ");
+        let limit = ids.len().saturating_mul(4);
         let mut found = Found::default();
         found
             .add(traces.sql(format!("select * from spans where {of} and span_id in ({list}) limit {limit}")).await?)?;

@@ -80,7 +80,8 @@ impl RedQuery {
             conditions.push(format!("kind in ({})", list(&self.kinds)));
         }
         let conditions = sql::all(&conditions);
-        let (from, step) = (self.from, self.step.max(1));
+        let from = self.from;
+        let step = self.step.max(1);
         let operation = if self.by_operation { "name" } else { "''" };
         let weight = span_weight(self.is_scaled);
         let quantile = match self.quantile {
@@ -117,9 +118,12 @@ impl Traces {
         };
         for batch in &found.batches {
             let columns = Columns(batch);
-            let (services, operations) = (columns.texts("service")?, columns.texts("operation")?);
-            let (calls, errors) = (columns.doubles("calls")?, columns.doubles("errors")?);
-            let (buckets, quantiles) = (columns.numbers("bucket")?, columns.doubles("quantile")?);
+            let services = columns.texts("service")?;
+            let operations = columns.texts("operation")?;
+            let calls = columns.doubles("calls")?;
+            let errors = columns.doubles("errors")?;
+            let buckets = columns.numbers("bucket")?;
+            let quantiles = columns.doubles("quantile")?;
             for row in 0..batch.num_rows() {
                 let key = (text(&services, row).to_owned(), text(&operations, row).to_owned());
                 let points = series.entry(key).or_insert_with(blank);

@@ -165,7 +165,8 @@ impl Search {
 
     /// The time range in parts, such that what is found in one comes before everything that only later ones find.
     fn windows(&self) -> Vec<(u64, u64)> {
-        let (mut windows, mut until) = (Vec::new(), self.until);
+        let mut windows = Vec::new();
+        let mut until = self.until;
         if self.order == Order::Newest && !self.has_trace_duration() {
             for nanos in WINDOW_NANOS {
                 // Long windows begin at whole hours, so that no object is read twice.
@@ -207,7 +208,8 @@ impl Traces {
     /// # Errors
     /// If the query fails.
     pub async fn search(&self, search: &Search) -> Result<(Vec<TraceId>, Option<String>), Error> {
-        let (mut ranks, mut partial) = (HashMap::new(), None);
+        let mut ranks = HashMap::new();
+        let mut partial = None;
         for (from, until) in search.windows() {
             let window = self.across_halves(Search { from, until, ..search.clone() }).await?;
             let found = self.in_passes(1, |of_pass| window.sql(of_pass)).await?;

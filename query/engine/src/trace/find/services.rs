@@ -76,7 +76,8 @@ impl Traces {
         let found = self.sql(query).await?;
         let mut operations = Vec::with_capacity(found.rows());
         for batch in &found.batches {
-            let (names, kinds) = (Columns(batch).texts("name")?, Columns(batch).texts("kind")?);
+            let names = Columns(batch).texts("name")?;
+            let kinds = Columns(batch).texts("kind")?;
             let operation = |row| Operation { name: text(&names, row).to_owned(), kind: text(&kinds, row).to_owned() };
             operations.extend((0..batch.num_rows()).map(operation));
         }
@@ -106,8 +107,10 @@ impl Traces {
         let mut calls: BTreeMap<(String, String), (u64, u64)> = BTreeMap::new();
         for batch in &found.batches {
             let columns = Columns(batch);
-            let (parents, children) = (columns.texts("parent")?, columns.texts("child")?);
-            let (counts, errors) = (columns.numbers("calls")?, columns.numbers("errors")?);
+            let parents = columns.texts("parent")?;
+            let children = columns.texts("child")?;
+            let counts = columns.numbers("calls")?;
+            let errors = columns.numbers("errors")?;
             for row in 0..batch.num_rows() {
                 let pair = (text(&parents, row).to_owned(), text(&children, row).to_owned());
                 let sum = calls.entry(pair).or_default();

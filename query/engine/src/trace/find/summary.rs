@@ -79,15 +79,18 @@ impl Traces {
         );
         for batch in &self.sql(query).await?.batches {
             let columns = Columns(batch);
-            let (ids, services, names) =
-                (columns.texts("trace_id")?, columns.texts("service")?, columns.texts("root_name")?);
+            let ids = columns.texts("trace_id")?;
+            let services = columns.texts("service")?;
+            let names = columns.texts("root_name")?;
             let [spans, errors, first, last] =
                 ["spans", "errors", "first", "last"].map(|name| columns.numbers(name).unwrap_or_default());
             let root_starts = columns.numbers("root_start")?;
             for row in 0..batch.num_rows() {
                 let Some(id) = TraceId::parse(text(&ids, row)) else { continue };
-                let (start, end) = (first[row].cast_unsigned(), last[row].cast_unsigned());
-                let (spans, errors) = (spans[row].unsigned_abs(), errors[row].unsigned_abs());
+                let start = first[row].cast_unsigned();
+                let end = last[row].cast_unsigned();
+                let spans = spans[row].unsigned_abs();
+                let errors = errors[row].unsigned_abs();
                 let new = || (Summary { id, start, end, ..Summary::default() }, i64::MAX);
                 let (summary, root_start) = to.entry(id).or_insert_with(new);
                 summary.start = summary.start.min(start);
@@ -114,7 +117,8 @@ impl Traces {
                (select 1 from s p where p.trace_id = c.trace_id and p.span_id = c.parent_span_id) group by c.trace_id"
         );
         for batch in &self.sql(query).await?.batches {
-            let (ids, orphans) = (Columns(batch).texts("trace_id")?, Columns(batch).numbers("orphans")?);
+            let ids = Columns(batch).texts("trace_id")?;
+            let orphans = Columns(batch).numbers("orphans")?;
             for (row, orphans) in orphans.iter().enumerate() {
                 let summary = TraceId::parse(text(&ids, row)).and_then(|id| to.get_mut(&id));
                 if let Some((summary, _)) = summary {

@@ -26,7 +26,8 @@ pub fn read(body: &[u8]) -> Result<Vec<Span>, String> {
             let scope = Arc::new(scope(of_scope)?);
             for span in list(of_scope, "spans")? {
                 let span = read_span(object(span, "spans")?)?;
-                let (resource, scope) = (Arc::clone(&resource), Arc::clone(&scope));
+                let resource = Arc::clone(&resource);
+                let scope = Arc::clone(&scope);
                 spans.push(Span { service: service.clone(), resource, scope, source: "otlp".into(), ..span });
             }
         }

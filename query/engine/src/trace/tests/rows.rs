@@ -89,7 +89,8 @@ pub(crate) fn batch(spans: &[Span]) -> RecordBatch {
             }
         }
         for link in &span.links {
-            let (trace, span) = (link.trace_id.0.to_be_bytes(), link.span_id.0.to_be_bytes());
+            let trace = link.trace_id.0.to_be_bytes();
+            let span = link.span_id.0.to_be_bytes();
             row.link(&trace, &span, &link.trace_state, link.flags, link.dropped_attributes);
             for attribute in &link.attributes {
                 row.link_attribute(&attribute.key, with(&attribute.value, &mut nested));

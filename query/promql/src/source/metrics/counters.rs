@@ -191,7 +191,8 @@ impl Counters {
                 continue;
             }
             counter.increments.sort_by_key(|it| (it.step, it.end));
-            let (mut values, mut rest) = (vec![0.0; times.len()], counter.increments.iter().peekable());
+            let mut values = vec![0.0; times.len()];
+            let mut rest = counter.increments.iter().peekable();
             for (step, labels) in counter.series(&self.steps, selection) {
                 while let Some(increment) = rest.next_if(|it| it.step as usize <= step) {
                     values[times.partition_point(|time| *time < increment.end)] += increment.value;

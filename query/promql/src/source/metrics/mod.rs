@@ -119,7 +119,10 @@ struct Row<'r> {
 
 impl<'s> Metrics<'s> {
     pub(super) fn new(selection: &Selection<'s>, has_values: bool, now: i64) -> Metrics<'s> {
-        let (known, targets, metadata, bins) = Default::default();
+        let known = Default::default();
+        let targets = Default::default();
+        let metadata = Default::default();
+        let bins = Default::default();
         let output = Output { has_values, ..Output::default() };
         Metrics { selection: *selection, has_values, now, known, targets, output, ladder: None, metadata, bins }
     }
@@ -139,7 +142,8 @@ impl<'s> Metrics<'s> {
     /// Visits the gauges, and returns the rest.
     pub(super) fn visit_gauges(self, visit: Visit<'_>) -> Result<Counters, Error> {
         let Output { gauge_places, mut gauges, counter_places, mut counters, .. } = self.output;
-        let (mut times, mut values) = (Vec::new(), Vec::new());
+        let mut times = Vec::new();
+        let mut values = Vec::new();
         for (labels, at) in gauge_places {
             std::mem::take(&mut gauges[at]).unpack(&mut times, &mut values);
             let first = times.partition_point(|time| *time < self.selection.start);
@@ -158,7 +162,8 @@ impl<'s> Metrics<'s> {
     }
 
     pub(super) fn into_series(self) -> impl Iterator<Item = Labels> + use<'s> {
-        let (selection, gauges) = (self.selection, self.output.gauge_places.keys().cloned().collect::<Vec<_>>());
+        let selection = self.selection;
+        let gauges = self.output.gauge_places.keys().cloned().collect::<Vec<_>>();
         let counters = self.visit_gauges(&mut |_, _, _| Ok(())).ok().into_iter();
         let of_counters = counters.flat_map(move |Counters { counters, steps, .. }| {
             counters.into_iter().flat_map(move |counter| counter.series(&steps, &selection))
@@ -168,7 +173,9 @@ impl<'s> Metrics<'s> {
 
     /// Translates a stored series, and matches what it becomes.
     fn targets_of(&mut self, stored: Stored<'_>) -> Targets {
-        let (labels, selection, output) = (stored.labels(), self.selection, &mut self.output);
+        let labels = stored.labels();
+        let selection = self.selection;
+        let output = &mut self.output;
         let wanted = |labels: Labels, except: &str| {
             let mut matchers = selection.matchers.iter().filter(|matcher| matcher.name != except);
             matchers.all(|matcher| matcher.accepts(labels.get(&matcher.name))).then_some(labels)
@@ -192,7 +199,8 @@ impl<'s> Metrics<'s> {
                 "gauge"
             }
         };
-        let (name, kind) = (labels.get(NAME).to_owned(), kind.to_owned());
+        let name = labels.get(NAME).to_owned();
+        let kind = kind.to_owned();
         self.metadata.insert(Metadata { name, kind, help: String::new(), unit: stored.unit() });
         targets
     }
@@ -247,8 +255,8 @@ impl<'s> Metrics<'s> {
 
     /// An OTLP summary has no sketch, but its sender's quantiles under names such as `upper_99_9`.
     fn add_summary(&mut self, at: usize, time: i64, percentiles: &MapArray, row: usize) {
-        let (names, values) =
-            (percentiles.keys().as_string::<i32>(), percentiles.values().as_primitive::<Float64Type>());
+        let names = percentiles.keys().as_string::<i32>();
+        let values = percentiles.values().as_primitive::<Float64Type>();
         for entry in entries(percentiles, row) {
             let percent = names.value(entry).strip_prefix("upper_").map(|it| format!("{}e-2", it.replace('_', ".")));
             if let Some(rank) = percent.and_then(|percent| percent.parse().ok()) {
@@ -279,19 +287,30 @@ impl Metrics<'_> {
     }
 
     pub(super) fn add(&mut self, rows: &RecordBatch) -> Result<(), Error> {
-        let (text, number) = (|name| column::<StringArray>(rows, name), |name| column::<Float64Array>(rows, name));
-        let (names, kinds, hostnames) = (text("name")?, text("kind")?, text("hostname")?);
-        let (seconds, counts, sums, values) =
-            (number("window_seconds")?, number("count")?, number("sum")?, number("value")?);
-        let (tags, percentiles) = (column::<MapArray>(rows, "tags")?, column::<MapArray>(rows, "percentiles")?);
-        let (samples, sketches) = (column::<Int64Array>(rows, "samples")?, column::<BinaryArray>(rows, "sketch")?);
+        let text = |name| column::<StringArray>(rows, name);
+        let number = |name| column::<Float64Array>(rows, name);
+        let names = text("name")?;
+        let kinds = text("kind")?;
+        let hostnames = text("hostname")?;
+        let seconds = number("window_seconds")?;
+        let counts = number("count")?;
+        let sums = number("sum")?;
+        let values = number("value")?;
+        let tags = column::<MapArray>(rows, "tags")?;
+        let percentiles = column::<MapArray>(rows, "percentiles")?;
+        let samples = column::<Int64Array>(rows, "samples")?;
+        let sketches = column::<BinaryArray>(rows, "sketch")?;
         let times = column::<arrow::array::TimestampMicrosecondArray>(rows, "timestamp")?;
-        let (keys, texts) = (tags.keys().as_string::<i32>(), tags.values().as_string::<i32>());
-        let (mut key, mut pairs) = (Vec::new(), Vec::new());
+        let keys = tags.keys().as_string::<i32>();
+        let texts = tags.values().as_string::<i32>();
+        let mut key = Vec::new();
+        let mut pairs = Vec::new();
         for row in 0..rows.num_rows() {
             pairs.clear();
             pairs.extend(entries(tags, row).map(|entry| (keys.value(entry), texts.value(entry))));
-            let (name, kind, hostname) = (names.value(row), kinds.value(row), hostnames.value(row));
+            let name = names.value(row);
+            let kind = kinds.value(row);
+            let hostname = hostnames.value(row);
             key.clear();
             for text in [name, kind, hostname].into_iter().chain(pairs.iter().flat_map(|(key, value)| [*key, *value])) {
                 key.extend_from_slice(text.as_bytes());
@@ -307,11 +326,12 @@ impl Metrics<'_> {
             }
             let number = |numbers: &Float64Array| numbers.is_valid(row).then(|| numbers.value(row));
             // Rounded up, a window ends within a range of whole milliseconds exactly if it does in SQL.
-            let (end, length) = ((times.value(row) + 999) / 1_000, (seconds.value(row) * 1e3).round() as i64);
+            let end = (times.value(row) + 999) / 1_000;
+            let length = (seconds.value(row) * 1e3).round() as i64;
             let received = (samples.is_valid(row) && samples.value(row) > 0).then(|| samples.value(row) as f64);
             let sum = number(sums).map(|sum| sum * number(counts).zip(received).map_or(1.0, |(all, some)| all / some));
-            let (window, sketch) =
-                (Increment { end, length, step: 0, value: 0.0 }, sketches.is_valid(row).then(|| sketches.value(row)));
+            let window = Increment { end, length, step: 0, value: 0.0 };
+            let sketch = sketches.is_valid(row).then(|| sketches.value(row));
             self.add_row(at, &Row { window, count: number(counts), sum, value: number(values), sketch })?;
             if sketch.is_none() && self.targets[at].summary.is_some() {
                 self.add_summary(at, end, percentiles, row);

@@ -61,7 +61,8 @@ impl Stored<'_> {
 
     /// Its labels. A timer's name still lacks the suffixes of its parts.
     pub(super) fn labels(&self) -> Labels {
-        let (is_otlp, mut labels) = (self.is_otlp(), BTreeMap::<String, String>::new());
+        let is_otlp = self.is_otlp();
+        let mut labels = BTreeMap::<String, String>::new();
         let is_label = |key: &str| {
             let is_of_service = matches!(key, "service.name" | "service.namespace" | "service.instance.id");
             !is_otlp || !(is_of_service || (key == self.unit_key() && !self.ucum().is_empty()))
@@ -118,7 +119,9 @@ impl Stored<'_> {
     }
 
     fn otlp_name(&self) -> String {
-        let (word, unit, is_counter) = (otlp_word(self.name, ':', "_"), self.unit(), self.kind == "counter");
+        let word = otlp_word(self.name, ':', "_");
+        let unit = self.unit();
+        let is_counter = self.kind == "counter";
         let word = word.trim_end_matches('_');
         let mut name = word.strip_suffix("_total").filter(|_| is_counter).unwrap_or(word).to_owned();
         if !unit.is_empty() && !format!("_{name}_").contains(&format!("_{unit}_")) {
@@ -151,7 +154,8 @@ pub(super) fn condition(selection: &Selection<'_>) -> Option<TextCondition> {
     let term = |values: &Values| {
         let (Values::Exactly(name) | Values::StartingWith(name)) = values;
         let words: Vec<&str> = name.split(|letter: char| !letter.is_ascii_alphanumeric()).collect();
-        let (first, others) = (words[0], words[1..].iter().filter(|word| !word.is_empty()));
+        let first = words[0];
+        let others = words[1..].iter().filter(|word| !word.is_empty());
         let others: String = others.map(|word| ["|", *word].concat()).collect();
         let pattern = match values {
             Values::StartingWith(_) => format!("^{first}"),

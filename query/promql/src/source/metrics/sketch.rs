@@ -39,7 +39,9 @@ struct Reader<'s>(&'s [u8]);
 
 impl Reader<'_> {
     fn blocks(&mut self, bins: &mut Vec<(f64, f64)>) -> Option<()> {
-        let (mut gamma, mut min, mut max) = (None, f64::NEG_INFINITY, f64::INFINITY);
+        let mut gamma = None;
+        let mut min = f64::NEG_INFINITY;
+        let mut max = f64::INFINITY;
         while let Some(flag) = self.byte() {
             match flag {
                 COUNT => _ = self.count()?,
@@ -49,8 +51,11 @@ impl Reader<'_> {
                 MAPPING => (gamma, _) = (Some(self.double()?), self.double()?),
                 ZEROS => bins.push((0.0, self.count()?)),
                 POSITIVE | NEGATIVE => {
-                    let (gamma, sign, mut index) = (gamma?, if flag == POSITIVE { 1.0 } else { -1.0 }, 0.0_f64);
-                    let (logarithm, middle) = (f64::ln(gamma), sign * 2.0 * gamma / (1.0 + gamma));
+                    let gamma = gamma?;
+                    let sign = if flag == POSITIVE { 1.0 } else { -1.0 };
+                    let mut index = 0.0_f64;
+                    let logarithm = f64::ln(gamma);
+                    let middle = sign * 2.0 * gamma / (1.0 + gamma);
                     for _ in 0..self.unsigned()? {
                         let step = self.unsigned()?;
                         index += ((step >> 1).cast_signed() ^ -(step & 1).cast_signed()) as f64;
@@ -75,7 +80,8 @@ impl Reader<'_> {
     /// Visits the groups of bits in a number of variable length, each with its place.
     fn groups(&mut self, mut visit: impl FnMut(u32, u64)) -> Option<()> {
         for place in 0..NUMBER_BYTES_MAX {
-            let (byte, is_last) = (self.byte()?, place + 1 == NUMBER_BYTES_MAX);
+            let byte = self.byte()?;
+            let is_last = place + 1 == NUMBER_BYTES_MAX;
             visit(place, u64::from(if is_last { byte } else { byte & 0x7f }));
             if byte < 0x80 {
                 break;
@@ -104,7 +110,8 @@ mod tests {
 
     #[test]
     fn bins_give_the_counts_and_quantiles_of_the_library() {
-        let (mut sketch, mut bins) = (DDSketch::new(Config::defaults()), Vec::new());
+        let mut sketch = DDSketch::new(Config::defaults());
+        let mut bins = Vec::new();
         let counts = [(-3e6, 1), (-2.5, 700), (0.0, 300), (1e-4, 129), (250.0, 2_000), (9e11, 1)];
         counts.into_iter().for_each(|(value, count)| sketch.add_with_count(value, count));
         let bytes = sketch.to_java_bytes();

@@ -22,7 +22,8 @@ pub(super) fn is_used_in(text: &str) -> bool {
 
 /// `None` if the query does more than select rows.
 pub(super) fn translate(table: Table, query: &str) -> Option<String> {
-    let (mut rest, mut terms) = (query.trim_end(), Vec::new());
+    let mut rest = query.trim_end();
+    let mut terms = Vec::new();
     while !rest.is_empty() {
         let step = STEP.as_ref()?.captures(rest)?;
         rest = &rest[step[0].len()..];

@@ -74,8 +74,8 @@ impl Value {
         let parts = self.0.split(is_wildcard).filter(|part| !part.is_empty()).map(|part| regex::escape(&text(part)));
         let (has_leading, _, has_trailing) = self.between_wildcards();
         let inner = parts.collect::<Vec<_>>().join(".*");
-        let (start, end) =
-            (if has_leading { "" } else { "^" }, if has_trailing || inner.is_empty() { "" } else { "$" });
+        let start = if has_leading { "" } else { "^" };
+        let end = if has_trailing || inner.is_empty() { "" } else { "$" };
         format!("{start}{inner}{end}")
     }
 }
@@ -145,7 +145,8 @@ fn negated(word: &Word) -> Option<Word> {
 fn apart(table: Table, pieces: &[(usize, Piece)]) -> Option<Term> {
     let [(_, Piece::Word(name)), (_, Piece::Word(sign)), (_, Piece::Word(value)), ..] = pieces else { return None };
     let operator = OPERATORS.into_iter().find(|operator| sign.is(operator) && !name.is_quoted)?;
-    let (name, is_known) = (name.text(), resolved(table, &name.text()).is_some_and(|it| !it.is_derived));
+    let is_known = resolved(table, &name.text()).is_some_and(|it| !it.is_derived);
+    let name = name.text();
     let value = Value(value.letters.clone());
     (is_known || is_name(&name)).then_some(Term::Comparison(Comparison {
         name,
@@ -161,7 +162,8 @@ pub(super) fn rewrite(table: Table, typed: &str, mut replace: impl FnMut(&Term) 
     let Ok(pieces) = cut_before_groups(typed, &["not", "and", "or", "-", "!"]) else { return typed.to_owned() };
     let letters: Vec<char> = typed.chars().collect();
     let start = |at: usize| pieces.get(at).map_or(letters.len(), |(start, _)| *start);
-    let (mut written, mut at) = (String::new(), 0);
+    let mut written = String::new();
+    let mut at = 0;
     while let Some((from, piece)) = pieces.get(at) {
         let is_keyword = matches!(piece, Piece::Word(word) if ["not", "and", "or"].iter().any(|it| word.is(it)));
         let spaced = apart(table, &pieces[at..]).filter(|_| !is_keyword);

@@ -8,7 +8,8 @@ const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 #[track_caller]
 fn check(table: Table, cases: &[(&str, &str)]) {
     for (typed, expected) in cases {
-        let (typed, expected) = (typed.replace('#', TRACE), expected.replace('#', TRACE));
+        let typed = typed.replace('#', TRACE);
+        let expected = expected.replace('#', TRACE);
         assert_eq!(write_out(table, &typed), expected, "{typed}");
         assert_eq!(write_out(table, &expected), expected, "{typed}, written out twice");
         Filter::parse(table, &expected).unwrap_or_else(|error| panic!("{expected}: {error}"));
@@ -74,7 +75,8 @@ fn ids_are_searched_in_fields_too() {
             ("-req-7F3a9c", "not (text=req-7F3a9c or any_field=req-7F3a9c)"),
         ],
     );
-    let (span, uuid) = ("00f067aa0ba902b7", "550e8400-e29b-41d4-a716-446655440000");
+    let span = "00f067aa0ba902b7";
+    let uuid = "550e8400-e29b-41d4-a716-446655440000";
     check(
         Table::Spans,
         &[

@@ -24,7 +24,8 @@ pub(super) async fn call(server: &Server, method: &str, message: &impl Message) 
     let body = http_body_util::BodyExt::collect(response.into_body()).await.unwrap();
     let late = body.trailers().and_then(of);
     let body = body.to_bytes();
-    let (mut messages, mut rest) = (Vec::new(), &body[..]);
+    let mut messages = Vec::new();
+    let mut rest = &body[..];
     while rest.len() >= 5 {
         let length = u32::from_be_bytes(rest[1..5].try_into().unwrap()) as usize;
         messages.push(rest[5..5 + length].to_vec());

@@ -35,7 +35,8 @@ async fn failing() -> (Arc<Failing>, Server) {
 #[tokio::test]
 async fn marks_or_rejects_a_response_whichever_read_is_partial() {
     let (source, server) = failing().await;
-    let (end, id) = (T / MS + 1_000, "0000000000000001");
+    let end = T / MS + 1_000;
+    let id = "0000000000000001";
     let v3 = "query.startTimeMin=2026-03-04T04:00:00Z&query.startTimeMax=2026-03-04T05:01:00Z";
     for (path, status) in [
         ("/api/services".to_owned(), 200),

@@ -122,7 +122,8 @@ async fn the_newest_of_many_come_first_in_pages() {
     let server = Server::over(&spans).await;
     let expected: Vec<String> = (201..=300).rev().map(|n| format!("{n:x}")).collect();
     assert_eq!(server.found("service=a").await, expected, "100 where nobody says");
-    let (mut offset, mut all) = (0, Vec::new());
+    let mut offset = 0;
+    let mut all = Vec::new();
     loop {
         let page = server.found(&format!("service=a&limit=70&offset={offset}")).await;
         if page.is_empty() {

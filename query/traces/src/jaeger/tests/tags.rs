@@ -61,7 +61,8 @@ async fn finds_every_shown_tag_under_the_shown_service() {
             for tag in [&span["tags"], &process["tags"]].into_iter().chain(logs).flat_map(|of| of.as_array().unwrap()) {
                 let key = tag["key"].as_str().unwrap();
                 let value = tag["value"].as_str().map_or_else(|| tag["value"].to_string(), str::to_owned);
-                let (service, tags) = (process["serviceName"].as_str().unwrap(), json!({key: value}).to_string());
+                let service = process["serviceName"].as_str().unwrap();
+                let tags = json!({key: value}).to_string();
                 let times = format!("start={}&end={}", T / 1_000, T / 1_000 + seconds * 1_000_000);
                 let (_, found) =
                     server.get(&format!("/api/traces?service={service}&{times}&tags={}", encoded(&tags))).await;

@@ -61,7 +61,8 @@ fn rows_beyond_the_threshold_are_instances() {
 /// Guarantees: nothing is sent before the duration has passed, and an alert that ends sooner is discarded.
 #[test]
 fn an_alert_holds_before_it_fires() {
-    let (of, mut state) = (rule("threshold = 5\nfor = \"5m\""), State::new());
+    let of = rule("threshold = 5\nfor = \"5m\"");
+    let mut state = State::new();
     let above = || found(&of, &rows(&[("a", 9.0)]));
     let phases =
         |state: &State| state.rules["errors"].alerts.values().map(|tracked| tracked.alert.phase).collect::<Vec<_>>();
@@ -77,7 +78,8 @@ fn an_alert_holds_before_it_fires() {
 
 #[test]
 fn an_alert_that_ends_while_it_is_sent_is_resolved() {
-    let (of, mut state) = (rule("threshold = 5"), State::new());
+    let of = rule("threshold = 5");
+    let mut state = State::new();
     state.evaluated(&of, found(&of, &rows(&[("a", 9.0)])), 0);
     for phase in [Phase::Firing, Phase::Resolved] {
         assert_eq!(due(&mut state), ["errors"]);
@@ -101,8 +103,10 @@ struct Receiver {
 
 impl Receiver {
     async fn new() -> Receiver {
-        let (status, bodies) = (Arc::new(AtomicU16::new(200)), Arc::new(Mutex::new(Vec::new())));
-        let (answer, kept) = (Arc::clone(&status), Arc::clone(&bodies));
+        let status = Arc::new(AtomicU16::new(200));
+        let bodies = Arc::new(Mutex::new(Vec::new()));
+        let answer = Arc::clone(&status);
+        let kept = Arc::clone(&bodies);
         let receive = move |body: String| async move {
             if body.contains("unacceptable") {
                 return StatusCode::BAD_REQUEST;
@@ -165,7 +169,8 @@ const RULE: &str =
 /// was down.
 #[tokio::test]
 async fn the_webhook_hears_of_begin_and_end() {
-    let (folder, receiver) = (tempfile::tempdir().unwrap(), Receiver::new().await);
+    let folder = tempfile::tempdir().unwrap();
+    let receiver = Receiver::new().await;
     write_rule(folder.path(), RULE);
     let outcome: Arc<Mutex<Outcome>> = Arc::new(Mutex::new(Ok(vec![rows(&[("a", 9.0), ("b", 1.0)])])));
     let hook = format!("{}/hook", receiver.url);
@@ -206,7 +211,8 @@ async fn the_webhook_hears_of_begin_and_end() {
 /// recovers.
 #[tokio::test]
 async fn a_broken_rule_is_an_alert() {
-    let (folder, receiver) = (tempfile::tempdir().unwrap(), Receiver::new().await);
+    let folder = tempfile::tempdir().unwrap();
+    let receiver = Receiver::new().await;
     write_rule(folder.path(), RULE);
     let outcome: Arc<Mutex<Outcome>> = Arc::new(Mutex::new(Ok(vec![rows(&[("a", 9.0)])])));
     let alerts = alerts(folder.path(), &format!("{}/hook", receiver.url), &outcome);
@@ -244,7 +250,8 @@ async fn a_broken_rule_is_an_alert() {
 /// Guarantees: Alertmanager gets alerts in its own format, resent before they expire.
 #[tokio::test]
 async fn an_alertmanager_is_told_again() {
-    let (folder, receiver) = (tempfile::tempdir().unwrap(), Receiver::new().await);
+    let folder = tempfile::tempdir().unwrap();
+    let receiver = Receiver::new().await;
     write_rule(folder.path(), RULE);
     let outcome: Arc<Mutex<Outcome>> = Arc::new(Mutex::new(Ok(vec![rows(&[("a", 9.0)])])));
     let alerts = alerts(folder.path(), &format!("{}/api/v2/alerts", receiver.url), &outcome);

@@ -25,7 +25,9 @@ struct Server {
 
 impl Server {
     async fn new(library: &Library, kind: ReceiverKind, path: &str) -> Server {
-        let (directory, default, team) = (tempfile::tempdir().unwrap(), Receiver::new().await, Receiver::new().await);
+        let directory = tempfile::tempdir().unwrap();
+        let default = Receiver::new().await;
+        let team = Receiver::new().await;
         let breaching = Arc::new(Mutex::new(Vec::new()));
         let found = Arc::clone(&breaching);
         let run_query: RunQueryAs = Box::new(move |_, _| {
@@ -142,7 +144,8 @@ async fn slack_gets_text_in_which_labels_mention_nobody() {
 #[tokio::test]
 async fn silence_from_one_server_holds_back_the_alerts_of_another_until_it_ends() {
     let library = library();
-    let (one, two) = (Server::webhooks(&library).await, Server::webhooks(&library).await);
+    let one = Server::webhooks(&library).await;
+    let two = Server::webhooks(&library).await;
     for server in [&one, &two] {
         server.route_to("team");
         server.run(0, &[]).await;
@@ -177,7 +180,9 @@ async fn silenced_alert_does_not_expire_in_an_alertmanager() {
 
 #[tokio::test]
 async fn restricted_users_reach_only_the_silences_of_their_rules() {
-    let (library, ann, bob) = (library(), editor("ann", "sync"), editor("bob", "push"));
+    let library = library();
+    let ann = editor("ann", "sync");
+    let bob = editor("bob", "push");
     let server = Server::webhooks(&library).await;
     let own = library.create(Kind::Report, "t", RULE, &ann).await.unwrap();
     server.route_to("team");

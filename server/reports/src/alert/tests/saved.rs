@@ -38,7 +38,8 @@ async fn step(alerts: &Alerts, receiver: &Receiver, second: i64) -> Vec<String> 
 
 #[tokio::test]
 async fn saved_rule_notifies_the_webhook_within_its_authors_loggers() {
-    let (folder, receiver) = (tempfile::tempdir().unwrap(), Receiver::new().await);
+    let folder = tempfile::tempdir().unwrap();
+    let receiver = Receiver::new().await;
     let library = Library::new(Arc::new(InMemory::new()), "warehouse".into(), None);
     let alerts = start(folder.path(), &receiver, &library);
     let name = library.create(Kind::Report, "t", RULE, &ann()).await.unwrap();
@@ -49,7 +50,8 @@ async fn saved_rule_notifies_the_webhook_within_its_authors_loggers() {
 
 #[tokio::test]
 async fn damaged_report_raises_an_alert_only_if_it_was_a_rule() {
-    let (folder, receiver) = (tempfile::tempdir().unwrap(), Receiver::new().await);
+    let folder = tempfile::tempdir().unwrap();
+    let receiver = Receiver::new().await;
     let store = Arc::new(InMemory::new());
     let library = Library::new(store.clone(), "warehouse".into(), None);
     let rule = library.create(Kind::Report, "rule", RULE, &ann()).await.unwrap();
@@ -67,7 +69,8 @@ async fn damaged_report_raises_an_alert_only_if_it_was_a_rule() {
 
 #[tokio::test]
 async fn saved_rule_runs_after_a_restart_while_the_folder_cannot_be_listed() {
-    let (folder, receiver) = (tempfile::tempdir().unwrap(), Receiver::new().await);
+    let folder = tempfile::tempdir().unwrap();
+    let receiver = Receiver::new().await;
     let library = Library::new(Arc::new(InMemory::new()), "warehouse".into(), None);
     let name = library.create(Kind::Report, "t", RULE, &ann()).await.unwrap();
     let reports = folder.path().join("reports");
@@ -88,7 +91,8 @@ async fn saved_rule_runs_after_a_restart_while_the_folder_cannot_be_listed() {
 /// Guarantees: a file's rule reads all loggers, and nothing of it reaches the author of the saved rule that it overrode.
 #[tokio::test]
 async fn author_sees_nothing_of_a_file_that_overrode_their_rule() {
-    let (folder, receiver) = (tempfile::tempdir().unwrap(), Receiver::new().await);
+    let folder = tempfile::tempdir().unwrap();
+    let receiver = Receiver::new().await;
     let library = Library::new(Arc::new(InMemory::new()), "warehouse".into(), None);
     let name = library.create(Kind::Report, "t", RULE, &ann()).await.unwrap();
     let for_ann = |alerts: &Alerts| format!("{:?}", alerts.snapshot_for(&ann()));

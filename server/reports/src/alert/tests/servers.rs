@@ -15,7 +15,8 @@ struct Servers {
 
 impl Servers {
     async fn new(count: usize, store: Arc<dyn ObjectStore>) -> Servers {
-        let (receiver, outcome) = (Receiver::new().await, Arc::new(Mutex::new(Ok(Vec::new()))));
+        let receiver = Receiver::new().await;
+        let outcome = Arc::new(Mutex::new(Ok(Vec::new())));
         let start = |number: usize| {
             let folder = tempfile::tempdir().unwrap();
             write_rule(folder.path(), RULE);
@@ -89,7 +90,8 @@ async fn another_server_retries_a_failed_notification() {
 #[tokio::test]
 async fn failing_store_suppresses_no_notification() {
     let folder = tempfile::tempdir().unwrap();
-    let (warehouse, away) = (folder.path().join("warehouse"), folder.path().join("away"));
+    let warehouse = folder.path().join("warehouse");
+    let away = folder.path().join("away");
     let servers = Servers::new(1, Arc::new(LocalFileSystem::new_with_prefix(folder.path()).unwrap())).await;
     assert_eq!(servers.step(&[0], 0, &["a"]).await, ["firing: a firing"]);
     std::fs::rename(&warehouse, &away).unwrap();

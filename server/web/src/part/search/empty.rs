@@ -101,8 +101,8 @@ impl Searched {
     }
 
     async fn with_other_filters(&self, items: &mut Vec<Markup>) {
-        let (within, mut in_other_case) =
-            (format!("{} and {}", self.request.range.condition("timestamp"), self.others), 0);
+        let within = format!("{} and {}", self.request.range.condition("timestamp"), self.others);
+        let mut in_other_case = 0;
         for other in typed::alternatives(self.table, self.text()) {
             let Some(found) = self.count(self.table, &other.filter, &within).await else { continue };
             let how = match other.difference {
@@ -137,9 +137,11 @@ impl Searched {
     }
 
     async fn outside_the_range(&self, items: &mut Vec<Markup>) {
-        let (range, others) = (&self.request.range, &self.others);
+        let range = &self.request.range;
+        let others = &self.others;
         let [from, to] = [range.start.saturating_sub(NEAR), range.end.saturating_add(NEAR)].map(timestamp);
-        let (near, before) = (format!("timestamp >= {from} and timestamp < {to} and {others}"), items.len());
+        let near = format!("timestamp >= {from} and timestamp < {to} and {others}");
+        let before = items.len();
         // Nothing is within the range, so it need not be excluded.
         for (condition, how) in [(&near, "within a day of this range"), (others, "outside this range")] {
             let Some(found) = self.count(self.table, self.text(), condition).await else { continue };

@@ -134,6 +134,7 @@ fn add_panel(
         .collect();
     let title = visible_plain(&report.title);
     let open = html! { a.note.open href=(request.link_with_range(&path(Kind::Report, &report.name), &own)) { "Open" span.sr { " " (title) } } };
-    let (query, request) = (typed.fill(&report.query), request.clone());
+    let query = typed.fill(&report.query);
+    let request = request.clone();
     page.card(&title, open, async move { reports::result(&report, &request, &query?, Detail::ChartOrTable).await });
 }

@@ -117,7 +117,8 @@ fn drawn(
     let link = match by {
         "node" => request.link(PAIR, &[("source", source), ("target", target)]),
         _ => {
-            let (finer, kind) = (if by == "zone" { "rack" } else { "node" }, request.get("kind").unwrap_or_default());
+            let finer = if by == "zone" { "rack" } else { "node" };
+            let kind = request.get("kind").unwrap_or_default();
             let drawing = [("by", finer), ("show", measure.named().0), ("kind", kind)];
             request.link(PATH, &[drawing, [("within", by), ("source", source), ("target", target)]].concat())
         }
@@ -141,7 +142,8 @@ fn drawn(
 }
 
 fn legend(measure: Measure) -> Markup {
-    let ((_, _, unit), (warn, bad)) = (measure.named(), measure.thresholds());
+    let (_, _, unit) = measure.named();
+    let (warn, bad) = measure.thresholds();
     html! {
         ul.legend.mesh {
             li { span.key.good {} "below " (warn) " " (unit) }

@@ -107,7 +107,8 @@ impl Matrix {
             }
             last
         };
-        let (reported, probed) = (last_of(|pair| &pair.source), last_of(|pair| &pair.target));
+        let reported = last_of(|pair| &pair.source);
+        let probed = last_of(|pair| &pair.target);
         let by_pair: BTreeMap<(&str, &str), &Measured> =
             measured.iter().map(|pair| ((pair.source.as_str(), pair.target.as_str()), pair)).collect();
         let cell = |source: &str, target: &str| {
@@ -148,7 +149,9 @@ pub(super) mod tests {
         ];
         let matrix = Matrix::of(&pairs, 2_000);
         assert_eq!(matrix.names, ["a", "b", "c", "d", "e"]);
-        let (n, v, l) = (Cell::NotProbed, Cell::Value, Cell::Leaving);
+        let n = Cell::NotProbed;
+        let v = Cell::Value;
+        let l = Cell::Leaving;
         assert_eq!(matrix.cells[0], [n, v(0.5), v(100.0), l, n]);
         assert_eq!(matrix.cells[3], [Cell::NoData, Cell::NoData, Cell::NoData, Cell::NoData, Cell::NoData]);
         assert_eq!(matrix.cells[4][2], v(1.0));

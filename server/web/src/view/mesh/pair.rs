@@ -41,19 +41,24 @@ pub(super) async fn show(request: RequestContext) -> Page {
         ),
         ("p99 RTT", "sketch_quantile(sketch_merge(sketch), 0.99) / 1000", "ms"),
     ] {
-        let (asking, pair) = (request.clone(), both(&source, &target));
+        let asking = request.clone();
+        let pair = both(&source, &target);
         page.later(title, async move { course(&asking, &pair, title, value, unit).await });
     }
     page.end();
-    let (asking, pair) = (request.clone(), (source.clone(), target.clone()));
+    let asking = request.clone();
+    let pair = (source.clone(), target.clone());
     page.later("Verdicts", async move { verdicts::part(&asking, Some((&pair.0, &pair.1))).await });
-    let (asking, pair) = (request.clone(), both(&source, &target));
+    let asking = request.clone();
+    let pair = both(&source, &target);
     page.later("In each direction", async move { directions(&asking, &pair).await });
-    let (asking, pair) = (request.clone(), both(&source, &target));
+    let asking = request.clone();
+    let pair = both(&source, &target);
     page.later("Probes", async move { probes(&asking, &pair).await });
     let hosts = format!("hostname in ({}, {})", sql::string(&source), sql::string(&target));
     page.begin("grid");
-    let (asking, of) = (request.clone(), hosts.clone());
+    let asking = request.clone();
+    let of = hosts.clone();
     page.later("Messages of both hosts", async move {
         let sql = "select timestamp, hostname, severity, type, logger, payload from messages";
         list(&asking, sql, &of, "Messages of both hosts").await
@@ -72,7 +77,8 @@ pub(super) async fn show(request: RequestContext) -> Page {
 }
 
 fn both(source: &str, target: &str) -> String {
-    let (source, target) = (sql::string(source), sql::string(target));
+    let source = sql::string(source);
+    let target = sql::string(target);
     format!("((source = {source} and target = {target}) or (source = {target} and target = {source}))")
 }
 
@@ -110,7 +116,8 @@ async fn course(
     let pivot =
         Pivot { time: "at", name: Some("what"), values: vec!["value"], bucket_seconds: bucket, missing: Missing::Gap };
     let mut chart = pivot.chart(&rows, &request.range)?;
-    (chart.caption, chart.unit) = (title.to_owned(), unit.to_owned());
+    chart.caption = title.to_owned();
+    chart.unit = unit.to_owned();
     let links = Links::by_name(&chart, bucket, |name| {
         let line = name.map(|name| format!(" and {LINE} = {}", sql::string(name)));
         in_explore(request, Pings, &format!("{pair}{}", line.unwrap_or_default()))

@@ -23,7 +23,8 @@ pub(super) fn patterns(matrix: &Matrix, measure: Measure, level: &str) -> Vec<St
     let mut found = Vec::new();
     for (at, name) in matrix.names.iter().enumerate() {
         let others = (0..count).filter(|other| *other != at);
-        let (mut row, mut column) = (Vec::new(), Vec::new());
+        let mut row = Vec::new();
+        let mut column = Vec::new();
         for other in others {
             row.push(matrix.cells[at][other]);
             column.push(matrix.cells[other][at]);
@@ -42,7 +43,8 @@ pub(super) fn patterns(matrix: &Matrix, measure: Measure, level: &str) -> Vec<St
             found.push(format!("Red column: {inbound} to {level} {name}."));
         }
     }
-    let (mut own, mut other) = (Vec::new(), Vec::new());
+    let mut own = Vec::new();
+    let mut other = Vec::new();
     for (source, row) in matrix.cells.iter().enumerate() {
         for (target, cell) in row.iter().enumerate() {
             if source == target { own.push(*cell) } else { other.push(*cell) }

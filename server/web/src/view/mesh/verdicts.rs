@@ -61,7 +61,8 @@ async fn timeline(
     let rows = request.query(&sql(request, start, window)?).await?;
     let mut blamed: BTreeMap<(String, String, String), Blamed> = BTreeMap::new();
     for row in rows.rows() {
-        let (subject, level) = (row["subject"].text(), row["level"].text());
+        let subject = row["subject"].text();
+        let level = row["level"].text();
         if pair.is_some_and(|(source, target)| !concerns(&level, &subject, source, target)) {
             continue;
         }

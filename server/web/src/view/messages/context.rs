@@ -73,7 +73,9 @@ pub(super) async fn show(request: &RequestContext, search: &Search, message: &Me
     };
     let equal = |column: &&str| format!(" and {column} = {}", message.literal(column));
     let same: String = columns.iter().map(equal).collect();
-    let (before, after, at) = (Side::of(request, "before"), Side::of(request, "after"), message.timestamp);
+    let before = Side::of(request, "before");
+    let after = Side::of(request, "after");
+    let at = message.timestamp;
     let part = |from: i64, to: i64, order: &str, limit: usize| {
         format!(
             "select * from (select {SELECTED} from messages where timestamp >= {} and timestamp < {}{same} \

@@ -29,7 +29,8 @@ const VALUE_CHARACTERS_MAX: usize = 60;
 const COLUMNS: [&str; 4] = ["type", "logger", "severity", "hostname"];
 
 pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
-    let (asking, searching) = (request.clone(), search.clone());
+    let asking = request.clone();
+    let searching = search.clone();
     page.later("Fields", async move {
         let (columns, tokens, fields) =
             join!(columns(&asking, &searching), tokens(&asking, &searching), fields(&asking, &searching));

@@ -21,7 +21,8 @@ pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
             a href=(request.here_with(&[("by", other)])) aria-current=[(other == by).then_some("true")] { "by " (other) }
         } }
     };
-    let (asking, searching) = (request.clone(), search.clone());
+    let asking = request.clone();
+    let searching = search.clone();
     page.card("Over time", choice, async move { over_time(&asking, &searching, by).await });
 }
 

@@ -51,7 +51,8 @@ fn read(batch: &RecordBatch, row: usize) -> Option<Message> {
     let column = |name| batch.column_by_name(name).map(|column| Cell::of(column, row));
     let tokens = batch.column_by_name("tokens")?.as_list_opt::<i32>()?.value(row);
     let fields = batch.column_by_name("fields")?.as_map_opt()?.value(row);
-    let (keys, values) = (fields.column(0).as_string_opt::<i32>()?, fields.column(1).as_string_opt::<i32>()?);
+    let keys = fields.column(0).as_string_opt::<i32>()?;
+    let values = fields.column(1).as_string_opt::<i32>()?;
     let text = |value: Option<&str>| value.unwrap_or_default().to_owned();
     Some(Message {
         timestamp: column("timestamp")?.time()?,

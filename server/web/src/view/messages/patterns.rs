@@ -14,7 +14,8 @@ pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
         span.note { "Numbers, IDs and addresses are masked. Changes are from the previous period." }
         (switch(request))
     };
-    let (request, filter) = (request.clone(), search.filter.clone());
+    let request = request.clone();
+    let filter = search.filter.clone();
     page.card("Patterns", beside, async move {
         let table = patterns::table(&request, &filter, PATTERNS_MAX).await?;
         Ok(table.unwrap_or_else(|| block::empty("No messages match.", "Change the filter, or choose a longer range.")))

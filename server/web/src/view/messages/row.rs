@@ -20,7 +20,8 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page.script("messages.js");
     let search = Search::of(&request, PATH);
     page.now(html! { p { a href=(rows::back(&request, &search)) { "← All messages" } } });
-    let (asking, searching) = (request.clone(), search.clone());
+    let asking = request.clone();
+    let searching = search.clone();
     page.later("Message", async move { Ok(fields(&asking, &searching, &find(&asking).await?)) });
     page.card("Context", context::switch(&request), async move {
         let message = find(&request).await?;

@@ -43,7 +43,8 @@ pub(super) fn toggled(request: &RequestContext, column: &str) -> String {
 }
 
 pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
-    let (asking, searching) = (request.clone(), search.clone());
+    let asking = request.clone();
+    let searching = search.clone();
     page.card("Rows", html! { (choice(request)) (super::patterns::switch(request)) }, async move {
         matching(&asking, &searching, &searching.condition(&asking)).await
     });
@@ -104,7 +105,8 @@ fn nothing(skip: usize, search: &Search) -> Markup {
 
 /// Links to newer and older pages. The range is pinned so that new messages do not shift the pages.
 fn pages(request: &RequestContext, skip: usize, count: usize, has_more: bool) -> Markup {
-    let (from, to) = (iso(request.range.start), iso(request.range.end));
+    let from = iso(request.range.start);
+    let to = iso(request.range.end);
     let turned = |skip: usize| {
         let skip = if skip == 0 { String::new() } else { skip.to_string() };
         request.here_with(&[("from", &from), ("to", &to), ("skip", &skip)])

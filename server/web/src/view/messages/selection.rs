@@ -19,7 +19,8 @@ pub(super) fn show(request: &RequestContext, condition: &str) -> Page {
     // Like any query in Explore, it runs with the reader's permissions.
     let condition = fill(condition, &of_range(&request.range)).sql;
     let condition = format!("{} and ({condition})", request.range.condition("timestamp"));
-    let (request, search) = (request.clone(), Search::of(request, PATH));
+    let search = Search::of(request, PATH);
+    let request = request.clone();
     page.later("Rows", async move { rows::matching(&request, &search, &condition).await });
     page
 }

@@ -86,7 +86,8 @@ async fn show(request: RequestContext, headers: HeaderMap) -> Page {
     }
     page.end();
     if !request.rights.is_restricted() {
-        let (watch, now) = (&request.site.watch, chrono::Utc::now().timestamp_micros());
+        let watch = &request.site.watch;
+        let now = chrono::Utc::now().timestamp_micros();
         page.now(warehouse::card(&watch.warehouse().borrow(), &watch.merging(), now));
     }
     if let Some(live) = &request.site.live {

@@ -43,7 +43,8 @@ const FLEET_TIMEOUT: Duration = Duration::from_secs(3);
 /// Firing alerts, oldest first, and any webhook failure.
 fn firing(request: &RequestContext, rules: &[Seen], webhook_error: Option<&str>) -> Vec<Wrong> {
     let of_rule = |rule: &Seen| {
-        let (name, title) = (rule.rule.clone(), rule.title.clone());
+        let name = rule.rule.clone();
+        let title = rule.title.clone();
         let fires = rule.alerts.iter().filter(|alert| alert.phase == Phase::Firing).cloned();
         fires.map(move |alert| (name.clone(), title.clone(), alert)).collect::<Vec<_>>()
     };
@@ -242,7 +243,10 @@ mod tests {
     }
 
     fn alert(summary: &str, phase: Phase, since: i64) -> Alert {
-        let (labels, value, until, told) = (Default::default(), Some(1.0), None, None);
+        let labels = Default::default();
+        let value = Some(1.0);
+        let until = None;
+        let told = None;
         Alert { labels, summary: summary.to_owned(), value, phase, since, until, told }
     }
 

@@ -9,7 +9,8 @@ use metlog_reports::number::{bytes, grouped, span};
 /// Nothing before the first pass of a compactor. `now` is in µs.
 pub(super) fn card(status: &WarehouseStatus, merging: &MergeStatus, now: i64) -> Markup {
     let tables = status.tables.iter().filter(|(_, table)| table.bytes + table.expired_objects > 0);
-    let (tables, warnings): (Vec<_>, _) = (tables.collect(), status.warnings());
+    let tables: Vec<_> = tables.collect();
+    let warnings = status.warnings();
     let outlook = merging.describe(status, now, bytes);
     let is_behind =
         |table: &&str| matches!(merging.outlook(status, table, now), Outlook::FallsBehind | Outlook::Stopped);

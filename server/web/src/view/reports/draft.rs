@@ -253,7 +253,8 @@ pub(in crate::view) fn refusal(request: &RequestContext, error: &Error) -> Page 
 
 /// The page for a name that has nothing to show, with the reasons if there are any.
 pub(in crate::view) fn not_found(request: &RequestContext, kind: Kind, reasons: Markup) -> Page {
-    let (plural, noun) = (kind.plural(), kind.plural().trim_end_matches('s'));
+    let plural = kind.plural();
+    let noun = kind.plural().trim_end_matches('s');
     let mut page = request.page(format!("No such {noun}"));
     page.status(StatusCode::NOT_FOUND);
     page.now(html! {

@@ -31,7 +31,8 @@ pub(super) fn chart(report: &Report, rows: &ResultSet, origin: &Origin<'_>) -> R
 }
 
 fn over_time(report: &Report, chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -> Result<Markup, ViewError> {
-    let (request, is_stack) = (origin.request, chart.kind == ChartKind::Columns);
+    let request = origin.request;
+    let is_stack = chart.kind == ChartKind::Columns;
     let pivot = Pivot {
         time: &chart.time,
         name: chart.name.as_deref(),
@@ -57,7 +58,8 @@ fn column(rows: &ResultSet, name: &str) -> Result<usize, ViewError> {
 fn barred(chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -> Result<Markup, ViewError> {
     let name = chart.name.as_deref().unwrap_or_default();
     let value = chart.values.first().map(String::as_str).unwrap_or_default();
-    let (name_at, value_at) = (column(rows, name)?, column(rows, value)?);
+    let name_at = column(rows, name)?;
+    let value_at = column(rows, value)?;
     let unit = if chart.unit.is_empty() { String::new() } else { format!(" {}", chart.unit) };
     let drawn: Vec<Bar> = rows
         .iter()
@@ -75,8 +77,9 @@ fn barred(chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -> Result<Markup
 
 fn grid(report: &Report, chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -> Result<Markup, ViewError> {
     let value = chart.values.first().map(String::as_str).unwrap_or_default();
-    let (row_at, column_at, value_at) =
-        (column(rows, &chart.rows)?, column(rows, &chart.columns)?, column(rows, value)?);
+    let row_at = column(rows, &chart.rows)?;
+    let column_at = column(rows, &chart.columns)?;
+    let value_at = column(rows, value)?;
     let mut found: BTreeMap<String, BTreeMap<String, f64>> = BTreeMap::new();
     let mut columns: Vec<String> = Vec::new();
     for row in rows.iter() {

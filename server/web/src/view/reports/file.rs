@@ -266,7 +266,8 @@ impl<'t> Reader<'t> {
         let at =
             |key: &str| root.iter().find(|(name, _)| name.get_ref() == key).map_or(0, |(name, _)| name.span().start);
         let language = query.language;
-        let (of_query, of_parameters) = (at(language.key()), at("parameters"));
+        let of_query = at(language.key());
+        let of_parameters = at("parameters");
         let used = language.names(&query.text);
         for name in &used {
             if !OF_RANGE.contains(name) && parameters.iter().all(|parameter| parameter.name != *name) {

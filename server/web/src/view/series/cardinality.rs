@@ -42,7 +42,8 @@ pub(super) async fn show(request: RequestContext) -> Page {
 
 /// The range, and the equally long period before it.
 fn both(request: &RequestContext) -> (String, String) {
-    let (start, end) = (request.range.start, request.range.end);
+    let start = request.range.start;
+    let end = request.range.end;
     (overlapping(&pinned(start - (end - start), end), request.now), timestamp(start))
 }
 
@@ -82,7 +83,8 @@ async fn tags(request: &RequestContext) -> Result<Markup, ViewError> {
 
 /// Each series of `samples` once for the range and once for the period before it, as far as it occurs there.
 fn sample_series(request: &RequestContext) -> String {
-    let (start, end) = (request.range.start, request.range.end);
+    let start = request.range.start;
+    let end = request.range.end;
     let of = |is_now: bool, start, end| {
         let times = pinned(start, end).condition("timestamp");
         format!("select name, labels, {is_now} as is_now from sample_series where {times} group by name, labels")

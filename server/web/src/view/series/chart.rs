@@ -24,7 +24,8 @@ const TAGS_MAX: usize = 50;
 const ROWS_MAX: usize = 100_000;
 
 pub(super) fn part(page: &mut Page, request: &RequestContext, choice: &Choice) {
-    let (asking, choosing) = (request.clone(), choice.clone());
+    let asking = request.clone();
+    let choosing = choice.clone();
     page.later("Chart", async move { charts(&asking, choosing).await });
 }
 

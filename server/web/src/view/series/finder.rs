@@ -17,7 +17,8 @@ const LIST_MAX: usize = 40;
 const SHOWN_MAX: usize = 300;
 
 pub(super) fn part(page: &mut Page, request: &RequestContext, choice: &Choice) {
-    let (asking, choosing) = (request.clone(), choice.clone());
+    let asking = request.clone();
+    let choosing = choice.clone();
     page.later("Names", async move { names(&asking, &choosing).await });
 }
 

@@ -14,12 +14,13 @@ use std::collections::BTreeMap;
 const CALLS: &str = "calls";
 
 pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
-    let (service, request) = (&data.service, &data.service.request);
+    let service = &data.service;
+    let request = &data.service.request;
     if !data.has_spans().await? {
         return Ok(block::empty("No spans in this time range.", "Dependencies are found in traces."));
     }
-    let (traces, nanos) =
-        (traces(request)?, |micros: i64| u64::try_from(micros).unwrap_or_default().saturating_mul(1_000));
+    let traces = traces(request)?;
+    let nanos = |micros: i64| u64::try_from(micros).unwrap_or_default().saturating_mul(1_000);
     let each =
         service.periods.iter().map(|range| traces.dependencies(nanos(range.start), nanos(range.end).saturating_sub(1)));
     let mut peers: BTreeMap<(&str, String), Periods<Totals>> = BTreeMap::new();

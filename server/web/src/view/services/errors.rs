@@ -40,7 +40,8 @@ pub(super) async fn of_messages(data: Data) -> Result<Markup, ViewError> {
         )
     };
     let describe = |row: &Row<'_>| {
-        let (exception, pattern) = (row["exception"].text(), row["detail"].text());
+        let exception = row["exception"].text();
+        let pattern = row["detail"].text();
         let narrowed = format!("{ERRORS} {}", term("exception", "=", &exception));
         if exception.is_empty() {
             let links = service.message_links(&format!("{narrowed} {}", term("pattern", "=", &pattern)));
@@ -68,7 +69,8 @@ pub(super) async fn of_spans(data: Data) -> Result<Markup, ViewError> {
         )
     };
     let describe = |row: &Row<'_>| {
-        let (exception, name) = (row["exception"].text(), row["detail"].text());
+        let exception = row["exception"].text();
+        let name = row["detail"].text();
         // Filters cannot look into a span's events.
         let sql = format!(
             "select timestamp, trace_id, status_message, duration_nanos / 1e6 as duration_ms\nfrom spans\n\

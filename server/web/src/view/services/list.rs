@@ -39,7 +39,8 @@ pub(super) fn page(request: RequestContext) -> Page {
 
 async fn summaries(request: &RequestContext) -> Result<BTreeMap<String, Summary>, ViewError> {
     let periods = periods(&request.range);
-    let (all_messages, request_spans) = (Rows::Messages(String::new()), Rows::Spans(REQUESTS.to_owned()));
+    let all_messages = Rows::Messages(String::new());
+    let request_spans = Rows::Spans(REQUESTS.to_owned());
     let traced = over(&periods, |time| format!("select distinct service from spans where {time}"));
     let series = series_sql(&periods);
     let (messages, spans, traced, series) = try_join!(

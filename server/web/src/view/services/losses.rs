@@ -45,7 +45,8 @@ async fn known_senders(service: &Service) -> Result<Option<Markup>, ViewError> {
     };
     let Some(row) = rows.rows().next() else { return Ok(None) };
     let [senders, received, lost] = ["senders", "received", "lost"].map(|name| row[name].count() as f64);
-    let (sent, report) = (received + lost, request.link("/reports/loss-by-sender", &[("service", &service.name)]));
+    let sent = received + lost;
+    let report = request.link("/reports/loss-by-sender", &[("service", &service.name)]);
     let share = format!("{} % of {}", rounded(100.0 * lost / sent.max(1.0)), grouped(sent as u64));
     let note = html! { p.note { "Datagrams lost since each sender started: " a href=(report) { (share) } "." } };
     Ok((senders > 0.0).then_some(note))

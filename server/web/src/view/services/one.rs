@@ -17,7 +17,8 @@ pub(super) struct SharedQuery(Shared<BoxFuture<'static, Result<Groups, ViewError
 
 impl SharedQuery {
     fn new(service: &Service, rows: Rows, by: &str) -> SharedQuery {
-        let (service, by) = (service.clone(), by.to_owned());
+        let service = service.clone();
+        let by = by.to_owned();
         SharedQuery(async move { rows.totals(&service.request, &service.periods, &by).await }.boxed().shared())
     }
 
@@ -109,7 +110,8 @@ pub(super) fn page(service: Service) -> Page {
 
 /// The other views, narrowed to the service.
 fn links(service: &Service) -> Markup {
-    let (request, messages) = (&service.request, service.rows(""));
+    let request = &service.request;
+    let messages = service.rows("");
     html! {
         p.actions {
             a.button href=(request.link("/messages", &[("filter", &messages)])) { "Messages" }

@@ -89,7 +89,8 @@ impl Summary {
         let of_messages = |value: fn(Totals) -> Option<f64>, more| {
             Some(Measure { unit: Unit::Count, values: self.messages?.map(value), links: service.message_links(more) })
         };
-        let (messages, errors) = (of_messages(|of| Some(of.count), ""), of_messages(|of| Some(of.errors), ERRORS));
+        let messages = of_messages(|of| Some(of.count), "");
+        let errors = of_messages(|of| Some(of.errors), ERRORS);
         [requests, rate, error_rate, p95, p99, messages, errors]
     }
 }

@@ -83,7 +83,8 @@ pub(super) async fn counters(data: Data) -> Result<Markup, ViewError> {
 }
 
 pub(super) async fn timers(data: Data) -> Result<Markup, ViewError> {
-    let (service, chosen) = (&data.service, data.requests().await?.and_then(|requests| requests.timer));
+    let service = &data.service;
+    let chosen = data.requests().await?.and_then(|requests| requests.timer);
     let row = |name: &str, totals| {
         let links = service.metric_links("timer", name);
         html! {

@@ -79,8 +79,8 @@ impl Rows {
     ) -> Result<Groups, ViewError> {
         let sql = match self {
             Rows::Messages(text) => {
-                let (wanted, errors) =
-                    (filter(Table::Messages, text)?.to_sql(), filter(Table::Messages, ERRORS)?.to_sql());
+                let wanted = filter(Table::Messages, text)?.to_sql();
+                let errors = filter(Table::Messages, ERRORS)?.to_sql();
                 let durations = percentiles(|_| "cast(null as double)".to_owned());
                 over(ranges, |time| {
                     format!(
@@ -90,7 +90,8 @@ impl Rows {
                 })
             }
             Rows::Spans(text) | Rows::Routes(text) => {
-                let (wanted, weight) = (filter(Table::Spans, text)?.to_sql(), span_weight(true));
+                let wanted = filter(Table::Spans, text)?.to_sql();
+                let weight = span_weight(true);
                 let (route, by_route) = match self {
                     Rows::Routes(_) => (", coalesce(attributes['http.route'], '') as route", ", route"),
                     _ => ("", ""),
@@ -149,7 +150,8 @@ impl Groups {
     pub(super) fn by_window(&self, bucket_seconds: i64) -> BTreeMap<i64, Periods<Totals>> {
         let mut groups: BTreeMap<i64, Periods<Totals>> = BTreeMap::new();
         for row in self.0.rows() {
-            let ((period, totals), end) = (Totals::read(&row), row["subject"].time().unwrap_or_default());
+            let (period, totals) = Totals::read(&row);
+            let end = row["subject"].time().unwrap_or_default();
             let buckets = (row["seconds"].number().unwrap_or_default() / bucket_seconds as f64).round().max(1.0);
             for back in 0..(buckets as i64).min(SPREAD_MAX) {
                 let slot = &mut groups.entry(end - back * bucket_seconds * 1_000_000).or_default()[period];

@@ -85,7 +85,8 @@ pub(super) fn cards(page: &mut Page, data: &Data) {
     let buckets = crate::partial::collect(read(data.clone())).boxed().shared();
     page.begin("grid pairs");
     for (title, unit, shown, lines) in CHARTS {
-        let (service, buckets) = (data.service.clone(), buckets.clone());
+        let service = data.service.clone();
+        let buckets = buckets.clone();
         page.later(title, async move {
             let (buckets, partial) = buckets.await;
             crate::partial::note(partial.as_deref());
@@ -118,7 +119,8 @@ fn rows(service: &Service, buckets: &Buckets, shown: Shown, line: &str) -> Strin
 }
 
 async fn read(data: Data) -> Result<Buckets, ViewError> {
-    let (service, request) = (&data.service, &data.service.request);
+    let service = &data.service;
+    let request = &data.service.request;
     let (requests, messages) = try_join!(data.requests(), data.messages.get())?;
     let mut buckets = Buckets { messages: messages.by_time(), ..Buckets::default() };
     if let Some(requests) = requests {
@@ -141,7 +143,8 @@ async fn read(data: Data) -> Result<Buckets, ViewError> {
 
 /// The chart, and how many of its series are of the time range. The same of the previous period follow, if it has data.
 fn chart(service: &Service, buckets: &Buckets, lines: &[Line]) -> (Chart, usize) {
-    let (request, range) = (&service.request, &service.request.range);
+    let request = &service.request;
+    let range = &service.request.range;
     let length = bucket_seconds(request) * 1_000_000;
     let times = range.bucket_starts(bucket_seconds(request));
     // By whole buckets, since those of both periods start at multiples of their length.

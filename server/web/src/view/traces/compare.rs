@@ -72,8 +72,10 @@ async fn differences(request: &RequestContext) -> Result<Markup, ViewError> {
         div.scroll tabindex="0" role="region" aria-label="Differences" { table.data.compare {
             thead { tr { th scope="col" { "attribute" } th scope="col" { "value" } th.n scope="col" { "selected" } th.n scope="col" { "the rest" } th scope="col" {} } }
             tbody { @for row in rows.rows() {
-                @let (a, b) = (row["a"].count(), row["b"].count());
-                @let (key, value) = (row["key"].text(), row["value"].text());
+                @let a = row["a"].count();
+                @let b = row["b"].count();
+                @let key = row["key"].text();
+                @let value = row["value"].text();
                 tr {
                     th scope="row" { (visible(&key)) }
                     td { (crate::text::cell(&value)) }

@@ -28,7 +28,8 @@ pub(super) fn show(
     let is_windowed = view.is_stored && view.rows.len() > ROWS;
     let of_parent = is_windowed.then(|| request.here_with(&[("span", &span.parent_id.to_string()), ("at", "")]));
     let warnings: Vec<&String> = outlined.warnings.iter().chain(&span.warnings).collect();
-    let (trace, id) = (span.trace_id, span.span_id);
+    let trace = span.trace_id;
+    let id = span.span_id;
     let linking = format!(
         "select timestamp, trace_id, span_id, service, name from \
          (select timestamp, trace_id, span_id, service, name, unnest(links) as link from spans where cardinality(links) > 0) \

@@ -35,10 +35,12 @@ struct Frame {
 
 /// All boxes, each after its parent.
 fn frames(spans: &[Span], nodes: &[Node]) -> Vec<Frame> {
-    let (mut frames, mut of_node) = (Vec::<Frame>::new(), Vec::<usize>::with_capacity(nodes.len()));
+    let mut frames = Vec::<Frame>::new();
+    let mut of_node = Vec::<usize>::with_capacity(nodes.len());
     let mut known = HashMap::new();
     for node in nodes {
-        let (span, parent) = (&spans[node.span], node.parent.map(|parent| of_node[parent]));
+        let span = &spans[node.span];
+        let parent = node.parent.map(|parent| of_node[parent]);
         let at = *known.entry((parent, &span.service, &span.name)).or_insert_with(|| {
             frames.push(Frame { span: node.span, parent, depth: node.depth, ..Frame::default() });
             frames.len() - 1
@@ -58,7 +60,8 @@ fn frames(spans: &[Span], nodes: &[Node]) -> Vec<Frame> {
     let mut next = vec![0.0; roots + 1];
     for (at, frame) in frames.iter_mut().enumerate() {
         let parent = frame.parent.unwrap_or(roots);
-        (frame.left, next[at]) = (next[parent], next[parent]);
+        frame.left = next[parent];
+        next[at] = next[parent];
         next[parent] += frame.total;
     }
     frames
@@ -75,7 +78,9 @@ pub(super) fn show(request: &RequestContext, outline: &Outline, view: &View) -> 
     };
     let x = |at: f64| ((at - left) / total.max(1.0)).clamp(0.0, 1.0) * 1_000.0;
     let boxes = frames.iter().filter_map(|frame| {
-        let (from, to, depth) = (x(frame.left), x(frame.left + frame.total), frame.depth.checked_sub(above)?);
+        let from = x(frame.left);
+        let to = x(frame.left + frame.total);
+        let depth = frame.depth.checked_sub(above)?;
         (to - from >= NARROW && depth < DEPTH_MAX).then_some((frame, from, to - from, depth))
     });
     let boxes: Vec<_> = boxes.take(BOXES_MAX).collect();
@@ -89,7 +94,8 @@ pub(super) fn show(request: &RequestContext, outline: &Outline, view: &View) -> 
         }
         svg.flame viewBox=(format!("0 0 1000 {}", depth as f64 * HEIGHT)) role="group" aria-label="Flame graph" {
             @for (frame, from, width, depth) in &boxes {
-                @let (span, y) = (&spans[frame.span], *depth as f64 * HEIGHT);
+                @let span = &spans[frame.span];
+                @let y = *depth as f64 * HEIGHT;
                 @let name = if frame.spans > 1 { format!("{} ×{}", span.name, grouped(frame.spans)) } else { span.name.clone() };
                 a href=[view.is_stored.then(|| request.here_with(&[("focus", &span.span_id.to_string())]))] {
                     rect class={ "box " (colour(&span.service)) } x=(number(*from)) y=(number(y)) width=(number((width - 0.6).max(0.3))) height=(HEIGHT - 1.0) {

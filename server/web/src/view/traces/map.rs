@@ -58,7 +58,8 @@ pub(super) fn draw(request: &RequestContext, edges: &[Edge]) -> Markup {
     let most = between.iter().map(|edge| edge.calls).max().unwrap_or(1) as f64;
     let columns = placed.values().map(|(column, _)| column + 1).max().unwrap_or(1) as f64;
     let rows = placed.values().map(|(_, row)| row + 1).max().unwrap_or(1) as f64;
-    let (width, height) = (columns * (BOX.0 + GAP.0) - GAP.0 + 2.0 * MARGIN, rows * (BOX.1 + GAP.1) + 20.0);
+    let width = columns * (BOX.0 + GAP.0) - GAP.0 + 2.0 * MARGIN;
+    let height = rows * (BOX.1 + GAP.1) + 20.0;
     let corner = |name: &str| {
         placed
             .get(name)
@@ -114,7 +115,8 @@ type Point = (f64, f64);
 /// The way from one box to another, given by their corners: cubic Bézier curves, which straight lines join. Unless the
 /// callee is in the next column, it follows the lane below the caller's row, so that no box hides it.
 fn route(from: Point, to: Point) -> Vec<[Point; 4]> {
-    let (start, end) = ((from.0 + BOX.0, from.1 + BOX.1 / 2.0), (to.0, to.1 + BOX.1 / 2.0));
+    let start = (from.0 + BOX.0, from.1 + BOX.1 / 2.0);
+    let end = (to.0, to.1 + BOX.1 / 2.0);
     let lane = from.1 + BOX.1 + GAP.1 / 2.0;
     let bend = |a: Point, x: f64, b: Point| [a, (x, a.1), (x, b.1), b];
     let across = |a: Point, b: Point| bend(a, a.0.midpoint(b.0), b);

@@ -36,7 +36,8 @@ pub(super) fn show(request: &RequestContext, outline: &Outline, view: &View) -> 
                 }
             }
             @if view.is_zoomed() {
-                @let (from, to) = (view.x(view.start + view.zoom.0), view.x(view.start + view.zoom.1));
+                @let from = view.x(view.start + view.zoom.0);
+                @let to = view.x(view.start + view.zoom.1);
                 rect.zoomed x=(number(from)) y="0" width=(number((to - from).max(2.0))) height=(HEIGHT) {}
             }
             @if count > ROWS { rect.window x="0" y=(number(y(view.first))) width="1000" height=(number((ROWS as f64 / count as f64 * HEIGHT).max(2.0))) {} }

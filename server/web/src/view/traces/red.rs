@@ -92,7 +92,8 @@ async fn table(request: &RequestContext) -> Result<Markup, ViewError> {
             thead { tr { th scope="col" { (if column == "name" { "operation" } else { "service" }) } th.n scope="col" { "spans" } th.n scope="col" { "/s" } th.n scope="col" { "error rate" } th.n scope="col" { "p50" } th.n scope="col" { "p95" } th.n scope="col" { "p99" } th.n scope="col" title="Share of spans that report their sampling probability" { "probability known" } th scope="col" {} } }
             tbody { @for row in rows.rows() {
                 @let name = row["what"].text();
-                @let (calls, errors) = (row["calls"].count(), row["errors"].count());
+                @let calls = row["calls"].count();
+                @let errors = row["errors"].count();
                 tr {
                     th scope="row" {
                         @if column == "service" { a href=(request.link("/traces/services", &[("service", &name)])) { span class={ "service " (colour(&name)) } { (visible(&name)) } } }

@@ -27,7 +27,8 @@ pub(super) fn of(request: &RequestContext, dots: Vec<Dot>) -> Markup {
         return html! {};
     }
     let times = dots.iter().map(|dot| dot.at);
-    let (first, last) = (times.clone().min().unwrap_or_default(), times.max().unwrap_or_default());
+    let first = times.clone().min().unwrap_or_default();
+    let last = times.max().unwrap_or_default();
     let width = last.saturating_sub(first).max(1) as f64;
     let log = |nanos: u64| (nanos.max(1) as f64).log10();
     let sizes = dots.iter().map(|dot| log(dot.nanos));

@@ -104,7 +104,8 @@ impl View {
 /// Parses `FROM-TO` in nanoseconds since the trace's start, if the range is within the trace.
 fn zoomed(text: &str, nanos: u64) -> Option<(u64, u64)> {
     let (from, to) = text.split_once('-')?;
-    let (from, to) = (from.parse().ok()?, to.parse::<u64>().ok()?.min(nanos));
+    let from = from.parse().ok()?;
+    let to = to.parse::<u64>().ok()?.min(nanos);
     (from < to).then_some((from, to))
 }
 
@@ -235,7 +236,8 @@ fn ruler(request: &RequestContext, view: &View) -> Markup {
 
 /// A bar clipped to the visible range: its start and end in the bars' units.
 fn clipped(view: &View, start: u64, end: u64, least: f64) -> Option<(f64, f64)> {
-    let (from, to) = (view.x_zoomed(start), view.x_zoomed(end.max(start)));
+    let from = view.x_zoomed(start);
+    let to = view.x_zoomed(end.max(start));
     if to < 0.0 || from > WIDTH {
         return None;
     }

@@ -20,7 +20,8 @@ const SEPARATORS: &[u8] = b" ,:;|/.+-";
 /// The pattern of each text.
 pub fn patterns(texts: &StringArray) -> StringArray {
     let mut patterns = StringBuilder::with_capacity(texts.len(), 0);
-    let (mut previous, mut pattern) = (None, String::new());
+    let mut previous = None;
+    let mut pattern = String::new();
     for text in texts {
         // A failure often repeats the same message.
         if let Some(new) = text.filter(|_| text != previous) {
@@ -38,7 +39,9 @@ pub(super) fn write(text: &str, pattern: &mut String) {
     let text = text.trim_ascii();
     let bytes = text.as_bytes();
     // Text up to `copied` is in the pattern. `previous` is the last word, whether or not it was masked.
-    let (mut at, mut copied, mut previous) = (0, 0, 0..0);
+    let mut at = 0;
+    let mut copied = 0;
+    let mut previous = 0..0;
     while at < bytes.len() {
         if !starts_word(&bytes[at..]) {
             // A closing tag is not a path.
@@ -113,7 +116,11 @@ fn starts_word(bytes: &[u8]) -> bool {
 /// The length of the word that `bytes` start with, and whether it looks like a number, an ID or an address.
 fn scan(bytes: &[u8]) -> (usize, bool) {
     let letters = bytes.iter().take_while(|byte| byte.is_ascii_alphabetic()).count();
-    let (mut length, mut has_digit, mut slashes, mut has_at, mut has_dot) = (letters.max(1), false, 0, false, false);
+    let mut length = letters.max(1);
+    let mut has_digit = false;
+    let mut slashes = 0;
+    let mut has_at = false;
+    let mut has_dot = false;
     for (at, &byte) in bytes.iter().enumerate().skip(letters) {
         match byte {
             b'a'..=b'z' | b'A'..=b'Z' | b'_' => length = at + 1,

@@ -54,7 +54,8 @@ fn keeps_words_that_tell_errors_apart() {
 fn long_stack_traces_keep_their_last_line() {
     let trace =
         |error| pattern(&format!("Traceback:\n{}{error}", "  File \"/app/ä.py\", line 7, in é\n".repeat(2_000)));
-    let (key, value) = (trace("KeyError: 17"), trace("ValueError"));
+    let key = trace("KeyError: 17");
+    let value = trace("ValueError");
     assert!(key.starts_with("Traceback: File \"<*>\", line <*>, in é") && key.ends_with("KeyError: <*>"), "{key}");
     assert!(value.ends_with("ValueError") && value.len() <= 503, "{value}");
 }

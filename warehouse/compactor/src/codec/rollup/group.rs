@@ -42,7 +42,8 @@ impl<'b> Columns<'b> {
     /// `None` if the rows are not metrics.
     pub(super) fn of(rows: &'b RecordBatch) -> Option<Columns<'b>> {
         let column = |name| rows.column_by_name(name);
-        let (tags, percentiles) = (column("tags")?.as_map_opt()?, column("percentiles")?.as_map_opt()?);
+        let tags = column("tags")?.as_map_opt()?;
+        let percentiles = column("percentiles")?.as_map_opt()?;
         Some(Columns {
             names: column("name")?.as_string_opt()?,
             times: column("timestamp")?.as_primitive_opt()?,
@@ -91,7 +92,8 @@ impl Group {
         let (map, keys, values) = columns.percentiles;
         let entries = entries(map, row);
         for at in entries.clone() {
-            let (key, value) = (keys.value(at), get(values, at, |at| values.value(at)));
+            let key = keys.value(at);
+            let value = get(values, at, |at| values.value(at));
             // SQL finds only the first of equal keys.
             if (entries.start..at).any(|earlier| keys.value(earlier) == key) {
                 continue;

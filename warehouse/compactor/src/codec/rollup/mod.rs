@@ -52,7 +52,8 @@ impl RollupWriter {
     }
 
     fn flush_groups(&mut self) -> Result<()> {
-        (self.rows_written, self.groups_bytes) = (self.rows_written + self.groups.len(), 0);
+        self.rows_written = self.rows_written + self.groups.len();
+        self.groups_bytes = 0;
         while let Some((key, group)) = self.groups.pop_first() {
             self.batch.push(&self.name, &key, group)?;
             if self.batch.len() == BATCH_ROWS {
@@ -73,13 +74,16 @@ impl RollupWriter {
 impl SideWriter for RollupWriter {
     fn add(&mut self, rows: &RecordBatch) -> Result<()> {
         let columns = Columns::of(rows).ok_or_else(|| ArrowError::SchemaError("these rows are not metrics".into()))?;
-        let (step, is_hourly, mut key) = (self.resolution.micros(), self.resolution == Resolution::Hour, Vec::new());
+        let step = self.resolution.micros();
+        let is_hourly = self.resolution == Resolution::Hour;
+        let mut key = Vec::new();
         self.rows_read += rows.num_rows();
         for row in 0..rows.num_rows() {
             if self.writer.is_none() {
                 break;
             }
-            let (name, time) = (columns.names.value(row), columns.times.value(row));
+            let name = columns.names.value(row);
+            let time = columns.times.value(row);
             let interval = (time.div_euclid(step), is_hourly && time % step == 0);
             if interval != self.interval || name != self.name || self.groups_bytes > GROUPS_BYTES_MAX {
                 self.flush_groups()?;

@@ -13,7 +13,9 @@ fn rolled_up(resolution: Resolution, rows: &[(i64, &[u8])]) -> Option<usize> {
     let window = |(second, _): &(i64, _)| {
         let rows =
             vec![Metric { name: "t".into(), tags: Vec::new().into(), fresh: true, data: MetricData::Timer(None) }];
-        let (end, length, hostname) = (second * SECOND, SECOND, "h".into());
+        let end = second * SECOND;
+        let length = SECOND;
+        let hostname = "h".into();
         Window { end, length, hostname, values: 1, bad_lines: 0, packets: 1, lines: 1, rows }
     };
     let (schema, mut columns, _) = metrics_rows(&rows.iter().map(window).collect::<Vec<_>>()).unwrap().into_parts();

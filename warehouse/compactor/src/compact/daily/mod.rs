@@ -79,8 +79,12 @@ impl Compactor {
         mode: Mode,
         mut room: u64,
     ) -> Vec<(DailyKind, Change)> {
-        let ((table, day), now, mut changes) = (key, self.now(), Vec::new());
-        let (first, last, cutoffs) = (Hour(day.0 * 24), Hour(day.0 * 24 + 23), self.cutoffs(table, 0));
+        let (table, day) = key;
+        let now = self.now();
+        let mut changes = Vec::new();
+        let first = Hour(day.0 * 24);
+        let last = Hour(day.0 * 24 + 23);
+        let cutoffs = self.cutoffs(table, 0);
         // A day that expires hour by hour would be built again each time.
         let may_build = manifest.expired.objects == 0
             && cutoffs.rules(first) == cutoffs.rules(last)
@@ -126,7 +130,8 @@ impl Compactor {
     async fn change_daily(&mut self, table: Table, day: Day, mode: Mode, room: u64) -> Result<()> {
         let versions = Versions::list(&self.storage, table).await?;
         let mut manifest = catalog::load(&self.storage, versions.newest(day)).await?;
-        let (before, mut dropped) = (manifest.daily.clone(), Vec::new());
+        let before = manifest.daily.clone();
+        let mut dropped = Vec::new();
         for (kind, change) in self.daily_changes(&manifest, (table, day), mode, room) {
             let Change::Build(parts) = change else {
                 let files = manifest.daily.remove(&kind.name()).into_iter().flat_map(|it| it.files(table, day, kind));
@@ -175,9 +180,10 @@ impl Compactor {
                 (output.object, output.sides.into_iter().find(|(side, _)| *side == Side::Search && is_indexed))
             }
         };
-        let (index, id) =
-            (index.map_or_else(Bytes::new, |it| it.1), MergedId::new(manifest.version + 1, self.random.random()));
-        let (size, index_size) = (object.len() as u64, index.len() as u64);
+        let index = index.map_or_else(Bytes::new, |it| it.1);
+        let id = MergedId::new(manifest.version + 1, self.random.random());
+        let size = object.len() as u64;
+        let index_size = index.len() as u64;
         let daily = StoredDaily { id, created_at: self.now(), parts: parts.len(), size, index_size };
         for ((key, _), content) in daily.files(table, day, kind).zip([object, index]) {
             self.storage.put(&key, content).await?;

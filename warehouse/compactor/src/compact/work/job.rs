@@ -74,7 +74,9 @@ impl Worker {
             built => built?,
         };
         if let Some(Output { object, sides }) = output {
-            let (hour, id, size) = (Hour(job.hour), MergedId::new(job.version, random), object.len() as u64);
+            let hour = Hour(job.hour);
+            let id = MergedId::new(job.version, random);
+            let size = object.len() as u64;
             self.store(&id.copy_key(self.table, hour), object).await?;
             done.copy = Some(Uploaded { id, size, sides: self.store_sides(hour, id, sides, None).await? });
         }
@@ -83,7 +85,8 @@ impl Worker {
 
     /// Gives no output if the job has to be planned again without an input that cannot be decoded.
     async fn build(&self, job: &Job, reading: Reading, on_step: &dyn Fn(Step)) -> Result<(Done, Option<Output>)> {
-        let (hour, mut merger) = (Hour(job.hour), self.codec.merger(self.table, reading)?);
+        let hour = Hour(job.hour);
+        let mut merger = self.codec.merger(self.table, reading)?;
         let meta = |(key, size): &(String, u64)| ObjectMeta {
             location: self.storage.path(key),
             size: *size,
@@ -96,7 +99,9 @@ impl Worker {
         let blamed = job.inputs.first().filter(|_| job.inputs.len() == 1);
         let step = |input: Option<&(String, u64)>, bytes| on_step(Step::new(self.table, hour).merging(input, bytes));
         step(blamed, 0);
-        let (mut done, mut added, mut input_bytes) = (Done::default(), 0, 0);
+        let mut done = Done::default();
+        let mut added = 0;
+        let mut input_bytes = 0;
         for (at, input) in job.inputs.iter().enumerate() {
             let is_full = merger.is_full() || job.piece_bytes.is_some_and(|bytes| input_bytes >= bytes);
             // At least two, so that every merge reduces the number of objects.

@@ -88,7 +88,9 @@ impl Compactor {
         let largest = jobs.iter().map(Job::bytes).max().unwrap_or_default().saturating_mul(MEMORY_FACTOR);
         let width = self.workers().min((self.memory_bytes / largest.max(1)) as usize).min(jobs.len()).max(1);
         let lease = Mutex::new(std::mem::take(&mut self.lease));
-        let (this, started, has_failed) = (&*self, &Cell::new(0), &Cell::new(false));
+        let this = &*self;
+        let started = &Cell::new(0);
+        let has_failed = &Cell::new(false);
         let attempt = async |at: usize| {
             let is_late = started.get() >= width && this.now() >= deadline;
             if is_late || has_failed.get() || (offer.is_some_and(Offer::is_foreign) && !this.has_room_for(&jobs[at])) {
@@ -125,7 +127,9 @@ impl Compactor {
         let Some(runtime) = runtime else { return worker.run(job, name, &|step| self.crashes.step(Some(step))).await };
         // Which of several jobs ran out of memory cannot be told, so a successor merges one at a time.
         self.crashes.step(Some(Step::new(worker.table, Hour(job.hour))));
-        let (worker, job, (sender, receiver)) = (worker.clone(), job.clone(), tokio::sync::oneshot::channel());
+        let worker = worker.clone();
+        let job = job.clone();
+        let (sender, receiver) = tokio::sync::oneshot::channel();
         let work = move || drop(sender.send(runtime.block_on(worker.run(&job, name, &drop))));
         let thread = std::thread::Builder::new().name("merge".to_owned()).spawn(work);
         let thread = thread.map_err(|error| Error::Parquet(error.into()))?;

@@ -51,7 +51,8 @@ impl Offer {
 
     /// The offers whose deadline is after `now`, if this release understands them.
     pub(super) async fn open(storage: &Storage, now: i64) -> Result<Vec<(Offer, Table, Vec<Job>)>> {
-        let (files, mut offers) = (list(storage).await?, Vec::new());
+        let files = list(storage).await?;
+        let mut offers = Vec::new();
         for path in files.iter().filter(|path| path.extension() == Some(OFFER)) {
             let name = stem(path).to_owned();
             if deadline(&name) <= now {
@@ -93,7 +94,8 @@ impl Offer {
         // If that is forbidden, the deadline ends the offer.
         let _ = self.storage.delete(vec![self.storage.path(&self.key(OFFER))]).await;
         for _ in 0..patience.polls {
-            let (files, mut is_complete) = (list(&self.storage).await?, true);
+            let files = list(&self.storage).await?;
+            let mut is_complete = true;
             for (job, result) in results.iter_mut().enumerate().filter(|(_, result)| result.is_none()) {
                 let [claim, delivered] =
                     ["claim", "result"].map(|kind| self.storage.path(&self.key(&format!("{job}.{kind}"))));

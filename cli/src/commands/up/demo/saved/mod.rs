@@ -20,7 +20,8 @@ const DASHBOARD: &str =
 /// # Errors
 /// If the warehouse cannot be written to.
 pub async fn create(library: &Library, has_alert: bool) -> Result<(), Error> {
-    let (by, mut dashboard) = (Permissions::everything(), DASHBOARD.to_owned());
+    let by = Permissions::everything();
+    let mut dashboard = DASHBOARD.to_owned();
     for (at, (title, text, is_wide)) in REPORTS.into_iter().enumerate() {
         let alert = if at == 0 && has_alert { ALERT } else { "" };
         let name = library.create(Kind::Report, title, &format!("{text}{alert}"), &by).await?;

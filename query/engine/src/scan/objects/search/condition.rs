@@ -99,7 +99,8 @@ impl Input {
         let [values, value] = arguments_of("array_has", expr)? else { return None };
         // The planner may cast a list of texts to rename its item field.
         let map = map_of("map_values", values.downcast_ref::<CastExpr>().map_or(values, CastExpr::expr), schema)?;
-        let (column, value) = (map.name().to_owned(), text(value)?.to_owned());
+        let column = map.name().to_owned();
+        let value = text(value)?.to_owned();
         (!schema.field(map.index()).is_nullable()).then_some(Input::HasValue { column, value })
     }
 

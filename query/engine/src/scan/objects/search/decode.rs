@@ -30,7 +30,8 @@ pub(super) fn rows(
     let place = |wanted: &&FieldRef| object.schema().fields().iter().position(|stored| stored == *wanted);
     let columns: Vec<usize> = fields.iter().map(place).collect::<Option<_>>()?;
     let projection = ProjectionMask::roots(object.parquet_schema(), columns.iter().copied());
-    let (mut wanted, mut bits) = (Vec::new(), BooleanBufferBuilder::new(selection.bits.len()));
+    let mut wanted = Vec::new();
+    let mut bits = BooleanBufferBuilder::new(selection.bits.len());
     for (at, (_, rows)) in groups(&footer).enumerate().filter(|(_, (_, rows))| selection.has_any(rows)) {
         wanted.push(at);
         selection.append_to(&mut bits, &rows);

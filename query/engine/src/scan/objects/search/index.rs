@@ -43,7 +43,8 @@ impl FileMetadata for Cached {
 
 impl Index {
     async fn read(&self, ranges: Vec<Range<u64>>) -> Option<Vec<Bytes>> {
-        let (store, meta) = (Arc::clone(&self.store), self.meta.clone());
+        let store = Arc::clone(&self.store);
+        let meta = self.meta.clone();
         let parts = spawned(async move { Ok(store.read_ranges(&meta, &ranges).await.ok()) }).await.ok()??;
         self.bytes_scanned.add(parts.iter().map(Bytes::len).sum());
         Some(parts)
@@ -54,7 +55,8 @@ impl Index {
     }
 
     pub(super) async fn directory(&self) -> Option<Arc<Directory>> {
-        let (cache, size) = (&self.store.shared.footers, self.meta.size);
+        let cache = &self.store.shared.footers;
+        let size = self.meta.size;
         if let Some(entry) = cache.get(&self.meta.location).filter(|entry| entry.meta == self.meta) {
             return Some(Arc::clone(&entry.file_metadata.as_any().downcast_ref::<Cached>()?.0));
         }

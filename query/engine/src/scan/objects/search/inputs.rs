@@ -24,7 +24,8 @@ fn possible_labels(group: &RowGroupMetaData, column: &str) -> Option<ArrayRef> {
     let chunk = group.columns().iter().find(|chunk| chunk.column_path().parts() == [column])?;
     match chunk.statistics().filter(|statistics| statistics.null_count_opt() == Some(0))? {
         Statistics::Int32(bounds) => {
-            let (min, max) = (*bounds.min_opt()?, *bounds.max_opt()?);
+            let min = *bounds.min_opt()?;
+            let max = *bounds.max_opt()?;
             (min <= max && max.abs_diff(min) < LABELS_MAX)
                 .then(|| Arc::new(Int32Array::from_iter_values(min..=max)) as _)
         }
@@ -89,7 +90,8 @@ impl Reader {
         if let Input::Exceptions { column } = input
             && self.lacks_exceptions(column, stretch, selection).await?
         {
-            let (values, codes) = (Arc::new(StringArray::from(vec![""])), vec![0; selection.bits.len()]);
+            let values = Arc::new(StringArray::from(vec![""]));
+            let codes = vec![0; selection.bits.len()];
             columns.insert(input.clone(), Column { values, codes });
             return Ok(true);
         }

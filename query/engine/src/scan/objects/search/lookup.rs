@@ -46,7 +46,8 @@ impl Reader {
             Lookup::Exception(keys) if summary.is_some() => Some(vec![keys.clone()]),
             Lookup::Exception(_) => self.lacks_exceptions(&term.column, stretch, &all_rows()).await?.then(Vec::new),
             Lookup::AnyKey => {
-                let (keys, value) = (Keys::of(&term.column), term.map_value.as_deref().unwrap_or_default());
+                let keys = Keys::of(&term.column);
+                let value = term.map_value.as_deref().unwrap_or_default();
                 let names = match summary.and_then(|map| map.id_keys.clone()).filter(|_| is_id(value)) {
                     Some(names) => Some(names),
                     None => self.map_keys(&term.column, &all_rows()).await?.filter(|names| names.len() <= LOOKUPS_MAX),

@@ -42,7 +42,8 @@ pub(super) fn depends_only_on_row(expr: &Expression) -> bool {
 
 /// The fields that expressions take from maps, except from those maps that they also need whole.
 fn fields_of(expressions: &[Expression], schema: &Schema) -> Result<Vec<Input>> {
-    let (mut fields, mut whole) = (Vec::new(), Vec::new());
+    let mut fields = Vec::new();
+    let mut whole = Vec::new();
     for expr in expressions {
         relocate(expr, schema, |leaf| {
             match leaf {
@@ -112,7 +113,8 @@ impl Search {
         let source = &scan.config.file_source;
         let table = Arc::clone(source.table_schema().table_schema());
         let stored = scan.objects().first().map(|object| object.path.table);
-        let (filter, labels) = (source.filter(), if stored == Some(Table::Messages) { &LABELS[..] } else { &[] });
+        let filter = source.filter();
+        let labels = if stored == Some(Table::Messages) { &LABELS[..] } else { &[] };
         let of_decoder = filter.iter().flat_map(split_conjunction).map(|expr| (expr, true));
         let condition = |(expr, is_of_decoder): (&Expression, bool)| {
             let test = depends_only_on_row(expr).then(|| Test::of(expr, &table, labels)).flatten();

@@ -62,7 +62,8 @@ impl Output {
         let conditions = guards.iter().chain(&fallible).map(&mut relocated).collect::<Result<_>>()?;
         let projection = search.projection.iter().map(relocated).collect::<Result<_>>()?;
         columns.retain(|input, _| sources.iter().any(|source| matches!(source, Source::Field(it) if it == input)));
-        let (table, schema) = (Arc::clone(&search.table), Arc::clone(&search.schema));
+        let table = Arc::clone(&search.table);
+        let schema = Arc::clone(&search.schema);
         Ok(Output { conditions, projection, sources, columns, first_row, table, schema })
     }
 
@@ -104,7 +105,9 @@ impl Output {
     }
 
     fn combine(&self, decoded: &[ArrayRef], rows: &[usize], count: usize) -> Result<RecordBatch> {
-        let (mut decoded, mut arrays, mut fields) = (decoded.iter(), Vec::new(), Vec::new());
+        let mut decoded = decoded.iter();
+        let mut arrays = Vec::new();
+        let mut fields = Vec::new();
         for (at, source) in self.sources.iter().enumerate() {
             let (data_type, array) = match source {
                 Source::Decoded(column) => (self.table.field(*column).data_type().clone(), decoded.next().cloned()),

@@ -73,7 +73,8 @@ impl Reader {
         let indexed_rows = directory.and_then(|directory| directory.sections.last()).map(|last| last.rows.end as i64);
         if indexed_rows.is_some_and(|rows| rows != footer.file_metadata().num_rows()) {
             // It was rewritten after the catalog was read, so the query must look again.
-            let (path, source) = (self.piece.object.meta.location.to_string(), "its index has other rows".into());
+            let path = self.piece.object.meta.location.to_string();
+            let source = "its index has other rows".into();
             return Err(ParquetError::External(Box::new(object_store::Error::NotFound { path, source })).into());
         }
         Ok(footer)
@@ -90,7 +91,8 @@ impl Reader {
                 }
             }
         } else {
-            let (footer, reads_pages) = (self.footer(None).await?, self.may_read_pages());
+            let footer = self.footer(None).await?;
+            let reads_pages = self.may_read_pages();
             for (group, rows) in groups(&footer) {
                 let Some(first) = group.columns().first() else { continue };
                 if !bytes.contains(&first.byte_range().0.min(object.meta.size - 1)) {
@@ -130,7 +132,9 @@ impl Reader {
 
     /// The rows that may match.
     async fn candidates(&self, stretch: &Stretch) -> Result<Selection> {
-        let (wanted, first, rows) = (&self.partition.scan.reading.wanted, stretch.rows.start, stretch.rows.len());
+        let wanted = &self.partition.scan.reading.wanted;
+        let first = stretch.rows.start;
+        let rows = stretch.rows.len();
         if let Some((index, (directory, at))) = self.index.as_ref().zip(stretch.section.as_ref()) {
             let clauses = self.key_sets(wanted, &directory.indexed, stretch).await?;
             let found = index.candidates(&directory.sections[*at], &clauses).await;
@@ -139,7 +143,9 @@ impl Reader {
             self.counters.groups_pruned.add(usize::from(found.bits.is_empty()));
             return Ok(found);
         }
-        let (footer, mut file, mut found) = (self.footer(None).await?, self.file(), BooleanBufferBuilder::new(rows));
+        let footer = self.footer(None).await?;
+        let mut file = self.file();
+        let mut found = BooleanBufferBuilder::new(rows);
         for (at, (group, of_group)) in groups(&footer).enumerate() {
             if of_group.start < stretch.rows.start || of_group.end > stretch.rows.end {
                 continue;
@@ -157,11 +163,13 @@ impl Reader {
     /// The matching rows of a stretch.
     pub(super) async fn read(self: Arc<Self>, stretch: Stretch) -> Result<Rows> {
         let mut selection = self.candidates(&stretch).await?;
-        let (mut count, mut columns) = (selection.count(), Columns::new());
+        let mut count = selection.count();
+        let mut columns = Columns::new();
         if count == 0 {
             return Ok(stream::empty().boxed());
         }
-        let (mut of_decoder, mut others) = (Vec::new(), Vec::new());
+        let mut of_decoder = Vec::new();
+        let mut others = Vec::new();
         for (at, condition) in self.search.conditions.iter().enumerate() {
             let passed = match &condition.test {
                 Some(test) => self.apply(test, &stretch, &selection, &mut columns).await?,
@@ -201,7 +209,8 @@ impl Reader {
         output: Output,
     ) -> Result<Rows> {
         let columns: Vec<_> = output.decoded().map(|at| &self.search.table.fields()[at]).collect();
-        let (mut left, batch_rows) = (selection.bits.clone(), self.partition.batch_rows);
+        let mut left = selection.bits.clone();
+        let batch_rows = self.partition.batch_rows;
         if conditions.is_empty() && columns.is_empty() {
             self.counters.groups_searched.add(1);
             let count = selection.count();

@@ -25,7 +25,8 @@ impl Selection {
     pub(super) fn of_blocks(section: &Range<usize>, is_selected: &[bool]) -> Selection {
         let start = is_selected.iter().position(|it| *it).unwrap_or(0);
         let end = is_selected.iter().rposition(|it| *it).map_or(0, |last| last + 1);
-        let (first, mut bits) = (section.start + start * BLOCK_ROWS, BooleanBufferBuilder::new(0));
+        let first = section.start + start * BLOCK_ROWS;
+        let mut bits = BooleanBufferBuilder::new(0);
         is_selected[start..end].iter().for_each(|is_selected| bits.append_n(BLOCK_ROWS, *is_selected));
         bits.truncate(section.end - first);
         Selection { first, bits: bits.finish() }

@@ -132,7 +132,8 @@ impl Queries {
     }
 
     fn condition(&mut self) -> String {
-        let (a, b) = (self.term(), self.term());
+        let a = self.term();
+        let b = self.term();
         match self.below(6) {
             0 => format!("{a} and {b}"),
             1 => format!("{a} or {b}"),
@@ -190,8 +191,8 @@ impl RowFilter for Erased {
 
 /// Compares the store with a listener that holds these rows: its rows are scanned by DataFusion alone.
 async fn compare(store: &Arc<FakeStore>, rows: RecordBatch, queries: &[String], stage: &str) {
-    let (plain, engine) =
-        (engine(&Arc::default(), Some(FakeHot::new(0, vec![rows]))), store.engine(Config::default(), None));
+    let plain = engine(&Arc::default(), Some(FakeHot::new(0, vec![rows])));
+    let engine = store.engine(Config::default(), None);
     let users = [Permissions::reader("ann", Some(vec!["sync".into()])), Permissions::everything()];
     for (at, sql) in queries.iter().enumerate() {
         let user = &users[usize::from(at % 8 != 7 || at < FIXED.len())];
@@ -246,7 +247,8 @@ async fn columns_of_the_index_line_up_with_candidates_in_later_blocks() {
 
 #[tokio::test]
 async fn sections_that_cut_across_row_groups_and_pieces_give_the_results_of_a_plain_scan() {
-    let (store, rows) = (FakeStore::new(Arc::default()), rows_of_two_sections());
+    let store = FakeStore::new(Arc::default());
+    let rows = rows_of_two_sections();
     put(&*store.inner, &key(Table::Messages, HOUR, "b", 1), &rows).await;
     compact(&store, 8, Some(Duration::from_secs(3_600))).await;
     let index = Path::from(keys(&store, "merged/message_search").await.remove(0));
@@ -298,12 +300,14 @@ async fn damaged_or_missing_index_changes_no_result() {
 
 #[tokio::test]
 async fn erased_rows_leave_the_index_of_a_replacement() {
-    let (store, replace_after) = (stored().await, Some(Duration::from_secs(3_600)));
+    let store = stored().await;
+    let replace_after = Some(Duration::from_secs(3_600));
     compact(&store, 8, replace_after).await;
     assert_eq!((keys(&store, "messages").await.len(), keys(&store, "merged/message_search").await.len()), (1, 1));
     let erased = Erased(Condition::new(Table::Messages, "pid % 7 = 3").unwrap());
     Compactor::new(warehouse(&store), Settings::default()).erase(Table::Messages, &erased).await.unwrap();
-    let (left, queries) = (rows((0..ROWS).filter(|row| row % 7 != 3)), queries(5, &[FIXED[0], FIXED[8], FIXED[14]], 3));
+    let left = rows((0..ROWS).filter(|row| row % 7 != 3));
+    let queries = queries(5, &[FIXED[0], FIXED[8], FIXED[14]], 3);
     for indexes in 0..2 {
         assert_eq!(keys(&store, "merged/message_search").await.len(), indexes);
         compare(&store, left.clone(), &queries, "erased").await;
@@ -327,9 +331,11 @@ async fn cast_fails_only_for_rows_that_other_conditions_keep() {
 
 #[tokio::test]
 async fn times_in_another_unit_are_converted() {
-    let (store, rows) = (FakeStore::new(Arc::default()), rows(0..10));
+    let store = FakeStore::new(Arc::default());
+    let rows = rows(0..10);
     let in_nanos = DataType::Timestamp(TimeUnit::Nanosecond, None);
-    let (mut fields, mut columns) = (rows.schema().fields().to_vec(), rows.columns().to_vec());
+    let mut fields = rows.schema().fields().to_vec();
+    let mut columns = rows.columns().to_vec();
     columns[0] = arrow::compute::cast(&columns[0], &in_nanos).unwrap();
     fields[0] = Arc::new(fields[0].as_ref().clone().with_data_type(in_nanos));
     let foreign = RecordBatch::try_new(Arc::new(Schema::new(fields)), columns).unwrap();

@@ -80,10 +80,8 @@ async fn field_is_read_from_the_pages_of_its_rows_only() {
         scanned.bytes
     };
     let trace = id(ROWS + 3_001);
-    let (of_all, of_one) = (
-        bytes(&format!("upper(fields['trace']) = upper('{trace}')")).await,
-        bytes(&format!("fields['trace'] = '{trace}'")).await,
-    );
+    let of_all = bytes(&format!("upper(fields['trace']) = upper('{trace}')")).await;
+    let of_one = bytes(&format!("fields['trace'] = '{trace}'")).await;
     // The values are searched once in either case.
     assert!(of_one < of_all * 11 / 10, "{of_one} bytes against {of_all}");
 }
@@ -117,13 +115,14 @@ async fn index_of_metrics_answers_for_tags() {
         let tags = [("pod".to_owned(), format!("p{}", n % 500))].into_iter().collect();
         Metric { name: format!("hits.{n}").into(), tags, fresh: true, data: MetricData::Counter { count: n as f64 } }
     };
-    let (end, rows) = (HOUR.start() + 10_000_000, (0..3_000).map(series).collect());
+    let end = HOUR.start() + 10_000_000;
+    let rows = (0..3_000).map(series).collect();
     let window =
         Window { end, length: 10_000_000, hostname: "b".into(), values: 0, bad_lines: 0, packets: 0, lines: 0, rows };
     store_segment(&store, "b", 0, vec![(Table::Metrics, metrics_rows([&window]).unwrap())]).await;
     compact(&store, 0, None).await;
-    let (engine, sql) =
-        (store.engine(Config::default(), None), "select count from metrics where tags['pod'] = 'p7' order by 1");
+    let engine = store.engine(Config::default(), None);
+    let sql = "select count from metrics where tags['pod'] = 'p7' order by 1";
     check(ask(&engine, sql).await, (0..6).map(|n| json!({"count": f64::from(500 * n + 7)})).collect());
     let plan = ask(&engine, &format!("explain analyze {sql}")).await.unwrap().to_string();
     assert!(plan.contains("search_indexes=1"), "{plan}");
@@ -140,7 +139,8 @@ async fn explain_shows_the_rows_that_the_index_skipped() {
 
 #[tokio::test]
 async fn trace_search_uses_the_index_of_span_attributes() {
-    let (store, start) = (FakeStore::new(Arc::default()), HOUR.start().unsigned_abs() * 1_000);
+    let store = FakeStore::new(Arc::default());
+    let start = HOUR.start().unsigned_abs() * 1_000;
     let of = |n: u64| Span {
         attributes: vec![Attribute::text("user", format!("u{n}"))],
         events: vec![Event { attributes: vec![Attribute::text("k", format!("e{n}"))], ..Event::default() }],

@@ -75,7 +75,8 @@ async fn compare_typed(store: &Arc<FakeStore>, rows: &RecordBatch, searches: &[S
 
 #[tokio::test]
 async fn stored_objects_give_the_rows_that_the_filter_selects() {
-    let (rows, mut searches) = (rows_with_exceptions(0..ROWS), searches());
+    let rows = rows_with_exceptions(0..ROWS);
+    let mut searches = searches();
     let mut random = Queries(TestRng::from_seed(RngAlgorithm::ChaCha, &[7; 32]));
     let parts = (0..random_count() / 2).map(|_| random.substring()).filter(|part| part.len() > 2);
     searches.extend(parts.map(|part| format!("text={}", quoted(&part.to_ascii_uppercase()))));
@@ -125,7 +126,8 @@ async fn blocks(engine: &Engine, sql: &str) -> usize {
 
 /// Eight IDs leave one block each, and few by mistake.
 async fn assert_ids_skip_blocks(store: &Arc<FakeStore>, first: usize) {
-    let (engine, mut left) = (store.engine(Config::default(), None), 0);
+    let engine = store.engine(Config::default(), None);
+    let mut left = 0;
     for row in (1..ROWS).step_by(700).chain([1]) {
         left += blocks(&engine, &select(&id(first + row))).await;
     }
@@ -199,7 +201,8 @@ fn characters_without_case_match_no_others() {
 
 #[tokio::test]
 async fn spans_are_found_by_their_exceptions_and_ids() {
-    let (store, start) = (FakeStore::new(Arc::default()), HOUR.start().unsigned_abs() * 1_000);
+    let store = FakeStore::new(Arc::default());
+    let start = HOUR.start().unsigned_abs() * 1_000;
     let event = |key: &str| Event { attributes: vec![Attribute::text(key, "TimeoutError")], ..Event::default() };
     let spans = batch(&[
         Span { events: vec![event("note"), event("exception.type")], ..span(1, 0, start, start) },

@@ -32,7 +32,8 @@ pub(super) fn parts<'f>(footer: &'f ParquetMetaData, leaf: usize, selection: &Se
             match parts[first_part..].last_mut() {
                 _ if !selection.has_any(&rows) => (),
                 Some(Part { rows: Some(last), bytes: last_bytes, .. }) if last_bytes.end == bytes.start => {
-                    (last.end, last_bytes.end) = (rows.end, bytes.end);
+                    last.end = rows.end;
+                    last_bytes.end = bytes.end;
                 }
                 _ => parts.push(Part { chunk, rows: Some(rows), bytes }),
             }
@@ -81,10 +82,14 @@ pub(super) fn read<D>(
     mut of_dictionary: impl FnMut(&Bytes) -> Option<D>,
     mut visit: impl FnMut(Page<'_, D>) -> Option<()>,
 ) -> Option<()> {
-    let (mut starts, mut places, mut codes) = (Vec::new(), Vec::new(), Vec::new());
+    let mut starts = Vec::new();
+    let mut places = Vec::new();
+    let mut codes = Vec::new();
     for of_chunk in parts.chunk_by(|(one, _), (two, _)| std::ptr::eq(one.chunk, two.chunk)) {
-        let (chunk, mut dictionary) = (of_chunk[0].0.chunk, None);
-        let (is_map, defined) = (chunk.column_descr().max_rep_level() > 0, chunk.column_descr().max_def_level() as u32);
+        let chunk = of_chunk[0].0.chunk;
+        let mut dictionary = None;
+        let is_map = chunk.column_descr().max_rep_level() > 0;
+        let defined = chunk.column_descr().max_def_level() as u32;
         let width = (u32::BITS - defined.leading_zeros()) as usize;
         for (rows, bytes) in of_chunk.iter().filter_map(|(part, bytes)| Some((part.rows.as_ref()?, bytes))) {
             let mut row = rows.start;
@@ -96,7 +101,8 @@ pub(super) fn read<D>(
                 else {
                     return None;
                 };
-                let (mut rest, levels) = (&page.buffer()[..], page.num_values() as usize);
+                let mut rest = &page.buffer()[..];
+                let levels = page.num_values() as usize;
                 // A damaged header must not size the buffers.
                 (levels as i64 <= chunk.num_values()).then_some(())?;
                 // Levels are stored like a text, or not at all if they can only be 0.

@@ -106,7 +106,8 @@ fn take(parts: Fetched<'_>, mut picks: &[Pick], first_row: usize, columns: &mut 
         let own;
         (own, picks) = picks.split_at(picks.partition_point(|pick| first_row + (pick.row as usize) < page.rows.end));
         (own.first().is_none_or(|pick| first_row + pick.row as usize >= page.rows.start)).then_some(())?;
-        let (mut rest, mut next_place) = (if let Values::Plain(texts) = page.values { texts } else { &[] }, 0);
+        let mut rest = if let Values::Plain(texts) = page.values { texts } else { &[] };
+        let mut next_place = 0;
         let mut joined: Option<Vec<u8>> = None;
         for (at, pick) in own.iter().enumerate() {
             let level = page.levels(first_row + pick.row as usize).nth(pick.entry as usize)?;
@@ -156,7 +157,8 @@ impl Builder {
 
     fn set(&mut self, row: u32, text: &[u8]) {
         let slot = self.hasher.hash_one(text) as usize & (self.recent.len() - 1);
-        let (code, offsets) = (self.recent[slot] as usize, self.values.offsets_slice());
+        let code = self.recent[slot] as usize;
+        let offsets = self.values.offsets_slice();
         if code == 0 || self.values.values_slice()[offsets[code] as usize..offsets[code + 1] as usize] != *text {
             self.recent[slot] = self.values.len() as u32;
             self.values.append_value(text);

@@ -26,7 +26,8 @@ fn runs(mut bytes: &[u8], width: usize, count: usize, mut visit: impl FnMut(Run<
     while start < count {
         let header_bytes = bytes.iter().take(5).position(|byte| byte & 0x80 == 0)? + 1;
         let header = bytes[..header_bytes].iter().rev().fold(0, |header, byte| header << 7 | usize::from(byte & 0x7f));
-        let (rest, length) = (&bytes[header_bytes..], header >> 1);
+        let rest = &bytes[header_bytes..];
+        let length = header >> 1;
         let end = count.min(start + if header & 1 == 0 { length } else { 8 * length });
         if header & 1 == 0 {
             let number;
@@ -107,7 +108,8 @@ mod tests {
         let mut found = Vec::new();
         for (width, count) in (1..=32).flat_map(|width| [1, 8, 63, 64, 131].map(|count| (width, count))) {
             let packed: Vec<u32> = (1..=count).map(|n: u32| n.wrapping_mul(0x9e37_79b9) >> (32 - width)).collect();
-            let (bytes, all) = (encode(&packed, width), [&[1; 3][..], &packed].concat());
+            let bytes = encode(&packed, width);
+            let all = [&[1; 3][..], &packed].concat();
             unpack(&bytes, width, all.len(), &mut found).unwrap();
             assert_eq!(found, all, "{width} bits");
             assert_eq!([3, 4].map(|count| repeats(&bytes, width, count, 1)), [Some(true), Some(false)]);

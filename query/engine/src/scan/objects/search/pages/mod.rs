@@ -70,7 +70,8 @@ pub(super) async fn load(
     let ranges = parts.iter().flatten().map(|part| part.bytes.clone()).collect();
     let mut bytes = file.get_byte_ranges(ranges).await?.into_iter();
     let mut leaves = parts.into_iter().map(|parts| parts.into_iter().zip(&mut bytes).collect::<Fetched<'_>>());
-    let (first, second) = (leaves.next().unwrap_or_default(), leaves.next().unwrap_or_default());
+    let first = leaves.next().unwrap_or_default();
+    let second = leaves.next().unwrap_or_default();
     Ok(match request {
         Request::Fields(wanted) => fields::find(first, second, wanted, selection),
         Request::Value(value) => find_value(first, value, selection).map(|it| vec![it]),
@@ -176,7 +177,8 @@ fn matches(
     find: impl Fn(&[u8]) -> Option<Range<usize>>,
     passes: impl Fn(&[u8]) -> bool,
 ) -> Option<Vec<bool>> {
-    let (mut matches, mut rest) = (Vec::new(), page);
+    let mut matches = Vec::new();
+    let mut rest = page;
     while let Some(found) = find(rest) {
         let left_at_match = rest.len() - found.start;
         let mut text = next_text(&mut rest)?;
@@ -195,7 +197,8 @@ fn matches(
 fn find_value(parts: Fetched<'_>, value: &str, selection: &Selection) -> Option<Column> {
     // With its length in front, a value is found only whole.
     let stored = [&(value.len() as u32).to_le_bytes(), value.as_bytes()].concat();
-    let (finder, mut codes) = (Finder::new(&stored), vec![0; selection.bits.len()]);
+    let finder = Finder::new(&stored);
+    let mut codes = vec![0; selection.bits.len()];
     let equal = |page: &[u8]| match finder.find(page) {
         Some(_) => map_texts(page, |text| text == value.as_bytes()),
         None => Some(Vec::new()),
@@ -222,8 +225,9 @@ fn find_value(parts: Fetched<'_>, value: &str, selection: &Selection) -> Option<
 
 /// A column all of whose pages refer to dictionaries.
 fn find_labels(parts: Fetched<'_>, is_text: bool, selection: &Selection) -> Option<Column> {
-    let (mut texts, mut numbers, mut codes) =
-        (BinaryBuilder::new(), Int32Builder::new(), vec![0; selection.bits.len()]);
+    let mut texts = BinaryBuilder::new();
+    let mut numbers = Int32Builder::new();
+    let mut codes = vec![0; selection.bits.len()];
     texts.append_null();
     numbers.append_null();
     let of_dictionary = |page: &Bytes| {
