@@ -1,5 +1,5 @@
 //! Finds the commit that `metlog --version` prints, and passes it to the compiler as `METLOG_COMMIT`.
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// `git archive` fills this in, as `.gitattributes` tells it to.
@@ -11,18 +11,31 @@ fn main() {
     // Without any such line, Cargo would run this again for every change in the package.
     println!("cargo::rerun-if-env-changed=METLOG_COMMIT");
     let given = std::env::var("METLOG_COMMIT").ok().filter(|commit| !commit.is_empty());
-    let found = given.or_else(|| (!ARCHIVED.starts_with('$')).then(|| ARCHIVED.to_owned())).or_else(checked_out);
+    let known = given.or_else(|| (!ARCHIVED.starts_with('$')).then(|| ARCHIVED.to_owned()));
+    let is_for_users = is_for_users();
+    let found = known.or_else(|| if is_for_users { checked_out() } else { None });
     let commit = match found.as_deref().map(|found| found.split_once(' ').unwrap_or((found, "unknown date"))) {
         Some((hash, date)) => format!("{hash:.HASH_DIGITS$} {date}"),
-        None => "unknown commit".to_owned(),
+        None if is_for_users => "unknown commit".to_owned(),
+        None => "development build".to_owned(),
     };
     println!("cargo::rustc-env=METLOG_COMMIT={commit}");
+}
+
+/// The builds that developers repeat name no commit, or every commit would relink them.
+fn is_for_users() -> bool {
+    // `PROFILE` is `release` for every profile that inherits from it. `OUT_DIR` is `PROFILE/build/PACKAGE/out`.
+    let out = PathBuf::from(std::env::var_os("OUT_DIR").unwrap_or_default());
+    let profile = out.ancestors().nth(3).and_then(Path::file_name).unwrap_or_default();
+    profile != "debug" && profile != "checks"
 }
 
 /// The hash and date of `HEAD`. Cargo is told to watch the files that change with it.
 fn checked_out() -> Option<String> {
     // Otherwise a copy of the source inside another repository would get that one's commit.
-    if !Path::new("../.git").exists() {
+    let package = std::env::current_dir().ok()?;
+    let root = package.ancestors().find(|directory| directory.join("cli/build.rs").exists())?;
+    if !root.join(".git").exists() {
         return None;
     }
     let branch = git(&["symbolic-ref", "--quiet", "HEAD"]);

@@ -1,4 +1,4 @@
-"""`cli/build.rs` finds the commit in a clone and in an archive, and Cargo compiles only for a new commit."""
+"""`cli/build.rs` finds the commit in a clone and in an archive, and only builds for users follow new commits."""
 
 import os
 import re
@@ -26,9 +26,9 @@ def commit(clone):
     return f"{run(clone, 'git', 'rev-parse', 'HEAD').stdout[:8]} {DATE}"
 
 
-def build(source, **variables):
+def build(source, profile="release", **variables):
     """Returns the commit that the program prints, and whether it had to be compiled."""
-    done = run(source / "cli", "cargo", "run", "--offline", **variables)
+    done = run(source / "cli", "cargo", "run", "--offline", "--profile", profile, **variables)
     return done.stdout, "Compiling" in done.stderr
 
 
@@ -39,7 +39,7 @@ def clone(tmp_path):
     (clone / "cli/src").mkdir(parents=True)
     for name in ["cli/build.rs", ".gitattributes", "rust-toolchain.toml"]:
         shutil.copy(ROOT / name, clone / name)
-    (clone / "cli/Cargo.toml").write_text('[package]\nname = "cli"\nedition = "2024"\n[workspace]\n')
+    (clone / "cli/Cargo.toml").write_text('[package]\nname = "cli"\nedition = "2024"\n[workspace]\n[profile.checks]\ninherits = "release"\n')
     (clone / "cli/src/main.rs").write_text('fn main() { print!(env!("METLOG_COMMIT")); }\n')
     run(clone, "git", "init")
     run(clone, "git", "add", ".")
@@ -56,6 +56,14 @@ def test_clone_compiles_only_for_a_new_commit(clone):
     assert build(clone) == (second, False)
     run(clone, "git", "checkout", "--detach", "HEAD~")
     assert [build(clone), build(clone)] == [(first, True), (first, False)]
+
+
+@pytest.mark.parametrize("profile", ["dev", "checks"])
+def test_development_build_is_not_compiled_for_a_new_commit(clone, profile):
+    commit(clone)
+    assert build(clone, profile) == ("development build", True)
+    commit(clone)
+    assert build(clone, profile) == ("development build", False)
 
 
 def test_archive_knows_its_commit_even_inside_another_repository(clone):
@@ -78,4 +86,4 @@ def test_binary_prints_name_version_and_commit(binary):
     name, version, rest = run(ROOT, binary, "--version").stdout.split(" ", 2)
     assert name == "metlog"
     assert f'\nversion = "{version}"\n' in (ROOT / "Cargo.toml").read_text()
-    assert re.fullmatch(r"\(([0-9a-f]{8} \d{4}-\d\d-\d\d|unknown commit)\)\n", rest)
+    assert re.fullmatch(r"\(([0-9a-f]{8} \d{4}-\d\d-\d\d|unknown commit|development build)\)\n", rest)
