@@ -4,7 +4,9 @@ use crate::config::Config;
 use crate::failure::Failure;
 use crate::startup::server::pool_config;
 use crate::startup::sinks::open_url;
-use metlog_engine::{Hot, Launch, ObjectCache, Opened, Pool, StoreOptions, run_worker_with};
+use metlog_engine::{
+    DEFAULT_EVALUATOR, Evaluator, Hot, Launch, ObjectCache, Opened, Pool, StoreOptions, run_worker_with,
+};
 use metlog_fleet::Fleet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -74,7 +76,9 @@ fn launch(url: &str, options: &[(String, String)]) -> Launch {
 
 /// Runs queries until the server is gone.
 pub fn run() -> ExitCode {
-    match run_worker_with(open, Arc::new(metlog_listener::decode_segment), Some(metlog_promql::evaluate)) {
+    let evaluators: [(&str, Evaluator); 2] =
+        [(DEFAULT_EVALUATOR, metlog_promql::evaluate), (metlog_graphite::EVALUATOR, metlog_graphite::evaluate)];
+    match run_worker_with(open, Arc::new(metlog_listener::decode_segment), &evaluators) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("query-worker: {error}");

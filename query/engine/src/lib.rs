@@ -37,5 +37,5 @@ pub use scan::series::SeriesScan;
 pub use scan::snapshot::SERIES;
 pub use scan::store::cache::ObjectCache;
 pub use scan::text_condition::{TextCondition, Values};
-pub use worker::{Evaluator, Task, run_worker_with};
+pub use worker::{DEFAULT_EVALUATOR, Evaluator, Task, run_worker_with};
 pub use worker::{Launch, Opened, Pool, PoolConfig, Query, StoreOptions, Streamed, memory_within, run_worker};

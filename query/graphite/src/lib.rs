@@ -3,7 +3,8 @@
 //!
 //! Names are those that the Graphite sink sends (`metlog_model::carbon`), looked up in an index (`names`, `tree`,
 //! `tags`). Targets are parsed (`target`), their points fetched in one query (`fetch`), and functions applied
-//! (`evaluate`, `functions`). `docs/graphite.md` lists all known differences from carbon and graphite-web.
+//! (`evaluate`, `functions`), all in a query worker (`worker`).
+//! `docs/graphite.md` lists all known differences from carbon and graphite-web.
 //!
 //! **Invariants.** Everything that a request can inflate is bounded: targets, depth, names, points and refetched
 //! ranges. Anything unsupported is an explicit error, never an empty result. So is a partial read, which Graphite's
@@ -31,6 +32,9 @@ mod target;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod worker;
+
+pub use worker::{EVALUATOR, evaluate};
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
@@ -84,6 +88,7 @@ fn asked<T: 'static>(answer: impl Handler<T, Graphite>) -> MethodRouter<Graphite
 pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 
 /// Graphite's API routes. Those that end in neither a parameter nor a file name also take a trailing slash.
+/// The pool's workers must run [`evaluate()`].
 pub fn router(pool: Arc<Pool>, config: Config) -> Router {
     let idle_after = config.idle_after.as_secs() as i64;
     let state = Graphite { pool, names: Arc::new(Names::new(config.naming)), idle_after };
@@ -91,7 +96,7 @@ pub fn router(pool: Arc<Pool>, config: Config) -> Router {
         ("/metrics/index.json", asked(find::index)),
         ("/functions/{name}", get(find::function)),
         ("/tags/{tag}", get(tag_views::tag)),
-        ("/render", asked(render::render)),
+        ("/render", asked(worker::render)),
         ("/metrics/find", asked(find::find)),
         ("/metrics/expand", asked(find::expand)),
         ("/functions", get(find::functions)),

@@ -4,7 +4,7 @@
 //! intervals that grow with its age ([`is_fresh`]), since objects may arrive late. A name search covers
 //! [`FIND_HOURS`] hours unless it specifies a range; fetching points uses names from at most [`RENDER_HOURS_MAX`] hours.
 use super::rows::{MetricSource, list_of, text_of};
-use super::tree::Tree;
+use super::tree::{Identity, Tree};
 use arrow::array::AsArray;
 use arrow::datatypes::{Float64Type, TimestampMicrosecondType};
 use metlog_engine::SERIES;
@@ -28,32 +28,6 @@ const HOURS_AT_FIRST: i64 = 26;
 const ROWS_AT_ONCE: i64 = 100_000;
 /// Maximum number of readers with different permissions whose names are kept separately.
 const READERS_MAX: usize = 16;
-
-/// A series in the `metrics` table.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Identity {
-    /// Its name in the table.
-    pub name: String,
-    /// Its kind.
-    pub kind: MetricKind,
-    /// Its tags in Graphite form: `;key=value` for each, in order.
-    pub tags: String,
-    /// The key that identifies its rows.
-    pub key: String,
-    /// The prefix of its names.
-    pub prefix: String,
-    /// The names of its percentiles.
-    pub percentiles: Vec<String>,
-    /// Length of the longest window of its latest hour, in seconds.
-    pub seconds: f64,
-}
-
-impl Identity {
-    /// The step in seconds, at least one.
-    pub fn step(&self) -> i64 {
-        (self.seconds.round() as i64).max(1)
-    }
-}
 
 /// The key shared by all rows of a series.
 pub fn key_of<'t>(name: &str, kind: &str, host: &str, tags: impl Iterator<Item = (&'t str, &'t str)>) -> String {

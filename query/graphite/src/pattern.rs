@@ -144,8 +144,8 @@ fn is_match(parts: &[Part], node: &str) -> bool {
             None => false,
         };
         if is_here {
-            part = part + 1;
-            at = at + 1;
+            part += 1;
+            at += 1;
         } else if let Some((run, from)) = last_run {
             last_run = Some((run, from + 1));
             part = run + 1;

@@ -1,15 +1,10 @@
-//! `/render`: evaluates targets over a time range, as JSON, CSV or raw lines. Images are not supported.
-use super::evaluate::Evaluator;
+//! The parameters of `/render`, and its result as JSON, CSV or raw lines. Images are not supported.
 use super::functions::Context;
 use super::number::shortest;
-use super::request::{ApiError, Parameters, with_type};
+use super::request::{ApiError, Parameters};
 use super::series::Series;
-use super::{Graphite, seconds_now};
 use arrow::array::timezone::Tz;
-use axum::extract::State;
-use axum::response::Response;
 use chrono::{TimeZone, Utc};
-use metlog_read::permissions::Permissions;
 use std::fmt::Write;
 
 /// Maximum targets per request.
@@ -91,12 +86,21 @@ impl RenderRequest {
         &self.targets
     }
 
-    /// Formats the resulting series.
-    pub(super) fn write(&self, series: Vec<Series>) -> (&'static str, String) {
+    /// The type of what [`RenderRequest::write`] returns.
+    pub(super) fn media_type(&self) -> &'static str {
         match self.format {
-            Format::Json => ("application/json", self.json(series)),
-            Format::Csv => ("text/csv; charset=utf-8", csv(&series, self.context.zone)),
-            Format::Raw => ("text/plain; charset=utf-8", raw(&series)),
+            Format::Json => "application/json",
+            Format::Csv => "text/csv; charset=utf-8",
+            Format::Raw => "text/plain; charset=utf-8",
+        }
+    }
+
+    /// Formats the resulting series.
+    pub(super) fn write(&self, series: Vec<Series>) -> String {
+        match self.format {
+            Format::Json => self.json(series),
+            Format::Csv => csv(&series, self.context.zone),
+            Format::Raw => raw(&series),
         }
     }
 
@@ -200,17 +204,4 @@ fn raw(series: &[Series]) -> String {
         let _ = writeln!(text, "{name},{},{},{}|{}", each.start, each.end, each.step, values.join(","));
     }
     text
-}
-
-pub(super) async fn render(
-    State(graphite): State<Graphite>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
-    let request = RenderRequest::read(&parameters, seconds_now())?;
-    let rows = graphite.rows(permissions);
-    let evaluator = Evaluator::new(&rows, &graphite.names, graphite.idle_after, parameters.templates());
-    let series = evaluator.targets(&request.context, request.targets()).await?;
-    let (media_type, text) = request.write(series);
-    Ok(with_type(media_type, text))
 }

@@ -5,6 +5,7 @@ use axum::extract::{FromRequest, Request};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use metlog_read::error::{Error, ErrorKind};
+use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 use url::form_urlencoded;
 
@@ -14,7 +15,7 @@ pub const BODY_BYTES_MAX: usize = 1 << 20;
 const PARAMETERS_MAX: usize = 10_000;
 
 /// Parameters by name, URL parameters before form parameters.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Parameters(Vec<(String, String)>);
 
 impl<S: Send + Sync> FromRequest<S> for Parameters {
@@ -132,7 +133,7 @@ impl IntoResponse for ApiError {
 }
 
 /// A response that must not be content-sniffed or cached.
-pub fn with_type(media_type: &'static str, body: String) -> Response {
+pub fn with_type(media_type: &'static str, body: impl IntoResponse) -> Response {
     let headers = [
         (header::CONTENT_TYPE, HeaderValue::from_static(media_type)),
         (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),

@@ -3,7 +3,7 @@ use arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, StringArray
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use metlog_engine::output::MaybePartial;
-use metlog_engine::{Pool, Query};
+use metlog_engine::{Engine, Pool, Query};
 pub use metlog_model::sql::string as quoted;
 use metlog_read::error::{Error, too_late};
 use metlog_read::permissions::Permissions;
@@ -28,10 +28,10 @@ pub struct OfPool {
 }
 
 impl OfPool {
-    /// The rows that a user may see. Metric visibility depends only on the loggers.
+    /// The rows that a user may see.
     pub fn new(pool: Arc<Pool>, permissions: Permissions) -> OfPool {
         let deadline = Instant::now() + pool.config().query.time_max;
-        OfPool { pool, reader: format!("{:?}", permissions.loggers()), permissions, deadline }
+        OfPool { pool, reader: reader(&permissions), permissions, deadline }
     }
 }
 
@@ -48,6 +48,41 @@ impl MetricSource for OfPool {
     fn reader(&self) -> &str {
         &self.reader
     }
+}
+
+/// Rows from a worker's own engine, for one request.
+pub struct OfEngine {
+    engine: Engine,
+    permissions: Permissions,
+    reader: String,
+    deadline: std::time::Instant,
+}
+
+impl OfEngine {
+    /// The rows that a user may see.
+    pub fn new(engine: Engine, permissions: Permissions, deadline: std::time::Instant) -> OfEngine {
+        OfEngine { engine, reader: reader(&permissions), permissions, deadline }
+    }
+}
+
+impl MetricSource for OfEngine {
+    fn rows(&self, sql: String) -> BoxFuture<'_, Result<MaybePartial<Vec<RecordBatch>>, Error>> {
+        async move {
+            let time = self.deadline.saturating_duration_since(std::time::Instant::now());
+            let rows = self.engine.query_within(&sql, &self.permissions, time, true).await?;
+            Ok(MaybePartial::new(rows.collect().await?, None))
+        }
+        .boxed()
+    }
+
+    fn reader(&self) -> &str {
+        &self.reader
+    }
+}
+
+/// Which metrics a user may see depends only on the loggers.
+fn reader(permissions: &Permissions) -> String {
+    format!("{:?}", permissions.loggers())
 }
 
 /// A string column.

@@ -1,10 +1,35 @@
 //! Names as the tree of nodes that Graphite users browse, and searches in it.
-use super::names::Identity;
 use super::pattern::{Pattern, nodes};
 use metlog_model::carbon::{Naming, Number, TIMERS};
 use metlog_model::window::MetricKind;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// A series in the `metrics` table.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Identity {
+    /// Its name in the table.
+    pub name: String,
+    /// Its kind.
+    pub kind: MetricKind,
+    /// Its tags in Graphite form: `;key=value` for each, in order.
+    pub tags: String,
+    /// The key that identifies its rows.
+    pub key: String,
+    /// The prefix of its names.
+    pub prefix: String,
+    /// The names of its percentiles.
+    pub percentiles: Vec<String>,
+    /// Length of the longest window of its latest hour, in seconds.
+    pub seconds: f64,
+}
+
+impl Identity {
+    /// The step in seconds, at least one.
+    pub fn step(&self) -> i64 {
+        (self.seconds.round() as i64).max(1)
+    }
+}
 
 /// The statistic of a series that a path names.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -1,4 +1,4 @@
-//! Languages besides SQL. Their evaluator lives in a crate above this one, and runs in the same confined workers.
+//! Languages besides SQL. Their evaluators live in crates above this one, and run in the same confined workers.
 use super::messages::Query;
 use crate::engine::Engine;
 use crate::engine::result::ResultRows;
@@ -9,6 +9,9 @@ use std::time::Instant;
 
 /// Computes the whole result of a [`Query::for_evaluator`] query. It runs on a thread where it may block.
 pub type Evaluator = fn(Engine, Task) -> Result<RecordBatch, Error>;
+
+/// The name of the evaluator that [`Query::for_evaluator`] addresses.
+pub const DEFAULT_EVALUATOR: &str = "default";
 
 /// What an [`Evaluator`] is asked to do.
 #[derive(Debug, Clone)]

@@ -86,8 +86,8 @@ pub struct Query {
     pub(crate) is_live: bool,
     /// True if only the columns are needed: the query is planned but not run.
     pub(crate) is_only_planned: bool,
-    /// True if `sql` is not SQL, but a request for the worker's [`super::Evaluator`].
-    pub(crate) is_for_evaluator: bool,
+    /// If set, `sql` is not SQL, but a request for the worker's [`super::Evaluator`] of this name.
+    pub(crate) evaluator: Option<String>,
     /// The user's permissions.
     pub(crate) permissions: Permissions,
     /// Its remaining time.
@@ -105,7 +105,7 @@ impl Query {
             is_whole,
             is_live: false,
             is_only_planned: false,
-            is_for_evaluator: false,
+            evaluator: None,
             time: Duration::ZERO,
         }
     }
@@ -127,7 +127,12 @@ impl Query {
 
     /// The same query, whose text is a request for the workers' [`super::Evaluator`] rather than SQL.
     pub fn for_evaluator(self) -> Query {
-        Query { is_for_evaluator: true, ..self }
+        self.for_named_evaluator(super::DEFAULT_EVALUATOR)
+    }
+
+    /// The same for one of several evaluators.
+    pub fn for_named_evaluator(self, name: &str) -> Query {
+        Query { evaluator: Some(name.to_owned()), ..self }
     }
 
     pub(crate) fn format(&self) -> Format {

@@ -24,7 +24,7 @@ mod scheduler;
 mod text;
 
 pub use batches::Streamed;
-pub use evaluator::{Evaluator, Task};
+pub use evaluator::{DEFAULT_EVALUATOR, Evaluator, Task};
 pub(crate) use exchange::Reply;
 pub use messages::Query;
 pub use pool::{Launch, Pool, PoolConfig, StoreOptions, memory_within};

@@ -50,17 +50,17 @@ pub struct Opened {
 /// # Errors
 /// If the process was not started by a server, or cannot be confined.
 pub fn run_worker(open: impl FnOnce(&Value) -> Result<Opened, String>, decoder: Decoder) -> io::Result<()> {
-    run_worker_with(open, decoder, None)
+    run_worker_with(open, decoder, &[])
 }
 
-/// The same, with an evaluator for queries that are not SQL.
+/// The same, with evaluators, by name, for queries that are not SQL.
 ///
 /// # Errors
 /// Same as [`run_worker`].
 pub fn run_worker_with(
     open: impl FnOnce(&Value) -> Result<Opened, String>,
     decoder: Decoder,
-    evaluator: Option<Evaluator>,
+    evaluators: &[(&str, Evaluator)],
 ) -> io::Result<()> {
     confine::begin()?;
     let channel = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
@@ -86,7 +86,7 @@ pub fn run_worker_with(
     let (queries, received) = mpsc::unbounded_channel();
     let settled = Arc::clone(&line);
     spawn("channel-in", move || end(read_frames(input, &settled, &queries)))?;
-    runtime.block_on(serve(engine.map(Arc::new), evaluator, received, &line, little))
+    runtime.block_on(serve(engine.map(Arc::new), evaluators, received, &line, little))
 }
 
 fn runtime() -> io::Result<Runtime> {
@@ -132,7 +132,7 @@ fn read_frames(mut input: impl io::Read, line: &Channel, queries: &mpsc::Unbound
 
 async fn serve(
     engine: Result<Arc<Engine>, Error>,
-    evaluator: Option<Evaluator>,
+    evaluators: &[(&str, Evaluator)],
     mut received: mpsc::UnboundedReceiver<Query>,
     line: &Arc<Channel>,
     little: u64,
@@ -147,6 +147,8 @@ async fn serve(
     };
     line.send(Frame::new(FrameKind::Ready, 0, Vec::new())).await?;
     while let Some(query) = received.recv().await {
+        let named = evaluators.iter().find(|(name, _)| query.evaluator.as_deref() == Some(name));
+        let evaluator = named.map(|(_, evaluator)| *evaluator);
         let (outcome, has_run) = run(&engine, evaluator, query, line).await;
         // Exiting the process cleans up anything that is still running, holds a lot of memory or is broken.
         let is_broken = outcome.as_ref().is_err_and(|error| error.kind == ErrorKind::Internal);
@@ -172,7 +174,7 @@ async fn run(
     let line = Arc::clone(line);
     let mut task = JoinSet::new();
     task.spawn(async move {
-        let rows = match query.is_for_evaluator {
+        let rows = match query.evaluator.is_some() {
             true => evaluate(evaluator, &engine, &query).await,
             false => engine.query_within(&query.sql, &query.permissions, query.time, query.is_strict).await,
         };
@@ -183,7 +185,7 @@ async fn run(
             }
             Ok(rows) => (write(rows, &query, engine.config().memory_bytes, &line).await, true),
             Err(error) => {
-                let has_run = query.is_for_evaluator || error.kind == ErrorKind::Timeout;
+                let has_run = query.evaluator.is_some() || error.kind == ErrorKind::Timeout;
                 (Err(error), has_run)
             }
         }

@@ -215,11 +215,11 @@ fn fit(series: &Series) -> Option<(f64, f64)> {
     let mut sum_y = 0.0;
     let mut sum_xy = 0.0;
     for (x, y) in (0_i128..).zip(&series.values).filter_map(|(x, y)| Some((x, (*y)?))) {
-        count = count + 1;
-        sum_x = sum_x + x;
-        sum_xx = sum_xx + x * x;
-        sum_y = sum_y + y;
-        sum_xy = sum_xy + x as f64 * y;
+        count += 1;
+        sum_x += x;
+        sum_xx += x * x;
+        sum_y += y;
+        sum_xy += x as f64 * y;
     }
     let spread = (count * sum_xx - sum_x * sum_x) as f64;
     let slope = (count as f64 * sum_xy - sum_x as f64 * sum_y) / spread / series.step as f64;

@@ -137,9 +137,9 @@ fn moving_deviation(_: &Context, args: &mut Args) -> Result<Vec<Series>, CallErr
             let leaving = at.checked_sub(length).and_then(|at| series.values[at]);
             for (sign, value) in [(-1.0, leaving), (1.0, series.values[at])] {
                 if let Some(value) = value {
-                    count = count + sign;
-                    sum = sum + sign * value;
-                    squares = squares + sign * value * value;
+                    count += sign;
+                    sum += sign * value;
+                    squares += sign * value * value;
                 }
             }
             let spread = count * squares - sum * sum;

@@ -65,8 +65,8 @@ async fn names_stay_text() {
     let fixture = Fixture::new(&[], Naming::default(), 0);
     let evaluator = Evaluator::new(&fixture, &fixture.names, 0, Vec::new());
     let series = evaluator.targets(&request.context, request.targets()).await.unwrap();
-    let (kind, text) = request.write(series);
-    assert_eq!(kind, "text/csv; charset=utf-8");
+    let text = request.write(series);
+    assert_eq!(request.media_type(), "text/csv; charset=utf-8");
     assert!(text.starts_with("\"'=cmd(\"\"x\"\")\",2026-03-04 04:55:00,1.0\r\n"), "{text}");
 }
 

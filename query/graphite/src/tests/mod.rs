@@ -73,7 +73,7 @@ impl Fixture {
         let request = RenderRequest::read(&parameters, now).map_err(|ApiError(_, why)| why)?;
         let evaluator = Evaluator::new(self, &self.names, self.idle_after, parameters.templates());
         let series = evaluator.targets(&request.context, request.targets()).await.map_err(|error| error.message)?;
-        Ok(serde_json::from_str(&request.write(series).1).unwrap())
+        Ok(serde_json::from_str(&request.write(series)).unwrap())
     }
 }
 

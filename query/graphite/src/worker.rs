@@ -1,0 +1,96 @@
+//! Evaluates `/render` in a query worker, where the limits of every other query apply: both ends of that exchange.
+//!
+//! The server only checks the parameters, and forwards the body as the worker sends it.
+use super::Graphite;
+use super::evaluate::Evaluator;
+use super::names::Names;
+use super::render::RenderRequest;
+use super::request::{ApiError, Parameters, with_type};
+use super::rows::OfEngine;
+use arrow::array::{ArrayRef, AsArray, BinaryArray, RecordBatch};
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::Response;
+use futures::{StreamExt, TryStreamExt, stream};
+use metlog_engine::{Engine, Query, Scanned, Task};
+use metlog_model::carbon::Naming;
+use metlog_read::error::{Error, ErrorKind};
+use metlog_read::permissions::Permissions;
+use serde::{Deserialize, Serialize};
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The name under which a pool's workers must run [`evaluate`].
+pub const EVALUATOR: &str = "graphite";
+
+/// The body travels as rows of this size, so that the server holds only a part of it at a time.
+const PIECE_BYTES: usize = 1 << 10;
+
+/// This worker's index of names, which outlives a request.
+static NAMES: Mutex<Option<Arc<Names>>> = Mutex::new(None);
+
+/// What the server sends to a worker.
+#[derive(Serialize, Deserialize)]
+struct Request {
+    parameters: Parameters,
+    now: i64,
+    idle_after: i64,
+    prefix: String,
+    legacy_namespace: bool,
+}
+
+pub(super) async fn render(
+    State(graphite): State<Graphite>,
+    permissions: Permissions,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let now = super::seconds_now();
+    let media_type = RenderRequest::read(&parameters, now)?.media_type();
+    let Naming { prefix, legacy_namespace } = graphite.names.naming().clone();
+    let request = Request { parameters, now, idle_after: graphite.idle_after, prefix, legacy_namespace };
+    let request = serde_json::to_string(&request).map_err(internal)?;
+    let query = Query::streamed(request, &permissions).for_named_evaluator(EVALUATOR);
+    let progress = tokio::sync::watch::Sender::new(Scanned::default());
+    let mut pieces = graphite.pool.query_stream(query, progress).await?.complete()?;
+    // Until the first bytes are sent, a failure can still have its status.
+    let first = pieces.next().await?;
+    let rest = stream::try_unfold(pieces, async |mut pieces| Ok(pieces.next().await?.map(|next| (next, pieces))));
+    let body = stream::iter(first.map(Ok::<_, Error>)).chain(rest).map_ok(|pieces| joined(&pieces));
+    Ok(with_type(media_type, Body::from_stream(body)))
+}
+
+fn joined(pieces: &RecordBatch) -> Vec<u8> {
+    let columns = pieces.columns().iter().filter_map(|column| column.as_binary_opt::<i32>());
+    columns.flatten().flatten().collect::<Vec<_>>().concat()
+}
+
+/// The [`metlog_engine::Evaluator`] for Graphite. It blocks, and needs a runtime that other threads drive.
+///
+/// # Errors
+/// Any kind. Partial data is an error.
+pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
+    let Request { parameters, now, idle_after, prefix, legacy_namespace } =
+        serde_json::from_str(&task.request).map_err(internal)?;
+    let request =
+        RenderRequest::read(&parameters, now).map_err(|ApiError(_, why)| Error::new(ErrorKind::Request, why))?;
+    let rows_max = engine.config().rows_max;
+    let names = names(Naming { prefix, legacy_namespace });
+    let rows = OfEngine::new(engine, task.permissions, task.deadline);
+    let evaluator = Evaluator::new(&rows, &names, idle_after, parameters.templates());
+    let series = tokio::runtime::Handle::current().block_on(evaluator.targets(&request.context, request.targets()))?;
+    // It holds a copy of everything that was fetched.
+    drop(evaluator);
+    let body = request.write(series).into_bytes();
+    let piece_bytes = PIECE_BYTES.max(body.len().div_ceil(rows_max.max(1)));
+    let pieces: ArrayRef = Arc::new(BinaryArray::from_iter_values(body.chunks(piece_bytes)));
+    RecordBatch::try_from_iter([("body", pieces)]).map_err(internal)
+}
+
+fn names(naming: Naming) -> Arc<Names> {
+    let mut kept = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+    kept.take_if(|names| *names.naming() != naming);
+    Arc::clone(kept.get_or_insert_with(|| Arc::new(Names::new(naming))))
+}
+
+fn internal(error: impl std::error::Error) -> Error {
+    Error::new(ErrorKind::Internal, error.to_string())
+}
