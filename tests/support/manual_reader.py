@@ -47,6 +47,11 @@ exec {binary} "$1" "${{moved[@]}}" "${{@:2}}"
 """
 
 
+def default_ports():
+    reference = (ROOT / "docker/metlog.toml").read_text()
+    return {int(port) for port in re.findall(r'^#?\w+ = "127\.0\.0\.1:(\d+)"', reference, re.MULTILINE)}
+
+
 def reserve_offset(ports, stack):
     """An offset at which all ports are free, and below the ephemeral range. They are reserved as by `free_port`."""
     for offset in random.SystemRandom().sample(range(15_000, 32_768 - max(ports)), 100):
@@ -75,8 +80,7 @@ class Reader:
     def __init__(self, binary, page, directory, *, paths=None, ports=None, stand_ins=None, variables=None):
         self.reserved = contextlib.ExitStack()
         text = (ROOT / "docs" / page).read_text()
-        defaults = re.findall(r'^#?\w+ = "127\.0\.0\.1:(\d+)"', (ROOT / "docker/metlog.toml").read_text(), re.MULTILINE)
-        self.offset = reserve_offset({int(port) for port in defaults + ADDRESS.findall(text)}, self.reserved)
+        self.offset = reserve_offset(default_ports() | {int(port) for port in ADDRESS.findall(text)}, self.reserved)
         self.ports, self.stand_ins = ports or {}, stand_ins or {}
         text = ADDRESS.sub(lambda port: str(self.port(int(port[0]))), text)
         for path, replacement in (paths or {}).items():
