@@ -1,5 +1,6 @@
 //! The times at which an expression is evaluated.
 use metlog_engine::{Error, ErrorKind};
+pub use metlog_model::duration::promql_millis as duration;
 use serde::{Deserialize, Serialize};
 
 /// Maximum steps after the first in a range query, as in Prometheus.
@@ -67,24 +68,4 @@ impl Timing {
 
 pub(crate) fn seconds(milliseconds: i64) -> f64 {
     milliseconds as f64 / 1e3
-}
-
-/// The milliseconds of a duration such as `1h30m`: whole numbers with units, the longest first.
-pub fn duration(text: &str) -> Option<i64> {
-    const DAY: i64 = 86_400_000;
-    let mut units =
-        [("y", 365 * DAY), ("w", 7 * DAY), ("d", DAY), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)]
-            .into_iter();
-    let mut rest = text;
-    let mut sum = 0_i64;
-    loop {
-        let (count, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
-        let (unit, after) = after.split_at(after.find(|c: char| c.is_ascii_digit()).unwrap_or(after.len()));
-        let (_, length) = units.find(|(name, _)| *name == unit)?;
-        sum = sum.checked_add(count.parse::<i64>().ok()?.checked_mul(length)?)?;
-        rest = after;
-        if rest.is_empty() {
-            return Some(sum);
-        }
-    }
 }

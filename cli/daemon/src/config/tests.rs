@@ -350,7 +350,7 @@ fn what_is_no_toml_has_a_place_too() {
 
 #[test]
 fn durations_and_sizes() {
-    for text in ["100ms", "10s", "90s", "5m", "1h", "1d"] {
+    for text in ["100ms", "10s", "90s", "5m", "1h", "1d", "1h30m", "2w", "1y"] {
         let duration = values::parse_duration(text).unwrap();
         let shown = values::format_duration(duration);
         assert_eq!(values::parse_duration(&shown), Some(duration), "{text} {shown}");

@@ -206,11 +206,9 @@ fn number_and_unit(text: &str) -> Option<(u64, &str)> {
     Some((text[..digits].parse().ok()?, text[digits..].trim_start()))
 }
 
-/// Parses a duration such as `10s`: one number and one unit.
+/// Parses a duration such as `10s` or `1h30m`.
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    let (number, unit) = number_and_unit(text)?;
-    let (_, milliseconds) = DURATION_UNITS.iter().find(|(name, _)| *name == unit)?;
-    Some(Duration::from_millis(number.checked_mul(*milliseconds)?))
+    metlog_model::duration::millis(text).map(|millis| Duration::from_millis(millis.unsigned_abs()))
 }
 
 /// A duration in the largest unit that gives a whole number.
