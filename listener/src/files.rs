@@ -93,7 +93,8 @@ impl Files {
             follower.set_containers(move |name| pods.describe(name));
         }
         let bulk = Bulk::new(&pipeline.config.hostname);
-        let (logged, notices) = Default::default();
+        let logged = Default::default();
+        let notices = Default::default();
         let mut files =
             Files { pipeline, worker, end, status, follower, changes, bulk, inputs: names, logged, notices };
         std::thread::Builder::new().name("log files".into()).spawn(move || {

@@ -30,3 +30,12 @@ def test_each_clone_runs_its_own_code_and_a_repeat_compiles_nothing(tmp_path):
     for clone, compiles in [(first, True), (second, True), (second, False), (first, True)]:
         run = subprocess.run(["bash", clone / ".ci/run"], env=environment, capture_output=True, text=True, check=False)
         assert (run.returncode, run.stdout, "Compiling" in run.stderr) == (0, clone.name, compiles), run.stderr
+
+
+def test_clone_with_a_development_build_reuses_it(tmp_path):
+    clone = make_clone(tmp_path / "built")
+    environment = {name: value for name, value in os.environ.items() if name != "CARGO_TARGET_DIR"}
+    environment["XDG_CACHE_HOME"] = str(tmp_path / "cache")
+    subprocess.run(["cargo", "build", "--offline"], cwd=clone, env=environment, check=True)
+    run = subprocess.run(["bash", clone / ".ci/run"], env=environment, capture_output=True, text=True, check=False)
+    assert (run.returncode, run.stdout, "Compiling" in run.stderr) == (0, "built", False), run.stderr

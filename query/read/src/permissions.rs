@@ -110,6 +110,7 @@ impl Permissions {
     }
 
     /// True if the series with this name and these tags is visible: one of its [services](service) is.
+    #[deprecated = "queries apply the permissions themselves"]
     pub fn sees_series<'a>(&self, name: &str, tags: impl IntoIterator<Item = (&'a str, &'a str)>) -> bool {
         let Some(loggers) = &self.loggers else { return true };
         let tags: Vec<(&str, &str)> = tags.into_iter().collect();

@@ -1,7 +1,7 @@
 //! The output of decoding: rows, counts, values for the window, and a sample of refused input.
-use super::Sample;
-use super::statsd::{MetricKind, Value};
+use crate::sample::{Sample, Value};
 use metlog_model::table::Builders;
+use metlog_model::window::MetricKind;
 use metlog_wire::v1::{Header, Heartbeat};
 
 /// Maximum number of rejected input samples kept between drains.

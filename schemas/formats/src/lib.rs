@@ -18,6 +18,7 @@ pub mod otlp_traces;
 pub mod prometheus;
 #[cfg(feature = "samples")]
 pub mod remote_write;
+mod sample;
 pub mod scribe;
 pub mod spans;
 pub mod statsd;
@@ -37,7 +38,6 @@ pub use metlog_model::privacy::{DROPPED, Redacted, Redactor, UNREADABLE};
 
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;
-use statsd::Sample;
 
 /// Lower codes belong to the journal or predate the registry; codes for new formats start here.
 pub const CODE_FIRST_NEW: u8 = 16;

@@ -1,5 +1,6 @@
 //! What the format registry guarantees to its users.
 use super::*;
+use crate::sample::Sample;
 use metlog_model::rows::MessageRows;
 use metlog_wire::Message;
 use metlog_wire::v1::{Draft, Encoder, Header};

@@ -12,6 +12,7 @@ pub mod budget;
 pub mod carbon;
 mod column;
 pub mod ddl;
+pub mod duration;
 pub mod error;
 pub mod fleet;
 pub mod hot;

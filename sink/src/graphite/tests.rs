@@ -200,7 +200,7 @@ fn pickles_are_cut_below_carbons_limit() {
         assert!(frame.len() < 1 << 20);
         found.extend(unpickled(frame));
         rest = behind;
-        frames = frames + 1;
+        frames += 1;
     }
     assert!(frames > 1 && found == all);
     assert!(pickles(&[]).is_empty());

@@ -86,8 +86,8 @@ fn split(runs: &[Run], rows_max: usize) -> Vec<Vec<Run>> {
         while !rows.is_empty() {
             let taken = rows.len().min(room);
             part.push(Run { batch, rows: rows.start..rows.start + taken });
-            rows.start = rows.start + taken;
-            room = room - taken;
+            rows.start += taken;
+            room -= taken;
             if room == 0 {
                 parts.push(std::mem::take(&mut part));
                 room = rows_max;

@@ -49,6 +49,7 @@ impl Combine {
         }
     }
 
+    /// Adds a number to what was combined so far.
     pub fn apply(self, so_far: Option<f64>, number: Option<f64>) -> Option<f64> {
         match (self, so_far, number) {
             (Combine::Count, ..) => Some(so_far.unwrap_or_default() + f64::from(number.is_some())),

@@ -19,7 +19,7 @@ use crate::command::{output, run};
 use crate::paths::{cache, root};
 use crate::tools::Tool::{Conda, Jars, Node, Python, Root};
 use crate::tools::{CHROMIUM, IP, JAVA, NFTABLES, PYTHON, Tool, ZOOKEEPER};
-use crate::workspace::{cargo, cargo_test, files};
+use crate::workspace::{cargo, cargo_test};
 use Lane::{Alone, Lint, Source, System};
 use std::path::PathBuf;
 use std::process::Command;
@@ -168,10 +168,8 @@ pub fn fuzz(context: &Context) -> Outcome {
     fuzz::run_targets(context, context.arguments.option("--seconds").unwrap_or("60"))
 }
 
-/// Names the files, since `cargo fmt` does not find the modules that the registries' macros declare.
 fn formatting() -> Outcome {
-    let sources = files()?.into_iter().filter(|file| file.extension().is_some_and(|extension| extension == "rs"));
-    output(Command::new("rustfmt").arg("--check").args(sources)).map(drop)
+    output(&mut cargo(&["fmt", "--all", "--check"])).map(drop)
 }
 
 /// The tests with one more table and format than users get; see `xtask/src/tidy/registries.rs`.

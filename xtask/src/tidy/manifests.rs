@@ -5,65 +5,46 @@ use crate::paths::read;
 use crate::workspace::cargo;
 use std::collections::BTreeSet;
 
-/// The allowed dependencies between our packages. An unlisted package is rejected.
-const MAY_IMPORT: &[(&str, &[&str])] = &[
-    ("metlog-wire", &[]),
-    ("metlog-schemas", &["metlog-wire"]),
-    ("metlog", &["metlog-wire"]),
-    ("metlog-store", &["metlog-schemas"]),
-    ("metlog-sink", &["metlog-schemas", "metlog-store"]),
-    ("metlog-logs", &["metlog-schemas", "metlog-wire"]),
-    ("metlog-shippers", &["metlog-logs", "metlog-schemas"]),
-    ("metlog-listener", &["metlog-logs", "metlog-schemas", "metlog-shippers", "metlog-sink"]),
-    ("metlog-warehouse", &["metlog-schemas", "metlog-store"]),
-    ("metlog-read", &["metlog-schemas", "metlog-warehouse"]),
-    ("metlog-query", &["metlog-read", "metlog-schemas", "metlog-warehouse"]),
-    ("metlog-promql", &["metlog-query", "metlog-schemas"]),
-    ("metlog-fleet", &["metlog-read", "metlog-schemas", "metlog-store"]),
-    ("metlog-http", &["metlog-fleet", "metlog-listener", "metlog-read", "metlog-schemas", "metlog-store"]),
-    ("metlog-reports", &["metlog-promql", "metlog-query", "metlog-read", "metlog-schemas", "metlog-store"]),
-    ("metlog-web", &["metlog-promql", "metlog-query", "metlog-read", "metlog-reports", "metlog-schemas"]),
-    (
-        "metlog-server",
-        &[
-            "metlog-fleet",
-            "metlog-http",
-            "metlog-listener",
-            "metlog-promql",
-            "metlog-query",
-            "metlog-reports",
-            "metlog-schemas",
-            "metlog-web",
-        ],
-    ),
-    ("metlog-mesh", &["metlog", "metlog-schemas"]),
-    (
-        "metlog-daemon",
-        &[
-            "metlog",
-            "metlog-fleet",
-            "metlog-http",
-            "metlog-listener",
-            "metlog-logs",
-            "metlog-mesh",
-            "metlog-read",
-            "metlog-schemas",
-            "metlog-sink",
-            "metlog-store",
-            "metlog-warehouse",
-        ],
-    ),
-    (AGENT, &["metlog-daemon", "metlog-http", "metlog-listener", "metlog-schemas", "metlog-store"]),
-    ("xtask", &[]),
-    ("metlog-test-features", &["metlog"]),
-    ("metlog-schemas-fuzz", &["metlog-wire", "metlog-schemas"]),
-    ("metlog-listener-fuzz", &["metlog-listener"]),
+/// The allowed dependencies between our packages, without the prefix `metlog-`. An unlisted package is rejected.
+/// Only fuzz targets may import a facade, and no query crate imports `formats` or `compactor`.
+const MAY_IMPORT: &[(&str, &str)] = &[
+    ("wire", ""),
+    ("model", "wire"),
+    ("formats", "wire model"),
+    ("schemas", "model formats"),
+    ("metlog", "wire"),
+    ("store", "model"),
+    ("catalog", "model store"),
+    ("compactor", "model store catalog"),
+    ("warehouse", "catalog compactor"),
+    ("sink", "model formats store"),
+    ("logs", "model formats"),
+    ("shippers", "model formats logs"),
+    ("listener", "model formats sink logs shippers"),
+    ("read", "model catalog"),
+    ("engine", "model store catalog read"),
+    ("graphite", "model read engine"),
+    ("traces", "model read engine"),
+    ("promql", "model engine"),
+    ("query", "read engine graphite traces"),
+    ("fleet", "model store read"),
+    ("http", "model store listener read fleet"),
+    ("reports", "model store read engine promql"),
+    ("web", "model read engine traces promql reports"),
+    ("server", "model listener engine graphite traces promql fleet http reports web"),
+    ("mesh", "metlog"),
+    ("daemon", "model formats metlog store compactor sink logs listener read fleet http mesh"),
+    ("agent", "model store listener http daemon"),
+    ("xtask", ""),
+    ("test-features", "metlog"),
+    ("schemas-fuzz", "wire schemas"),
+    ("listener-fuzz", "listener"),
 ];
 /// The composition root, which may import everything.
 const BINARY: &str = "metlog-cli";
 const AGENT: &str = "metlog-agent";
 /// What the agent must not depend on, even indirectly: the beginnings of package names.
-const NOT_IN_AGENT: [&str; 4] = ["datafusion", "rdkafka", "metlog-query", "metlog-web"];
+const NOT_IN_AGENT: [&str; 4] = ["datafusion", "rdkafka", "metlog-engine", "metlog-web"];
 
 pub fn check(breaches: &mut Vec<String>) -> Outcome {
     let direct = ["--workspace", "--all-features", "--edges", "normal,build", "--depth", "1", "--prefix", "depth"];
@@ -86,14 +67,20 @@ fn imports(tree: &str, breaches: &mut Vec<String>) {
         let (depth, rest) = line.split_at(1);
         let name = rest.split(' ').next().unwrap_or_default();
         if depth == "0" {
-            importer = MAY_IMPORT.iter().find(|(package, _)| *package == name);
+            importer = MAY_IMPORT.iter().find(|(package, _)| *package == short(name));
             if importer.is_none() && name != BINARY {
                 breaches.push(format!("{name}: list its allowed dependencies in {}", file!()));
             }
-        } else if let Some((package, _)) = importer.filter(|(_, allowed)| !allowed.contains(&name)) {
-            breaches.push(format!("{package} must not import {name}"));
+        } else if let Some((package, _)) =
+            importer.filter(|(_, allowed)| !allowed.split(' ').any(|it| it == short(name)))
+        {
+            breaches.push(format!("metlog-{package} must not import {name}"));
         }
     }
+}
+
+fn short(package: &str) -> &str {
+    package.strip_prefix("metlog-").unwrap_or(package)
 }
 
 /// `tree` has a line for each package that the agent's release build compiles.

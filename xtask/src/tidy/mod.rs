@@ -1,4 +1,5 @@
 //! House rules as tests: a rule that is not enforced automatically decays.
+mod bindings;
 mod cycles;
 mod manifests;
 mod registries;
@@ -23,6 +24,7 @@ pub fn check() -> Outcome {
             Some("rs") => {
                 let text = read(&file)?;
                 source(&file, &text, &mut breaches);
+                bindings::check(&file, &text, &mut breaches);
                 registries::check(&file, &text, &mut breaches);
                 sources.push((file, text));
             }

@@ -44,7 +44,7 @@ pub fn start(options: &LogOptions) -> Result<(), String> {
     }
     let typed = std::env::var(VARIABLE).unwrap_or_default();
     let directives = if typed.is_empty() { default_directives(options.verbose) } else { &typed };
-    let (filter, started) = match EnvFilter::try_new(format!("{directives},{SAID}=info")) {
+    let (filter, started) = match EnvFilter::try_new(format!("{},{SAID}=info", with_inner_crates(directives))) {
         Ok(filter) => (filter, Ok(())),
         Err(error) => {
             let refused = format!("{VARIABLE}: `{directives}` is not a valid log filter: {error}");
@@ -81,12 +81,28 @@ pub fn say_failure(text: &str) {
     }
 }
 
+/// Lets a filter that names a facade, such as `metlog_query=debug`, reach the crates behind it.
+fn with_inner_crates(directives: &str) -> String {
+    let facades: [(&str, &[&str]); 3] = [
+        ("metlog_query", &["metlog_engine", "metlog_graphite", "metlog_traces"]),
+        ("metlog_schemas", &["metlog_formats", "metlog_model"]),
+        ("metlog_warehouse", &["metlog_catalog", "metlog_compactor"]),
+    ];
+    let mut all = vec![directives.to_owned()];
+    for (facade, inner) in facades {
+        for rest in directives.split(',').filter_map(|directive| directive.strip_prefix(facade)) {
+            all.extend(inner.iter().map(|name| format!("{name}{rest}")));
+        }
+    }
+    all.join(",")
+}
+
 /// Library logs are of no interest to a metlog user before the third `-v`.
 fn default_directives(verbose: u8) -> &'static str {
     match verbose {
         0 => "warn",
-        1 => "warn,metlog=info,metlog_listener=info,metlog_sink=info,metlog_query=info",
-        2 => "warn,metlog=debug,metlog_listener=debug,metlog_sink=debug,metlog_query=debug",
+        1 => "warn,metlog=info",
+        2 => "warn,metlog=debug",
         _ => "debug",
     }
 }

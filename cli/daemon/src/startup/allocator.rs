@@ -62,7 +62,7 @@ fn purge_when_high(high: u64, is_small: bool) {
         let step = if resident < high / u64::from(CALM_FACTOR) { CALM_FACTOR } else { 1 };
         std::thread::sleep(PURGE_INTERVAL / CHECKS * step);
         resident = resident_bytes();
-        checks = checks + step;
+        checks += step;
         // A small budget cannot afford to grow by a fraction at a time.
         if is_high(resident, if is_small { 0 } else { left }, high) {
             purge();

@@ -227,7 +227,7 @@ impl Head {
             // The line number after the name of a file.
             let number = rest.strip_prefix(':').map(|rest| rest.trim_start_matches(|c: char| c.is_ascii_digit()));
             text = number.unwrap_or(rest);
-            self.names = self.names + 1;
+            self.names += 1;
         }
         None
     }

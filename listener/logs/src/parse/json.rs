@@ -77,7 +77,7 @@ impl Reading<'_, '_> {
                     write!(self.path, "[{index}]").ok()?;
                     self.value(peek, depth - 1)?;
                     next = self.jiter.array_step().ok()?;
-                    index = index + 1;
+                    index += 1;
                 }
             }
             _ => {

@@ -97,9 +97,9 @@ fn has_envelope(text: &str, expects_others: bool) -> bool {
             let value = json.peek()?;
             has_type |= is_type && value == Peek::String;
             if value != Peek::Null {
-                has_ours = has_ours | is_ours;
-                has_version = has_version | is_version;
-                is_other = is_other | is_foreign;
+                has_ours |= is_ours;
+                has_version |= is_version;
+                is_other |= is_foreign;
             }
             json.known_skip(value)?;
             next = json.next_key()?;

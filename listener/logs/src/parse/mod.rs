@@ -330,7 +330,8 @@ impl Parser {
             None => (pattern.captures(first)?, first, rest),
         };
         let record = &mut self.record;
-        let (mut time, mut severity) = (None, None);
+        let mut time = None;
+        let mut severity = None;
         record.fields.clear();
         groups.name("payload").map_or(line, |found| found.as_str()).clone_into(&mut record.payload);
         record.payload.push_str(rest);

@@ -44,7 +44,7 @@ fn check(target: &Target, code: u8, datagram: &str, becomes: Becomes) {
         let rules = Rules::new(vec![rule(target.clone(), action.clone())]);
         let shown: String = datagram.chars().take(300).collect();
         let what = format!("{target:?} {action:?} {shown}");
-        let left = format::redact(code, datagram.as_bytes(), &rules);
+        let left = metlog_formats::redact(code, datagram.as_bytes(), &rules);
         check_left(&what, &left, becomes);
         let again = left.datagram.map(|kept| (code, kept)).into_iter().chain(left.moved);
         for (code, kept) in again {
@@ -274,7 +274,7 @@ fn fields_of_the_wire() {
         let mut encoder = Encoder::new(1_432, 9, 1, "h", "l", None);
         let draft = Draft { timestamp: 1, r#type: "t", payload: KEPT, ..Draft::default() };
         encoder.push(5, &draft, [].into_iter(), sent.iter().copied()).unwrap();
-        check_left(&format!("{sent:?}"), &format::redact(METLOG, encoder.finish(0, 0), &rules), Clean);
+        check_left(&format!("{sent:?}"), &metlog_formats::redact(METLOG, encoder.finish(0, 0), &rules), Clean);
     }
 }
 
@@ -283,14 +283,14 @@ fn fields_of_the_wire() {
 fn other_fields_stay() {
     let rules = Rules::new(vec![rule(Target::Fields(pattern("email")), Action::Drop)]);
     let members = r#""metlog_hostname":"email","fields":{"emails":"a","my.email":"b","my_email":"c","data":"{\"a\":\"email\", \"b\":1}","EMAIL":"d","deep":{"x":[1]}}"#;
-    let left = format::redact(METLOG, json_of(members).as_bytes(), &rules);
+    let left = metlog_formats::redact(METLOG, json_of(members).as_bytes(), &rules);
     let kept: serde_json::Value = serde_json::from_slice(&left.datagram.unwrap()).unwrap();
     let expected = json!({
         "emails": "a", "my.email": "b", "my_email": "c", "data": r#"{"a":"email", "b":1}"#, "EMAIL": "d", "deep.x[0]": "1",
     });
     assert_eq!((&kept["fields"], &kept["metlog_hostname"]), (&expected, &json!("email")));
     let lines = "a;b=c,d:1|c\na:1|c|#url:http://x/?email=b\nnumber,of#email:1|c\na:x,email=b|s";
-    let left = format::redact(STATSD, lines.as_bytes(), &rules);
+    let left = metlog_formats::redact(STATSD, lines.as_bytes(), &rules);
     assert_eq!(left.rejected, []);
 }
 
@@ -321,7 +321,7 @@ fn lines_that_are_written_again_mean_the_same() {
         "g:1|g|T0",
         "a b/c:1e3|c",
     ] {
-        let left = format::redact(STATSD, lines.as_bytes(), &rules);
+        let left = metlog_formats::redact(STATSD, lines.as_bytes(), &rules);
         let again = left.datagram.unwrap();
         for deltas in [statsd::GaugeDeltas::Etsy, statsd::GaugeDeltas::Auto] {
             assert_eq!(played(&again, deltas), played(lines.as_bytes(), deltas), "{}", String::from_utf8_lossy(&again));
@@ -349,12 +349,12 @@ fn played(lines: &[u8], deltas: statsd::GaugeDeltas) -> Vec<String> {
             self.0.push("bad".into());
         }
     }
-    let mut scratch = format::Scratch::default();
+    let mut scratch = metlog_formats::Scratch::default();
     let mut played = Played::default();
     scratch.options.gauge_deltas = deltas;
     let at = Entry { index: 0, received_at: 0 };
-    let mut out = format::Decoded::default();
-    format::enter(STATSD, lines, at, &mut scratch, &mut played, &mut out);
+    let mut out = metlog_formats::Decoded::default();
+    metlog_formats::enter(STATSD, lines, at, &mut scratch, &mut played, &mut out);
     played.0.push(format!("{:?}", out.rows.batches().unwrap()));
     played.0
 }

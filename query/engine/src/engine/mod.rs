@@ -31,8 +31,6 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::prelude::SessionConfig;
 use futures::future::BoxFuture;
-use futures::future::BoxFuture;
-use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt, stream};
 use metlog_model::hot::Decoder;
 use object_store::ObjectStore;

@@ -170,7 +170,7 @@ impl Windows {
             && let Some(period) = self.unread.pop()
         {
             self.from = Some(period.first);
-            self.hours_read = self.hours_read + period.iter().count();
+            self.hours_read += period.iter().count();
         }
         self.from = self.from.filter(|_| !self.unread.is_empty());
         HourWindow { from: self.from, before }

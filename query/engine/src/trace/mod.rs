@@ -11,7 +11,8 @@ mod model;
 pub mod otlp;
 pub mod tree;
 
-pub(crate) use ids::from_base64;
+#[doc(hidden)]
+pub use ids::from_base64;
 pub use ids::{SpanId, TraceId};
 pub use model::{Attribute, Event, Link, Resource, Scope, Span, SpanKind, Status, Trace, Value, value_of};
 

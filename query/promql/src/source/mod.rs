@@ -71,7 +71,9 @@ fn block_on<T>(work: impl Future<Output = T>) -> T {
 impl Source {
     pub(crate) fn new(engine: Engine, permissions: Permissions, deadline: Instant) -> Source {
         let now = chrono::Utc::now().timestamp_millis();
-        let (increments, steps, warnings) = Default::default();
+        let increments = Default::default();
+        let steps = Default::default();
+        let warnings = Default::default();
         Source { engine, permissions, deadline, now, increments, steps, warnings }
     }
 

@@ -84,7 +84,8 @@ impl<'s> Samples<'s> {
     /// `bytes_max` is the limit on [`Samples::memory_bytes`].
     pub(super) fn new(selection: &Selection<'s>, bytes_max: usize) -> Samples<'s> {
         let name = only_name(selection);
-        let (known, samples) = Default::default();
+        let known = Default::default();
+        let samples = Default::default();
         Samples { selection: *selection, name, known, samples, bytes: 0, spare_bytes: bytes_max / 8 }
     }
 

@@ -31,7 +31,7 @@ pub(crate) fn redact<F: Format>(datagram: &[u8], rules: &dyn Redactor) -> Redact
     for span in spans.iter() {
         match span_of(span, rules) {
             Ok(span) => item.spans.push(span),
-            Err(reason) => redacted.reject(reason),
+            Err(reason) => reject(&mut redacted, reason),
         }
     }
     if !item.spans.is_empty() {
@@ -40,18 +40,16 @@ pub(crate) fn redact<F: Format>(datagram: &[u8], rules: &dyn Redactor) -> Redact
     for mut message in messages_of(&messages) {
         match rules.message(&mut message) {
             Ok(()) => redacted.moved.push((metlog_json::CODE, metlog_json::as_json(&message, None))),
-            Err(reason) => redacted.reject(reason),
+            Err(reason) => reject(&mut redacted, reason),
         }
     }
     redacted
 }
 
-impl Redacted {
-    fn reject(&mut self, reason: &'static str) {
-        match self.rejected.iter_mut().find(|(known, _)| *known == reason) {
-            Some((_, count)) => *count += 1,
-            None => self.rejected.push((reason, 1)),
-        }
+fn reject(redacted: &mut Redacted, reason: &'static str) {
+    match redacted.rejected.iter_mut().find(|(known, _)| *known == reason) {
+        Some((_, count)) => *count += 1,
+        None => redacted.rejected.push((reason, 1)),
     }
 }
 

@@ -36,6 +36,7 @@ mod redact;
 mod series;
 pub mod timestamped;
 
+pub use crate::sample::{Sample, Value};
 pub use annotation::{Annotation, Check, Event};
 pub use format::{Scratch, Statsd};
 pub use gauge::GaugeDeltas;
@@ -46,36 +47,6 @@ pub use series::{canonical, canonical_in};
 use super::Revision;
 use memchr::{memchr, memchr2};
 use metlog_wire::short::{find, is_byte};
-
-/// What was measured.
-#[derive(Clone, Copy, PartialEq, Debug)]
-pub enum Value<'a> {
-    /// A finite number.
-    Number(f64),
-    /// A signed gauge value: added to the current value, unless [`GaugeDeltas`] says otherwise.
-    Delta(f64),
-    /// A member of a set.
-    Member(&'a [u8]),
-}
-
-/// One value. `name` and `tags` are raw bytes: the name may still contain Graphite (`;a=b`), InfluxDB (`,a=b`),
-/// librato (`#a=b`) or SignalFx (`[a=b]`) tags, and `tags` is the text after `|#`, or empty. Kind, name and tags form the raw identity of a
-/// series; [`canonical`] gives the real one.
-#[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Sample<'a> {
-    /// Never empty.
-    pub name: &'a [u8],
-    /// Not checked.
-    pub tags: &'a [u8],
-    /// The metric kind.
-    pub kind: MetricKind,
-    /// The value.
-    pub value: Value<'a>,
-    /// Above 0 and finite; nearly always at most 1. Ignored for gauges and sets.
-    pub rate: f64,
-    /// True if its line has DogStatsD-only sections: `|#tags`, `|T…`, `|c:…`, `|e:…`, `|card:…`.
-    pub is_dogstatsd: bool,
-}
 
 /// Why a value was refused.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

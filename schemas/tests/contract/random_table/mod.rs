@@ -7,8 +7,8 @@ use arrow::array::{
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::datatypes::{DataType, Date32Type, Field, FieldRef, Float64Type, Int32Type, Int64Type};
 use arrow::datatypes::{Fields, TimestampMicrosecondType};
-use metlog_schemas::table::{Column, ColumnEncoding, Definition, timestamp_type};
-use metlog_schemas::time::HOUR;
+use metlog_model::table::{Column, ColumnEncoding, Definition, timestamp_type};
+use metlog_model::time::HOUR;
 use proptest::prelude::*;
 use std::sync::Arc;
 

@@ -127,8 +127,8 @@ impl BitReader<'_> {
         loop {
             let word = self.peek()?;
             let zeros = (word.trailing_zeros() as usize).min(STEP);
-            high = high + zeros;
-            self.at = self.at + zeros;
+            high += zeros;
+            self.at += zeros;
             if zeros < STEP {
                 self.at += 1 + low_bits as usize;
                 return Some(high << low_bits | (word >> (zeros + 1)) as usize & ((1 << low_bits) - 1));

@@ -117,8 +117,8 @@ fn lookup_finds_the_block_of_a_key_and_few_others() {
             });
             let found: Vec<usize> = found.collect();
             assert!(found.contains(&(row / BLOCK_ROWS)), "{row}");
-            lookups = lookups + 1;
-            blocks = blocks + found.len();
+            lookups += 1;
+            blocks += found.len();
         }
     }
     assert!(blocks < lookups * 3 / 2, "{blocks} blocks for {lookups} lookups");

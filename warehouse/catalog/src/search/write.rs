@@ -36,6 +36,7 @@ const RECENT_POSTINGS: usize = 32 * 1_024;
 /// No section has that many blocks.
 const NO_POSTING: u64 = u64::MAX;
 
+/// Builds the index of one object.
 pub struct Writer {
     index: Vec<u8>,
     directory: Directory,
@@ -158,6 +159,7 @@ fn is_indexed(field: &Field) -> bool {
 }
 
 impl Writer {
+    /// A writer for rows with these columns.
     pub fn new(schema: &Schema) -> Writer {
         let fields = || schema.fields().iter().enumerate().filter(|(_, field)| is_indexed(field));
         let inputs = fields().map(|(at, field)| {
@@ -249,8 +251,8 @@ impl Writer {
             for input in &mut self.inputs {
                 input.add(&rows.column(input.at).slice(start, length), self.rows as u32, &mut self.postings)?;
             }
-            start = start + length;
-            self.rows = self.rows + length;
+            start += length;
+            self.rows += length;
             if self.trim() >= SECTION_BYTES_MAX || self.rows >= self.section_rows_max {
                 self.end_section()?;
             }

@@ -41,8 +41,8 @@ pub(crate) fn prune_index(
         let hours = batch.column(2).as_primitive::<Int64Type>();
         let is_kept = |row| Some(keep(traces.value(row), segments.value(row).cast_unsigned(), hours.value(row)));
         let kept: BooleanArray = (0..batch.num_rows()).map(is_kept).collect();
-        entries = entries + batch.num_rows();
-        left = left + kept.true_count();
+        entries += batch.num_rows();
+        left += kept.true_count();
         writer.write(&filter_record_batch(&batch, &kept)?)?;
     }
     Ok(if left < entries { Some((writer.into_inner()?.into(), left)) } else { None })

@@ -152,8 +152,8 @@ impl Merger for ParquetMerger {
         let is_lazy = self.lazy_inputs > 0 && is_large && claims_order(&object, encode::merged_order(self.table));
         let (rows, batches) = decode(self.table, object)?;
         if is_lazy {
-            self.rows = self.rows + rows;
-            self.lazy_inputs = self.lazy_inputs - 1;
+            self.rows += rows;
+            self.lazy_inputs -= 1;
             return self.sorter.push_sorted(Box::new(batches));
         }
         let mut decoded = 0;
@@ -166,7 +166,7 @@ impl Merger for ParquetMerger {
         if decoded != rows {
             return Err(ParquetError::General(format!("it has {decoded} rows, but its footer counts {rows}")).into());
         }
-        self.rows = self.rows + rows;
+        self.rows += rows;
         self.is_spoiled = false;
         Ok(())
     }

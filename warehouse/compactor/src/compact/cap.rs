@@ -121,7 +121,7 @@ impl Compactor {
                 high = middle;
             } else {
                 low = middle + 1;
-                step = step * 2;
+                step *= 2;
             }
         }
         let floor = floor_after(low);

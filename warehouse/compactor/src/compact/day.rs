@@ -70,7 +70,9 @@ impl<'j> DayJob<'j> {
         let expired = Expired::default();
         let ignores_hold = task.mode != Mode::Background;
         let started_at = compactor.now();
-        let (uncommitted, copies, is_behind) = Default::default();
+        let uncommitted = Default::default();
+        let copies = Default::default();
+        let is_behind = Default::default();
         DayJob {
             compactor,
             task,

@@ -177,7 +177,7 @@ fn pieces(starts: &[i64], spans_max: usize) -> Vec<(i64, i64, usize)> {
         match pieces.last_mut() {
             Some((_, last, count)) if *count < spans_max.max(1) || last == start => {
                 *last = *start;
-                *count = *count + 1;
+                *count += 1;
             }
             _ => pieces.push((*start, *start, 1)),
         }

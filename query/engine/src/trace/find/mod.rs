@@ -16,9 +16,11 @@ pub use load::Found;
 pub use outline::{OUTLINE_MAX, Outline};
 pub use red::{Point, Red, RedQuery, Series, span_weight};
 pub use search::{Order, Search};
-pub(crate) use services::shown_service;
+#[doc(hidden)]
+pub use services::shown_service;
 pub use services::{Dependency, Operation};
-pub(crate) use sql::{literal, within};
+#[doc(hidden)]
+pub use sql::{literal, within};
 pub use summary::{ServiceCount, Summary};
 
 use crate::error::{Error, ErrorKind};
@@ -73,7 +75,8 @@ impl Traces {
     }
 
     /// Accepts partial reads within `read`; its result is partial if any of them is.
-    pub(crate) async fn allow_partial<T, F: Future<Output = Result<T, Error>>>(
+    #[doc(hidden)]
+    pub async fn allow_partial<T, F: Future<Output = Result<T, Error>>>(
         self,
         read: impl FnOnce(Traces) -> F,
     ) -> Result<MaybePartial<T>, Error> {
@@ -102,7 +105,8 @@ impl Traces {
 }
 
 /// Access by name to the result columns that this module selects.
-pub(crate) struct Columns<'b>(pub(crate) &'b RecordBatch);
+#[doc(hidden)]
+pub struct Columns<'b>(pub &'b RecordBatch);
 
 impl Columns<'_> {
     fn column(&self, name: &str, as_type: &DataType) -> Result<Arc<dyn Array>, Error> {
@@ -112,24 +116,25 @@ impl Columns<'_> {
             .map_err(|error| Error::new(ErrorKind::Internal, format!("`{name}`: {error}")))
     }
 
-    pub(crate) fn texts(&self, name: &str) -> Result<StringArray, Error> {
+    pub fn texts(&self, name: &str) -> Result<StringArray, Error> {
         Ok(self.column(name, &DataType::Utf8)?.as_string::<i32>().clone())
     }
 
     /// Nulls become zero.
-    pub(crate) fn numbers(&self, name: &str) -> Result<Vec<i64>, Error> {
+    pub fn numbers(&self, name: &str) -> Result<Vec<i64>, Error> {
         let column = self.column(name, &DataType::Int64)?;
         Ok(column.as_primitive::<Int64Type>().iter().map(Option::unwrap_or_default).collect())
     }
 
     /// Nulls become `None`.
-    pub(crate) fn doubles(&self, name: &str) -> Result<Vec<Option<f64>>, Error> {
+    pub fn doubles(&self, name: &str) -> Result<Vec<Option<f64>>, Error> {
         let column = self.column(name, &DataType::Float64)?;
         Ok(column.as_primitive::<Float64Type>().iter().collect())
     }
 }
 
 /// A row's string; empty for null.
-pub(crate) fn text(column: &StringArray, row: usize) -> &str {
+#[doc(hidden)]
+pub fn text(column: &StringArray, row: usize) -> &str {
     if column.is_valid(row) { column.value(row) } else { "" }
 }

@@ -10,7 +10,7 @@ const SPANS_A_PASS: usize = 12_000_000;
 pub(super) const NO_SERVICE: &str = "OTLPResourceNoServiceName";
 
 /// The name that Jaeger shows for a value of the `service` column.
-pub(crate) fn shown_service(service: &str) -> &str {
+pub fn shown_service(service: &str) -> &str {
     if service.is_empty() { NO_SERVICE } else { service }
 }
 
@@ -48,7 +48,8 @@ impl Traces {
     }
 
     /// Sorted service names, with [`NO_SERVICE`] if a span has none.
-    pub(crate) async fn shown_services(&self) -> Result<Vec<String>, Error> {
+    #[doc(hidden)]
+    pub async fn shown_services(&self) -> Result<Vec<String>, Error> {
         let names = self.distinct_services().await?;
         Ok(Vec::from_iter(names.iter().map(|name| shown_service(name).to_owned()).collect::<BTreeSet<_>>()))
     }

@@ -1,12 +1,12 @@
 //! SQL fragments over `spans`. Values are only ever inserted as literals.
 use super::services::NO_SERVICE;
 use crate::trace::TraceId;
-pub(crate) use metlog_model::sql::string as literal;
+pub use metlog_model::sql::string as literal;
 use metlog_model::time::rfc3339;
 
 /// Spans that start within an inclusive range, in nanoseconds. `timestamp` prunes the scan, and the exact column
 /// decides what matches.
-pub(crate) fn within(from: u64, until: u64) -> String {
+pub fn within(from: u64, until: u64) -> String {
     let [first, last] = [from, until].map(signed);
     format!("{} and start_unix_nanos between {first} and {last}", near(from, until))
 }

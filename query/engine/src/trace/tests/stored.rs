@@ -1,5 +1,5 @@
 //! Loading traces from a store, whole and in chunks, and their tree in SQL.
-use super::rows::{ask, engine};
+use super::rows::engine;
 use super::*;
 use crate::Permissions;
 use crate::trace::find::{SPANS_A_PAGE, Search, Traces};

@@ -52,7 +52,7 @@ impl RollupWriter {
     }
 
     fn flush_groups(&mut self) -> Result<()> {
-        self.rows_written = self.rows_written + self.groups.len();
+        self.rows_written += self.groups.len();
         self.groups_bytes = 0;
         while let Some((key, group)) = self.groups.pop_first() {
             self.batch.push(&self.name, &key, group)?;

@@ -160,6 +160,14 @@ paths! {
     metlog_query::trace::otlp { WARNINGS read read_value write }
     metlog_query::trace::tree { Node of self_nanos }
     metlog_query::zipkin { router }
+    metlog_query { Condition Evaluator ObjectCache ResultRows SeriesScan StoreOptions Task TextCondition Values
+        memory_within run_worker_with }
+    metlog_query::api { flight graphite jaeger router sql zipkin }
+    metlog_query::output { Batches Format MaybePartial Writer }
+    metlog_schemas { fleet merge_status openapi sql status warehouse_status }
+    metlog_warehouse { CapObstacle CapOutcome Catalog Compactor DailyPart Day Error Hot Mode Object Place Progress
+        Report Result Retention Role RowFilter Settings Side Step Substitute TableView default_workers merge_status
+        rollup search status substitute_daily }
     metlog_web { Fault Journal LOGIN_POLICY Ledger Live LiveRows Micros Notice Page Range Rejected ResultSet Sample
         Sender Session Sink Site Status Visit Watch Zone login_page router }
     metlog_web::alert { Alert Alerts Config Phase Rule RuleError Seen }

@@ -1,0 +1,87 @@
+//! The main types of the released library crates, used as a program would. A changed signature, a new field of a struct
+//! that programs build, or a new variant of an enum that they match fails to compile here.
+#![allow(dead_code)]
+
+use arrow::array::RecordBatch;
+use futures::future::BoxFuture;
+use metlog_listener::Listener;
+use metlog_query::{Decoder, Engine, Error, ErrorKind, Evaluator, Opened, Permissions, Pool, Query, ResultRows};
+use metlog_schemas::format::{self, Decoded, Entry, Redacted, Redactor, Scratch, Socket};
+use metlog_schemas::object_path::{ObjectPath, Partition};
+use metlog_schemas::table::Table;
+use metlog_schemas::warehouse_status::WarehouseStatus;
+use metlog_sink::store::Store;
+use metlog_sink::{Batch, Receipt, Sink, SinkError};
+use metlog_warehouse::{Catalog, Compactor, Day, Mode, Object, Report, RowFilter, Settings, TableView};
+use std::sync::Arc;
+use std::time::Duration;
+
+fn schemas(datagram: &[u8], rules: &dyn Redactor, at: Entry, path: ObjectPath) {
+    let _: Vec<Socket> = format::sockets();
+    let _: u64 = format::count(1, datagram);
+    let _: Redacted = format::redact(1, datagram, rules);
+    format::decode(1, datagram, at, &mut Scratch::default(), &mut Decoded::default());
+    let _: String = metlog_schemas::statsd::sanitise("a b");
+    let _: Option<ObjectPath> = ObjectPath::parse(&path.key());
+    let ObjectPath { table, partition, listener, segment } = path;
+    let _: (Table, Partition, String, u64) = (table, partition, listener, segment);
+}
+
+struct OwnSink;
+
+impl Sink for OwnSink {
+    fn name(&self) -> &'static str {
+        "own"
+    }
+
+    fn write<'a>(&'a mut self, _: &'a Batch) -> BoxFuture<'a, Result<Receipt, SinkError>> {
+        Box::pin(async { Err(SinkError::retry("later")) })
+    }
+}
+
+async fn listener(config: metlog_listener::config::Config, store: Store, parquet: metlog_sink::parquet::Config) {
+    let sinks: Vec<Box<dyn Sink>> =
+        vec![Box::new(OwnSink), Box::new(metlog_sink::parquet::Parquet::new(parquet, store))];
+    let Ok(listener) = Listener::start(config, sinks, &tokio::runtime::Handle::current()) else { return };
+    let _: Vec<(String, String)> = listener.addresses();
+    let _: metlog_listener::ledger::Ledger = listener.ledger();
+    let _: metlog_listener::Stopped = listener.stop(async {}).await;
+}
+
+async fn warehouse(store: Store, filter: &dyn RowFilter) -> metlog_warehouse::Result<()> {
+    let settings = Settings { compression_level: 1, replace_after: None, retention: [].into(), max_bytes: None };
+    let mut compactor = Compactor::new(store.clone(), settings).with_clock(|| 0).with_memory(1);
+    let _: Report = compactor.run(Mode::Complete).await?;
+    let _: Option<Report> = compactor.run_in_turn(Duration::ZERO).await?;
+    let _: u64 = compactor.erase(Table::Messages, filter).await?.erased_rows;
+    let _: Option<WarehouseStatus> = metlog_warehouse::status(&store).await?;
+    let catalog = Arc::new(Catalog::new(store.prefix, None));
+    let view: TableView = catalog.table(store.objects, Table::Messages, None, 0).await?;
+    let _: Vec<Day> = view.days().await?;
+    let _: Vec<Object> = view.objects(&[Partition::Unknown]).await?;
+    Ok(())
+}
+
+async fn query(store: Store, pool: Arc<Pool>, graphite: metlog_query::graphite::Config) -> Result<(), Error> {
+    let engine = Engine::new(metlog_query::Config::default(), store.objects, store.prefix, None)?;
+    let _: Vec<RecordBatch> = engine.query("select 1").await?.collect().await?;
+    let _: ResultRows = engine.query_within("select 1", &Permissions::everything(), Duration::ZERO, true).await?;
+    let query = Query::batches("select 1", &Permissions::everything()).for_evaluator();
+    let _: Vec<RecordBatch> = pool.query(query).await?.complete()?.batches;
+    let _ = metlog_query::router(Arc::clone(&pool)).merge(metlog_query::graphite::router(pool, graphite));
+    Ok(())
+}
+
+fn worker(opened: [Opened; 2], decoder: Decoder, evaluator: Evaluator) -> std::io::Result<()> {
+    let [first, second] = opened;
+    metlog_query::run_worker(|_| Ok(first), Arc::clone(&decoder))?;
+    metlog_query::run_worker_with(|_| Ok(second), decoder, Some(evaluator))
+}
+
+fn is_worth_a_retry(Error { kind, message: _, position: _ }: Error) -> bool {
+    match kind {
+        ErrorKind::Timeout | ErrorKind::Storage => true,
+        ErrorKind::Sql | ErrorKind::ReadOnly | ErrorKind::Forbidden | ErrorKind::Request => false,
+        ErrorKind::Limit | ErrorKind::Internal => false,
+    }
+}
