@@ -51,7 +51,7 @@ def full_mesh(binary):
     addresses = {f"n{n}": f"127.77.0.{n + 1}:15570" for n in range(NODES)}
     peers = [f"{name}={address}" for name, address in addresses.items()]
     cpu, resident, anonymous = zip(*measure(binary, [dict(name=name, listen=at, peers=peers) for name, at in addresses.items()], 15, 20))
-    return f"{NODES} agents with the defaults, both sides", (NODES - 1) * (TRAIN + 1) / 10, sum(cpu) / NODES, max(resident), max(anonymous)
+    return f"{NODES} probers with the defaults, both sides", (NODES - 1) * (TRAIN + 1) / 10, sum(cpu) / NODES, max(resident), max(anonymous)
 
 
 def main():
@@ -60,11 +60,11 @@ def main():
     parser.add_argument("--write", help="the document that gets the table")
     options = parser.parse_args()
     rows = [row for kinds in (["udp", "tcp"], ["udp"], ["tcp"]) for row in two_agents(options.binary, kinds)] + [full_mesh(options.binary)]
-    publish("cost", ["agent", "probes/s", "CPU per probe, µs", "CPU, % of a core", "resident, MB", "of that anonymous, MB"],
+    publish("cost", ["prober", "probes/s", "CPU per probe, µs", "CPU, % of a core", "resident, MB", "of that anonymous, MB"],
             [(what, f"{rate:.0f}", f"{cpu / rate * 1e6:.1f}", f"{cpu * 100:.2f}", f"{resident:.1f}", f"{anonymous:.1f}")
              for what, rate, cpu, resident, anonymous in rows], options.write)
     if max(row[3] for row in rows) > MEMORY_MB_MAX:
-        sys.exit(f"an agent uses more than {MEMORY_MB_MAX} MB")
+        sys.exit(f"a prober uses more than {MEMORY_MB_MAX} MB")
 
 
 if __name__ == "__main__":

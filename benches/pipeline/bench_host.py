@@ -2,7 +2,6 @@
 """What a listener costs its host: idle, under a steady load, and flooded within the lowest memory limit."""
 
 import argparse
-import os
 import socket
 import subprocess
 import tempfile
@@ -11,8 +10,9 @@ from pathlib import Path
 
 import floods
 import span_floods
-from attack import family, status_kib
+from http_stub import Stub
 from metlog_process import TRACE_ADDRESSES, free_port
+from process_cost import cpu_seconds, mebibytes
 
 PER_SECOND = 2_000
 STEPS_PER_SECOND = 10
@@ -20,29 +20,29 @@ IDLE_SECONDS = 20
 FLOOD_SECONDS = 5
 
 
-def mebibytes(pid: int) -> float:
-    """The proportional set size of a process and its children."""
-    return float(sum(status_kib(member, "Pss:", "smaps_rollup") for member in family(pid))) / 1024
-
-
-def cpu_seconds(pid: int) -> float:
-    """Of a process, its living children and those that it has waited for."""
-    # This is `clock_getcpuclockid`, which Python lacks. Ticks are too coarse for an idle process.
-    living = sum(time.clock_gettime(~member << 3 | 2) for member in family(pid))
-    ticks = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[13:15]
-    return float(living + sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK"))
-
-
-def steady(binary: str, directory: Path, seconds: int) -> str:
+def metlog_command(binary: str, directory: Path, statsd: int) -> list[str]:
     """Default settings, but for the ports."""
-    statsd, http = free_port(socket.SOCK_DGRAM), free_port()
     closed = "".join(f'{key} = ""\n' for key in TRACE_ADDRESSES)
     (directory / "metlog.toml").write_text(
         f'data = "{directory}/data"\n[listener]\nmetlog = "127.0.0.1:{free_port(socket.SOCK_DGRAM)}"\n{closed}'
         f'statsd = "127.0.0.1:{statsd}"\nfiles = [{{paths = ["{directory}/app.log"]}}]\n'
-        f'[query]\nlisten = "127.0.0.1:{http}"\n'
+        f'[query]\nlisten = "127.0.0.1:{free_port()}"\n'
     )
-    command = [binary, "listen", "--config", str(directory / "metlog.toml")]
+    return [binary, "listen", "--config", str(directory / "metlog.toml")]
+
+
+def fluent_bit_command(binary: str, directory: Path, port: int) -> list[str]:
+    """It parses the lines, keeps its position on disk, and posts them gzipped."""
+    (directory / "parsers.conf").write_text("[PARSER]\n  Name json\n  Format json\n")
+    (directory / "main.conf").write_text(
+        f"[SERVICE]\n  Parsers_File {directory}/parsers.conf\n"
+        f"[INPUT]\n  Name tail\n  Path {directory}/app.log\n  Parser json\n  DB {directory}/tail.db\n"
+        f"[OUTPUT]\n  Name http\n  Match *\n  Host 127.0.0.1\n  Port {port}\n  Format json_lines\n  Compress gzip\n"
+    )
+    return [binary, "--config", str(directory / "main.conf")]
+
+
+def steady(command: list[str], directory: Path, statsd: int, seconds: int) -> str:
     with (
         open(directory / "app.log", "ab", buffering=0) as log,
         socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender,
@@ -60,9 +60,12 @@ def steady(binary: str, directory: Path, seconds: int) -> str:
                 peak = max(peak, mebibytes(process.pid))
                 time.sleep(max(0, began + (step + 1) / STEPS_PER_SECOND - time.monotonic()))
             busy = (cpu_seconds(process.pid) - rested) / seconds
+            assert process.poll() is None, f"{command} ended with {process.returncode}"
         finally:
             process.kill()
-    return f"| {Path(binary).name} | {idle:.0f} | {(rested - before) / IDLE_SECONDS:.2%} | {peak:.0f} | {busy:.1%} |"
+    return (
+        f"| {Path(command[0]).name} | {idle:.0f} | {(rested - before) / IDLE_SECONDS:.2%} | {peak:.0f} | {busy:.1%} |"
+    )
 
 
 def rate(binary: str, flood: floods.Flood, is_small: bool) -> float:
@@ -77,12 +80,20 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary")
     parser.add_argument("--seconds", type=int, default=150, help="of the steady load; 0 leaves it out")
+    parser.add_argument("--fluent-bit", metavar="FILE")
     options = parser.parse_args()
+    statsd = free_port(socket.SOCK_DGRAM)
     agent = Path(options.binary).with_name("metlog-agent")
     print("| program | idle MiB | idle CPU | peak MiB | CPU |\n|---|---|---|---|---|")
     for binary in (options.binary, str(agent)) if options.seconds else ():
         with tempfile.TemporaryDirectory() as directory:
-            print(steady(binary, Path(directory), options.seconds), flush=True)
+            command = metlog_command(binary, Path(directory), statsd)
+            print(steady(command, Path(directory), statsd, options.seconds), flush=True)
+    if options.fluent_bit and options.seconds:
+        with tempfile.TemporaryDirectory() as directory, Stub() as receiver:
+            command = fluent_bit_command(options.fluent_bit, Path(directory), receiver.server_port)
+            print(steady(command, Path(directory), statsd, options.seconds), flush=True)
+            assert receiver.requests, "Fluent Bit has posted nothing"
     print("\n| flood | accepted per second | with 64 MiB | ratio |\n|---|---|---|---|")
     for flood in floods.FLOODS + span_floods.FLOODS:
         usual, small = (rate(options.binary, flood, is_small) for is_small in (False, True))

@@ -30,12 +30,12 @@ def patterns(binary: str, warehouse: str, lines: list[str]) -> list[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--binary", required=True)
-    parser.add_argument("loghub", type=Path, help="a checkout of https://github.com/logpai/loghub")
+    parser.add_argument("--logs", type=Path, required=True, help="a checkout of https://github.com/logpai/loghub")
     options = parser.parse_args()
     print("| data set | templates | patterns | accuracy |\n|---|---|---|---|")
     accuracies = []
     with tempfile.TemporaryDirectory() as empty:
-        for file in sorted(options.loghub.rglob("*_2k.log_structured.csv")):
+        for file in sorted(options.logs.rglob("*_2k.log_structured.csv")):
             with file.open(errors="replace", newline="") as text:
                 rows = list(csv.DictReader(text))
             expected = [row["EventId"] for row in rows]

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Six searches among a day of log messages, before and after merging, beside ClickHouse and optionally VictoriaLogs.
 
-    python3 bench_search.py --binary target/release/metlog [--million 5] [--batch 1000] [--lz4] [--victoria-logs FILE]
+    python3 bench_search.py --binary target/release/metlog [--million 5] [--batch 1000] [--lz4] [--logs DIR]
+        [--victoria-logs FILE]
 
 Each time is the median of five queries with different constants, so that no cached result helps. The systems take
 turns, and must agree on every count. ClickHouse runs in this process, on a MergeTree table without an index.
@@ -18,7 +19,6 @@ import json
 import os
 import pathlib
 import random
-import re
 import shutil
 import statistics
 import subprocess
@@ -26,11 +26,10 @@ import sys
 import tempfile
 import time
 import urllib.parse
-import urllib.request
 from collections.abc import Callable, Iterator
-from typing import Any, NamedTuple
 
 import chdb.session
+from log_search import Query, Row, json_lines, line_sources, logsql, post, size, victoria_logs
 from metlog_process import Metlog, all_stored, free_port, until
 from otlp_bench import cpu
 
@@ -39,42 +38,6 @@ COMPARED_ROWS_MAX = 10_000_000
 DISK_BYTES_PER_ROW = 150
 DAY_SECONDS = 86_400
 WORDS = ["error", "timeout", "lock", "onnect", "user"]
-# By logger. A word is one of `NOUNS`, and each number is drawn anew.
-LINES = {
-    "gateway": [
-        '{ip} - - "GET /v2/{noun}/{n} HTTP/1.1" 200 {n} "-" "Mozilla/5.0 (X11; Linux x86_64)" upstream_time=0.{n}',
-        "upstream timeout while reading the response header for /v2/{noun}/{n}, client {ip}, upstream {ip}:8080",
-        "connect() to {ip}:8080 failed with error 111 (connection refused), trying the next server of pool {noun}",
-    ],
-    "storage": [
-        "Replicated block {noun}_{n}{n} of {n} bytes from /{ip}:50010 to /{ip}:50010 in {n} ms, 3 replicas are live",
-        "Waited {n} ms for the lock on partition {noun}-{n}, held by transaction {n}{n} of worker thread pool-{n}",
-        "Checksum error in segment /var/lib/storage/{noun}/{n}.log at offset {n}; repairing it from replica {ip}",
-    ],
-    "auth": [
-        "Accepted a public key for user {noun}{n} from {ip} port {n}; the session expires in 3600 seconds",
-        "Rejected the password of user {noun}{n} from {ip} port {n}: disconnecting after too many attempts",
-    ],
-    "worker": [
-        "Job export_{noun} (attempt 1 of 5, queue default, priority normal) finished {n} items in {n} ms on node {ip}",
-        "Cache miss for key {noun}:{n}:profile; loaded {n} bytes from the primary database at {ip} for 300 s",
-    ],
-}
-NOUNS = ["account", "basket", "comment", "device", "feed", "invoice", "order", "payment", "quota", "report", "session"]
-LOGGERS = list(LINES)
-CHOICES = {
-    "ip": [f"10.0.{net}.{host}" for net in range(4) for host in range(32)],
-    "noun": NOUNS,
-    "n": [str(number) for number in range(1_024)],
-}
-
-Row = dict[str, Any]
-
-
-class Query(NamedTuple):
-    sql: str
-    logsql: str
-
 
 COUNT = "select count(*) as n from messages where "
 QUERIES = {
@@ -100,6 +63,8 @@ TYPED = {
     "a trace ID": ("text={trace} or any_field={trace}", "fields.trace_id={trace}"),
 }
 System = Callable[[Query], list[Row]]
+# Loggers, each with the function that gives its next line.
+Sources = list[tuple[str, Callable[[], str]]]
 
 
 @functools.lru_cache(maxsize=1)
@@ -107,19 +72,11 @@ def second(at: int) -> str:
     return datetime.datetime.fromtimestamp(at, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S")
 
 
-@functools.cache
-def template(line: str) -> tuple[str, list[list[str]]]:
-    """A line as a format for the inside of a JSON string, and the choices for each of its places."""
-    place = re.compile(r"\{(\w+)\}")
-    return place.sub("%s", json.dumps(line)[1:-1]), [CHOICES[name] for name in place.findall(line)]
-
-
-def message(at: float, request: str, trace: str) -> str:
-    """A line of JSON. It is formatted by hand, since `json.dumps` would take longer than all systems together."""
-    bits, draw = random.getrandbits, random.random
-    logger = random.choice(LOGGERS)
-    text, places = template(random.choice(LINES[logger]))
-    text %= tuple([choices[int(draw() * len(choices))] for choices in places])
+def message(at: float, request: str, trace: str, sources: Sources) -> str:
+    """A line of JSON. It is formatted by hand, since `json.dumps` of it would take longer than all systems together."""
+    bits = random.getrandbits
+    logger, line = random.choice(sources)
+    text = json.dumps(line())[1:-1]
     return (
         f'{{"timestamp": "{second(int(at))}.{int(at % 1 * 1e6):06}Z", "type": "log", "logger": "{logger}", '
         f'"payload": "{text} request={request}", "fields": {{"trace_id": "{trace}", "user": "u{bits(17)}", '
@@ -127,30 +84,15 @@ def message(at: float, request: str, trace: str) -> str:
     )
 
 
-def batches(rows: int, batch_rows: int) -> Iterator[tuple[bytes, dict[str, str]]]:
+def batches(rows: int, batch_rows: int, sources: Sources) -> Iterator[tuple[bytes, dict[str, str]]]:
     """Lines of JSON, and the IDs of one of them."""
     start = time.time() - DAY_SECONDS
     for first in range(0, rows, batch_rows):
         places = range(first, min(rows, first + batch_rows))
         ids = [(random.randbytes(8).hex(), random.randbytes(16).hex()) for _ in places]
-        lines = [message(start + at * DAY_SECONDS / rows, *it) for at, it in zip(places, ids, strict=True)]
+        lines = [message(start + at * DAY_SECONDS / rows, *it, sources) for at, it in zip(places, ids, strict=True)]
         request, trace = random.choice(ids)
         yield "".join(lines).encode(), {"request": request, "trace": trace}
-
-
-def post(url: str, body: bytes, content_type: str = "application/x-ndjson") -> bytes:
-    with urllib.request.urlopen(
-        urllib.request.Request(url, body, {"Content-Type": content_type}), timeout=120
-    ) as response:
-        return bytes(response.read())
-
-
-def json_lines(body: bytes) -> list[Row]:
-    return [json.loads(line) for line in body.splitlines()]
-
-
-def size(directory: pathlib.Path) -> int:
-    return sum(path.stat().st_size for path in directory.rglob("*") if path.is_file())
 
 
 def peak_mib(pid: int) -> int:
@@ -185,25 +127,6 @@ def compact(metlog: Metlog) -> tuple[float, int]:
 
 def report(name: str, rows: int, seconds: float, peak: int, stored: int) -> None:
     print(f"{name}: {rows / seconds:,.0f} messages per CPU second, peak {peak} MiB, {stored / rows:.1f} bytes each")
-
-
-@contextlib.contextmanager
-def victoria_logs(binary: str, directory: pathlib.Path) -> Iterator[tuple[str, int]]:
-    """Its URL and process ID."""
-    address = f"127.0.0.1:{free_port()}"
-
-    def is_up() -> bool:
-        with contextlib.suppress(OSError):
-            return bool(post(f"http://{address}/health", b""))
-        return False
-
-    command = [binary, f"-httpListenAddr={address}", f"-storageDataPath={directory}"]
-    with subprocess.Popen(command, stderr=subprocess.DEVNULL) as process:
-        try:
-            until("VictoriaLogs listens", is_up)
-            yield f"http://{address}", process.pid
-        finally:
-            process.kill()
 
 
 def clickhouse(directory: pathlib.Path, warehouse: pathlib.Path) -> System:
@@ -262,6 +185,7 @@ def main() -> None:
     parser.add_argument("--batch", type=int, default=1_000, help="messages per request")
     parser.add_argument("--lz4", action="store_true", help="the codec of originals, instead of zstd")
     parser.add_argument("--victoria-logs", metavar="FILE")
+    parser.add_argument("--logs", type=pathlib.Path, metavar="DIR", help="take the payloads from its *.log files")
     options = parser.parse_args()
     rows, port, needles = int(options.million * 1e6), free_port(), []
     has_clickhouse = rows <= COMPARED_ROWS_MAX
@@ -278,26 +202,21 @@ def main() -> None:
         systems: dict[str, System] = {"metlog": lambda query: metlog.sql(query.sql)}
         intakes = {"metlog": (f"http://127.0.0.1:{port}/api/messages", metlog.process.pid)}
         if options.victoria_logs:
-            url, pid = stack.enter_context(victoria_logs(options.victoria_logs, directory / "victoria"))
+            peer = stack.enter_context(victoria_logs(options.victoria_logs, directory / "victoria"))
             intakes["VictoriaLogs"] = (
-                f"{url}/insert/jsonline?_msg_field=payload&_time_field=timestamp&_stream_fields=logger",
-                pid,
+                f"{peer.url}/insert/jsonline?_msg_field=payload&_time_field=timestamp&_stream_fields=logger",
+                peer.pid,
             )
-
-            def logsql(query: Query) -> list[Row]:
-                form = urllib.parse.urlencode({"query": query.logsql}).encode()
-                return json_lines(post(f"{url}/select/logsql/query", form, "application/x-www-form-urlencoded"))
-
-            systems["VictoriaLogs"] = logsql
-        for body, needle in batches(rows, options.batch):
+            systems["VictoriaLogs"] = lambda query: logsql(peer.url, query.logsql)
+        for body, needle in batches(rows, options.batch, list(line_sources(options.logs).items())):
             needles.append(needle)
             for intake, _ in intakes.values():
                 post(intake, body)
         until("the last segment is sealed and stored", lambda: not metlog.ledger()["held"], 180)
         all_stored(metlog)
         if options.victoria_logs:
-            until("VictoriaLogs has all rows", lambda: int(logsql(Query("", "* | count() n"))[0]["n"]) == rows, 120)
-            report("VictoriaLogs", rows, cpu(pid), peak_mib(pid), size(directory / "victoria"))
+            until("VictoriaLogs has all rows", lambda: int(logsql(peer.url, "* | count() n")[0]["n"]) == rows, 120)
+            report("VictoriaLogs", rows, cpu(peer.pid), peak_mib(peer.pid), size(directory / "victoria"))
         intake_seconds, intake_peak = cpu(metlog.process.pid), peak_mib(metlog.process.pid)
         report("metlog, intake alone", rows, intake_seconds, intake_peak, size(warehouse))
         if has_clickhouse:

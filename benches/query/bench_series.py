@@ -4,6 +4,7 @@ answer a dashboard's queries in turns. metlog's CPU time includes `metlog compac
 
 import argparse
 import contextlib
+import json
 import os
 import random
 import statistics
@@ -16,6 +17,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from log_search import size
 from metlog_process import all_stored, free_port, running
 from otlp_bench import cpu, peak_mib
 from remote_write import api, encode_labels, message, prometheus, server, url_of, varint, write
@@ -76,9 +78,15 @@ def scrapes(hosts: int, start: int, end: int) -> Iterator[tuple[bytes, int]]:
             yield b"".join(parts), len(parts)
 
 
-def stored_bytes(data: Path) -> int:
-    """Without write-ahead logs."""
-    return sum(file.stat().st_size for file in data.rglob("*") if file.is_file() and "wal" not in file.parts)
+def complete_data(name: str, system: System, samples: int) -> Path:
+    """A directory with all samples in their final form. Prometheus has the newest hours only in its write-ahead log."""
+    if name != "Prometheus":
+        return system.data
+    with urllib.request.urlopen(f"{system.url}/api/v1/admin/tsdb/snapshot", b"") as response:
+        snapshot = system.data / "snapshots" / str(json.load(response)["data"]["name"])
+    in_blocks = sum(json.loads(meta.read_text())["stats"]["numSamples"] for meta in snapshot.glob("*/meta.json"))
+    assert in_blocks == samples, f"Prometheus's snapshot has {in_blocks:,} of {samples:,} samples"
+    return snapshot
 
 
 def time_queries(systems: dict[str, System], hosts: int, start: int, end: int) -> None:
@@ -113,9 +121,8 @@ def main() -> None:
         metlog = stack.enter_context(running(options.binary, roll="10s", **settings))
         systems = {"metlog": System(metlog.process.pid, port, url_of(metlog), metlog.folder / "warehouse")}
         if options.prometheus:
-            peer = stack.enter_context(
-                prometheus(options.prometheus, directory, {}, "--web.enable-remote-write-receiver")
-            )
+            flags = ["--web.enable-remote-write-receiver", "--web.enable-admin-api"]
+            peer = stack.enter_context(prometheus(options.prometheus, directory, {}, *flags))
             systems["Prometheus"] = System(peer.pid, peer.port, peer.url, directory / "data")
         if options.victoria_metrics:
             command = [options.victoria_metrics, f"-storageDataPath={directory}/victoria", "-search.disableCache"]
@@ -137,8 +144,9 @@ def main() -> None:
         )
         for name, system in systems.items():
             rate = samples / (cpu(system.pid) + (merging if name == "metlog" else 0))
-            size = stored_bytes(system.data) / samples
-            print(f"{name}: {rate:,.0f} per CPU second, {size:.2f} bytes each, peak {peak_mib(system.pid):.0f} MiB")
+            peak = peak_mib(system.pid)
+            stored = size(complete_data(name, system, samples)) / samples
+            print(f"{name}: {rate:,.0f} per CPU second, {stored:.2f} bytes each, peak {peak:.0f} MiB")
         time_queries(systems, options.hosts, start, end)
 
 

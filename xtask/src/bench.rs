@@ -6,8 +6,16 @@ use crate::stages::{NOTEBOOK, script};
 use crate::tools::{self, PYTHON, Tool};
 use crate::workspace::{cargo, release_binary};
 
+/// Options that are passed on to a script as they are.
+const SETTINGS: [&str; 6] = ["--million", "--batch", "--hosts", "--hours", "--minutes", "--rate"];
+/// Options that name a peer's program or other input. Scripts run in the workspace, so they get absolute paths.
+const FILES: [&str; 6] = ["--victoria-logs", "--victoria-metrics", "--prometheus", "--fluent-bit", "--rotel", "--logs"];
+/// Lets `live` see what remains of its data after a week.
+const FAKETIME: Tool = Tool::System("faketime", "faketime");
+
 /// Name, environment, script, and what precedes the binary among its arguments. Any other name is a shape of the flood.
 const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
+    ("live", PYTHON, "benches/query/bench_live.py", &["--binary"]),
     ("aged", NOTEBOOK, "benches/warehouse/bench_aged.py", &["--binary"]),
     ("reports", NOTEBOOK, "benches/query/bench_reports.py", &[]),
     ("fresh", PYTHON, "benches/pipeline/bench_fresh.py", &[]),
@@ -16,24 +24,34 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("traces", NOTEBOOK, "benches/query/bench_traces.py", &["--binary"]),
     ("logs", PYTHON, "benches/pipeline/bench_logs.py", &[]),
     ("search", Tool::Python("search"), "benches/query/bench_search.py", &["--binary"]),
+    ("patterns", PYTHON, "benches/query/bench_patterns.py", &["--binary"]),
+    ("otlp", PYTHON, "benches/pipeline/otlp_bench.py", &["--binary"]),
     ("series", PYTHON, "benches/query/bench_series.py", &[]),
     ("shippers", PYTHON, "benches/pipeline/bench_shippers.py", &[]),
     ("syslog", PYTHON, "benches/pipeline/bench_syslog.py", &[]),
     ("lookup", NOTEBOOK, "benches/query/bench_lookup.py", &["--binary"]),
 ];
 
+/// The options that `cargo xtask bench` accepts.
+pub fn options() -> Vec<&'static str> {
+    [&["--binary", "--against", "--turns", "--lz4"][..], &SETTINGS, &FILES].concat()
+}
+
 pub fn measure(arguments: &Arguments) -> Outcome {
-    if let Some((_, python, file, before)) =
+    if let Some((name, python, file, before)) =
         SCRIPTS.iter().find(|(name, ..)| arguments.names.iter().any(|named| named == name))
     {
         tools::install(&[*python])?;
+        if *name == "live" {
+            tools::install(&[FAKETIME])?;
+        }
         let mut script = script(*python, file);
-        script.args(*before).arg(arguments.binary_or(release_binary)?).args(arguments.forward("--million"));
-        script.args(arguments.forward("--batch")).args(arguments.has("--lz4").then_some("--lz4"));
-        script.args(arguments.forward("--hosts")).args(arguments.forward("--hours"));
-        for peer in ["--victoria-logs", "--victoria-metrics", "--prometheus"] {
-            if let Some(binary) = arguments.file(peer)? {
-                script.arg(peer).arg(binary);
+        script.args(*before).arg(arguments.binary_or(release_binary)?);
+        script.args(SETTINGS.iter().flat_map(|setting| arguments.forward(setting)));
+        script.args(arguments.has("--lz4").then_some("--lz4"));
+        for option in FILES {
+            if let Some(path) = arguments.file(option)? {
+                script.arg(option).arg(path);
             }
         }
         return run(&mut script);

@@ -1,0 +1,25 @@
+"""The memory and CPU time of a process together with its descendants."""
+
+import contextlib
+import os
+import time
+from pathlib import Path
+
+from attack import family, status_kib
+
+
+def mebibytes(pid: int) -> float:
+    """The proportional set size."""
+    return float(sum(status_kib(member, "Pss:", "smaps_rollup") for member in family(pid))) / 1024
+
+
+def cpu_seconds(pid: int) -> float:
+    """Of the living processes, and of the children that they have waited for."""
+    seconds = 0.0
+    for member in family(pid):
+        with contextlib.suppress(OSError):
+            # This is `clock_getcpuclockid`, which Python lacks. Ticks are too coarse for an idle process.
+            seconds += time.clock_gettime(~member << 3 | 2)
+            ticks = Path(f"/proc/{member}/stat").read_text().rsplit(")", 1)[1].split()[13:15]
+            seconds += sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
+    return seconds
