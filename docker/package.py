@@ -10,6 +10,7 @@ from pathlib import Path
 from notices import notices
 
 ROOT = Path(__file__).resolve().parent.parent
+GZIP_LEVEL = int(os.environ.get("METLOG_GZIP_LEVEL", 6))
 
 
 def run(*command, **options):
@@ -29,29 +30,33 @@ def stage_documents(binary, share, name, crate):
     (share / f"doc/{name}/LICENSE-THIRD-PARTY").write_text(notices(crate), "utf-8")
 
 
-def stage_completions(binary, share, zsh_folder):
-    for shell, path in (("bash", "bash-completion/completions/metlog"), ("zsh", f"zsh/{zsh_folder}/_metlog"),
-                        ("fish", "fish/vendor_completions.d/metlog.fish")):
+def stage_completions(binary, share, name, zsh_folder):
+    for shell, path in (("bash", f"bash-completion/completions/{name}"), ("zsh", f"zsh/{zsh_folder}/_{name}"),
+                        ("fish", f"fish/vendor_completions.d/{name}.fish")):
         (share / path).parent.mkdir(parents=True)
         (share / path).write_text(run(binary, "completions", shell))
+
+
+def programs(binary):
+    agent = binary.with_name("metlog-agent")
+    if not agent.exists():
+        sys.exit(f"{agent} is missing: copy it there after `cargo build --profile agent --package metlog-agent`")
+    return ("metlog", binary, "metlog-cli"), ("metlog-agent", agent, "metlog-agent")
 
 
 def deb(binary, version, work):
     source = work / "metlog"
     shutil.copytree(ROOT / "docker/debian", source / "debian")
-    agent = binary.with_name("metlog-agent")
-    if not agent.exists():
-        sys.exit(f"{agent} is missing: copy it there after `cargo build --profile agent --package metlog-agent`")
-    for name, program, crate in (("metlog", binary, "metlog-cli"), ("metlog-agent", agent, "metlog-agent")):
+    for name, program, crate in programs(binary):
         install(program, source / name / "bin" / name, 0o755)
         install(ROOT / "LICENSE-MIT", source / name / f"share/doc/{name}/LICENSE-MIT")
         stage_documents(program, source / name / "share", name, crate)
-    stage_completions(binary, source / "metlog/share", "vendor-completions")
+        stage_completions(program, source / name / "share", name, "vendor-completions")
     maintainer = (source / "debian/control").read_text().split("Maintainer: ")[1].splitlines()[0]
     date = email.utils.formatdate(int(os.environ.get("SOURCE_DATE_EPOCH", time.time())), localtime=True)
     (source / "debian/changelog").write_text(
         f"metlog ({version}) unstable; urgency=medium\n\n  * Release {version}.\n\n -- {maintainer}  {date}\n")
-    run("debian/rules", "binary", cwd=source, env={**os.environ, "DEB_RULES_REQUIRES_ROOT": "no"})
+    run("debian/rules", "binary", cwd=source, env={**os.environ, "DEB_RULES_REQUIRES_ROOT": "no", "GZIP_LEVEL": str(GZIP_LEVEL)})
     return work.glob("*.deb")
 
 
@@ -67,12 +72,12 @@ def wheel(binary, version, work):
     install(binary, tree / f"{tree.name}.data/scripts/metlog", 0o755)
     share = tree / f"{tree.name}.data/data/share"
     stage_documents(binary, share, "metlog", "metlog-cli")
-    stage_completions(binary, share, "site-functions")
+    stage_completions(binary, share, "metlog", "site-functions")
     tags = tree / f"{tree.name}.dist-info/WHEEL"
     tags.write_text(tags.read_text().replace("none-any", f"none-{platform}").replace("Purelib: true", "Purelib: false"))
     tool("wheel", "pack", "--dest-dir", work, tree)
     # Finds the manylinux tag that the binary's symbols allow, and bundles OpenSSL if the binary links it.
-    tool("auditwheel", "repair", "--wheel-dir", work / "repaired", next(work.glob(f"*{platform}.whl")))
+    tool("auditwheel", "repair", f"--zip-compression-level={GZIP_LEVEL}", "--wheel-dir", work / "repaired", next(work.glob(f"*{platform}.whl")))
     return work.glob("repaired/*.whl")
 
 
@@ -88,4 +93,5 @@ def main():
                 print(folder / built.name)
 
 
-main()
+if __name__ == "__main__":
+    main()

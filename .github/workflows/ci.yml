@@ -1,4 +1,4 @@
-# Runs .ci/run for every change, and the full tier every night.
+# Runs .ci/run for every change and release, and the full tier every night.
 name: CI
 on:
   push:
@@ -7,6 +7,7 @@ on:
   schedule:
     - cron: "17 3 * * *"
   workflow_dispatch:
+  workflow_call:
 permissions:
   contents: read
 concurrency:

@@ -8,6 +8,7 @@ sys.path.append(os.path.dirname(sys.path[0]))
 if os.geteuid() != 0:
     sys.exit("these tests create containers and network namespaces: run them as root")
 
+from archives import archives
 from chart import chart
 from cluster import cluster
 from compose import compose
@@ -15,5 +16,5 @@ from image import image, lint
 from metlog_process import run
 from packages import deb, wheel
 
-CHECKS = {check.__name__: check for check in (lint, chart, image, wheel, deb, compose, cluster)}
+CHECKS = {check.__name__: check for check in (lint, chart, image, archives, wheel, deb, compose, cluster)}
 run([CHECKS[name] for name in sys.argv[3:] or CHECKS], sys.argv[1])

@@ -2,8 +2,10 @@
 mod arguments;
 mod bench;
 mod command;
+mod configuration;
 mod instructions;
 mod paths;
+mod release;
 mod stages;
 mod suite;
 mod tidy;
@@ -31,26 +33,35 @@ cargo xtask mesh [--binary FILE]             verdicts of the mesh, and discovery
 cargo xtask mesh [--binary FILE] [--write FILE] cost | simulation | compare [TOOL…]
                                              measurements of the mesh
 cargo xtask tidy                             the house rules that are tests
-cargo xtask reference                        rewrite docs/cli.md and docs/http-api.md
+cargo xtask reference [configuration]        rewrite docs/cli.md, docs/http-api.md and docs/configuration.md, or only the last
 cargo xtask kafka [--binary FILE] [CHECK…]   the Kafka sink against a real broker; `tls` and `cost` run only if named
-cargo xtask deploy [--binary FILE] [CHECK…]  everything in docker/, as root: lint, chart, image, wheel, deb, compose, cluster
+cargo xtask deploy [--binary FILE] [CHECK…]  everything in docker/, as root: lint, chart, image, archives, wheel, deb, compose, cluster
 cargo xtask package [--binary FILE] [NAME…]  build packages into dist/: deb, wheel
+cargo xtask release [--binary FILE] [--tag TAG]
+                                             build archives, packages and their checksums into dist/VERSION/
 cargo xtask vendor [--check]                 regenerate the web UI's third-party scripts, or compare them with their packages
 cargo xtask page [--binary FILE] [--shots DIR] [VIEW…]
                                              the web UI in a browser, with screenshots of each view
 cargo xtask attack [--binary FILE] [NAME…]   attacks on a running metlog: all, or those named
 cargo xtask bench [--binary FILE] [--against FILE] [--turns N] [SHAPE…]
                                              the whole process under load, beside another binary in turns
+cargo xtask bench [--binary FILE] [--minutes N] [--rate N] [--logs DIR] [--victoria-logs FILE] live
+                                             a cluster's logs, searched while they arrive, beside VictoriaLogs; needs faketime
 cargo xtask bench [--binary FILE] aged       queries and merging on a week of five hosts, also on a slow store, beside DuckDB
 cargo xtask bench [--binary FILE] reports    the shipped reports over 10 million messages, beside DuckDB
 cargo xtask bench [--binary FILE] fresh      how long after a send SQL sees the message, beside 100,000 messages a second
 cargo xtask bench [--binary FILE] fleet      the same on `serve` with 20 listeners, and what they add to a query
-cargo xtask bench [--binary FILE] host       a listener idle, under a steady load, and flooded in 64 MiB; needs root
+cargo xtask bench [--binary FILE] [--fluent-bit FILE] host
+                                             a listener idle, under a steady load, and flooded in 64 MiB; needs root
 cargo xtask bench [--binary FILE] stalls     delays of intake at 300,000 messages a second with 100,000 series
-cargo xtask bench [--binary FILE] [--million N] [--batch N] [--lz4] [--victoria-logs FILE] search
+cargo xtask bench [--binary FILE] [--million N] [--batch N] [--lz4] [--logs DIR] [--victoria-logs FILE] search
                                              six searches in a day of logs, beside ClickHouse and VictoriaLogs
 cargo xtask bench [--binary FILE] [--hosts N] [--hours N] [--prometheus FILE] [--victoria-metrics FILE] series
                                              remote write and PromQL, beside Prometheus and VictoriaMetrics
+cargo xtask bench [--binary FILE] --logs DIR patterns
+                                             how well `log_pattern` groups the samples in a checkout of loghub
+cargo xtask bench [--binary FILE] [--rate N] [--rotel FILE] otlp
+                                             spans by OTLP/HTTP into Parquet, beside rotel
 cargo xtask bench [--binary FILE] logs       a JSON log file into Parquet, beside the same messages by UDP
 cargo xtask bench [--binary FILE] shippers   log lines through Loki's and Elasticsearch's APIs, beside /api/messages
 cargo xtask bench [--binary FILE] syslog     syslog over TCP into Parquet, beside rsyslog writing a file; needs Debian's rsyslog
@@ -86,9 +97,7 @@ fn dispatch(command: &str, words: impl Iterator<Item = String>) -> Outcome {
             Ok(())
         }
         "tidy" => tidy::check(),
-        "reference" => {
-            command::run(workspace::cargo_test(&["--bin", "metlog", "reference::"]).env("METLOG_REWRITE", "1"))
-        }
+        "reference" => reference(&parse(&[])?),
         "clients" | "deploy" | "kafka" | "otlp" | "pytest" => suite::run_one(command, parse(&["--binary"])?),
         "attack" => suite::run_one("attacks", parse(&["--binary"])?),
         "page" => suite::run_one(command, parse(&["--binary", "--shots"])?),
@@ -107,26 +116,27 @@ fn dispatch(command: &str, words: impl Iterator<Item = String>) -> Outcome {
             let binary = arguments.binary_or(build)?;
             stages::deploy::package(&binary, &root().join("dist"), &arguments.names)
         }
+        "release" => release::build(&parse(&["--binary", "--tag"])?),
         "vendor" => stages::page::vendor(parse(&["--check"])?.has("--check")),
-        "bench" => bench::measure(&parse(&[
-            "--binary",
-            "--against",
-            "--turns",
-            "--million",
-            "--batch",
-            "--lz4",
-            "--victoria-logs",
-            "--victoria-metrics",
-            "--prometheus",
-            "--hosts",
-            "--hours",
-        ])?),
+        "bench" => bench::measure(&parse(&bench::options())?),
         "fuzz" => stages::fuzz(&on_release(parse(&["--binary", "--seconds"])?)?),
         "instructions" => instructions::run(),
         "help" | "--help" => {
             println!("{HELP}");
             Ok(())
         }
+        _ => Err(HELP.to_owned()),
+    }
+}
+
+/// Rewrites the generated pages. Only that of the configuration needs no build of metlog.
+fn reference(arguments: &Arguments) -> Outcome {
+    match arguments.names.as_slice() {
+        [] => {
+            configuration::write()?;
+            command::run(workspace::cargo_test(&["--bin", "metlog", "reference::"]).env("METLOG_REWRITE", "1"))
+        }
+        [name] if name == "configuration" => configuration::write(),
         _ => Err(HELP.to_owned()),
     }
 }

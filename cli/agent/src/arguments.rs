@@ -35,6 +35,12 @@ pub enum Command {
     Check(CheckOptions),
     /// Offer everything that was set aside to the sinks again; the listener must be stopped.
     Recover(ConfigOptions),
+    /// Print a completion script for a shell.
+    Completions {
+        /// The shell.
+        #[arg(value_enum)]
+        shell: clap_complete::Shell,
+    },
     /// Write manual pages for all commands into a directory.
     Man(ManOptions),
 }

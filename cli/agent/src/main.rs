@@ -1,11 +1,12 @@
 //! The `metlog-agent` binary: `metlog listen` without SQL, the web UI, the compactor and Kafka.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 mod arguments;
+mod completions;
 mod listen;
 mod merging;
 
 use arguments::Command;
-use metlog_daemon::commands::{check, health, man, recover, status};
+use metlog_daemon::commands::{check, health, man, print, recover, status};
 use metlog_daemon::config::Program;
 use metlog_daemon::failure::Failure;
 use metlog_daemon::output::logs;
@@ -30,6 +31,7 @@ fn run() -> Result<(), Failure> {
         Command::Health(options) => health::run(&options),
         Command::Check(options) => check::run(Program::Agent, &options),
         Command::Recover(options) => recover::run(Program::Agent, &options),
+        Command::Completions { shell } => print(&completions::script(shell)),
         Command::Man(options) => man::run(arguments::command(), &options),
     }
 }

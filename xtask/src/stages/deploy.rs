@@ -1,16 +1,17 @@
-//! Builds the Debian packages and the wheel, and tests everything in `docker/` without a Docker engine.
+//! Builds the packages and archives, and tests everything in `docker/` without a Docker engine.
 use super::{Context, kafka};
 use crate::Outcome;
 use crate::command::run;
 use crate::paths::{cache, target};
 use crate::tools::Tool::{self, System};
-use crate::tools::{self, IP, ZOOKEEPER};
+use crate::tools::{self, IP, NODE, NPM, ZOOKEEPER};
 use crate::workspace::cargo;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const PYTHON: Tool = Tool::Python("deploy");
 const PACKAGING: Tool = Tool::Python("packaging");
+const DEBHELPER: Tool = System("dh", "debhelper");
 const CONDA: &[&str] =
     &["kubernetes-helm=4.2.0", "kubernetes-server=1.34.3", "etcd=3.4.16", "seaweedfs=4.18", "docker-compose=5.5.1"];
 pub const NEEDS: &[Tool] = &[
@@ -34,10 +35,16 @@ pub const NEEDS: &[Tool] = &[
 /// Writes the packages that are named, or both, into `directory`.
 pub fn package(binary: &Path, directory: &Path, names: &[String]) -> Outcome {
     if names != ["wheel"] {
-        tools::install(&[System("dh", "debhelper")])?;
+        tools::install(&[DEBHELPER])?;
     }
     tools::install(&[PACKAGING])?;
     run(PACKAGING.command("python").arg("docker/package.py").args([binary, directory]).args(names))
+}
+
+/// Replaces `directory` by one with all files of a release.
+pub fn release(binary: &Path, directory: &Path) -> Outcome {
+    tools::install(&[DEBHELPER, PACKAGING, NODE, NPM])?;
+    run(PACKAGING.command("python").arg("docker/release.py").args([binary, directory]))
 }
 
 /// Runs all checks, or those named.
@@ -45,10 +52,8 @@ pub fn test(context: &Context) -> Outcome {
     let cache = cache();
     let arguments = &context.arguments;
     debian(&cache.join("debian.tar"))?;
-    if arguments.selects("deb") || arguments.selects("wheel") {
-        let packages = cache.join("packages");
-        _ = std::fs::remove_dir_all(&packages);
-        package(&context.binary, &packages, &[])?;
+    if ["archives", "deb", "wheel"].iter().any(|check| arguments.selects(check)) {
+        release(&context.binary, &cache.join("packages"))?;
     }
     let mut script = context.script(PYTHON, "tests/deploy");
     if arguments.selects("compose") {

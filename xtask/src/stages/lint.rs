@@ -1,4 +1,4 @@
-//! Linters and type checkers for Rust, Python and JavaScript, and the policy for dependencies.
+//! Linters and type checkers for Rust, Python, JavaScript and workflows, and the policy for dependencies.
 use super::page;
 use crate::Outcome;
 use crate::command::{self, at_low_priority, output_of_any_status};
@@ -10,7 +10,8 @@ use std::process::Command;
 
 const PYTHON: Tool = Tool::Python("lint");
 const NODE: Tool = Tool::Node("lint");
-pub const NEEDS: &[Tool] = &[PYTHON, NODE];
+const ACTIONLINT: Tool = Tool::Conda("actionlint", &["actionlint=1.7.12"]);
+pub const NEEDS: &[Tool] = &[PYTHON, NODE, ACTIONLINT];
 pub const CARGO_DENY: Tool = Tool::Conda("cargo-deny", &["cargo-deny=0.19.0"]);
 
 /// Scripts that predate these checks.
@@ -25,7 +26,7 @@ pub fn check() -> Outcome {
     let clippy =
         ["clippy", "--workspace", "--locked", "--all-targets", "--features", fuzz_targets, "--", "-D", "warnings"];
     // Clippy is last: while it runs, the Rust tests could not begin, since it holds Cargo's lock.
-    let outcomes = [python(&scripts), javascript(&scripts), web_ui(), run(&cargo(&clippy))];
+    let outcomes = [python(&scripts), javascript(&scripts), web_ui(), workflows(&scripts), run(&cargo(&clippy))];
     let failures: Vec<String> = outcomes.into_iter().filter_map(Result::err).collect();
     if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
 }
@@ -114,6 +115,10 @@ fn web_ui() -> Outcome {
         .args(["--config", "server/web/eslint.config.mjs", "--max-warnings", "0"])
         .args(scripts))?;
     page::vendor(true)
+}
+
+fn workflows(files: &[PathBuf]) -> Outcome {
+    run(ACTIONLINT.command("actionlint").args(files.iter().filter(|file| file.starts_with(".github/workflows"))))
 }
 
 /// The files that are not exempt. An entry without a file is an error, since it would exempt a new file of that name.

@@ -1,0 +1,12 @@
+//! `metlog-agent completions`: a shell completion script, generated from the definition of the command line.
+use crate::arguments::command;
+use clap_complete::Shell;
+
+/// The script for a shell.
+pub fn script(shell: Shell) -> String {
+    // With a hyphen in the program's name, clap_complete's script for bash completes nothing after a command.
+    let name = if shell == Shell::Bash { "metlog_agent" } else { "metlog-agent" };
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut command(), name, &mut script);
+    String::from_utf8_lossy(&script).replace("-o default metlog_agent", "-o default metlog-agent")
+}
