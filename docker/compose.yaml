@@ -11,10 +11,10 @@ x-metlog: &metlog
   cap_drop: [ALL]
   restart: unless-stopped
 
-x-agent: &agent
+x-prober: &prober
   <<: *metlog
   command: [mesh, --config, /etc/metlog/metlog.toml]
-  volumes: [./demo/agent.toml:/etc/metlog/metlog.toml:ro]
+  volumes: [./demo/prober.toml:/etc/metlog/metlog.toml:ro]
   # The image's check is for a listener.
   healthcheck: {disable: true}
   depends_on:
@@ -103,11 +103,11 @@ services:
     command: [/app/users, "0.0.0.0:8080"]
     environment: {<<: *client, METLOG_LOGGER: users, METLOG_STATSD_PREFIX: users}
 
-  node-1: {<<: *agent, hostname: node-1, environment: {ZONE: a, RACK: a1}}
-  node-2: {<<: *agent, hostname: node-2, environment: {ZONE: a, RACK: a2}}
-  node-3: {<<: *agent, hostname: node-3, environment: {ZONE: b, RACK: b1}}
+  node-1: {<<: *prober, hostname: node-1, environment: {ZONE: a, RACK: a1}}
+  node-2: {<<: *prober, hostname: node-2, environment: {ZONE: a, RACK: a2}}
+  node-3: {<<: *prober, hostname: node-3, environment: {ZONE: b, RACK: b1}}
 
-  # Only the agents use it, to find each other.
+  # Only the probers use it, to find each other.
   zookeeper:
     image: docker.io/library/zookeeper:3.8
 

@@ -6,12 +6,12 @@ import yaml
 from host import DOCKER, agent_of, folder, sh
 
 CHART = (DOCKER / "helm/metlog", "--set=image.repository=metlog")
-VARIANTS = [[], ["--set=listener.persistence.enabled=false,agent.enabled=false"],
+VARIANTS = [[], ["--set=listener.persistence.enabled=false,prober.enabled=false"],
             *([f"--values={file}"] for file in sorted(CHART[0].glob("ci/*.yaml")))]
 PER_NODE = "listener.kind=DaemonSet,listener.config.sink.parquet.url=file:///shared"
 MISTAKES = {
     "nodes=4": "nodes", "listener.replicas=2": "replicas", "listener.kind=Job": "DaemonSet", "image.repository=": "set image.repository",
-    "listener.kind=DaemonSet": "shared store", "listener.enabled=false": "agents need a listener",
+    "listener.kind=DaemonSet": "shared store", "listener.enabled=false": "probers need a listener",
     "listener.config.listener.keys.a=b": "requires signatures", "listener.containerLogs=true": "needs listener.kind=DaemonSet",
     "listener.program=metlog-agent": "needs listener.kind=DaemonSet",
     f"{PER_NODE},listener.program=metlog-agent,kafka.brokers[0]=k": "need listener.program=metlog",
@@ -22,6 +22,9 @@ PROGRAMS = {
     "listener.config.access.insecure=true": False, "listener.config.fleet.enabled=false": False,
     "listener.config.warehouse.compactor=listener": False, "server=null": False,
 }
+# Values of the prober, which must have the same effect under its former name.
+RENAMED = ["KEY.enabled=false", "KEY.zoneLabel=", "KEY.hostNetwork=true,KEY.config.mesh.train=5,KEY.secrets.A=b", "KEY.resources.limits.memory=1Gi",
+           "KEY.resources.limits=null", "KEY.resources.limits.memory=null", "KEY.resources=null", "KEY.tolerations[0].key=a," + PER_NODE]
 
 
 def by_name(manifest):
@@ -64,6 +67,9 @@ def chart(binary):
         objects = by_name(sh("helm", "template", "metlog", *CHART, f"--set={PER_NODE},{values}"))
         merges = 'warehouse.compactor = "serve"' in objects.get(("ConfigMap", "metlog-server"), {}).get("data", {}).get("metlog.toml", "")
         assert (runs_agent(objects["DaemonSet", "metlog-listener"]), ("Deployment", "metlog-server") in objects, merges) == (expected,) * 3, values
+    for values in RENAMED:
+        new, former = (sh("helm", "template", "metlog", *CHART, "--set", values.replace("KEY", key)) for key in ("prober", "agent"))
+        assert new == former != sh("helm", "template", "metlog", *CHART), values
     for mistake, message in MISTAKES.items():
         done = subprocess.run(["helm", "template", *CHART, "--set", mistake], capture_output=True, text=True)
         assert done.returncode != 0 and message in done.stderr, f"{mistake}: {done.stderr}"

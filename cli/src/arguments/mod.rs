@@ -46,7 +46,7 @@ pub enum Command {
     /// Receive and store messages, without SQL. Status endpoints are still served: /api/ledger, /metrics, /health.
     #[command(after_help = "Example:\n  metlog listen --config metlog.toml")]
     Listen(ListenOptions),
-    /// Run a mesh agent: probe the network to other nodes, and send the results to a listener.
+    /// Run a prober of the mesh: probe the network to other nodes, and send the results to a listener.
     #[command(
         after_help = "Examples:\n  metlog mesh --config metlog.toml\n  metlog mesh --name web-1 --peer 10.0.0.7:5571 --to 10.0.0.1:5565\n\nPeer discovery is configured in [mesh]. See docs/mesh.md."
     )]

@@ -11,7 +11,7 @@ metlog query \"select count(*) from messages\"     # in another terminal
 metlog help query                                # a command's part of this page
 ```
 
-Settings without a flag are in the [configuration file](../docker/metlog.toml).";
+Settings without a flag are in the [configuration file](configuration.md).";
 
 pub fn page() -> String {
     let mut metlog = Arguments::command().disable_help_subcommand(true);

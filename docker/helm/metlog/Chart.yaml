@@ -1,6 +1,6 @@
 apiVersion: v2
 name: metlog
-description: A pipeline for messages, metrics and traces, with an agent on every node that measures the network
+description: A pipeline for messages, metrics and traces, with a prober on every node that measures the network
 type: application
 version: 0.1.0
 appVersion: "0.1.0"

@@ -88,13 +88,14 @@ server:
   tolerations: []
   priorityClassName: ""
 
-# One mesh agent on every node. The keys that it shares with `listener` mean the same.
-agent:
+# One prober of the mesh on every node. The keys that it shares with `listener` mean the same. Values under `agent`, its former
+# name, override these. Its Kubernetes objects are named <release>-agent, since renaming them would replace them.
+prober:
   enabled: true
   config: {}
   secrets: {}
   existingSecret: ""
-  # Node labels with the zone and the rack. If either is set, agents get a ClusterRole that may `get` nodes.
+  # Node labels with the zone and the rack. If either is set, probers get a ClusterRole that may `get` nodes.
   zoneLabel: topology.kubernetes.io/zone
   rackLabel: ""
   # false: measure the pod network. true: measure the nodes' own network.
@@ -117,6 +118,6 @@ kafka:
   brokers: []
   topics: [{table: pings, format: trace_report}]
 
-# An existing ZooKeeper ensemble. If set, agents register there instead of gossiping.
+# An existing ZooKeeper ensemble. If set, probers register there instead of gossiping.
 zookeeper:
   servers: []

@@ -8,7 +8,7 @@ export default async function mesh(browser, server) {
   check(await page.locator("table.mesh tbody td.n").count() === 16, "a number in each cell");
   check(await page.locator("#verdicts tbody tr", { hasText: "eu-2/b" }).filter({ hasText: "uplink packet loss" }).count() === 1, "the way up from the lossy rack is to blame");
   check(await page.locator("#verdicts tbody tr").count() === 1, "and nothing else");
-  check(await page.locator("#agent-overhead tbody tr").count() === 12, "what each agent costs");
+  check(await page.locator("#prober-overhead tbody tr").count() === 12, "what each prober costs");
   await browser.judge(page, "mesh");
 
   await page.locator("table.mesh tbody td a").nth(1).click();

@@ -19,7 +19,7 @@ listener:
         properties: {security.protocol: sasl_plaintext, sasl.mechanism: PLAIN, sasl.username: metlog, sasl.password: "${env:KAFKA_PASSWORD}"}
     access:
       tokens: [{name: grafana, sha256: ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad}]
-agent:
+prober:
   hostNetwork: true
   secrets: {SIGNING_KEY: key}
   config:

@@ -78,21 +78,34 @@
 {{- mergeOverwrite (include "metlog.listener.config" . | fromJson) (deepCopy .Values.server.config) | toJson -}}
 {{- end -}}
 
+{{/* The values of `prober`, overridden by those under its former name. */}}
+{{- define "metlog.prober.values" -}}
+{{- $values := mergeOverwrite (deepCopy (.Values.prober | default dict)) (deepCopy (.Values.agent | default dict)) -}}
+{{- /* Helm removes a null only under the name that has the default, and Kubernetes would read a null quantity as 0. */ -}}
+{{- range $kind, $quantities := $values.resources -}}
+  {{- if kindIs "invalid" $quantities }}{{ $_ := unset $values.resources $kind }}{{ end -}}
+  {{- range $name, $quantity := $quantities }}{{ if kindIs "invalid" $quantity }}{{ $_ := unset $quantities $name }}{{ end }}{{ end -}}
+{{- end -}}
+{{- toJson $values -}}
+{{- end -}}
+
+{{/* The prober's. Its component keeps the name "agent", which is in its selector. */}}
 {{- define "metlog.agent.config" -}}
+{{- $own := (include "metlog.prober.values" . | fromJson).config -}}
 {{- $name := include "metlog.name" . -}}
 {{- $mesh := dict "name" "${env:NODE_NAME}" "advertise" "${env:POD_IP}:5570" "mesh" (printf "%s.%s" $name .Release.Namespace) -}}
 {{- if and .Values.listener.enabled .Values.listener.ports.metlog -}}
   {{- $_ := set $mesh "to" (printf "%s-listener:%d" $name (int .Values.listener.ports.metlog.port)) -}}
-{{- else if not (dig "mesh" "to" "" .Values.agent.config) -}}
-  {{- fail "agents need a listener: set agent.config.mesh.to" -}}
+{{- else if not (dig "mesh" "to" "" $own) -}}
+  {{- fail "probers need a listener: set prober.config.mesh.to" -}}
 {{- end -}}
-{{- if and (dig "listener" "keys" "" .Values.listener.config) (not (dig "listener" "keys" "" .Values.agent.config)) -}}
-  {{- fail "the listener requires signatures: set one of its keys in agent.config.listener.keys" -}}
+{{- if and (dig "listener" "keys" "" .Values.listener.config) (not (dig "listener" "keys" "" $own)) -}}
+  {{- fail "the listener requires signatures: set one of its keys in prober.config.listener.keys" -}}
 {{- end -}}
 {{- with .Values.zookeeper.servers -}}
   {{- $_ := merge $mesh (dict "discovery" "zookeeper" "zookeeper" (dict "servers" (join "," .))) -}}
 {{- else -}}
   {{- $_ := set $mesh "peers" (list (printf "%s-agent:5571" $name)) -}}
 {{- end -}}
-{{- mergeOverwrite (dict "mesh" $mesh) .Values.agent.config | toJson -}}
+{{- mergeOverwrite (dict "mesh" $mesh) $own | toJson -}}
 {{- end -}}

@@ -1,6 +1,5 @@
 {{- /* The service account, configuration and secrets of each component. */ -}}
-{{- range $name := list "listener" "agent" }}
-{{- $values := get $.Values $name }}
+{{- range $name, $values := dict "listener" .Values.listener "agent" (include "metlog.prober.values" . | fromJson) }}
 {{- $component := dict "root" $ "name" $name }}
 {{- if $values.enabled }}
 ---

@@ -40,8 +40,8 @@ spec:
             capabilities: {drop: [ALL], add: [CHOWN]}
           volumeMounts: [{name: data, mountPath: /data}]
       {{- end }}
-      {{- /* The Service routes within the node, so every node with an agent needs a listener. */}}
-      tolerations: {{ concat $values.tolerations (ternary .Values.agent.tolerations list $perNode) | default list | toJson }}
+      {{- /* The Service routes within the node, so every node with a prober needs a listener. */}}
+      tolerations: {{ concat $values.tolerations (ternary (include "metlog.prober.values" . | fromJson).tolerations list $perNode) | default list | toJson }}
       containers:
         {{- include "metlog.container" $component | nindent 8 }}
             - {name: data, mountPath: /var/lib/metlog}

@@ -1,4 +1,4 @@
-//! Changes of membership: which nodes joined, left or were lost, when, and how many agents saw it.
+//! Changes of membership: which nodes joined, left or were lost, when, and how many probers saw it.
 use crate::part::block;
 use crate::part::table::Table;
 use crate::query::ViewError;
@@ -11,7 +11,7 @@ const CHANGES_MAX: usize = 20;
 pub(super) async fn part(request: &RequestContext) -> Result<Markup, ViewError> {
     let sql = format!(
         "select fields['node'] as node, fields['state'] as state, min(timestamp) as \"first seen\", max(timestamp) as \"last seen\", \
-           count(distinct hostname) as \"reporting agents\" \
+           count(distinct hostname) as \"reporting probers\" \
          from messages where {} and logger = 'mesh' and type = 'mesh.node' group by 1, 2 order by 4 desc, 1 limit {CHANGES_MAX}",
         request.range.condition("timestamp")
     );

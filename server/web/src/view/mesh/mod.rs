@@ -1,7 +1,7 @@
-//! The mesh view: a heat map of the agents' measurements between nodes, what is at fault, and agent overhead.
+//! The mesh view: a heat map of the probers' measurements between nodes, what is at fault, and prober overhead.
 //!
 //! `matrix` is the heat map's cells and what their states mean, `pattern` names what a whole map looks like, `heat` draws it,
-//! `verdicts` is the timeline, `pair` the drill to two nodes, `members` who came and went, `cost` the agents' overhead.
+//! `verdicts` is the timeline, `pair` the drill to two nodes, `members` who came and went, `cost` the probers' overhead.
 mod cost;
 mod heat;
 mod matrix;
@@ -31,7 +31,7 @@ async fn show(request: RequestContext) -> Page {
     page.later("Verdicts", async move { verdicts::part(&asking, None).await });
     let asking = request.clone();
     page.later("Membership", async move { members::part(&asking).await });
-    page.later("Agent overhead", async move { cost::part(&request).await });
+    page.later("Prober overhead", async move { cost::part(&request).await });
     page.now(
         html! { p.note { "Query the raw " code { "pings" } " table in " a href=(explore_link()) { "Explore" } "." } },
     );

@@ -1,6 +1,6 @@
-# Agents that report to a listener elsewhere, without rights in the cluster.
+# Probers that report to a listener elsewhere, without rights in the cluster.
 listener: {enabled: false}
-agent:
+prober:
   zoneLabel: ""
   existingSecret: own
   extraVolumes: [{name: certificates, secret: {secretName: certificates}}]

@@ -1,7 +1,7 @@
-{{- /* The agents, the headless Service through which they find their first peers, and their right to read node labels. */ -}}
-{{- if .Values.agent.enabled }}
-{{- $component := dict "root" $ "name" "agent" }}
-{{- $values := .Values.agent }}
+{{- /* The probers, the headless Service through which they find their first peers, and their right to read node labels. */ -}}
+{{- $values := include "metlog.prober.values" . | fromJson }}
+{{- if $values.enabled }}
+{{- $component := dict "root" $ "name" "agent" "values" $values }}
 apiVersion: apps/v1
 kind: DaemonSet
 {{ include "metlog.metadata" $component }}
