@@ -42,6 +42,12 @@ pub enum Error {
     UnknownGuard(String),
 }
 
+impl From<metlog_store::checksum::Damage> for Error {
+    fn from(damage: metlog_store::checksum::Damage) -> Error {
+        Error::Parquet(damage.into())
+    }
+}
+
 impl From<arrow::error::ArrowError> for Error {
     fn from(error: arrow::error::ArrowError) -> Error {
         Error::Parquet(error.into())

@@ -12,6 +12,7 @@ use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use metlog_store::Store;
+use metlog_store::checksum::{Checksums, Damage, Integrity, Tail, tail_start};
 use metlog_store::files::{self, TEMPORARY};
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, UpdateVersion};
@@ -23,6 +24,7 @@ use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -34,6 +36,11 @@ pub const CONCURRENT_REQUESTS: usize = 32;
 const PART_BYTES: usize = 16 << 20;
 /// The first request for a footer reads this many bytes from the end of an object.
 const TAIL_BYTES: u64 = 64 << 10;
+/// An object is checked in pieces of this size, which is a whole number of blocks.
+const CHECKED_BYTES: u64 = 8 << 20;
+
+/// What came of reading an object that the store delivered.
+type Checked<T> = std::result::Result<T, Damage>;
 
 /// An object in a table's directory.
 #[derive(Debug, Clone)]
@@ -152,30 +159,59 @@ impl Storage {
         optional(response)
     }
 
-    /// An object's footer; `None` if it cannot be decoded. One that has gone or changed since it was listed is a conflict.
-    pub async fn footer(&self, meta: &ObjectMeta) -> Result<Option<ParquetMetaData>> {
-        let mut length = TAIL_BYTES;
+    /// A range of an object. One that has gone or changed since it was listed is a conflict.
+    async fn range(&self, meta: &ObjectMeta, range: Range<u64>) -> Result<Bytes> {
+        if range.is_empty() {
+            return Ok(Bytes::new());
+        }
+        let options = GetOptions { range: Some(range.into()), ..GetOptions::default() };
+        let response = self.found(&meta.location, self.store.get_opts(&meta.location, options).await).await?;
+        Ok(response.filter(|it| it.meta.size == meta.size).ok_or(Error::Conflict)?.bytes().await?)
+    }
+
+    /// The checked end of a Parquet object: its footer, and at least this many bytes.
+    async fn tail(&self, meta: &ObjectMeta, bytes: u64) -> Result<Checked<(Bytes, Checksums)>> {
+        let mut start = tail_start(meta.size, bytes);
         loop {
-            let range = Some((meta.size.saturating_sub(length)..meta.size).into());
-            let response = self.store.get_opts(&meta.location, GetOptions { range, ..GetOptions::default() }).await;
-            let response = self.found(&meta.location, response).await?.filter(|it| it.meta.size == meta.size);
-            let tail = response.ok_or(Error::Conflict)?.bytes().await?;
-            // The decoder panics on some corrupt objects.
-            let parsed = catch_unwind(|| {
-                let mut reader = ParquetMetaDataReader::new();
-                reader.try_parse_sized(&tail, meta.size).and_then(|()| reader.finish())
-            });
-            match parsed {
-                Ok(Err(ParquetError::NeedMoreData(needed))) if needed as u64 > length => length = needed as u64,
-                other => return Ok(other.ok().and_then(std::result::Result::ok)),
+            let tail = self.range(meta, start..meta.size).await?;
+            match Checksums::of_tail(&tail, meta.size) {
+                Ok(Tail::Checked(checksums)) => return Ok(Ok((tail, checksums))),
+                Ok(Tail::StartsAt(earlier)) if earlier < start => start = earlier,
+                Ok(Tail::StartsAt(_)) => return Err(Error::Conflict),
+                Err(damage) => return Ok(Err(damage)),
             }
         }
+    }
+
+    /// Compares a whole Parquet object with its checksums, a piece at a time. One that has gone or changed in size since
+    /// it was listed is a conflict.
+    pub async fn check_parquet(&self, meta: &ObjectMeta) -> Result<Checked<Integrity>> {
+        let (unchecked, checksums) = match self.tail(meta, CHECKED_BYTES).await? {
+            Ok((tail, checksums)) if checksums.integrity() == Integrity::Verified => {
+                (meta.size - tail.len() as u64, checksums)
+            }
+            other => return Ok(other.map(|_| Integrity::NoChecksum)),
+        };
+        for start in (0..unchecked).step_by(CHECKED_BYTES as usize) {
+            let piece = self.range(meta, start..unchecked.min(start + CHECKED_BYTES)).await?;
+            if let Err(damage) = checksums.check(start, &piece) {
+                return Ok(Err(damage));
+            }
+        }
+        Ok(Ok(Integrity::Verified))
+    }
+
+    /// An object's footer; `None` if it is damaged. One that has gone or changed since it was listed is a conflict.
+    pub async fn footer(&self, meta: &ObjectMeta) -> Result<Option<ParquetMetaData>> {
+        Ok(self.tail(meta, TAIL_BYTES).await?.ok().and_then(|(tail, _)| decode_footer(&tail, meta.size)))
     }
 
     /// The distinct results of `map` for a column of integers or timestamps. No other column is downloaded.
     pub async fn distinct<T: Ord>(&self, meta: &ObjectMeta, column: &str, map: fn(i64) -> T) -> Result<BTreeSet<T>> {
         let corrupt = || ParquetError::General("it is corrupt".to_owned());
-        let builder = ParquetPushDecoderBuilder::try_new_decoder(self.footer(meta).await?.ok_or_else(corrupt)?.into())?;
+        let (tail, checksums) = self.tail(meta, TAIL_BYTES).await??;
+        let footer = decode_footer(&tail, meta.size).ok_or_else(corrupt)?;
+        let builder = ParquetPushDecoderBuilder::try_new_decoder(footer.into())?;
         let projection = ProjectionMask::columns(builder.parquet_schema(), [column]);
         let mut decoder = builder.with_projection(projection).build()?;
         let mut values = BTreeSet::new();
@@ -185,8 +221,11 @@ impl Storage {
                     return Err(corrupt().into());
                 }
                 DecodeResult::NeedsData(ranges) => {
+                    let ranges: Vec<_> = ranges.iter().map(|range| checksums.cover(range)).collect();
                     let parts = self.found(&meta.location, self.store.get_ranges(&meta.location, &ranges).await);
-                    decoder.push_ranges(ranges, parts.await?.ok_or(Error::Conflict)?)?;
+                    let parts = parts.await?.ok_or(Error::Conflict)?;
+                    ranges.iter().zip(&parts).try_for_each(|(range, part)| checksums.check(range.start, part))?;
+                    decoder.push_ranges(ranges, parts)?;
                 }
                 DecodeResult::Data(rows) => {
                     let numbers = arrow::compute::cast(rows.columns().first().ok_or_else(corrupt)?, &DataType::Int64)?;
@@ -306,6 +345,15 @@ impl Storage {
             }
         }
     }
+}
+
+fn decode_footer(tail: &Bytes, size: u64) -> Option<ParquetMetaData> {
+    let decode = || {
+        let mut reader = ParquetMetaDataReader::new();
+        reader.try_parse_sized(tail, size).and_then(|()| reader.finish())
+    };
+    // The decoder panics on some corrupt objects.
+    catch_unwind(decode).ok()?.ok()
 }
 
 /// Some stores quote ETags in headers but not in listings.

@@ -2,10 +2,11 @@
 //!
 //! This crate is internal: its API may change in any release, except where `metlog_sink` re-exports it.
 //!
-//! `open` opens the store of a URL, `files` writes durably to a directory, `late` names the markers of late objects, and
-//! `parquet` has the settings that objects are written with. `secret` keeps credentials out of the errors of stores, and
-//! of everything else that the process connects to.
+//! `open` opens the store of a URL, `files` writes durably to a directory, `late` names the markers of late objects,
+//! `parquet` has the settings that objects are written with, and `checksum` adds and checks their checksums. `secret` keeps
+//! credentials out of the errors of stores, and of everything else that the process connects to.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
+pub mod checksum;
 mod error;
 pub mod files;
 pub mod late;
@@ -27,3 +28,7 @@ pub use status::redact_stored_status;
 /// The first listener of a warehouse writes this before any row. By default, only such a warehouse keeps each row once:
 /// the readers and backups of an older one may rely on its originals.
 pub const ONE_COPY_KEY: &str = "catalog/created-to-keep-one-copy";
+
+/// Queries use a listing again for this long after it began. Their other caches are keyed by the versions in listings,
+/// so an erasure is complete once this time has passed.
+pub const LISTING_REUSE_TIME: std::time::Duration = std::time::Duration::from_secs(5);

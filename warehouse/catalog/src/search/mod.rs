@@ -144,6 +144,20 @@ impl Section {
     }
 }
 
+/// True if every part of a whole index matches its checksum.
+pub fn is_intact(index: &[u8]) -> bool {
+    let part = |range: &Range<u64>| index.get(range.start as usize..range.end as usize);
+    let directory = Directory::locate(index, index.len() as u64);
+    let Some(directory) = directory.and_then(|range| Directory::decode(part(&range)?, range.start)) else {
+        return false;
+    };
+    directory.sections.iter().all(|section| {
+        let buckets = section.buckets.windows(2).map(|ends| ends[0]..ends[1]);
+        let columns = section.columns.iter().chain(&section.numbers).map(|column| column.bytes.clone());
+        buckets.chain(columns).all(|range| part(&range).and_then(|bytes| verified(bytes, range.start)).is_some())
+    })
+}
+
 /// Covers a part's place too, so that bytes from another place do not pass.
 fn checksum(content: &[u8], start: u64) -> [u8; 4] {
     crc32c::crc32c_append(crc32c::crc32c(&start.to_le_bytes()), content).to_le_bytes()

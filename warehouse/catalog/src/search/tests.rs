@@ -177,6 +177,18 @@ fn damaged_parts_are_rejected() {
 }
 
 #[test]
+fn a_flipped_bit_anywhere_is_noticed() {
+    let (mut index, _) = index();
+    assert!(is_intact(&index));
+    let size = index.len();
+    for at in (0..size).step_by(size / 200).chain(size - 12..size) {
+        index[at] ^= 1 << (at % 8);
+        assert!(!is_intact(&index), "byte {at} of {size}");
+        index[at] ^= 1 << (at % 8);
+    }
+}
+
+#[test]
 fn substrings_keep_their_keys_and_preserved_literals_their_matches() {
     let mut random = SmallRng::seed_from_u64(1);
     let letters: Vec<char> = "aaFe019 -gxk\u{212a}é".chars().collect();

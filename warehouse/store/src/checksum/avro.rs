@@ -1,0 +1,38 @@
+//! The checksum of an Avro container file: the first entry of its header, with the CRC32C of all that follows it.
+use super::{Damage, Integrity};
+use bytes::Bytes;
+
+const MAGIC: &[u8; 4] = b"Obj\x01";
+/// Starts a block of the header's map with one entry: its count, its key, and the length of its value.
+const ENTRY: &[u8; 16] = b"\x02\x1ametlog.crc32c\x10";
+
+fn entry(rest: &[u8]) -> Vec<u8> {
+    [&ENTRY[..], format!("{:08x}", crc32c::crc32c(rest)).as_bytes()].concat()
+}
+
+/// A finished file with a checksum.
+///
+/// # Errors
+/// If it is not Avro.
+pub fn add_to_avro(file: &[u8]) -> Result<Bytes, Damage> {
+    let rest = file.strip_prefix(MAGIC).ok_or(Damage::NotAvro)?;
+    Ok([&MAGIC[..], &entry(rest), rest].concat().into())
+}
+
+/// Checks a stored file.
+///
+/// # Errors
+/// If it does not match its checksum, or does not begin like Avro.
+pub fn check_avro(file: &[u8]) -> Result<Integrity, Damage> {
+    let header = file.strip_prefix(MAGIC).and_then(|header| header.split_at_checked(ENTRY.len() + 8));
+    let (stored, rest) = header.ok_or(Damage::NotAvro)?;
+    // What is nearly this entry is a damaged one.
+    if stored.iter().zip(ENTRY).filter(|(found, expected)| found != expected).count() > 2 {
+        return Ok(Integrity::NoChecksum);
+    }
+    if stored == entry(rest) {
+        Ok(Integrity::Verified)
+    } else {
+        Err(Damage::Mismatch { start: 0, end: file.len() as u64 })
+    }
+}

@@ -1,0 +1,231 @@
+//! The checksums of a Parquet object, which lie before its footer, where no offset points.
+//!
+//! ```text
+//! body      `PAR1`, pages, Bloom filters, page index, and whatever else precedes the checksums
+//! table     the CRC32C of each 8 KiB of the body, 4 bytes each
+//! locator   the body's size, 8 bytes; the CRC32C of all other bytes after the body, 4 bytes; MARK
+//! footer    Parquet's own, with its length and `PAR1`
+//! ```
+//!
+//! Numbers are little-endian. Parquet's page checksums would cover neither headers, indexes nor the footer. The footer
+//! does not mention these, because programs that rewrite a file copy its key-values.
+use super::footer::Footer;
+use super::{Damage, Integrity};
+use bytes::Bytes;
+use crc32c::{crc32c, crc32c_append};
+use parquet::arrow::ArrowWriter;
+use parquet::errors::ParquetError;
+use std::borrow::Cow;
+use std::ops::Range;
+
+/// A read is rounded out to whole blocks, and the table takes a 2,048th of the object.
+const BLOCK_BYTES: u64 = 8 << 10;
+/// Names the format. Anything that has half of these bytes is a damaged mark, so another format needs an unlike one.
+const MARK: &[u8; 16] = b"metlog:crc32c:1\0";
+const CHECKSUM_BYTES: u64 = 4;
+const LOCATOR_BYTES: u64 = 8 + CHECKSUM_BYTES + MARK.len() as u64;
+const MAGIC: &[u8; 4] = b"PAR1";
+/// The footer's length, and the magic number.
+const ENDING_BYTES: u64 = 8;
+
+/// What checks ranges of one object. For an object without checksums, which is the default, every range passes.
+#[derive(Debug, Clone, Default)]
+pub struct Checksums(Option<Blocks>);
+
+#[derive(Debug, Clone)]
+struct Blocks {
+    body_size: u64,
+    size: u64,
+    of_body: Box<[u32]>,
+    /// All that follows the body counts as one more block.
+    of_rest: u32,
+}
+
+/// What the last bytes of an object tell.
+#[derive(Debug)]
+pub enum Tail {
+    /// They hold its footer, and are intact.
+    Checked(Checksums),
+    /// The footer is longer. A tail from this place on is enough.
+    StartsAt(u64),
+}
+
+/// Where the tail of an object starts that has its checksums, and this many of the last bytes besides them.
+pub fn tail_start(size: u64, bytes: u64) -> u64 {
+    let start = size.saturating_sub(bytes.max(ENDING_BYTES).saturating_add(table_bytes(size) + LOCATOR_BYTES));
+    start - start % BLOCK_BYTES
+}
+
+fn table_bytes(body_size: u64) -> u64 {
+    body_size.div_ceil(BLOCK_BYTES) * CHECKSUM_BYTES
+}
+
+/// The size of the footer and its ending, according to the ending.
+fn footer_bytes(tail: &[u8]) -> Result<u64, Damage> {
+    let length = tail.strip_suffix(MAGIC).and_then(|rest| rest.last_chunk()).ok_or(Damage::NoFooter)?;
+    Ok(u64::from(u32::from_le_bytes(*length)) + ENDING_BYTES)
+}
+
+/// The bytes before the footer, and the footer without its ending.
+fn split_footer(tail: &[u8]) -> Result<(&[u8], &[u8]), Damage> {
+    let start = (tail.len() as u64).checked_sub(footer_bytes(tail)?).ok_or(Damage::NoFooter)?;
+    Ok(tail[..tail.len() - ENDING_BYTES as usize].split_at(start as usize))
+}
+
+fn ends_in_mark(bytes: &[u8]) -> bool {
+    bytes.iter().rev().zip(MARK.iter().rev()).filter(|(found, expected)| found == expected).count() >= MARK.len() / 2
+}
+
+impl Checksums {
+    /// Checks the last bytes of an object of this size, which must begin at a [`tail_start`].
+    ///
+    /// # Errors
+    /// If they are damaged.
+    pub fn of_tail(tail: &[u8], size: u64) -> Result<Tail, Damage> {
+        let start = size.checked_sub(tail.len() as u64).ok_or(Damage::NoFooter)?;
+        let footer_bytes = footer_bytes(tail)?;
+        let footer_start = size.checked_sub(footer_bytes).ok_or(Damage::NoFooter)?;
+        let needed = tail_start(size, footer_bytes);
+        if needed < start {
+            return Ok(Tail::StartsAt(needed));
+        }
+        let (before, footer) = split_footer(tail)?;
+        if !ends_in_mark(before) {
+            // A wrong length hides the mark, but then this is no footer.
+            return Footer::parse(footer).map(|_| Tail::Checked(Checksums(None))).ok_or(Damage::NoFooter);
+        }
+        let damage = Damage::Mismatch { start: footer_start.saturating_sub(LOCATOR_BYTES), end: size };
+        let checksums = Checksums(Some(Blocks::decode(tail, start, before.len()).ok_or(damage)?));
+        checksums.check(start, tail)?;
+        Ok(Tail::Checked(checksums))
+    }
+
+    fn of_object(object: &[u8]) -> Result<Checksums, Damage> {
+        match Checksums::of_tail(object, object.len() as u64)? {
+            Tail::Checked(checksums) => Ok(checksums),
+            Tail::StartsAt(_) => Err(Damage::NoFooter),
+        }
+    }
+
+    /// What it means that a range passes.
+    pub fn integrity(&self) -> Integrity {
+        if self.0.is_some() { Integrity::Verified } else { Integrity::NoChecksum }
+    }
+
+    /// The bytes to read so that a range can be checked.
+    pub fn cover(&self, range: &Range<u64>) -> Range<u64> {
+        match &self.0 {
+            Some(blocks) if !range.is_empty() => blocks.at(range.start).0.start..blocks.at(range.end - 1).0.end,
+            _ => range.clone(),
+        }
+    }
+
+    /// Checks the bytes of a [`Checksums::cover`], which start at `start`.
+    ///
+    /// # Errors
+    /// If they are damaged.
+    pub fn check(&self, mut start: u64, mut bytes: &[u8]) -> Result<(), Damage> {
+        let Some(blocks) = &self.0 else { return Ok(()) };
+        while !bytes.is_empty() {
+            let (block, checksum) = blocks.at(start);
+            let content = bytes.split_off(..(block.end - block.start) as usize);
+            if block.start != start || content.is_none_or(|content| crc32c(content) != checksum) {
+                return Err(Damage::Mismatch { start: block.start, end: block.end });
+            }
+            start = block.end;
+        }
+        Ok(())
+    }
+
+    /// The memory that it holds.
+    pub fn memory_bytes(&self) -> usize {
+        size_of::<Checksums>() + self.0.as_ref().map_or(0, |blocks| size_of_val(&*blocks.of_body))
+    }
+}
+
+impl Blocks {
+    /// Decodes a tail that begins at `start` of its object, and has its footer at `footer_at`; `None` if it is damaged.
+    fn decode(tail: &[u8], start: u64, footer_at: usize) -> Option<Blocks> {
+        let (covered, stored) = tail[..footer_at].split_at(footer_at.checked_sub(MARK.len())?).0.split_last_chunk()?;
+        let (before, body_size) = covered.split_last_chunk()?;
+        let body_size = u64::from_le_bytes(*body_size);
+        let table_at = usize::try_from(body_size.checked_sub(start)?).ok()?;
+        let table = before.get(table_at..).filter(|table| table.len() as u64 == table_bytes(body_size))?;
+        let checksum = crc32c_append(crc32c(&covered[table_at..]), &tail[footer_at - MARK.len()..]);
+        (checksum == u32::from_le_bytes(*stored)).then(|| Blocks {
+            body_size,
+            size: start + tail.len() as u64,
+            of_body: table.as_chunks().0.iter().map(|bytes| u32::from_le_bytes(*bytes)).collect(),
+            of_rest: crc32c(&tail[table_at..]),
+        })
+    }
+
+    /// The block that has a byte, and its checksum.
+    fn at(&self, place: u64) -> (Range<u64>, u32) {
+        if place >= self.body_size {
+            return (self.body_size..self.size, self.of_rest);
+        }
+        let start = place - place % BLOCK_BYTES;
+        (start..self.body_size.min(start + BLOCK_BYTES), self.of_body[(place / BLOCK_BYTES) as usize])
+    }
+}
+
+/// Checks a whole object.
+///
+/// # Errors
+/// If it is damaged, truncated or empty.
+pub fn check_parquet(object: &[u8]) -> Result<Integrity, Damage> {
+    Ok(Checksums::of_object(object)?.integrity())
+}
+
+/// A finished Parquet file with checksums, and with these key-values in its footer, in place of any with the same keys.
+///
+/// # Errors
+/// If it is not Parquet, or already has checksums and does not match them.
+pub fn add_to_parquet(object: impl Into<Vec<u8>>, key_values: &[(&str, &str)]) -> Result<Bytes, Damage> {
+    let mut object = object.into();
+    let (before, footer) = split_footer(&object)?;
+    let body_size = Checksums::of_object(&object)?.0.map_or(before.len(), |blocks| blocks.body_size as usize);
+    let mut footer = match key_values {
+        [] => footer.to_vec(),
+        _ => Footer::parse(footer).and_then(|footer| footer.with_key_values(key_values)).ok_or(Damage::NoFooter)?,
+    };
+    footer.extend(u32::try_from(footer.len()).map_err(|_| Damage::NoFooter)?.to_le_bytes());
+    footer.extend(MAGIC);
+    object.truncate(body_size);
+    let blocks = object.chunks(BLOCK_BYTES as usize);
+    let mut table: Vec<u8> = blocks.flat_map(|block| crc32c(block).to_le_bytes()).collect();
+    table.extend((body_size as u64).to_le_bytes());
+    let checksum = [&table[..], MARK, &footer].into_iter().fold(0, crc32c_append);
+    let rest = [&table[..], &checksum.to_le_bytes(), MARK, &footer].concat();
+    // Growing as usual would double the memory of a large object.
+    object.reserve_exact(rest.len());
+    object.extend(rest);
+    Ok(object.into())
+}
+
+/// The file that a writer has written, with checksums.
+///
+/// # Errors
+/// If its last rows cannot be encoded.
+pub fn finish_parquet(writer: ArrowWriter<Vec<u8>>) -> Result<Bytes, ParquetError> {
+    Ok(add_to_parquet(writer.into_inner()?, &[])?)
+}
+
+/// An object as a release without checksums would have written it. A damaged one stays as it is.
+pub fn without_checksums(object: &[u8]) -> Cow<'_, [u8]> {
+    match (Checksums::of_object(object), split_footer(object)) {
+        (Ok(Checksums(Some(blocks))), Ok((before, _))) => {
+            [&object[..blocks.body_size as usize], &object[before.len()..]].concat().into()
+        }
+        _ => object.into(),
+    }
+}
+
+/// The key-values in the footer of an object, or of a tail that has its footer. It compares no checksum.
+///
+/// # Errors
+/// If there is no well-formed footer.
+pub fn key_values(tail: &[u8]) -> Result<Vec<(String, String)>, Damage> {
+    Footer::parse(split_footer(tail)?.1).and_then(|footer| footer.key_values()).ok_or(Damage::NoFooter)
+}

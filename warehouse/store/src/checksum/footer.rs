@@ -1,0 +1,200 @@
+//! Reads and edits the key-values of a Parquet footer, and leaves its other bytes as they are.
+//!
+//! A footer is a struct in Thrift's compact protocol. The `parquet` crate can only encode one anew, without the fields
+//! that it does not know, and panics on some damaged ones.
+
+const STOP: u8 = 0;
+const TRUE: u8 = 1;
+const FALSE: u8 = 2;
+const BYTE: u8 = 3;
+const I16: u8 = 4;
+const I32: u8 = 5;
+const I64: u8 = 6;
+const DOUBLE: u8 = 7;
+const BINARY: u8 = 8;
+const LIST: u8 = 9;
+const STRUCT: u8 = 12;
+
+/// The IDs and kinds of the version, the schema, the number of rows and the row groups. IDs are stored as differences, so
+/// only the kinds tell a footer from one that lacks its first field.
+const REQUIRED: [(i16, u8); 4] = [(1, I32), (2, LIST), (3, I64), (4, LIST)];
+/// The field `key_value_metadata` of `FileMetaData`, and the fields of each of its items.
+const KEY_VALUES: i16 = 5;
+const KEY: i16 = 1;
+const VALUE: i16 = 2;
+/// A list with this size in its first byte has its real size after it.
+const LONG_LIST: u8 = 15;
+/// Footers nest about eight deep.
+const DEPTH_MAX: usize = 32;
+
+struct Field<'b> {
+    id: i16,
+    kind: u8,
+    /// Still encoded.
+    value: &'b [u8],
+}
+
+/// A well-formed footer, without the length and magic number that follow it.
+pub(super) struct Footer<'b>(Vec<Field<'b>>);
+
+impl<'b> Footer<'b> {
+    pub(super) fn parse(bytes: &'b [u8]) -> Option<Footer<'b>> {
+        let mut input = Input(bytes);
+        let mut fields = Vec::new();
+        input.fields(0, &mut |field| fields.push(field))?;
+        let is_complete =
+            REQUIRED.iter().all(|required| fields.iter().any(|field| (field.id, field.kind) == *required));
+        (is_complete && input.0.is_empty()).then_some(Footer(fields))
+    }
+
+    /// A key without a value has the empty one.
+    pub(super) fn key_values(&self) -> Option<Vec<(String, String)>> {
+        let Some(list) = self.0.iter().find(|field| field.id == KEY_VALUES) else { return Some(Vec::new()) };
+        let mut input = Input(list.value);
+        let (count, _) = input.list()?;
+        let item = |_| {
+            let mut fields = Vec::new();
+            input.fields(0, &mut |field| fields.push(field))?;
+            let text = |id| {
+                let field = fields.iter().find(|field| field.id == id)?;
+                Some(String::from_utf8_lossy(Input(field.value).binary()?).into_owned())
+            };
+            Some((text(KEY)?, text(VALUE).unwrap_or_default()))
+        };
+        (0..count).map(item).collect()
+    }
+
+    /// Its bytes with these key-values, in place of any with the same keys.
+    pub(super) fn with_key_values(self, added: &[(&str, &str)]) -> Option<Vec<u8>> {
+        let stored = self.key_values()?;
+        let stored = stored.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+        let kept = stored.filter(|(key, _)| added.iter().all(|(other, _)| other != key));
+        let list = encode_list(&kept.chain(added.iter().copied()).collect::<Vec<_>>());
+        let mut fields: Vec<Field<'_>> = self.0.into_iter().filter(|field| field.id != KEY_VALUES).collect();
+        fields.push(Field { id: KEY_VALUES, kind: LIST, value: &list });
+        fields.sort_by_key(|field| field.id);
+        Some(encode_struct(&fields))
+    }
+}
+
+fn encode_list(key_values: &[(&str, &str)]) -> Vec<u8> {
+    let short_size = key_values.len().min(LONG_LIST.into()) as u8;
+    let mut bytes = vec![short_size << 4 | STRUCT];
+    if short_size == LONG_LIST {
+        bytes.extend(encode_varint(key_values.len() as u64));
+    }
+    let binary = |text: &str| [&encode_varint(text.len() as u64), text.as_bytes()].concat();
+    for (key, value) in key_values {
+        bytes.extend(encode_struct(&[
+            Field { id: KEY, kind: BINARY, value: &binary(key) },
+            Field { id: VALUE, kind: BINARY, value: &binary(value) },
+        ]));
+    }
+    bytes
+}
+
+fn encode_struct(fields: &[Field<'_>]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let mut previous = 0;
+    for field in fields {
+        match field.id.checked_sub(previous) {
+            Some(step @ 1..=15) => bytes.push((step as u8) << 4 | field.kind),
+            _ => {
+                let zigzag = (field.id << 1 ^ field.id >> 15).cast_unsigned();
+                bytes.push(field.kind);
+                bytes.extend(encode_varint(zigzag.into()));
+            }
+        }
+        bytes.extend(field.value);
+        previous = field.id;
+    }
+    bytes.push(STOP);
+    bytes
+}
+
+fn encode_varint(mut number: u64) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    while number >= 0x80 {
+        bytes.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    bytes.push(number as u8);
+    bytes
+}
+
+/// What is left to decode. Each method gives `None` if that is malformed.
+struct Input<'b>(&'b [u8]);
+
+impl<'b> Input<'b> {
+    fn take(&mut self, count: usize) -> Option<&'b [u8]> {
+        self.0.split_off(..count)
+    }
+
+    fn byte(&mut self) -> Option<u8> {
+        self.0.split_off_first().copied()
+    }
+
+    fn varint(&mut self) -> Option<u64> {
+        let mut number = 0;
+        for shift in (0..u64::BITS).step_by(7) {
+            let byte = self.byte()?;
+            number |= u64::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return Some(number);
+            }
+        }
+        None
+    }
+
+    fn binary(&mut self) -> Option<&'b [u8]> {
+        let length = self.varint()?;
+        self.take(length.try_into().ok()?)
+    }
+
+    /// The size of a list, and the kind of its items.
+    fn list(&mut self) -> Option<(u64, u8)> {
+        let header = self.byte()?;
+        let size = if header >> 4 == LONG_LIST { self.varint()? } else { (header >> 4).into() };
+        Some((size, header & 0x0f))
+    }
+
+    /// Shows each field of a struct to `visit`.
+    fn fields(&mut self, depth: usize, visit: &mut dyn FnMut(Field<'b>)) -> Option<()> {
+        let mut id: i16 = 0;
+        loop {
+            let header = self.byte()?;
+            if header == STOP {
+                return Some(());
+            }
+            id = match header >> 4 {
+                0 => {
+                    let zigzag = u16::try_from(self.varint()?).ok()?;
+                    (zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed()
+                }
+                step => id.checked_add(step.into())?,
+            };
+            let kind = header & 0x0f;
+            let start = self.0;
+            // A Boolean field has its value in its header.
+            if !matches!(kind, TRUE | FALSE) {
+                self.skip(kind, depth)?;
+            }
+            visit(Field { id, kind, value: &start[..start.len() - self.0.len()] });
+        }
+    }
+
+    fn skip(&mut self, kind: u8, depth: usize) -> Option<()> {
+        match kind {
+            TRUE | FALSE | BYTE => self.byte().map(drop),
+            I16 | I32 | I64 => self.varint().map(drop),
+            DOUBLE => self.take(size_of::<f64>()).map(drop),
+            BINARY => self.binary().map(drop),
+            LIST if depth < DEPTH_MAX => {
+                let (size, kind) = self.list()?;
+                (0..size).try_for_each(|_| self.skip(kind, depth + 1))
+            }
+            STRUCT if depth < DEPTH_MAX => self.fields(depth + 1, &mut drop),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! The checksum of a JSON document: a last line with the 32 bits of its CRC32C, as spaces for 0 and tabs for 1.
+//!
+//! A field would not fit into an array or a map, and a program that edits the document would keep it, stale. White space
+//! is skipped by every parser, and dropped by every rewrite.
+use super::{Damage, Integrity};
+use bytes::Bytes;
+use serde::de::IgnoredAny;
+
+fn line(document: &[u8]) -> impl Iterator<Item = u8> + use<> {
+    let checksum = crc32c::crc32c(document);
+    let bits = (0..u32::BITS).rev().map(move |bit| if checksum >> bit & 1 == 1 { b'\t' } else { b' ' });
+    [b'\n'].into_iter().chain(bits).chain([b'\n'])
+}
+
+/// The document with a checksum, in place of any white space at its end.
+pub fn add_to_json(document: impl Into<Vec<u8>>) -> Bytes {
+    let mut document = document.into();
+    document.truncate(document.trim_ascii_end().len());
+    document.extend(line(&document));
+    document.into()
+}
+
+/// Checks a stored document, which can then be parsed as it is.
+///
+/// # Errors
+/// If it does not match its checksum, or has none and is not JSON.
+pub fn check_json(stored: &[u8]) -> Result<Integrity, Damage> {
+    let (document, space) = stored.split_at(stored.trim_ascii_end().len());
+    if !space.contains(&b' ') && !space.contains(&b'\t') {
+        return serde_json::from_slice(stored).map(|IgnoredAny| Integrity::NoChecksum).map_err(|_| Damage::NotJson);
+    }
+    let is_intact = line(document).eq(space.iter().copied());
+    if is_intact { Ok(Integrity::Verified) } else { Err(Damage::Mismatch { start: 0, end: stored.len() as u64 }) }
+}

@@ -1,0 +1,56 @@
+//! The checksums of stored objects, in places that other engines and earlier releases skip.
+//!
+//! They are added to finished bytes, so they depend on no encoder, and equal bytes get equal checksums.
+//!
+//! **Invariant.** No flipped bit makes an object with checksums pass, not even as one without them.
+mod avro;
+mod blocks;
+mod footer;
+mod json;
+#[cfg(test)]
+mod tests;
+
+pub use avro::{add_to_avro, check_avro};
+pub use blocks::{
+    Checksums, Tail, add_to_parquet, check_parquet, finish_parquet, key_values, tail_start, without_checksums,
+};
+pub use json::{add_to_json, check_json};
+
+use parquet::errors::ParquetError;
+
+/// What is known of an object in which no damage was found.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Integrity {
+    /// It matches its checksums.
+    Verified,
+    /// An earlier release or another program wrote it. If it is Parquet or JSON, its footer or text is well formed.
+    NoChecksum,
+}
+
+/// What is wrong with an object.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Damage {
+    /// Some of its bytes have changed.
+    #[error("bytes {start} to {end} do not match their checksum")]
+    Mismatch {
+        /// The first byte that the checksum covers.
+        start: u64,
+        /// The byte after the last.
+        end: u64,
+    },
+    /// It is truncated, or its footer is malformed.
+    #[error("it does not end in a Parquet footer")]
+    NoFooter,
+    /// It is truncated or malformed.
+    #[error("it is not valid JSON")]
+    NotJson,
+    /// It is truncated, or its first bytes have changed.
+    #[error("it does not begin with an Avro header")]
+    NotAvro,
+}
+
+impl From<Damage> for ParquetError {
+    fn from(damage: Damage) -> ParquetError {
+        ParquetError::General(format!("it is damaged: {damage}"))
+    }
+}
