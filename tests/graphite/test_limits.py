@@ -30,5 +30,5 @@ def test_functions_that_need_too_much_memory_fail_only_their_request(start_metlo
 
 
 def test_long_response_arrives_whole(start_metlog):
-    lines = start_metlog().get(sines(2, 2)).splitlines()
+    lines = start_metlog().get(sines(2, 2)).decode().splitlines()
     assert [len(line.split("|")[1].split(",")) for line in lines] == [2 * 86400] * 2

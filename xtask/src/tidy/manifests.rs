@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn reports_imports_against_the_layers_and_unknown_packages() {
-        let tree = "0metlog-sink v1 (/a)\n1metlog-schemas v1 (/b)\n1tokio v1\n1metlog-query v1 (/c)\n0other v1 (/d)\n";
+        let tree = "0metlog-sink v1 (/a)\n1metlog-model v1 (/b)\n1tokio v1\n1metlog-query v1 (/c)\n0other v1 (/d)\n";
         let mut breaches = Vec::new();
         imports(tree, &mut breaches);
         assert_eq!(breaches.len(), 2);
