@@ -9,6 +9,7 @@ use bytes::Bytes;
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_model::trace_summary::{key, schema, summarize};
+use metlog_store::checksum::finish_parquet;
 use metlog_store::parquet::{Config, summary_properties};
 use parquet::arrow::ArrowWriter;
 use parquet::errors::ParquetError;
@@ -34,7 +35,7 @@ pub(super) fn of_batch(batch: &Batch, config: &Config) -> Result<Vec<(String, By
         let partition = of_hour[0].0.into();
         let listener = batch.listener.to_string();
         let path = ObjectPath { table: Table::Spans, partition, listener, segment: batch.segment };
-        objects.push((key(&path), Bytes::from(writer.into_inner()?)));
+        objects.push((key(&path), finish_parquet(writer)?));
     }
     Ok(objects)
 }

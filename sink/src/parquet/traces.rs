@@ -15,6 +15,7 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use metlog_model::table::Table;
 use metlog_model::trace_index::{FOLDER, IndexPath, UNKNOWN_HOUR, current, schema, to_merge};
+use metlog_store::checksum::{check_parquet, finish_parquet};
 use metlog_store::parquet::Config;
 use object_store::{ObjectStore, ObjectStoreExt};
 use parquet::arrow::ArrowWriter;
@@ -95,7 +96,7 @@ fn object(
     loop {
         let some: Vec<_> = entries.by_ref().take(WRITTEN_ROWS).collect::<Result<_, _>>()?;
         if some.is_empty() {
-            return Ok(writer.into_inner()?.into());
+            return finish_parquet(writer);
         }
         writer.write(&batch_of(&some)?)?;
     }
@@ -190,7 +191,7 @@ impl Merger {
             let mut bytes = Vec::with_capacity(inputs.len());
             for input in &inputs {
                 let object = store.objects.get(&store.path(&input.key())).await.map_err(SinkError::retry)?;
-                bytes.push(object.bytes().await.map_err(SinkError::retry)?);
+                bytes.push((input.key(), object.bytes().await.map_err(SinkError::retry)?));
             }
             let level = merged.level;
             let config = config.clone();
@@ -228,7 +229,8 @@ struct Input {
 }
 
 impl Input {
-    fn new(bytes: Bytes) -> Result<Input, ParquetError> {
+    fn new(key: &str, bytes: Bytes) -> Result<Input, ParquetError> {
+        check_parquet(&bytes).map_err(|damage| ParquetError::General(format!("{key} is damaged: {damage}")))?;
         let reader = ParquetRecordBatchReaderBuilder::try_new(bytes)?.with_batch_size(PAGE_ROWS).build()?;
         Ok(Input { reader, page: Vec::new().into_iter() })
     }
@@ -252,12 +254,12 @@ fn entries_of(rows: &RecordBatch) -> Option<Vec<Entry>> {
     Some((0..rows.num_rows()).map(|row| (Id::of(ids.value(row)), segments.value(row), hours.value(row))).collect())
 }
 
-/// Merges objects by trace, holding one page of each in memory.
-fn merged_bytes(objects: Vec<Bytes>, level: u32, config: &Config) -> Result<Bytes, ParquetError> {
+/// Merges objects, which are given with their keys, by trace, holding one page of each in memory.
+fn merged_bytes(objects: Vec<(String, Bytes)>, level: u32, config: &Config) -> Result<Bytes, ParquetError> {
     // The result is about as large as the inputs. A buffer that doubles on the way there would touch twice as much.
-    let bytes: usize = objects.iter().map(Bytes::len).sum();
+    let bytes: usize = objects.iter().map(|(_, bytes)| bytes.len()).sum();
     let buffer = Vec::with_capacity(bytes + bytes / 8);
-    let mut inputs = objects.into_iter().map(Input::new).collect::<Result<Vec<_>, _>>()?;
+    let mut inputs = objects.into_iter().map(|(key, bytes)| Input::new(&key, bytes)).collect::<Result<Vec<_>, _>>()?;
     let mut heads = BinaryHeap::new();
     for (at, input) in inputs.iter_mut().enumerate() {
         heads.extend(input.next()?.map(|entry| Reverse((entry, at))));

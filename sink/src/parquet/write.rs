@@ -6,6 +6,7 @@ use arrow::compute::interleave;
 use arrow::datatypes::{Field, Int32Type, Int64Type, SchemaRef};
 use arrow::error::ArrowError;
 use bytes::Bytes;
+use metlog_store::checksum::add_to_parquet;
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::{ArrowColumnWriter, compute_leaves};
 use parquet::errors::ParquetError;
@@ -59,7 +60,7 @@ pub fn object(
         }
         group.close()?;
     }
-    Ok(file.into_inner()?.into())
+    Ok(add_to_parquet(file.into_inner()?, &[])?)
 }
 
 /// The batches that take part, which may be few of many, and the runs renumbered to match.

@@ -8,6 +8,7 @@ use arrow::compute::interleave_record_batch;
 use bytes::Bytes;
 use metlog_model::table::Table;
 use metlog_model::trace_summary;
+use metlog_store::checksum::finish_parquet;
 use metlog_store::parquet::summary_properties;
 use parquet::arrow::ArrowWriter;
 
@@ -41,7 +42,7 @@ pub(crate) fn combine_sides(table: Table, side: Side, parts: Vec<Bytes>, compres
         }
         cursors.retain(|(next, _)| next.num_rows() > 0);
         if cursors.is_empty() {
-            return Ok(writer.into_inner()?.into());
+            return Ok(finish_parquet(writer)?);
         }
         let batches: Vec<&RecordBatch> = cursors.iter().map(|(next, _)| next).collect();
         let (counts, rows) = first_rows(&batches);

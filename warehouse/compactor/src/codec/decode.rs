@@ -5,6 +5,7 @@ use arrow::compute::{CastOptions, cast_with_options};
 use arrow::datatypes::{FieldRef, SchemaRef};
 use bytes::Bytes;
 use metlog_model::table::Table;
+use metlog_store::checksum::check_parquet;
 use parquet::arrow::arrow_reader::{ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
 use parquet::errors::ParquetError;
 use parquet::file::metadata::ParquetMetaDataReader;
@@ -23,6 +24,7 @@ pub(super) fn decode(table: Table, object: Bytes) -> Result<(u64, impl Iterator<
 
 /// The same for an object with any columns.
 pub(super) fn decode_as(schema: SchemaRef, object: Bytes) -> Result<(u64, impl Iterator<Item = Result<RecordBatch>>)> {
+    check_parquet(&object)?;
     let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
     let builder = without_panic(|| ParquetRecordBatchReaderBuilder::try_new_with_options(object, options))??;
     if let Some(unknown) = builder.schema().fields().iter().find(|field| schema.index_of(field.name()).is_err()) {

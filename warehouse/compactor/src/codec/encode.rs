@@ -8,6 +8,7 @@ use arrow::array::RecordBatch;
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::{Owner, Table};
 use metlog_model::time::Hour;
+use metlog_store::checksum::add_to_parquet;
 use metlog_store::parquet::{Config, object_properties};
 use parquet::arrow::ArrowWriter;
 use parquet::errors::ParquetError;
@@ -152,7 +153,8 @@ impl Encoder {
         if written != rows {
             return Err(ParquetError::General(format!("{written} of {rows} rows were written")).into());
         }
-        Ok(Output { object: std::mem::take(self.writer.inner_mut()).into(), sides: self.sides.finish()? })
+        let object = add_to_parquet(std::mem::take(self.writer.inner_mut()), &[])?;
+        Ok(Output { object, sides: self.sides.finish()? })
     }
 }
 

@@ -5,6 +5,7 @@ use arrow::compute::filter_record_batch;
 use arrow::datatypes::Int64Type;
 use bytes::Bytes;
 use metlog_model::trace_index::schema;
+use metlog_store::checksum::{check_parquet, finish_parquet};
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use parquet::basic::{Compression, Encoding, ZstdLevel};
@@ -21,6 +22,7 @@ pub(crate) fn prune_index(
     object: Bytes,
     mut keep: impl FnMut(&str, u64, i64) -> bool,
 ) -> Result<Option<(Bytes, usize)>> {
+    check_parquet(&object)?;
     let builder = ParquetRecordBatchReaderBuilder::try_new(object)?;
     if builder.schema().fields() != schema().fields() {
         return Err(ParquetError::General("it does not have the columns of the trace index".to_owned()).into());
@@ -45,5 +47,5 @@ pub(crate) fn prune_index(
         left += kept.true_count();
         writer.write(&filter_record_batch(&batch, &kept)?)?;
     }
-    Ok(if left < entries { Some((writer.into_inner()?.into(), left)) } else { None })
+    Ok(if left < entries { Some((finish_parquet(writer)?, left)) } else { None })
 }

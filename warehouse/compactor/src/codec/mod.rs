@@ -24,6 +24,7 @@ use decode::{claims_order, decode};
 use encode::Encoder;
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
+use metlog_store::checksum;
 use parquet::errors::ParquetError;
 use side::Sides;
 use sort::Sorter;
@@ -109,7 +110,7 @@ impl Codec for Parquet {
     }
 
     fn erase(&self, path: &ObjectPath, object: Bytes, filter: &dyn RowFilter) -> Result<(Bytes, u64)> {
-        let (rows, batches) = decode(path.table, object)?;
+        let (rows, batches) = decode(path.table, object.clone())?;
         let mut encoder = Encoder::rewriting(path, rows, self.compression_level)?;
         let mut left = 0;
         for batch in batches {
@@ -119,7 +120,10 @@ impl Codec for Parquet {
             left += keep.true_count() as u64;
             encoder.write(filter_record_batch(&batch, &keep)?)?;
         }
-        Ok((encoder.finish(left)?.object, left))
+        let stored = checksum::key_values(&object)?;
+        let own = stored.iter().filter(|(key, _)| key.starts_with("metlog."));
+        let own: Vec<_> = own.map(|(key, value)| (key.as_str(), value.as_str())).collect();
+        Ok((checksum::add_to_parquet(encoder.finish(left)?.object, &own)?, left))
     }
 
     fn sides(&self, table: Table, object: Bytes, sides: &[Side]) -> Result<Vec<(Side, Bytes)>> {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use metlog_catalog::search;
 use metlog_model::table::Table;
 use metlog_model::trace_summary;
+use metlog_store::checksum::add_to_parquet;
 use metlog_store::parquet::summary_properties;
 use parquet::arrow::ArrowWriter;
 use parquet::file::properties::WriterProperties;
@@ -83,7 +84,12 @@ impl Sides {
     }
 
     pub(super) fn finish(self) -> Result<Vec<(Side, Bytes)>> {
-        self.0.into_iter().map(|(side, writer)| Ok((side, writer.finish()?))).collect()
+        let finish = |(side, writer): (Side, Box<dyn SideWriter>)| {
+            let bytes = writer.finish()?;
+            // A search index is not Parquet, and has checksums of its own.
+            Ok((side, if side == Side::Search || bytes.is_empty() { bytes } else { add_to_parquet(bytes, &[])? }))
+        };
+        self.0.into_iter().map(finish).collect()
     }
 }
 

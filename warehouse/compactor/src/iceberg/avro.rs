@@ -7,6 +7,7 @@ use arrow_avro::schema::SCHEMA_METADATA_KEY;
 use arrow_avro::writer::WriterBuilder;
 use arrow_avro::writer::format::AvroFormat;
 use bytes::Bytes;
+use metlog_store::checksum::{add_to_avro, check_avro};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -37,11 +38,12 @@ pub(super) fn encode(
     if let Some(batch) = decoder.flush()? {
         writer.write(&batch)?;
     }
-    Ok(writer.into_inner().into())
+    add_to_avro(&writer.into_inner()).map_err(|damage| ArrowError::ExternalError(damage.into()))
 }
 
 /// The `source` that a file was encoded with; `None` if it is damaged or another program wrote it.
 pub(super) fn source<T: DeserializeOwned>(file: &[u8]) -> Option<T> {
+    check_avro(file).ok()?;
     let reader = arrow_avro::reader::ReaderBuilder::new().build(file).ok()?;
     serde_json::from_slice(reader.avro_header().get(SOURCE_KEY)?).ok()
 }

@@ -23,6 +23,7 @@ use metadata::Metadata;
 use metlog_model::ddl::{ICEBERG_CURRENT_METADATA, ICEBERG_DIRECTORY};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
+use metlog_store::checksum::{add_to_json, check_json};
 use object_store::ObjectMeta;
 use schema::TableSchema;
 use serde_json::Value;
@@ -178,7 +179,7 @@ impl Transaction {
             list_url: &format!("{directory}/{list_name}"),
             manifests,
         };
-        let bytes = Bytes::from(metadata.to_json().to_string());
+        let bytes = add_to_json(metadata.to_json().to_string());
         if !self.storage.create(&self.key(&metadata_name(version)), bytes.clone()).await? {
             return Err(Error::Conflict);
         }
@@ -223,7 +224,8 @@ impl Transaction {
     }
 
     async fn load(&self, number: u64) -> Result<Version> {
-        let bytes = self.get(&metadata_name(number)).await?.unwrap_or_default();
+        let bytes =
+            self.get(&metadata_name(number)).await?.filter(|bytes| check_json(bytes).is_ok()).unwrap_or_default();
         let metadata = serde_json::from_slice(&bytes).unwrap_or_default();
         let manifests = match metadata::list_name(&metadata) {
             Some(name) => self.get(name).await?.and_then(|list| avro::source(&list)),

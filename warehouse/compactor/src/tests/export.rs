@@ -229,3 +229,23 @@ async fn keeps_the_last_version_and_reports_a_day_that_cannot_be_read() {
     assert!(report.errors.iter().any(|(_, _, error)| matches!(error, Error::Export(_))), "{report:?}");
     assert_eq!(warehouse.exported().await, ["a", "b"]);
 }
+
+#[tokio::test]
+async fn a_flipped_bit_is_not_carried_into_the_next_version() {
+    for (part, text) in [(".metadata.json", "total-records"), ("-list-", "rows")] {
+        let warehouse = Warehouse::remote();
+        warehouse.store(50, "app", &["a", "b"]).await;
+        warehouse.export(Mode::Complete, &Settings::default()).await;
+        let version = warehouse.version().await;
+        for key in warehouse.keys(METADATA).await.iter().filter(|key| key.contains(part)) {
+            let mut bytes = warehouse.bytes(key).await.to_vec();
+            let name = bytes.windows(text.len()).position(|found| found == text.as_bytes()).unwrap();
+            let digit = bytes[name..].iter_mut().find(|byte| byte.is_ascii_digit()).unwrap();
+            *digit ^= 1;
+            warehouse.store.objects.put(&warehouse.store.path(key), bytes.into()).await.unwrap();
+        }
+        warehouse.export(Mode::Background, &Settings::default()).await;
+        assert_eq!(warehouse.version().await, version + 1, "{part}");
+        assert_eq!(warehouse.exported().await, ["a", "b"]);
+    }
+}

@@ -1,5 +1,6 @@
 //! Tests with the real sink and real Parquet, in a directory and in a store, and their helpers.
 mod cap;
+mod checksums;
 mod crashes;
 mod daily;
 mod export;
