@@ -16,6 +16,10 @@ def lines(binary):
         metlog.send(metlog.metlog, ['{"type": "login", "logger": "shop", "payload": "jo"}'] * 3)
         url = f"file://{metlog.folder}/warehouse"
         until("it is stored", lambda: metlog.ledger()["stored"] == 3 and list(metlog.folder.glob("warehouse/messages/dt=*/hour=*/*.parquet")))
+        # Rows of scattered hours go to the unknown partition, whose null names some readers stumble over.
+        unknown = metlog.folder / "warehouse/messages/dt=__HIVE_DEFAULT_PARTITION__/hour=__HIVE_DEFAULT_PARTITION__"
+        metlog.send(metlog.metlog, [f'{{"type": "log", "timestamp": "{2000 + n // 12}-{1 + n % 12:02}-01T00:00:00Z"}}' for n in range(200)])
+        until("the unknown partition exists", lambda: metlog.ledger()["stored"] == 203 and unknown.exists())
         for block in BLOCKS:
             text = block.replace("data/warehouse", url.removeprefix("file://")).replace("127.0.0.1:5580", f"127.0.0.1:{metlog.http}")
             assert text != block, f"neither the folder nor the address of metlog is in:\n{block}"

@@ -288,12 +288,11 @@ def test_up_merges_around_an_object_that_exhausts_the_compactor(start_metlog):
     root = metlog.folder / "warehouse"
     template = pyarrow.parquet.ParquetFile(next(root.glob("messages/*/*/*.parquet"))).read()
     Warehouse(metlog.binary, metlog.folder, pyarrow.fs.LocalFileSystem(), root, "").fill(template)
-    # A few kilobytes when stored, and a gigabyte when decoded.
-    payloads = pyarrow.DictionaryArray.from_arrays([0] * 4_096, ["x" * (256 << 10)])
-    rows = template.take([0] * 4_096)
-    rows = rows.set_column(rows.schema.get_field_index("payload"), "payload", payloads)
+    # A few kilobytes when stored, and one row, which cannot be decoded a part at a time.
+    payloads = pyarrow.array(["x" * (300 << 20)])
+    rows = template.set_column(template.schema.get_field_index("payload"), "payload", payloads)
     victim = max(root.glob("messages/*/*/web0-*.parquet"))
-    pyarrow.parquet.write_table(rows, victim, compression="zstd", store_schema=False)
+    pyarrow.parquet.write_table(rows, victim, compression="zstd", use_dictionary=False, write_statistics=False)
     metlog.start()
 
     def copied():

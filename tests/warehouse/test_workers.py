@@ -123,10 +123,10 @@ def test_servers_share_a_busy_table_and_hosts_stand_back(start_metlog, binary, t
 def test_compact_skips_an_object_beyond_its_memory_and_merges_the_rest(start_metlog):
     metlog, at = start_metlog(roll="100ms", extra=NO_COMPACTOR + 'replace_after = "never"'), hours_ago(3)
     root, rows = metlog.folder / "warehouse", template(metlog)
-    # Large and sorted enough to be read lazily, and over a gigabyte when decoded.
-    payloads = pyarrow.DictionaryArray.from_arrays([0] * 2_048, [os.urandom(300 << 10).hex()])
-    options = {"compression": "zstd", "store_schema": False, "sorting_columns": [pyarrow.parquet.SortingColumn(0)]}
-    put(root, with_column(rows.take([0] * 2_048), "payload", payloads), at, f"web-{1:012}.parquet", **options)
+    # One row, which cannot be decoded a part at a time.
+    payloads = pyarrow.array(["x" * (300 << 20)])
+    options = {"compression": "zstd", "use_dictionary": False, "write_statistics": False}
+    put(root, with_column(rows, "payload", payloads), at, f"web-{1:012}.parquet", **options)
     for segment in (2, 3):
         put(root, rows, at, f"web-{segment:012}.parquet")
     done = run(metlog, "compact")

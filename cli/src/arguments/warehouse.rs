@@ -7,7 +7,8 @@ pub(super) const COMPACT_HELP: &str = "Examples:
   metlog compact --warehouse s3://logs/metlog
   metlog compact --config metlog.toml --dry-run
 
-It is safe while listeners and queries run, and can be interrupted. Only a configuration file can make it delete anything.";
+It is safe while listeners and queries run, and can be interrupted. It deletes the originals that it has merged, unless
+the warehouse is set to keep them. Only a configuration file can make it delete rows.";
 
 pub(super) const DELETE_HELP: &str = "Examples:
   metlog delete --config metlog.toml --table messages --where \"fields['user'] = 'u-17'\"

@@ -19,6 +19,18 @@ pub enum Error {
     /// Rows could not be decoded, filtered or encoded.
     #[error(transparent)]
     Parquet(#[from] parquet::errors::ParquetError),
+    /// A merged object differs from what was just written.
+    #[error("{0} was damaged as it was written, so its inputs are kept; check the disk or the store")]
+    BadWrite(String),
+    /// A merged object is damaged in the middle of a replacement, and so is one of its inputs, or one is gone.
+    #[error(
+        "{0} is damaged, and cannot be merged again because not all its inputs are readable; restore it from a \
+         backup, or delete it and its copy in `merged`"
+    )]
+    BadReplacement(String),
+    /// The system refused to start a thread.
+    #[error("cannot start a thread for merging; raise `warehouse.memory`, or lower `warehouse.workers`")]
+    Thread(#[source] std::io::Error),
     /// The predicate of an erasure failed.
     #[error("the condition cannot be evaluated: {0}")]
     Predicate(arrow::error::ArrowError),

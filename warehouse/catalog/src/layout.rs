@@ -10,7 +10,7 @@ use metlog_model::trace_summary;
 use serde::{Deserialize, Serialize};
 
 /// The listener name of merged objects.
-const MERGED: &str = "metlog.merged";
+pub(crate) const MERGED: &str = "metlog.merged";
 /// The listener names of guards. They sort first and last, so a listing that overlaps a replacement meets one.
 const GUARDS: [&str; 2] = ["0.metlog.guard", "zzzz.metlog.guard"];
 /// The listener name of the object that keeps an expired table's columns readable.
@@ -132,6 +132,10 @@ pub struct MergedId(u64);
 impl MergedId {
     pub fn new(version: u64, random: u32) -> MergedId {
         MergedId(version << 32 | u64::from(random))
+    }
+
+    pub(crate) fn from_segment(segment: u64) -> MergedId {
+        MergedId(segment)
     }
 
     pub fn version(self) -> u64 {

@@ -5,6 +5,7 @@
 mod codec;
 mod compact;
 mod iceberg;
+mod json;
 #[cfg(test)]
 mod simulation;
 #[cfg(test)]

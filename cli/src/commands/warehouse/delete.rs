@@ -97,7 +97,9 @@ pub fn run(options: &DeleteOptions) -> Result<(), Failure> {
     bar.finish_and_clear();
     let report = result.map_err(failed)?;
     print(&format!("erased {}\n{OUT_OF_REACH}", counted(report.erased_rows, "row")))?;
-    check(&report)
+    check(&report)?;
+    // The rows of an object that could not be counted were neither shown nor erased.
+    if is_approved { Ok(()) } else { check(&count) }
 }
 
 fn is_confirmed() -> Result<bool, Failure> {

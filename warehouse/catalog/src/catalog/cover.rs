@@ -1,5 +1,7 @@
 //! The exact set of originals whose rows a merged object holds.
 use metlog_model::object_path::ObjectPath;
+use metlog_model::table::Table;
+use metlog_model::time::Hour;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -19,9 +21,85 @@ impl Cover {
         Some(self.0.get(listener)?.last()?.1)
     }
 
+    /// A listener's segments, in order.
+    pub(super) fn segments(&self, listener: &str) -> impl Iterator<Item = u64> {
+        self.0.get(listener).into_iter().flatten().flat_map(|(first, last)| *first..=*last)
+    }
+
     /// Each listener with its highest segment.
     pub fn listeners(&self) -> impl Iterator<Item = (&str, u64)> {
         self.0.iter().filter_map(|(listener, ranges)| Some((listener.as_str(), ranges.last()?.1)))
+    }
+}
+
+/// As a set of the objects of one hour.
+impl Cover {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn len(&self) -> u64 {
+        self.0.values().flatten().map(|(first, last)| last.saturating_sub(*first) + 1).sum()
+    }
+
+    pub fn paths(&self, table: Table, hour: Hour) -> impl Iterator<Item = ObjectPath> {
+        self.0.iter().flat_map(move |(listener, ranges)| {
+            let segments = ranges.iter().flat_map(|(first, last)| *first..=*last);
+            segments.map(move |segment| ObjectPath {
+                table,
+                partition: hour.into(),
+                listener: listener.clone(),
+                segment,
+            })
+        })
+    }
+
+    pub fn includes(&self, other: &Cover) -> bool {
+        other.without(self).is_empty()
+    }
+
+    pub fn overlaps(&self, other: &Cover) -> bool {
+        self.without(other) != *self
+    }
+
+    #[must_use]
+    pub fn union(&self, other: &Cover) -> Cover {
+        let mut union = self.clone();
+        for (listener, more) in &other.0 {
+            let ranges = union.0.entry(listener.clone()).or_default();
+            ranges.extend(more);
+            ranges.sort_unstable();
+            ranges.dedup_by(|next, range| {
+                let is_joined = next.0 <= range.1.saturating_add(1);
+                if is_joined {
+                    range.1 = range.1.max(next.1);
+                }
+                is_joined
+            });
+        }
+        union
+    }
+
+    #[must_use]
+    pub fn without(&self, other: &Cover) -> Cover {
+        let mut rest = Cover::default();
+        for (listener, ranges) in &self.0 {
+            let holes = other.0.get(listener).map_or(&[][..], Vec::as_slice);
+            let mut left = Vec::new();
+            for (first, last) in ranges.iter().copied() {
+                let mut next = Some(first);
+                let reached = &holes[holes.partition_point(|hole| hole.1 < first)..];
+                for hole in reached.iter().take_while(|hole| hole.0 <= last) {
+                    left.extend(next.filter(|next| *next < hole.0).map(|next| (next, hole.0 - 1)));
+                    next = hole.1.checked_add(1);
+                }
+                left.extend(next.filter(|next| *next <= last).map(|next| (next, last)));
+            }
+            if !left.is_empty() {
+                rest.0.insert(listener.clone(), left);
+            }
+        }
+        rest
     }
 }
 
@@ -56,5 +134,35 @@ impl Fingerprint {
         self.objects += 1;
         self.bytes += size;
         self.checksum = self.checksum.wrapping_add(parts.into_iter().fold(0, crc32c::crc32c_append));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::collection::btree_set;
+    use proptest::proptest;
+    use std::collections::BTreeSet;
+
+    fn cover<'s>(members: impl IntoIterator<Item = &'s (u8, u64)>) -> Cover {
+        let path = |(listener, segment): &(u8, u64)| ObjectPath {
+            table: Table::Messages,
+            partition: Hour(0).into(),
+            listener: listener.to_string(),
+            segment: *segment,
+        };
+        members.into_iter().map(path).collect::<Vec<_>>().iter().collect()
+    }
+
+    proptest! {
+        #[test]
+        fn behaves_like_a_set(a in btree_set((0..2_u8, 0..9_u64), 0..14), b in btree_set((0..2_u8, 0..9_u64), 0..14)) {
+            assert_eq!(cover(&a).union(&cover(&b)), cover(a.union(&b)));
+            assert_eq!(cover(&a).without(&cover(&b)), cover(a.difference(&b)));
+            assert_eq!(cover(&a).overlaps(&cover(&b)), !a.is_disjoint(&b));
+            assert_eq!(cover(&a).len(), a.len() as u64);
+            let paths: BTreeSet<_> = cover(&a).paths(Table::Messages, Hour(0)).collect();
+            assert_eq!(Cover::from_iter(&paths), cover(&a));
+        }
     }
 }

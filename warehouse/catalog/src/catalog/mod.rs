@@ -4,7 +4,9 @@
 mod cover;
 mod daily;
 mod manifest;
+mod stand_ins;
 
+pub use cover::{Cover, Fingerprint};
 pub use daily::{DailyKind, StoredDaily};
 pub use manifest::{
     CLOSED_AFTER_MICROS, Expired, HourState, Manifest, Merged, State, StoredSide, TRUST_MICROS, fingerprint,
@@ -71,7 +73,7 @@ pub async fn load(storage: &Storage, listed: Option<(u64, &ObjectMeta)>) -> Resu
     let invalid = |reason: String| Error::Manifest { key: storage.key(&meta.location).to_owned(), reason };
     let manifest: Manifest = serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
     match manifest.format {
-        manifest::FORMAT => Ok(Manifest { version, ..manifest.upgraded() }),
+        manifest::FORMAT => Ok(Manifest { version, ..manifest.upgraded().without_stand_ins() }),
         other => Err(invalid(format!("it has format {other}; upgrade metlog"))),
     }
 }
@@ -83,7 +85,7 @@ pub async fn commit(storage: &Storage, table: Table, day: Day, manifest: &mut Ma
     manifest.drop_stale_daily(table);
     let key = layout::manifest_key(table, day, manifest.version);
     let invalid = |error: serde_json::Error| Error::Manifest { key: key.clone(), reason: error.to_string() };
-    if !storage.create(&key, serde_json::to_vec(manifest).map_err(invalid)?.into()).await? {
+    if !storage.create(&key, serde_json::to_vec(&manifest.with_stand_ins(table, day)).map_err(invalid)?.into()).await? {
         return Err(Error::Conflict);
     }
     // After a long stall, the version may have been free only because it was pruned.

@@ -138,7 +138,9 @@ impl Resolver<'_> {
         for listed in listing {
             let is_hidden = match Kind::from(&listed.path) {
                 Kind::Original => self.is_hot(&listed.path) || used.iter().any(|it| it.cover.contains(&listed.path)),
-                Kind::Replacement(id) => used.iter().any(|merged| merged.id == id),
+                Kind::Replacement(id) => {
+                    used.iter().any(|merged| merged.id == id || merged.cover.contains(&listed.path))
+                }
                 Kind::Guard(id) if id.version() <= manifest.version => true,
                 Kind::Guard(_) => return Err(Error::UnknownGuard(listed.path.key())),
             };

@@ -1,4 +1,5 @@
 //! Decodes an object of any release into rows with today's columns.
+use super::size;
 use crate::error::Result;
 use arrow::array::{RecordBatch, new_null_array};
 use arrow::compute::{CastOptions, cast_with_options};
@@ -6,14 +7,12 @@ use arrow::datatypes::{FieldRef, SchemaRef};
 use bytes::Bytes;
 use metlog_model::table::Table;
 use metlog_store::checksum::check_parquet;
-use parquet::arrow::arrow_reader::{ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
+use parquet::arrow::arrow_reader::{
+    ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder,
+};
 use parquet::errors::ParquetError;
-use parquet::file::metadata::ParquetMetaDataReader;
+use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, ParquetMetaDataReader};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-
-/// Batches have about this many bytes before compression, within these bounds on rows.
-const BATCH_BYTES: u64 = 1 << 20;
-const BATCH_ROWS: (u64, u64) = (16, 2 * 1024);
 
 /// The number of rows according to the footer, and the rows.
 ///
@@ -26,22 +25,38 @@ pub(super) fn decode(table: Table, object: Bytes) -> Result<(u64, impl Iterator<
 pub(super) fn decode_as(schema: SchemaRef, object: Bytes) -> Result<(u64, impl Iterator<Item = Result<RecordBatch>>)> {
     check_parquet(&object)?;
     let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
-    let builder = without_panic(|| ParquetRecordBatchReaderBuilder::try_new_with_options(object, options))??;
-    if let Some(unknown) = builder.schema().fields().iter().find(|field| schema.index_of(field.name()).is_err()) {
+    let options = options.with_offset_index_policy(PageIndexPolicy::Optional);
+    let metadata = without_panic(|| ArrowReaderMetadata::load(&object, options))??;
+    if let Some(unknown) = metadata.schema().fields().iter().find(|field| schema.index_of(field.name()).is_err()) {
         return Err(ParquetError::General(format!("it has the unknown column {}", unknown.name())).into());
     }
-    let rows = builder.metadata().file_metadata().num_rows().unsigned_abs();
-    let groups = builder.metadata().row_groups().iter();
-    let row_bytes = groups.map(|group| group.total_byte_size() / group.num_rows().max(1)).max().unwrap_or_default();
-    let batch_rows = (BATCH_BYTES / row_bytes.unsigned_abs().max(1)).clamp(BATCH_ROWS.0, BATCH_ROWS.1);
-    let mut reader = without_panic(|| builder.with_batch_size(batch_rows as usize).build())??;
-    let next = move || without_panic(|| reader.next()).transpose().map(|batch| conform(&batch??, &schema));
+    let rows = metadata.metadata().file_metadata().num_rows().unsigned_abs();
+    let mut groups = 0..metadata.metadata().num_row_groups();
+    let mut reader: Option<ParquetRecordBatchReader> = None;
+    let mut next = move || loop {
+        if let Some(batch) = reader.as_mut().and_then(Iterator::next) {
+            return Some(batch.map_err(ParquetError::from));
+        }
+        let group = groups.next()?;
+        let builder = ParquetRecordBatchReaderBuilder::new_with_metadata(object.clone(), metadata.clone());
+        match builder.with_row_groups(vec![group]).with_batch_size(size::batch_rows(metadata.metadata(), group)).build()
+        {
+            Ok(built) => reader = Some(built),
+            Err(error) => return Some(Err(error)),
+        }
+    };
+    let next = move || without_panic(&mut next).transpose().map(|batch| conform(&batch??, &schema));
     Ok((rows, std::iter::from_fn(next)))
 }
 
+/// An object's footer, with the sizes of its pages; `None` if it cannot be decoded.
+pub(super) fn footer(object: &Bytes) -> Option<ParquetMetaData> {
+    let reader = ParquetMetaDataReader::new().with_offset_index_policy(PageIndexPolicy::Optional);
+    without_panic(|| reader.parse_and_finish(object)).ok()?.ok()
+}
+
 /// True if all row groups of an object declare that they are sorted by these columns.
-pub(super) fn claims_order(object: &Bytes, order: &[&str]) -> bool {
-    let Ok(Ok(footer)) = without_panic(|| ParquetMetaDataReader::new().parse_and_finish(object)) else { return false };
+pub(super) fn claims_order(footer: &ParquetMetaData, order: &[&str]) -> bool {
     let leaves = footer.file_metadata().schema_descr().columns();
     footer.row_groups().iter().all(|group| {
         let sorted_by = group.sorting_columns().into_iter().flatten();

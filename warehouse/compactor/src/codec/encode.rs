@@ -133,7 +133,12 @@ impl Encoder {
     pub(super) fn write(&mut self, batch: RecordBatch) -> Result<()> {
         let Some(spans) = &mut self.spans else {
             self.sides.add(&batch)?;
-            return Ok(self.writer.write(&batch)?);
+            self.writer.write(&batch)?;
+            // Repeated values take no room in a page, but do until it ends.
+            if self.writer.memory_size() > 2 * GROUP_BYTES_MAX {
+                self.writer.flush()?;
+            }
+            return Ok(());
         };
         if spans.bytes >= GROUP_BYTES_MAX || spans.rows + batch.num_rows() > Config::default().row_group_rows {
             spans.flush(&mut self.writer, &mut self.sides)?;
@@ -142,6 +147,18 @@ impl Encoder {
         spans.bytes += batch.get_array_memory_size();
         spans.batches.push(batch);
         Ok(())
+    }
+
+    /// Makes room for an object of this size. A buffer that doubles instead takes up to three times the size.
+    pub(super) fn reserve(&mut self, bytes: usize) {
+        self.writer.inner_mut().reserve_exact(bytes);
+    }
+
+    /// The rows that are encoded so far, and their size.
+    pub(super) fn progress(&self) -> (u64, u64) {
+        let flushed: u64 = self.writer.flushed_row_groups().iter().map(|group| group.num_rows().unsigned_abs()).sum();
+        let bytes = self.writer.bytes_written() + self.writer.in_progress_size();
+        (flushed + self.writer.in_progress_rows() as u64, bytes as u64)
     }
 
     /// Finishes the object, and checks that it has this many rows.

@@ -7,6 +7,7 @@ mod index;
 mod rollup;
 mod series;
 mod side;
+mod size;
 mod sort;
 #[cfg(test)]
 mod tests;
@@ -14,23 +15,26 @@ mod tests;
 pub(crate) use daily::combine_sides;
 pub(crate) use index::prune_index;
 
+use crate::catalog::Cover;
 use crate::error::{Error, Result};
 use crate::layout::Side;
 use arrow::array::{BooleanArray, RecordBatch};
 use arrow::compute::filter_record_batch;
 use arrow::error::ArrowError;
 use bytes::Bytes;
-use decode::{claims_order, decode};
+use decode::{claims_order, decode, footer};
 use encode::Encoder;
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
-use metlog_store::checksum;
+use metlog_store::checksum::{self, Integrity};
 use parquet::errors::ParquetError;
 use side::Sides;
 use sort::Sorter;
 
 /// Each input that is read lazily holds a page of every column, a few MiB in all.
 const LAZY_INPUTS_MAX: usize = 12;
+/// That is more if its rows are so long that a batch has fewer than this.
+const LAZY_BATCH_ROWS_MIN: usize = 16;
 
 /// Selects rows to erase.
 pub trait RowFilter {
@@ -52,6 +56,12 @@ pub(crate) trait Codec: Send + Sync {
     fn sides(&self, table: Table, object: Bytes, sides: &[Side]) -> Result<Vec<(Side, Bytes)>>;
     /// An object without rows.
     fn empty(&self, table: Table) -> Result<Bytes>;
+    /// Compares an object with its checksums. A damaged one gives [`Error::Parquet`].
+    fn check(&self, object: &[u8]) -> Result<Integrity>;
+    /// A merged object that says which objects it replaces.
+    fn with_cover(&self, object: Bytes, cover: &Cover) -> Result<Bytes>;
+    /// The memory that all rows of an object would take; 0 if it cannot be decoded.
+    fn unpacked_bytes(&self, object: &Bytes) -> u64;
 }
 
 /// When a merger decodes its inputs.
@@ -71,7 +81,24 @@ pub(crate) trait Merger {
     fn is_spoiled(&self) -> bool;
     /// True if no more objects should be added.
     fn is_full(&self) -> bool;
-    fn finish(self: Box<Self>) -> Result<Output>;
+    /// The memory that the rows take until they are written.
+    fn held_bytes(&self) -> u64;
+    /// Gives up once the object exceeds `bytes_max`, with a forecast of its size. That can be many times the size of
+    /// its inputs: rows of different hosts share fewer labels than those of one.
+    fn finish_within(self: Box<Self>, bytes_max: u64) -> Result<Fit>;
+
+    fn finish(self: Box<Self>) -> Result<Output> {
+        match self.finish_within(u64::MAX)? {
+            Fit::Within(output) => Ok(output),
+            Fit::Beyond(bytes) => Err(ParquetError::General(format!("it would have {bytes} bytes")).into()),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum Fit {
+    Within(Output),
+    Beyond(u64),
 }
 
 #[derive(Debug)]
@@ -100,7 +127,7 @@ impl Codec for Parquet {
     fn merger(&self, table: Table, reading: Reading) -> Result<Box<dyn Merger>> {
         let lazy_inputs = if reading == Reading::Lazy { LAZY_INPUTS_MAX } else { 0 };
         let sorter = Sorter::new(table, encode::merged_order(table), self.chunk_bytes)?;
-        Ok(Box::new(ParquetMerger { codec: *self, table, sorter, lazy_inputs, rows: 0, is_spoiled: false }))
+        Ok(Box::new(ParquetMerger { codec: *self, table, sorter, lazy_inputs, rows: 0, bytes: 0, is_spoiled: false }))
     }
 
     fn count(&self, table: Table, object: Bytes, filter: &dyn RowFilter) -> Result<u64> {
@@ -137,6 +164,19 @@ impl Codec for Parquet {
     fn empty(&self, table: Table) -> Result<Bytes> {
         Ok(Encoder::original(table, Partition::Unknown, self.compression_level)?.finish(0)?.object)
     }
+
+    fn check(&self, object: &[u8]) -> Result<Integrity> {
+        Ok(checksum::check_parquet(object).map_err(ParquetError::from)?)
+    }
+
+    fn with_cover(&self, object: Bytes, cover: &Cover) -> Result<Bytes> {
+        let cover = serde_json::to_string(cover).unwrap_or_default();
+        Ok(checksum::add_to_parquet(object, &[("metlog.replaces", &cover)]).map_err(ParquetError::from)?)
+    }
+
+    fn unpacked_bytes(&self, object: &Bytes) -> u64 {
+        footer(object).as_ref().map_or(0, size::of_object)
+    }
 }
 
 struct ParquetMerger {
@@ -147,13 +187,24 @@ struct ParquetMerger {
     lazy_inputs: usize,
     /// According to the inputs' footers.
     rows: u64,
+    /// The stored size of the inputs.
+    bytes: usize,
     is_spoiled: bool,
+}
+
+impl ParquetMerger {
+    fn reads_lazily(&self, object: &Bytes) -> bool {
+        let is_large = self.lazy_inputs > 0 && object.len() >= self.codec.lazy_bytes_min;
+        let Some(footer) = is_large.then(|| footer(object)).flatten() else { return false };
+        claims_order(&footer, encode::merged_order(self.table))
+            && (0..footer.num_row_groups()).all(|group| size::batch_rows(&footer, group) >= LAZY_BATCH_ROWS_MIN)
+    }
 }
 
 impl Merger for ParquetMerger {
     fn add(&mut self, object: Bytes) -> Result<()> {
-        let is_large = object.len() >= self.codec.lazy_bytes_min;
-        let is_lazy = self.lazy_inputs > 0 && is_large && claims_order(&object, encode::merged_order(self.table));
+        let is_lazy = self.reads_lazily(&object);
+        self.bytes += object.len();
         let (rows, batches) = decode(self.table, object)?;
         if is_lazy {
             self.rows += rows;
@@ -183,10 +234,21 @@ impl Merger for ParquetMerger {
         self.sorter.is_full()
     }
 
-    fn finish(self: Box<Self>) -> Result<Output> {
+    fn held_bytes(&self) -> u64 {
+        (self.sorter.run_bytes() + self.sorter.open_bytes()) as u64
+    }
+
+    fn finish_within(self: Box<Self>, bytes_max: u64) -> Result<Fit> {
         let sides: Vec<Side> = Side::of(self.table).collect();
         let mut encoder = Encoder::merged(self.table, self.rows, &sides, self.codec.compression_level)?;
-        self.sorter.finish(|batch| encoder.write(batch))?;
-        encoder.finish(self.rows)
+        encoder.reserve(self.bytes + self.bytes / 4);
+        for batch in self.sorter.finish()? {
+            encoder.write(batch?)?;
+            let (rows, bytes) = encoder.progress();
+            if bytes > bytes_max {
+                return Ok(Fit::Beyond((bytes as f64 * self.rows as f64 / rows.max(1) as f64) as u64));
+            }
+        }
+        encoder.finish(self.rows).map(Fit::Within)
     }
 }

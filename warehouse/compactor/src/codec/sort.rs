@@ -1,5 +1,6 @@
 //! A stable sort in bounded memory: chunks of rows are sorted and kept compressed, then merged a block at a time
 //! with the inputs that are sorted already.
+use super::size;
 use crate::error::Result;
 use arrow::array::{ArrayRef, RecordBatch, UInt32Array};
 use arrow::compute::{SortOptions, concat_batches, interleave_record_batch, take_record_batch};
@@ -11,11 +12,14 @@ use metlog_model::table::Table;
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
+use std::rc::Rc;
 
-/// The decoded size of a block. Merging holds one block of each run.
+/// The decoded size of a block. Merging holds one block of each run, and gives out blocks of up to twice that size.
 const BLOCK_BYTES: usize = 512 << 10;
-/// A sorter is full at this many runs, or this many compressed bytes.
-const RUNS_MAX: usize = 96;
+/// Runs are merged into one when their largest blocks have this many bytes together.
+const OPEN_BYTES_MAX: usize = 48 << 20;
+/// A sorter is full at this many chunks, or this many compressed bytes.
+const CHUNKS_MAX: usize = 96;
 const RUN_BYTES_MAX: usize = 64 << 20;
 
 /// Sorted rows.
@@ -62,26 +66,71 @@ impl Order {
         let mut keyed: Vec<_> = keys.iter().zip(0u32..).collect();
         keyed.sort_by_key(|(key, _)| *key);
         let indices = UInt32Array::from_iter_values(keyed.into_iter().map(|(_, row)| row));
-        let block_rows = (BLOCK_BYTES * rows.num_rows() / rows.get_array_memory_size().max(1)).max(1);
-        Ok(Box::new((0..indices.len()).step_by(block_rows).map(move |start| {
-            Ok(take_record_batch(&rows, &indices.slice(start, block_rows.min(indices.len() - start)))?)
+        let average_rows = (BLOCK_BYTES * rows.num_rows() / size::of_batch(&rows).max(1)).max(1);
+        let mut start = 0;
+        Ok(Box::new(std::iter::from_fn(move || {
+            let mut length = average_rows.min(indices.len() - start);
+            while length > 0 {
+                match take_record_batch(&rows, &indices.slice(start, length)) {
+                    // These rows are longer than most.
+                    Ok(block) if length > 1 && size::of_batch(&block) > 2 * BLOCK_BYTES => length /= 2,
+                    block => {
+                        start += length;
+                        return Some(block.map_err(Into::into));
+                    }
+                }
+            }
+            None
         })))
     }
 }
 
+/// A run that waits to be merged.
+struct Waiting {
+    rows: Run,
+    /// How often it has been merged already; `None` if it is an input.
+    level: Option<usize>,
+    /// Compressed, and of its largest block.
+    bytes: usize,
+    block_bytes: usize,
+}
+
+impl Waiting {
+    fn compressed(rows: Run, level: usize) -> Result<Waiting> {
+        let mut blocks = Vec::new();
+        let mut block_bytes = 0;
+        for block in rows {
+            let (block, bytes) = compress(&block?)?;
+            block_bytes = block_bytes.max(bytes);
+            blocks.push(block);
+        }
+        let bytes = blocks.iter().map(Vec::len).sum();
+        let rows = Box::new(blocks.into_iter().map(|block| Ok(decompress(&block)?)));
+        Ok(Waiting { rows, level: Some(level), bytes, block_bytes })
+    }
+}
+
 pub(super) struct Sorter {
-    order: Order,
+    order: Rc<Order>,
     chunk: Vec<RecordBatch>,
     chunk_bytes: usize,
     chunk_bytes_max: usize,
-    runs: Vec<Run>,
-    run_bytes: usize,
+    chunks: usize,
+    runs: Vec<Waiting>,
+    pub(super) open_bytes_max: usize,
 }
 
 impl Sorter {
     pub(super) fn new(table: Table, order: &[&str], chunk_bytes_max: usize) -> Result<Sorter> {
-        let order = Order::new(table, order)?;
-        Ok(Sorter { order, chunk: Vec::new(), chunk_bytes: 0, chunk_bytes_max, runs: Vec::new(), run_bytes: 0 })
+        Ok(Sorter {
+            order: Rc::new(Order::new(table, order)?),
+            chunk: Vec::new(),
+            chunk_bytes: 0,
+            chunk_bytes_max,
+            chunks: 0,
+            runs: Vec::new(),
+            open_bytes_max: OPEN_BYTES_MAX,
+        })
     }
 
     pub(super) fn push(&mut self, batch: RecordBatch) -> Result<()> {
@@ -91,73 +140,118 @@ impl Sorter {
     }
 
     /// Takes rows that are in order already, to read them in [`Sorter::finish`]. That fails if they are not.
-    pub(super) fn push_sorted(&mut self, run: Run) -> Result<()> {
+    pub(super) fn push_sorted(&mut self, rows: Run) -> Result<()> {
         self.end_chunk()?;
-        self.runs.push(run);
+        self.runs.push(Waiting { rows, level: None, bytes: 0, block_bytes: 0 });
         Ok(())
     }
 
     fn end_chunk(&mut self) -> Result<()> {
-        if !self.chunk.is_empty() {
-            let blocks = self.order.sort(std::mem::take(&mut self.chunk))?;
-            let blocks = blocks.map(|block| Ok(compress(&block?)?)).collect::<Result<Vec<_>>>()?;
-            self.chunk_bytes = 0;
-            self.run_bytes += blocks.iter().map(Vec::len).sum::<usize>();
-            self.runs.push(Box::new(blocks.into_iter().map(|block| Ok(decompress(&block)?))));
+        if self.chunk.is_empty() {
+            return Ok(());
+        }
+        self.runs.push(Waiting::compressed(self.order.sort(std::mem::take(&mut self.chunk))?, 0)?);
+        self.chunk_bytes = 0;
+        self.chunks += 1;
+        // Only neighbours are merged, which keeps the sort stable.
+        for level in 0.. {
+            let first = self.runs.iter().rposition(|run| run.level != Some(level)).map_or(0, |other| other + 1);
+            let last = &self.runs[first..];
+            if last.len() < 2 || last.iter().map(|run| run.block_bytes).sum::<usize>() < self.open_bytes_max {
+                break;
+            }
+            let merged = Merge::start(&self.order, self.runs.drain(first..).map(|run| run.rows))?;
+            self.runs.push(Waiting::compressed(merged, level + 1)?);
         }
         Ok(())
     }
 
-    pub(super) fn is_full(&self) -> bool {
-        self.runs.len() >= RUNS_MAX || self.run_bytes >= RUN_BYTES_MAX
+    /// The memory of the compressed rows.
+    pub(super) fn run_bytes(&self) -> usize {
+        self.runs.iter().map(|run| run.bytes).sum()
     }
 
-    /// Passes all rows to `write`, in order.
-    pub(super) fn finish(mut self, mut write: impl FnMut(RecordBatch) -> Result<()>) -> Result<()> {
-        let mut last = self.order.sort(self.chunk)?;
+    /// The memory that merging the runs takes besides.
+    pub(super) fn open_bytes(&self) -> usize {
+        self.runs.iter().map(|run| run.block_bytes).sum()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.chunks >= CHUNKS_MAX || self.run_bytes() >= RUN_BYTES_MAX || self.open_bytes() >= 2 * self.open_bytes_max
+    }
+
+    /// All rows, in order.
+    pub(super) fn finish(self) -> Result<Run> {
+        let last = self.order.sort(self.chunk)?;
         if self.runs.is_empty() {
-            return last.try_for_each(|block| write(block?));
+            return Ok(last);
         }
-        self.runs.push(last);
-        let mut blocks = Vec::new();
-        let mut runs = Vec::new();
-        let mut cursors = BinaryHeap::new();
-        for mut run in self.runs {
-            if let Some((block, keys)) = self.order.next_block(&mut run, None)? {
-                cursors.push(Cursor { keys, row: 0, run: runs.len() });
-                blocks.push(block);
-                runs.push(run);
-            }
-        }
-        let mut picked = Vec::new();
-        loop {
-            let Some(mut cursor) = cursors.peek_mut() else { return Ok(()) };
-            picked.push((cursor.run, cursor.row));
-            cursor.row += 1;
-            if cursor.row < cursor.keys.num_rows() {
-                continue;
-            }
-            let Cursor { keys, run, .. } = PeekMut::pop(cursor);
-            // Inputs seldom overlap if they are one listener's.
-            write(match picked.iter().all(|(from, _)| *from == run) {
-                true => blocks[run].slice(picked[0].1, picked.len()),
-                false => interleave_record_batch(&blocks.iter().collect::<Vec<_>>(), &picked)?,
-            })?;
-            picked.clear();
-            if let Some((block, keys)) = self.order.next_block(&mut runs[run], keys.iter().next_back())? {
-                cursors.push(Cursor { keys, row: 0, run });
-                blocks[run] = block;
-            }
-        }
+        Merge::start(&self.order, self.runs.into_iter().map(|run| run.rows).chain([last]))
     }
 }
 
-fn compress(block: &RecordBatch) -> std::result::Result<Vec<u8>, ArrowError> {
+/// Several runs as one.
+struct Merge {
+    order: Rc<Order>,
+    /// The current block of each run, and its other rows.
+    blocks: Vec<RecordBatch>,
+    runs: Vec<Run>,
+    cursors: BinaryHeap<Cursor>,
+}
+
+impl Merge {
+    fn start(order: &Rc<Order>, runs: impl Iterator<Item = Run>) -> Result<Run> {
+        let mut merge =
+            Merge { order: Rc::clone(order), blocks: Vec::new(), runs: Vec::new(), cursors: BinaryHeap::new() };
+        for mut run in runs {
+            if let Some((block, keys)) = order.next_block(&mut run, None)? {
+                merge.cursors.push(Cursor::new(&block, keys, merge.runs.len()));
+                merge.blocks.push(block);
+                merge.runs.push(run);
+            }
+        }
+        Ok(Box::new(std::iter::from_fn(move || merge.next_block().transpose())))
+    }
+
+    fn next_block(&mut self) -> Result<Option<RecordBatch>> {
+        let mut picked = Vec::new();
+        let mut bytes = 0;
+        let ended = loop {
+            let Some(mut cursor) = self.cursors.peek_mut() else { return Ok(None) };
+            picked.push((cursor.run, cursor.row));
+            bytes += cursor.row_bytes;
+            cursor.row += 1;
+            if cursor.row == cursor.keys.num_rows() {
+                break Some(PeekMut::pop(cursor));
+            }
+            if bytes >= 2 * BLOCK_BYTES {
+                break None;
+            }
+        };
+        let (first_run, first_row) = picked[0];
+        // Inputs seldom overlap if they are one listener's.
+        let rows = match picked.iter().all(|(run, _)| *run == first_run) {
+            true => self.blocks[first_run].slice(first_row, picked.len()),
+            false => interleave_record_batch(&self.blocks.iter().collect::<Vec<_>>(), &picked)?,
+        };
+        if let Some(Cursor { keys, run, .. }) = ended
+            && let Some((block, keys)) = self.order.next_block(&mut self.runs[run], keys.iter().next_back())?
+        {
+            self.cursors.push(Cursor::new(&block, keys, run));
+            self.blocks[run] = block;
+        }
+        Ok(Some(rows))
+    }
+}
+
+/// Also gives the size of the block once it is decompressed.
+fn compress(block: &RecordBatch) -> std::result::Result<(Vec<u8>, usize), ArrowError> {
     let mut writer = StreamWriter::try_new(Vec::new(), &block.schema())?;
     writer.write(block)?;
-    let mut compressed = zstd::bulk::compress(&writer.into_inner()?, 1)?;
+    let content = writer.into_inner()?;
+    let mut compressed = zstd::bulk::compress(&content, 1)?;
     compressed.shrink_to_fit();
-    Ok(compressed)
+    Ok((compressed, content.len()))
 }
 
 fn decompress(block: &[u8]) -> std::result::Result<RecordBatch, ArrowError> {
@@ -170,6 +264,14 @@ struct Cursor {
     keys: Rows,
     row: usize,
     run: usize,
+    /// The average of its block.
+    row_bytes: usize,
+}
+
+impl Cursor {
+    fn new(block: &RecordBatch, keys: Rows, run: usize) -> Cursor {
+        Cursor { keys, row: 0, run, row_bytes: size::of_batch(block) / block.num_rows() }
+    }
 }
 
 impl Ord for Cursor {

@@ -50,6 +50,48 @@ fn merging_is_a_stable_sort_for_any_chunk_size() {
     }
 }
 
+/// Short rows, with a burst of long ones that a dictionary or zstd stores in next to nothing.
+fn with_burst(first_time: i64) -> RecordBatch {
+    let row =
+        |nth: i64| (first_time + nth, "app", "x".repeat(if (9_000..9_200).contains(&nth) { 64 << 10 } else { 9 }));
+    messages(&(0..20_000).map(row).collect::<Vec<_>>())
+}
+
+#[test]
+fn batches_are_small_however_far_and_wherever_rows_unpack() {
+    let mut encoder = Encoder::original(Table::Messages, Hour(0).into(), 1).unwrap();
+    encoder.write(with_burst(0)).unwrap();
+    let burst = encoder.finish(20_000).unwrap().object;
+    let repeated = object(&messages(&vec![(0, "app", "x".repeat(16 << 10)); 1_000]));
+    for (object, rows) in [(burst, 20_000), (repeated, 1_000)] {
+        assert!(object.len() < 64 << 10 && Parquet::new(1).unpacked_bytes(&object) > 12 << 20);
+        let batches: Vec<_> = decode(Table::Messages, object).unwrap().1.map(Result::unwrap).collect();
+        assert_eq!(batches.iter().map(RecordBatch::num_rows).sum::<usize>(), rows);
+        assert!(batches.iter().all(|batch| size::of_batch(batch) <= 5 << 20));
+    }
+}
+
+#[test]
+fn sorter_holds_and_gives_few_unpacked_rows_however_many_it_takes() {
+    let mut sorter = Sorter::new(Table::Messages, &["timestamp"], 1).unwrap();
+    sorter.open_bytes_max = 2 << 20;
+    let mut rows = Vec::new();
+    for input in 0..40 {
+        let own: Vec<_> = (0..100).map(|time| (time / 2, "app", format!("{input:2000} {time}"))).collect();
+        sorter.push(messages(&own)).unwrap();
+        rows.extend(own);
+    }
+    sorter.push(with_burst(100)).unwrap();
+    assert!(sorter.open_bytes() < 6 << 20, "{}", sorter.open_bytes());
+    let blocks: Vec<RecordBatch> = sorter.finish().unwrap().map(Result::unwrap).collect();
+    let payload_bytes = |block: &RecordBatch| strings(block, "payload").concat().len();
+    assert!(blocks.iter().all(|block| payload_bytes(block) < 3 << 20));
+    rows.sort_by_key(|(time, ..)| *time);
+    let schema = Table::Messages.schema();
+    let expected = concat_batches(&schema, &[messages(&rows), with_burst(100)]).unwrap();
+    assert!(concat_batches(&schema, &blocks).unwrap().columns() == expected.columns());
+}
+
 /// An object that declares the order of originals, whatever that of its rows.
 fn original(rows: &[(i64, &str, String)]) -> Bytes {
     let mut encoder = Encoder::original(Table::Messages, Hour(0).into(), 1).unwrap();

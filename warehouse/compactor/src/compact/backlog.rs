@@ -2,6 +2,7 @@
 use super::Compactor;
 use crate::catalog::{HourState, State};
 use crate::error::Result;
+use crate::json;
 use crate::layout::{self, Kind};
 use crate::storage::Storage;
 use metlog_model::merge_status::{Backlog, MergeStatus};
@@ -77,8 +78,7 @@ impl Compactor {
             let before = read(&self.storage).await?;
             let mut after = before.clone();
             change(&mut after);
-            let content = serde_json::to_vec(&after).unwrap_or_default();
-            if after == before { Ok(()) } else { self.storage.put(KEY, content.into()).await }
+            if after == before { Ok(()) } else { self.storage.put(KEY, json::encode(&after)).await }
         };
         if let Err(error) = update.await {
             tracing::warn!("warehouse: cannot update {KEY}: {error}");
@@ -106,5 +106,5 @@ pub async fn merge_status(store: &Store) -> Result<MergeStatus> {
 
 async fn read(storage: &Storage) -> Result<MergeStatus> {
     let content = storage.get(&storage.path(KEY)).await?;
-    Ok(content.and_then(|content| serde_json::from_slice(&content).ok()).unwrap_or_default())
+    Ok(content.and_then(|content| json::decode(&content)).unwrap_or_default())
 }

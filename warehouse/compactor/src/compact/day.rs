@@ -194,7 +194,7 @@ impl<'j> DayJob<'j> {
         self.tidy(markers).await;
         let removes_rows = erases || actions.iter().any(|(_, action)| matches!(action, Action::Expire(_)));
         let collect = match self.task.mode {
-            _ if removes_rows || self.task.erase.is_some() => Collect::WithoutGrace,
+            _ if removes_rows || self.task.erase.is_some() || !self.compactor.freed.is_empty() => Collect::WithoutGrace,
             Mode::Complete => Collect::Now,
             _ => Collect::IfDue,
         };

@@ -5,6 +5,7 @@
 //! alive that deletes what they would.
 use super::settings::micros;
 use crate::error::Result;
+use crate::json;
 use crate::storage::Storage;
 use bytes::Bytes;
 use metlog_model::table::Table;
@@ -161,7 +162,7 @@ impl Lease {
         if self.role == Role::Server && !self.is_failing && now >= self.announced_at + life / 6 {
             // Looking first keeps many servers within the rate at which stores let one object be rewritten.
             if announcement(storage, now).await?.0 < now + life * 3 / 4 {
-                storage.put(SERVER_KEY, format!("[{},{}]", now + life, self.removal_digest).into()).await?;
+                storage.put(SERVER_KEY, json::encode(&(now + life, self.removal_digest))).await?;
             }
             self.announced_at = now;
         }
@@ -190,6 +191,6 @@ impl Lease {
 /// Until when a server counts as alive, and its `removal_digest`; zeros if there is none, or its clock is far ahead.
 async fn announcement(storage: &Storage, now: i64) -> Result<(i64, u32)> {
     let content = storage.get(&storage.path(SERVER_KEY)).await?;
-    let announced: Option<(i64, u32)> = content.and_then(|text| serde_json::from_slice(&text).ok());
+    let announced: Option<(i64, u32)> = content.and_then(|text| json::decode(&text));
     Ok(announced.filter(|(until, _)| *until <= now + ALIVE_MICROS.1 + HOUR).unwrap_or_default())
 }

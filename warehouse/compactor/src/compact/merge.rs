@@ -4,7 +4,7 @@ use super::day::DayJob;
 use super::policy::{self, Candidate, Situation, Work};
 use super::work::{Done, Job, Uploaded, Worker};
 use crate::catalog::{self, HourState, Merged, State};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::layout::{self, Kind, MergedId, Side};
 use crate::storage::Listed;
 use metlog_model::time::Hour;
@@ -65,9 +65,9 @@ impl DayJob<'_> {
         let piece_bytes = self.compactor.crashes.piece_bytes(self.table, hour);
         // Only a dry run meets copies of this version, and it has not stored them.
         let is_stored = |merged: &&Merged| merged.state == State::Copy && merged.id.version() != version;
-        settled
-            .copies
-            .extend(state.merged.iter().filter(is_stored).filter(|it| piece_bytes.is_none() && !has_held(it)));
+        let is_skipped = |it: &Merged| self.compactor.skipped.contains(&(it.id.copy_key(self.table, hour), it.size));
+        let is_wanted = |it: &&Merged| piece_bytes.is_none() && !has_held(it) && !is_skipped(it);
+        settled.copies.extend(state.merged.iter().filter(is_stored).filter(is_wanted));
 
         let mut merges = Merges::default();
         for candidates in [settled, held] {
@@ -83,13 +83,14 @@ impl DayJob<'_> {
                     Work::Merge { copies, originals } => (copies, originals),
                 };
                 let copies = copies.iter().map(|at| candidates.copies[*at]);
+                let covers = copies.clone().map(|it| it.cover.clone()).enumerate().collect();
                 let copies = copies.map(|it| (Input::Copy(it.id), (it.id.copy_key(self.table, hour), it.size)));
                 let originals = originals.iter().map(|at| candidates.originals[*at]);
                 let originals =
                     originals.map(|at| (Input::Original(at), (listing[at].path.key(), listing[at].meta.size)));
                 let (inputs, named) = copies.chain(originals).unzip();
                 merges.inputs.push(inputs);
-                merges.jobs.push(Job { hour: hour.0, version, inputs: named, piece_bytes });
+                merges.jobs.push(Job { inputs: named, covers, piece_bytes, ..Job::new(hour, version) });
             }
         }
         state.pending_since = merges.waiting_since;
@@ -134,27 +135,26 @@ impl DayJob<'_> {
     ) -> Result<bool> {
         let mut has_more = false;
         for (job, inputs) in merges.jobs.iter().zip(&merges.inputs) {
-            let done = results.next().flatten().unwrap_or_default();
-            for (at, (input, (key, size))) in inputs.iter().zip(&job.inputs).enumerate() {
+            let mut done = results.next().flatten().unwrap_or_default();
+            for (at, (input, named)) in inputs.iter().zip(&job.inputs).enumerate() {
                 let Some(reason) = done.unreadable.get(&at) else { continue };
-                self.report.note_unreadable(key, reason);
-                if let Input::Original(_) = input {
-                    self.compactor.skipped.insert((key.clone(), *size));
+                if let Input::Copy(id) = input
+                    && self.drop_if_unsound(state, Hour(job.hour), *id, listing).await?
+                {
+                    has_more = true;
                     continue;
                 }
-                // Its inputs are still there, and the next round merges them again.
-                if self.task.mode != Mode::DryRun {
-                    self.compactor.storage.delete(vec![self.compactor.storage.path(key)]).await?;
-                }
-                return Err(Error::Conflict);
+                self.report.note_unreadable(&named.0, reason);
+                self.compactor.skipped.insert(named.clone());
             }
             has_more |= done.left > 0 || done.copy.is_none();
-            let Some(Uploaded { id, size, sides }) = done.copy else { continue };
+            let added: Vec<Input> = job.added(&done).map(|at| inputs[at]).collect();
+            let cover = job.cover(&done);
+            let Some(copy) = done.copy.take() else { continue };
             let mut originals = Vec::new();
             let mut new = 0;
-            let added = inputs.iter().take(inputs.len().saturating_sub(done.left)).enumerate();
-            for (_, input) in added.filter(|(at, _)| !done.unreadable.contains_key(at)) {
-                match *input {
+            for input in added {
+                match input {
                     Input::Original(at) => {
                         originals.push(&listing[at]);
                         self.compactor.pace.merged_bytes += listing[at].meta.size;
@@ -166,18 +166,12 @@ impl DayJob<'_> {
                     }
                 }
             }
-            self.uncommitted.push((id, new));
-            state.merged.push(Merged {
-                id,
-                state: State::Copy,
-                created_at: self.compactor.now(),
-                size,
-                sides,
-                summary_size: None,
-                is_held: false,
-                inputs: catalog::fingerprint(originals.iter().copied()),
-                cover: originals.iter().map(|original| &original.path).collect(),
-            });
+            let inputs = catalog::fingerprint(originals);
+            if let Some(bytes) = policy::job_bytes_after(inputs.bytes, copy.size) {
+                self.compactor.table_job_bytes.insert(self.table, bytes.max(1));
+            }
+            self.uncommitted.push((copy.id, new));
+            state.merged.push(copy.entry(self.compactor.now(), inputs, cover));
         }
         if has_more {
             state.pending_since = merges.pending_since.or(Some(self.compactor.now()));
@@ -191,6 +185,7 @@ impl DayJob<'_> {
             let meta = &listing[*at].meta;
             Candidate { size: meta.size, stored_at: meta.last_modified.timestamp_micros() }
         };
+        let learnt = self.compactor.table_job_bytes.get(&self.table).filter(|_| !candidates.originals.is_empty());
         Situation {
             now,
             is_over: self.task.mode != Mode::Background || now >= layout::end(hour) + LATE_AFTER_MICROS,
@@ -199,7 +194,7 @@ impl DayJob<'_> {
             copies: candidates.copies.iter().map(|it| Candidate { size: it.size, stored_at: it.created_at }).collect(),
             is_worth_sealing: candidates.is_worth_sealing,
             original_bytes_max: self.compactor.original_bytes_max,
-            job_bytes: self.compactor.job_bytes,
+            job_bytes: self.compactor.job_bytes.min(learnt.copied().unwrap_or(u64::MAX)),
             // An erasure copies nothing, and skips nothing.
             memory_bytes: if self.task.erase.is_some() { u64::MAX } else { self.compactor.memory_bytes },
         }

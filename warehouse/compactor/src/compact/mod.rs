@@ -18,7 +18,9 @@ mod outlines;
 mod plan;
 mod policy;
 mod preview;
+mod replace;
 mod report;
+mod room;
 mod settings;
 mod sides;
 mod sweep;
@@ -36,7 +38,8 @@ pub use work::default_workers;
 use crate::catalog::{self, Manifest, Versions};
 use crate::codec::{self, Codec, RowFilter};
 use crate::error::{Error, Result};
-use crate::layout::{self, Day};
+use crate::json;
+use crate::layout::{self, Day, MergedId};
 use crate::read::{Catalog, TableView};
 use crate::storage::{CONCURRENT_REQUESTS, Storage};
 use bytes::Bytes;
@@ -93,6 +96,10 @@ pub struct Compactor {
     crashes: crashes::Crashes,
     /// The keys and sizes of objects that could not be decoded, or are too large to copy.
     skipped: BTreeSet<(String, u64)>,
+    /// The merged objects that were bad in the table, until the next round sees to them.
+    unsound: BTreeSet<MergedId>,
+    /// The objects that were deleted from a full volume ahead of the commit. They are not lost.
+    freed: BTreeSet<object_store::path::Path>,
     lease: lease::Lease,
     cap_outcome: CapOutcome,
     /// The warehouse's URL, if tables are exported.
@@ -103,6 +110,9 @@ pub struct Compactor {
     pub(crate) original_bytes_max: u64,
     /// A job merges about this many bytes at most.
     pub(crate) job_bytes: u64,
+    /// Fewer, for the tables whose copies were much larger than their originals.
+    table_job_bytes: BTreeMap<Table, u64>,
+    pub(crate) copy_bytes_max: u64,
     workers: usize,
     pub(crate) patience: work::Patience,
     pace: backlog::Pace,
@@ -129,12 +139,16 @@ impl Compactor {
             last_segments: HashMap::new(),
             crashes: crashes::Crashes::none(),
             skipped: BTreeSet::new(),
+            unsound: BTreeSet::new(),
+            freed: BTreeSet::new(),
             lease: lease::Lease::default(),
             cap_outcome: CapOutcome::default(),
             export_url: None,
             free_bytes_min: FREE_BYTES_MIN,
             original_bytes_max: policy::ORIGINAL_BYTES_MAX,
             job_bytes: policy::JOB_BYTES,
+            table_job_bytes: BTreeMap::new(),
+            copy_bytes_max: policy::GROWN_BYTES_MAX,
             workers: 1,
             patience: work::PATIENCE,
             pace: backlog::Pace::default(),
@@ -176,7 +190,8 @@ impl Compactor {
     /// # Errors
     /// Same as [`Compactor::run`].
     pub async fn run_in_turn(&mut self, interval: Duration) -> Result<Option<Report>> {
-        let outcome = self.run_tables_in_turn(interval, &Table::ALL).await;
+        let pass = async |this: &mut Compactor| this.run_tables_in_turn(interval, &Table::ALL).await;
+        let outcome = self.with_room(None, pass).await;
         self.lease.end_turn(outcome.is_ok());
         outcome
     }
@@ -196,7 +211,8 @@ impl Compactor {
     /// # Errors
     /// If the store fails or lacks conditional writes. Failures of single days are in [`Report::errors`].
     pub async fn run(&mut self, mode: Mode) -> Result<Report> {
-        self.run_tables(mode, &Table::ALL).await
+        let pass = async |this: &mut Compactor| this.run_tables(mode, &Table::ALL).await.map(Some);
+        self.with_room(None, pass).await.map(Option::unwrap_or_default)
     }
 
     pub(crate) async fn run_tables(&mut self, mode: Mode, tables: &[Table]) -> Result<Report> {
@@ -268,7 +284,7 @@ impl Compactor {
             let problems = [report.errors.first().map(describe), low_disk, obstacle];
             status.error = problems.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"));
             status.swept_at = if sweeps { status.updated_at } else { status.swept_at };
-            self.storage.put(STATUS_KEY, serde_json::to_vec(&status).unwrap_or_default().into()).await?;
+            self.storage.put(STATUS_KEY, json::encode(&status)).await?;
             self.storage.remove_temporary_files(Duration::from_micros(garbage::GRACE_MICROS.unsigned_abs()));
             report.status = status;
         }
@@ -298,6 +314,11 @@ impl Compactor {
     /// # Errors
     /// If the store or the filter fails, or the store lacks conditional writes.
     pub async fn erase(&mut self, table: Table, filter: &dyn RowFilter) -> Result<Report> {
+        let pass = async |this: &mut Compactor| this.erase_once(table, filter).await.map(Some);
+        self.with_room(Some((table, filter)), pass).await.map(Option::unwrap_or_default)
+    }
+
+    async fn erase_once(&mut self, table: Table, filter: &dyn RowFilter) -> Result<Report> {
         self.check_conditional_writes().await?;
         let mut report = Report::default();
         let task = Task { mode: Mode::Complete, cutoffs: Cutoffs::new(table, None, 0, 0), erase: Some(filter) };
@@ -446,7 +467,7 @@ pub async fn status(store: &Store) -> Result<Option<WarehouseStatus>> {
 
 async fn read_status(storage: &Storage) -> Result<Option<WarehouseStatus>> {
     let bytes = storage.get(&storage.path(STATUS_KEY)).await?;
-    Ok(bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+    Ok(bytes.and_then(|bytes| json::decode(&bytes)))
 }
 
 /// Downloads objects in order, several at a time. One that has gone or changed since it was listed is a conflict.

@@ -109,6 +109,9 @@ impl DayJob<'_> {
             return Ok(Outcome::MoreToMerge);
         }
         if self.start_replacing(state, hour, &objects) {
+            return self.confirm_replacing(state, hour, objects).await;
+        }
+        if self.join(state, hour, &objects, version).await? {
             return Ok(Outcome::Act(Action::Replace(objects)));
         }
         state.seal(hour, &objects);
@@ -156,7 +159,7 @@ impl DayJob<'_> {
         let state = manifest.hour(hour);
         let objects = &listing.objects;
         if state.merged.iter().any(|merged| merged.state == State::Replacing) {
-            return Ok(Some(Action::Replace(objects.clone())));
+            return self.resume_replacing(manifest, hour, objects).await.map(Some);
         }
         let leftovers = self.leftovers(state, listing);
         if !leftovers.is_empty() {
@@ -184,6 +187,9 @@ impl DayJob<'_> {
             let visible: Vec<_> =
                 resolver.resolve(manifest, hour, objects, |_| true)?.into_iter().map(|it| it.meta).collect();
             let rows = self.compactor.count_rows(self.table, visible.clone(), filter, self.report).await?;
+            if self.drop_unreadable_copies(manifest.hour_mut(hour), hour, objects).await? {
+                return Box::pin(self.expiry(manifest, hour, objects)).await;
+            }
             if rows == 0 {
                 let state = manifest.hour_mut(hour);
                 state.checked_rules = rules.or(state.checked_rules);

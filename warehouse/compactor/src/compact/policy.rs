@@ -6,6 +6,8 @@
 //!
 //! Only merged objects have a search index. So an original that is too large to be merged with others, or has no others
 //! once its hour is over, gets a copy of its own, if memory allows.
+//!
+//! Replacements are joined by the same rule as copies, so a trickle of late rows never rewrites a large object.
 use metlog_model::time::SECOND;
 
 /// Originals and copies of at least these sizes gain nothing from being merged with others.
@@ -13,8 +15,10 @@ pub(super) const ORIGINAL_BYTES_MAX: u64 = 32 << 20;
 const COPY_BYTES_MAX: u64 = 16 << 20;
 /// Inputs are divided evenly among as few jobs as keep each below about this size.
 pub(super) const JOB_BYTES: u64 = 2 * COPY_BYTES_MAX;
-/// A copy is built in memory, which takes up to about this multiple of its original's size: first for the original and
-/// its sorted rows, then for those rows, the growing copy and its index.
+/// A copy that would be larger than this, and much larger than its inputs, is made from fewer of them.
+pub(super) const GROWN_BYTES_MAX: u64 = 3 * COPY_BYTES_MAX;
+/// A large original and its copy are in memory together, which takes up to about this multiple of its size. Rows are
+/// unpacked a few at a time, within limits of their own.
 pub(super) const MEMORY_FACTOR: u64 = 4;
 /// Copies up to this total size are always merged: a request costs more than rewriting them.
 const TINY_BYTES: u64 = 1 << 20;
@@ -106,18 +110,7 @@ fn divide(hour: &Situation, copies: &[usize], mut originals: Vec<usize>) -> Vec<
     originals.sort_by_key(|at| hour.originals[*at].stored_at);
     let sizes =
         copies.iter().map(|at| hour.copies[*at].size).chain(originals.iter().map(|at| hour.originals[*at].size));
-    let sizes: Vec<u64> = sizes.collect();
-    let mut ends = vec![0];
-    let mut bytes = 0;
-    let total: u64 = sizes.iter().sum();
-    let share = total.div_ceil(total.div_ceil(hour.job_bytes).max(1));
-    for (end, size) in (1..).zip(&sizes) {
-        bytes += size;
-        let may_cut = end >= ends[ends.len() - 1] + 2 && end + 2 <= sizes.len();
-        if end == sizes.len() || (may_cut && bytes >= share * ends.len() as u64) {
-            ends.push(end);
-        }
-    }
+    let ends = cuts(&sizes.collect::<Vec<_>>(), hour.job_bytes);
     let job = |ends: &[usize]| {
         let [first, end] = [ends[0], ends[1]].map(|at| at.min(copies.len()));
         let mut originals = originals[ends[0] - first..ends[1] - end].to_vec();
@@ -126,6 +119,37 @@ fn divide(hour: &Situation, copies: &[usize], mut originals: Vec<usize>) -> Vec<
         Work::Merge { copies: copies[first..end].to_vec(), originals }
     };
     ends.windows(2).map(job).collect()
+}
+
+/// 0, and where each job ends among inputs of these sizes.
+fn cuts(sizes: &[u64], job_bytes: u64) -> Vec<usize> {
+    let mut ends = vec![0];
+    let mut bytes = 0;
+    let total: u64 = sizes.iter().sum();
+    let share = total.div_ceil(total.div_ceil(job_bytes).max(1));
+    for (end, size) in (1..).zip(sizes) {
+        bytes += size;
+        let may_cut = end >= ends[ends.len() - 1] + 2 && end + 2 <= sizes.len();
+        if end == sizes.len() || (may_cut && bytes >= share * ends.len() as u64) {
+            ends.push(end);
+        }
+    }
+    ends
+}
+
+/// The replacements of an hour that are worth merging with each other, for each job.
+pub(super) fn joins(replacements: &[Candidate], job_bytes: u64) -> Vec<Vec<usize>> {
+    let chosen = small_copies(replacements, 0);
+    let sizes: Vec<u64> = chosen.iter().map(|at| replacements[*at].size).collect();
+    let ends = cuts(&sizes, job_bytes);
+    ends.windows(2).map(|ends| chosen[ends[0]..ends[1]].to_vec()).filter(|inputs| inputs.len() >= 2).collect()
+}
+
+/// The bytes of originals for a job, after one that made a copy of this size from them; `None` if that tells nothing.
+pub(super) fn job_bytes_after(original_bytes: u64, copy_bytes: u64) -> Option<u64> {
+    let has_grown = copy_bytes > original_bytes + original_bytes / 2;
+    (copy_bytes >= COPY_BYTES_MAX / 2)
+        .then(|| if has_grown { JOB_BYTES * original_bytes / copy_bytes } else { JOB_BYTES })
 }
 
 /// The copies worth merging with this many bytes of originals, oldest first.
@@ -215,6 +239,33 @@ mod tests {
             let plan = plan(&hour);
             assert_eq!((plan.work, plan.pending_since, plan.too_large), (work, pending_since, vec![]), "{case}");
         }
+    }
+
+    #[test]
+    fn trickle_of_late_rows_leaves_few_objects_and_rewrites_each_byte_a_few_times() {
+        let late = 8 << 10;
+        let rounds = 2_000;
+        let mut hour = vec![10 * MIB, 20 * MIB];
+        let mut written = 0;
+        for _ in 0..rounds {
+            hour.push(late);
+            let replacements = over(&[], &hour).copies;
+            for inputs in joins(&replacements, JOB_BYTES) {
+                let size: u64 = inputs.iter().map(|at| std::mem::take(&mut hour[*at])).sum();
+                written += size.saturating_sub(TINY_BYTES);
+                hour.push(size);
+            }
+            hour.retain(|size| *size > 0);
+            assert!(hour.len() <= 8 && hour.contains(&(20 * MIB)), "{hour:?}");
+        }
+        assert!(written < 4 * rounds * late, "{written}");
+    }
+
+    #[test]
+    fn jobs_shrink_when_their_copies_grow() {
+        assert_eq!(job_bytes_after(8 * MIB, 32 * MIB), Some(8 * MIB));
+        assert_eq!(job_bytes_after(30 * MIB, 33 * MIB), Some(JOB_BYTES));
+        assert_eq!(job_bytes_after(9, 900), None);
     }
 
     #[test]

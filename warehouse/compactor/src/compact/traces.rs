@@ -44,8 +44,20 @@ impl Compactor {
         filter: &dyn RowFilter,
         report: &mut Report,
     ) -> Result<()> {
+        let traces = self.matching_traces(table, objects, filter, report).await?;
+        self.write_note(partition, traces).await
+    }
+
+    /// The content of such a note.
+    pub(super) async fn matching_traces(
+        &self,
+        table: Table,
+        objects: Vec<ObjectMeta>,
+        filter: &dyn RowFilter,
+        report: &mut Report,
+    ) -> Result<String> {
         if !layout::has_traces(table) {
-            return Ok(());
+            return Ok(String::new());
         }
         let mut traces = BTreeSet::new();
         let collect = |rows: &RecordBatch, ids: Vec<&str>| {
@@ -56,12 +68,16 @@ impl Compactor {
             Ok(())
         };
         self.count_rows(table, objects, &Inspect(collect.into()), report).await?;
+        Ok(traces.into_iter().collect())
+    }
+
+    pub(super) async fn write_note(&mut self, partition: Partition, traces: String) -> Result<()> {
         if traces.is_empty() {
             return Ok(());
         }
         let hour = partition.hour().map_or(UNKNOWN_HOUR, |hour| hour.0);
         let key = format!("{NOTES}/{hour}_{:08x}", self.random.random::<u32>());
-        self.storage.put(&key, traces.into_iter().collect::<String>().into()).await
+        self.storage.put(&key, traces.into()).await
     }
 
     /// Drops the index entries of noted traces that have no spans left in their hour, and then the notes.

@@ -2,6 +2,7 @@
 use super::Bug;
 use super::rows::{self, DEBUG, FIRST_HOUR, Row, SECRET, Secrets, Tiny};
 use super::store::{Client, pause};
+use crate::catalog::{Manifest, State};
 use crate::error::{Error, Result};
 use crate::{Compactor, Mode, Role, Settings, layout};
 use bytes::Bytes;
@@ -124,6 +125,38 @@ impl Run {
         }
     }
 
+    /// Checks that a release that knows no joins counts no row of merged objects twice, if it reads them right now.
+    pub(super) fn check_earlier_release(&self) {
+        let world = self.client.world();
+        let mut seen = Vec::new();
+        for day in [FIRST_HOUR, Hour(FIRST_HOUR.0 + 24)].map(layout::Day::from) {
+            let prefix = format!("catalog/messages/{}", day.date());
+            let Some((_, content)) = world.below(&prefix).last() else { continue };
+            if !std::str::from_utf8(content).is_ok_and(|text| text.contains("replacing")) {
+                continue;
+            }
+            let manifest: Manifest = serde_json::from_slice(content).unwrap();
+            let replacing = || manifest.merged_by_hour(day).filter(|(_, merged)| merged.state == State::Replacing);
+            for (hour, merged) in replacing() {
+                // It fails if a copy is missing, or has another size.
+                let copy = world.objects.get(&merged.id.copy_key(Table::Messages, hour));
+                let Some((_, copy)) = copy.filter(|(meta, _)| meta.size == merged.size) else { return };
+                seen.push(copy.clone());
+            }
+            let directory = day.directory("messages");
+            for (meta, bytes) in world.below(&directory) {
+                let id = meta.location.filename().and_then(layout::MergedId::parse);
+                let is_read = id.is_some_and(|id| replacing().all(|(_, merged)| merged.id != id));
+                seen.extend(is_read.then(|| bytes.clone()));
+            }
+        }
+        drop(world);
+        if seen.iter().all(|bytes| bytes[0] == 0) {
+            let rows = seen.iter().flat_map(|bytes| rows::decode(bytes)).collect();
+            self.check("an earlier release", rows, &BTreeSet::new(), &BTreeSet::new());
+        }
+    }
+
     /// Stores the listener's next segment, as the sink does.
     pub(super) async fn store_segment(&self, listener: usize, may_receive: bool) -> Result<()> {
         let age = (Hour::of(self.now()).0 - FIRST_HOUR.0) as usize;
@@ -189,10 +222,11 @@ impl Run {
         let mut is_complete = false;
         for _ in 0..passes {
             let takes_turns = mode == Mode::Background && (self.model.borrow().is_settling || self.below(3) == 0);
-            let report = match takes_turns {
-                true => compactor.run_tables_in_turn(Duration::from_secs(300), &[Table::Messages]).await?,
-                false => Some(compactor.run_tables(mode, &[Table::Messages]).await?),
+            let pass = async |compactor: &mut Compactor| match takes_turns {
+                true => compactor.run_tables_in_turn(Duration::from_secs(300), &[Table::Messages]).await,
+                false => compactor.run_tables(mode, &[Table::Messages]).await.map(Some),
             };
+            let report = compactor.with_room(None, pass).await?;
             let Some(report) = report else { continue };
             self.count("merged", report.merged);
             self.count("replaced", report.replaced);
@@ -213,7 +247,7 @@ impl Run {
         self.model.borrow_mut().has_started_erasing = true;
         let stored = self.model.borrow().stored();
         let report = self.compactor().erase(Table::Messages, &Secrets).await?;
-        if report.errors.is_empty() {
+        if report.errors.is_empty() && report.unreadable.is_empty() {
             self.count("erased", report.erased_rows);
             self.model.borrow_mut().erased.extend(stored.into_iter().filter(|row| row.logger() == SECRET));
             self.check_directory();
@@ -266,7 +300,7 @@ impl Run {
             daily.iter().map(|it| (&it.object, it.hours.as_ref().filter(|_| !self.has(Bug::WholeDailyObjects))));
         for (object, hours) in objects.iter().map(|object| (object, None)).chain(of_daily) {
             let bytes = self.client.get(&object.meta.location).await?.bytes().await?;
-            if bytes.len() as u64 != object.meta.size {
+            if bytes.len() as u64 != object.meta.size || bytes[0] != 0 {
                 return Err(Error::Conflict);
             }
             seen.extend(rows::decode(&bytes).filter(|row| hours.is_none_or(|hours| hours.contains(&row.hour()))));

@@ -4,6 +4,7 @@
 //! any step, while the clock jumps by minutes or hours. `METLOG_TEST_SEEDS` sets the number of seeds.
 mod actors;
 mod rows;
+mod stall;
 mod store;
 
 use crate::{Mode, Retention, Settings};
@@ -63,6 +64,20 @@ enum Bug {
     ImmortalServers,
     /// The lease of a table never ends.
     EternalTableLeases,
+    /// A copy is not read back before its inputs are deleted.
+    UncheckedCopies,
+    /// Nor is the object in the table.
+    UncheckedReplacements,
+    /// A damaged copy is merged into one with good checksums.
+    MergesDamage,
+    /// The cover of a joined object lacks the objects that it replaces.
+    ForgetsJoined,
+    /// Manifests lack the entries that keep earlier releases from reading those objects.
+    NoStandIns,
+    /// A compactor that gives up a replacement does not announce its guards.
+    UnannouncedGuards,
+    /// On a full volume, an object is deleted although some of its rows are to stay.
+    FreesLiveRows,
 }
 
 fn start(seed: u64, bug: Option<Bug>) -> Run {
@@ -80,6 +95,8 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
         now: FIRST_HOUR.start() + HOUR,
         failure_rate: [0.0, 0.003, 0.02][random.random_range(0..3)],
         page_size: [3, 1_000][random.random_range(0..2)],
+        damages_writes: seed % 7 == 1,
+        runs_full: seed % 7 == 2,
         random,
         bug,
         objects: BTreeMap::new(),
@@ -153,6 +170,7 @@ fn interleave(run: &Run) {
                 break;
             }
         }
+        run.check_earlier_release();
         match run.below(8) {
             0 => run.count("kills", u64::from(processes[slot].take().is_some())),
             1 => stalled_until[slot] = turn + run.below(40),
@@ -163,7 +181,7 @@ fn interleave(run: &Run) {
 
 /// Once faults stop, one pass finishes all work, and after the grace another leaves nothing that should be gone.
 async fn settle(run: &Run) -> crate::Result<()> {
-    run.client.world().failure_rate = 0.0;
+    run.client.world().stop_faults();
     run.model.borrow_mut().is_settling = true;
     for listener in 0..LISTENERS {
         run.store_segment(listener, false).await?;
@@ -200,12 +218,16 @@ async fn settle(run: &Run) -> crate::Result<()> {
     Ok(())
 }
 
+/// Runs one process to its end.
+fn finish<T>(process: impl Future<Output = T>) -> T {
+    let mut process = Box::pin(process);
+    std::iter::repeat_with(|| (&mut process).now_or_never()).flatten().next().unwrap()
+}
+
 fn simulate(seed: u64, bug: Option<Bug>) -> actors::Model {
     let run = start(seed, bug);
     interleave(&run);
-    let mut settling = settle(&run).boxed_local();
-    let result = std::iter::repeat_with(|| (&mut settling).now_or_never()).flatten().next().unwrap();
-    drop(settling);
+    let result = finish(settle(&run));
     let mut model = run.model.into_inner();
     model.violations.extend(result.err().map(|error| format!("failed without faults: {error}")));
     model
@@ -253,11 +275,17 @@ fn simulation_finds_each_planted_bug() {
         (Bug::ReplacesInOldWarehouse, "unasked"),
         (Bug::ImmortalServers, "a pass without faults failed"),
         (Bug::EternalTableLeases, "nobody worked"),
+        (Bug::UncheckedCopies, "failed without faults"),
+        (Bug::UncheckedReplacements, "failed without faults"),
+        (Bug::MergesDamage, "not at all"),
+        (Bug::ForgetsJoined, "twice"),
+        (Bug::NoStandIns, "an earlier release saw"),
+        (Bug::FreesLiveRows, "not at all"),
     ] {
         let shows =
             |seed: &u64| simulate(*seed, Some(bug)).violations.iter().any(|violation| violation.contains(symptom));
         // Few seeds show this bug, so the search begins at one that does.
-        let first = if bug == Bug::NoSecondLook { 1_151 } else { 0 };
+        let first = if bug == Bug::NoSecondLook { 330 } else { 0 };
         let seed = (first..SEEDS).chain(0..first).find(shows);
         println!("{bug:?}: seed {seed:?}");
         assert!(seed.is_some(), "{bug:?} was not found");

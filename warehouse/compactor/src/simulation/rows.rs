@@ -1,6 +1,7 @@
-//! Rows and objects that are cheap to make: an object is a byte followed by its rows.
+//! Rows and objects that are cheap to make: an object is a byte, which is 0 unless it is damaged, followed by its rows.
 use super::Bug;
-use crate::codec::{Codec, Merger, Output, Reading, RowFilter};
+use crate::catalog::Cover;
+use crate::codec::{Codec, Fit, Merger, Output, Reading, RowFilter};
 use crate::error::Result;
 use crate::layout::Side;
 use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, StringArray, TimestampMicrosecondArray};
@@ -9,6 +10,8 @@ use bytes::Bytes;
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
+use metlog_store::checksum::Integrity;
+use parquet::errors::ParquetError;
 use std::sync::Arc;
 
 /// Late in a day, so that runs cross midnight.
@@ -43,6 +46,18 @@ pub(super) fn decode(object: &[u8]) -> impl Iterator<Item = Row> {
     object[1..].chunks(2).map(|row| Row { id: row[0], age: row[1] })
 }
 
+/// Where an object was damaged.
+#[derive(Clone, Copy)]
+pub(super) enum Damage {
+    Upload = 1,
+    CopyToTable = 2,
+}
+
+/// The object with other rows, and checksums that tell.
+pub(super) fn damaged(object: &[u8], damage: Damage) -> Bytes {
+    [damage as u8].into_iter().chain(decode(object).flat_map(|row| [!row.id, row.age])).collect()
+}
+
 pub(super) struct Secrets;
 
 impl RowFilter for Secrets {
@@ -66,12 +81,20 @@ fn without(object: &[u8], filter: &dyn RowFilter) -> Vec<Row> {
     decode(object).zip(matches.values()).filter(|(_, matches)| !matches).map(|(row, _)| row).collect()
 }
 
+impl Tiny {
+    fn read(&self, object: &[u8]) -> Result<()> {
+        let is_damaged = object[0] != 0 && self.bug != Some(Bug::MergesDamage);
+        if is_damaged { Err(ParquetError::General("it is damaged".to_owned()).into()) } else { Ok(()) }
+    }
+}
+
 impl Codec for Tiny {
     fn merger(&self, _: Table, _: Reading) -> Result<Box<dyn Merger>> {
         Ok(Box::new((self.clone(), Vec::new())))
     }
 
     fn count(&self, _: Table, object: Bytes, filter: &dyn RowFilter) -> Result<u64> {
+        self.read(&object)?;
         Ok((decode(&object).count() - without(&object, filter).len()) as u64)
     }
 
@@ -80,21 +103,43 @@ impl Codec for Tiny {
         if self.bug == Some(Bug::ErasesTooMuch) {
             rest.pop();
         }
-        Ok((encode(&rest), rest.len() as u64))
+        Ok((encode(&rest), if self.bug == Some(Bug::FreesLiveRows) { 0 } else { rest.len() as u64 }))
     }
 
     /// A side object repeats the rows, so that one which outlives them is found.
     fn sides(&self, _: Table, object: Bytes, sides: &[Side]) -> Result<Vec<(Side, Bytes)>> {
+        self.read(&object)?;
         Ok(sides.iter().map(|side| (*side, object.clone())).collect())
     }
 
     fn empty(&self, _: Table) -> Result<Bytes> {
         Ok(encode(&[]))
     }
+
+    fn check(&self, object: &[u8]) -> Result<Integrity> {
+        let overlooked = match self.bug {
+            Some(Bug::UncheckedCopies) => Damage::Upload as u8,
+            Some(Bug::UncheckedReplacements) => Damage::CopyToTable as u8,
+            _ => 0,
+        };
+        if object[0] != overlooked {
+            self.read(object)?;
+        }
+        Ok(Integrity::Verified)
+    }
+
+    fn with_cover(&self, object: Bytes, _: &Cover) -> Result<Bytes> {
+        Ok(object)
+    }
+
+    fn unpacked_bytes(&self, object: &Bytes) -> u64 {
+        object.len() as u64
+    }
 }
 
 impl Merger for (Tiny, Vec<Row>) {
     fn add(&mut self, object: Bytes) -> Result<()> {
+        self.0.read(&object)?;
         self.1.extend(decode(&object));
         Ok(())
     }
@@ -107,9 +152,20 @@ impl Merger for (Tiny, Vec<Row>) {
         self.1.len() >= self.0.rows_max
     }
 
-    fn finish(self: Box<Self>) -> Result<Output> {
+    fn held_bytes(&self) -> u64 {
+        0
+    }
+
+    fn finish_within(self: Box<Self>, bytes_max: u64) -> Result<Fit> {
+        // One size stands for rows that take more room together than apart.
+        if self.1.len() == 5 && bytes_max < u64::MAX {
+            return Ok(Fit::Beyond(bytes_max));
+        }
         let skipped = usize::from(self.0.bug == Some(Bug::MergeDropsRow)).min(self.1.len());
         let object = encode(&self.1[skipped..]);
-        Ok(Output { sides: Side::of(Table::Messages).map(|side| (side, object.clone())).collect(), object })
+        Ok(Fit::Within(Output {
+            sides: Side::of(Table::Messages).map(|side| (side, object.clone())).collect(),
+            object,
+        }))
     }
 }

@@ -1,5 +1,6 @@
 //! An object store in which every request can wait for any time, fail, or take effect and lose its response.
 use super::Bug;
+use super::rows::{Damage, damaged};
 use async_trait::async_trait;
 use bytes::Bytes;
 use chrono::DateTime;
@@ -15,6 +16,7 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
@@ -27,6 +29,10 @@ pub(super) struct World {
     pub(super) now: i64,
     pub(super) random: SmallRng,
     pub(super) failure_rate: f64,
+    /// True if some copies are stored with other bytes than were sent, and some objects that are copied into the table.
+    pub(super) damages_writes: bool,
+    /// True if its failures say that the volume is full.
+    pub(super) runs_full: bool,
     /// Listings are not atomic: they come in pages of this many objects.
     pub(super) page_size: usize,
     pub(super) bug: Option<Bug>,
@@ -46,13 +52,26 @@ impl World {
         later.take_while(move |(key, _)| key.starts_with(prefix)).map(|(_, object)| object)
     }
 
+    /// Also deletes the damaged copies, as `metlog verify` advises: nothing reads one back until it is to replace.
+    pub(super) fn stop_faults(&mut self) {
+        self.failure_rate = 0.0;
+        self.damages_writes = false;
+        self.objects.retain(|key, (_, bytes)| !is_copy(key) || bytes[0] == 0);
+    }
+
+    fn perhaps_damaged(&self, bytes: Bytes, damage: Damage) -> Bytes {
+        if self.damages_writes && self.writes.is_multiple_of(4) { damaged(&bytes, damage) } else { bytes }
+    }
+
     pub(super) fn write(&mut self, path: &Path, bytes: Option<Bytes>) {
         let key = path.to_string();
         let is_in_table = path.as_ref().starts_with("messages/");
         self.writes += 1;
         self.table_changes += u64::from(is_in_table);
         let age = if is_in_table && self.bug == Some(Bug::ReplacesUnsettled) { 8 * 86_400 * SECOND } else { 0 };
+        let bytes = bytes.map(|it| if is_copy(&key) { self.perhaps_damaged(it, Damage::Upload) } else { it });
         match bytes.map(|bytes| tamper(self.bug, &key, bytes)) {
+            Some(_) if self.bug == Some(Bug::UnannouncedGuards) && key.contains("_metlog.merged") => (),
             Some(_) if self.bug == Some(Bug::NoGuards) && key.contains("guard") => (),
             None if self.bug == Some(Bug::KeepsCopies) && key.starts_with("merged/") => (),
             None if self.bug == Some(Bug::KeepsDailyObjects) && key.contains(".daily-") => (),
@@ -88,8 +107,31 @@ impl World {
     }
 
     fn fail(&mut self) -> Result<()> {
-        if self.random.random_bool(self.failure_rate) { Err(failure()) } else { Ok(()) }
+        match self.random.random_bool(self.failure_rate) {
+            true if self.runs_full => {
+                Err(Error::Generic { store: "simulation", source: io::Error::from(ErrorKind::StorageFull).into() })
+            }
+            true => Err(failure()),
+            false => Ok(()),
+        }
     }
+}
+
+fn is_copy(key: &str) -> bool {
+    key.starts_with("merged/messages/") && key.contains("hour=")
+}
+
+/// Plants the bugs that are in a manifest.
+fn tamper_with_manifest(bug: Bug, bytes: &[u8]) -> Bytes {
+    let mut manifest: Value = serde_json::from_slice(bytes).unwrap();
+    let hours = manifest["hours"].as_array_mut().unwrap().iter_mut();
+    for entries in hours.filter_map(|hour| hour.get_mut("merged")?.as_array_mut()) {
+        entries.retain(|entry| entry["cover"]["metlog.merged"][0][0] != entry["id"] || entry["size"] != 64);
+        for entry in entries.iter_mut().filter(|_| bug == Bug::ForgetsJoined) {
+            entry["cover"].as_object_mut().unwrap().remove("metlog.merged");
+        }
+    }
+    manifest.to_string().into()
 }
 
 /// Plants the bugs that are in what servers tell each other.
@@ -97,6 +139,9 @@ fn tamper(bug: Option<Bug>, key: &str, bytes: Bytes) -> Bytes {
     let mut content: Value = match (bug, key.rsplit('.').next()) {
         (Some(Bug::OverlappingJobs), Some("offer")) | (Some(Bug::OverstatedResults), Some("result")) => {
             serde_json::from_slice(&bytes).unwrap()
+        }
+        (Some(bug @ (Bug::ForgetsJoined | Bug::NoStandIns)), _) if key.starts_with("catalog/messages/") => {
+            return tamper_with_manifest(bug, &bytes);
         }
         _ => return bytes,
     };
@@ -252,6 +297,13 @@ impl ObjectStore for Client {
     }
 
     async fn copy_opts(&self, from: &Path, to: &Path, _: CopyOptions) -> Result<()> {
-        self.request(|world| world.get(from).map(|(_, bytes)| world.write(to, Some(bytes)))).await
+        self.request(|world| {
+            let (_, bytes) = world.get(from)?;
+            // No protocol survives a store that damages an object which has been read back already.
+            let bytes = if world.get(to).is_ok() { bytes } else { world.perhaps_damaged(bytes, Damage::CopyToTable) };
+            world.write(to, Some(bytes));
+            Ok(())
+        })
+        .await
     }
 }

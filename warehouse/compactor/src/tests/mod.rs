@@ -9,6 +9,7 @@ mod merging;
 mod older_releases;
 mod quirks;
 mod removal;
+mod replacing;
 mod sides;
 mod workers;
 

@@ -4,6 +4,7 @@ use crate::{Role, merge_status};
 use metlog_model::merge_status::{MergeStatus, Outlook};
 use metlog_model::time::HOUR;
 use metlog_store::ONE_COPY_KEY;
+use rand::distr::{Alphanumeric, SampleString};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -63,6 +64,50 @@ async fn another_server_takes_a_share_of_the_jobs() {
     assert_eq!(warehouse.keys("merged/messages").await.iter().filter(|key| key.contains("hour=")).count(), 12);
     assert_eq!(warehouse.payloads().await, payloads);
     assert_eq!(warehouse.keys("catalog/jobs").await, [""; 0]);
+}
+
+#[tokio::test]
+async fn jobs_whose_inputs_another_server_cannot_read_are_done_again() {
+    let warehouse = Warehouse::local();
+    let payloads = fill(&warehouse).await;
+    let jobs = warehouse.store.folder.as_ref().unwrap().join("catalog/jobs");
+    let is_answered = Rc::new(Cell::new(false));
+    let has_answered = Rc::clone(&is_answered);
+    // While the planner is at its first job, a server of an older release takes the last ones.
+    let answer = move |_| {
+        let files = std::fs::read_dir(&jobs).into_iter().flatten().map(|file| file.unwrap().path());
+        for offer in files.filter(|path| path.extension().is_some_and(|it| it == "offer")).collect::<Vec<_>>() {
+            for job in 8..12 {
+                let result = r#"{"copy":null,"unreadable":{"0":"it has the unknown column colour"},"left":0}"#;
+                std::fs::write(offer.with_extension(format!("{job}.claim")), "").unwrap();
+                std::fs::write(offer.with_extension(format!("{job}.result")), result).unwrap();
+            }
+            has_answered.set(true);
+        }
+    };
+    let mut planner = in_pairs(&warehouse, Role::Server).supervised(&[], answer);
+    let report = planner.run_in_turn(INTERVAL).await.unwrap().unwrap();
+    assert!(is_answered.get());
+    assert_eq!((report.merged, report.written, report.unreadable.len()), (24, 12, 0));
+    assert_eq!(warehouse.payloads().await, payloads);
+}
+
+#[tokio::test]
+async fn rows_that_grow_when_hosts_are_interleaved_are_merged_into_several_copies() {
+    let warehouse = Warehouse::remote();
+    let start = warehouse.hours_ago(3);
+    for _ in 0..60 {
+        // Each original stores its text once. Together, they have more texts than a page holds.
+        let text = Alphanumeric.sample_string(&mut rand::rng(), 4 << 10);
+        let rows: Vec<_> = (0..16).map(|second| (start + second * SECOND, "app", text.as_str())).collect();
+        warehouse.store_rows(Table::Messages, messages(&rows)).await;
+    }
+    let mut compactor = warehouse.compactor(&Settings::default());
+    compactor.copy_bytes_max = 1 << 20;
+    let report = compactor.run(Mode::Complete).await.unwrap();
+    assert_eq!((report.merged, report.errors.len()), (60, 0));
+    assert!(report.written > 1, "{report:?}");
+    assert_eq!(warehouse.payloads().await.len(), 60 * 16);
 }
 
 #[tokio::test]

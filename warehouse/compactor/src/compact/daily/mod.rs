@@ -17,6 +17,7 @@ use futures::future::try_join_all;
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, SECOND};
 use metlog_model::warehouse_status::WarehouseStatus;
+use parquet::errors::ParquetError;
 use rand::RngExt;
 
 /// Fewer parts are not worth a daily object, nor, until the day is over, worth building it again.
@@ -25,6 +26,8 @@ pub(super) const PARTS_MIN: usize = 6;
 const PART_BYTES_MAX: u64 = 1 << 20;
 /// A smaller daily object is searched faster than its index is fetched, unless its parts had enough rows for indexes.
 const INDEXED_BYTES_MIN: usize = 256 << 10;
+/// The rows of all parts wait in this fraction of the memory. Parts can unpack to far more than they store.
+const ROWS_MEMORY_FRACTION: u64 = 3;
 /// A background pass starts no further day after this many µs, so that a long history does not hold up merging.
 const STAGE_MICROS: i64 = 30 * SECOND;
 
@@ -173,7 +176,12 @@ impl Compactor {
             Some(side) => (combine_sides(table, side, contents, self.settings.compression_level)?, None),
             None => {
                 let mut merger = self.codec.merger(table, Reading::Eager)?;
-                contents.into_iter().try_for_each(|content| merger.add(content))?;
+                for content in contents {
+                    merger.add(content)?;
+                    if merger.held_bytes() > self.memory_bytes / ROWS_MEMORY_FRACTION {
+                        return Err(ParquetError::General("it needs more than `warehouse.memory`".to_owned()).into());
+                    }
+                }
                 let output = merger.finish()?;
                 let is_indexed = output.object.len() >= INDEXED_BYTES_MIN
                     || found.iter().any(|(object, _)| object.side(Side::Search).is_some());

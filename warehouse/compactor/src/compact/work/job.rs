@@ -1,20 +1,23 @@
 //! One merge, as data that any thread or machine can carry out: it reads the inputs and uploads a copy.
 //!
 //! A job decides and commits nothing. Each attempt names its copy anew, so none can overwrite a committed one.
-use crate::catalog::StoredSide;
-use crate::codec::{Codec, Output, Reading};
+use super::memory::{Memory, Share};
+use crate::catalog::{Cover, Fingerprint, Merged, State, StoredSide};
+use crate::codec::{Codec, Fit, Output, Reading};
 use crate::compact::crashes::Step;
 use crate::compact::download;
 use crate::compact::settings::Cutoffs;
 use crate::error::{Error, Result};
-use crate::layout::{EMPTY, MergedId, Side};
+use crate::layout::{COPIES, EMPTY, MergedId, Side};
 use crate::storage::Storage;
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::TryStreamExt;
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
+use metlog_store::checksum::Integrity;
 use object_store::ObjectMeta;
+use parquet::errors::ParquetError;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,13 +29,41 @@ pub(crate) struct Job {
     pub(crate) version: u64,
     /// Their keys and sizes.
     pub(crate) inputs: Vec<(String, u64)>,
+    /// What the inputs that are merged objects hold, by position.
+    pub(crate) covers: BTreeMap<usize, Cover>,
     /// The size of the inputs at which it must stop, if larger merges have crashed.
     pub(crate) piece_bytes: Option<u64>,
+    /// True if it must leave no input to another job.
+    pub(crate) takes_all: bool,
 }
 
 impl Job {
+    /// One without inputs.
+    pub(crate) fn new(hour: Hour, version: u64) -> Job {
+        Job { hour: hour.0, version, inputs: Vec::new(), covers: BTreeMap::new(), piece_bytes: None, takes_all: false }
+    }
+
     pub(crate) fn bytes(&self) -> u64 {
         self.inputs.iter().map(|(_, size)| size).sum()
+    }
+
+    /// The positions of the inputs that its copy holds.
+    pub(crate) fn added(&self, done: &Done) -> impl Iterator<Item = usize> {
+        let taken = if done.copy.is_some() { self.inputs.len().saturating_sub(done.left) } else { 0 };
+        (0..taken).filter(|at| !done.unreadable.contains_key(at))
+    }
+
+    /// The objects of the table that its copy replaces.
+    pub(crate) fn cover(&self, done: &Done) -> Cover {
+        let paths: Vec<ObjectPath> = self.added(done).filter_map(|at| ObjectPath::parse(&self.inputs[at].0)).collect();
+        self.added(done)
+            .filter_map(|at| self.covers.get(&at))
+            .fold(paths.iter().collect(), |all: Cover, it| all.union(it))
+    }
+
+    /// How many inputs it takes however large its copy gets. A merged object gains nothing from being merged alone.
+    fn inputs_min(&self) -> usize {
+        if self.takes_all { self.inputs.len() } else { 1 + usize::from(self.covers.contains_key(&0)) }
     }
 }
 
@@ -54,6 +85,22 @@ pub(crate) struct Uploaded {
     pub(crate) sides: BTreeMap<String, StoredSide>,
 }
 
+impl Uploaded {
+    /// Its entry in the manifest.
+    pub(crate) fn entry(self, created_at: i64, inputs: Fingerprint, cover: Cover) -> Merged {
+        let Uploaded { id, size, sides } = self;
+        Merged { id, state: State::Copy, created_at, size, sides, summary_size: None, is_held: false, inputs, cover }
+    }
+}
+
+/// What came of one attempt at a job.
+enum Built {
+    /// No output if the job has to be planned again without an input that cannot be decoded.
+    Done(Done, Option<Output>, Share),
+    /// The copy grew too large. This many inputs should fit.
+    Fewer(usize),
+}
+
 /// Carries out the jobs of one table.
 #[derive(Clone)]
 pub(crate) struct Worker {
@@ -62,31 +109,44 @@ pub(crate) struct Worker {
     pub(crate) table: Table,
     /// In a dry run, which stores nothing: the rows that a real pass would have removed before it merged.
     pub(crate) preview: Option<Cutoffs>,
+    /// What the jobs that run side by side have to share.
+    pub(crate) memory: Memory,
+    /// A copy that is half as large again as its inputs is given up at this size, and made from fewer.
+    pub(crate) copy_bytes_max: u64,
 }
 
 impl Worker {
     /// `random` names the copy. `on_step` hears of each step that may run out of memory.
     pub(crate) async fn run(&self, job: &Job, random: u32, on_step: &dyn Fn(Step)) -> Result<Done> {
         // Only an eager merger can tell which input is at fault, for an error or for a crash.
-        let reading = if job.piece_bytes.is_some() { Reading::Eager } else { Reading::Lazy };
-        let (mut done, output) = match self.build(job, reading, on_step).await {
-            Err(Error::Parquet(_)) => self.build(job, Reading::Eager, on_step).await?,
-            built => built?,
+        let mut reading = if job.piece_bytes.is_some() { Reading::Eager } else { Reading::Lazy };
+        let mut taken = job.inputs.len();
+        let (mut done, output, _share) = loop {
+            match self.build(job, taken, reading, on_step).await {
+                Ok(Built::Done(done, output, share)) => break (done, output, share),
+                Ok(Built::Fewer(inputs)) => taken = inputs,
+                Err(Error::Parquet(_)) if reading == Reading::Lazy => reading = Reading::Eager,
+                Err(error) => return Err(error),
+            }
         };
-        if let Some(Output { object, sides }) = output {
-            let hour = Hour(job.hour);
-            let id = MergedId::new(job.version, random);
-            let size = object.len() as u64;
-            self.store(&id.copy_key(self.table, hour), object).await?;
-            done.copy = Some(Uploaded { id, size, sides: self.store_sides(hour, id, sides, None).await? });
-        }
+        let Some(Output { object, sides }) = output else { return Ok(done) };
+        let hour = Hour(job.hour);
+        let id = MergedId::new(job.version, random);
+        done.copy = Some(Uploaded { id, size: 0, sides: BTreeMap::new() });
+        let object = self.codec.with_cover(object, &job.cover(&done))?;
+        let size = object.len() as u64;
+        self.store(&id.copy_key(self.table, hour), object).await?;
+        done.copy = Some(Uploaded { id, size, sides: self.store_sides(hour, id, sides, None).await? });
         Ok(done)
     }
 
-    /// Gives no output if the job has to be planned again without an input that cannot be decoded.
-    async fn build(&self, job: &Job, reading: Reading, on_step: &dyn Fn(Step)) -> Result<(Done, Option<Output>)> {
+    /// Merges at most the first `taken` inputs.
+    async fn build(&self, job: &Job, taken: usize, reading: Reading, on_step: &dyn Fn(Step)) -> Result<Built> {
         let hour = Hour(job.hour);
-        let mut merger = self.codec.merger(self.table, reading)?;
+        // One input cannot be merged in smaller pieces, so it is to blame for a crash until its copy is stored.
+        let blamed = job.inputs.first().filter(|_| job.inputs.len() == 1);
+        let step = |input: Option<&(String, u64)>, bytes| on_step(Step::new(self.table, hour).merging(input, bytes));
+        step(blamed, 0);
         let meta = |(key, size): &(String, u64)| ObjectMeta {
             location: self.storage.path(key),
             size: *size,
@@ -94,33 +154,53 @@ impl Worker {
             e_tag: None,
             version: None,
         };
-        let mut downloads = std::pin::pin!(download(&self.storage, job.inputs.iter().map(meta).collect()));
-        // One input cannot be merged in smaller pieces, so it is to blame for a crash until its copy is stored.
-        let blamed = job.inputs.first().filter(|_| job.inputs.len() == 1);
-        let step = |input: Option<&(String, u64)>, bytes| on_step(Step::new(self.table, hour).merging(input, bytes));
-        step(blamed, 0);
-        let mut done = Done::default();
+        let downloads = download(&self.storage, job.inputs.iter().take(taken).map(meta).collect());
+        let objects: Vec<Bytes> = downloads.map_ok(|(_, bytes)| bytes).try_collect().await?;
+        let unpacked = || objects.iter().map(|object| self.codec.unpacked_bytes(object)).fold(0, u64::saturating_add);
+        let share = self.memory.wait_for_share(job.bytes(), unpacked).await;
+
+        let mut merger = self.codec.merger(self.table, reading)?;
+        let mut done = Done { left: job.inputs.len(), ..Done::default() };
         let mut added = 0;
         let mut input_bytes = 0;
-        for (at, input) in job.inputs.iter().enumerate() {
+        for (at, (input, bytes)) in job.inputs.iter().zip(objects).enumerate() {
             let is_full = merger.is_full() || job.piece_bytes.is_some_and(|bytes| input_bytes >= bytes);
             // At least two, so that every merge reduces the number of objects.
-            if merger.is_spoiled() || (added >= 2 && is_full) {
-                done.left = job.inputs.len() - at;
+            if merger.is_spoiled() || (added >= 2 && is_full && !job.takes_all) {
                 break;
             }
-            let (meta, bytes) = downloads.next().await.unwrap_or(Err(Error::Conflict))?;
-            input_bytes += meta.size;
+            done.left -= 1;
+            input_bytes += input.1;
             step(Some(input), input_bytes);
-            match self.as_merged(hour, bytes).and_then(|bytes| merger.add(bytes)) {
+            let added_now = self.check_copy(&input.0, &bytes).and_then(|()| merger.add(self.as_merged(hour, bytes)?));
+            match added_now {
                 Ok(()) => added += 1,
                 Err(Error::Parquet(error)) => drop(done.unreadable.insert(at, error.to_string())),
                 Err(error) => return Err(error),
             }
             step(blamed, input_bytes);
         }
-        let output = (added > 0 && !merger.is_spoiled()).then(|| merger.finish()).transpose()?;
-        Ok((done, output))
+        if added == 0 || merger.is_spoiled() {
+            return Ok(Built::Done(done, None, share));
+        }
+        let taken = job.inputs.len() - done.left;
+        let may_leave = taken > job.inputs_min();
+        let bytes_max = if may_leave { self.copy_bytes_max.max(input_bytes + input_bytes / 2) } else { u64::MAX };
+        Ok(match merger.finish_within(bytes_max)? {
+            Fit::Within(output) => Built::Done(done, Some(output), share),
+            Fit::Beyond(forecast) => {
+                let fitting = taken as u64 * (self.copy_bytes_max / 3 * 2) / forecast.max(1);
+                Built::Fewer((fitting as usize).min(taken - 1).max(job.inputs_min()))
+            }
+        })
+    }
+
+    /// Damage in a copy without checksums would get valid ones, although the originals are still there.
+    fn check_copy(&self, key: &str, object: &[u8]) -> Result<()> {
+        if key.starts_with(COPIES) && self.codec.check(object)? == Integrity::NoChecksum {
+            return Err(ParquetError::General("it has no checksums".to_owned()).into());
+        }
+        Ok(())
     }
 
     /// An object as a real pass finds it when it merges.

@@ -1,5 +1,6 @@
 //! Carries out a round's jobs, several at a time, and shares them with other servers through an `offer`.
 mod job;
+mod memory;
 mod offer;
 
 pub(super) use job::{Done, Job, Uploaded, Worker};
@@ -11,6 +12,7 @@ use super::{Compactor, Role};
 use crate::error::{Error, Result};
 use futures::lock::Mutex;
 use futures::{StreamExt, stream};
+use memory::Memory;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use offer::Offer;
@@ -33,13 +35,20 @@ impl Compactor {
         Compactor { workers: workers.max(1), ..self }
     }
 
-    fn workers(&self) -> usize {
+    pub(super) fn workers(&self) -> usize {
         // Several jobs may have needed more memory than there is.
         if self.crashes.has_any() { 1 } else { self.workers }
     }
 
     pub(super) fn worker(&self, table: Table) -> Worker {
-        Worker { storage: self.storage.clone(), codec: self.codec.clone(), table, preview: None }
+        Worker {
+            storage: self.storage.clone(),
+            codec: self.codec.clone(),
+            table,
+            preview: None,
+            memory: Memory::default(),
+            copy_bytes_max: self.copy_bytes_max,
+        }
     }
 
     /// What came of each job. After `deadline`, in µs, workers start none but their first.
@@ -49,14 +58,34 @@ impl Compactor {
         let name = shares.then(|| Offer::name(deadline, self.random.random()));
         let Some(name) = name else { return self.run_claimed(worker, jobs, deadline, None).await };
         let offer = Offer::post(&self.storage, name, worker.table, jobs).await?;
-        let mut outcome = self.run_claimed(worker, jobs, deadline, Some(&offer)).await;
-        if let Ok(results) = &mut outcome
-            && let Err(error) = offer.collect(results, self.patience).await
-        {
-            tracing::warn!("warehouse: cannot collect what other servers have merged: {error}");
-        }
+        let outcome = self.run_claimed(worker, jobs, deadline, Some(&offer)).await;
+        let outcome = match outcome {
+            Ok(results) => self.collect(worker, jobs, &offer, results).await,
+            failed => failed,
+        };
         offer.remove().await;
         outcome
+    }
+
+    /// Adds the results of other servers to its own. What one of them cannot read may only be of a newer release than
+    /// that server, so such a job is done again here.
+    async fn collect(
+        &mut self,
+        worker: &Worker,
+        jobs: &[Job],
+        offer: &Offer,
+        mut results: Vec<Option<Done>>,
+    ) -> Result<Vec<Option<Done>>> {
+        let mut foreign: Vec<usize> = (0..jobs.len()).filter(|at| results[*at].is_none()).collect();
+        if let Err(error) = offer.collect(&mut results, self.patience).await {
+            tracing::warn!("warehouse: cannot collect what other servers have merged: {error}");
+        }
+        foreign.retain(|at| results[*at].as_ref().is_some_and(|done| !done.unreadable.is_empty()));
+        let again: Vec<Job> = foreign.iter().map(|at| jobs[*at].clone()).collect();
+        for (at, done) in foreign.into_iter().zip(self.run_claimed(worker, &again, offer.deadline(), None).await?) {
+            results[at] = done;
+        }
+        Ok(results)
     }
 
     /// Merges what the planner of another server offers. Returns the number of jobs that it took.
@@ -77,7 +106,7 @@ impl Compactor {
     }
 
     /// Gives `None` for the jobs that there was no time for, and those that another server has claimed.
-    async fn run_claimed(
+    pub(super) async fn run_claimed(
         &mut self,
         worker: &Worker,
         jobs: &[Job],
@@ -85,8 +114,14 @@ impl Compactor {
         offer: Option<&Offer>,
     ) -> Result<Vec<Option<Done>>> {
         let names: Vec<u32> = jobs.iter().map(|_| self.random.random()).collect();
-        let largest = jobs.iter().map(Job::bytes).max().unwrap_or_default().saturating_mul(MEMORY_FACTOR);
-        let width = self.workers().min((self.memory_bytes / largest.max(1)) as usize).min(jobs.len()).max(1);
+        let largest = jobs.iter().map(Job::bytes).max().unwrap_or_default();
+        let fitting = self.memory_bytes / largest.saturating_mul(MEMORY_FACTOR).max(1);
+        let width = self.workers().min(fitting as usize).min(jobs.len()).max(1);
+        let mut worker = worker.clone();
+        if width > 1 {
+            worker.memory = Memory::shared(self.memory_bytes, largest * width as u64);
+        }
+        let worker = &worker;
         let lease = Mutex::new(std::mem::take(&mut self.lease));
         let this = &*self;
         let started = &Cell::new(0);
@@ -132,7 +167,7 @@ impl Compactor {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let work = move || drop(sender.send(runtime.block_on(worker.run(&job, name, &drop))));
         let thread = std::thread::Builder::new().name("merge".to_owned()).spawn(work);
-        let thread = thread.map_err(|error| Error::Parquet(error.into()))?;
+        let thread = thread.map_err(Error::Thread)?;
         let result = receiver.await;
         thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         result.unwrap_or(Err(Error::Conflict))

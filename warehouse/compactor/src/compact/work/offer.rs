@@ -10,6 +10,7 @@
 use super::job::{Done, Job};
 use crate::compact::garbage::GRACE_MICROS;
 use crate::error::{Error, Result};
+use crate::json;
 use crate::storage::Storage;
 use bytes::Bytes;
 use metlog_model::table::Table;
@@ -18,8 +19,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const DIRECTORY: &str = "catalog/jobs";
-/// Servers ignore the offers of other formats.
 const OFFER: &str = "offer";
+/// Servers ignore the offers of other formats. Those of the first had no number, and gave copies without checksums.
+const FORMAT: u32 = 2;
 
 /// How long a planner waits for the jobs that others have claimed.
 #[derive(Debug, Clone, Copy)]
@@ -31,7 +33,7 @@ pub(crate) struct Patience {
 /// Several times as long as a job takes.
 pub(crate) const PATIENCE: Patience = Patience { polls: 120, pause: Duration::from_millis(250) };
 
-pub(super) struct Offer {
+pub(crate) struct Offer {
     storage: Storage,
     name: String,
     /// If it is another server's: the files that existed when it was found.
@@ -45,7 +47,7 @@ impl Offer {
 
     pub(super) async fn post(storage: &Storage, name: String, table: Table, jobs: &[Job]) -> Result<Offer> {
         let offer = Offer { storage: storage.clone(), name, found: None };
-        storage.put(&offer.key(OFFER), to_json(&(table.name(), jobs))).await?;
+        storage.put(&offer.key(OFFER), json::encode(&(table.name(), jobs, FORMAT))).await?;
         Ok(offer)
     }
 
@@ -59,7 +61,7 @@ impl Offer {
                 continue;
             }
             let content = storage.get(path).await?.unwrap_or_default();
-            let Ok((table, jobs)) = serde_json::from_slice::<(String, Vec<Job>)>(&content) else { continue };
+            let Some((table, jobs, FORMAT)) = json::decode::<(String, Vec<Job>, u32)>(&content) else { continue };
             let offer = Offer { storage: storage.clone(), name, found: Some(files.clone()) };
             offers.extend(Table::from_name(&table).map(|table| (offer, table, jobs)));
         }
@@ -86,7 +88,7 @@ impl Offer {
     }
 
     pub(super) async fn deliver(&self, job: usize, done: &Done) -> Result<()> {
-        self.storage.put(&self.key(&format!("{job}.result")), to_json(done)).await
+        self.storage.put(&self.key(&format!("{job}.result")), json::encode(done)).await
     }
 
     /// Withdraws the offer, and fills `results` with those of the jobs that others have claimed.
@@ -101,7 +103,7 @@ impl Offer {
                     ["claim", "result"].map(|kind| self.storage.path(&self.key(&format!("{job}.{kind}"))));
                 if files.contains(&delivered) {
                     let content = self.storage.get(&delivered).await?.ok_or(Error::Conflict)?;
-                    *result = Some(serde_json::from_slice(&content).unwrap_or_default());
+                    *result = Some(json::decode(&content).unwrap_or_default());
                 } else {
                     is_complete &= !files.contains(&claim);
                 }
@@ -146,8 +148,4 @@ fn stem(path: &Path) -> &str {
 
 fn deadline(name: &str) -> i64 {
     name.split_once('-').and_then(|(deadline, _)| deadline.parse().ok()).unwrap_or_default()
-}
-
-fn to_json(value: &impl serde::Serialize) -> Bytes {
-    serde_json::to_vec(value).unwrap_or_default().into()
 }

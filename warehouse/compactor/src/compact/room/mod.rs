@@ -1,0 +1,228 @@
+//! Makes room on a volume that is too full for a commit, by deleting what the commit would have allowed to delete.
+//!
+//! This is the one exception to "commit, then act". It is safe because it only deletes: rows that are due to go, and
+//! objects that can be made again. The pass that follows records it.
+use super::day::{DayJob, Task};
+use super::garbage::Collect;
+use super::settings::Cutoffs;
+use super::{Compactor, Mode, Report};
+use crate::catalog::{self, Manifest, State, Versions};
+use crate::codec::RowFilter;
+use crate::error::{Error, Result};
+use crate::layout::{self, COPIES, Day, Kind};
+use metlog_model::object_path::Partition;
+use metlog_model::table::Table;
+use metlog_model::time::{Hour, rfc3339};
+use object_store::path::Path;
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+
+/// For the manifests, the export and the status.
+const COMMIT_BYTES: u64 = 256 << 10;
+/// A file that is being written is younger than this.
+const WRITE_TIME: Duration = Duration::from_secs(60);
+
+/// What was deleted ahead of a pass.
+#[derive(Debug, Default)]
+struct Room {
+    report: Report,
+    /// The size cap deleted all earlier hours.
+    deleted_before: Option<Hour>,
+    /// The size of the largest object that must be written to remove rows, if any are to go.
+    rewritten_bytes: Option<u64>,
+}
+
+impl Room {
+    fn needs(&mut self, bytes: u64) {
+        self.rewritten_bytes = self.rewritten_bytes.max(Some(bytes));
+    }
+}
+
+/// True if a write failed for lack of space.
+fn is_full(error: &Error) -> bool {
+    match error {
+        Error::Export(cause) => is_full(cause),
+        Error::Store(object_store::Error::Generic { source, .. }) => source
+            .downcast_ref::<io::Error>()
+            .is_some_and(|error| matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)),
+        _ => false,
+    }
+}
+
+impl Compactor {
+    /// Runs a pass, or the `erasure` of some rows. If it runs out of space, makes room and runs it again.
+    pub(crate) async fn with_room(
+        &mut self,
+        erasure: Option<(Table, &dyn RowFilter)>,
+        pass: impl AsyncFn(&mut Compactor) -> Result<Option<Report>>,
+    ) -> Result<Option<Report>> {
+        let failed = match Box::pin(pass(self)).await {
+            Ok(Some(report)) if report.errors.iter().any(|(_, _, error)| is_full(error)) => report,
+            Err(error) if is_full(&error) => Report::default(),
+            other => return other,
+        };
+        let mut room = Room { report: failed, ..Room::default() };
+        match erasure {
+            Some((table, filter)) => {
+                self.delete_due(table, &Cutoffs::new(table, None, 0, 0), Some(filter), &mut room).await?;
+            }
+            None => self.delete_expired(&mut room).await?,
+        }
+        self.delete_spare(&mut room).await?;
+        let Some(mut report) = Box::pin(pass(self)).await? else { return Ok(None) };
+        report.replaced += room.report.replaced;
+        report.expired += room.report.expired;
+        report.erased_rows += room.report.erased_rows;
+        self.cap_outcome.deleted_before = self.cap_outcome.deleted_before.max(room.deleted_before);
+        if report.errors.is_empty() && !self.lease.is_guest() {
+            self.freed.clear();
+        }
+        Ok(Some(report))
+    }
+
+    /// Applies retention and the size cap.
+    async fn delete_expired(&mut self, room: &mut Room) -> Result<()> {
+        if self.settings.max_bytes.is_some() {
+            // The dry run takes no turn: that would write a lease.
+            let lease = std::mem::take(&mut self.lease);
+            let outcome = Box::pin(self.run_tables(Mode::DryRun, &Table::ALL)).await;
+            self.lease = lease;
+            outcome?;
+            room.deleted_before = self.cap_outcome.deleted_before;
+        }
+        let floor = room.deleted_before.map_or(0, Hour::start);
+        if floor > 0 {
+            tracing::info!("warehouse: above `warehouse.max_bytes`, so rows before {} are deleted", rfc3339(floor));
+        }
+        for table in Table::ALL {
+            self.delete_due(table, &self.cutoffs(table, floor), None, room).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the hours that have expired, and the objects all of whose rows have expired or are to be erased.
+    async fn delete_due(
+        &mut self,
+        table: Table,
+        cutoffs: &Cutoffs,
+        erase: Option<&dyn RowFilter>,
+        room: &mut Room,
+    ) -> Result<()> {
+        if cutoffs.is_empty() && erase.is_none() {
+            return Ok(());
+        }
+        let versions = Versions::list(&self.storage, table).await?;
+        let days = self.storage.days(table.name()).await?;
+        for day in days.iter().copied() {
+            let manifest = self.readable_manifest(&versions, day).await?;
+            for hour in self.storage.hours(table.name(), day).await? {
+                let has_rules = cutoffs.rules(hour).is_some_and(|it| manifest.hour(hour).checked_rules != Some(it));
+                if cutoffs.expires_all(hour) {
+                    self.delete_hour(table, hour, room).await?;
+                } else if has_rules || erase.is_some() {
+                    self.delete_matching(table, hour.into(), erase.unwrap_or(cutoffs), erase.is_some(), room).await?;
+                }
+            }
+            self.storage.remove_empty_directories(table, day);
+        }
+        self.delete_matching(table, Partition::Unknown, erase.unwrap_or(cutoffs), erase.is_some(), room).await?;
+        if !days.is_empty() && self.storage.days(table.name()).await?.is_empty() {
+            self.keep_columns(table).await?;
+        }
+        Ok(())
+    }
+
+    /// The empty one if it is damaged, which the pass reports.
+    async fn readable_manifest(&self, versions: &Versions, day: Day) -> Result<Manifest> {
+        match catalog::load(&self.storage, versions.newest(day)).await {
+            Err(Error::Manifest { .. }) => Ok(Manifest::default()),
+            other => other,
+        }
+    }
+
+    async fn delete_hour(&mut self, table: Table, hour: Hour, room: &mut Room) -> Result<()> {
+        for root in layout::roots(table).flat_map(|root| [format!("{COPIES}/{root}"), root.to_owned()]) {
+            let listed = self.storage.list(&layout::directory(&root, hour)).await?;
+            let paths: Vec<Path> = listed.into_iter().map(|meta| meta.location).collect();
+            if root == table.name() {
+                room.report.expired += paths.len() as u64;
+                self.freed.extend(paths.iter().cloned());
+                room.needs(0);
+            }
+            self.storage.delete(paths).await?;
+        }
+        Ok(())
+    }
+
+    async fn delete_matching(
+        &mut self,
+        table: Table,
+        partition: Partition,
+        filter: &dyn RowFilter,
+        is_erasure: bool,
+        room: &mut Room,
+    ) -> Result<()> {
+        let objects = self.storage.list_objects(&layout::directory(table.name(), partition)).await?;
+        // Some rows are there twice until the replacement is finished.
+        if objects.iter().any(|object| matches!(Kind::from(&object.path), Kind::Guard(_))) {
+            room.needs(objects.iter().map(|object| object.meta.size).max().unwrap_or_default());
+            return Ok(());
+        }
+        for object in objects {
+            let Some(bytes) = self.storage.get(&object.meta.location).await? else { continue };
+            let Some(rest) = self.without(&object, bytes, filter, &mut room.report)? else { continue };
+            if rest.rows > 0 {
+                room.needs(rest.object.len() as u64);
+                continue;
+            }
+            room.needs(0);
+            let metas = Vec::from_iter(is_erasure.then(|| object.meta.clone()));
+            let traces = self.matching_traces(table, metas, filter, &mut room.report).await?;
+            self.freed.insert(object.meta.location.clone());
+            self.storage.delete(vec![object.meta.location]).await?;
+            self.write_note(partition, traces).await?;
+            room.report.erased_rows += rest.erased_rows;
+        }
+        Ok(())
+    }
+
+    /// Deletes garbage without a grace. While that leaves too little room to remove rows, what can be made again goes too.
+    async fn delete_spare(&mut self, room: &mut Room) -> Result<()> {
+        self.storage.remove_temporary_files(WRITE_TIME);
+        let needed = room.rewritten_bytes.map_or(0, |bytes| bytes + COMMIT_BYTES);
+        let has_room = |this: &Compactor| this.storage.free_bytes().is_some_and(|free| free >= needed);
+        for table in Table::ALL {
+            let versions = Versions::list(&self.storage, table).await?;
+            let task = Task { mode: Mode::Complete, cutoffs: self.cutoffs(table, 0), erase: None };
+            for day in versions.days() {
+                let mut job = DayJob::new(self, &task, table, day, BTreeMap::new(), &mut room.report);
+                match job.collect_garbage(&versions, Collect::WithoutGrace).await {
+                    Ok(()) | Err(Error::Manifest { .. } | Error::Conflict) => (),
+                    Err(error) => return Err(error),
+                }
+                if needed > 0 && !has_room(self) {
+                    self.delete_derived(table, day, &self.readable_manifest(&versions, day).await?).await?;
+                }
+            }
+        }
+        if let Some(bytes @ 1..) = room.rewritten_bytes.filter(|_| !has_room(self)) {
+            tracing::warn!("warehouse: the disk is full; removing rows may need {} KiB", (bytes + COMMIT_BYTES) >> 10);
+        }
+        Ok(())
+    }
+
+    /// Deletes a day's side objects, its daily objects, and the copies whose originals are all there.
+    async fn delete_derived(&self, table: Table, day: Day, manifest: &Manifest) -> Result<()> {
+        let mut keys: Vec<String> = manifest.daily_files(table, day).map(|(key, _)| key).collect();
+        let listing = self.storage.list_objects(&day.directory(table.name())).await?;
+        for (hour, merged) in manifest.merged_by_hour(day) {
+            keys.extend(merged.stored_sides(table).map(|(side, stored)| side.key(table, hour, stored.id)));
+            let inputs = merged.inputs_in(&listing).filter(|input| input.path.partition == hour.into());
+            if merged.state == State::Copy && catalog::fingerprint(inputs) == merged.inputs {
+                keys.push(merged.id.copy_key(table, hour));
+            }
+        }
+        self.storage.delete(keys.iter().map(|key| self.storage.path(key)).collect()).await
+    }
+}

@@ -1,0 +1,51 @@
+//! Divides the compactor's memory among the jobs that run side by side, by the unpacked size of their rows.
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+const MIB: u64 = 1 << 20;
+/// For the process itself, its listings and its manifests.
+const BASE_BYTES: u64 = 64 * MIB;
+/// Sorting, the open row group and the index grow with the unpacked rows, until each reaches its limit.
+const UNPACKED_BYTES_PER_BYTE: u64 = 2;
+const WORKING_BYTES_MAX: u64 = 160 * MIB;
+
+/// The default is for jobs that run one at a time.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Memory(Option<(Arc<Semaphore>, u32)>);
+
+/// Memory that is a job's until it drops this.
+pub(super) type Share = Option<OwnedSemaphorePermit>;
+
+impl Memory {
+    /// For jobs whose inputs take up to `input_bytes` together, since those are downloaded before a job waits.
+    pub(super) fn shared(memory_bytes: u64, input_bytes: u64) -> Memory {
+        let mebibytes = memory_bytes.saturating_sub(BASE_BYTES).saturating_sub(input_bytes) / MIB;
+        let mebibytes = mebibytes.clamp(1, 1 << 24) as u32;
+        Memory(Some((Arc::new(Semaphore::new(mebibytes as usize)), mebibytes)))
+    }
+
+    /// Waits until there is room to merge inputs of these sizes. A job that needs more than there is runs alone.
+    pub(super) async fn wait_for_share(&self, stored_bytes: u64, unpacked_bytes: impl FnOnce() -> u64) -> Share {
+        let (free, total) = self.0.as_ref()?;
+        let bytes = 2 * stored_bytes + (unpacked_bytes() / UNPACKED_BYTES_PER_BYTE).min(WORKING_BYTES_MAX);
+        Arc::clone(free).acquire_many_owned(bytes.div_ceil(MIB).min(u64::from(*total)) as u32).await.ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+
+    #[test]
+    fn jobs_of_one_stored_size_run_side_by_side_only_if_their_rows_are_narrow() {
+        for (unpacked, expected) in [(160, 2), (400, 1), (u64::MAX / MIB, 1)] {
+            let memory = Memory::shared(512 * MIB, 64 * MIB);
+            let start = |_| memory.wait_for_share(32 * MIB, || unpacked * MIB).now_or_never();
+            let running: Vec<Share> = (0..2).filter_map(start).collect();
+            assert_eq!(running.len(), expected, "{unpacked}");
+            drop(running);
+            assert!(start(0).is_some());
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! A server stalls in the middle of a replacement, while others finish it, join the hour's objects and erase rows.
+use super::actors::{LISTENERS, Model, Run};
+use super::{Bug, finish, start};
+use crate::{Compactor, Mode, Role, Settings};
+use futures::FutureExt;
+use metlog_model::table::Table;
+use metlog_model::time::{HOUR, SECOND};
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_secs(300);
+const SEEDS: u64 = 40;
+
+async fn store_segments(run: &Run) {
+    for _ in 0..4 {
+        for listener in 0..LISTENERS {
+            run.store_segment(listener, true).await.unwrap();
+        }
+    }
+}
+
+async fn take_turn(run: &Run) {
+    let mut server: Compactor = run.compactor().with_role(Role::Server).with_workers(1);
+    server.job_bytes = u64::MAX;
+    server.run_tables_in_turn(INTERVAL, &[Table::Messages]).await.unwrap();
+}
+
+fn has_guard(run: &Run) -> bool {
+    run.client.world().below("messages/").any(|(meta, _)| meta.location.as_ref().contains("guard"))
+}
+
+fn simulate(seed: u64, bug: Option<Bug>) -> Model {
+    let mut run = start(seed, bug);
+    run.settings = Settings { replace_after: Some(Duration::ZERO), ..Settings::default() };
+    run.client.world().stop_faults();
+    finish(store_segments(&run));
+    run.client.world().now += 2 * HOUR;
+    let mut stalled = take_turn(&run).boxed_local();
+    let mut is_running = true;
+    while is_running && !has_guard(&run) {
+        is_running = (&mut stalled).now_or_never().is_none();
+    }
+    for _ in 0..seed / 2 % 4 {
+        is_running = is_running && (&mut stalled).now_or_never().is_none();
+    }
+
+    run.client.world().now += 600 * SECOND;
+    finish(take_turn(&run));
+    finish(store_segments(&run));
+    finish(run.compact(Mode::Complete, 2)).unwrap();
+    if seed.is_multiple_of(2) {
+        finish(run.erase()).unwrap();
+    }
+    while is_running {
+        is_running = (&mut stalled).now_or_never().is_none();
+        run.check_directory();
+    }
+    drop(stalled);
+
+    run.client.world().now += 600 * SECOND;
+    finish(take_turn(&run));
+    let problem = has_guard(&run).then(|| "a guard is left".to_owned());
+    let mut model = run.model.into_inner();
+    model.violations.extend(problem);
+    model
+}
+
+#[test]
+fn stalled_server_leaves_no_guard_and_puts_no_object_back() {
+    for seed in 0..SEEDS {
+        assert_eq!(simulate(seed, None).violations, [""; 0], "seed {seed}");
+    }
+}
+
+#[test]
+fn stall_finds_each_planted_bug() {
+    for (bug, symptom) in [(Bug::UnannouncedGuards, "a guard is left"), (Bug::KeepsCopies, "twice")] {
+        let shows = |seed| simulate(seed, Some(bug)).violations.iter().any(|violation| violation.contains(symptom));
+        assert!((0..SEEDS).any(shows), "{bug:?} was not found");
+    }
+}
