@@ -8,7 +8,7 @@ import { join } from "node:path";
 const CHROMIUM = ["/usr/bin/chromium-headless-shell", "/usr/bin/chromium", "/usr/bin/chromium-browser", "/usr/bin/google-chrome"];
 const FLAGS = ["--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-proxy-server", "--host-resolver-rules=MAP metlog.test 127.0.0.1"];
 
-const SIZES = { wide: { width: 1280, height: 900 }, narrow: { width: 400, height: 800 } };
+const SIZES = { wide: { width: 1280, height: 900 }, narrow: { width: 390, height: 800 } };
 
 export class Browser {
   static async start(modules, server, shots) {

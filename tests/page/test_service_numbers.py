@@ -1,15 +1,14 @@
 """A service's units, charts and dependency links, and what a saved chart computes."""
 
-import html
 import json
 import re
 import subprocess
 import time
 import urllib.parse
-import urllib.request
 
 import pytest
 from metlog_process import all_stored, free_port, until
+from web_pages import card, chart, links, resource, row, send_otlp
 
 
 @pytest.fixture
@@ -20,35 +19,8 @@ def metlog(start_metlog):
     return started
 
 
-def send_otlp(metlog, signal, body):
-    address = f"http://127.0.0.1:{metlog.otlp}/v1/{signal}"
-    request = urllib.request.Request(address, json.dumps(body).encode(), {"Content-Type": "application/json"})
-    urllib.request.urlopen(request, timeout=30).close()
-
-
-def resource(service):
-    return {"attributes": [{"key": "service.name", "value": {"stringValue": service}}]}
-
-
-def card(metlog, path, name):
-    return metlog.get(path).decode().split(f'class="card" id="{name}"')[1].split("</section>")[0]
-
-
-def links(text):
-    """The text and the target of each link."""
-    return [(label, html.unescape(url)) for url, label in re.findall(r'<a [^>]*?href="([^"]*)"[^>]*>(.*?)</a>', text)]
-
-
-def row(text, name):
-    return next(found for found in text.split("<tr>") if f">{name}</a>" in found)
-
-
 def export(metlog, link):
     return json.loads(metlog.get(link.replace("/explore?", "/explore/export?format=json&")))
-
-
-def chart(text):
-    return json.loads(html.unescape(re.search(r'data-chart="([^"]*)"', text)[1]))
 
 
 def test_histograms_are_times_only_in_one_unit_of_time(metlog):
@@ -96,6 +68,32 @@ def test_request_time_counts_sampled_requests_as_the_service_does(metlog):
     assert links(row(card(metlog, "/services?service=shop", "timers"), "shop.page"))[1][0] == "20"
     [hour] = json.loads(metlog.get(dict(links(metlog.get("/reports/request-time").decode()))["JSON"]))
     assert (hour["mean"], hour["requests"]) == (20, 20)
+
+
+def test_percentiles_occurred_at_their_weighted_rank_and_agree(metlog):
+    start = time.time_ns() - 60 * 10**9
+    # Half of the requests are slow, but only one in four of those is stored.
+    fast = [(100 + at, "") for at in range(199)]
+    slow = [(3000 + 20 * at, "ot=th:c") for at in range(50)]
+    spans = [
+        {"traceId": f"{at + 1:032x}", "spanId": f"{at + 1:016x}", "name": "pay", "kind": 2, "traceState": state}
+        | {"startTimeUnixNano": str(start), "endTimeUnixNano": str(start + ms * 10**6)}
+        for at, (ms, state) in enumerate(fast + slow)
+    ]
+    send_otlp(metlog, "traces", {"resourceSpans": [{"resource": resource("shop"), "scopeSpans": [{"spans": spans}]}]})
+    until("the spans", lambda: metlog.one("select count(*) from spans") == 249)
+
+    def times(path, name):
+        return [label for label, _ in links(card(metlog, path, name)) if label.endswith(" ms")]
+
+    expected = ["3000 ms", "3900 ms", "3980 ms"]
+    assert times("/services?service=shop", "routes") == expected
+    assert times("/services?service=shop", "slowest-operations") == expected[:2]
+    assert times("/services?service=shop", "summary") == times("/services", "all-services") == expected[1:]
+    drawn = chart(card(metlog, "/services?service=shop", "request-time"))["values"]
+    assert [value for values in drawn for value in values if value] == [3000, 3900, 3980]
+    assert re.findall(r">([\d.]+) s<", card(metlog, "/traces/services", "services")) == ["3", "3.9", "3.98"]
+    assert 3900 in chart(card(metlog, "/traces/services", "95th-percentile-duration"))["values"][0]
 
 
 def test_chart_draws_the_previous_period_over_the_range(metlog):

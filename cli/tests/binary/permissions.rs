@@ -227,6 +227,8 @@ pub const VIEWS: &[Line] = &[
     ("GET /explore", Rows, "/explore?sql=select+*+from+messages"),
     ("GET /explore/result", Rows, "/explore/result?sql=select+*+from+messages"),
     ("GET /explore/result", Nothing, "/explore/result?sql=explain+analyze+select+*+from+messages"),
+    ("GET /explore/completions", Rows, "/explore/completions?table=messages&field=logger"),
+    ("GET /explore/completions", NotTheirs, "/explore/completions?table=messages&field=who"),
     ("GET /explore/schema", Nothing, "/explore/schema"),
     ("GET /explore/export", Rows, "/explore/export?format=csv&sql=select+*+from+messages"),
     (

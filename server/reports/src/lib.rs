@@ -4,6 +4,7 @@
 //! This crate is internal: its API may change in any release, except where `metlog_web` re-exports it.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 pub mod alert;
+pub mod bucket;
 pub mod number;
 pub mod parameter;
 pub mod range;

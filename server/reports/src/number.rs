@@ -30,6 +30,19 @@ pub fn short(value: f64) -> String {
     plain(value, 3)
 }
 
+/// The same with a unit, which may be empty. A thousand of a unit of time become the next: `1.04 s`, not `1.04k ms`.
+pub fn with_unit(value: f64, unit: &str) -> String {
+    let is_large = value.abs() >= 1e3;
+    match unit {
+        "" => short(value),
+        "ns" if is_large => with_unit(value / 1e3, "µs"),
+        "us" | "µs" if is_large => with_unit(value / 1e3, "ms"),
+        "ms" if is_large => with_unit(value / 1e3, "s"),
+        "s" => format!("{} s", rounded(value)),
+        _ => format!("{} {unit}", short(value)),
+    }
+}
+
 /// With three significant digits, but every digit before the point: `0.0333`, `12.3`, `12346`.
 pub fn rounded(value: f64) -> String {
     plain(value, 3)
@@ -102,6 +115,9 @@ mod tests {
         assert_eq!([short(0.0), short(0.0512), short(12.0), short(999.4)], ["0", "0.0512", "12", "999"]);
         assert_eq!([short(1_234.0), short(-5.67e7), short(1e15)], ["1.23k", "-56.7M", "1000T"]);
         assert_eq!([1.0 / 30.0, 12.345, 12_345.6, -1.234e-12].map(rounded), ["0.0333", "12.3", "12346", "-1.23e-12"]);
+        let measures = [(1_040.0, "ms"), (999.0, "ms"), (2.5e6, "us"), (4e6, "ms"), (1_040.0, "€")];
+        let expected = ["1.04 s", "999 ms", "2.5 s", "4000 s", "1.04k €"];
+        assert_eq!(measures.map(|(value, unit)| with_unit(value, unit)), expected);
         assert_eq!([bytes(0), bytes(1_536), bytes(5 << 30)], ["0 B", "1.5 KiB", "5.0 GiB"]);
         assert_eq!([span(0.05), span(42.0), span(600.0), span(90_000.0)], ["50 ms", "42 s", "10 min", "25 h"]);
     }

@@ -1,5 +1,6 @@
 //! A view's time range, as typed in its URL: relative or absolute.
 use chrono::{DateTime, Datelike, Days, NaiveDate, NaiveDateTime, NaiveTime, TimeZone, Utc};
+use metlog_model::duration::millis;
 
 /// One-click presets: value and label.
 pub const QUICK: [(&str, &str); 8] = [
@@ -89,11 +90,10 @@ impl Range {
         LENGTHS.into_iter().find(|length| *length >= least).unwrap_or(31_536_000)
     }
 
-    /// The starts of the buckets that overlap the range, as SQL's `time_bucket` counts them: from a Monday.
+    /// The starts of the buckets that overlap the range.
     pub fn bucket_starts(&self, seconds: i64) -> Vec<Micros> {
-        const FIRST_MONDAY: Micros = 4 * 86_400 * SECOND;
         let length = seconds * SECOND;
-        let first = self.start - (self.start - FIRST_MONDAY).rem_euclid(length);
+        let first = crate::bucket::start(self.start, length);
         (0..).map(|at| first + at * length).take_while(|start| *start < self.end).collect()
     }
 
@@ -144,32 +144,12 @@ fn relative(offset: &str, now: Micros) -> Option<Micros> {
     if offset.is_empty() {
         return Some(now);
     }
-    let (sign, mut rest) = match offset.split_at_checked(1)? {
+    let (sign, rest) = match offset.split_at_checked(1)? {
         ("-", rest) => (-1, rest),
         ("+", rest) => (1, rest),
         _ => return None,
     };
-    if rest.is_empty() {
-        return None;
-    }
-    let mut sum: i64 = 0;
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit())?;
-        let letters = rest[digits..].find(|c: char| c.is_ascii_digit()).map_or(rest.len(), |at| at + digits);
-        let number: i64 = rest[..digits].parse().ok()?;
-        let unit = match rest[digits..letters].trim() {
-            "s" | "sec" => SECOND,
-            "m" | "min" => 60 * SECOND,
-            "h" => 3_600 * SECOND,
-            "d" => 86_400 * SECOND,
-            "w" => 604_800 * SECOND,
-            "y" => 31_536_000 * SECOND,
-            _ => return None,
-        };
-        sum = sum.checked_add(number.checked_mul(unit)?)?;
-        rest = &rest[letters..];
-    }
-    now.checked_add(sign * sum)
+    now.checked_add(millis(rest)?.checked_mul(sign * 1_000)?)
 }
 
 fn absolute(text: &str) -> Option<DateTime<Utc>> {

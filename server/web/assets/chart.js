@@ -25,6 +25,44 @@ export function short(value) {
   return String(Number(value.toPrecision(4)));
 }
 
+/** The same with a unit. A thousand of a unit of time become the next: 1.04 s, not 1.04k ms. */
+function withUnit(value, unit) {
+  const next = new Map([["ns", "µs"], ["us", "ms"], ["µs", "ms"], ["ms", "s"]]).get(unit);
+  if (next && Math.abs(value) >= 1e3) return withUnit(value / 1e3, next);
+  if (unit === "s") return `${Number(value.toPrecision(4))} s`;
+  return unit ? `${short(value)} ${unit}` : short(value);
+}
+
+/** Shades the times at which an alert would have fired. */
+function drawFiring({ ctx, bbox, valToPos }, { firing }) {
+  ctx.save();
+  ctx.fillStyle = faint(colour("--bad"), 0.14);
+  for (const period of firing) {
+    const [left, right] = period.map((seconds) => Math.min(Math.max(valToPos(seconds, "x", true), bbox.left), bbox.left + bbox.width));
+    const width = Math.max(right - left, 3);
+    ctx.fillRect(right - width, bbox.top, width, bbox.height);
+  }
+  ctx.restore();
+}
+
+/** Draws an alert's threshold across the chart. */
+function drawThreshold({ ctx, bbox, valToPos }, { threshold }) {
+  if (threshold === null) return;
+  const y = Math.round(valToPos(threshold, "y", true));
+  ctx.save();
+  ctx.strokeStyle = colour("--bad");
+  ctx.lineWidth = 1.5 * uPlot.pxRatio;
+  ctx.setLineDash([6 * uPlot.pxRatio, 4 * uPlot.pxRatio]);
+  ctx.beginPath();
+  ctx.moveTo(bbox.left, y);
+  ctx.lineTo(bbox.left + bbox.width, y);
+  ctx.stroke();
+  ctx.restore();
+}
+
+/** The indices of the values between two gaps, which no line shows. */
+const isolated = (values) => [...values.keys()].filter((at) => values[at] != null && values[at - 1] == null && values[at + 1] == null);
+
 /** Each series on top of those before it. */
 function stacked(values) {
   const sums = [];
@@ -119,7 +157,8 @@ function tooltip(data, shownValues) {
   const draw = (plot) => {
     const { idxs, left, top } = plot.cursor;
     const idx = idxs?.[0];
-    tip.hidden = idx == null || left < 0;
+    // The other charts follow with their cursors only.
+    tip.hidden = idx == null || left < 0 || !plot.over.matches(":hover");
     if (tip.hidden) return;
     const head = document.createElement("strong");
     head.textContent = readable(new Date(data.times[idx] * 1000).toISOString().replace(/\.000Z$/, "Z"));
@@ -132,7 +171,7 @@ function tooltip(data, shownValues) {
       const label = document.createElement("span");
       label.append(document.createElement("i"), name);
       const number = document.createElement("span");
-      number.textContent = `${short(value)}${data.unit ? ` ${data.unit}` : ""}`;
+      number.textContent = withUnit(value, data.unit);
       line.append(label, number);
       return line;
     }));
@@ -196,7 +235,7 @@ export function chart(figure, choose) {
     width: data.stack ? 0 : 1.5,
     alpha: at >= data.current ? 0.6 : 1,
     paths: bars,
-    points: { show: !data.stack && isLonely(at) },
+    points: { show: !data.stack && isLonely(at), filter: (_, __, show) => (show || data.stack ? null : isolated(data.values[at])) },
   }));
   const axis = () => ({
     stroke: () => colour("--soft"),
@@ -210,16 +249,23 @@ export function chart(figure, choose) {
     tzDate: (seconds) => (zone() === "utc" ? uPlot.tzDate(new Date(seconds * 1000), "Etc/UTC") : new Date(seconds * 1000)),
     scales: {
       x: data.range ? { range: () => extent(data) } : {},
-      y: { range: (_, low, high) => [Math.min(0, low ?? 0), (high ?? 1) > 0 ? (high ?? 1) * 1.08 : 1] },
+      y: {
+        range: (_, low, high) => {
+          const top = Math.max(high ?? 1, data.threshold ?? 0);
+          return [Math.min(0, low ?? 0, data.threshold ?? 0), top > 0 ? top * 1.08 : 1];
+        },
+      },
     },
     axes: [
       { ...axis(), space: 90, values: ticks },
-      { ...axis(), size: 56, values: (_, ticks) => ticks.map((tick) => `${short(tick)}${data.unit && data.unit.length < 3 ? ` ${data.unit}` : ""}`) },
+      { ...axis(), size: 56, values: (_, ticks) => ticks.map((tick) => withUnit(tick, data.unit.length < 3 ? data.unit : "")) },
     ],
     series: [{}, ...series],
     cursor: { drag: { x: true, y: false, setScale: false }, points: { size: data.stack ? 0 : 6 }, sync: { key: "time" }, ...(data.stack && { dataIdx: barAt }) },
     legend: { show: false },
     hooks: {
+      drawAxes: [(plot) => drawFiring(plot, data)],
+      draw: [(plot) => drawThreshold(plot, data)],
       setCursor: [draw],
       setSelect: [(plot) => {
         const { left, width } = plot.select;

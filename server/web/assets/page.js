@@ -1,5 +1,6 @@
 // What every view needs: times in the reader's zone, charts, the time range, light and dark, and loading again.
 import { chart } from "./chart.js";
+import "./search.js";
 import { localise, typed } from "./time.js";
 
 /** Goes to the same view with another time range, given in seconds. */

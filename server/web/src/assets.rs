@@ -44,6 +44,7 @@ assets! {
     "page.css",
     "page.js",
     "time.js",
+    "search.js",
     "chart.js",
     "live.js",
     "messages.js",

@@ -43,6 +43,17 @@ export default async function alerts(browser, server) {
     await browser.judge(page, "alerts");
     await page.locator("#rules").getByRole("link", { name: "Error rate" }).click();
     await page.waitForURL(/\/reports\/rate/);
+
+    const sql = "select time_bucket(:bucket, timestamp) as time, count(*) / 1000.0 as thousands from messages where timestamp >= :from and timestamp < :to and logger = 'shop.payments' and severity <= 3 group by 1";
+    writeRule(server, "slow", "Failed payments", sql, 'window = "5m"');
+    await page.goto(`${server.base}/reports/slow`);
+    await page.locator("#result .u-over").waitFor();
+    const isDrawn = await page.locator("#result figure").evaluate(({ metlogPlot: plot }) => {
+      const pixels = plot.ctx.getImageData(plot.bbox.left, Math.round(plot.valToPos(0.05, "y", true)), 20, 1).data;
+      return pixels.some((red, at) => at % 4 === 0 && red > pixels[at + 1] + 80);
+    });
+    check(isDrawn, "the chart draws the threshold");
+    await browser.judge(page, "alert-chart");
   } finally {
     for (const name of ["rate", "slow", "quiet", "typo"]) rmSync(join(server.reports, `${name}.toml`), { force: true });
   }

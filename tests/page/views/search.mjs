@@ -67,6 +67,12 @@ export default async function search(browser, server) {
     same(await elsewhere(), [], "suggestions beside rows");
   }
   same(await page.locator("#rows mark").allTextContents(), ["Pool"], "the highlighted text");
+  for (const [typed, expected] of [["a tenan", []], ["a x-req", ["a http.x-request-id:"]], ["logger:(other OR notes.a", ["logger:(other OR notes.app"]]]) {
+    const answered = page.waitForResponse(/completions/);
+    await page.locator("#filter").fill(typed);
+    await answered;
+    await page.waitForFunction((wanted) => [...document.querySelector("#filter").list.options].map(({ value }) => value).join() === wanted, expected.join());
+  }
   await page.getByText("Filter syntax").click();
   await browser.judge(page, "search");
 
@@ -106,7 +112,7 @@ export default async function search(browser, server) {
 
   await open("/traces", "service=notes");
   const traces = () => page.locator(`#results tbody a[href*='${TRACE}']`).count();
-  for (const typed of [TRACE.toUpperCase(), TRACE.slice(0, 8), REQUEST, "runtimeerror service:notes", "00f067aa0ba902b7"]) {
+  for (const typed of [TRACE.toUpperCase(), TRACE.slice(0, 8), REQUEST, "runtimeerror service:notes", "service.name:(notes OR none) duration>500us error:false", "00f067aa0ba902b7"]) {
     await type(page, typed);
     same([await traces(), await page.locator("#results tbody tr").count()], [1, 1], typed);
   }

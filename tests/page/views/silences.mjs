@@ -1,5 +1,5 @@
 // Living with an alert: creating one with a receiver, testing receivers, and silencing it.
-import { check, holdRefresh } from "../browser.mjs";
+import { check, holdRefresh, resize } from "../browser.mjs";
 import { HOSTILE } from "../server.mjs";
 
 /** Clicks a control, and waits for the whole page that follows. */
@@ -20,6 +20,10 @@ export default async function silences(browser, server) {
   await page.getByLabel("Title").fill("Queue length");
   await page.getByLabel("Notify").selectOption("chat");
   await browser.judge(page, "new-alert");
+  const second = await browser.open("/alerts/new");
+  await second.getByLabel("The query is PromQL").check();
+  check(await second.getByLabel("When a value is").inputValue() === "any" && await second.getByLabel("Threshold").inputValue() === "", "PromQL is its own condition");
+  await second.close();
   await page.getByLabel("SQL").fill(`select * from (values ('${HOSTILE.script}', 12), ('', 15)) t(queue, n)`);
   await follow(page, button("Save"));
   await server.until("Slack is notified", () => messages().length === 1);
@@ -47,6 +51,9 @@ export default async function silences(browser, server) {
   const isSilenced = async (value) => (await row("alerts", `Queue length: ${value}`).textContent()).includes("silenced");
   check(await isSilenced(15) && !(await isSilenced(12)), "only the chosen alert is silenced");
   await browser.judge(page, "silences");
+  await resize(page, { width: 390, height: 800 });
+  const { x, width } = await row("rules", "Queue length").getByRole("link", { name: "Silence" }).boundingBox();
+  check(x + width <= 390, "the button is in sight on a phone");
 
   await follow(page, button("End now"));
   check(await page.locator("#silences").count() === 0 && !(await isSilenced(15)), "the silence has ended");

@@ -2,7 +2,7 @@
 use super::rule::Rule;
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::compute::cast;
-use arrow::datatypes::{DataType, Float64Type};
+use arrow::datatypes::{DataType, Float64Type, Schema};
 use std::collections::BTreeMap;
 
 /// An alert's labels: a row's strings, keyed by column.
@@ -27,15 +27,32 @@ pub struct Evaluation {
 /// # Errors
 /// If no column can be compared, or there are more than [`INSTANCES_MAX`] instances.
 pub fn instances(rule: &Rule, batches: &[RecordBatch]) -> Result<Evaluation, String> {
+    let found = worst_of_each(rule, batches, |value| rule.comparison.holds(value, rule.threshold))?;
+    if found.breaches.len() > INSTANCES_MAX {
+        return Err(format!("more than {INSTANCES_MAX} rows breach the threshold; group them"));
+    }
+    Ok(found)
+}
+
+/// The worst value of each label set, whether or not it breaches the threshold; of many, only those of the first.
+///
+/// # Errors
+/// If no column can be compared.
+pub fn values(rule: &Rule, batches: &[RecordBatch]) -> Result<BTreeMap<Labels, f64>, String> {
+    Ok(worst_of_each(rule, batches, |_| true)?.breaches)
+}
+
+/// Stops after one more than [`INSTANCES_MAX`].
+fn worst_of_each(rule: &Rule, batches: &[RecordBatch], is_wanted: impl Fn(f64) -> bool) -> Result<Evaluation, String> {
     let worse = if rule.comparison.is_downward() { f64::min } else { f64::max };
     let mut found = Evaluation::default();
-    for batch in batches {
+    for batch in batches.iter().filter(|batch| batch.num_rows() > 0) {
         let values = value_column(rule, batch)?;
         let texts = label_columns(batch);
         for row in (0..batch.num_rows()).filter(|row| values.is_valid(*row)) {
             let value = values.value(row);
             found.worst = Some(found.worst.map_or(value, |worst| worse(worst, value))).filter(|worst| !worst.is_nan());
-            if !rule.comparison.holds(value, rule.threshold) {
+            if !is_wanted(value) {
                 continue;
             }
             let labels: Labels = texts
@@ -45,23 +62,30 @@ pub fn instances(rule: &Rule, batches: &[RecordBatch]) -> Result<Evaluation, Str
                 .collect();
             found.breaches.entry(labels).and_modify(|known| *known = worse(*known, value)).or_insert(value);
             if found.breaches.len() > INSTANCES_MAX {
-                return Err(format!("more than {INSTANCES_MAX} rows breach the threshold; group them"));
+                return Ok(found);
             }
         }
     }
     Ok(found)
 }
 
+/// The position of the column that the threshold applies to.
+///
+/// # Errors
+/// If there is none.
+pub fn compared_column(rule: &Rule, schema: &Schema) -> Result<usize, String> {
+    match &rule.column {
+        Some(name) => schema.index_of(name).map_err(|_| format!("the result has no column `{name}`")),
+        None => {
+            let last = schema.fields().iter().rposition(|field| field.data_type().is_numeric());
+            last.ok_or_else(|| "the result has no numeric column".to_owned())
+        }
+    }
+}
+
 fn value_column(rule: &Rule, batch: &RecordBatch) -> Result<arrow::array::Float64Array, String> {
     let schema = batch.schema();
-    let place = match &rule.column {
-        Some(name) => schema.index_of(name).map_err(|_| format!("the result has no column `{name}`"))?,
-        None => schema
-            .fields()
-            .iter()
-            .rposition(|field| field.data_type().is_numeric())
-            .ok_or("the result has no numeric column")?,
-    };
+    let place = compared_column(rule, &schema)?;
     let column = cast(batch.column(place), &DataType::Float64);
     let column = column.map_err(|_| format!("the column `{}` is not numeric", schema.field(place).name()))?;
     column.as_primitive_opt::<Float64Type>().cloned().ok_or_else(|| "not numeric".to_owned())
@@ -82,7 +106,7 @@ fn label_columns(batch: &RecordBatch) -> Vec<(String, arrow::array::StringArray)
 
 /// Letters, digits and `_`, as Alertmanager requires. A name that every alert already has gets a prefix, or the rows
 /// that it tells apart would share a fingerprint.
-fn label_name(name: &str) -> String {
+pub(super) fn label_name(name: &str) -> String {
     if matches!(name, "alertname" | "rule") {
         return format!("exported_{name}");
     }

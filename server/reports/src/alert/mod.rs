@@ -1,6 +1,7 @@
 //! Alerts: reports with a threshold, evaluated periodically, sent to receivers and shown in the web UI.
 //!
-//! `rule` parses a report's `[alert]`, `instances` finds threshold breaches in its rows, `state` decides what is
+//! `rule` and `details` parse a report's `[alert]`, `window` chooses the time that it reads,
+//! `instances` finds threshold breaches in its rows, `state` decides what is
 //! pending, firing or resolved, and `payload` formats that as Alertmanager does. These are pure; time is an argument.
 //! `runner` evaluates the rules, `notify` sends what is due and no `silence` holds back to each `receiver`, `state_file`
 //! persists the state, and `saved` adds the rules that users saved.
@@ -9,6 +10,7 @@
 //! restart. It resolves with the labels, and at the receiver, that it fired with.
 //! A rule that cannot be read, or evaluated on complete data,
 //! raises an alert itself; meanwhile its other alerts stay unchanged.
+mod details;
 mod instances;
 mod notify;
 mod payload;
@@ -22,8 +24,10 @@ mod state;
 mod state_file;
 #[cfg(test)]
 mod tests;
+mod window;
 
-pub use instances::{Evaluation, Labels, instances};
+pub use details::Details;
+pub use instances::{Evaluation, Labels, compared_column, instances, values};
 pub use notify::TestError;
 pub use receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind, ReceiverStatus};
 pub use rule::RULES_MAX;

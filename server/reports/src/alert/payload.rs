@@ -1,12 +1,13 @@
 //! Alerts in Alertmanager's formats: its webhook body (version 4), and what its API accepts; and as a message for Slack.
 use super::silence::Silence;
 use super::state::{Alert, Group, Phase, Tracked};
+use crate::number::iso;
 use crate::range::Micros;
 use metlog_model::time::rfc3339;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
 use serde_json::{Map, Value, json};
 
-/// What is escaped in a rule's name.
+/// What is escaped in a rule's name, and in a label.
 const PATH_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 /// The placeholder end time for an ongoing alert.
 const NO_END: &str = "0001-01-01T00:00:00Z";
@@ -25,10 +26,16 @@ fn labels(group: &Group, tracked: &Tracked) -> Map<String, Value> {
     labels
 }
 
-fn annotations(alert: &Alert) -> Value {
+fn annotations(Tracked { alert, context, .. }: &Tracked) -> Value {
     let mut annotations = json!({ "summary": alert.summary });
     if let Some(value) = alert.value {
         annotations["value"] = value.to_string().into();
+    }
+    if let Some(description) = context.as_ref().map(|it| it.description.as_str()).filter(|it| !it.is_empty()) {
+        annotations["description"] = description.into();
+    }
+    if let Some(threshold) = context.as_ref().and_then(|it| it.threshold.as_deref()) {
+        annotations["threshold"] = threshold.into();
     }
     annotations
 }
@@ -42,11 +49,21 @@ fn fingerprint(labels: &Map<String, Value>) -> String {
     format!("{hash:016x}")
 }
 
-fn generator(url: &str, group: &Group) -> String {
-    match group.rule.as_str() {
-        "" => format!("{url}/alerts"),
-        rule => format!("{url}/reports/{}", percent_encoding::utf8_percent_encode(rule, PATH_SEGMENT)),
+/// The link to the report at the time of these alerts. That of a single one has its labels.
+fn link(url: &str, group: &Group, alerts: &[&Tracked]) -> String {
+    if group.rule.is_empty() {
+        return format!("{url}/alerts");
     }
+    let escaped = |text: &str| percent_encoding::utf8_percent_encode(text, PATH_SEGMENT).to_string();
+    let mut link = format!("{url}/reports/{}", escaped(&group.rule));
+    let ranges = alerts.iter().filter_map(|tracked| Some(tracked.context.as_ref()?.range));
+    if let Some([from, to]) = ranges.reduce(|one, two| [one[0].min(two[0]), one[1].max(two[1])]) {
+        link.push_str(&format!("?from={}&to={}", iso(from), iso(to)));
+        if let [one] = alerts {
+            link.extend(one.alert.labels.iter().map(|(name, value)| format!("&label.{name}={}", escaped(value))));
+        }
+    }
+    link
 }
 
 /// The entries common to all alerts.
@@ -70,8 +87,9 @@ pub fn for_webhook(url: &str, group: &Group) -> Value {
         let labels = labels(group, tracked);
         json!({
             "status": status(alert.phase), "fingerprint": fingerprint(&labels), "labels": labels,
-            "annotations": annotations(alert), "startsAt": rfc3339(alert.since),
-            "endsAt": alert.until.map_or_else(|| NO_END.to_owned(), rfc3339), "generatorURL": generator(url, group),
+            "annotations": annotations(tracked), "startsAt": rfc3339(alert.since),
+            "endsAt": alert.until.map_or_else(|| NO_END.to_owned(), rfc3339),
+            "generatorURL": link(url, group, &[tracked]),
         })
     };
     let all: Vec<Value> = group.alerts.values().map(one).collect();
@@ -90,8 +108,8 @@ pub fn for_alertmanager(url: &str, group: &Group, end: Micros) -> Value {
     let one = |tracked: &Tracked| {
         let alert = &tracked.alert;
         json!({
-            "labels": labels(group, tracked), "annotations": annotations(alert), "startsAt": rfc3339(alert.since),
-            "endsAt": rfc3339(alert.until.unwrap_or(end)), "generatorURL": generator(url, group),
+            "labels": labels(group, tracked), "annotations": annotations(tracked), "startsAt": rfc3339(alert.since),
+            "endsAt": rfc3339(alert.until.unwrap_or(end)), "generatorURL": link(url, group, &[tracked]),
         })
     };
     group.alerts.values().map(one).collect()
@@ -108,7 +126,8 @@ pub fn silence_for_alertmanager(silence: &Silence, now: Micros) -> Value {
     })
 }
 
-/// The body for Slack's incoming webhook: a line for each alert, what has changed first, and a link.
+/// The body for Slack's incoming webhook: a line for each alert, what has changed first, their descriptions,
+/// and a link.
 pub fn for_slack(url: &str, group: &Group) -> Value {
     let line = |tracked: &&Tracked| {
         let Alert { labels, summary, phase, .. } = &tracked.alert;
@@ -116,7 +135,9 @@ pub fn for_slack(url: &str, group: &Group) -> Value {
             if *phase == Phase::Resolved { "RESOLVED".to_owned() } else { format!("FIRING, {}", tracked.severity()) };
         let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let labels = if labels.is_empty() { String::new() } else { format!(" ({})", labels.join(", ")) };
-        let line = format!("[{state}] {summary}{labels}");
+        let threshold = tracked.context.as_ref().and_then(|it| it.threshold.as_ref());
+        let threshold = threshold.map(|threshold| format!(", threshold {threshold}")).unwrap_or_default();
+        let line = format!("[{state}] {summary}{threshold}{labels}");
         line.chars().take(SLACK_CHARACTERS_MAX).map(|c| if c.is_control() { ' ' } else { c }).collect::<String>()
     };
     let mut alerts: Vec<&Tracked> = group.alerts.values().collect();
@@ -125,7 +146,14 @@ pub fn for_slack(url: &str, group: &Group) -> Value {
     if alerts.len() > SLACK_LINES_MAX {
         lines.push(format!("and {} more", alerts.len() - SLACK_LINES_MAX));
     }
-    lines.push(generator(url, group));
+    for context in alerts.iter().take(SLACK_LINES_MAX).filter_map(|tracked| tracked.context.as_ref()) {
+        let description = context.description.replace(char::is_control, " ");
+        if !description.is_empty() && !lines.contains(&description) {
+            lines.push(description);
+        }
+    }
+    let changed = alerts.iter().take_while(|tracked| tracked.alert.told.is_none()).count();
+    lines.push(link(url, group, if changed == 0 { &alerts } else { &alerts[..changed] }));
     // Slack reads `<…>` as a mention or a link.
     let text = lines.join("\n").replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     json!({ "text": text, "mrkdwn": false, "unfurl_links": false })

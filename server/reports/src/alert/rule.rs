@@ -1,7 +1,10 @@
 //! A rule: a report (`title`, `sql` or `promql`, parameters with their defaults) with an `[alert]` table.
-use crate::parameter::Value as Literal;
+use super::details::Details;
+use super::instances::label_name;
+use crate::parameter::{Value as Literal, bucket_seconds};
 use crate::range::{Micros, Range, moment};
 use crate::statement::{Language, Prepared, Statement};
+use metlog_model::duration::millis;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -21,6 +24,9 @@ const EVERY_MIN: Duration = Duration::from_secs(1);
 const TIME_MAX: Duration = Duration::from_secs(366 * 86_400);
 /// The default span from `:from` to `:to`.
 const WINDOW: Duration = Duration::from_secs(3_600);
+
+/// The parameter for the length of a chart's buckets.
+const BUCKET: &str = "bucket";
 
 /// Precedes PromQL in [`Rule::sql`]. Programs build a rule with a literal, so it cannot get a field for its language.
 const PROMQL_MARK: &str = "# PromQL\n";
@@ -45,7 +51,7 @@ pub enum Comparison {
 }
 
 impl Comparison {
-    const SYMBOLS: [(&str, Comparison); 7] = [
+    pub(super) const SYMBOLS: [(&str, Comparison); 7] = [
         (">=", Comparison::AtLeast),
         ("<=", Comparison::AtMost),
         ("==", Comparison::Equal),
@@ -116,7 +122,7 @@ pub struct RuleError {
 }
 
 /// Keys of `[alert]`.
-const KEYS: [&str; 7] = ["threshold", "column", "for", "every", "window", "severity", "receiver"];
+const KEYS: [&str; 8] = ["threshold", "column", "for", "every", "window", "severity", "receiver", "labels"];
 
 impl Rule {
     /// The rule in a report's text; `None` if the report has no `[alert]`.
@@ -135,6 +141,7 @@ impl Rule {
             return Err(wrong(format!("alert.{key}: unknown key; available: {}", KEYS.join(", "))));
         }
         text_of(alert, "receiver").map_err(|why| wrong(format!("alert.{why}")))?;
+        check_labels(alert).map_err(&wrong)?;
         let sql = text_of(&report, "sql").map_err(&wrong)?.filter(|sql| !sql.trim().is_empty());
         let promql = text_of(&report, "promql").map_err(&wrong)?.filter(|promql| !promql.trim().is_empty());
         if sql.is_some() && promql.is_some() {
@@ -158,7 +165,7 @@ impl Rule {
             return Err(wrong("alert.every: must be at least 1s".to_owned()));
         }
         let micros = |time: Duration| time.as_micros() as Micros;
-        Ok(Some(Rule {
+        let mut rule = Rule {
             name: name.to_owned(),
             title: text_of(&report, "title").map_err(&wrong)?.unwrap_or_else(|| name.to_owned()),
             sql: sql.ok_or_else(|| wrong("sql: is required".to_owned()))?,
@@ -172,7 +179,27 @@ impl Rule {
             severity: text_of(alert, "severity")
                 .map_err(|why| wrong(format!("alert.{why}")))?
                 .unwrap_or_else(|| DEFAULT_SEVERITY.to_owned()),
-        }))
+        };
+        // A threshold is chosen for the buckets that the report opens with.
+        let statement = rule.statement();
+        if statement.language.names(&statement.text).contains(&BUCKET) {
+            let range = Range { from: String::new(), to: String::new(), start: 0, end: micros(shown) };
+            rule.parameters.push((BUCKET.to_owned(), Literal::Seconds(bucket_seconds(&range))));
+        }
+        Ok(Some(rule))
+    }
+
+    /// The seconds of its `:bucket`, if its query has that.
+    pub fn bucket_seconds(&self) -> Option<i64> {
+        self.parameters.iter().find_map(|(name, value)| match value {
+            Literal::Seconds(seconds) if name == BUCKET => Some(*seconds),
+            _ => None,
+        })
+    }
+
+    /// The same rule for another expression.
+    pub fn with_promql(&self, promql: &str) -> Rule {
+        Rule { sql: format!("{PROMQL_MARK}{promql}"), ..self.clone() }
     }
 
     /// Its SQL for the window that ends at `now`, with all parameters filled in.
@@ -189,8 +216,7 @@ impl Rule {
 
     /// Its query for the window that ends at `now`.
     pub fn prepare(&self, now: Micros) -> Prepared {
-        let range = Range { from: String::new(), to: String::new(), start: now - self.window, end: now };
-        self.statement().with(&self.parameters).at_end_of(&range)
+        self.prepare_between(now - self.window, now)
     }
 
     /// Its threshold, as a file has it: `> 5` or `any`.
@@ -218,12 +244,15 @@ pub struct Rules {
     pub errors: Vec<RuleError>,
     /// The receivers that rules name, by rule.
     pub receivers: BTreeMap<String, String>,
+    /// By rule.
+    pub details: BTreeMap<String, Details>,
 }
 
 impl Rules {
     /// Adds a rule that was read from this text.
     pub fn add(&mut self, rule: Rule, text: &str) {
         self.receivers.extend(receiver_of(text).map(|receiver| (rule.name.clone(), receiver)));
+        self.details.insert(rule.name.clone(), Details::of(text));
         self.valid.push(rule);
     }
 
@@ -239,6 +268,18 @@ fn text_of(table: &Table, key: &str) -> Result<Option<String>, String> {
         Some(Value::String(text)) => Ok(Some(text.clone())),
         Some(other) => Err(format!("{key}: must be a string, not {other}")),
     }
+}
+
+fn check_labels(alert: &Table) -> Result<(), String> {
+    let Some(labels) = alert.get("labels") else { return Ok(()) };
+    let labels = labels.as_table().ok_or("alert.labels: must be a table `[alert.labels]`")?;
+    for name in labels.keys() {
+        text_of(labels, name).map_err(|why| format!("alert.labels.{why}"))?;
+        if label_name(name) != *name {
+            return Err(format!("alert.labels.{name}: must be letters, digits and `_`, and not `alertname` or `rule`"));
+        }
+    }
+    Ok(())
 }
 
 /// `"> 5"`, `"any"`, or a number that must not be exceeded.
@@ -272,26 +313,10 @@ fn duration(alert: &Table, key: &str, default: Duration) -> Result<Duration, Str
     }
 }
 
+/// In whole seconds.
 fn length(text: &str) -> Option<Duration> {
-    let mut rest = text.trim();
-    let mut seconds = 0_u64;
-    if rest.is_empty() {
-        return None;
-    }
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit())?;
-        let count: u64 = rest[..digits].parse().ok()?;
-        let unit = match &rest[digits..].chars().next()? {
-            's' => 1,
-            'm' => 60,
-            'h' => 3_600,
-            'd' => 86_400,
-            _ => return None,
-        };
-        seconds = seconds.checked_add(count.checked_mul(unit)?)?;
-        rest = &rest[digits + 1..];
-    }
-    Some(Duration::from_secs(seconds))
+    let millis = millis(text.trim()).filter(|millis| millis % 1_000 == 0)?;
+    Some(Duration::from_millis(millis.unsigned_abs()))
 }
 
 /// The defaults of a report's `[[parameters]]`, falling back to the first choice.
@@ -395,6 +420,8 @@ mod tests {
             ("threshold = 1\nfor = \"5\"", "alert.for: must be a duration"),
             ("threshold = 1\nevery = \"0s\"", "alert.every: must be at least 1s"),
             ("threshold = 1\nevry = \"1s\"", "alert.evry: unknown key; available: threshold"),
+            ("threshold = 1\nlabels = { a = 1 }", "alert.labels.a: must be a string"),
+            ("threshold = 1\nlabels = { rule = \"a\" }", "alert.labels.rule: must be letters"),
             ("threshold = ", "TOML parse error at line 12, column 13"),
         ] {
             let found = read(alert).unwrap_err();

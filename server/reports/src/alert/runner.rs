@@ -221,7 +221,7 @@ impl Alerts {
             }
         }
         self.saved_rules.add_to(&mut found, &known).await;
-        let Rules { valid: rules, errors, receivers } = &found;
+        let Rules { valid: rules, errors, receivers, details } = &found;
         let claim = |state: &mut State, name: &String| {
             if let Some(own) = state.rules.get_mut(name).filter(|_| self.saved_rules.contains(name)) {
                 own.claim_for_saved_rule(!known.contains(name));
@@ -260,12 +260,17 @@ impl Alerts {
             rules.iter().filter(|rule| is_late(rule) || is_edited(rule) || is_rerouted(rule)).collect();
         for rule in due {
             let Some(user) = self.saved_rules.permissions(&rule.name) else { continue };
-            let found = (self.run_query)(rule.prepare(now), user).await.and_then(|batches| instances(rule, &batches));
+            let rows = rule.rows(now, |query| (self.run_query)(query, user.clone())).await;
+            let found = rows.and_then(|batches| instances(rule, &batches));
             let mut state = lock(&self.state);
             let own = state.rules.entry(rule.name.clone()).or_default();
             (own.receiver, own.unknown_receiver) = route(rule);
             match found {
-                Ok(found) => state.evaluated(rule, found, now),
+                Ok(found) => {
+                    let details = details.get(&rule.name).cloned().unwrap_or_default();
+                    state.evaluated(rule, details.label(found), now);
+                    state.describe(rule, &details, now);
+                }
                 Err(why) => state.failed(&rule.name, Some(rule), &why, now),
             }
             claim(&mut state, &rule.name);
@@ -292,7 +297,9 @@ impl Alerts {
 async fn complete_rows(pool: Arc<Pool>, query: Prepared, user: Permissions) -> Result<Vec<RecordBatch>, String> {
     let query = query.query(Query::batches, &user).map_err(|error| error.to_string())?;
     let found = pool.query(query).await.and_then(MaybePartial::complete);
-    found.map(|found| found.batches).map_err(|error| error.to_string())
+    let mut found = found.map_err(|error| error.to_string())?;
+    found.batches.push(RecordBatch::new_empty(found.schema));
+    Ok(found.batches)
 }
 
 fn now() -> Micros {

@@ -1,7 +1,8 @@
 //! Which alerts are pending, firing or resolved, and what their receivers know of them.
+use super::details::Details;
 use super::instances::{Evaluation, INSTANCES_MAX, Labels};
 use super::receiver::DEFAULT_RECEIVER;
-use super::rule::{DEFAULT_SEVERITY, Rule};
+use super::rule::{Comparison, DEFAULT_SEVERITY, Rule};
 use crate::number::rounded;
 use crate::range::Micros;
 use serde::{Deserialize, Serialize};
@@ -70,6 +71,20 @@ pub struct Tracked {
     /// Whether a silence covers it; `None` until that is checked, which must come before it is posted.
     #[serde(skip)]
     pub is_silenced: Option<bool>,
+    /// As of its last breach; `None` for a rule that cannot be evaluated, and in files from earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub context: Option<Context>,
+}
+
+/// What a notification says besides an alert's value and labels.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Context {
+    /// Its rule's description; may be empty.
+    pub description: String,
+    /// Such as `> 5`; `None` if every row is an alert.
+    pub threshold: Option<String>,
+    /// The time range that its link opens.
+    pub range: [Micros; 2],
 }
 
 /// A receiver, as far as it decides what is due.
@@ -90,7 +105,7 @@ impl Tracked {
         let alert = Alert { labels, summary, value: None, phase, since: now, until: None, told: None };
         let title = title.to_owned();
         let severity = Some(severity.to_owned());
-        Tracked { alert, title, severity, was_posted: false, receiver: None, is_silenced: None }
+        Tracked { alert, title, severity, was_posted: false, receiver: None, is_silenced: None, context: None }
     }
 
     fn receiver(&self) -> &str {
@@ -253,6 +268,20 @@ impl State {
             }
         }
         known.resolve_all_but(&breaching, now);
+    }
+
+    /// Gives their context to the alerts that a rule's evaluation has just found.
+    pub fn describe(&mut self, rule: &Rule, details: &Details, now: Micros) {
+        let compared = rule.with_own_threshold().unwrap_or_else(|| rule.clone());
+        let threshold = (compared.comparison != Comparison::Any).then(|| compared.condition());
+        let time_in_question = rule.time_in_question(now);
+        let alerts = self.rules.get_mut(&rule.name).into_iter().flat_map(|known| known.alerts.values_mut());
+        for Tracked { alert, context, .. } in alerts.filter(|it| it.alert.phase != Phase::Resolved) {
+            let Some(value) = alert.value else { continue };
+            let description = details.describe(&alert.labels, value);
+            let range = time_in_question(alert.since);
+            *context = Some(Context { description, threshold: threshold.clone(), range });
+        }
     }
 
     /// Raises an alert for a rule that cannot be evaluated, or read (then `rule` is `None`), keeping its other alerts.

@@ -12,6 +12,7 @@ mod versions;
 
 pub use item::{Item, Kind};
 
+use crate::range::Micros;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use item::Origin;
@@ -98,6 +99,42 @@ impl Library {
     pub async fn get(&self, kind: Kind, name: &str) -> Result<Option<Item>, Error> {
         let Some(versions) = &self.0 else { return Ok(None) };
         Ok(versions.current(kind, Some(name)).await?.pop())
+    }
+
+    /// The number and time of each version of an item that is kept, oldest first.
+    pub async fn history(&self, kind: Kind, name: &str) -> Result<Vec<(u64, Micros)>, Error> {
+        let Some(versions) = &self.0 else { return Ok(Vec::new()) };
+        versions.history(kind, name).await
+    }
+
+    /// One of those versions.
+    pub async fn version(&self, kind: Kind, name: &str, version: u64) -> Result<Option<Item>, Error> {
+        let Some(versions) = &self.0 else { return Ok(None) };
+        versions.get(kind, name, version).await
+    }
+
+    /// The last version of an item that was deleted, while that is kept.
+    pub async fn deleted(&self, kind: Kind, name: &str) -> Result<Option<Item>, Error> {
+        match (self.history(kind, name).await?.pop(), self.get(kind, name).await?) {
+            (Some((last, _)), None) => self.version(kind, name, last).await,
+            _ => Ok(None),
+        }
+    }
+
+    /// Undoes a deletion. Returns false if there is none to undo.
+    pub async fn restore(&self, kind: Kind, name: &str, by: &Permissions) -> Result<bool, Error> {
+        let versions = self.writable(by)?;
+        let Some(item) = self.deleted(kind, name).await? else { return Ok(false) };
+        let text = item.text.as_ref().map_err(|damage| Error::Read(damage.to_string()))?;
+        if !item.can_be_changed_by(by) {
+            return Err(Error::OtherLoggers);
+        }
+        if self.list(kind).await?.len() >= ITEMS_MAX {
+            return Err(Error::TooMany);
+        }
+        let origin = Origin { author: by.user().map(str::to_owned), loggers: item.origin.loggers.clone() };
+        // The version between is the deletion.
+        versions.create(kind, name, item.version.saturating_add(2), Some(origin.file(text)?)).await
     }
 
     /// Saves a new item, and returns its name.

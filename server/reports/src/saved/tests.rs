@@ -43,6 +43,24 @@ async fn second_server_sees_each_change() {
 }
 
 #[tokio::test]
+async fn earlier_versions_are_read_and_a_deletion_is_undone() {
+    let directory = tempfile::tempdir().unwrap();
+    let library = open(&directory);
+    let ann = editor("ann", &["sync"]);
+    let name = library.create(Kind::Report, "t", "first", &ann).await.unwrap();
+    library.change(Kind::Report, &name, 1, Some("second"), &ann).await.unwrap();
+    assert_eq!(library.version(Kind::Report, &name, 1).await.unwrap().unwrap().text.unwrap(), "first");
+    assert_eq!(library.restore(Kind::Report, &name, &ann).await, Ok(false));
+    library.change(Kind::Report, &name, 2, None, &ann).await.unwrap();
+    assert_eq!(library.restore(Kind::Report, &name, &editor("bob", &["web"])).await, Err(Error::OtherLoggers));
+    assert_eq!(library.restore(Kind::Report, &name, &ROOT).await, Ok(true));
+    let restored = current(&library, &name).await;
+    assert_eq!((restored.text.unwrap().as_str(), restored.origin.loggers.as_ref()), ("second", ann.loggers()));
+    let history = library.history(Kind::Report, &name).await.unwrap();
+    assert_eq!(Vec::from_iter(history.iter().map(|(version, _)| *version)), [1, 2, 4]);
+}
+
+#[tokio::test]
 async fn one_of_many_concurrent_edits_wins() {
     let directory = tempfile::tempdir().unwrap();
     let name = open(&directory).create(Kind::Report, "t", "first", &ROOT).await.unwrap();

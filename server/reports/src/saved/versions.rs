@@ -2,6 +2,7 @@
 //! name is the current one. Deleting an item writes a version too, so that it conflicts with a concurrent edit.
 use super::item::{Damage, Item, Kind, Origin};
 use super::{Error, TEXT_BYTES_MAX};
+use crate::range::Micros;
 use chrono::{TimeDelta, Utc};
 use futures::{StreamExt, TryStreamExt, stream};
 use metlog_model::error::with_causes;
@@ -28,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The objects of each name, by version.
 type Listing = BTreeMap<String, BTreeMap<u64, ObjectMeta>>;
-/// The current object of each name that was read, and its item unless it is deleted.
+/// The object of each name that was read last, and its item unless it is deleted.
 type Cache = HashMap<(Kind, String), (ObjectMeta, Option<Item>)>;
 
 #[derive(Debug)]
@@ -87,6 +88,21 @@ impl Versions {
         let items = stream::iter(latest).map(|(name, (version, object))| self.read(kind, name, version, object));
         let items = items.buffered(CONCURRENT_READS).filter_map(std::future::ready).collect();
         in_time(async { Ok(items.await) }).await.map_err(|error| Error::Read(with_causes(&error)))
+    }
+
+    /// The number and time of each version of a name that is kept, oldest first. Deletions are left out.
+    pub(super) async fn history(&self, kind: Kind, name: &str) -> Result<Vec<(u64, Micros)>, Error> {
+        let versions = self.list(kind).await?.remove(name).unwrap_or_default().into_iter();
+        let kept = versions.filter(|(_, object)| object.size != DELETED.len() as u64);
+        Ok(kept.map(|(version, object)| (version, object.last_modified.timestamp_micros())).collect())
+    }
+
+    /// One version, if it is kept and no deletion.
+    pub(super) async fn get(&self, kind: Kind, name: &str, version: u64) -> Result<Option<Item>, Error> {
+        let object = self.list(kind).await?.remove(name).and_then(|mut versions| versions.remove(&version));
+        let Some(object) = object else { return Ok(None) };
+        let item = in_time(async { Ok(self.read(kind, name.to_owned(), version, object).await) });
+        item.await.map_err(|error| Error::Read(with_causes(&error)))
     }
 
     async fn read(&self, kind: Kind, name: String, version: u64, object: ObjectMeta) -> Option<Item> {

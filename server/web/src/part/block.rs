@@ -1,5 +1,6 @@
 //! Notes in place of a result or beside it: loading, empty, failed, truncated, and how much was read.
 use crate::query::{ResultSet, ViewError};
+use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_engine::Scanned;
@@ -40,6 +41,13 @@ const PARTIAL: &str = "banner warn partial";
 /// The result is partial.
 pub fn partial(why: Option<&str>) -> Markup {
     html! { @if let Some(why) = why { p class=(PARTIAL) { "Partial result: " (visible(why)) } } }
+}
+
+/// Tells a restricted reader that a page's numbers are not those of all loggers.
+pub(crate) fn restricted(request: &RequestContext) -> Markup {
+    html! { @if let Some(loggers) = request.rights.loggers() {
+        p.banner.restricted { "Only what you may read is counted here: " @for logger in loggers { code { (visible(logger)) } " " } }
+    } }
 }
 
 /// The warnings that came with the result of PromQL.

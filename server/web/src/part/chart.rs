@@ -2,9 +2,10 @@
 //! that shows values and lets the user drag to select a time range, or click to see the rows behind a point.
 use crate::cell::time;
 use crate::part::colour;
+use crate::part::marks::Marks;
 use crate::text::{visible, visible_plain};
 use maud::{Markup, html};
-use metlog_reports::number::{rounded, short};
+use metlog_reports::number::{rounded, with_unit};
 use serde_json::json;
 
 /// Maximum series per chart; the rest are omitted, with a notice.
@@ -96,6 +97,11 @@ impl Chart {
 
     /// Both [`Chart::show_compared`] and [`Chart::show_linked`].
     pub(crate) fn show_all(&self, current: usize, links: &Links) -> Markup {
+        self.show_marked(current, links, None)
+    }
+
+    /// The same with the marks of an alert.
+    pub(crate) fn show_marked(&self, current: usize, links: &Links, marks: Option<&Marks>) -> Markup {
         let shown = &self.series[..self.series.len().min(SERIES_MAX)];
         if self.times.is_empty() || shown.is_empty() {
             return crate::part::block::empty("No data in this time range.", "");
@@ -106,7 +112,7 @@ impl Chart {
         let colours = self.colours(current, links);
         let style = |(at, colour): (usize, &&str)| format!("{colour}{}", if at < current { "" } else { " earlier" });
         let styles: Vec<String> = colours.iter().enumerate().map(style).collect();
-        let bucket = if links.bucket > 0 { links.bucket } else { super::bucket::length("", &self.times) };
+        let bucket = if links.bucket > 0 { links.bucket } else { metlog_reports::bucket::length("", &self.times) };
         let data = json!({
             "times": self.times.iter().map(|at| seconds(*at)).collect::<Vec<_>>(),
             "names": names,
@@ -118,17 +124,20 @@ impl Chart {
             "unit": self.unit,
             "stack": self.shape == Shape::Stack,
             "range": self.range.map(|(start, end)| [seconds(start), seconds(end)]),
+            "threshold": marks.and_then(|marks| marks.threshold),
+            "firing": marks.iter().flat_map(|marks| &marks.firing).map(|it| it.map(seconds)).collect::<Vec<_>>(),
         });
         html! {
             figure.chart data-chart=(data.to_string()) {
                 figcaption.sr { (visible(&self.caption)) }
-                div.plot { (self.drawn(shown, &styles)) }
+                div.plot { (self.drawn(shown, &styles, marks)) }
                 ul.legend { @for (series, style) in shown.iter().zip(&styles) {
                     li class=(style) { @if series.name.is_empty() { "(empty)" } @else { (visible(&series.name)) } }
                 } }
                 @if self.series.len() > SERIES_MAX {
                     p.banner.warn { "Showing " (SERIES_MAX) " of " (self.series.len()) " series." }
                 }
+                @if let Some(marks) = marks { (marks.note()) }
                 div.below {
                     (self.table(shown))
                     @if !links.all.is_empty() { a.behind href=(links.all) { "Show rows" span.sr { ": " (visible(&self.caption)) } } }
@@ -166,23 +175,35 @@ impl Chart {
     }
 
     /// The no-script fallback: lines with the same position and size.
-    fn drawn(&self, shown: &[Series], styles: &[String]) -> Markup {
+    fn drawn(&self, shown: &[Series], styles: &[String], marks: Option<&Marks>) -> Markup {
         let first = self.times.first().copied().unwrap_or(0);
         let last = self.times.last().copied().unwrap_or(0);
         let (start, end) = self.range.unwrap_or((first, last));
         let width = (end - start).max(1) as f64;
         let all = shown.iter().flat_map(|series| series.values.iter().flatten().copied());
         let most = all.filter(|value| value.is_finite()).fold(0.0, f64::max);
+        let threshold = marks.and_then(|marks| marks.threshold);
+        let top = most.max(threshold.unwrap_or_default());
         let x = |at: i64| (at - start) as f64 / width * SIZE.0;
-        let y = |value: f64| if most > 0.0 { SIZE.1 - value / most * (SIZE.1 - 8.0) } else { SIZE.1 };
-        let points = |series: &Series| {
-            let values = self.times.iter().zip(&series.values).filter_map(|(at, value)| Some((*at, (*value)?)));
-            values.map(|(at, value)| format!("{:.1},{:.1}", x(at), y(value))).collect::<Vec<_>>().join(" ")
+        let y = |value: f64| if top > 0.0 { SIZE.1 - value / top * (SIZE.1 - 8.0) } else { SIZE.1 };
+        let path = |series: &Series| {
+            let points: Vec<_> =
+                self.times.iter().zip(&series.values).map(|(at, value)| Some((*at, (*value)?))).collect();
+            let runs = points.split(Option::is_none).filter(|run| !run.is_empty()).map(|run| {
+                let points = run.iter().flatten().map(|(at, value)| format!("{:.1},{:.1}", x(*at), y(*value)));
+                // The last step makes a single point visible.
+                format!("M{}h1", points.collect::<Vec<_>>().join(" "))
+            });
+            runs.collect::<String>()
         };
         html! {
-            svg.drawn viewBox=(format!("0 0 {} {}", SIZE.0, SIZE.1)) preserveAspectRatio="none" role="img" aria-label=(format!("{}, peak {} {}", self.caption, short(most), self.unit)) {
+            svg.drawn viewBox=(format!("0 0 {} {}", SIZE.0, SIZE.1)) preserveAspectRatio="none" role="img" aria-label=(format!("{}, peak {}", self.caption, with_unit(most, &self.unit))) {
+                @for [from, to] in marks.iter().flat_map(|marks| &marks.firing) {
+                    rect.fired x=(x(*from)) width=(x(*to) - x(*from)) height=(SIZE.1) {}
+                }
+                @if let Some(value) = threshold { path.limit d=(format!("M0,{:.1}H{}", y(value), SIZE.0)) {} }
                 @for (series, style) in shown.iter().zip(styles) {
-                    polyline class=(format!("line {style}")) points=(points(series)) {}
+                    path class=(format!("line {style}")) d=(path(series)) {}
                 }
             }
         }

@@ -2,11 +2,12 @@
 //! scripts, time series charts show values and support dragging.
 pub mod bars;
 pub mod block;
-pub(crate) mod bucket;
 pub mod chart;
 pub(crate) mod colour;
+pub(crate) mod durations;
 pub mod flow;
 pub mod heat;
+pub(crate) mod marks;
 pub(crate) mod measure;
 pub(crate) mod patterns;
 pub mod pivot;

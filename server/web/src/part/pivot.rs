@@ -1,11 +1,15 @@
 //! Pivots rows of time, name and value into chart series.
-use crate::part::chart::{Chart, Series};
+use crate::part::chart::{Chart, Series, Shape};
 use crate::query::{ResultSet, ViewError};
+use metlog_reports::bucket;
 use metlog_reports::range::Range;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum points per chart: the pixel width of a wide screen.
-const POINTS_MAX: usize = 4_000;
+pub(crate) const POINTS_MAX: usize = 4_000;
+
+/// Between times that are no buckets, a line is broken after this many times their usual distance.
+const DISTANCES_MAX: i64 = 5;
 
 /// What a time without a row means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,6 +81,13 @@ impl Pivot<'_> {
         Ok(Chart { times, series, range: shown, ..Chart::default() })
     }
 
+    /// True if two rows are for the same point, so that the chart can show only one of them.
+    pub(crate) fn has_repeats(&self, rows: &ResultSet) -> bool {
+        let [time, name] = [Some(self.time), self.name].map(|column| rows.column(column?));
+        let mut points = BTreeSet::new();
+        !rows.iter().all(|row| points.insert((time.and_then(|at| row[at].time()), name.map(|at| row[at].text()))))
+    }
+
     /// The value of the name column that a series was made from.
     pub(crate) fn name_of<'s>(&self, series: &'s str) -> &'s str {
         let without = |title: &&str| series.strip_suffix(*title)?.strip_suffix(' ');
@@ -100,6 +111,42 @@ impl Pivot<'_> {
         all.dedup();
         all
     }
+}
+
+/// Makes a chart of a query's own times span the range, if there is one, and breaks its lines where rows are missing.
+/// `declared` is the length of its buckets, if the query tells it.
+pub(crate) fn spread(chart: &mut Chart, declared: Option<i64>, range: Option<&Range>) {
+    let (Some(&first), Some(&last)) = (chart.times.first(), chart.times.last()) else { return };
+    let start = range.map_or(first, |range| range.start.min(first));
+    let end = range.map_or(last, |range| range.end.max(last));
+    chart.range = Some((start, end));
+    let mut times = empty_times(&chart.times, declared, start..end);
+    times.extend(&chart.times);
+    times.sort_unstable();
+    times.dedup();
+    // A bar is only as wide as its bucket, so its gaps show by themselves.
+    if chart.shape == Shape::Line {
+        for series in &mut chart.series {
+            let value = |at| series.values.get(chart.times.binary_search(at).ok()?).copied().flatten();
+            series.values = times.iter().map(value).collect();
+        }
+        chart.times = times;
+    }
+}
+
+/// Every bucket if the times are regular, and else a time in each gap.
+fn empty_times(times: &[i64], declared: Option<i64>, within: std::ops::Range<i64>) -> Vec<i64> {
+    let mut gaps: Vec<i64> = bucket::gaps(times).collect();
+    gaps.sort_unstable();
+    let Some(step) = declared.or(gaps.get(gaps.len().saturating_sub(1) / 2).copied()) else { return Vec::new() };
+    let is_regular = step < bucket::MONTH && gaps.iter().all(|gap| gap % step == 0);
+    if is_regular && within.end.saturating_sub(within.start) / step <= POINTS_MAX as i64 {
+        let start = times[0] - (times[0] - within.start) / step * step;
+        return (start..within.end).step_by(step as usize).collect();
+    }
+    let longest = if declared.is_some() { step + step / 2 } else { step.saturating_mul(DISTANCES_MAX) };
+    let broken = times.iter().zip(bucket::gaps(times)).filter(|(_, gap)| *gap > longest);
+    broken.map(|(at, _)| at + step).collect()
 }
 
 #[cfg(test)]
@@ -131,6 +178,21 @@ mod tests {
         let series: Vec<_> = chart.series.iter().map(|series| (series.name.as_str(), series.values.clone())).collect();
         let some = |values: [f64; 4]| values.map(Some).to_vec();
         assert_eq!(series, [("b", some([0.0, 5.0, 0.0, 0.0])), ("a", some([0.0, 1.0, 0.0, 0.0]))]);
+    }
+
+    #[test]
+    fn lines_span_the_range_and_break_where_rows_are_missing() {
+        let drawn = |seconds: &[i64], declared: Option<i64>| {
+            let series = vec![Series { name: String::new(), values: vec![Some(1.0); seconds.len()] }];
+            let mut chart = Chart { times: seconds.iter().map(|at| at * SECOND).collect(), series, ..Chart::default() };
+            spread(&mut chart, declared.map(|length| length * SECOND), Some(&range()));
+            assert_eq!(chart.range, Some((0, 240 * SECOND)));
+            chart.series[0].values.iter().map(|value| if value.is_some() { '#' } else { '.' }).collect::<String>()
+        };
+        assert_eq!(drawn(&[30, 90], Some(30)), ".#.#....");
+        assert_eq!(drawn(&[30, 60, 90, 150], None), ".###.#..");
+        assert_eq!(drawn(&[1, 11, 22, 31, 200, 210], None), "####.##");
+        assert_eq!(drawn(&[7], None), "#");
     }
 
     #[test]

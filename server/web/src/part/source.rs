@@ -1,12 +1,16 @@
 //! The rows behind the result of a query that a user wrote: the table that it reads, under its condition.
-use super::bucket;
-use super::chart::{Chart, Links, SERIES_MAX};
+use super::chart::{Chart, Links, SERIES_MAX, Shape};
 use super::colour::severity_label;
-use super::pivot::Pivot;
+use super::marks::Marks;
+use super::pivot::{Pivot, spread};
+use super::suggest::Drawn;
+use crate::query::ResultSet;
 use crate::request::RequestContext;
-use maud::Markup;
+use maud::html;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
+use metlog_reports::alert::Rule;
+use metlog_reports::bucket;
 use metlog_reports::parameter::{bucket_seconds, fill, names, of_range};
 use metlog_reports::statement::{Language, Statement};
 use sqlparser::dialect::GenericDialect;
@@ -35,17 +39,27 @@ pub(crate) struct Origin<'o> {
     /// With `:from`, `:to` and `:bucket` still in it.
     statement: &'o Statement,
     source: Option<Source>,
+    /// False if a chart spans only its rows, because the time range means nothing to the query.
+    pub(crate) spans_range: bool,
+    /// The alert to mark in a chart of the values that it compares.
+    pub(crate) rule: Option<&'o Rule>,
 }
 
 impl<'o> Origin<'o> {
     pub(crate) fn new(request: &'o RequestContext, statement: &'o Statement) -> Origin<'o> {
         let source = (statement.language == Language::Sql).then(|| Source::of(&statement.text)).flatten();
-        Origin { request, statement, source }
+        Origin { request, statement, source, spans_range: true, rule: None }
     }
 
     /// The seconds between the times in the result of PromQL; `None` for SQL, where only the rows can tell.
     pub(crate) fn step(&self) -> Option<i64> {
         (self.statement.language == Language::Promql).then(|| bucket_seconds(&self.request.range))
+    }
+
+    /// The length in µs of the buckets that the query asks for, if these times can be theirs.
+    pub(crate) fn declared(&self, times: &[i64]) -> Option<i64> {
+        let of_sql = || bucket::declared(&fill(&self.statement.text, &of_range(&self.request.range)).sql, times);
+        self.step().map(|seconds| seconds * 1_000_000).or_else(of_sql)
     }
 
     /// The URL of the rows that have these values in columns of the result, if they can be told.
@@ -54,9 +68,16 @@ impl<'o> Origin<'o> {
     }
 
     /// Shows a chart that `pivot` made. Where its rows cannot be told, it leads to the query in Explore.
-    pub(crate) fn show(&self, mut chart: Chart, pivot: &Pivot<'_>) -> Markup {
-        let of_rows = || bucket::length(&fill(&self.statement.text, &of_range(&self.request.range)).sql, &chart.times);
-        let bucket = self.step().map_or_else(of_rows, |seconds| seconds * 1_000_000);
+    pub(crate) fn show(&self, mut chart: Chart, pivot: &Pivot<'_>, rows: &ResultSet) -> Drawn {
+        let range = &self.request.range;
+        let declared = self.declared(&chart.times);
+        let bucket = declared.unwrap_or_else(|| bucket::length("", &chart.times));
+        let marks = self.rule.and_then(|rule| Marks::of_rows(rule, rows, (pivot.time, &pivot.values), bucket, range));
+        // A threshold is for each series, not for their sum.
+        if marks.is_some() && chart.series.len() > 1 {
+            chart.shape = Shape::Line;
+        }
+        spread(&mut chart, declared, self.spans_range.then_some(range));
         let all = self.link(&[]).unwrap_or_else(|| self.request.link_with_range("/explore", &[self.statement.pair()]));
         let series = chart.series.iter().take(SERIES_MAX).filter_map(|series| {
             let link = self.link(&[(pivot.name?, pivot.name_of(&series.name))]);
@@ -66,7 +87,14 @@ impl<'o> Origin<'o> {
         if pivot.name == Some("severity") {
             chart.series.iter_mut().for_each(|series| series.name = severity_label(&series.name));
         }
-        chart.show_linked(&Links { bucket, all, series })
+        let has_repeats = pivot.has_repeats(rows);
+        let markup = html! {
+            (chart.show_marked(chart.series.len(), &Links { bucket, all, series }, marks.as_ref()))
+            @if has_repeats { p.banner.warn { "Several rows have the same time and series, and the chart shows only the last of them." } }
+        };
+        let columns = [pivot.time].into_iter().chain(pivot.name).chain(pivot.values.iter().copied());
+        let has_all_rows = !has_repeats && chart.series.len() <= SERIES_MAX;
+        Drawn { is_marked: marks.is_some(), ..Drawn::new(markup, columns, has_all_rows) }
     }
 }
 

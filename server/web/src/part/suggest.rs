@@ -1,11 +1,11 @@
 //! Suggests a chart from a result's shape: a time and numbers become lines; a name and a number become bars.
 use crate::part::bars::{Bar, bars, link_to};
 use crate::part::chart::{Chart, Shape};
-use crate::part::pivot::{Missing, Pivot};
+use crate::part::pivot::{Missing, Pivot, spread};
 use crate::part::source::Origin;
 use crate::query::ResultSet;
 use crate::text::visible;
-use arrow::datatypes::{DataType, Field};
+use arrow::datatypes::DataType;
 use maud::Markup;
 use metlog_reports::number::short;
 use metlog_reports::range::Range;
@@ -16,13 +16,35 @@ const BARS_MAX: usize = 20;
 /// Maximum distinct names drawn as lines; more would be unreadable.
 const LINES_MAX: usize = 30;
 
+/// A chart, and how much of its result it shows.
+pub(crate) struct Drawn {
+    pub(crate) markup: Markup,
+    pub(super) columns: Vec<String>,
+    pub(crate) has_all_rows: bool,
+    /// True if it has the marks of an alert.
+    pub(crate) is_marked: bool,
+}
+
+impl Drawn {
+    pub(crate) fn new<'c>(markup: Markup, columns: impl IntoIterator<Item = &'c str>, has_all_rows: bool) -> Drawn {
+        Drawn { markup, columns: columns.into_iter().map(str::to_owned).collect(), has_all_rows, is_marked: false }
+    }
+
+    /// The columns of the result that it leaves out.
+    pub(crate) fn left_out<'r>(&self, rows: &'r ResultSet) -> Vec<&'r str> {
+        let mut names = columns_of(rows, |_| true);
+        names.retain(|name| self.columns.iter().all(|drawn| drawn != name));
+        names
+    }
+}
+
 /// The chart that suits a result, if any.
 pub fn suggest(rows: &ResultSet, range: &Range) -> Option<Markup> {
-    suggested(rows, range, None)
+    suggested(rows, range, None).map(|drawn| drawn.markup)
 }
 
 /// The same, with links to the rows behind it.
-pub(crate) fn suggest_for(rows: &ResultSet, origin: &Origin<'_>) -> Option<Markup> {
+pub(crate) fn suggest_for(rows: &ResultSet, origin: &Origin<'_>) -> Option<Drawn> {
     let range = &origin.request.range;
     let Some(step) = origin.step() else { return suggested(rows, range, Some(origin)) };
     // A step without a value must show as a gap.
@@ -34,21 +56,28 @@ pub(crate) fn suggest_for(rows: &ResultSet, origin: &Origin<'_>) -> Option<Marku
         missing: Missing::Gap,
     };
     let chart = pivot.chart(rows, range).ok().filter(|chart| !chart.series.is_empty())?;
-    Some(origin.show(Chart { caption: "Values over time".to_owned(), ..chart }, &pivot))
+    Some(origin.show(Chart { caption: "Values over time".to_owned(), ..chart }, &pivot, rows))
 }
 
-fn suggested(rows: &ResultSet, range: &Range, origin: Option<&Origin<'_>>) -> Option<Markup> {
-    if rows.len() < 2 {
-        return None;
-    }
-    let fields = rows.schema.fields();
-    let of = |is: fn(&DataType) -> bool| {
-        fields.iter().filter(move |field| is(field.data_type())).map(|field| name(field)).collect::<Vec<_>>()
-    };
-    let times = of(|kind| matches!(kind, DataType::Timestamp(..)));
-    let numbers = of(DataType::is_numeric);
-    let texts = of(|kind| matches!(kind, DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View));
-    let all = fields.len();
+/// The names of the columns of some types.
+pub(crate) fn columns_of(rows: &ResultSet, is_wanted: fn(&DataType) -> bool) -> Vec<&str> {
+    let wanted = rows.schema.fields().iter().filter(|field| is_wanted(field.data_type()));
+    wanted.map(|field| field.name().as_str()).collect()
+}
+
+pub(crate) fn is_time(kind: &DataType) -> bool {
+    matches!(kind, DataType::Timestamp(..))
+}
+
+pub(crate) fn is_text(kind: &DataType) -> bool {
+    matches!(kind, DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View)
+}
+
+fn suggested(rows: &ResultSet, range: &Range, origin: Option<&Origin<'_>>) -> Option<Drawn> {
+    let times = columns_of(rows, is_time);
+    let numbers = columns_of(rows, DataType::is_numeric);
+    let texts = columns_of(rows, is_text);
+    let all = rows.schema.fields().len();
     match (times.as_slice(), texts.as_slice(), numbers.as_slice()) {
         ([time], [], numbers) if !numbers.is_empty() && all == 1 + numbers.len() => {
             lines(rows, range, origin, time, None, numbers)
@@ -61,10 +90,6 @@ fn suggested(rows: &ResultSet, range: &Range, origin: Option<&Origin<'_>>) -> Op
     }
 }
 
-fn name(field: &Field) -> &str {
-    field.name()
-}
-
 fn lines(
     rows: &ResultSet,
     range: &Range,
@@ -72,25 +97,29 @@ fn lines(
     time: &str,
     name: Option<&str>,
     numbers: &[&str],
-) -> Option<Markup> {
+) -> Option<Drawn> {
     let is_count =
         numbers.len() == 1 && rows.schema.field_with_name(numbers[0]).is_ok_and(|field| field.data_type().is_integer());
     let missing = if is_count && name.is_some() { Missing::Zero } else { Missing::Gap };
     let pivot = Pivot { time, name, values: numbers.to_vec(), bucket_seconds: 0, missing };
     let mut chart = pivot.chart(rows, range).ok()?;
-    if chart.series.len() > LINES_MAX || chart.times.len() < 2 {
+    // One bucket among empty ones is a chart, but one time alone is not.
+    let least = if origin.is_some_and(|origin| origin.spans_range && origin.declared(&[]).is_some()) { 1 } else { 2 };
+    if chart.series.len() > LINES_MAX || chart.times.len() < least || pivot.has_repeats(rows) {
         return None;
     }
-    chart.range = Some((*chart.times.first()?, *chart.times.last()?));
     chart.caption = format!("{} over time", numbers.join(", "));
     chart.shape = if missing == Missing::Zero { Shape::Stack } else { Shape::Line };
     Some(match origin {
-        Some(origin) => origin.show(chart, &pivot),
-        None => chart.show(),
+        Some(origin) => origin.show(chart, &pivot, rows),
+        None => {
+            spread(&mut chart, None, Some(range));
+            Drawn::new(chart.show(), [], false)
+        }
     })
 }
 
-fn barred(rows: &ResultSet, origin: Option<&Origin<'_>>, text: &str, number: &str) -> Option<Markup> {
+fn barred(rows: &ResultSet, origin: Option<&Origin<'_>>, text: &str, number: &str) -> Option<Drawn> {
     let found: Vec<Bar> = rows
         .rows()
         .take(BARS_MAX)
@@ -101,7 +130,7 @@ fn barred(rows: &ResultSet, origin: Option<&Origin<'_>>, text: &str, number: &st
             Some(Bar { label: link_to(link, visible(&name)), value, shown: short(value) })
         })
         .collect();
-    (found.len() > 1).then(|| bars([text, number], &found))
+    (found.len() > 1).then(|| Drawn::new(bars([text, number], &found), [text, number], found.len() == rows.len()))
 }
 
 #[cfg(test)]

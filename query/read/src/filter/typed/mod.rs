@@ -5,13 +5,15 @@
 //! box calls [`write_out`], and it shows the result. [`hint`] and [`alternatives`] suggest other filters.
 //!
 //! **Invariant.** Writing out a filter that is already written out changes nothing.
+mod groups;
 mod loki;
 mod suggest;
 mod terms;
 #[cfg(test)]
 mod tests;
+mod units;
 
-pub use suggest::{Alternative, Difference, Hint, alternatives, hint, pasted_id};
+pub use suggest::{Alternative, Difference, Hint, alternatives, hint, pasted_id, with_longer_names};
 
 use super::FILTER_BYTES_MAX;
 use super::anywhere::{ANY_FIELD, TEXT};
@@ -29,9 +31,21 @@ use terms::{Comparison, Term, Value, rewrite};
 const TRACE_DIGITS: usize = 32;
 const SPAN_DIGITS: usize = 16;
 const LISTED_DIGITS: usize = 8;
+/// Maximum fields that one short name stands for.
+const LONGER_NAMES_MAX: usize = 5;
+/// How OpenTelemetry's attributes of a resource begin. A message has them as `fields.resource.…`.
+const OF_RESOURCE: [&str; 9] =
+    ["service.", "deployment.", "host.", "k8s.", "container.", "cloud.", "process.", "os.", "telemetry."];
+const DURATION: &str = "duration_nanos";
 
 /// The filter that a box makes of typed text. What it does not understand stays as it is, for the parser to explain.
 pub fn write_out(table: Table, typed: &str) -> String {
+    write_out_among(table, typed, &[])
+}
+
+/// The same, where a field may also be named by the end of one of the `known` ones, such as `version` for
+/// `fields.resource.service.version`.
+pub fn write_out_among(table: Table, typed: &str, known: &[String]) -> String {
     if typed.len() > FILTER_BYTES_MAX || loki::is_used_in(typed) {
         return typed.to_owned();
     }
@@ -43,9 +57,10 @@ pub fn write_out(table: Table, typed: &str) -> String {
     {
         return term(column::EXCEPTION, "~", &regex::escape(&format!("{name} at {place}")));
     }
-    rewrite(table, typed, |term| match term {
+    let Ok(spelled) = groups::spell_out(table, typed) else { return typed.to_owned() };
+    rewrite(table, &spelled, |term| match term {
         Term::Text(value) => Some(search(table, value)),
-        Term::Comparison(comparison) => compare(table, comparison),
+        Term::Comparison(comparison) => compare(table, comparison, known),
     })
 }
 
@@ -113,8 +128,11 @@ fn words(value: &Value) -> String {
 }
 
 /// `None` if it is a filter as it is.
-fn compare(table: Table, comparison: &Comparison) -> Option<String> {
+fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<String> {
     let Comparison { name, operator, value, is_respelled } = comparison;
+    if let Some(term) = as_elsewhere(table, comparison) {
+        return Some(term);
+    }
     let is_plain = !is_respelled && !comparison.has_wildcard();
     let ours = called_elsewhere(name).filter(|ours| resolved(table, ours).is_some());
     let is_code = value.text().len() == 3 && value.text().parse::<u16>().is_ok();
@@ -145,10 +163,59 @@ fn compare(table: Table, comparison: &Comparison) -> Option<String> {
         (None, Some("severity")) if is_severity_name(&value.text()) => {
             term("severity", reversed(operator), &value.text())
         }
-        (None, Some(ours @ ("logger" | "hostname"))) => in_fields(table, comparison, Some(ours))?,
-        (None, _) if name != ANY_FIELD && !is_misspelled(table, name) => in_fields(table, comparison, None)?,
+        (None, Some(ours @ ("logger" | "hostname"))) => in_fields(table, comparison, Some(ours), known)?,
+        (None, _) if name == "host.name" && table == Table::Messages => {
+            in_fields(table, comparison, Some("hostname"), known)?
+        }
+        (None, _) if name != ANY_FIELD && (!is_misspelled(table, name) || is_known(name, known)) => {
+            in_fields(table, comparison, None, known)?
+        }
         _ => term(name, operator, &value.text()),
     })
+}
+
+/// A comparison that OpenTelemetry and the tools for traces write in another way.
+fn as_elsewhere(table: Table, comparison: &Comparison) -> Option<String> {
+    let Comparison { name, operator, value, .. } = comparison;
+    let value = value.text();
+    match (table, name.as_str()) {
+        (_, "service.name" | "resource.service.name") if resolved(table, column::SERVICE).is_some() => {
+            Some(comparison.of(column::SERVICE))
+        }
+        (Table::Spans, "error") if matches!(*operator, "=" | "!=") && matches!(&*value, "true" | "false") => {
+            let not = if (*operator == "=") == (value == "true") { "" } else { "not " };
+            Some(format!("{not}(status=error or attributes.error=true)"))
+        }
+        (Table::Spans, "duration" | DURATION) => Some(term(DURATION, operator, &units::converted(DURATION, &value)?)),
+        _ if resolved(table, name).is_some() => Some(term(name, operator, &comparison.bound(name)?)),
+        _ => None,
+    }
+}
+
+fn is_known(name: &str, known: &[String]) -> bool {
+    known.iter().any(|field| field.split_once('.').is_some_and(|(_, key)| key == name))
+}
+
+/// The fields that a name without its prefix stands for, given some that are `known` to exist.
+pub fn fields_named(table: Table, name: &str, known: &[String]) -> Vec<String> {
+    // A span's own attributes and those of its resource, but not those of the library that made it.
+    let mut fields: Vec<String> = column::maps(table).into_iter().take(2).map(|map| format!("{map}.{name}")).collect();
+    let of_resource = format!("fields.resource.{name}");
+    match (table, name.strip_prefix("resource.")) {
+        (Table::Spans, Some(key)) => fields.push(format!("resource_attributes.{key}")),
+        (Table::Messages, None)
+            if OF_RESOURCE.iter().any(|it| name.starts_with(it)) || known.contains(&of_resource) =>
+        {
+            fields.push(of_resource);
+        }
+        _ => (),
+    }
+    if !fields.iter().any(|field| known.contains(field)) {
+        let ending = format!(".{name}");
+        let longer = known.iter().filter(|field| field.ends_with(&ending));
+        fields.extend(longer.take(LONGER_NAMES_MAX).cloned());
+    }
+    fields
 }
 
 /// True for a name that the parser rejects with a better suggestion than a field.
@@ -164,16 +231,23 @@ fn is_misspelled(table: Table, name: &str) -> bool {
 }
 
 /// The comparison of the field with its name, or of a column that the name may also mean.
-fn in_fields(table: Table, comparison: &Comparison, column: Option<&str>) -> Option<String> {
-    // A span's own attributes and those of its resource, but not those of the library that made it.
-    let fields = column::maps(table).into_iter().take(2).map(|map| format!("{map}.{}", comparison.name));
+fn in_fields(table: Table, comparison: &Comparison, column: Option<&str>, known: &[String]) -> Option<String> {
+    // `took>1s` is about `took_ms`.
+    let ending = format!(".{}", comparison.name);
+    let has_unit = |field: &&String| {
+        comparison.bound(field).is_some() && units::split(field).is_some_and(|(stem, _)| stem.ends_with(&ending))
+    };
+    let mut fields: Vec<String> = known.iter().filter(has_unit).take(LONGER_NAMES_MAX).cloned().collect();
+    if fields.is_empty() {
+        fields = fields_named(table, &comparison.name, known);
+    }
     let names: Vec<String> = column.map(str::to_owned).into_iter().chain(fields).collect();
     Some(match (names.as_slice(), comparison.operator.strip_prefix('!')) {
         ([], _) => return None,
         ([name], _) => comparison.of(name),
         (_, None) => either(names.iter().map(|name| comparison.of(name)).collect()),
         (_, Some(operator)) => {
-            format!("not {}", in_fields(table, &Comparison { operator, ..comparison.clone() }, column)?)
+            format!("not {}", in_fields(table, &Comparison { operator, ..comparison.clone() }, column, known)?)
         }
     })
 }

@@ -1,6 +1,6 @@
 //! Other filters that someone may have meant: by how theirs is written, or because it found nothing.
 use super::terms::{Comparison, Term, rewrite};
-use super::{in_fields, is_severity_name, loki, reversed, without_parent, write_out};
+use super::{fields_named, groups, in_fields, is_severity_name, loki, reversed, units, without_parent, write_out};
 use crate::filter::anywhere::{ANY_FIELD, TEXT};
 use crate::filter::expression::{Expression, Literal, Test};
 use crate::filter::has_case;
@@ -64,9 +64,21 @@ pub fn hint(table: Table, text: &str) -> Option<Hint> {
         let message = "This looks like Loki's LogQL. Filters here are terms side by side, such as logger=app timeout.";
         return Some(Hint { message, filter });
     }
+    match groups::spell_out(table, text) {
+        Err(unreadable) => return Some(Hint { message: unreadable.message(), filter: None }),
+        Ok(spelled) if spelled != text => {
+            let filter = Some(write_out(table, text)).filter(|filter| Filter::parse(table, filter).is_ok());
+            return Some(Hint { message: "Only the search box understands lists of values and ranges.", filter });
+        }
+        Ok(_) => (),
+    }
     if Filter::parse(table, text).is_err() {
+        if let Some(message) = about_units(table, text) {
+            return Some(Hint { message, filter: None });
+        }
         let is_unknown = |name: &str| resolved(table, name).is_none() && ![TEXT, ANY_FIELD].contains(&name);
-        let filter = of_comparisons(table, text, |it| is_unknown(&it.name).then(|| in_fields(table, it, None))?)?;
+        let filter =
+            of_comparisons(table, text, |it| is_unknown(&it.name).then(|| in_fields(table, it, None, &[]))?)?;
         return Some(Hint { message: "If that is the name of a field, it needs a prefix.", filter: Some(filter) });
     }
     let filter = of_comparisons(table, text, |Comparison { name, operator, value, .. }| {
@@ -75,6 +87,43 @@ pub fn hint(table: Table, text: &str) -> Option<Hint> {
     })?;
     let message = "Severities count down: 0 is an emergency and 7 is debug. So > selects the less severe messages.";
     Some(Hint { message, filter: Some(filter) })
+}
+
+/// What is wrong with a comparison of durations.
+fn about_units(table: Table, text: &str) -> Option<&'static str> {
+    let mut message = None;
+    rewrite(table, text, |found| {
+        let Term::Comparison(it) = found else { return None };
+        let is_duration = units::nanos(&it.value.text()).is_some();
+        if table == Table::Spans && it.name == "duration" && !is_duration {
+            message = Some("A duration needs a unit, as in duration>500ms. The units are ns, us, ms, s, m and h.");
+        } else if is_duration && it.is_order() && resolved(table, &it.name).is_some_and(|it| it.key.is_some()) {
+            message = Some("The field's name does not say in which unit it is. Compare it with a plain number.");
+        }
+        None
+    });
+    message
+}
+
+/// The filter with each field that is not among the `known` ones replaced by those that end with its name, if there are
+/// any; and the fields for which there are none, unless their name is known in another map.
+pub fn with_longer_names(table: Table, filter: &str, known: &[String]) -> (Option<String>, Vec<String>) {
+    let mut missing = Vec::new();
+    let mut is_changed = false;
+    let longer = rewrite(table, filter, |found| {
+        let Term::Comparison(it) = found else { return None };
+        let key = resolved(table, &it.name)?.key.filter(|_| !known.contains(&it.name))?;
+        let mut fields = fields_named(table, &key, known);
+        fields.retain(|field| known.contains(field));
+        if fields.is_empty() && !missing.contains(&key) {
+            missing.push(key);
+        }
+        let terms: Vec<String> = fields.iter().map(|field| it.of(field)).collect();
+        is_changed |= !terms.is_empty();
+        let joint = if it.operator.starts_with('!') { " and " } else { " or " };
+        (!terms.is_empty()).then(|| format!("({})", terms.join(joint)))
+    });
+    (is_changed.then_some(longer), missing)
 }
 
 /// Filters to try after this one found nothing.

@@ -1,4 +1,5 @@
 //! Takes typed text apart into terms, and puts it together again with some of them replaced.
+use super::units;
 use crate::filter::anywhere::{ANY_FIELD, TEXT};
 use crate::filter::parse::{OPERATORS, compared, resolved};
 use crate::filter::text::term;
@@ -89,8 +90,17 @@ impl Comparison {
     pub(super) fn of(&self, column: &str) -> String {
         match self.has_wildcard() {
             true => term(column, &self.operator.replace('=', "~"), &self.value.pattern()),
-            false => term(column, self.operator, &self.value.text()),
+            false => term(column, self.operator, &self.bound(column).unwrap_or_else(|| self.value.text())),
         }
+    }
+
+    /// The number that a duration after `<` or `>` is in the unit of this column.
+    pub(super) fn bound(&self, column: &str) -> Option<String> {
+        units::converted(column, &self.value.text()).filter(|_| self.is_order())
+    }
+
+    pub(super) fn is_order(&self) -> bool {
+        self.operator.starts_with(['<', '>'])
     }
 
     /// A word whose name ends at `at`.

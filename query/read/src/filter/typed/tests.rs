@@ -64,6 +64,80 @@ fn fields_and_wildcards() {
 }
 
 #[test]
+fn groups_and_ranges_become_a_term_for_each_value() {
+    check(
+        Table::Messages,
+        &[
+            ("service:(pricing OR mailer)", "(service=pricing or service=mailer)"),
+            ("a -user:(u1 \"u 2\") b", "text=a not (fields.user=u1 or fields.user=\"u 2\") text=b"),
+            ("(logger:(a* AND NOT (ab || ac)))", "((logger~\"^a\" and not (logger=ab or logger=ac)))"),
+            ("logger:(a* -ab)", "(logger~\"^a\" and not logger=ab)"),
+            ("type!=(a or b) type in ('a', b)", "not (type=a or type=b) (type=a or type=b)"),
+            ("user NOT IN (1,2)", "not (fields.user=1 or fields.user=2)"),
+            ("amount:[50 TO 100]", "(fields.amount>=50 and fields.amount<=100)"),
+            ("n:{-1 to 2.5} n:[3 TO *] n:*..4", "(fields.n>-1 and fields.n<2.5) fields.n>=3 fields.n<=4"),
+            ("level:[warning TO error]", "(severity<=warning and severity>=error)"),
+            ("timestamp:[2026-01-01 TO 2026-01-02}", "(timestamp>=2026-01-01 and timestamp<2026-01-02)"),
+            ("failed in (main) path:a..b", "text=failed text=in (text=main) fields.path=a..b"),
+            ("\"service:(a OR b)\" logger=(x) or pid=1", "text=\"service:(a OR b)\" logger=(x) or pid=1"),
+        ],
+    );
+}
+
+#[test]
+fn what_is_not_understood_stays_and_is_named() {
+    for (table, text, expected) in [
+        (Table::Messages, "a service:(a OR b", "A list of values"),
+        (Table::Messages, "service:(a OR)", "A list of values"),
+        (Table::Messages, "amount:[50 TO", "A range"),
+        (Table::Messages, "fields.took>5s", "in which unit"),
+        (Table::Spans, "duration>500", "needs a unit"),
+    ] {
+        assert_eq!(write_out(table, text), text);
+        assert!(hint(table, text).unwrap().message.contains(expected), "{text}");
+    }
+    assert_eq!(hint(Table::Messages, "pid:[1 TO *]").unwrap().filter.as_deref(), Some("pid>=1"));
+}
+
+#[test]
+fn names_and_durations_are_those_of_other_tools() {
+    check(
+        Table::Messages,
+        &[
+            ("service.name:pricing", "service=pricing"),
+            ("service.version:1.5.0", "fields.service.version=1.5.0 or fields.resource.service.version=1.5.0"),
+            ("took_ms>1.5s fields.wait.seconds<=250ms", "fields.took_ms>1500 fields.wait.seconds<=0.25"),
+        ],
+    );
+    check(
+        Table::Spans,
+        &[
+            ("error:true", "status=error or attributes.error=true"),
+            ("error=false", "not (status=error or attributes.error=true)"),
+            ("duration>500ms duration <= 1m30s", "duration_nanos>500000000 duration_nanos<=90000000000"),
+            ("duration:[1.5us TO 2s]", "(duration_nanos>=1500 and duration_nanos<=2000000000)"),
+        ],
+    );
+}
+
+#[test]
+fn a_short_name_stands_for_the_known_fields_that_end_with_it() {
+    let known =
+        ["fields.resource.service.version", "fields.resource.env", "fields.env", "fields.took_ms"].map(String::from);
+    for (typed, expected) in [
+        ("version:2", "fields.version=2 or fields.resource.service.version=2"),
+        ("env!=dev", "not (fields.env=dev or fields.resource.env=dev)"),
+        ("took>2s", "fields.took_ms>2000"),
+        ("fields.version=2 sion:2", "fields.version=2 fields.sion=2"),
+    ] {
+        assert_eq!(write_out_among(Table::Messages, typed, &known), expected);
+    }
+    let (longer, missing) = with_longer_names(Table::Messages, "fields.version=2 fields.x=1 fields.env=a", &known);
+    assert_eq!(longer.as_deref(), Some("(fields.resource.service.version=2) fields.x=1 fields.env=a"));
+    assert_eq!(missing, ["x"]);
+}
+
+#[test]
 fn ids_are_searched_in_fields_too() {
     let upper = TRACE.to_uppercase();
     check(

@@ -247,6 +247,27 @@ async fn a_broken_rule_is_an_alert() {
     assert!(alerts.seen().is_empty(), "nobody has to hear of it any more");
 }
 
+#[tokio::test]
+async fn a_notification_has_description_threshold_labels_and_the_time_in_question() {
+    let folder = tempfile::tempdir().unwrap();
+    let receiver = Receiver::new().await;
+    let more = "window = '5m'\nlabels = { team = 'of {{ $labels.logger }}' }\n";
+    write_rule(folder.path(), &format!("answers = '{{{{ $value }}}} errors: https://runbook'\n{RULE}{more}"));
+    let outcome: Arc<Mutex<Outcome>> = Arc::new(Mutex::new(Ok(vec![rows(&[("a", 9.0)])])));
+    let alerts = alerts(folder.path(), &format!("{}/hook", receiver.url), &outcome);
+    for (now, phase) in [(600 * SECOND, "firing"), (900 * SECOND, "resolved")] {
+        alerts.evaluate_due(now).await;
+        assert!(alerts.tell(now).await);
+        let alert = &receiver.taken()[0]["alerts"][0];
+        assert_eq!([&alert["status"], &alert["labels"]["team"]], [phase, "of a"]);
+        assert_eq!(alert["annotations"]["description"], "9 errors: https://runbook");
+        assert_eq!(alert["annotations"]["threshold"], "> 5");
+        let query = "from=1970-01-01T00:05:00Z&to=1970-01-01T00:10:00Z&label.logger=a&label.team=of%20a";
+        assert_eq!(alert["generatorURL"], format!("https://logs.example/reports/errors?{query}"));
+        *outcome.lock().unwrap() = Ok(Vec::new());
+    }
+}
+
 /// Guarantees: Alertmanager gets alerts in its own format, resent before they expire.
 #[tokio::test]
 async fn an_alertmanager_is_told_again() {

@@ -1,4 +1,5 @@
 //! Why a search found nothing: how many rows similar searches find, as links to them.
+use super::complete;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
@@ -74,6 +75,9 @@ impl Searched {
                 self.with_other_filters(&mut items).await;
                 self.in_other_views(&mut items).await;
                 self.outside_the_range(&mut items).await;
+                if items.is_empty() {
+                    self.with_other_fields(&mut items).await;
+                }
             };
             // After a timeout, what was found until then is shown.
             let _ = tokio::time::timeout(TIME_MAX, all).await;
@@ -119,6 +123,26 @@ impl Searched {
             items.push(
                 html! { a href=(link) { (found.words(self.table)) " " (how) } ": " code { (visible(&other.filter)) } },
             );
+        }
+    }
+
+    /// Suggests the fields that were meant, and names those that no row has.
+    async fn with_other_fields(&self, items: &mut Vec<Markup>) {
+        let (_, named) = typed::with_longer_names(self.table, self.text(), &[]);
+        if named.is_empty() {
+            return;
+        }
+        let Ok(known) = complete::fields(&self.request, self.table, None).await else { return };
+        let (longer, missing) = typed::with_longer_names(self.table, self.text(), &known);
+        let within = format!("{} and {}", self.request.range.condition("timestamp"), self.others);
+        if let Some(filter) = longer
+            && let Some(found) = self.count(self.table, &filter, &within).await
+        {
+            let link = self.request.here_with(&[(self.name, &filter)]);
+            items.push(html! { a href=(link) { (found.words(self.table)) " with a longer name" } ": " code { (visible(&filter)) } });
+        }
+        for name in missing.iter().filter(|_| known.len() < complete::FIELDS_MAX) {
+            items.push(html! { "Nothing in this time range has the field " code { (visible(name)) } "." });
         }
     }
 

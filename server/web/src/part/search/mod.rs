@@ -1,4 +1,5 @@
 //! The message search box: its input, errors, removable terms and SQL.
+pub(crate) mod complete;
 pub(crate) mod empty;
 pub(crate) mod typed;
 
@@ -144,11 +145,13 @@ impl Search {
 }
 
 fn help() -> Markup {
-    const TERMS: [(&str, &str); 13] = [
+    const TERMS: [(&str, &str); 15] = [
         ("refused \"not found\"", "words and phrases, in any case, in the payload or the exception"),
         ("-health pool*", "without a word; a word that starts so"),
         ("4bf92f3577b34da6", "a trace or request ID, in the text or in any field"),
         ("user:u3", "a field has this value, the same as user=u3"),
+        ("service:(web OR api)", "one of several values"),
+        ("amount:[50 TO 100]", "a range, with * for an open end; also took_ms>1.5s"),
         ("type=login", "equal; also logger, hostname, pid, env_version, token, fields.<key>"),
         ("logger=shop*", "starts with"),
         ("logger!=web", "not equal, or missing"),

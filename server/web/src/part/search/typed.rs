@@ -1,19 +1,24 @@
 //! What every search box does with typed text: it leads to the URL of the filter that the text is written out as, so
 //! that the box shows what is searched, and a URL means the same in every release.
+use super::complete;
 use crate::request::{RequestContext, address, pairs};
+use crate::site::Site;
 use crate::text::visible;
-use axum::extract::Request;
+use axum::extract::{FromRequestParts, Request, State};
 use axum::http::Method;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use metlog_model::table::Table;
-use metlog_read::filter::typed;
+use metlog_read::filter::{Filter, typed};
+use std::time::Duration;
 
 /// The parameter by which a form says that its boxes were typed into, and for which table.
 const TYPED: &str = "typed";
 /// The names of those boxes.
 const BOXES: [&str; 3] = ["filter", "find", "base"];
+/// How long a search waits to learn which fields there are. Without them, an empty result still suggests one.
+const FIELDS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Makes the boxes of a form take what people type.
 pub(crate) fn marker(table: Table) -> Markup {
@@ -21,16 +26,32 @@ pub(crate) fn marker(table: Table) -> Markup {
 }
 
 /// Redirects the requests of forms with a [`marker`].
-pub(crate) async fn write_out(request: Request, next: Next) -> Response {
+pub(crate) async fn write_out(State(site): State<Site>, request: Request, next: Next) -> Response {
     let mut parameters = pairs(request.uri().query().unwrap_or_default());
     let table = parameters.iter().find(|(key, _)| key == TYPED).and_then(|(_, name)| Table::from_name(name));
     let Some(table) = table.filter(|_| request.method() == Method::GET) else { return next.run(request).await };
     parameters.retain(|(key, _)| key != TYPED);
+    let (mut parts, _) = request.into_parts();
+    let mut known = Vec::new();
+    if parameters.iter().any(|(key, text)| BOXES.contains(&key.as_str()) && has_short_names(table, text))
+        && let Ok(request) = RequestContext::from_request_parts(&mut parts, &site).await
+        && let Ok(Ok(fields)) =
+            tokio::time::timeout(FIELDS_TIMEOUT, complete::fields(&request, table, Some(complete::SAMPLE))).await
+    {
+        known = fields;
+    }
     for (_, text) in parameters.iter_mut().filter(|(key, _)| BOXES.contains(&key.as_str())) {
-        *text = typed::write_out(table, text);
+        *text = typed::write_out_among(table, text, &known);
     }
     let parameters = parameters.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-    Redirect::to(&address(request.uri().path(), parameters)).into_response()
+    Redirect::to(&address(parts.uri.path(), parameters)).into_response()
+}
+
+/// True if the text names a field without its prefix, or something that is no column.
+fn has_short_names(table: Table, text: &str) -> bool {
+    let written = typed::write_out(table, text);
+    let has_more = |map: &String| written.matches(map.as_str()).count() > text.matches(map.as_str()).count();
+    complete::maps(table).iter().any(has_more) || Filter::parse(table, &written).is_err()
 }
 
 /// A note if the filter in a box probably does not mean what was intended.

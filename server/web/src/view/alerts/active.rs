@@ -2,12 +2,15 @@
 use crate::request::{RequestContext, segment};
 use crate::text::visible;
 use maud::{Markup, html};
-use metlog_reports::alert::{Alert, Alerts, Phase};
+use metlog_reports::alert::{Alert, Alerts, Phase, Rule, RuleState};
 use metlog_reports::number::counted;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Maximum alerts listed.
 const ALERTS_MAX: usize = 50;
+/// How long a page waits for the silences.
+const SILENCES_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Firing first, then pending.
 fn order(phase: Phase) -> u8 {
@@ -24,6 +27,21 @@ pub(crate) fn badge(phase: Phase) -> Markup {
         Phase::Pending => html! { span.badge.warn { "pending" } },
         Phase::Resolved => html! { span.badge.good { "resolved" } },
     }
+}
+
+/// An alert's phase, and whether it is silenced.
+pub(crate) fn state(alert: &Alert, is_silenced: Option<bool>) -> Markup {
+    html! { (badge(alert.phase)) @if is_silenced == Some(true) { " " span.badge { "silenced" } } }
+}
+
+/// The rules that the user may see. Silences are read first, since otherwise only a receiver causes that.
+pub(crate) async fn with_silences(request: &RequestContext) -> Vec<(String, RuleState, Option<Rule>)> {
+    let Some(alerts) = &request.site.alerts else { return Vec::new() };
+    if alerts.snapshot_for(&request.rights).iter().any(|(_, state, _)| !state.alerts.is_empty()) {
+        // After a timeout, those that were read last apply.
+        let _ = tokio::time::timeout(SILENCES_TIMEOUT, alerts.silences_for(&request.rights, request.now)).await;
+    }
+    alerts.snapshot_for(&request.rights)
 }
 
 pub(crate) fn labels(labels: &BTreeMap<String, String>) -> Markup {
@@ -63,11 +81,11 @@ pub(crate) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
                     div.scroll tabindex="0" role="region" aria-label="Alerts" { table.data {
                         thead { tr { th scope="col" { "state" } th scope="col" { "alert" } th scope="col" { "labels" } th scope="col" { "since" } @if request.rights.can_edit() { td {} } } }
                         tbody { @for (rule, alert, is_silenced) in &all { tr {
-                            td.t { (badge(alert.phase)) @if *is_silenced { " " span.badge { "silenced" } } }
+                            td.t { (state(alert, Some(*is_silenced))) }
                             td.wide { a href=(report_link(request, rule)) { (visible(&alert.summary)) } }
                             td.wide { (labels(&alert.labels)) }
                             td.t { (super::to_the_second(alert.since)) }
-                            @if request.rights.can_edit() { td.t { @if !*is_silenced { (super::silences::link(request, rule, &alert.labels)) } } }
+                            @if request.rights.can_edit() { td.t.action { @if !*is_silenced { (super::silences::link(request, rule, &alert.labels)) } } }
                         } } }
                     } }
                     @if more > 0 { p.note { (more) " more" } }

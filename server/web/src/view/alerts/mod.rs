@@ -121,7 +121,7 @@ fn rules(request: &RequestContext, alerts: &Alerts, rows: &[Row], silenced: &[Sa
                         (None, Some(unknown)) => { (visible(unknown)) " " span.badge.warn { "not configured" } }
                         (None, None) => { @if has_default { (DEFAULT_RECEIVER) } @else { span.null { "none" } } }
                     } }
-                    @if request.rights.can_edit() { td.t { (silences::link(request, name, &Labels::new())) } }
+                    @if request.rights.can_edit() { td.t.action { (silences::link(request, name, &Labels::new())) } }
                 } } }
             } }
         }

@@ -34,7 +34,7 @@ pub(super) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
                         Some((at, error)) => { (to_the_second(*at)) " " (outcome(error.as_deref(), "accepted")) }
                         None => { span.null { "none" } }
                     } }
-                    @if request.rights.can_edit() { td.t { form method="post" action=(request.link(TEST, &[])) {
+                    @if request.rights.can_edit() { td.t.action { form method="post" action=(request.link(TEST, &[])) {
                         button.button.save type="submit" name="receiver" value=(receiver.name) { "Send a test" }
                     } } }
                 } } }

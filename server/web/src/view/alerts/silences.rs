@@ -46,7 +46,7 @@ pub(super) fn card(request: &RequestContext, rules: &[Row], silences: &[SavedSil
                     td.t { (to_the_second(silence.until)) }
                     td.t { (visible(&silence.author)) }
                     td.wide { (visible(&silence.reason)) }
-                    @if request.rights.can_edit() { td.t { @if item.can_be_changed_by(&request.rights) {
+                    @if request.rights.can_edit() { td.t.action { @if item.can_be_changed_by(&request.rights) {
                         form method="post" action=(request.link(END, &[])) {
                             button.button.save type="submit" name="name" value=(item.name) { "End now" }
                         }

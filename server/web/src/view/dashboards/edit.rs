@@ -3,7 +3,7 @@ use super::file::{Dashboard, PANELS_MAX, Panel};
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use crate::view::reports::catalog::ReportCatalog;
-use crate::view::reports::draft::{Draft, Fields, refusal};
+use crate::view::reports::draft::{Draft, Fields, RESTORE, not_found, refusal};
 use crate::view::reports::fields::field;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
@@ -13,21 +13,34 @@ use metlog_reports::saved::{Error, Kind, Library};
 /// Starts the name of a field with a parameter's default.
 const DEFAULT: &str = "defaults.";
 
-/// The form for a dashboard, or for a new one. `add` in the URL names a report to append.
+/// The form for a dashboard, or for a new one. In the URL, `add` names a report to append, and `copy` a dashboard to
+/// start from.
 pub(super) async fn open(name: Option<Path<String>>, library: Library, request: RequestContext) -> Response {
     if !request.rights.can_edit() {
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
     let read = |text: &str| Dashboard::read(text).map(|dashboard| fields_of(&dashboard));
-    let draft = match name {
-        None => Draft::new(Kind::Dashboard, None, Fields(vec![("from".to_owned(), "-24h".to_owned())])),
-        Some(Path(name)) => match Draft::open(&request, &library, (Kind::Dashboard, name), read).await {
+    let mut draft = match (name, request.get("copy")) {
+        (None, None) => Draft::new(Kind::Dashboard, None, Fields(vec![("from".to_owned(), "-24h".to_owned())])),
+        (None, Some(original)) => match library.get(Kind::Dashboard, original).await {
+            Ok(item) => match item.and_then(|item| Dashboard::of(&item).ok()) {
+                Some(it) => Draft::new(
+                    Kind::Dashboard,
+                    None,
+                    fields_of(&Dashboard { title: format!("{} (copy)", it.title), ..it }),
+                ),
+                None => return not_found(&request, Kind::Dashboard, html! {}).into_response(),
+            },
+            Err(error) => return refusal(&request, &error).into_response(),
+        },
+        (Some(Path(name)), _) => match Draft::open(&request, &library, (Kind::Dashboard, name), read).await {
             Ok(draft) => draft,
             Err(page) => return page.into_response(),
         },
     };
     let mut dashboard = dashboard_of(&draft.fields);
     dashboard.panels.extend(request.get("add").map(panel));
+    draft.read_history(&library).await;
     show(&request, &ReportCatalog::all(&request, &library).await, &draft, &dashboard, None)
 }
 
@@ -56,6 +69,7 @@ pub(super) async fn submit(
     }
     let focus = rearrange(&mut dashboard.panels, draft.action());
     let next = match draft.action() {
+        RESTORE => return draft.restore(&request, &library).await,
         "delete" => draft.delete(&request, &library).await,
         "save" => draft.save(&request, &library, dashboard.text()).await,
         _ => None,

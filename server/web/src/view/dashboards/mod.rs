@@ -5,8 +5,9 @@ mod edit;
 mod file;
 
 use super::reports::catalog::ReportCatalog;
-use super::reports::draft::{edit_link, not_found, path, refusal, saved_by};
-use super::reports::{self, Detail, fields};
+use super::reports::draft::{copy_link, deleted, edit_link, not_found, path, refusal, saved_by};
+use super::reports::file::Report;
+use super::reports::{self, fields};
 use crate::part::block;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -32,17 +33,34 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-/// All dashboards; with `add`, those that the user can add that report to.
+/// Names the dashboards that show a report, for someone who is about to delete it.
+pub(super) async fn showing(request: &RequestContext, library: &Library, report: &str) -> Markup {
+    let Ok(items) = library.list(Kind::Dashboard).await else {
+        return html! { p.banner.warn { "The dashboards cannot be read, so some may still show this report." } };
+    };
+    let mut all: Vec<_> = items.iter().filter_map(|item| Some((item, Dashboard::of(item).ok()?))).collect();
+    all.retain(|(_, dashboard)| dashboard.panels.iter().any(|panel| panel.report == report));
+    html! { @if !all.is_empty() { div.banner.warn.used {
+        "These dashboards show this report, and would lose it:"
+        ul { @for (item, dashboard) in &all {
+            li { a href=(request.link(&path(Kind::Dashboard, &item.name), &[])) { (visible(&dashboard.title)) } }
+        } }
+    } } }
+}
+
+/// All dashboards; with `add`, they lead to the form that adds that report, to a copy if the user may not change them.
 async fn list(library: Library, request: RequestContext) -> Page {
     let add = request.get("add").filter(|_| request.rights.can_edit());
-    let mut items = match library.list(Kind::Dashboard).await {
+    let items = match library.list(Kind::Dashboard).await {
         Ok(items) => items,
         Err(error) => return refusal(&request, &error),
     };
-    items.retain(|item| add.is_none() || item.can_be_changed_by(&request.rights));
     let mut all: Vec<_> = items.iter().map(|item| (item, Dashboard::of(item))).collect();
     all.sort_by_cached_key(|(_, read)| read.as_ref().ok().map(|dashboard| dashboard.title.to_lowercase()));
     let link = |item: &Item| match add {
+        Some(report) if !item.can_be_changed_by(&request.rights) => {
+            request.link(NEW, &[("copy", &item.name), ("add", report)])
+        }
         Some(report) => request.link(&format!("{}/edit", path(Kind::Dashboard, &item.name)), &[("add", report)]),
         None => request.link(&path(Kind::Dashboard, &item.name), &[]),
     };
@@ -60,6 +78,7 @@ async fn list(library: Library, request: RequestContext) -> Page {
                     h2 { a href=(link(item)) { (visible(&dashboard.title)) } }
                     p { (visible(&dashboard.answers)) }
                     p.note { (counted(dashboard.panels.len() as u64, "report")) " · " (saved_by(item)) }
+                    @if add.is_some() && !item.can_be_changed_by(&request.rights) { p.note { "You may not change it, so this adds to a copy." } }
                 }
             } } }
         }
@@ -78,7 +97,11 @@ fn broken(request: &RequestContext, item: &Item, problems: &[String]) -> Markup 
 async fn show(Path(name): Path<String>, library: Library, mut request: RequestContext) -> Page {
     let item = match library.get(Kind::Dashboard, &name).await {
         Ok(Some(item)) => item,
-        Ok(None) => return not_found(&request, Kind::Dashboard, html! {}),
+        Ok(None) => {
+            let last = library.deleted(Kind::Dashboard, &name).await.ok().flatten();
+            let reasons = last.map(|last| deleted(&request, Kind::Dashboard, &last));
+            return not_found(&request, Kind::Dashboard, reasons.unwrap_or_default());
+        }
         Err(error) => return refusal(&request, &error),
     };
     let dashboard = match Dashboard::of(&item) {
@@ -95,7 +118,8 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
     let mut page = request.page(dashboard.title.clone());
     page.now(html! {
         p.lead { (visible(&dashboard.answers)) }
-        p.actions.top { (edit_link(&request, Kind::Dashboard, &item, "Edit")) span.note { (saved_by(&item)) } }
+        p.actions.top { (edit_link(&request, Kind::Dashboard, &item, "Edit")) (copy_link(&request, Kind::Dashboard, &name)) span.note { (saved_by(&item)) } }
+        (block::restricted(&request))
         (fields::form(&parameters, &request, &typed))
         @if dashboard.panels.is_empty() { (block::empty("This dashboard has no reports yet.", "")) }
     });
@@ -104,27 +128,39 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
     page.begin("panels");
     for panel in &dashboard.panels {
         page.begin(if panel.wide { "panel wide" } else { "panel" });
-        add_panel(&mut page, &request, &catalog, panel, &values);
+        match catalog.find(&panel.report) {
+            Some(report) => add_panel(&mut page, &request, report.clone(), &values),
+            None => add_missing(&mut page, &request, &library, &catalog, panel).await,
+        }
         page.end();
     }
     page.end();
     page
 }
 
-fn add_panel(
+/// Adds the panel of a report that is not in the catalog.
+async fn add_missing(
     page: &mut Page,
     request: &RequestContext,
+    library: &Library,
     catalog: &ReportCatalog,
     panel: &Panel,
-    values: &[(String, String)],
 ) {
-    let Some(report) = catalog.find(&panel.report).cloned() else {
-        let why = catalog
-            .error
-            .as_ref()
-            .map_or_else(|| "The report was deleted, or is invalid.".to_owned(), ToString::to_string);
-        return page.later(&visible_plain(&panel.report), std::future::ready(Err(ViewError::new(why))));
+    let last = match &catalog.error {
+        Some(error) => Err(error.clone()),
+        None => library.deleted(Kind::Report, &panel.report).await,
     };
+    let text = last.as_ref().ok().and_then(|last| last.as_ref()?.text.as_ref().ok());
+    let title = text.and_then(|text| Some(text.parse::<toml::Table>().ok()?.get("title")?.as_str()?.to_owned()));
+    let shown = match last {
+        Ok(Some(last)) => Ok(deleted(request, Kind::Report, &last)),
+        Ok(None) => Err(ViewError::new("The report was deleted, or is invalid.")),
+        Err(error) => Err(ViewError::new(error.to_string())),
+    };
+    page.later(&visible_plain(title.as_ref().unwrap_or(&panel.report)), std::future::ready(shown));
+}
+
+fn add_panel(page: &mut Page, request: &RequestContext, report: Report, values: &[(String, String)]) {
     let typed = fields::read(&report.parameters, values);
     let own: Vec<(&str, &str)> = report
         .parameters
@@ -136,5 +172,5 @@ fn add_panel(
     let open = html! { a.note.open href=(request.link_with_range(&path(Kind::Report, &report.name), &own)) { "Open" span.sr { " " (title) } } };
     let query = typed.fill(&report.query);
     let request = request.clone();
-    page.card(&title, open, async move { reports::result(&report, &request, &query?, Detail::ChartOrTable).await });
+    page.card(&title, open, async move { reports::panel(&report, &request, &query?).await });
 }

@@ -27,6 +27,7 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/explore", show),
         Route::get("/explore/result", result::alone),
         Route::get("/explore/schema", schema::as_json),
+        Route::get("/explore/completions", crate::part::search::complete::offer),
         Route::get("/explore/export", export::download),
     ]
 }

@@ -62,6 +62,7 @@ async fn run(request: &RequestContext, statement: &Statement, pieces: &Pieces) {
     let began = Instant::now();
     if let Err(error) = try_run(request, statement, &prepared, began, pieces).await {
         say(pieces, failed(&prepared.filled, error, began.elapsed())).await;
+        say(pieces, about_parameters(request, statement, &prepared.filled)).await;
     }
 }
 
@@ -188,24 +189,40 @@ fn done(
 ) -> Markup {
     let file = |format: &str| request.link("/explore/export", &[("format", format), statement.pair()]);
     let is_sql = statement.language == Language::Sql;
-    let fields = [("sql", statement.text.as_str()), ("language", if is_sql { "" } else { statement.language.key() })];
+    let mut origin = Origin::new(request, statement);
+    origin.spans_range =
+        !is_sql || statement.language.names(&statement.text).iter().any(|name| matches!(*name, "from" | "to"));
     html! {
         div.sum role="status" data-rows=(count) data-ms=(took.as_millis()) {
             p {
                 strong { (grouped(count as u64)) @if count == 1 { " row" } @else { " rows" } } " in " (span(took.as_secs_f64().max(0.001)))
                 @if is_sql && !request.rights.is_restricted() { span.note { " · " (block::scanned(scanned)) } }
             }
-            p.files { (save::link(request, "Save as report", &fields)) @for (format, title) in super::export::FORMATS { a href=(file(format)) download { (title) } } }
+            p.files { (save_link(request, statement)) @for (format, title) in super::export::FORMATS { a href=(file(format)) download { (title) } } }
         }
         (block::partial(kept.partial.as_deref()))
         (block::notes(kept))
         @if count > SHOWN_MAX { p.banner.warn.cut { "Showing the first " (grouped(SHOWN_MAX as u64)) " of " (grouped(count as u64)) " rows. Downloads include all of them." } }
         @if count == 0 { (block::empty("The query returned no rows.", "Check the time range and the conditions.")) }
-        @if let Some(chart) = suggest_for(kept, &Origin::new(request, statement)) { div.suggested {
+        @if let Some(chart) = suggest_for(kept, &origin) { div.suggested {
             @if kept.len() < count { p.note { "The chart shows only the first " (grouped(kept.len() as u64)) " rows." } }
-            (chart)
+            (chart.markup)
         } }
     }
+}
+
+fn save_link(request: &RequestContext, statement: &Statement) -> Markup {
+    let language = if statement.language == Language::Sql { "" } else { statement.language.key() };
+    save::link(request, "Save as report", &[("sql", &statement.text), ("language", language)])
+}
+
+/// Says where the parameters of a query that failed get their values, if it has any.
+fn about_parameters(request: &RequestContext, statement: &Statement, filled: &Filled) -> Markup {
+    let names = statement.language.names(&filled.sql);
+    html! { @if !names.is_empty() { p.banner.parameters {
+        "Only a report has values for " @for name in names { code { (statement.language.sigil()) (name) } " " }
+        (save_link(request, statement))
+    } } }
 }
 
 /// An error, with its position in the original query.

@@ -56,6 +56,8 @@ fn firing(request: &RequestContext, rules: &[Seen], webhook_error: Option<&str>)
         .take(ALERTS_MAX)
         .map(|(rule, title, alert)| {
             let what = if alert.summary.is_empty() { title } else { alert.summary };
+            let labels: Vec<String> = alert.labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
+            let what = if labels.is_empty() { what } else { format!("{what} ({})", labels.join(", ")) };
             let read = (request.link(&format!("/reports/{}", segment(&rule)), &[]), "Report");
             Wrong { what: format!("alert: {what}"), since: Some(alert.since), read }
         })

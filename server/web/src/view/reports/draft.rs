@@ -8,10 +8,15 @@ use crate::view::page::Page;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
+use metlog_reports::range::Micros;
 use metlog_reports::saved::{Error, Item, Kind, Library};
 
 /// Maximum length of a title, in characters.
 const TITLE_MAX: usize = 200;
+/// The action that undoes a deletion.
+pub(in crate::view) const RESTORE: &str = "restore";
+/// The URL parameter that fills the form from an earlier version.
+const EARLIER: &str = "earlier";
 
 /// A form's fields, in order.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -68,9 +73,13 @@ enum Failure {
 #[derive(Debug)]
 pub(in crate::view) struct Draft {
     kind: Kind,
-    name: Option<String>,
+    pub(super) name: Option<String>,
     pub(in crate::view) fields: Fields,
     failure: Option<Failure>,
+    /// The number and time of its earlier versions.
+    history: Vec<(u64, Micros)>,
+    /// What to know before deleting it.
+    pub(super) before_deleting: Markup,
 }
 
 impl Draft {
@@ -81,7 +90,7 @@ impl Draft {
             fields.set("version", replaced);
             fields.set("action", "save");
         }
-        Draft { kind, name, fields, failure: None }
+        Draft { kind, name, fields, failure: None, history: Vec::new(), before_deleting: html! {} }
     }
 
     /// A draft of a saved item. `read` turns its text into fields, or says why it cannot.
@@ -96,17 +105,38 @@ impl Draft {
     ) -> Result<Draft, Box<Page>> {
         let item = match library.get(kind, &name).await {
             Ok(Some(item)) if item.can_be_changed_by(&request.rights) => item,
-            Ok(Some(_)) => return Err(refusal(request, &Error::OtherLoggers).into()),
+            Ok(Some(_)) => {
+                let mut page = refusal(request, &Error::OtherLoggers);
+                page.now(html! { p { (copy_link(request, kind, &name)) } });
+                return Err(page.into());
+            }
             Ok(None) => return Err(not_found(request, kind, html! {}).into()),
             Err(error) => return Err(refusal(request, &error).into()),
         };
+        let text = match request.get(EARLIER).and_then(|version| version.parse().ok()) {
+            None => item.text,
+            Some(version) => match library.version(kind, &name, version).await {
+                Ok(Some(earlier)) => earlier.text,
+                Ok(None) => {
+                    return Err(not_found(request, kind, html! { p { "This version is no longer kept." } }).into());
+                }
+                Err(error) => return Err(refusal(request, &error).into()),
+            },
+        };
         let mut draft = Draft::new(kind, Some(name), Fields::default());
-        match item.text.map_err(|damage| vec![format!("The saved file {damage}")]).and_then(|text| read(&text)) {
+        match text.map_err(|damage| vec![format!("The saved file {damage}")]).and_then(|text| read(&text)) {
             Ok(fields) => draft.fields = fields,
             Err(problems) => draft.failure = Some(Failure::Invalid(problems)),
         }
         draft.fields.set("version", item.version.to_string());
         Ok(draft)
+    }
+
+    /// Makes the form list the earlier versions. It works without them too.
+    pub(in crate::view) async fn read_history(&mut self, library: &Library) {
+        let Some((name, current)) = self.base() else { return };
+        let all = library.history(self.kind, name).await.unwrap_or_default();
+        self.history = all.into_iter().rev().filter(|(version, _)| *version < current).collect();
     }
 
     /// The name and version of the item that it replaces.
@@ -141,7 +171,7 @@ impl Draft {
             }
             None => library.create(self.kind, title, &text, &request.rights).await,
         };
-        let target = saved.map(|name| path(self.kind, &name));
+        let target = saved.map(|name| path(self.kind, self.name.insert(name)));
         self.finish(request, target)
     }
 
@@ -150,6 +180,15 @@ impl Draft {
         let (name, base) = self.base()?;
         let deleted = library.change(self.kind, name, base, None, &request.rights).await;
         self.finish(request, deleted.map(|()| format!("/{}", self.kind.plural())))
+    }
+
+    /// Undoes its deletion, and leads to it.
+    pub(in crate::view) async fn restore(&self, request: &RequestContext, library: &Library) -> Response {
+        let name = self.name.as_deref().unwrap_or_default();
+        match library.restore(self.kind, name, &request.rights).await {
+            Ok(_) => Redirect::to(&request.link(&path(self.kind, name), &[])).into_response(),
+            Err(error) => refusal(request, &error).into_response(),
+        }
     }
 
     fn finish(&mut self, request: &RequestContext, target: Result<String, Error>) -> Option<Redirect> {
@@ -176,12 +215,21 @@ impl Draft {
                 button type="submit" name="action" value="save" hidden {}
                 input type="hidden" name="version" value=(self.fields.get("version"));
                 @if let Some(failure) = &self.failure { div.fault role="alert" tabindex="-1" autofocus { (failure.show(is_posted)) } }
+                @if let Some(version) = request.get(EARLIER).filter(|_| !is_posted) {
+                    p.banner.warn { "This is version " (visible(version)) ". Save it to make it the current one." }
+                }
                 label { "Title" input name="title" value=(self.fields.get("title")) required maxlength=(TITLE_MAX) autocomplete="off" autofocus[!is_posted && self.failure.is_none()]; }
                 div.row {
                     div.grow { (self.fields.input("Description", "answers", "")) }
                     (self.fields.input("Default time range", "from", "-1h"))
                 }
                 (body)
+                @if !self.history.is_empty() {
+                    details.history { summary { "Earlier versions" } ul { @for (version, at) in &self.history { li {
+                        a href=(request.link(&request.path, &[(EARLIER, &version.to_string())])) { "Version " (version) }
+                        ", " (time(at - at.rem_euclid(1_000_000)))
+                    } } } }
+                }
                 div.actions {
                     @if let Some(Failure::Library(Error::Changed(current))) = &self.failure {
                         button.primary type="submit" name="replace" value=(current.version) { "Replace their version" }
@@ -191,6 +239,7 @@ impl Draft {
                     @if self.base().is_some() {
                         details.delete {
                             summary.button { "Delete…" }
+                            (self.before_deleting)
                             button.danger type="submit" name="action" value="delete" formnovalidate { "Delete for everyone" }
                         }
                     }
@@ -269,6 +318,23 @@ pub(in crate::view) fn not_found(request: &RequestContext, kind: Kind, reasons: 
 pub(in crate::view) fn edit_link(request: &RequestContext, kind: Kind, item: &Item, label: &str) -> Markup {
     let address = request.link(&format!("{}/edit", path(kind, &item.name)), &[]);
     html! { @if item.can_be_changed_by(&request.rights) { a.button href=(address) { (label) } } }
+}
+
+/// A link to the form for a copy, for those who can save.
+pub(in crate::view) fn copy_link(request: &RequestContext, kind: Kind, name: &str) -> Markup {
+    let address = match kind {
+        Kind::Report => request.link(&format!("{}/copy", path(kind, name)), &[]),
+        _ => request.link("/dashboards/-/new", &[("copy", name), ("add", request.get("add").unwrap_or_default())]),
+    };
+    html! { @if request.rights.can_edit() { a.button href=(address) { "Save a copy" } } }
+}
+
+/// Says that an item was deleted, with a button that undoes it for those who may.
+pub(in crate::view) fn deleted(request: &RequestContext, kind: Kind, last: &Item) -> Markup {
+    html! { form.banner.warn method="post" action=(request.link(&format!("{}/edit", path(kind, &last.name)), &[])) {
+        "The " (kind.plural().trim_end_matches('s')) " was deleted. "
+        @if last.can_be_changed_by(&request.rights) { button type="submit" name="action" value=(RESTORE) { "Restore" } }
+    } }
 }
 
 pub(in crate::view) fn saved_by(item: &Item) -> Markup {

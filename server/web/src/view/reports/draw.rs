@@ -5,11 +5,12 @@ use crate::part::chart::Shape;
 use crate::part::heat;
 use crate::part::pivot::{Missing, Pivot};
 use crate::part::source::Origin;
-use crate::part::suggest::suggest_for;
+use crate::part::suggest::{Drawn, columns_of, is_text, is_time, suggest_for};
 use crate::query::{ResultSet, ViewError};
 use crate::text::visible;
+use arrow::datatypes::DataType;
 use maud::Markup;
-use metlog_reports::number::short;
+use metlog_reports::number::with_unit;
 use std::collections::BTreeMap;
 
 /// Maximum bars, or heat map rows and columns, to draw.
@@ -19,19 +20,56 @@ const HEAT_MAX: usize = 50;
 /// The chart, if there is one.
 ///
 /// # Errors
-/// If the file names a column that the result lacks.
-pub(super) fn chart(report: &Report, rows: &ResultSet, origin: &Origin<'_>) -> Result<Option<Markup>, ViewError> {
+/// If the file names a column that the result lacks, or names none and the result has none that suits.
+pub(super) fn chart(report: &Report, rows: &ResultSet, origin: &Origin<'_>) -> Result<Option<Drawn>, ViewError> {
     let Some(chart) = &report.chart else { return Ok(suggest_for(rows, origin)) };
     match chart.kind {
         ChartKind::None => Ok(None),
-        ChartKind::Line | ChartKind::Columns => over_time(report, chart, rows, origin).map(Some),
-        ChartKind::Bars => barred(chart, rows, origin).map(Some),
-        ChartKind::Heat => grid(report, chart, rows, origin).map(Some),
+        ChartKind::Line | ChartKind::Columns => over_time(report, &completed(chart, rows)?, rows, origin).map(Some),
+        ChartKind::Bars => barred(&completed(chart, rows)?, rows, origin).map(Some),
+        ChartKind::Heat => grid(report, &completed(chart, rows)?, rows, origin).map(Some),
     }
 }
 
-fn over_time(report: &Report, chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -> Result<Markup, ViewError> {
-    let request = origin.request;
+/// The settings, with columns of the result in place of those that are left out.
+fn completed(given: &Chart, rows: &ResultSet) -> Result<Chart, ViewError> {
+    let lacks =
+        |what: &str| ViewError::new(format!("this type of chart needs a column of {what}, and the result has none"));
+    let mut chart = given.clone();
+    let mut numbers = columns_of(rows, DataType::is_numeric);
+    numbers.retain(|name| ![given.name.as_deref(), Some(&*given.rows), Some(&*given.columns)].contains(&Some(*name)));
+    if given.values.is_empty() {
+        // A heat map's rows and columns may be numbers too.
+        let chosen = if given.kind == ChartKind::Heat { &numbers[numbers.len().saturating_sub(1)..] } else { &numbers };
+        chart.values = chosen.iter().map(|&name| name.to_owned()).collect();
+    }
+    if chart.values.is_empty() {
+        return Err(lacks("numbers"));
+    }
+    let first = |is_wanted| columns_of(rows, is_wanted).first().map(|&name| name.to_owned());
+    match given.kind {
+        ChartKind::Heat => {
+            let mut others = columns_of(rows, |_| true).into_iter().map(str::to_owned);
+            let is_free =
+                |name: &String| !chart.values.contains(name) && ![&given.rows, &given.columns].contains(&name);
+            for axis in [&mut chart.rows, &mut chart.columns].into_iter().filter(|axis| axis.is_empty()) {
+                *axis = others.find(is_free).ok_or_else(|| lacks("names for each axis"))?;
+            }
+        }
+        ChartKind::Bars => chart.name = Some(chart.name.or_else(|| first(is_text)).ok_or_else(|| lacks("text"))?),
+        _ => {
+            if given.time.is_empty() {
+                chart.time = first(is_time).ok_or_else(|| lacks("times"))?;
+            }
+            if given.time.is_empty() || given.values.is_empty() {
+                chart.name = chart.name.or_else(|| first(is_text));
+            }
+        }
+    }
+    Ok(chart)
+}
+
+fn over_time(report: &Report, chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -> Result<Drawn, ViewError> {
     let is_stack = chart.kind == ChartKind::Columns;
     let pivot = Pivot {
         time: &chart.time,
@@ -40,14 +78,11 @@ fn over_time(report: &Report, chart: &Chart, rows: &ResultSet, origin: &Origin<'
         bucket_seconds: origin.step().unwrap_or(0),
         missing: if is_stack { Missing::Zero } else { Missing::Gap },
     };
-    let mut drawn = pivot.chart(rows, &request.range)?;
+    let mut drawn = pivot.chart(rows, &origin.request.range)?;
     drawn.caption = report.title.clone();
     drawn.unit = chart.unit.clone();
     drawn.shape = if is_stack { Shape::Stack } else { Shape::Line };
-    // A bucket may begin before the range does.
-    let first = drawn.times.first().copied().unwrap_or(request.range.start);
-    drawn.range = Some((request.range.start.min(first), request.range.end));
-    Ok(origin.show(drawn, &pivot))
+    Ok(origin.show(drawn, &pivot, rows))
 }
 
 fn column(rows: &ResultSet, name: &str) -> Result<usize, ViewError> {
@@ -55,12 +90,11 @@ fn column(rows: &ResultSet, name: &str) -> Result<usize, ViewError> {
         .ok_or_else(|| ViewError::new(format!("[chart] names the column `{name}`, which is not in the result")))
 }
 
-fn barred(chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -> Result<Markup, ViewError> {
+fn barred(chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -> Result<Drawn, ViewError> {
     let name = chart.name.as_deref().unwrap_or_default();
     let value = chart.values.first().map(String::as_str).unwrap_or_default();
     let name_at = column(rows, name)?;
     let value_at = column(rows, value)?;
-    let unit = if chart.unit.is_empty() { String::new() } else { format!(" {}", chart.unit) };
     let drawn: Vec<Bar> = rows
         .iter()
         .take(BARS_MAX)
@@ -69,13 +103,13 @@ fn barred(chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -> Result<Markup
             let text = row[name_at].text();
             let label =
                 link_to(origin.link(&[(name, &text)]), visible(if text.is_empty() { "(empty)" } else { &text }));
-            Some(Bar { label, value: number.max(0.0), shown: format!("{}{unit}", short(number)) })
+            Some(Bar { label, value: number.max(0.0), shown: with_unit(number, &chart.unit) })
         })
         .collect();
-    Ok(bars([name, value], &drawn))
+    Ok(Drawn::new(bars([name, value], &drawn), [name, value], drawn.len() == rows.len()))
 }
 
-fn grid(report: &Report, chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -> Result<Markup, ViewError> {
+fn grid(report: &Report, chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -> Result<Drawn, ViewError> {
     let value = chart.values.first().map(String::as_str).unwrap_or_default();
     let row_at = column(rows, &chart.rows)?;
     let column_at = column(rows, &chart.columns)?;
@@ -97,10 +131,13 @@ fn grid(report: &Report, chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -
         _ => a.cmp(b),
     });
     let cells = |values: &BTreeMap<String, f64>| columns.iter().map(|column| values.get(column).copied()).collect();
+    let count = rows.len();
     let rows: Vec<(Markup, Vec<Option<f64>>)> =
         found.iter().take(HEAT_MAX).map(|(name, values)| (visible(name), cells(values))).collect();
     let names: Vec<&String> = found.keys().collect();
     let link =
         |row: usize, column: usize| origin.link(&[(&chart.rows, names[row]), (&chart.columns, &columns[column])]);
-    Ok(heat::linked(&report.title, &columns, &rows, &link))
+    let has_all_rows = rows.iter().flat_map(|(_, values)| values.iter().flatten()).count() == count;
+    let markup = heat::linked(&report.title, &columns, &rows, &link);
+    Ok(Drawn::new(markup, [chart.rows.as_str(), &chart.columns, value], has_all_rows))
 }

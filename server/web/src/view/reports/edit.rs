@@ -1,22 +1,27 @@
 //! Creating, copying, changing and deleting a saved report, with a preview of its result and its alert.
 use super::catalog::ReportCatalog;
-use super::draft::{Draft, Fields, not_found, refusal};
-use super::file::Report;
-use super::{fields, form};
+use super::draft::{self, Draft, Fields, not_found, refusal};
+use super::{alert, fields, form, pasted};
+use crate::part::block;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
+use crate::view::dashboards;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
-use metlog_reports::alert::{DEFAULT_RECEIVER, Evaluation, RULES_MAX, Rule, instances, receiver_of};
+use metlog_reports::alert::{DEFAULT_RECEIVER, Evaluation, RULES_MAX, Rule, compared_column, instances, receiver_of};
 use metlog_reports::number::{counted, rounded, span};
 use metlog_reports::range::{Range, moment};
 use metlog_reports::saved::{Error, Kind, Library};
 use metlog_reports::statement::Language;
+use std::time::Duration;
 
 /// The path of the form for a report that must have a threshold.
 pub(in crate::view) const NEW_ALERT: &str = "/alerts/new";
+/// How long saving waits for the first evaluation of an alert, so that the next page can show it.
+const EVALUATION_WAIT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// What a new alert starts from.
 const EXAMPLE: [(&str, &str); 4] = [
     (
@@ -31,6 +36,9 @@ const EXAMPLE: [(&str, &str); 4] = [
 
 /// The form for a new alert: an example, unless the URL has the fields.
 pub(in crate::view) async fn new_alert(library: Library, mut request: RequestContext) -> Response {
+    if request.get("alert.threshold").is_none() {
+        request.parameters.push((form::IS_EXAMPLE.to_owned(), "true".to_owned()));
+    }
     for (name, value) in EXAMPLE {
         if request.get(name).is_none() {
             request.parameters.insert(0, (name.to_owned(), value.to_owned()));
@@ -44,7 +52,25 @@ pub(super) async fn new(library: Library, request: RequestContext) -> Response {
     let mut fields = Fields(request.parameters.clone());
     fields.set("from", relative(&request.range));
     fields.set("action", "");
+    let fields = as_meant(&request, fields);
     show(request, library, Draft::new(Kind::Report, None, fields)).await
+}
+
+/// The fields, where PromQL is its own condition as in Prometheus, unless the user chose a threshold for it.
+fn as_meant(request: &RequestContext, fields: Fields) -> Fields {
+    // Reading the form says what is wrong with a pasted rule.
+    let mut fields = pasted::adopt(&fields).ok().flatten().unwrap_or(fields);
+    let mut of_threshold = EXAMPLE.iter().filter(|(name, _)| matches!(*name, "alert.comparison" | "alert.threshold"));
+    let is_example = fields.find(form::IS_EXAMPLE).is_some() && of_threshold.all(|(name, it)| fields.get(name) == *it);
+    let is_promql = form::language(&fields) == Language::Promql;
+    if is_promql && request.path == NEW_ALERT && (is_example || fields.text("alert.threshold").is_none()) {
+        fields.set("alert.comparison", form::ANY);
+        fields.set("alert.threshold", "");
+    }
+    if is_promql || !is_example {
+        fields.0.retain(|(name, _)| name != form::IS_EXAMPLE);
+    }
+    fields
 }
 
 /// The form for a copy of any report, with the URL's parameter values as defaults.
@@ -81,12 +107,17 @@ pub(in crate::view) async fn submit(
     if !request.rights.can_edit() {
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
-    let mut draft = Draft::new(Kind::Report, name.map(|Path(name)| name), Fields::posted(&body));
+    let mut draft = Draft::new(Kind::Report, name.map(|Path(name)| name), as_meant(&request, Fields::posted(&body)));
     let next = match draft.action() {
+        draft::RESTORE => return draft.restore(&request, &library).await,
         "delete" => draft.delete(&request, &library).await,
         "save" => {
             let text = checked_text(&request, &library, &draft).await;
             let saved = draft.save(&request, &library, text).await;
+            if saved.is_some() && request.path == NEW_ALERT {
+                // After a timeout, the page shows it when it refreshes.
+                let _ = tokio::time::timeout(EVALUATION_WAIT, until_listed(&request, &draft)).await;
+            }
             saved.map(
                 |report| if request.path == NEW_ALERT { Redirect::to(&request.link("/alerts", &[])) } else { report },
             )
@@ -96,6 +127,14 @@ pub(in crate::view) async fn submit(
     match next {
         Some(next) => next.into_response(),
         None => show(request, library, draft).await,
+    }
+}
+
+/// Waits until the rule that was just saved has a state.
+async fn until_listed(request: &RequestContext, draft: &Draft) {
+    let Some(alerts) = &request.site.alerts else { return };
+    while alerts.seen().iter().all(|seen| Some(&seen.rule) != draft.name.as_ref()) {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -152,10 +191,13 @@ async fn as_rule(request: &RequestContext, library: &Library, draft: &Draft) -> 
 }
 
 async fn evaluate(request: &RequestContext, rule: &Rule) -> Result<Evaluation, ViewError> {
-    instances(rule, &request.run(&rule.prepare(request.now)).await?.batches).map_err(ViewError::new)
+    let batches = alert::rows(request, rule, request.now).await?;
+    // Otherwise a wrong column would go unnoticed until there are rows.
+    batches.iter().try_for_each(|batch| compared_column(rule, &batch.schema()).map(drop)).map_err(ViewError::new)?;
+    instances(rule, &batches).map_err(ViewError::new)
 }
 
-async fn show(mut request: RequestContext, library: Library, draft: Draft) -> Response {
+async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -> Response {
     if !request.rights.can_edit() {
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
@@ -174,6 +216,10 @@ async fn show(mut request: RequestContext, library: Library, draft: Draft) -> Re
     let preview = html! {
         button type="submit" name="action" value="preview" formnovalidate autofocus[draft.action() == "preview"] { "Preview" }
     };
+    draft.read_history(&library).await;
+    if let Some((name, _)) = draft.base() {
+        draft.before_deleting = dashboards::showing(&request, &library, name).await;
+    }
     page.begin("editing");
     page.now(draft.form(&request, form::show(&draft.fields, &receivers(&request)), preview));
     page.begin("previews");
@@ -182,7 +228,10 @@ async fn show(mut request: RequestContext, library: Library, draft: Draft) -> Re
             if let Some(rule) = rule {
                 page.later("Alert preview", alert_preview(as_rule(&request, &library, &draft).await, rule));
             }
-            page.later("Preview", result_preview(request, report));
+            match fields::read(&report.parameters, &[]).fill(&report.query) {
+                Ok(query) => super::add_result(&mut page, "Preview", &report, &request, query),
+                Err(error) => page.now(block::error(&error)),
+            }
         }
         Err(problems) => page.now(html! { section.card #preview {
             div.card-head { h2 { "Preview" } }
@@ -193,11 +242,6 @@ async fn show(mut request: RequestContext, library: Library, draft: Draft) -> Re
     page.end();
     page.end();
     draft.respond(page)
-}
-
-async fn result_preview(request: RequestContext, report: Report) -> Result<Markup, ViewError> {
-    let query = fields::read(&report.parameters, &[]).fill(&report.query)?;
-    super::result(&report, &request, &query, super::Detail::ChartAndTable).await
 }
 
 async fn alert_preview(request: RequestContext, rule: Rule) -> Result<Markup, ViewError> {
@@ -211,9 +255,10 @@ async fn alert_preview(request: RequestContext, rule: Rule) -> Result<Markup, Vi
             }
             @match worst {
                 Some(worst) => { "the worst value is " strong { (rounded(worst)) } "." }
-                None => { "the query returns no values, so the alert cannot fire." }
+                None => { "the query returns no values, so nothing fires until it does." }
             }
         }
+        p.note { "It fires when " (alert::condition(&rule)) "." }
         @if let Some(loggers) = request.rights.loggers() {
             p.note { "The alert reads only these loggers: " @for logger in loggers { code { (visible(logger)) } " " } }
         }

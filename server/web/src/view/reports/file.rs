@@ -51,7 +51,7 @@ pub(in crate::view) enum ParameterType {
     Interval,
 }
 
-/// How a result is drawn.
+/// How a result is drawn. Columns that it leaves empty are found in the result.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(in crate::view) struct Chart {
     pub(super) kind: ChartKind,
@@ -244,19 +244,15 @@ impl<'t> Reader<'t> {
                 return None;
             }
         };
-        let is_over_time = matches!(kind, ChartKind::Line | ChartKind::Columns);
         let chart = Chart {
             kind,
-            time: table.text("time", is_over_time).unwrap_or_default(),
-            name: table.text("name", kind == ChartKind::Bars),
+            time: table.text("time", false).unwrap_or_default(),
+            name: table.text("name", false),
             values: table.list("values"),
-            rows: table.text("rows", kind == ChartKind::Heat).unwrap_or_default(),
-            columns: table.text("columns", kind == ChartKind::Heat).unwrap_or_default(),
+            rows: table.text("rows", false).unwrap_or_default(),
+            columns: table.text("columns", false).unwrap_or_default(),
             unit: table.text("unit", false).unwrap_or_default(),
         };
-        if kind != ChartKind::None && chart.values.is_empty() {
-            table.problem("values", "is required: the columns to plot".to_owned());
-        }
         table.finish(&["type", "time", "name", "values", "rows", "columns", "unit"]);
         Some(chart)
     }
@@ -424,7 +420,7 @@ mod tests {
             parameter("[chart]\ntype = 'pie'"),
             ["line 6, chart.type: must be line, columns, bars, heat or none"]
         );
-        assert_eq!(parameter("[chart]\ntype = 'line'\nvalues = ['v']"), ["line 5, chart.time: is required"]);
+        assert_eq!(parameter("[chart]\nvalues = ['v']"), ["line 5, chart.type: is required"]);
         let taken = problems("title = 'T'\nsql = 'select :from'\n[[parameters]]\nname = 'from'");
         assert_eq!(taken, ["line 4, parameters[0].name: `from` is a built-in parameter"]);
     }

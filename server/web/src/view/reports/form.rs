@@ -3,10 +3,9 @@
 use super::draft::Fields;
 use super::file::{self, ChartKind, ParameterType, Report};
 use maud::{Markup, html};
-use metlog_reports::alert::{DEFAULT_RECEIVER, Rule};
+use metlog_reports::alert::{DEFAULT_RECEIVER, Details, Rule};
 use metlog_reports::statement::Language;
 use serde::Serialize;
-use std::collections::BTreeMap;
 use toml::{Table, Value};
 
 /// Shorter than most reports' ranges, so that an alert resolves soon after its cause.
@@ -24,7 +23,9 @@ const CHART_TYPES: [(&str, &str); 6] = [
 const PARAMETER_TYPES: [(&str, &str); 4] =
     [("text", "text"), ("number", "number"), ("boolean", "true or false"), ("interval", "duration")];
 /// The comparison that needs no threshold.
-const ANY: &str = "any";
+pub(super) const ANY: &str = "any";
+/// The field that says that the threshold is still that of the example for SQL.
+pub(super) const IS_EXAMPLE: &str = "example";
 const COMPARISONS: [(&str, &str); 7] = [
     (">", "above"),
     (">=", "at least"),
@@ -45,11 +46,11 @@ struct File<'f> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     parameters: Vec<Table>,
     chart: Option<Table>,
-    alert: Option<BTreeMap<&'static str, String>>,
+    alert: Option<Table>,
 }
 
 /// The language of the field `sql`, which holds either.
-fn language(fields: &Fields) -> Language {
+pub(super) fn language(fields: &Fields) -> Language {
     if fields.get("language") == Language::Promql.key() { Language::Promql } else { Language::Sql }
 }
 
@@ -78,6 +79,8 @@ fn table<'k>(entries: impl IntoIterator<Item = (&'k str, Option<Value>)>) -> Tab
 /// # Errors
 /// Everything that is wrong with them.
 pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Rule>), Vec<String>> {
+    super::pasted::adopt(fields).map_err(|error| vec![error.to_string()])?;
+    let labels = labels(fields)?;
     let text = |name: &str| fields.text(name).map(Value::from);
     let parameter = |name: &str| {
         let field = |key: &str| format!("parameters.{name}.{key}");
@@ -92,9 +95,9 @@ pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Rule>), Vec<String
         let keys = CHART_KEYS.map(|key| (key, text(&format!("chart.{key}"))));
         table([("type", Some(kind)), ("values", lines(fields, "chart.values"))].into_iter().chain(keys))
     };
-    let alert = |threshold| {
-        let keys = ALERT_KEYS.into_iter().filter_map(|key| Some((key, fields.text(&format!("alert.{key}"))?)));
-        keys.chain([("threshold", threshold)]).collect()
+    let alert = |threshold: String| {
+        let keys = ALERT_KEYS.map(|key| (key, text(&format!("alert.{key}"))));
+        table(keys.into_iter().chain([("threshold", Some(threshold.into())), ("labels", labels)]))
     };
     let threshold = match fields.get("alert.comparison") {
         ANY => Some(ANY.to_owned()),
@@ -112,6 +115,18 @@ pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Rule>), Vec<String
         alert: threshold.map(alert),
     };
     parse(&toml::to_string(&file).map_err(|error| vec![error.to_string()])?)
+}
+
+/// The alert's own labels, as a table.
+fn labels(fields: &Fields) -> Result<Option<Value>, Vec<String>> {
+    let label = |line: &str| {
+        let wrong = || vec![format!("alert.labels: `{line}` is not name=value")];
+        let (name, value) = line.split_once('=').ok_or_else(wrong)?;
+        Ok((name.trim().to_owned(), Value::from(value.trim())))
+    };
+    let lines = fields.get("alert.labels").lines().filter(|line| !line.trim().is_empty());
+    let labels = lines.map(label).collect::<Result<Table, Vec<String>>>()?;
+    Ok((!labels.is_empty()).then_some(Value::Table(labels)))
 }
 
 fn parse(text: &str) -> Result<(Report, Option<Rule>), Vec<String>> {
@@ -171,6 +186,9 @@ pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
         if rule.comparison.symbol() != ANY {
             fields.set("alert.threshold", rule.threshold.to_string());
         }
+        let labels: Vec<String> =
+            Details::of(text).labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        fields.set("alert.labels", labels.join("\n"));
         // As written, not as parsed.
         let file: Table = text.parse().unwrap_or_default();
         for key in ALERT_KEYS {
@@ -201,7 +219,8 @@ pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
         label.check { input type="checkbox" name="language" value=(Language::Promql.key()) checked[language == Language::Promql]; "The query is PromQL" }
         p.note {
             code { (sigil) "from" } ", " code { (sigil) "to" } " and " code { (sigil) "bucket" } " come from the time range. Any other "
-            code { (sigil) "name" } " is a parameter that readers fill in; Preview shows its settings."
+            code { (sigil) "name" } " is a parameter that readers fill in; Preview shows its settings. "
+            "You can also paste a Prometheus rule in YAML."
         }
         @for name in parameter_names(&fields) {
             @let field = |key: &str| format!("parameters.{name}.{key}");
@@ -213,6 +232,7 @@ pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
             } }
         }
         fieldset { legend { "Alert" }
+            @if fields.find(IS_EXAMPLE).is_some() { input type="hidden" name=(IS_EXAMPLE) value="true"; }
             div.row {
                 (fields.select("When a value is", "alert.comparison", &COMPARISONS))
                 (fields.input("Threshold", "alert.threshold", "no alert"))
@@ -222,17 +242,18 @@ pub(super) fn show(fields: &Fields, receivers: &[String]) -> Markup {
                 (fields.input("Check every", "alert.every", "60s"))
                 (fields.input("Severity", "alert.severity", "warning"))
                 (fields.select("Notify", "alert.receiver", &choices))
+                (fields.area("Labels, a name=value per line", "alert.labels", fields.get("alert.labels").lines().count().clamp(1, 5)))
             }
             p.note { "Each row beyond the threshold is an alert, labelled by its text columns. Receivers come from the server's configuration." }
         }
         details.chart-settings { summary { "Chart settings" } div.row {
             (fields.select("Chart type", "chart.type", &CHART_TYPES))
             (fields.area("Value columns, one per line", "chart.values", 2))
-            (fields.input("Time column", "chart.time", ""))
-            (fields.input("Series name column", "chart.name", ""))
+            (fields.input("Time column", "chart.time", "automatic"))
+            (fields.input("Series name column", "chart.name", "automatic"))
             (fields.input("Unit", "chart.unit", ""))
-            (fields.input("Heat map rows", "chart.rows", ""))
-            (fields.input("Heat map columns", "chart.columns", ""))
+            (fields.input("Heat map rows", "chart.rows", "automatic"))
+            (fields.input("Heat map columns", "chart.columns", "automatic"))
         } }
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! `file` parses a report file, `catalog` finds all reports (built in, in the owner's folder and saved), `fields` turns
 //! parameters into a form and input into values, and `draw` charts the result. `edit` saves reports, with the fields of
-//! `form` and what `draft` shares with dashboards.
+//! `form`, a `pasted` Prometheus rule, and what `draft` shares with dashboards. `alert` shows a report's rule.
+mod alert;
 pub(super) mod catalog;
 pub(super) mod draft;
 mod draw;
@@ -10,6 +11,7 @@ pub(super) mod edit;
 pub(super) mod fields;
 pub(super) mod file;
 mod form;
+mod pasted;
 
 use crate::part::source::Origin;
 use crate::part::table::Table;
@@ -23,10 +25,9 @@ use axum::extract::Path;
 use catalog::{Broken, ReportCatalog};
 use file::{ChartKind, Report};
 use maud::{Markup, html};
-use metlog_reports::alert::Rule;
-use metlog_reports::number::span;
+use metlog_reports::number::counted;
 use metlog_reports::saved::{Kind, Library};
-use metlog_reports::statement::{Language, Statement};
+use metlog_reports::statement::Statement;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
@@ -91,7 +92,10 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
         return match &catalog.error {
             Some(error) => draft::refusal(&request, error),
             None => {
-                let reasons = broken(&request, catalog.broken.iter().filter(|broken| broken.name() == name));
+                let reasons = html! {
+                    (broken(&request, catalog.broken.iter().filter(|broken| broken.name() == name)))
+                    @if let Ok(Some(item)) = library.deleted(Kind::Report, &name).await { (draft::deleted(&request, Kind::Report, &item)) }
+                };
                 draft::not_found(&request, Kind::Report, reasons)
             }
         };
@@ -104,14 +108,17 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
     page.now(html! {
         p.lead { (visible(&report.answers)) }
         (origin(&request, report))
-        (fields::form(&report.parameters, &request, &typed))
+        (block::restricted(&request))
     });
+    if alert::rule_of(report).is_some() {
+        page.when_ready(alert::status(request.clone(), report.name.clone()));
+    }
+    page.now(fields::form(&report.parameters, &request, &typed));
     match typed.fill(&report.query) {
         Ok(query) => {
-            page.now(actions(&request, report, &query));
+            page.now(actions(&request, report, &alert::with_its_buckets(report, &query, &request.range)));
             let shown = html! { section.card { details.sql { summary { (query.language.title()) } pre { (visible_lines(&query.text)) } } } };
-            let report = report.clone();
-            page.later("Result", async move { result(&report, &request, &query, Detail::ChartAndTable).await });
+            add_result(&mut page, "Result", report, &request, query);
             page.now(shown);
         }
         Err(error) => page.now(block::error(&error)),
@@ -121,15 +128,11 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
 
 /// Who saved the report, and its threshold.
 fn origin(request: &RequestContext, report: &Report) -> Markup {
-    let Some(item) = &report.saved else { return html! {} };
-    html! { p.note.origin {
-        (draft::saved_by(item))
-        @if let Ok(Some(rule)) = Rule::read(&report.name, &report.text) {
-            " · " a href=(request.link("/alerts", &[])) { "Alert" } " when " (visible(rule.column.as_deref().unwrap_or("the value"))) " is "
-            code { (rule.condition()) }
-            @if report.query.language == Language::Sql { " over the last " (span(rule.window as f64 / 1e6)) }
-        }
-    } }
+    let rule = alert::rule_of(report);
+    html! { @if report.saved.is_some() || rule.is_some() { p.note.origin {
+        @if let Some(item) = &report.saved { (draft::saved_by(item)) @if rule.is_some() { " · " } }
+        @if let Some(rule) = &rule { a href=(request.link("/alerts", &[])) { "Alert" } " when " (alert::condition(rule)) }
+    } } }
 }
 
 /// Actions on the report and its result. The time range carries over to Explore as a range.
@@ -151,37 +154,87 @@ fn actions(request: &RequestContext, report: &Report, query: &Statement) -> Mark
     }
 }
 
-/// How much of a result is shown.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Detail {
-    ChartAndTable,
-    /// The table only if there is no chart.
-    ChartOrTable,
+/// Adds the card with a report's chart and table. Unless that shows what its alert compares, a chart of that follows.
+fn add_result(page: &mut Page, title: &str, report: &Report, request: &RequestContext, query: Statement) {
+    let (unmarked, is_unmarked) = tokio::sync::oneshot::channel();
+    let shown = report.clone();
+    let asking = request.clone();
+    page.later(title, async move {
+        let found = run(&shown, &asking, &query).await?;
+        if !found.is_marked {
+            // Nobody waits for it if the report has no alert.
+            let _ = unmarked.send(());
+        }
+        Ok(html! { (found.notes) @if let Some(chart) = found.chart { (chart) } (found.table) })
+    });
+    if let Some(rule) = alert::rule_of(report) {
+        let card = alert::replay(request.clone(), rule);
+        page.when_ready(async move {
+            if is_unmarked.await.is_ok() {
+                card.await
+            } else {
+                html! {}
+            }
+        });
+    }
+}
+
+/// A report on a dashboard: its chart, and as much of its table as that leaves out.
+pub(super) async fn panel(report: &Report, request: &RequestContext, query: &Statement) -> Result<Markup, ViewError> {
+    let Found { notes, chart, table, left_out, is_marked } = run(report, request, query).await?;
+    Ok(html! {
+        (notes)
+        @match (chart, left_out) {
+            (Some(chart), None) => (chart),
+            (Some(chart), Some(left_out)) if report.chart.is_some() || is_marked => {
+                (chart)
+                details.rest { summary { (left_out) } (table) }
+            }
+            _ => (table),
+        }
+    })
+}
+
+/// The parts of a report's result.
+struct Found {
+    notes: Markup,
+    chart: Option<Markup>,
+    table: Markup,
+    /// What the table has and the chart has not, in words.
+    left_out: Option<Markup>,
+    /// True if nothing remains to be shown of its alert.
+    is_marked: bool,
 }
 
 /// Runs a report's query, whose own parameters are filled in, with the reader's permissions.
-pub(super) async fn result(
-    report: &Report,
-    request: &RequestContext,
-    query: &Statement,
-    detail: Detail,
-) -> Result<Markup, ViewError> {
+async fn run(report: &Report, request: &RequestContext, query: &Statement) -> Result<Found, ViewError> {
     let is_over_time =
         report.chart.as_ref().is_none_or(|chart| matches!(chart.kind, ChartKind::Line | ChartKind::Columns));
-    let rows =
+    let charted = alert::charted(report, query, &request.range).filter(|_| is_over_time);
+    let query =
+        &charted.as_ref().map_or_else(|| alert::with_its_buckets(report, query, &request.range), |it| it.0.clone());
+    let mut rows =
         request.run(&if is_over_time { query.over(&request.range) } else { query.at_end_of(&request.range) }).await?;
+    let notes = html! { (block::partial(rows.partial.take().as_deref())) (block::notes(&rows)) };
     if rows.is_empty() {
-        return Ok(
-            html! { (block::partial(rows.partial.as_deref())) (block::notes(&rows)) (block::empty("No data in this time range.", "Choose a longer time range, or change the parameters.")) },
-        );
+        let advice = match request.rights.is_restricted() {
+            true => "The report may be about loggers that you cannot read.",
+            false => "Choose a longer time range, or change the parameters.",
+        };
+        let table = block::empty("No data in this time range.", advice);
+        return Ok(Found { notes, chart: None, table, left_out: None, is_marked: true });
     }
-    let chart = draw::chart(report, &rows, &Origin::new(request, query))?;
-    let has_table = chart.is_none() || detail == Detail::ChartAndTable;
+    let mut origin = Origin::new(request, query);
+    origin.rule = charted.as_ref().map(|(_, rule)| rule);
+    let drawn = draw::chart(report, &rows, &origin)?;
+    let left_out = drawn.as_ref().and_then(|drawn| match drawn.left_out(&rows).join(", ").as_str() {
+        "" if drawn.has_all_rows => None,
+        "" => Some(html! { "All " (counted(rows.len() as u64, "row")) }),
+        columns => Some(html! { "All " (counted(rows.len() as u64, "row")) ", with " (visible(columns)) }),
+    });
     let (unit, values) =
         report.chart.as_ref().map(|chart| (chart.unit.as_str(), &chart.values[..])).unwrap_or_default();
-    Ok(html! {
-        (block::notes(&rows))
-        @if let Some(chart) = chart { (chart) }
-        @if has_table { (Table::new(&rows, report.title.clone()).unit(unit, values).show()) }
-    })
+    let table = Table::new(&rows, report.title.clone()).unit(unit, values).show();
+    let is_marked = drawn.as_ref().is_some_and(|drawn| drawn.is_marked);
+    Ok(Found { notes, chart: drawn.map(|drawn| drawn.markup), table, left_out, is_marked })
 }

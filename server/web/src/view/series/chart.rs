@@ -13,7 +13,7 @@ use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_model::sql;
 use metlog_model::table::Table;
-use metlog_reports::number::{short, span};
+use metlog_reports::number::{span, with_unit};
 use std::collections::BTreeMap;
 
 /// How many names are drawn if none is selected.
@@ -290,7 +290,7 @@ fn ends(chart: &Chart, links: &Links) -> Markup {
                 tbody { @for (series, colour) in chart.series.iter().zip(chart.colours(chart.series.len(), links)) { tr {
                     th scope="row" class=(colour) { i.swatch {} (visible(&series.name)) }
                     @match of(series) {
-                        Some(numbers) => { @for number in numbers { td.n { (short(number)) " " (chart.unit) } } }
+                        Some(numbers) => { @for number in numbers { td.n { (with_unit(number, &chart.unit)) } } }
                         None => { td.n colspan="4" { span.null { "no value" } } }
                     }
                 } } }

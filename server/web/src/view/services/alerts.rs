@@ -2,7 +2,7 @@
 use super::service::{Service, is_under};
 use crate::part::block;
 use crate::text::visible;
-use crate::view::alerts::active::{badge, labels, report_link};
+use crate::view::alerts::active::{self, labels, report_link};
 use crate::view::reports::edit::NEW_ALERT;
 use maud::{Markup, html};
 use metlog_model::sql::string;
@@ -10,16 +10,17 @@ use metlog_read::service::{OWNER_TAGS, rules};
 use metlog_reports::alert::{Alert, Phase, Rule};
 use metlog_reports::parameter::Value;
 
-pub(super) fn card(service: &Service) -> Markup {
+pub(super) async fn card(service: &Service) -> Markup {
     let request = &service.request;
-    let all = request.site.alerts.iter().flat_map(|alerts| alerts.snapshot_for(&request.rights));
+    let all = active::with_silences(request).await;
     let rows = html! { @for (name, state, rule) in all {
         @let is_named = rule.is_some_and(|rule| rule_names(&rule, &service.name));
-        @let active = state.alerts.values().map(|tracked| &tracked.alert).filter(|alert| alert.phase != Phase::Resolved);
-        @let active: Vec<&Alert> = active.filter(|alert| belongs(alert, &service.name).unwrap_or(is_named)).collect();
+        @let active = state.alerts.values().filter(|it| it.alert.phase != Phase::Resolved);
+        @let active: Vec<_> = active.filter(|it| belongs(&it.alert, &service.name).unwrap_or(is_named)).collect();
         @let link = report_link(request, &name);
-        @for alert in &active { tr {
-            td.t { (badge(alert.phase)) }
+        @for tracked in &active { tr {
+            @let alert = &tracked.alert;
+            td.t { (active::state(alert, tracked.is_silenced)) }
             td.wide { a href=(link) { (visible(&alert.summary)) } " " (labels(&alert.labels)) }
         } }
         @if is_named && active.is_empty() { tr {

@@ -100,7 +100,8 @@ pub(super) fn page(service: Service) -> Page {
     page.later("Dependencies", dependencies::card(data.clone()));
     page.later("Counters", tables::counters(data.clone()));
     page.later("Timers", tables::timers(data.clone()));
-    page.later("Alerts", std::future::ready(Ok(alerts::card(&service))));
+    let alerted = service.clone();
+    page.later("Alerts", async move { Ok(alerts::card(&alerted).await) });
     page.later("Lost on the way", losses::card(data));
     page.end();
     // Last, since it may read a week of messages whatever the range, and cards are sent in order.

@@ -68,7 +68,7 @@ pub(super) async fn operations(data: Data) -> Result<Markup, ViewError> {
     let is_scaled = operations.values().any(|[totals, _]| totals.count != totals.stored);
     Ok(html! {
         (table(operations, "operation", &["calls", "error rate", "p50", "p95"], &[], Totals::p95, OPERATIONS_MAX, row).unwrap_or_default())
-        @if is_scaled { p.note { "Calls are estimates, scaled by sampling probability. Durations are those of the stored spans." } }
+        @if is_scaled { p.note { "Calls and percentiles are estimates, weighted by sampling probability." } }
     })
 }
 

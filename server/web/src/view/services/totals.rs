@@ -1,16 +1,13 @@
 //! Counts, errors and durations of messages, spans and metrics, in one shape for all of them.
 use super::service::{ERRORS, filter};
+use crate::part::durations::{self, PERCENTILES};
 use crate::part::measure::{Periods, over};
 use crate::part::window;
 use crate::query::{ResultSet, Row, ViewError};
 use crate::request::RequestContext;
-use metlog_engine::trace::find::span_weight;
 use metlog_model::table::Table;
 use metlog_reports::range::Range;
 use std::collections::BTreeMap;
-
-/// The percentiles of a duration: the name of each, which is also that of its column, and its fraction.
-pub(super) const PERCENTILES: [(&str, f64); 3] = [("p50", 0.5), ("p95", 0.95), ("p99", 0.99)];
 
 /// More buckets than a chart has.
 const SPREAD_MAX: i64 = 200;
@@ -91,21 +88,10 @@ impl Rows {
             }
             Rows::Spans(text) | Rows::Routes(text) => {
                 let wanted = filter(Table::Spans, text)?.to_sql();
-                let weight = span_weight(true);
-                let (route, by_route) = match self {
-                    Rows::Routes(_) => (", coalesce(attributes['http.route'], '') as route", ", route"),
-                    _ => ("", ""),
-                };
-                let durations = percentiles(|fraction| {
-                    format!("approx_percentile_cont(cast(duration_nanos as double), {fraction}) / 1e6")
-                });
-                over(ranges, |time| {
-                    format!(
-                        "select sum({weight}) as n, sum({weight}) filter (where status = 'error') as errors, \
-                         count(*) as stored, {durations}, {by} as subject{route} \
-                         from spans where {time} and ({wanted}) group by subject{by_route}"
-                    )
-                })
+                let route =
+                    matches!(self, Rows::Routes(_)).then_some(("coalesce(attributes['http.route'], '')", "route"));
+                let keys: Vec<_> = [(by, "subject")].into_iter().chain(route).collect();
+                over(ranges, |time| durations::of_spans(&keys, &format!("{time} and ({wanted})")))
             }
             Rows::Metrics(text) => {
                 let wanted = filter(Table::Metrics, text)?.to_sql();

@@ -35,7 +35,7 @@ fn form(request: &RequestContext) -> Markup {
                 @if matches!(key.as_str(), "from" | "to" | "zone") { input type="hidden" name=(key) value=(value); }
             }
             label.wide { "Among these spans (empty for all)" input name="base" value=(value("base")) spellcheck="false" placeholder="service=shop"; }
-            label.wide { "compare these with the rest" input name="filter" value=(value("filter")) spellcheck="false" placeholder="status=error or duration_nanos>1000000000"; }
+            label.wide { "compare these with the rest" input name="filter" value=(value("filter")) spellcheck="false" placeholder="status=error or duration>1s"; }
             (typed::marker(Table::Spans))
             div.actions { button.primary type="submit" { "Compare" } }
         } (typed::hint(request, Table::Spans, "filter")) }

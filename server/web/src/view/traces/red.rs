@@ -1,14 +1,13 @@
 //! Rate, errors and durations: one row per service, or per operation of a service, and their trends.
 use super::{colour, format, tabs};
-use crate::part::block;
 use crate::part::chart::Links;
 use crate::part::pivot::{Missing, Pivot};
+use crate::part::{block, durations};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use maud::{Markup, html};
-use metlog_engine::trace::find::span_weight;
 use metlog_read::filter::term;
 use metlog_reports::number::{grouped, short};
 
@@ -30,9 +29,9 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page.later(if service.is_some() { "Operations" } else { "Services" }, async move { table(&asking).await });
     page.begin("grid three");
     for (title, value, unit) in [
-        ("Rate", "sum(:weight) / :seconds", "/s"),
-        ("Error rate", "sum(case when status = 'error' then 100.0 * :weight else 0.0 end) / sum(:weight)", "%"),
-        ("95th percentile duration", "approx_percentile_cont(cast(duration_nanos as double), 0.95) / 1e6", "ms"),
+        ("Rate", ":calls / :seconds", "/s"),
+        ("Error rate", "100.0 * :errors / :calls", "%"),
+        ("95th percentile duration", "p95", "ms"),
     ] {
         let asking = request.clone();
         page.later(title, async move { course(&asking, title, value, unit).await });
@@ -43,6 +42,11 @@ pub(super) async fn show(request: RequestContext) -> Page {
 
 fn is_scaled(request: &RequestContext) -> bool {
     request.get("scaled") == Some("on")
+}
+
+/// The SQL for the calls and the errors in a row of [`durations::of_spans`].
+fn counts(request: &RequestContext) -> [&'static str; 2] {
+    if is_scaled(request) { ["n", "coalesce(errors, 0.0)"] } else { ["stored", "stored_errors"] }
 }
 
 fn condition(request: &RequestContext) -> String {
@@ -58,26 +62,20 @@ fn condition(request: &RequestContext) -> String {
 
 async fn table(request: &RequestContext) -> Result<Markup, ViewError> {
     let column = if request.get("service").is_some() { "name" } else { "service" };
-    let weight = span_weight(is_scaled(request));
-    let rows = request
-        .query(&format!(
-            "select {column} as what, round(sum({weight})) as calls, \
-               round(sum(case when status = 'error' then {weight} else 0.0 end)) as errors, \
-               approx_percentile_cont(cast(duration_nanos as double), 0.5) as p50, \
-               approx_percentile_cont(cast(duration_nanos as double), 0.95) as p95, \
-               approx_percentile_cont(cast(duration_nanos as double), 0.99) as p99, \
-               count(sampling_probability) as sampled, count(*) as stored \
-             from spans where {} group by 1 order by calls desc limit {ROWS_MAX}",
-            condition(request)
-        ))
-        .await?;
+    let [calls, errors] = counts(request);
+    let totals = durations::of_spans(&[(column, "what")], &condition(request));
+    let sql = format!(
+        "select what, round({calls}) as calls, round({errors}) as errors, p50, p95, p99, sampled, stored \
+         from ({totals}) order by calls desc limit {ROWS_MAX}"
+    );
+    let rows = request.query(&sql).await?;
     let is_all = request.get("kinds") == Some("all");
     let switch = html! {
         p.note {
             @if is_all { "Counting all spans. " a href=(request.here_with(&[("kinds", "")])) { "Server and consumer spans only" } }
             @else { "Counting server and consumer spans. " a href=(request.here_with(&[("kinds", "all")])) { "All spans" } }
             @if is_scaled(request) { " · Counts and rates are estimates, scaled by sampling probability. " a href=(request.here_with(&[("scaled", "")])) { "Count stored spans" } }
-            @else { " · Stored spans are counted. " a href=(request.here_with(&[("scaled", "on")])) { "Scale by sampling probability" } }
+            @else { " · Stored spans are counted; percentiles are weighted by sampling. " a href=(request.here_with(&[("scaled", "on")])) { "Scale by sampling probability" } }
             @if request.get("service").is_some() { " · " a href=(request.link("/traces/services", &[])) { "All services" } }
         }
     };
@@ -102,9 +100,10 @@ async fn table(request: &RequestContext) -> Result<Markup, ViewError> {
                     td.n { (grouped(calls)) }
                     td.n { (short(calls as f64 / seconds)) }
                     td.n { @if errors > 0 { span.badge.bad { (format::percent(errors, calls)) } } @else { "0 %" } }
-                    td.n { (format::nanos(row["p50"].count())) }
-                    td.n { (format::nanos(row["p95"].count())) }
-                    td.n { (format::nanos(row["p99"].count())) }
+                    @for (percentile, _) in durations::PERCENTILES { td.n { @match row[percentile].number() {
+                        Some(ms) => { (format::nanos((ms * 1e6).round() as u64)) }
+                        None => { span.null { "–" } }
+                    } } }
                     td.n { (format::percent(row["sampled"].count(), row["stored"].count())) }
                     td { a href=(traces_of(request, column, &name)) { "traces" } }
                 }
@@ -124,15 +123,16 @@ fn traces_of(request: &RequestContext, column: &str, name: &str) -> String {
 async fn course(request: &RequestContext, title: &str, value: &str, unit: &str) -> Result<Markup, ViewError> {
     let bucket = request.range.bucket_seconds(BUCKETS);
     let column = if request.get("service").is_some() { "name" } else { "service" };
-    let value = value.replace(":seconds", &format!("{bucket}.0")).replace(":weight", span_weight(is_scaled(request)));
+    let [calls, errors] = counts(request);
+    let value = value.replace(":seconds", &format!("{bucket}.0")).replace(":calls", calls).replace(":errors", errors);
     let condition = condition(request);
-    let sql = format!(
-        "select time_bucket(interval '{bucket} seconds', timestamp) as at, {column} as what, {value} as value from spans \
-         where {condition} and {column} in (select {column} from spans where {condition} group by 1 order by count(*) desc limit 8) \
-         group by 1, 2"
-    );
+    let busiest = format!("select {column} from spans where {condition} group by 1 order by count(*) desc limit 8");
+    let at = format!("time_bucket(interval '{bucket} seconds', timestamp)");
+    let totals =
+        durations::of_spans(&[(&at, "at"), (column, "what")], &format!("{condition} and {column} in ({busiest})"));
+    let sql = format!("select at, what, {value} as value from ({totals})");
     let rows = request.query(&sql).await?;
-    let missing = if unit == "ms" { Missing::Gap } else { Missing::Zero };
+    let missing = if unit == "/s" { Missing::Zero } else { Missing::Gap };
     let pivot = Pivot { time: "at", name: Some("what"), values: vec!["value"], bucket_seconds: bucket, missing };
     let mut chart = pivot.chart(&rows, &request.range)?;
     let scaled = if is_scaled(request) && unit != "ms" { ", scaled by sampling probability" } else { "" };

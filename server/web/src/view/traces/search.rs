@@ -121,7 +121,7 @@ async fn form(request: &RequestContext) -> Result<Markup, ViewError> {
             }
             (typed::marker(Table::Spans))
             label.wide { "Filter"
-                input name="filter" value=(value("filter")) spellcheck="false" autocomplete="off" placeholder="a trace ID, words, status=error, http.route:/cart*";
+                input name="filter" value=(value("filter")) spellcheck="false" autocomplete="off" placeholder="a trace ID, words, error:true, duration>500ms, http.route:/cart*";
             }
             label { "Service"
                 select name="service" {

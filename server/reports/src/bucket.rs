@@ -4,6 +4,8 @@ use std::sync::LazyLock;
 
 const SECOND: i64 = 1_000_000;
 const DAY: i64 = 86_400;
+/// From this length on, in µs, buckets follow the calendar and differ in length.
+pub const MONTH: i64 = 28 * DAY * SECOND;
 
 /// In seconds. Units of the calendar have their shortest length.
 const UNITS: [(&str, i64); 8] = [
@@ -28,19 +30,35 @@ static CALL: LazyLock<Option<Regex>> = LazyLock::new(|| {
 
 /// The length in µs: the longest that the SQL names and the times agree with, or else the longest that has all times at
 /// its multiples. Rows exist only for some buckets, so the distance between two says little. `times` are in order.
-pub(crate) fn length(sql: &str, times: &[i64]) -> i64 {
-    let gaps = || times.windows(2).map(|pair| pair[1].saturating_sub(pair[0]));
-    let fits = |length: &i64| gaps().all(|gap| gap >= *length && (gap % length == 0 || *length >= 28 * DAY * SECOND));
+pub fn length(sql: &str, times: &[i64]) -> i64 {
     let common = || {
         // Weeks do not begin when 1970 did, so only the time of day tells something.
         let of_day = times.iter().map(|at| at.rem_euclid(DAY * SECOND));
-        let found = gaps().chain(of_day).fold(0, divisor);
+        let found = gaps(times).chain(of_day).fold(0, divisor);
         if found == 0 { DAY * SECOND } else { found }
     };
-    named(&sql.to_lowercase()).filter(fits).max().unwrap_or_else(common)
+    declared(sql, times).unwrap_or_else(common)
 }
 
-fn named(sql: &str) -> impl Iterator<Item = i64> {
+/// The longest length that the SQL names and the times agree with.
+pub fn declared(sql: &str, times: &[i64]) -> Option<i64> {
+    let fits = |length: &i64| gaps(times).all(|gap| gap >= *length && (gap % length == 0 || *length >= MONTH));
+    named(&sql.to_lowercase()).filter(fits).max()
+}
+
+/// The distance from each time to the next.
+pub fn gaps(times: &[i64]) -> impl Iterator<Item = i64> {
+    times.windows(2).map(|pair| pair[1].saturating_sub(pair[0]))
+}
+
+/// The start of the bucket that a time is in, as SQL's `time_bucket` counts them: from a Monday.
+pub(crate) fn start(at: i64, length: i64) -> i64 {
+    const FIRST_MONDAY: i64 = 4 * DAY * SECOND;
+    at - (at - FIRST_MONDAY).rem_euclid(length)
+}
+
+/// The lengths that SQL in lower case names.
+pub(crate) fn named(sql: &str) -> impl Iterator<Item = i64> {
     let calls = CALL.iter().flat_map(move |call| call.captures_iter(sql));
     calls.filter_map(|call| {
         let length = |group: usize| {

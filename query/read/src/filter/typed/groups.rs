@@ -1,0 +1,160 @@
+//! Several values of one field, as Lucene and SQL write them, spelled out as a term each: `service:(a OR b)`,
+//! `service in (a, b)`, `amount:[50 TO 100]` and `amount:50..100`.
+use super::units::nanos;
+use crate::filter::parse::resolved;
+use metlog_model::table::Table;
+use regex::{Captures, Regex};
+use std::sync::LazyLock;
+
+const QUOTED: &str = r#""(?:\\"|[^"])*""#;
+
+/// A field with the start of a group or range, at the start of a word.
+static START: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    let name = r"[A-Za-z_@][A-Za-z0-9_@.-]*";
+    let operator = r"(?<operator>:|!?=|\s+(?i:not\s+)?(?i:in)\s*)";
+    Regex::new(&format!(r"^(?<sign>[-!]?)(?<name>{name}){operator}(?<rest>[(\[{{]|[^\s()]+\.\.)")).ok()
+});
+
+static RANGE: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    let end = format!(r#"({QUOTED}|[^\s"\]}}]+)"#);
+    Regex::new(&format!(r"^([\[{{])\s*{end}\s+(?i:to)\s+{end}\s*([\]}}])")).ok()
+});
+
+/// The next value, keyword or parenthesis of a group.
+static ITEM: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(&format!(r#"^[\s,]*([()]|(?:{QUOTED}|[^\s,()"])+)"#)).ok());
+
+/// A word or what separates two.
+static PIECE: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(&format!(r#"^(?:[\s(]+|[-!]\(|(?i:not)\(|(?:{QUOTED}|[^\s"])+)"#)).ok());
+
+/// What was begun, but cannot be read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Unreadable {
+    Group,
+    Range,
+}
+
+impl Unreadable {
+    pub(super) fn message(self) -> &'static str {
+        match self {
+            Unreadable::Group => "A list of values was not understood. Write it as service:(a OR b).",
+            Unreadable::Range => "A range was not understood. Write it as amount:[50 TO 100], with * for an open end.",
+        }
+    }
+}
+
+/// Terms, and how many bytes of typed text they replace.
+type Spelled = (String, usize);
+
+/// The text with a term for each value of a group, and for each end of a range.
+pub(super) fn spell_out(table: Table, typed: &str) -> Result<String, Unreadable> {
+    let mut written = String::new();
+    let mut rest = typed;
+    while !rest.is_empty() {
+        let start = START.as_ref().and_then(|start| start.captures(rest));
+        let length = match start.map(|start| spell(table, &start, rest)).transpose()?.flatten() {
+            Some((terms, length)) => {
+                written.push_str(&terms);
+                length
+            }
+            None => {
+                let length = PIECE.as_ref().and_then(|piece| piece.find(rest)).map_or(rest.len(), |piece| piece.end());
+                written.push_str(&rest[..length]);
+                length
+            }
+        };
+        rest = &rest[length..];
+    }
+    Ok(written)
+}
+
+/// `None` for text that only looks like one, such as `args:[1, 2]` or `failed in (main)`.
+fn spell(table: Table, start: &Captures<'_>, text: &str) -> Result<Option<Spelled>, Unreadable> {
+    let name = &start["name"];
+    let operator = start["operator"].trim();
+    let at = start.name("rest").map_or(text.len(), |rest| rest.start());
+    let values = &text[at..];
+    let is_list = operator.ends_with(['n', 'N']);
+    let has_word = |wanted: &str| values.split_whitespace().nth(1).is_some_and(|it| it.eq_ignore_ascii_case(wanted));
+    let spelled = if is_list {
+        let is_meant = values.starts_with('(') && (operator.ends_with("IN") || resolved(table, name).is_some());
+        is_meant.then(|| group(name, values).ok_or(Unreadable::Group))
+    } else if values.starts_with('(') {
+        // `logger=(main)` is a filter already.
+        let is_several =
+            (has_word("or") || has_word("||")) && !values.split_whitespace().next().is_some_and(|it| it.contains(')'));
+        (operator == ":" || is_several).then(|| group(name, values).ok_or(Unreadable::Group))
+    } else if values.starts_with(['[', '{']) {
+        range(name, values).map(Ok).or((operator == ":" && has_word("to")).then_some(Err(Unreadable::Range)))
+    } else {
+        dotted(name, values).filter(|_| operator == ":").map(Ok)
+    };
+    let is_excluded = operator == "!=" || operator.to_lowercase().starts_with("not");
+    let not = if is_excluded == start["sign"].is_empty() { "not " } else { "" };
+    Ok(spelled.transpose()?.map(|(terms, length)| (format!("{not}{terms}"), at + length)))
+}
+
+/// Of values side by side one must match, but none of those that are negated.
+fn group(name: &str, text: &str) -> Option<Spelled> {
+    let mut terms = String::new();
+    let mut length = 0;
+    let mut depth = 0_usize;
+    let mut follows_value = false;
+    loop {
+        let found = ITEM.as_ref()?.captures(&text[length..])?;
+        length += found[0].len();
+        let item = &found[1];
+        let keyword = item.to_lowercase();
+        let negated = item.strip_prefix('-').filter(|value| value.starts_with(|c: char| c.is_alphabetic() || c == '"'));
+        let is_joint = matches!(keyword.as_str(), "or" | "||" | "|" | "and" | "&&");
+        if (is_joint || item == ")") && !follows_value {
+            return None;
+        }
+        if follows_value && !is_joint && item != ")" {
+            terms.push_str(if negated.is_some() || keyword == "not" { " and " } else { " or " });
+        }
+        match (keyword.as_str(), negated) {
+            ("or" | "||" | "|", _) => terms.push_str(" or "),
+            ("and" | "&&", _) => terms.push_str(" and "),
+            ("not", _) => terms.push_str("not "),
+            ("(" | ")", _) => terms.push_str(item),
+            (_, Some(value)) => terms.push_str(&format!("not {name}:{value}")),
+            _ => match item.strip_prefix('\'').and_then(|value| value.strip_suffix('\'')) {
+                Some(value) => terms.push_str(&format!("{name}:\"{value}\"")),
+                None => terms.push_str(&format!("{name}:{item}")),
+            },
+        }
+        follows_value = !is_joint && keyword != "not" && item != "(";
+        depth = (depth + usize::from(item == "(")).checked_sub(usize::from(item == ")"))?;
+        if depth == 0 {
+            return Some((terms, length));
+        }
+    }
+}
+
+/// `[50 TO 100]`, where a brace leaves its end out.
+fn range(name: &str, text: &str) -> Option<Spelled> {
+    let found = RANGE.as_ref()?.captures(text)?;
+    let above = if &found[1] == "[" { ">=" } else { ">" };
+    let below = if &found[4] == "]" { "<=" } else { "<" };
+    Some((bounded(name, [(above, &found[2]), (below, &found[3])]), found[0].len()))
+}
+
+/// `50..100`, of numbers or durations.
+fn dotted(name: &str, text: &str) -> Option<Spelled> {
+    let word = text.split(|c: char| c.is_whitespace() || c == ')').next()?;
+    let (low, high) = word.split_once("..")?;
+    let is_end = |end: &str| end == "*" || end.parse::<f64>().is_ok_and(f64::is_finite) || nanos(end).is_some();
+    (is_end(low) && is_end(high)).then(|| (bounded(name, [(">=", low), ("<=", high)]), word.len()))
+}
+
+fn bounded(name: &str, ends: [(&str, &str); 2]) -> String {
+    let closed = ends.into_iter().filter(|(_, end)| *end != "*");
+    let terms: Vec<String> = closed.map(|(operator, end)| format!("{name}:{operator}{end}")).collect();
+    match terms.as_slice() {
+        [] => format!("{name}:*"),
+        [one] => one.clone(),
+        both => format!("({})", both.join(" and ")),
+    }
+}

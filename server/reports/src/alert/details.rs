@@ -1,0 +1,85 @@
+//! What a rule says about its alerts besides their values: its description, and labels of its own.
+//!
+//! These are no fields of [`super::Rule`], because programs build that with a literal.
+use super::instances::{Evaluation, Labels};
+use crate::number::{rounded, short, span};
+use regex::{Captures, Regex};
+use std::sync::LazyLock;
+use toml::{Table, Value};
+
+/// Maximum length of an alert's description, in characters.
+const DESCRIPTION_MAX: usize = 1_000;
+
+/// A placeholder of Prometheus's templates: a label or the value, and what formats it.
+static PLACEHOLDER: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    let format = r#"(?<format>humanize\w*|printf\s+"[^"]*")"#;
+    let before = r#"(?<before>humanize\w*|printf\s+"[^"]*")"#;
+    let what = r"(?:(?:\$labels|\.Labels)\.(?<label>\w+)|(?<labels>\$labels)|\$value|\.Value)";
+    Regex::new(&format!(r"\{{\{{-?\s*(?:{before}\s+)?{what}\s*(?:\|\s*{format}\s*)?-?\}}\}}")).ok()
+});
+
+/// A rule's description and labels. Both may have placeholders, such as `{{ $labels.job }}` and `{{ $value }}`.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Details {
+    description: String,
+    /// Those of `[alert.labels]`.
+    pub labels: Labels,
+}
+
+impl Details {
+    /// Those in a report's text.
+    pub fn of(text: &str) -> Details {
+        let report: Table = text.parse().unwrap_or_default();
+        let labels = report.get("alert").and_then(|alert| alert.get("labels")?.as_table()).into_iter().flatten();
+        Details {
+            description: report.get("answers").and_then(Value::as_str).unwrap_or_default().to_owned(),
+            labels: labels.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))).collect(),
+        }
+    }
+
+    /// The description of one alert.
+    pub(super) fn describe(&self, labels: &Labels, value: f64) -> String {
+        expand(&self.description, labels, value).chars().take(DESCRIPTION_MAX).collect()
+    }
+
+    /// The evaluation with the rule's labels on each breach. As in Prometheus, they replace those of the row.
+    pub(super) fn label(&self, evaluation: Evaluation) -> Evaluation {
+        let labelled = evaluation.breaches.into_iter().map(|(of_row, value)| {
+            let own = self.labels.iter().map(|(name, text)| (name.clone(), expand(text, &of_row, value)));
+            (of_row.clone().into_iter().chain(own).collect(), value)
+        });
+        Evaluation { breaches: labelled.collect(), worst: evaluation.worst }
+    }
+}
+
+fn expand(text: &str, labels: &Labels, value: f64) -> String {
+    let Some(placeholder) = PLACEHOLDER.as_ref() else { return text.to_owned() };
+    let fill = |found: &Captures<'_>| {
+        if let Some(name) = found.name("label") {
+            return labels.get(name.as_str()).cloned().unwrap_or_default();
+        }
+        if found.name("labels").is_some() {
+            return labels.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(", ");
+        }
+        match found.name("format").or(found.name("before")).map(|format| format.as_str()) {
+            Some("humanizePercentage") => format!("{}%", rounded(100.0 * value)),
+            Some("humanizeDuration") => span(value),
+            Some("humanize") => short(value),
+            _ => rounded(value),
+        }
+    };
+    placeholder.replace_all(text, fill).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn placeholders_are_filled_once_and_others_stay() {
+        let labels = Labels::from([("job".to_owned(), "{{ $value }}".to_owned())]);
+        let text =
+            "{{$labels.job}}|{{ $labels.no }}|{{ $value | humanizePercentage }}|{{ printf \"%.2f\" $value }}|{{ x }}";
+        assert_eq!(expand(text, &labels, 0.25), "{{ $value }}||25%|0.25|{{ x }}");
+    }
+}

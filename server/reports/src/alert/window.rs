@@ -1,0 +1,168 @@
+//! Which time a rule reads, so that it finds the values that its chart shows.
+//!
+//! A chart has whole buckets, but a window begins and ends anywhere. So a rule that compares the value of each bucket
+//! reads from the start of one. Any other rule reads exactly its window.
+use super::instances::compared_column;
+use super::rule::{Comparison, Rule};
+use crate::bucket;
+use crate::range::{Micros, Range};
+use crate::statement::{Language, Prepared};
+use arrow::array::{AsArray, RecordBatch};
+use arrow::compute::cast;
+use arrow::datatypes::{DataType, TimeUnit, TimestampMicrosecondType};
+use regex::Regex;
+use std::sync::LazyLock;
+
+/// How much of a chart a link shows before the window in which an alert began.
+const LEAD: Micros = 30 * 60_000_000;
+
+/// A window function over whole partitions, and the name of its column.
+static TOTAL: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(r#"(?i)\bover\s*\(\s*(?:partition\s+by[\w\s,"]*)?\)\s*(?:as\s+)?"?(\w+)"#).ok());
+
+/// PromQL that ends with a comparison with a number.
+static CONDITION: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(r"(?s)^(.*[^<>=!\s])\s*([<>=!]=|[<>])\s*([-+]?[0-9.]+(?:[eE][-+]?[0-9]+)?)\s*$").ok());
+
+impl Rule {
+    /// The rows to compare at `now`. `run` returns at least one batch, even without rows, if it can.
+    ///
+    /// # Errors
+    /// Those of `run`.
+    pub async fn rows<E, F>(&self, now: Micros, run: impl Fn(Prepared) -> F) -> Result<Vec<RecordBatch>, E>
+    where
+        F: Future<Output = Result<Vec<RecordBatch>, E>>,
+    {
+        // Only the result tells whether a bucket in the SQL is that of its rows.
+        for length in self.bucket_lengths() {
+            let end = if self.waits_for_buckets() { bucket::start(now, length) } else { now };
+            let start = bucket::start(end - self.window, length);
+            let batches = run(self.prepare_between(start, end)).await?;
+            if !batches.is_empty() && batches.iter().all(|batch| self.has_buckets(batch, length)) {
+                return Ok(batches);
+            }
+        }
+        run(self.prepare(now)).await
+    }
+
+    pub(super) fn prepare_between(&self, start: Micros, end: Micros) -> Prepared {
+        let range = Range { from: String::new(), to: String::new(), start, end };
+        self.statement().with(&self.parameters).at_end_of(&range)
+    }
+
+    /// True if it ignores the open bucket: a count that is still growing would be too low.
+    pub fn waits_for_buckets(&self) -> bool {
+        let sql = self.sql.to_lowercase();
+        let is_upward = matches!(self.comparison, Comparison::Above | Comparison::AtLeast | Comparison::Any);
+        !is_upward && (sql.contains("count(") || sql.contains("sum("))
+    }
+
+    /// True if the column sums up all rows of the window, as `sum(n) over () as total` does.
+    pub fn is_total(&self, column: &str) -> bool {
+        let mut totals = TOTAL.iter().flat_map(|total| total.captures_iter(&self.sql));
+        totals.any(|total| total[1].eq_ignore_ascii_case(column) && !total[0].to_lowercase().contains("order "))
+    }
+
+    /// The same rule with the comparison that ends its PromQL as the threshold, so that a chart can show the values on
+    /// both sides of it; `None` if there is none, or more than that decides.
+    pub fn with_own_threshold(&self) -> Option<Rule> {
+        let statement = self.statement().with(&self.parameters);
+        let (expression, comparison, threshold) = split_condition(&statement.text)?;
+        let is_plain = statement.language == Language::Promql && self.comparison == Comparison::Any;
+        is_plain.then(|| Rule { comparison, threshold, ..self.with_promql(expression) })
+    }
+
+    /// The time range of a link to an alert, given when that began. In it, the report shows the value found at `now`.
+    pub(super) fn time_in_question(&self, now: Micros) -> impl Fn(Micros) -> [Micros; 2] {
+        let is_chart = self.statement().language == Language::Promql || !self.bucket_lengths().is_empty();
+        move |since| [if is_chart { since - self.window - LEAD } else { now - self.window }, now]
+    }
+
+    /// The lengths that its rows may be buckets of, the longest first.
+    fn bucket_lengths(&self) -> Vec<Micros> {
+        if self.statement().language == Language::Promql || self.column.as_ref().is_some_and(|it| self.is_total(it)) {
+            return Vec::new();
+        }
+        let sql = self.sql_at(0).to_lowercase();
+        let mut lengths: Vec<Micros> = bucket::named(&sql).filter(|length| *length < bucket::MONTH).collect();
+        lengths.sort_unstable_by(|one, two| two.cmp(one));
+        lengths.dedup();
+        lengths
+    }
+
+    fn has_buckets(&self, batch: &RecordBatch, length: Micros) -> bool {
+        let schema = batch.schema();
+        let is_total = compared_column(self, &schema).is_ok_and(|at| self.is_total(schema.field(at).name()));
+        let times = batch.columns().iter().filter(|column| matches!(column.data_type(), DataType::Timestamp(..)));
+        let mut times = times.filter_map(|column| cast(column, &DataType::Timestamp(TimeUnit::Microsecond, None)).ok());
+        !is_total
+            && times.any(|column| {
+                let mut times = column.as_primitive::<TimestampMicrosecondType>().iter().flatten();
+                times.all(|at| bucket::start(at, length) == at)
+            })
+    }
+}
+
+/// Only set operators bind less tightly than a comparison.
+fn split_condition(promql: &str) -> Option<(&str, Comparison, f64)> {
+    let mut words = promql.split(|c: char| !c.is_alphanumeric() && c != '_');
+    if promql.contains('#') || words.any(|word| ["and", "or", "unless"].iter().any(|it| word.eq_ignore_ascii_case(it)))
+    {
+        return None;
+    }
+    let found = CONDITION.as_ref()?.captures(promql)?;
+    let (_, comparison) = Comparison::SYMBOLS.into_iter().find(|(symbol, _)| *symbol == &found[2])?;
+    Some((found.get(1)?.as_str(), comparison, found[3].parse().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use arrow::array::{ArrayRef, Int64Array, TimestampMicrosecondArray};
+    use std::sync::{Arc, Mutex};
+
+    const COUNTS: &str = "select time_bucket(:bucket, timestamp) as time, count(*) as n from t where f(:from, :to)";
+
+    /// The minutes and seconds between which a rule reads at 00:20:10, and its `:bucket`.
+    async fn read(top: &str, sql: &str, threshold: &str, has_time: bool) -> String {
+        let text = format!("{top}\nsql = \"{sql}\"\n[alert]\nthreshold = \"{threshold}\"\nwindow = \"5m\"");
+        let rule = Rule::read("r", &text).unwrap().unwrap();
+        let times: ArrayRef = Arc::new(TimestampMicrosecondArray::from(vec![0]));
+        let counts: ArrayRef = Arc::new(Int64Array::from(vec![1]));
+        let columns = [("time", times), ("n", counts)].into_iter().skip(usize::from(!has_time));
+        let batch = RecordBatch::try_from_iter(columns).unwrap();
+        let last = Mutex::new(String::new());
+        let run = |query: Prepared| {
+            *last.lock().unwrap() = query.filled.sql;
+            std::future::ready(Ok::<_, ()>(vec![batch.clone()]))
+        };
+        rule.rows(1_210_000_000, run).await.unwrap();
+        let sql = last.into_inner().unwrap();
+        sql.split('\'').skip(1).step_by(2).collect::<Vec<_>>().join(", ").replace("1970-01-01T00:", "")
+    }
+
+    #[tokio::test]
+    async fn a_rule_reads_the_whole_buckets_of_its_chart() {
+        assert_eq!(read("", COUNTS, "> 10", true).await, "60 seconds, 15:00Z, 20:10Z");
+        assert_eq!(read("from = '-24h'", COUNTS, "> 10", true).await, "900 seconds, 15:00Z, 20:10Z");
+        let hourly = COUNTS.replace("time_bucket(:bucket", "date_trunc('hour'");
+        assert_eq!(read("", &hourly, "> 10", true).await, "hour, 00:00Z, 20:10Z");
+        assert_eq!(read("", COUNTS, "< 10", true).await, "60 seconds, 15:00Z, 20:00Z", "the open bucket is too low");
+    }
+
+    #[tokio::test]
+    async fn a_total_is_of_exactly_the_window() {
+        let total = COUNTS.replace("count(*)", "sum(count(*)) OVER ()");
+        assert_eq!(read("", &total, "< 1", true).await, "60 seconds, 15:10Z, 20:10Z");
+        assert_eq!(read("", COUNTS, "> 10", false).await, "60 seconds, 15:10Z, 20:10Z");
+    }
+
+    #[test]
+    fn a_final_comparison_of_promql_is_its_threshold() {
+        assert_eq!(split_condition("a{b!=\"c\"} / 2\n>= 5e-1 "), Some(("a{b!=\"c\"} / 2", Comparison::AtLeast, 0.5)));
+        assert_eq!(split_condition("up==0"), Some(("up", Comparison::Equal, 0.0)));
+        for promql in ["a and b > 1", "a > bool 1", "a > b", "(a > 1)", "a > 1 + 2", "a # > 1", "absent(a)"] {
+            assert_eq!(split_condition(promql), None, "{promql}");
+        }
+    }
+}

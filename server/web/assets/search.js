@@ -1,0 +1,57 @@
+// The search boxes: offers the names of fields, and their values, for the term that is being typed.
+
+/** How long typing must pause before the server is asked. */
+const PAUSE_MS = 150;
+const BOXES = "form:has([name=typed]) input:is([name=filter], [name=find], [name=base])";
+const NAME = String.raw`[A-Za-z_@][\w@.-]*`;
+/** A field, and the start of its value: alone, or the last of an open list. */
+const VALUE = new RegExp(String.raw`(?:^|[\s(!-])(${NAME})(?::|!?=)(?:\((?:[^()]*[\s,])?)?("[^"]*|[^\s()"]*)$`);
+const WORD = new RegExp(String.raw`(?:^|[\s(])[-!]?(${NAME})$`);
+
+const list = document.createElement("datalist");
+list.id = "completions";
+let pending = new AbortController();
+
+/** Fills the list for the end of a box's text.
+ * @param {HTMLInputElement} box
+ * @param {AbortSignal} signal
+ * @returns {Promise<void>} */
+async function offer(box, signal) {
+  const text = box.value;
+  const value = text.match(VALUE);
+  const typed = value?.[2] ?? text.match(WORD)?.[1];
+  if (signal.aborted || typed === undefined) return;
+  const here = new URLSearchParams(location.search);
+  const parameters = new URLSearchParams({
+    table: box.form?.querySelector("[name=typed]")?.getAttribute("value") ?? "",
+    field: value?.[1] ?? "",
+    prefix: typed.replace(/^"/, ""),
+    from: here.get("from") ?? "",
+    to: here.get("to") ?? "",
+  });
+  const response = await fetch(`/explore/completions?${parameters}`, { signal });
+  if (!response.ok) return;
+  /** @type {string[]} */
+  const offered = await response.json();
+  const before = text.slice(0, text.length - typed.length);
+  list.replaceChildren(...offered.map((word) => {
+    const option = document.createElement("option");
+    option.value = `${before}${word}${value ? "" : ":"}`;
+    // A browser lists only the options whose value or label contains the box's text.
+    if (!option.value.toLowerCase().includes(text.toLowerCase())) option.label = text;
+    return option;
+  }));
+}
+
+document.addEventListener("input", ({ target: box }) => {
+  if (!(box instanceof window.HTMLInputElement) || !box.matches(BOXES)) return;
+  if (!list.isConnected) document.body.append(list);
+  if (!box.list) box.setAttribute("list", list.id);
+  pending.abort();
+  pending = new AbortController();
+  const { signal } = pending;
+  // Without completions the box works all the same.
+  setTimeout(() => offer(box, signal).catch(() => undefined), PAUSE_MS);
+});
+
+export {};

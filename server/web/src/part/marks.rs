@@ -1,0 +1,110 @@
+//! What a chart shows of an alert: its threshold, and the times at which it would have fired.
+use crate::cell::time;
+use crate::query::ResultSet;
+use maud::{Markup, html};
+use metlog_reports::alert::{Rule, compared_column};
+use metlog_reports::number::{counted, span};
+use metlog_reports::range::{Micros, Range};
+use metlog_reports::statement::Language;
+use std::collections::BTreeMap;
+
+/// The start and end of a time.
+type Period = [Micros; 2];
+
+/// The marks of one rule.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Marks {
+    /// `None` if every row is an alert.
+    pub(crate) threshold: Option<f64>,
+    /// In order, and apart.
+    pub(crate) firing: Vec<Period>,
+    /// The rule's condition in words.
+    condition: String,
+}
+
+impl Marks {
+    /// `breaches` has, for each alert, the periods in which it is beyond the threshold.
+    pub(crate) fn new(rule: &Rule, breaches: impl Iterator<Item = Vec<Period>>, range: &Range) -> Marks {
+        let held = breaches.flat_map(joined).map(|[start, end]| [start.saturating_add(rule.hold), end.min(range.end)]);
+        let is_any = rule.condition() == "any";
+        let mut condition = if is_any { "is returned at all".to_owned() } else { format!("is {}", rule.condition()) };
+        if rule.hold > 0 {
+            condition.push_str(&format!(" for {}", span(rule.hold as f64 / 1e6)));
+        }
+        let firing = joined(held.filter(|[start, end]| start < end).collect());
+        Marks { threshold: (!is_any).then_some(rule.threshold), firing, condition }
+    }
+
+    /// The marks for a chart of these columns, whose points are `bucket` apart; `None` if the rule compares others.
+    pub(crate) fn of_rows(
+        rule: &Rule,
+        rows: &ResultSet,
+        (time, values): (&str, &[&str]),
+        bucket: Micros,
+        range: &Range,
+    ) -> Option<Marks> {
+        let time = rows.column(time)?;
+        let compared = compared_column(rule, &rows.schema).ok()?;
+        let name = rows.schema.field(compared).name();
+        if !values.contains(&name.as_str()) || rule.is_total(name) {
+            return None;
+        }
+        // A bucket counts for as long as the rule's window reaches it.
+        let is_sql = rule.statement().language == Language::Sql;
+        let window = if is_sql { rule.window } else { 0 };
+        let waits = is_sql && rule.waits_for_buckets();
+        let mut breaches: BTreeMap<Vec<String>, Vec<Period>> = BTreeMap::new();
+        for row in rows.iter() {
+            let (Some(at), Some(value)) = (row[time].time(), row[compared].number()) else { continue };
+            let is_cut = waits && at < range.start;
+            if rule.comparison.holds(value, rule.threshold) && !is_cut {
+                let labels = row.iter().filter(|cell| cell.number().is_none()).map(|cell| cell.text()).collect();
+                let period = if waits { [bucket, bucket + window.max(bucket)] } else { [0, bucket + window] };
+                breaches.entry(labels).or_default().push(period.map(|after| at.saturating_add(after)));
+            }
+        }
+        Some(Marks::new(rule, breaches.into_values(), range))
+    }
+
+    /// The same in words.
+    pub(crate) fn note(&self) -> Markup {
+        html! { p.note.threshold {
+            "Alert when a value " (self.condition) ". "
+            @match self.firing.last() {
+                Some([start, _]) => {
+                    "It would have fired " (counted(self.firing.len() as u64, "time")) " (shaded), last from about "
+                    (time(start - start.rem_euclid(1_000_000))) "."
+                }
+                None => { "It would not have fired in this time range." }
+            }
+        } }
+    }
+}
+
+/// The periods in order, with those that touch as one.
+fn joined(mut periods: Vec<Period>) -> Vec<Period> {
+    periods.sort_unstable();
+    periods.dedup_by(|next, last| {
+        let touches = next[0] <= last[1];
+        if touches {
+            last[1] = last[1].max(next[1]);
+        }
+        touches
+    });
+    periods
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::part::measure::pinned;
+
+    #[test]
+    fn each_alert_must_last_for_itself() {
+        let rule = Rule::read("r", "sql = 'select 1'\n[alert]\nthreshold = 1\nfor = '2s'").unwrap().unwrap();
+        let periods = |seconds: &[Period]| Vec::from_iter(seconds.iter().map(|it| it.map(|at| at * 1_000_000)));
+        let breaches = [periods(&[[0, 2], [10, 12], [12, 13], [18, 30]]), periods(&[[2, 4]])];
+        let marks = Marks::new(&rule, breaches.into_iter(), &pinned(0, 25_000_000));
+        assert_eq!((marks.threshold, marks.firing), (Some(1.0), periods(&[[12, 13], [20, 25]])));
+    }
+}

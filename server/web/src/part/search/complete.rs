@@ -1,0 +1,123 @@
+//! The fields and values that occur in the time range: for completion in a search box, and for short names of fields.
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use metlog_model::sql::string;
+use metlog_model::table::Table;
+use metlog_model::wire::Severity;
+use metlog_read::filter::{self, quoted, typed};
+use metlog_read::service::OF_MESSAGE;
+use std::collections::HashSet;
+
+/// How many of the newest rows are looked at.
+pub(super) const SAMPLE: usize = 10_000;
+/// Maximum fields that are known.
+pub(super) const FIELDS_MAX: usize = 5_000;
+/// Maximum completions.
+const OFFERED_MAX: usize = 30;
+/// Maximum length of a value that is offered, in characters.
+const VALUE_MAX: usize = 200;
+/// The columns whose values are offered, in the tables that have them.
+const COLUMNS: [&str; 7] = ["service", "type", "logger", "hostname", "name", "kind", "status"];
+
+/// The names of a table's maps that a field without a prefix may be in.
+pub(super) fn maps(table: Table) -> Vec<String> {
+    filter::names(table).iter().filter_map(|name| Some(name.strip_suffix(".<key>")?.to_owned())).take(2).collect()
+}
+
+/// The fields with their prefixes, the most frequent first, of the newest rows in the range or of all.
+pub(super) async fn fields(
+    request: &RequestContext,
+    table: Table,
+    newest: Option<usize>,
+) -> Result<Vec<String>, ViewError> {
+    let time = table.definition().time;
+    let limit = newest.map(|count| format!("order by {time} desc limit {count}")).unwrap_or_default();
+    let within = request.range.condition(time);
+    let each = maps(table).into_iter().map(|map| {
+        format!(
+            "select concat('{map}.', k) as field, count(*) as n from (select unnest(map_keys({map})) as k \
+             from (select {map} from {} where {within} {limit})) group by k",
+            table.name()
+        )
+    });
+    let all = each.collect::<Vec<_>>().join(" union all ");
+    let rows = request.query(&format!("select field from ({all}) order by n desc, field limit {FIELDS_MAX}")).await?;
+    Ok(rows.rows().map(|row| row["field"].text()).collect())
+}
+
+/// `GET …?table=messages&prefix=ser` lists names, and with `field=service` its values, as a filter has them.
+pub(crate) async fn offer(request: RequestContext) -> Response {
+    let table = Table::from_name(request.get("table").unwrap_or_default()).filter(|table| !maps(*table).is_empty());
+    let Some(table) = table else {
+        return (StatusCode::BAD_REQUEST, "table must be messages, spans or metrics\n").into_response();
+    };
+    let prefix = request.get("prefix").unwrap_or_default().to_lowercase();
+    let offered = match request.get("field") {
+        Some(field) => values(&request, table, field, &prefix).await,
+        None => names(&request, table, &prefix).await,
+    };
+    match offered {
+        Ok(offered) => Json(Vec::from_iter(offered.into_iter().take(OFFERED_MAX))).into_response(),
+        Err(error) => (error.status(), error.message).into_response(),
+    }
+}
+
+/// The columns and fields that have a part that starts so.
+async fn names(request: &RequestContext, table: Table, prefix: &str) -> Result<Vec<String>, ViewError> {
+    let columns = filter::names(table);
+    let mut names: Vec<String> = columns.iter().filter(|name| !name.ends_with("<key>")).cloned().collect();
+    for field in fields(request, table, Some(SAMPLE)).await? {
+        let Some((map, key)) = field.split_once('.') else { continue };
+        let is_plain =
+            key.starts_with(char::is_alphabetic) && key.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
+        let needs_prefix = !is_plain || prefix.starts_with(&format!("{map}.")) || columns.iter().any(|it| it == key);
+        names.push(if needs_prefix { format!("{map}.{}", quoted(key)) } else { key.to_owned() });
+    }
+    let part = format!(".{prefix}");
+    let mut seen = HashSet::new();
+    names.retain(|name| format!(".{}", name.to_lowercase()).contains(&part) && seen.insert(name.clone()));
+    Ok(names)
+}
+
+/// The most frequent values that start so.
+async fn values(request: &RequestContext, table: Table, field: &str, prefix: &str) -> Result<Vec<String>, ViewError> {
+    let is_column = filter::names(table).iter().any(|name| name == field);
+    let value = match (table, field) {
+        (Table::Messages, "severity" | "level") => {
+            let names = (0..8).filter_map(Severity::new).map(|severity| severity.name().to_owned());
+            return Ok(names.filter(|name| name.starts_with(prefix)).collect());
+        }
+        (Table::Messages, "service" | "service.name") => OF_MESSAGE.to_owned(),
+        (Table::Metrics, "service") => "tags['service.name']".to_owned(),
+        _ if is_column && COLUMNS.contains(&field) => field.to_owned(),
+        _ if is_column => return Ok(Vec::new()),
+        _ => {
+            let known = fields(request, table, Some(SAMPLE)).await?;
+            let mut named = typed::fields_named(table, field, &known);
+            named.push(field.to_owned());
+            // Looking for the values of a field that does not exist would read the whole range.
+            named.retain(|name| known.contains(name));
+            let each = named
+                .iter()
+                .filter_map(|name| name.split_once('.'))
+                .map(|(map, key)| format!("{map}[{}], ", string(key)));
+            match each.collect::<String>().as_str() {
+                "" => return Ok(Vec::new()),
+                each => format!("coalesce({each}'')"),
+            }
+        }
+    };
+    let time = table.definition().time;
+    let sql = format!(
+        "select v from (select {value} as v from {} where {} and {value} != '' and starts_with(lower({value}), {}) \
+           order by {time} desc limit {SAMPLE}) \
+         where length(v) <= {VALUE_MAX} group by v order by count(*) desc, v limit {OFFERED_MAX}",
+        table.name(),
+        request.range.condition(time),
+        string(prefix)
+    );
+    Ok(request.query(&sql).await?.rows().map(|row| quoted(&row["v"].text())).collect())
+}

@@ -1,0 +1,171 @@
+//! A report's alert on its page: its condition, its state, and the values that it compares over time.
+use super::file::Report;
+use crate::cell::time;
+use crate::part::block;
+use crate::part::chart::{Chart, Links, Series};
+use crate::part::marks::Marks;
+use crate::part::measure::pinned;
+use crate::part::pivot::POINTS_MAX;
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use crate::text::visible;
+use crate::view::alerts::active::{self, badge, labels};
+use arrow::array::RecordBatch;
+use futures::{StreamExt, stream};
+use maud::{Markup, html};
+use metlog_reports::alert::{Labels, Phase, Rule, values};
+use metlog_reports::number::span;
+use metlog_reports::parameter::Value;
+use metlog_reports::range::{Micros, Range};
+use metlog_reports::statement::{Language, Prepared, Statement};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Maximum evaluations for a chart of a rule's past. Each is a query.
+const EVALUATIONS_MAX: i64 = 60;
+const CONCURRENT_EVALUATIONS: usize = 2;
+/// The earlier evaluations are left out after this time.
+const TIME_MAX: Duration = Duration::from_secs(5);
+/// So many windows are shown if the time range is a single one, as that of a notification's link.
+const WINDOWS: i64 = 6;
+/// Maximum alerts listed.
+const ALERTS_MAX: usize = 10;
+
+/// The rule that is evaluated for a report. That of a built-in one is only there to be copied.
+pub(super) fn rule_of(report: &Report) -> Option<Rule> {
+    Rule::read(&report.name, &report.text).ok().flatten().filter(|_| report.is_own)
+}
+
+/// When it fires, in words.
+pub(super) fn condition(rule: &Rule) -> Markup {
+    let rule = &rule.with_own_threshold().unwrap_or_else(|| rule.clone());
+    html! {
+        (visible(rule.column.as_deref().unwrap_or("the value"))) " is "
+        @if rule.condition() == "any" { "returned at all" } @else { code { (rule.condition()) } }
+        @if rule.statement().language == Language::Sql { " over the last " (seconds(rule.window)) }
+        @if let Some(bucket) = rule.bucket_seconds() { ", with buckets of " (span(bucket as f64)) }
+        @if rule.hold > 0 { ", for " (seconds(rule.hold)) }
+    }
+}
+
+fn seconds(length: Micros) -> String {
+    span(length as f64 / 1e6)
+}
+
+/// True if a chart of the range can have the buckets that the rule evaluates.
+fn fits(rule: &Rule, range: &Range) -> bool {
+    rule.bucket_seconds().is_none_or(|seconds| (range.end - range.start) / 1_000_000 / seconds <= POINTS_MAX as i64)
+}
+
+/// A report's query with the buckets of its alert, whatever the time range, unless they are too many.
+pub(super) fn with_its_buckets(report: &Report, query: &Statement, range: &Range) -> Statement {
+    let seconds = rule_of(report).filter(|rule| fits(rule, range)).and_then(|rule| rule.bucket_seconds());
+    query.with(seconds.map(|seconds| ("bucket".to_owned(), Value::Seconds(seconds))).as_slice())
+}
+
+/// The query for a chart of the values that a report's alert compares, and the rule to mark in it.
+pub(super) fn charted(report: &Report, query: &Statement, range: &Range) -> Option<(Statement, Rule)> {
+    let rule = rule_of(report).filter(|rule| fits(rule, range))?;
+    let query = with_its_buckets(report, query, range);
+    // The reader may have chosen other parameters than the defaults.
+    let split = (query.language == Language::Promql).then(|| rule.with_promql(&query.text).with_own_threshold());
+    Some(split.flatten().map_or((query, rule), |rule| (rule.statement(), rule)))
+}
+
+/// The rule's current alerts, and what became of the one that the URL names by its labels.
+pub(super) async fn status(request: RequestContext, name: String) -> Markup {
+    let Some((_, state, _)) = active::with_silences(&request).await.into_iter().find(|(rule, ..)| *rule == name) else {
+        return html! {};
+    };
+    let named = request.parameters.iter().filter_map(|(key, value)| Some((key.strip_prefix("label.")?, value)));
+    let named: Labels = named.map(|(label, value)| (label.to_owned(), value.clone())).collect();
+    let mut current: Vec<_> = state.alerts.values().filter(|it| it.alert.phase != Phase::Resolved).collect();
+    current.sort_by_key(|it| (it.alert.labels != named, it.alert.phase != Phase::Firing));
+    let last = state.history.iter().find(|change| change.labels == named && change.at >= request.range.start);
+    let ended = last.filter(|change| change.phase == Phase::Resolved);
+    html! { @if !current.is_empty() || ended.is_some() {
+        ul.banner.alerts.bad[current.iter().any(|it| it.alert.phase == Phase::Firing)] #alert-state {
+            @if let Some(change) = ended { li {
+                (badge(change.phase)) " " (visible(&change.summary)) " " (labels(&change.labels))
+                span.note { "at " (to_the_second(change.at)) }
+            } }
+            @for tracked in current.iter().take(ALERTS_MAX) { li {
+                (active::state(&tracked.alert, tracked.is_silenced)) " " (visible(&tracked.alert.summary)) " " (labels(&tracked.alert.labels))
+                span.note { "since " (to_the_second(tracked.alert.since)) }
+            } }
+            @if current.len() > ALERTS_MAX { li { (current.len() - ALERTS_MAX) " more" } }
+        }
+    } }
+}
+
+fn to_the_second(at: Micros) -> Markup {
+    time(at - at.rem_euclid(1_000_000))
+}
+
+/// The rows that a rule compares at a time, read with the user's permissions.
+pub(super) async fn rows(request: &RequestContext, rule: &Rule, at: Micros) -> Result<Vec<RecordBatch>, ViewError> {
+    let run = |query: Prepared| async move {
+        let mut found = request.run(&query).await?;
+        found.batches.push(RecordBatch::new_empty(found.schema));
+        Ok(found.batches)
+    };
+    rule.rows(at, run).await
+}
+
+/// A card with the values that the rule would have found over the time range.
+pub(super) async fn replay(request: RequestContext, rule: Rule) -> Markup {
+    let chart = async { past_values(&request, &rule).await.unwrap_or_else(|error| block::error(&error)) };
+    let chart = block::with_partial_banner(chart).await;
+    html! { section.card #alert-values { div.card-head { h2 { "What the alert compares" } } (chart) } }
+}
+
+async fn past_values(request: &RequestContext, rule: &Rule) -> Result<Markup, ViewError> {
+    let rule = &rule.with_own_threshold().unwrap_or_else(|| rule.clone());
+    let Statement { language, text } = rule.statement();
+    if language == Language::Sql && !language.names(&text).contains(&"to") {
+        return Ok(
+            html! { p.note { "Its past cannot be shown, because the query does not end at " code { ":to" } "." } },
+        );
+    }
+    let end = request.range.end.min(request.now);
+    let is_one_window = end - request.range.start <= rule.window;
+    let range = pinned(if is_one_window { end - WINDOWS * rule.window } else { request.range.start }, end);
+    let step = rule.every.max((range.end - range.start) / EVALUATIONS_MAX);
+    let newest_first: Vec<Micros> = (0..=(range.end - range.start) / step).map(|back| end - back * step).collect();
+    let evaluations = stream::iter(newest_first.clone()).map(|at| rows(request, rule, at));
+    let found: Vec<_> =
+        evaluations.buffered(CONCURRENT_EVALUATIONS).take_until(tokio::time::sleep(TIME_MAX)).collect().await;
+    let times: Vec<Micros> = newest_first[..found.len()].iter().rev().copied().collect();
+    let mut lines: BTreeMap<Labels, Vec<Option<f64>>> = BTreeMap::new();
+    for (at, batches) in found.into_iter().rev().enumerate() {
+        for (labels, value) in values(rule, &batches?).map_err(ViewError::new)? {
+            lines.entry(labels).or_insert_with(|| vec![None; times.len()])[at] = Some(value);
+        }
+    }
+    let is_breach = |value: &Option<f64>| value.is_some_and(|value| rule.comparison.holds(value, rule.threshold));
+    let breaches = lines.values().map(|values| {
+        times.iter().zip(values).filter(|(_, value)| is_breach(value)).map(|(at, _)| [*at, at + step]).collect()
+    });
+    // The newest evaluation counts too.
+    let marks = Marks::new(rule, breaches, &pinned(range.start, end + 1));
+    let mut series: Vec<Series> =
+        lines.into_iter().map(|(labels, values)| Series { name: name(rule, &labels), values }).collect();
+    series.sort_by_key(|series| !series.values.iter().any(is_breach));
+    let caption = "The values that the alert compares".to_owned();
+    let chart = Chart { caption, times, series, range: Some((range.start, end)), ..Chart::default() };
+    Ok(html! {
+        p.note {
+            "Evaluated every " (seconds(step)) @if language == Language::Sql { ", over the " (seconds(rule.window)) " before" } "."
+            @if step > rule.every { " The alert is checked every " (seconds(rule.every)) ", so it can also fire in between." }
+        }
+        @if chart.times.len() < newest_first.len() {
+            p.banner.warn { "Only the last " (chart.times.len()) " of " (newest_first.len()) " evaluations were done in time." }
+        }
+        (chart.show_marked(chart.series.len(), &Links { bucket: step, ..Links::default() }, Some(&marks)))
+    })
+}
+
+fn name(rule: &Rule, labels: &Labels) -> String {
+    let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    if labels.is_empty() { rule.column.clone().unwrap_or_else(|| "value".to_owned()) } else { labels.join(", ") }
+}
