@@ -192,6 +192,7 @@ const ZIPKIN: &[Line] = &[
 pub const VIEWS: &[Line] = &[
     ("GET /", Rows, "/"),
     ("GET /overview/rejected", NotTheirs, "/overview/rejected"),
+    ("GET /overview/pipeline", Rows, "/overview/pipeline"),
     ("GET /overview", Rows, "/overview"),
     ("GET /services", Rows, "/services"),
     ("GET /services", NotTheirs, "/services?service=browserid&user=who"),

@@ -76,6 +76,9 @@ function refresh(seconds) {
   }, seconds * 1000);
 }
 
+// Links from when these cards were on the overview.
+const isMoved = /^#(ledger|listeners|sinks|journal|warehouse|senders|by-(type|logger|table))$/.test(location.hash) && !document.querySelector(location.hash);
+if (isMoved && ["/", "/overview"].includes(location.pathname)) location.replace(`/overview/pipeline${location.search}${location.hash}`);
 const chosen = localStorage.getItem("theme");
 if (chosen) document.documentElement.dataset.theme = chosen;
 picker();

@@ -8,9 +8,13 @@ export default async function demo(browser, shared) {
     const { base } = server;
     await server.until("the demo's alert fires", async () => (await (await fetch(base)).text()).includes("Payment errors"));
     const page = await browser.open("/", { base });
+    const first = (card) => page.locator(`${card} tbody tr`).first().innerText();
+    check(/^shop\.payments failing slow/.test(await first("#services")), `the worst service: ${await first("#services")}`);
+    check(/PoolTimeout.*shop\.payments/s.test(await first("#new-exceptions")), "its exception is new");
+    check(/shop\.payments.*2\.14\.0 → 2\.13\.6 rollback/s.test(await first("#recent-deploys")), "its release was rolled back");
     await browser.judge(page, "demo-overview");
     const [{ at }] = await server.sql("select to_unixtime(date_trunc('minute', timestamp)) as at from messages where severity = 3 group by 1 order by count(*) desc limit 1");
-    await clickChart(page, "#messages-over-time", at + 30, "error");
+    await clickChart(page, "#messages-over-time", at + 30, "3 error");
     await page.locator("#rows tr", { hasText: "PoolTimeout: no free database connection" }).first().locator("a.row").click();
     await page.locator("#context tr.this").waitFor();
     check((await page.locator("#context").textContent()).includes("connection pool exhausted"), "the context has the cause");

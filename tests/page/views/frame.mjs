@@ -51,8 +51,10 @@ export default async function frame(browser, server) {
   await page.evaluate(() => localStorage.removeItem("theme"));
   await server.until("something is stored", async () => (await (await fetch(`${server.base}/api/ledger`)).json()).stored > 0);
   await server.serving(async (base) => {
-    const overview = await (await fetch(base)).text();
-    check(overview.includes("does not receive messages") && !overview.includes("Where every message is"), "a server that only reads has no ledger");
+    for (const path of ["/", "/overview/pipeline"]) {
+      const overview = await (await fetch(base + path)).text();
+      check(overview.includes("does not receive messages") && !overview.includes("Where every message is"), "a server that only reads has no ledger");
+    }
     const report = await (await fetch(`${base}/reports/top-tokens`)).text();
     check(/<td>(<a[^>]*>)?login/.test(report), "reports over what others have stored");
   });

@@ -56,9 +56,10 @@ const barSeconds = (page, part) => page.locator(`${part} figure`).evaluate(({ me
 async function messages(browser, server) {
   const page = await browser.open(`/?from=${HOUR * 1000}&to=${(HOUR + 3600) * 1000}`);
   same(await page.locator(".picker summary").textContent(), [HOUR, HOUR + 3600].map((at) => iso(at).slice(0, 19).replace("T", " ")).join(" to "), "milliseconds are shown as times");
-  const red = (await colours(page)).error;
+  const red = (await colours(page))["3 error"];
   await clickChart(page, "#messages-over-time", SPIKE + 50, 10);
-  same([(await rows(page)).length, await page.locator("#filter").inputValue()], [30, "type=error"], "a part of a bar leads to its rows");
+  same([(await rows(page)).length, await page.locator("#filter").inputValue()], [30, "severity=3"], "a part of a bar leads to its rows");
+  await page.goto(`${page.url()}&by=type`);
   same((await colours(page)).error, red, "errors keep their colour");
   await page.goto(`${server.base}/messages?${WHOLE}&by=severity`);
   const bySeverity = await colours(page);

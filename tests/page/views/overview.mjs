@@ -1,4 +1,4 @@
-// The overview: the state, the flow, what comes in.
+// The overview and the page of the pipeline: the state, the flow, what comes in.
 import { check, drag, holdRefresh } from "../browser.mjs";
 
 export default async function overview(browser, server) {
@@ -7,18 +7,21 @@ export default async function overview(browser, server) {
   const paint = await page.evaluate(() => performance.getEntriesByName("first-contentful-paint")[0]?.startTime);
   console.log(`      first paint after ${Math.round(paint)} ms, everything after ${Date.now() - began} ms`);
   check((await page.locator(".state .word").textContent()) === "Good", "all is well");
+  await holdRefresh(page);
+  await Promise.all([page.waitForEvent("load"), page.locator(".state").getByRole("link", { name: "Pipeline" }).click()]);
+  for (const text of ["shop.web", "checkout", "messages", "metrics", "parquet"]) check((await page.locator("main").textContent()).includes(text), `${text} is there`);
+  await browser.judge(page, "pipeline");
   check((await page.locator(".flow .stage .count").allTextContents()).every((count) => /\d/.test(count)), "every stage has a count");
   await holdRefresh(page);
   await page.locator(".loss", { hasText: "rejected" }).first().click();
   await page.waitForURL(/rejected/);
   check((await page.locator("main").textContent()).includes("{broken <script>"), "what was refused can be looked at");
   await browser.judge(page, "rejected");
-  await page.goBack();
+  await page.goto(`${server.base}/?from=-5m`);
   const chart = page.locator("#messages-over-time figure");
   await chart.locator(".u-over").waitFor();
   check(await chart.locator("tbody tr").count() > 10, "the chart has its table");
   check(await page.evaluate(() => document.querySelector("figure").metlogPlot.data[1].some((value) => value > 0)), "the chart has points");
-  for (const text of ["shop.web", "checkout", "messages", "metrics", "parquet"]) check((await page.locator("main").textContent()).includes(text), `${text} is there`);
   await browser.judge(page, "overview");
   // Dragging must still work after a refresh has replaced the chart.
   const replaced = await page.locator("#messages-over-time figure").elementHandle();
@@ -31,8 +34,9 @@ export default async function overview(browser, server) {
   await page.goBack();
   check(page.url().endsWith("/?from=-5m"), "Back leads to the range before");
 
-  // Somebody whose datagrams are lost: the state says so, and where to read about it.
-  await page.goto(`${server.base}/`);
+  // An old link to a card of the pipeline.
+  await page.goto(`${server.base}/#ledger`, { waitUntil: "commit" });
+  await page.locator("#ledger").waitFor();
   const before = await page.locator(".flow .stage .count").nth(1).textContent();
   await server.until("the page looks again by itself", async () => (await page.locator(".flow .stage .count").nth(1).textContent()) !== before);
 }

@@ -71,6 +71,11 @@ impl Measure {
         html! { td.n { (self.value(0)) " " span.change title=[previous] { (self.change().unwrap_or_default()) } } }
     }
 
+    /// A table cell: the value, and the previous one as its usual level.
+    pub(crate) fn cell_with_usual(&self) -> Markup {
+        html! { td.n { (self.value(0)) " " span.usual { @if let Some(usual) = self.values[1] { "usually " (self.unit.format(usual)) } } } }
+    }
+
     /// A tile: the value, its change and the previous value, and where they come from.
     pub(crate) fn tile(&self, title: &str, source: Markup) -> Markup {
         html! {

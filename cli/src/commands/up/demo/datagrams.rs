@@ -42,6 +42,8 @@ impl Datagrams {
         let duration_nanos = (span.time.end - span.time.start) * 1_000;
         let mut attributes = Encoded::default();
         let mut events = Encoded::default();
+        let mut resource = Encoded::default();
+        resource.attribute("service.version", span.version.into());
         attributes.attribute("http.request.method", span.method.into());
         attributes.attribute("http.route", span.route.into());
         attributes.attribute("http.response.status_code", Value::Int(span.status.into()));
@@ -69,6 +71,7 @@ impl Datagrams {
             status_message: &status_message,
             name: &name,
             service: Some(span.service.name),
+            resource: Some(&resource),
             attributes: Some(&attributes),
             events: Some(&events),
             ..SpanDraft::default()

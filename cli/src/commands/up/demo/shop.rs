@@ -14,6 +14,10 @@ const PEAK_RATE: f64 = 0.6;
 const INCIDENT: Range<i64> = -24 * 60 * SECOND..-12 * 60 * SECOND;
 
 /// Route and median time in ms.
+/// The version of all services, and that of the bad release.
+const VERSION: &str = "2.13.6";
+const BAD_VERSION: &str = "2.14.0";
+
 const PAGES: [(&str, f64); 4] = [("/", 18.0), ("/search", 55.0), ("/product/<id>", 24.0), ("/cart", 42.0)];
 const BROWSERS: [&str; 4] = ["firefox", "chrome", "safari", "edge"];
 
@@ -77,6 +81,8 @@ pub(super) struct Span {
     pub(super) time: Range<i64>,
     pub(super) status: u16,
     pub(super) exception: Option<&'static Exception>,
+    /// Its resource's `service.version`.
+    pub(super) version: &'static str,
 }
 
 /// A message.
@@ -127,7 +133,7 @@ impl Request {
         let (id, parent) =
             if service == WEB { (self.root, 0) } else { (self.root + 1 + self.spans.len() as u64, self.root) };
         self.end = self.end.max(time.end);
-        self.spans.push(Span { id, parent, service, method, route, time, status, exception: None });
+        self.spans.push(Span { id, parent, service, method, route, time, status, exception: None, version: VERSION });
     }
 
     /// Adds a message of the last span, at its end.
@@ -248,6 +254,9 @@ impl Shop {
         let waited = if exception.is_some_and(|it| it.r#type == POOL_TIMEOUT.r#type) { 3 * SECOND } else { 0 };
         let answered = called + waited + self.micros(90.0);
         request.span(PAYMENTS, ("POST", "/authorise"), called..answered, if exception.is_some() { 500 } else { 200 });
+        if let Some(payment) = request.spans.last_mut().filter(|_| self.is_broken(at)) {
+            payment.version = BAD_VERSION;
+        }
         if waited > 0 {
             let log = request.log("database", Severity::WARNING, "connection pool exhausted, waiting".to_owned());
             log.at = called + 1_000;
@@ -275,13 +284,13 @@ fn fail(request: &mut Request, exception: &'static Exception, time: Range<i64>) 
     if let Some(payment) = request.spans.last_mut() {
         payment.exception = Some(exception);
     }
-    request.log("error", Severity::ERROR, "Exception on /authorise [POST]".to_owned()).fields.extend([
+    request.log("log", Severity::ERROR, "Exception on /authorise [POST]".to_owned()).fields.extend([
         ("exception.type", exception.r#type.to_owned()),
         ("exception.message", exception.message.to_owned()),
         ("exception.stacktrace", exception.stack_trace()),
     ]);
     request.span(WEB, ("POST", "/checkout"), time, 502);
-    request.log("error", Severity::ERROR, "checkout failed: shop.payments answered 500".to_owned());
+    request.log("log", Severity::ERROR, "checkout failed: shop.payments answered 500".to_owned());
     request.count(PAYMENTS, "shop.errors", 1);
 }
 

@@ -1,6 +1,6 @@
 //! Columns and fields with their most frequent values; click a value to include or exclude it.
 //!
-//! Three concurrent queries: columns and tokens are counted exactly, and fields from a sample of the newest messages,
+//! Concurrent queries: services, columns and tokens are counted exactly, and fields from a sample of the newest messages,
 //! since a field may have as many values as there are messages.
 use super::rows::toggled;
 use crate::part::bars::track;
@@ -13,6 +13,7 @@ use crate::text::{visible, visible_plain, without_colours};
 use crate::view::page::Page;
 use futures::join;
 use maud::{Markup, html};
+use metlog_read::service::OF_MESSAGE;
 use metlog_reports::number::grouped;
 use std::collections::HashMap;
 
@@ -32,10 +33,20 @@ pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
     let asking = request.clone();
     let searching = search.clone();
     page.later("Fields", async move {
-        let (columns, tokens, fields) =
-            join!(columns(&asking, &searching), tokens(&asking, &searching), fields(&asking, &searching));
-        Ok(html! { @for part in [columns, tokens, fields] { (part.unwrap_or_else(|error| block::error(&error))) } })
+        let (services, columns, tokens, fields) =
+            join!(services(&asking, &searching), columns(&asking, &searching), tokens(&asking, &searching), fields(&asking, &searching));
+        Ok(html! { @for part in [services, columns, tokens, fields] { (part.unwrap_or_else(|error| block::error(&error))) } })
     });
+}
+
+/// Apart from the columns, which can be counted without reading any fields.
+async fn services(request: &RequestContext, search: &Search) -> Result<Markup, ViewError> {
+    let sql = format!(
+        "select {OF_MESSAGE} as service, count(*) as n from messages where {} group by 1 order by n desc limit {GROUPS_MAX}",
+        search.condition(request)
+    );
+    let values = counted(&request.query(&sql).await?, "service");
+    Ok(list_of(request, search, "service", &values, values.len()))
 }
 
 async fn columns(request: &RequestContext, search: &Search) -> Result<Markup, ViewError> {

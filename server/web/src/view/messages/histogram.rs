@@ -15,15 +15,20 @@ const BUCKETS: i64 = 90;
 const SERIES_MAX: usize = 7;
 
 pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
-    let by = if request.get("by") == Some("severity") { "severity" } else { "type" };
+    let by = if request.get("by") == Some("type") { "type" } else { "severity" };
     let choice = html! {
-        span.switch { @for other in ["type", "severity"] {
+        span.switch { @for other in ["severity", "type"] {
             a href=(request.here_with(&[("by", other)])) aria-current=[(other == by).then_some("true")] { "by " (other) }
         } }
     };
     let asking = request.clone();
     let searching = search.clone();
     page.card("Over time", choice, async move { over_time(&asking, &searching, by).await });
+}
+
+/// The chart of all messages, for another view.
+pub(in crate::view) async fn by_severity(request: RequestContext) -> Result<Markup, ViewError> {
+    over_time(&request, &Search::of(&request, super::PATH), "severity").await
 }
 
 async fn over_time(request: &RequestContext, search: &Search, by: &'static str) -> Result<Markup, ViewError> {

@@ -7,6 +7,7 @@ use maud::{Markup, html};
 use metlog_engine::trace::SpanId;
 use metlog_model::wire::Severity;
 use metlog_read::filter::Filter;
+use metlog_read::service;
 use sha2::{Digest, Sha256};
 
 /// The select list for message queries.
@@ -127,6 +128,7 @@ impl Message {
     pub(super) fn show(&self, column: &str, filter: &Filter) -> Markup {
         match column {
             "timestamp" => time(self.timestamp),
+            "service" => cell(service::rules().of_message(&self.text("logger"), self.field(service::FIELD))),
             "severity" => severity(&self.text(column)),
             "payload" => html! { (payload(&self.text(column), filter)) (self.exception()) },
             "tokens" => html! { @for token in &self.tokens { span.token { (visible(token)) } " " } },

@@ -12,6 +12,8 @@ mod row;
 mod rows;
 mod selection;
 
+pub(super) use histogram::by_severity;
+
 use crate::part::search::Search;
 use crate::part::search::empty::Searched;
 use crate::request::RequestContext;

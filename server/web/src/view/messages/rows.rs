@@ -16,12 +16,12 @@ const ROWS: usize = 100;
 /// The pagination limit; to go further, select a range.
 const SKIP_MAX: usize = 10_000;
 /// The default columns besides the time, unless the URL names others.
-const USUAL: &str = "severity,type,logger,payload";
+const USUAL: &str = "severity,service,type,payload";
 /// Maximum number of columns.
 const COLUMNS_MAX: usize = 20;
 /// Selectable columns; fields are selected where their values are listed.
-const OFFERED: [&str; 9] =
-    ["severity", "type", "logger", "hostname", "pid", "tokens", "payload", "fields", "received_at"];
+const OFFERED: [&str; 10] =
+    ["severity", "service", "type", "logger", "hostname", "pid", "tokens", "payload", "fields", "received_at"];
 
 /// The columns selected in the URL.
 pub(super) fn columns(request: &RequestContext) -> Vec<&str> {

@@ -1,8 +1,11 @@
-//! The overview: overall health, incoming data, and where every message is.
+//! The overview, which says what is wrong with the services, and the page of the pipeline, which says where every
+//! message is.
 //!
-//! `state` is the one-word status and its reasons, `ledger` the flow, `fleet` all listeners,
-//! `rates` the incoming data, `places` the sinks,
-//! journal and senders, and `first` what an empty installation shows.
+//! `state` is the one-word status and its reasons, on both. The overview has `exceptions` and `deploys`, and `first` is
+//! what an empty installation shows. Of the pipeline, `ledger` is the flow, `fleet` all listeners, `rates` the incoming
+//! data, and `places` the sinks, journal and senders.
+mod deploys;
+mod exceptions;
 mod first;
 mod fleet;
 mod ledger;
@@ -13,25 +16,30 @@ mod state;
 mod warehouse;
 
 use crate::cell::time;
+use crate::live::Snapshot;
 use crate::part::block;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::route::Route;
 use axum::http::HeaderMap;
-use maud::html;
+use maud::{Markup, html};
 
 /// Its path for users who land on their service instead.
 pub(super) const PATH: &str = "/overview";
 
+/// The path of the pipeline's page.
+const PIPELINE: &str = "/overview/pipeline";
+
 /// The path of the rejected input sample.
 const REJECTED: &str = "/overview/rejected";
 
-/// The view's refresh interval.
-const REFRESH_SECONDS: u32 = 5;
+/// The refresh intervals of the overview, whose queries read more, and of the pipeline's page.
+const REFRESH_SECONDS: u32 = 10;
+const PIPELINE_REFRESH_SECONDS: u32 = 5;
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/", home), Route::get(PATH, show), Route::get(REJECTED, rejected)]
+    vec![Route::get("/", home), Route::get(PATH, show), Route::get(PIPELINE, pipeline), Route::get(REJECTED, rejected)]
 }
 
 async fn home(request: RequestContext, headers: HeaderMap) -> Page {
@@ -46,43 +54,84 @@ async fn show(request: RequestContext, headers: HeaderMap) -> Page {
     // Counts across all loggers are shown only to users who may see all loggers.
     let live = request.site.live.clone().filter(|_| !request.rights.is_restricted());
     let status = live.as_ref().map(|live| live.snapshot());
-    let is_empty = status.as_ref().is_some_and(first::is_needed);
-    if is_empty {
-        page.script("first.js")
-    } else {
-        page.refresh(REFRESH_SECONDS)
-    }
     let listeners = fleet::status(&request);
-    if let Some(status) = status {
-        page.when_ready(state::banner(request.clone(), status.clone(), listeners.clone()));
-        if let Some(alerts) = &request.site.alerts {
-            page.now(super::alerts::active::card(&request, alerts));
-        }
-        if is_empty {
+    add_state(&mut page, &request, status.clone(), listeners.clone());
+    match status.filter(first::is_needed) {
+        Some(status) => {
+            page.script("first.js");
             page.now(first::card(&request, &headers, &status));
         }
-        page.now(ledger::card(&request, &status));
-        page.now(logs::card(&live.as_ref().map(|live| live.log_problems()).unwrap_or_default()));
-    } else if request.site.live.is_none() {
-        page.now(html! { p.note { "This server reads " code { (request.site.warehouse) } " and does not receive messages." } });
-        if let Some(alerts) = request.site.alerts.as_ref().filter(|_| !request.rights.is_restricted()) {
-            page.now(super::alerts::active::card(&request, alerts));
-        }
+        None => page.refresh(REFRESH_SECONDS),
+    }
+    page.now(logs::card(&live.as_ref().map(|live| live.log_problems()).unwrap_or_default()));
+    if request.site.pool.is_none() {
+        // Without SQL there are no services to show, so the pipeline is all there is.
+        add_pipeline(&mut page, &request, listeners);
+        return page;
+    }
+    let usual = html! { span.note { "Worst first. Usual is the period of the same length before." } };
+    page.card("Services", usual, super::services::health::card(request.clone()));
+    if let Some(alerts) = &request.site.alerts {
+        page.now(super::alerts::active::card(&request, alerts));
+    }
+    page.begin("grid pairs");
+    let new = html! { span.note { "Not seen in the period before." } };
+    page.card("New exceptions", new, exceptions::card(request.clone()));
+    page.later("Recent deploys", deploys::card(request.clone()));
+    page.end();
+    page.later("Messages over time", super::messages::by_severity(request));
+    page
+}
+
+/// Adds what says whether anything was lost. `status` is that of this server's listener, if the user may see it.
+fn add_state(page: &mut Page, request: &RequestContext, status: Option<Snapshot>, listeners: fleet::PendingStatus) {
+    if !request.rights.is_restricted() {
+        // Without a listener of its own, only the others can lose something.
+        let status = status.unwrap_or_else(|| Snapshot { ok: true, ..Snapshot::default() });
+        page.when_ready(state::banner(request.clone(), status, listeners));
+    }
+    if request.site.live.is_none() || request.rights.is_restricted() {
+        page.now(html! { p.note {
+            @if request.site.live.is_none() { "This server reads " code { (request.site.warehouse) } " and does not receive messages. " }
+            @if request.path != PIPELINE { a href=(request.link(PIPELINE, &[])) { "Pipeline" } }
+        } });
+    }
+}
+
+fn service_link(request: &RequestContext, name: &str) -> Markup {
+    html! { a href=(request.link("/services", &[("service", name)])) { (visible(if name.is_empty() { "(no name)" } else { name })) } }
+}
+
+async fn pipeline(request: RequestContext) -> Page {
+    let mut page = request.page("Pipeline");
+    page.refresh(PIPELINE_REFRESH_SECONDS);
+    let live = request.site.live.clone().filter(|_| !request.rights.is_restricted());
+    let listeners = fleet::status(&request);
+    add_state(&mut page, &request, live.as_ref().map(|live| live.snapshot()), listeners.clone());
+    page.now(logs::card(&live.as_ref().map(|live| live.log_problems()).unwrap_or_default()));
+    add_pipeline(&mut page, &request, listeners);
+    page
+}
+
+fn add_pipeline(page: &mut Page, request: &RequestContext, listeners: fleet::PendingStatus) {
+    let live = request.site.live.clone().filter(|_| !request.rights.is_restricted());
+    if let Some(live) = &live {
+        page.now(ledger::card(request, &live.snapshot()));
     }
     if !request.rights.is_restricted() {
         page.when_ready(fleet::card(request.clone(), listeners));
     }
     if request.site.pool.is_some() {
-        rates::cards(&mut page, &request);
+        rates::cards(page, request);
     }
     page.begin("grid three");
     if request.site.pool.is_some() {
-        rates::tables(&mut page, &request);
+        rates::tables(page, request);
     }
     if let Some(live) = &live {
         let status = live.snapshot();
         page.now(places::sinks(&status));
-        page.now(places::journal(&request, &status));
+        page.now(places::journal(request, &status));
     }
     page.end();
     if !request.rights.is_restricted() {
@@ -91,9 +140,8 @@ async fn show(request: RequestContext, headers: HeaderMap) -> Page {
         page.now(warehouse::card(&watch.warehouse().borrow(), &watch.merging(), now));
     }
     if let Some(live) = &request.site.live {
-        page.now(places::senders(&request, live.sender_rows()));
+        page.now(places::senders(request, live.sender_rows()));
     }
-    page
 }
 
 /// A sample of refused input, for tracking down a sender's mistake.

@@ -2,8 +2,6 @@
 use crate::cell::time;
 use crate::part::bars::track;
 use crate::part::block;
-use crate::part::chart::{Links, Shape};
-use crate::part::pivot::{Missing, Pivot};
 use crate::part::spark::spark;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -15,8 +13,7 @@ use metlog_read::filter::term;
 use metlog_reports::number::{grouped, short};
 use std::collections::BTreeMap;
 
-/// Bucket counts for the large chart and the sparklines.
-const BUCKETS: i64 = 90;
+/// Points in a sparkline.
 const SPARK_BUCKETS: i64 = 30;
 
 /// Maximum types or loggers listed.
@@ -24,8 +21,6 @@ const LISTED_MAX: usize = 12;
 
 /// The cards of this part.
 pub(super) fn cards(page: &mut Page, request: &RequestContext) {
-    let asking = request.clone();
-    page.later("Messages over time", async move { over_time(&asking).await });
     page.begin("grid");
     for (title, column) in [("By type", "type"), ("By logger", "logger")] {
         let asking = request.clone();
@@ -38,29 +33,6 @@ pub(super) fn cards(page: &mut Page, request: &RequestContext) {
 pub(super) fn tables(page: &mut Page, request: &RequestContext) {
     let asking = request.clone();
     page.later("By table", async move { by_table(&asking).await });
-}
-
-async fn over_time(request: &RequestContext) -> Result<Markup, ViewError> {
-    let bucket = request.range.bucket_seconds(BUCKETS);
-    let sql = format!(
-        "select time_bucket(interval '{bucket} seconds', timestamp) as at, type, count(*) as messages from messages where {} group by 1, 2",
-        request.range.condition("timestamp")
-    );
-    let rows = request.query(&sql).await?;
-    let pivot = Pivot {
-        time: "at",
-        name: Some("type"),
-        values: vec!["messages"],
-        bucket_seconds: bucket,
-        missing: Missing::Zero,
-    };
-    let mut chart = pivot.chart(&rows, &request.range)?;
-    chart.caption = format!("Messages by type per {}", metlog_reports::number::span(bucket as f64));
-    chart.shape = Shape::Stack;
-    let links = Links::by_name(&chart, bucket, |name| {
-        request.link("/messages", &[("filter", &name.map(|name| term("type", "=", name)).unwrap_or_default())])
-    });
-    Ok(html! { (block::partial(rows.partial.as_deref())) (chart.show_linked(&links)) })
 }
 
 /// Counts of one column's values, each with its trend.

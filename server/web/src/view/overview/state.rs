@@ -111,9 +111,11 @@ fn judge(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> (S
         .map(|problem| Wrong { what: problem.clone(), since: watch.since(problem), read: place_of(status, problem) })
         .collect();
     wrong.extend(missing(fleet));
+    let of_warehouse = |what| Wrong { what, since: None, read: ("#warehouse".to_owned(), "Warehouse") };
+    wrong.extend(watch.warehouse().borrow().warnings().into_iter().map(of_warehouse));
     for ((count, noun, what, place, title), (total, ..)) in losses(&status.ledger).into_iter().zip(losses(&fleet.total))
     {
-        if total > count && fleet.listeners.len() > 1 {
+        if total > count && fleet.listeners.len() > usize::from(request.site.live.is_some()) {
             wrong.push(in_fleet(format!("across all listeners, {} {what}", counted(total, noun))));
         } else if count > 0 {
             let what = format!("{} {what}", counted(count, noun));
@@ -153,22 +155,36 @@ pub(super) async fn banner(request: RequestContext, status: Snapshot, fleet: Pen
     let (fleet, _) = tokio::join!(timeout(FLEET_TIMEOUT, fleet), timeout(FLEET_TIMEOUT, silences));
     let fleet = fleet.unwrap_or_else(|_| late());
     let (state, wrong) = judge(&request, &status, &fleet);
+    // Without a listener in sight, nothing is known of losses.
+    if request.site.live.is_none() && fleet.listeners.is_empty() && wrong.is_empty() {
+        return html! {};
+    }
+    let is_of_pipeline = |place: &str| place.starts_with('#') && place != "#alerts";
+    let link = |place: &str| match place {
+        "#alerts" => request.link("/alerts", &[]) + place,
+        _ if is_of_pipeline(place) => request.link(super::PIPELINE, &[]) + place,
+        _ => place.to_owned(),
+    };
+    let is_overview = request.path != super::PIPELINE;
     let (class, word, sentence) = match state {
+        State::Attention if !wrong.iter().any(|it| is_of_pipeline(&it.read.0)) => {
+            ("state warn", "Attention", "Nothing was lost, but alerts need attention:")
+        }
         State::Good => ("state good", "Good", "Every message is accounted for, and nothing was lost."),
         State::Attention => ("state warn", "Attention", "Messages are being accepted, but something needs attention:"),
         State::Losing => ("state bad", "Losing", "Messages are being lost now:"),
     };
     html! {
-        section class=(class) role="status" aria-label="State" {
+        section class={ (class) @if is_overview { " brief" } } role="status" aria-label="State" {
             p.word { (word) }
             div {
-                p { (sentence) }
+                p { (sentence) @if is_overview { " " a.pipeline href=(request.link(super::PIPELINE, &[])) { "Pipeline" } } }
                 @if !wrong.is_empty() {
                     ul { @for Wrong { what, since, read } in &wrong {
                         li {
                             (visible(what))
                             @if let Some(since) = since { " " span.note { "since " (time(since - since.rem_euclid(1_000_000))) } }
-                            " " a href=(read.0) { (read.1) }
+                            " " a href=(link(&read.0)) { (read.1) }
                         }
                     } }
                 }

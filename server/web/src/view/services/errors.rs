@@ -17,7 +17,7 @@ const GROUPS_MAX: usize = 10;
 /// Maximum length of a group's example.
 const EXAMPLE_CHARS_MAX: usize = 300;
 /// The type of a span's first exception, in SQL.
-const SPAN_EXCEPTION: &str = "coalesce(attribute_values(events, 'exception.type')[1], '')";
+pub(in crate::view) const SPAN_EXCEPTION: &str = "coalesce(attribute_values(events, 'exception.type')[1], '')";
 
 pub(super) async fn of_messages(data: Data) -> Result<Markup, ViewError> {
     let service = &data.service;

@@ -37,7 +37,7 @@ pub(super) fn page(request: RequestContext) -> Page {
     page
 }
 
-async fn summaries(request: &RequestContext) -> Result<BTreeMap<String, Summary>, ViewError> {
+pub(super) async fn summaries(request: &RequestContext) -> Result<BTreeMap<String, Summary>, ViewError> {
     let periods = periods(&request.range);
     let all_messages = Rows::Messages(String::new());
     let request_spans = Rows::Spans(REQUESTS.to_owned());

@@ -1,10 +1,12 @@
 //! Services: a list of all of them, and everything about one.
 //!
 //! `service` says which rows belong to a service and links to them, `totals` aggregates those rows, and `summary` turns
-//! totals into the numbers that `list` and `one` share. The other modules are cards of `one`.
+//! totals into the numbers that `list` and `one` share. `health` is the overview's card, and the other modules are
+//! cards of `one`.
 mod alerts;
 mod dependencies;
-mod errors;
+pub(super) mod errors;
+pub(super) mod health;
 mod list;
 mod losses;
 mod one;

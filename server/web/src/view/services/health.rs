@@ -1,0 +1,119 @@
+//! The services on the overview, worst first: how each differs from its usual level, that of the period before.
+use super::service::Service;
+use super::summary::Summary;
+use super::totals::Totals;
+use crate::part::block;
+use crate::query::ViewError;
+use crate::request::RequestContext;
+use maud::{Markup, html};
+use metlog_reports::number::counted;
+
+/// Maximum services listed.
+const SERVICES_MAX: usize = 10;
+/// A number is unusual once it has changed by this factor.
+const FACTOR: f64 = 2.0;
+/// The share of failed requests that is bad if it is unusual, and the share that always is, in per cent.
+const FAILING: [f64; 2] = [1.0, 5.0];
+/// A p95 that has grown by less is not noticed, in ms.
+const SLOWER_MIN: f64 = 20.0;
+/// Fewer requests or messages than this vary too much by chance.
+const COUNT_MIN: f64 = 20.0;
+/// The same for error messages.
+const ERRORS_MIN: f64 = 5.0;
+
+/// What is wrong with a service, the worst first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Symptom {
+    Failing,
+    Silent,
+    Slow,
+    MoreErrors,
+    LessTraffic,
+}
+
+impl Symptom {
+    fn badge(self) -> Markup {
+        match self {
+            Symptom::Failing => html! { span.badge.bad { "failing" } },
+            Symptom::Silent => html! { span.badge.bad { "silent" } },
+            Symptom::Slow => html! { span.badge.warn { "slow" } },
+            Symptom::MoreErrors => html! { span.badge.warn { "more errors" } },
+            Symptom::LessTraffic => html! { span.badge.warn { "less traffic" } },
+        }
+    }
+}
+
+fn symptoms(summary: &Summary) -> Vec<Symptom> {
+    let [requests, usual_requests] = summary.requests.as_ref().map(|it| it.totals).unwrap_or_default();
+    let [messages, usual_messages] = summary.messages.unwrap_or_default();
+    let [failed, usually_failed] = [requests, usual_requests].map(|it| it.error_percent().unwrap_or_default());
+    let is_failing = failed >= FAILING[1] || (failed >= FAILING[0] && failed >= FACTOR * usually_failed);
+    let traffic = requests.count + messages.count;
+    let usual_traffic = usual_requests.count + usual_messages.count;
+    let has_dropped = usual_traffic >= COUNT_MIN && FACTOR * traffic <= usual_traffic;
+    let p95 = requests.p95().zip(usual_requests.p95());
+    let found = [
+        (Symptom::Failing, is_failing),
+        (Symptom::Silent, has_dropped && traffic == 0.0),
+        (Symptom::Slow, p95.is_some_and(|(now, usual)| now >= FACTOR * usual && now - usual >= SLOWER_MIN)),
+        (Symptom::MoreErrors, !is_failing && messages.errors >= ERRORS_MIN.max(FACTOR * usual_messages.errors)),
+        (Symptom::LessTraffic, has_dropped && traffic > 0.0),
+    ];
+    found.into_iter().filter_map(|(symptom, is_found)| is_found.then_some(symptom)).collect()
+}
+
+/// What orders services with the same worst symptom: their error rate, then error messages, then traffic.
+fn rank(summary: &Summary) -> [f64; 3] {
+    let requests = summary.requests.as_ref().map(|it| it.totals[0]).unwrap_or_default();
+    let Totals { count, errors, .. } = summary.messages.unwrap_or_default()[0];
+    [requests.error_percent().unwrap_or_default(), errors, requests.count + count]
+}
+
+pub(in crate::view) async fn card(request: RequestContext) -> Result<Markup, ViewError> {
+    let all = super::list::summaries(&request).await?.into_iter().filter(|(_, summary)| !summary.is_prefix);
+    let mut services: Vec<_> = all.map(|(name, summary)| (name, symptoms(&summary), summary)).collect();
+    if services.is_empty() {
+        return Ok(block::empty(
+            "No services in this time range.",
+            "A service appears when it sends a message or a span.",
+        ));
+    }
+    services.sort_by(|(.., one), (.., two)| rank(two).partial_cmp(&rank(one)).unwrap_or(std::cmp::Ordering::Equal));
+    services.sort_by_key(|(_, symptoms, _)| (symptoms.is_empty(), symptoms.first().copied()));
+    let rows = html! { @for (name, symptoms, summary) in services.iter().take(SERVICES_MAX) { tr {
+        @let service = Service::new(&request, name);
+        @let [_, rate, error_rate, p95, _, _, errors] = summary.measures(&service);
+        th scope="row" { (service.link()) @for symptom in symptoms { " " (symptom.badge()) } }
+        @for measure in [error_rate, p95, rate, errors] {
+            @match measure { Some(measure) => (measure.cell_with_usual()), None => td.n { span.null { "–" } " " span.usual {} } }
+        }
+    } } };
+    let more = services.len().saturating_sub(SERVICES_MAX);
+    Ok(html! {
+        (super::table("Services, worst first", &["service"], &["error rate", "p95", "request rate", "error messages"], &[], rows))
+        @if more > 0 { p.note { a href=(request.link(super::PATH, &[])) { (counted(more as u64, "more service")) } } }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::summary::Requests;
+    use super::*;
+
+    #[test]
+    fn symptoms_are_differences_from_the_usual_level() {
+        let totals = |(count, errors, p95)| Totals { count, errors, durations: [Some(p95); 3], ..Totals::default() };
+        let usual = (1_000.0, 10.0, 100.0);
+        for (now, expected) in [
+            ((900.0, 12.0, 150.0), &[][..]),
+            ((1_000.0, 30.0, 900.0), &[Symptom::Failing, Symptom::Slow]),
+            ((400.0, 0.0, 100.0), &[Symptom::LessTraffic]),
+            ((0.0, 0.0, 0.0), &[Symptom::Silent]),
+        ] {
+            let requests = Some(Requests::of_spans([now, usual].map(totals)));
+            assert_eq!(symptoms(&Summary { requests, ..Summary::default() }), expected, "{now:?}");
+        }
+        let messages = Some([(1_000.0, 25.0, 0.0), usual].map(totals));
+        assert_eq!(symptoms(&Summary { messages, ..Summary::default() }), [Symptom::MoreErrors]);
+    }
+}

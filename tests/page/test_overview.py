@@ -1,0 +1,69 @@
+"""The overview alone names the failing service, its deploy and its new exception."""
+
+import json
+import re
+import time
+
+from metlog_process import free_port, until
+from web_pages import card, links, send_otlp
+
+
+def attributes(values):
+    return [{"key": key, "value": {"stringValue": value}} for key, value in values.items()]
+
+
+def requests_of(service, version, minutes_ago, ms, exception=None):
+    """A resource with a request in each of some minutes."""
+    spans = []
+    for minute in minutes_ago:
+        start = time.time_ns() - minute * 60 * 10**9
+        span = {"traceId": f"{start:032x}", "spanId": f"{start:016x}", "name": "GET /", "kind": 2}
+        span |= {"startTimeUnixNano": str(start), "endTimeUnixNano": str(start + ms * 10**6)}
+        if exception:
+            event = {"name": "exception", "attributes": attributes({"exception.type": exception})}
+            span |= {"status": {"code": 2}, "events": [event]}
+        spans.append(span)
+    resource = {"attributes": attributes({"service.name": service, "service.version": version})}
+    return {"resource": resource, "scopeSpans": [{"spans": spans}]}
+
+
+def rows(metlog, name):
+    found = card(metlog, "/", name).split("<tbody>")[1].split("<tr>")[1:]
+    return [" ".join(re.sub(r"<[^>]*>", " ", row).split()) for row in found]
+
+
+def test_overview_shows_a_deploy_that_slows_and_breaks_a_service(start_metlog):
+    port = free_port()
+    metlog = start_metlog(listener=f'otlp_http = "127.0.0.1:{port}"\n')
+    metlog.otlp = port
+    resources = [
+        requests_of("accounts", "7", range(1, 110), 10),
+        requests_of("accounts", "7", [90], 10, "OldError"),
+        requests_of("mailer", "3", range(70, 110), 10),
+        requests_of("pricing", "1.4.0", range(21, 110), 30),
+        requests_of("pricing", "1.5.0", range(11, 21), 900),
+        requests_of("pricing", "1.5.0", range(1, 11), 900, "KeyError"),
+        requests_of("pricing", "1.4.0", [100, 30], 30, "OldError"),
+    ]
+    send_otlp(metlog, "traces", {"resourceSpans": resources})
+    logged = {"type": "log", "logger": "accounts", "severity": 3, "fields": {"exception.type": "LoggedError"}}
+    metlog.send(metlog.metlog, [json.dumps(logged)])
+    until("the spans", lambda: metlog.one("select count(*) from spans") == 261)
+    until("the message", lambda: metlog.one("select count(*) from messages") == 1)
+
+    pricing, mailer, accounts = rows(metlog, "services")
+    assert pricing.startswith("pricing failing slow 18.3 % usually 1.96 % 900 ms usually 30 ms")
+    assert mailer.startswith("mailer silent") and accounts.startswith("accounts 0 %")
+    assert [row.split()[:3] for row in rows(metlog, "new-exceptions")] == [
+        ["KeyError", "pricing", "10"],
+        ["LoggedError", "accounts", "1"],
+    ]
+    [deploy] = rows(metlog, "recent-deploys")
+    assert deploy.startswith("pricing 1.4.0 → 1.5.0")
+    behind = dict(links(card(metlog, "/", "new-exceptions")))
+    assert card(metlog, behind["KeyError"], "results").count("badge bad") == 10
+    assert card(metlog, behind["LoggedError"], "rows").count('<a class="row"') == 1
+
+    overview = metlog.get("/").decode()
+    assert "nothing was lost" in overview and 'id="ledger"' not in overview
+    assert 'id="ledger"' in metlog.get("/overview/pipeline").decode()
