@@ -128,7 +128,10 @@ def test_pasted_prometheus_rule_fires_and_its_chart_has_both_sides(start_metlog,
     metlog.send(metlog.statsd, ["oven.heat:1.05|g|#room:kitchen", "oven.heat:0.25|g|#room:cellar"])
     until("the gauges", lambda: metlog.get("/prometheus/api/v1/query?query=oven_heat").count(b"room") == 2)
     form = metlog.get("/alerts/new").decode()
-    untouched = {name: html.unescape(value) for name, value in re.findall(r'<input [^>]*?name="(alert\.\w+|example)" value="([^"]*)"', form)}
+    untouched = {
+        name: html.unescape(value)
+        for name, value in re.findall(r'<input [^>]*?name="(alert\.\w+|example)" value="([^"]*)"', form)
+    }
     save(metlog, "/alerts/new", untouched | {"alert.comparison": ">"} | fields)
     until("it fires", lambda: [alert["labels"]["room"] for alert in alerts(metlog)] == ["kitchen"])
 

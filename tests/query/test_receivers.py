@@ -69,7 +69,7 @@ def test_silence_holds_on_every_server_and_follows_permissions(start_metlog, tmp
         one, two = (start_metlog(name=name, warehouse=tmp_path, extra=extra, token="root") for name in ("one", "two"))
 
         def messages():
-            return [re.findall(r"type=(\w+)", json.loads(sent.body)["text"]) for sent in slack.requests]
+            return [re.findall(r"\(type=(\w+)", json.loads(sent.body)["text"]) for sent in slack.requests]
 
         typed = RULE | {"alert.receiver": f"http://{slack.address}/"}
         assert request(one, "/alerts/new", typed, "ann").status_code == 422

@@ -98,7 +98,7 @@ fn the_last_losses_are_seen() {
     for shown in [text_of(&status.stdout), metlog.get("/health").1] {
         assert!(shown.contains(&by_socket), "{shown}");
     }
-    assert!(metlog.get("/").1.contains("Dropped by the kernel at"));
+    assert!(metlog.get("/overview/pipeline").1.contains("Dropped by the kernel at"));
     assert!(text_of(&status.stderr).contains("dropped_by_kernel"), "{}", text_of(&status.stderr));
 }
 

@@ -23,13 +23,15 @@ export default async function messages(browser, server) {
   check(payload.x + payload.width <= 400, "the payload is visible on a phone");
   await browser.judge(page, "messages");
 
-  // By severity, and a range that is dragged; Back leads where one was.
-  await page.getByRole("link", { name: "by severity" }).click();
-  await page.waitForURL(/by=severity/);
+  // By severity or by type, and a range that is dragged; Back leads where one was.
   await page.locator("#over-time .legend", { hasText: "6 info" }).waitFor();
+  check((await page.locator("#fields .facet").first().textContent()).includes("shop.web"), "the first facet is the service");
+  await page.getByRole("link", { name: "by type" }).click();
+  await page.waitForURL(/by=type/);
+  await page.locator("#over-time .legend", { hasText: "login" }).waitFor();
   await drag(page, "#over-time", 0.5, 0.95);
   await page.waitForURL(/from=20/);
-  check(page.url().includes("by=severity"), "the range keeps what is shown");
+  check(page.url().includes("by=type"), "the range keeps what is shown");
   await page.goBack();
   check(page.url().includes("from=-15m"), "Back leads to the range before");
 

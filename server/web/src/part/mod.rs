@@ -1,5 +1,6 @@
 //! The components that views are built from. Each is server-rendered HTML or SVG that works without scripts; with
 //! scripts, time series charts show values and support dragging.
+pub(crate) mod alert;
 pub mod bars;
 pub mod block;
 pub mod chart;

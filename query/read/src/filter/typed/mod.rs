@@ -178,15 +178,16 @@ fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<St
 fn as_elsewhere(table: Table, comparison: &Comparison) -> Option<String> {
     let Comparison { name, operator, value, .. } = comparison;
     let value = value.text();
-    match (table, name.as_str()) {
-        (_, "service.name" | "resource.service.name") if resolved(table, column::SERVICE).is_some() => {
+    let is_span = table == Table::Spans;
+    match name.as_str() {
+        "service.name" | "resource.service.name" if resolved(table, column::SERVICE).is_some() => {
             Some(comparison.of(column::SERVICE))
         }
-        (Table::Spans, "error") if matches!(*operator, "=" | "!=") && matches!(&*value, "true" | "false") => {
+        "error" if is_span && matches!(*operator, "=" | "!=") && matches!(&*value, "true" | "false") => {
             let not = if (*operator == "=") == (value == "true") { "" } else { "not " };
             Some(format!("{not}(status=error or attributes.error=true)"))
         }
-        (Table::Spans, "duration" | DURATION) => Some(term(DURATION, operator, &units::converted(DURATION, &value)?)),
+        "duration" | DURATION if is_span => Some(term(DURATION, operator, &units::converted(DURATION, &value)?)),
         _ if resolved(table, name).is_some() => Some(term(name, operator, &comparison.bound(name)?)),
         _ => None,
     }
@@ -201,14 +202,12 @@ pub fn fields_named(table: Table, name: &str, known: &[String]) -> Vec<String> {
     // A span's own attributes and those of its resource, but not those of the library that made it.
     let mut fields: Vec<String> = column::maps(table).into_iter().take(2).map(|map| format!("{map}.{name}")).collect();
     let of_resource = format!("fields.resource.{name}");
-    match (table, name.strip_prefix("resource.")) {
-        (Table::Spans, Some(key)) => fields.push(format!("resource_attributes.{key}")),
-        (Table::Messages, None)
-            if OF_RESOURCE.iter().any(|it| name.starts_with(it)) || known.contains(&of_resource) =>
-        {
-            fields.push(of_resource);
-        }
-        _ => (),
+    let is_of_resource = OF_RESOURCE.iter().any(|start| name.starts_with(start)) || known.contains(&of_resource);
+    if table == Table::Messages && is_of_resource {
+        fields.push(of_resource);
+    }
+    if let Some(key) = name.strip_prefix("resource.").filter(|_| table == Table::Spans) {
+        fields.push(format!("resource_attributes.{key}"));
     }
     if !fields.iter().any(|field| known.contains(field)) {
         let ending = format!(".{name}");

@@ -85,13 +85,13 @@ async fn names(request: &RequestContext, table: Table, prefix: &str) -> Result<V
 /// The most frequent values that start so.
 async fn values(request: &RequestContext, table: Table, field: &str, prefix: &str) -> Result<Vec<String>, ViewError> {
     let is_column = filter::names(table).iter().any(|name| name == field);
-    let value = match (table, field) {
-        (Table::Messages, "severity" | "level") => {
+    let value = match field {
+        "severity" | "level" if table == Table::Messages => {
             let names = (0..8).filter_map(Severity::new).map(|severity| severity.name().to_owned());
             return Ok(names.filter(|name| name.starts_with(prefix)).collect());
         }
-        (Table::Messages, "service" | "service.name") => OF_MESSAGE.to_owned(),
-        (Table::Metrics, "service") => "tags['service.name']".to_owned(),
+        "service" | "service.name" if table == Table::Messages => OF_MESSAGE.to_owned(),
+        "service" if table == Table::Metrics => "tags['service.name']".to_owned(),
         _ if is_column && COLUMNS.contains(&field) => field.to_owned(),
         _ if is_column => return Ok(Vec::new()),
         _ => {

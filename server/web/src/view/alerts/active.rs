@@ -1,16 +1,13 @@
 //! The card of current alerts: firing, pending, and resolved ones that their receivers have not accepted yet.
+use crate::part::alert::{labels, state};
 use crate::request::{RequestContext, segment};
 use crate::text::visible;
 use maud::{Markup, html};
-use metlog_reports::alert::{Alert, Alerts, Phase, Rule, RuleState};
+use metlog_reports::alert::{Alert, Alerts, Phase};
 use metlog_reports::number::counted;
-use std::collections::BTreeMap;
-use std::time::Duration;
 
 /// Maximum alerts listed.
 const ALERTS_MAX: usize = 50;
-/// How long a page waits for the silences.
-const SILENCES_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Firing first, then pending.
 fn order(phase: Phase) -> u8 {
@@ -19,33 +16,6 @@ fn order(phase: Phase) -> u8 {
         Phase::Pending => 1,
         Phase::Resolved => 2,
     }
-}
-
-pub(crate) fn badge(phase: Phase) -> Markup {
-    match phase {
-        Phase::Firing => html! { span.badge.bad { "firing" } },
-        Phase::Pending => html! { span.badge.warn { "pending" } },
-        Phase::Resolved => html! { span.badge.good { "resolved" } },
-    }
-}
-
-/// An alert's phase, and whether it is silenced.
-pub(crate) fn state(alert: &Alert, is_silenced: Option<bool>) -> Markup {
-    html! { (badge(alert.phase)) @if is_silenced == Some(true) { " " span.badge { "silenced" } } }
-}
-
-/// The rules that the user may see. Silences are read first, since otherwise only a receiver causes that.
-pub(crate) async fn with_silences(request: &RequestContext) -> Vec<(String, RuleState, Option<Rule>)> {
-    let Some(alerts) = &request.site.alerts else { return Vec::new() };
-    if alerts.snapshot_for(&request.rights).iter().any(|(_, state, _)| !state.alerts.is_empty()) {
-        // After a timeout, those that were read last apply.
-        let _ = tokio::time::timeout(SILENCES_TIMEOUT, alerts.silences_for(&request.rights, request.now)).await;
-    }
-    alerts.snapshot_for(&request.rights)
-}
-
-pub(crate) fn labels(labels: &BTreeMap<String, String>) -> Markup {
-    html! { @for (name, value) in labels { code { (visible(name)) "=" (visible(value)) } " " } }
 }
 
 pub(crate) fn report_link(request: &RequestContext, rule: &str) -> String {

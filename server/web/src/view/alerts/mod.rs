@@ -5,13 +5,14 @@ mod receivers;
 mod silences;
 
 use crate::cell::time;
+use crate::part::alert::{badge, labels};
 use crate::part::block;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::reports::edit;
 use crate::view::route::Route;
-use active::{badge, labels, report_link};
+use active::report_link;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};

@@ -1,6 +1,7 @@
 //! Silences: the card of those in force, the form for a new one, and ending one early.
-use super::active::{labels, report_link};
+use super::active::report_link;
 use super::{Row, notice, to_the_second};
+use crate::part::alert::labels;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::reports::draft::{Fields, status};

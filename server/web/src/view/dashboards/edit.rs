@@ -1,8 +1,8 @@
 //! The form that arranges a dashboard. Every button posts the form, so it works by keyboard and without scripts.
-use super::file::{Dashboard, PANELS_MAX, Panel};
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use crate::view::reports::catalog::ReportCatalog;
+use crate::view::reports::dashboard::{Dashboard, PANELS_MAX, Panel};
 use crate::view::reports::draft::{Draft, Fields, RESTORE, not_found, refusal};
 use crate::view::reports::fields::field;
 use axum::extract::Path;

@@ -1,10 +1,10 @@
 //! Dashboards: reports side by side, which share a time range and all parameters of the same name.
 //!
-//! `file` is a dashboard's TOML, and `edit` the form that arranges it.
+//! `reports::dashboard` is a dashboard's TOML, and `edit` the form that arranges it.
 mod edit;
-mod file;
 
 use super::reports::catalog::ReportCatalog;
+use super::reports::dashboard::{Dashboard, Panel};
 use super::reports::draft::{copy_link, deleted, edit_link, not_found, path, refusal, saved_by};
 use super::reports::file::Report;
 use super::reports::{self, fields};
@@ -15,7 +15,6 @@ use crate::text::{visible, visible_plain};
 use crate::view::page::Page;
 use crate::view::route::Route;
 use axum::extract::Path;
-use file::{Dashboard, Panel};
 use maud::{Markup, html};
 use metlog_reports::number::counted;
 use metlog_reports::saved::{Item, Kind, Library};
@@ -31,21 +30,6 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/dashboards/{name}/edit", edit::open),
         Route::post("/dashboards/{name}/edit", edit::submit),
     ]
-}
-
-/// Names the dashboards that show a report, for someone who is about to delete it.
-pub(super) async fn showing(request: &RequestContext, library: &Library, report: &str) -> Markup {
-    let Ok(items) = library.list(Kind::Dashboard).await else {
-        return html! { p.banner.warn { "The dashboards cannot be read, so some may still show this report." } };
-    };
-    let mut all: Vec<_> = items.iter().filter_map(|item| Some((item, Dashboard::of(item).ok()?))).collect();
-    all.retain(|(_, dashboard)| dashboard.panels.iter().any(|panel| panel.report == report));
-    html! { @if !all.is_empty() { div.banner.warn.used {
-        "These dashboards show this report, and would lose it:"
-        ul { @for (item, dashboard) in &all {
-            li { a href=(request.link(&path(Kind::Dashboard, &item.name), &[])) { (visible(&dashboard.title)) } }
-        } }
-    } } }
 }
 
 /// All dashboards; with `add`, they lead to the form that adds that report, to a copy if the user may not change them.

@@ -82,7 +82,7 @@ pub(super) async fn card(request: RequestContext) -> Result<Markup, ViewError> {
         div.scroll tabindex="0" role="region" aria-label="Recent deploys" { table.data {
             thead { tr { @for head in ["service", "version", "time"] { th scope="col" { (head) } } } }
             tbody { @for (service, deploy) in deploys.iter().take(LISTED_MAX) { tr {
-                td { (super::service_link(&request, service)) }
+                td.t { (super::service_link(&request, service)) }
                 td {
                     span.note { (visible(deploy.from)) " → " } strong { (visible(deploy.to)) }
                     @if deploy.is_rollback { " " span.badge { "rollback" } }

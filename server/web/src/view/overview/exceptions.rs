@@ -64,7 +64,7 @@ pub(super) async fn card(request: RequestContext) -> Result<Markup, ViewError> {
                     a href=(link) { (visible(&row["exception"].text())) }
                     div.note { (visible(row["message"].text().lines().next().unwrap_or_default())) }
                 }
-                td { (super::service_link(&request, &row["service"].text())) }
+                td.t { (super::service_link(&request, &row["service"].text())) }
                 td.n { (grouped(row["n"].count())) }
                 td.t { @if let Some(at) = row["earliest"].time() { (time(at - at.rem_euclid(1_000_000))) } }
             } } }

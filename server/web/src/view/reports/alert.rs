@@ -1,6 +1,7 @@
 //! A report's alert on its page: its condition, its state, and the values that it compares over time.
 use super::file::Report;
 use crate::cell::time;
+use crate::part::alert::{self, badge, labels};
 use crate::part::block;
 use crate::part::chart::{Chart, Links, Series};
 use crate::part::marks::Marks;
@@ -9,7 +10,6 @@ use crate::part::pivot::POINTS_MAX;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use crate::view::alerts::active::{self, badge, labels};
 use arrow::array::RecordBatch;
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
@@ -74,7 +74,7 @@ pub(super) fn charted(report: &Report, query: &Statement, range: &Range) -> Opti
 
 /// The rule's current alerts, and what became of the one that the URL names by its labels.
 pub(super) async fn status(request: RequestContext, name: String) -> Markup {
-    let Some((_, state, _)) = active::with_silences(&request).await.into_iter().find(|(rule, ..)| *rule == name) else {
+    let Some((_, state, _)) = alert::with_silences(&request).await.into_iter().find(|(rule, ..)| *rule == name) else {
         return html! {};
     };
     let named = request.parameters.iter().filter_map(|(key, value)| Some((key.strip_prefix("label.")?, value)));
@@ -90,7 +90,7 @@ pub(super) async fn status(request: RequestContext, name: String) -> Markup {
                 span.note { "at " (to_the_second(change.at)) }
             } }
             @for tracked in current.iter().take(ALERTS_MAX) { li {
-                (active::state(&tracked.alert, tracked.is_silenced)) " " (visible(&tracked.alert.summary)) " " (labels(&tracked.alert.labels))
+                (alert::state(&tracked.alert, tracked.is_silenced)) " " (visible(&tracked.alert.summary)) " " (labels(&tracked.alert.labels))
                 span.note { "since " (to_the_second(tracked.alert.since)) }
             } }
             @if current.len() > ALERTS_MAX { li { (current.len() - ALERTS_MAX) " more" } }

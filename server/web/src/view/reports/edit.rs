@@ -1,12 +1,11 @@
 //! Creating, copying, changing and deleting a saved report, with a preview of its result and its alert.
 use super::catalog::ReportCatalog;
 use super::draft::{self, Draft, Fields, not_found, refusal};
-use super::{alert, fields, form, pasted};
+use super::{alert, dashboard, fields, form, pasted};
 use crate::part::block;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use crate::view::dashboards;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
@@ -218,7 +217,7 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
     };
     draft.read_history(&library).await;
     if let Some((name, _)) = draft.base() {
-        draft.before_deleting = dashboards::showing(&request, &library, name).await;
+        draft.before_deleting = dashboard::showing(&request, &library, name).await;
     }
     page.begin("editing");
     page.now(draft.form(&request, form::show(&draft.fields, &receivers(&request)), preview));

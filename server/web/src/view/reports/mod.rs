@@ -5,6 +5,7 @@
 //! `form`, a `pasted` Prometheus rule, and what `draft` shares with dashboards. `alert` shows a report's rule.
 mod alert;
 pub(super) mod catalog;
+pub(super) mod dashboard;
 pub(super) mod draft;
 mod draw;
 pub(super) mod edit;

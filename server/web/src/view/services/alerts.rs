@@ -1,8 +1,9 @@
 //! A service's alerts: those of rules that name it, and those whose labels do.
 use super::service::{Service, is_under};
+use crate::part::alert::{self, labels};
 use crate::part::block;
 use crate::text::visible;
-use crate::view::alerts::active::{self, labels, report_link};
+use crate::view::alerts::active::report_link;
 use crate::view::reports::edit::NEW_ALERT;
 use maud::{Markup, html};
 use metlog_model::sql::string;
@@ -12,7 +13,7 @@ use metlog_reports::parameter::Value;
 
 pub(super) async fn card(service: &Service) -> Markup {
     let request = &service.request;
-    let all = active::with_silences(request).await;
+    let all = alert::with_silences(request).await;
     let rows = html! { @for (name, state, rule) in all {
         @let is_named = rule.is_some_and(|rule| rule_names(&rule, &service.name));
         @let active = state.alerts.values().filter(|it| it.alert.phase != Phase::Resolved);
@@ -20,7 +21,7 @@ pub(super) async fn card(service: &Service) -> Markup {
         @let link = report_link(request, &name);
         @for tracked in &active { tr {
             @let alert = &tracked.alert;
-            td.t { (active::state(alert, tracked.is_silenced)) }
+            td.t { (alert::state(alert, tracked.is_silenced)) }
             td.wide { a href=(link) { (visible(&alert.summary)) } " " (labels(&alert.labels)) }
         } }
         @if is_named && active.is_empty() { tr {

@@ -10,6 +10,8 @@ use metlog_reports::number::counted;
 
 /// Maximum services listed.
 const SERVICES_MAX: usize = 10;
+/// The series that can stand in for request spans. Merging the sketches of all others would be most of the page's work.
+const REQUEST_TIMERS: &str = "kind = 'timer' and (name ilike '%request%' or name ilike '%response%')";
 /// A number is unusual once it has changed by this factor.
 const FACTOR: f64 = 2.0;
 /// The share of failed requests that is bad if it is unusual, and the share that always is, in per cent.
@@ -70,7 +72,8 @@ fn rank(summary: &Summary) -> [f64; 3] {
 }
 
 pub(in crate::view) async fn card(request: RequestContext) -> Result<Markup, ViewError> {
-    let all = super::list::summaries(&request).await?.into_iter().filter(|(_, summary)| !summary.is_prefix);
+    let all =
+        super::list::summaries(&request, REQUEST_TIMERS).await?.into_iter().filter(|(_, summary)| !summary.is_prefix);
     let mut services: Vec<_> = all.map(|(name, summary)| (name, symptoms(&summary), summary)).collect();
     if services.is_empty() {
         return Ok(block::empty(

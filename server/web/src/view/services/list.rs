@@ -32,17 +32,21 @@ pub(super) fn page(request: RequestContext) -> Page {
     });
     let note = html! { span.note { "Changes are from the previous period." } };
     let elsewhere = crate::part::search::empty::with_pasted_id(request.clone(), "find");
-    page.card("All services", note, async move { Ok(table(&request, summaries(&request).await?)) });
+    page.card("All services", note, async move { Ok(table(&request, summaries(&request, "true").await?)) });
     page.if_empty(elsewhere);
     page
 }
 
-pub(super) async fn summaries(request: &RequestContext) -> Result<BTreeMap<String, Summary>, ViewError> {
+/// `of_series` is the SQL condition for the series to consider.
+pub(super) async fn summaries(
+    request: &RequestContext,
+    of_series: &str,
+) -> Result<BTreeMap<String, Summary>, ViewError> {
     let periods = periods(&request.range);
     let all_messages = Rows::Messages(String::new());
     let request_spans = Rows::Spans(REQUESTS.to_owned());
     let traced = over(&periods, |time| format!("select distinct service from spans where {time}"));
-    let series = series_sql(&periods);
+    let series = series_sql(&periods, of_series);
     let (messages, spans, traced, series) = try_join!(
         all_messages.totals(request, &periods, OF_MESSAGE),
         request_spans.totals(request, &periods, "service"),
@@ -66,12 +70,13 @@ pub(super) async fn summaries(request: &RequestContext) -> Result<BTreeMap<Strin
 }
 
 /// Each series counts once for each of its services, the `owner`.
-fn series_sql(periods: &[Range]) -> String {
+fn series_sql(periods: &[Range], condition: &str) -> String {
     let tags = OWNER_TAGS.map(|tag| format!("coalesce(tags['{tag}'], '')")).join(", ");
     let parts = window::over(periods, |time| {
         format!(
             "select name, kind, services_of(name, tags) as owners, [{tags}] as tagged, tags['unit'] as unit, \
-             sum(count) as count, sketch_merge(sketch) as sketch from metrics where {time} group by 1, 2, 3, 4, 5"
+             sum(count) as count, sketch_merge(sketch) as sketch from metrics where {time} and {condition} \
+             group by 1, 2, 3, 4, 5"
         )
     });
     format!(

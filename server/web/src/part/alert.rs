@@ -1,0 +1,37 @@
+//! How an alert's state and labels are read and shown, on whichever page.
+use crate::request::RequestContext;
+use crate::text::visible;
+use maud::{Markup, html};
+use metlog_reports::alert::{Alert, Phase, Rule, RuleState};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long a page waits for the silences.
+const SILENCES_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(crate) fn badge(phase: Phase) -> Markup {
+    match phase {
+        Phase::Firing => html! { span.badge.bad { "firing" } },
+        Phase::Pending => html! { span.badge.warn { "pending" } },
+        Phase::Resolved => html! { span.badge.good { "resolved" } },
+    }
+}
+
+/// An alert's phase, and whether it is silenced.
+pub(crate) fn state(alert: &Alert, is_silenced: Option<bool>) -> Markup {
+    html! { (badge(alert.phase)) @if is_silenced == Some(true) { " " span.badge { "silenced" } } }
+}
+
+/// The rules that the user may see. Silences are read first, since otherwise only a receiver causes that.
+pub(crate) async fn with_silences(request: &RequestContext) -> Vec<(String, RuleState, Option<Rule>)> {
+    let Some(alerts) = &request.site.alerts else { return Vec::new() };
+    if alerts.snapshot_for(&request.rights).iter().any(|(_, state, _)| !state.alerts.is_empty()) {
+        // After a timeout, those that were read last apply.
+        let _ = tokio::time::timeout(SILENCES_TIMEOUT, alerts.silences_for(&request.rights, request.now)).await;
+    }
+    alerts.snapshot_for(&request.rights)
+}
+
+pub(crate) fn labels(labels: &BTreeMap<String, String>) -> Markup {
+    html! { @for (name, value) in labels { code { (visible(name)) "=" (visible(value)) } " " } }
+}
