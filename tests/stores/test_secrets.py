@@ -16,7 +16,8 @@ from stub_store import RemoteMetlog, StubStore
 
 MARKER = "Mrk7q"
 RULE = 'title = "T"\nsql = "select count(*) as n from messages"\n[alert]\nthreshold = ">= 0"\nevery = "1s"\n'
-VIEWS = ["/", "/overview", "/alerts", "/alerts/new", "/reports", "/dashboards", "/messages", "/services"]
+VIEWS = ["/", "/overview", "/overview/pipeline", "/alerts", "/alerts/new", "/reports", "/dashboards"]
+VIEWS += ["/messages", "/services"]
 COMMANDS = [
     ["check"],
     ["check", "--online"],

@@ -260,7 +260,7 @@ def test_up_merges_and_expires_in_the_background(start_metlog, binary):
     until("merging and expiry", lambda: figures() == [3, 1, 1])
     assert metlog.sql("select payload from messages order by 1") == [{"payload": it} for it in ("a", "b", "late")]
     assert b'metlog_warehouse_merged_objects{table="messages"} 1\n' in metlog.get("/metrics")
-    assert b'id="warehouse"' in metlog.get("/")
+    assert b'id="warehouse"' in metlog.get("/overview/pipeline")
     assert "merge lag" in subprocess.check_output([binary, "status", "--config", metlog.config], text=True)
 
 
