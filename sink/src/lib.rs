@@ -144,6 +144,11 @@ pub trait Sink: Send {
     fn as_forward(&mut self) -> Option<&mut forward::Forward> {
         None
     }
+    /// Set for the store of a data directory, which checks segments against those that its name has.
+    #[doc(hidden)]
+    fn as_owned_store(&mut self) -> Option<&mut parquet::Parquet> {
+        None
+    }
     /// Set for a store that can also take the batches of other listeners.
     #[doc(hidden)]
     fn relay(&self) -> Option<parquet::Relay> {
@@ -174,6 +179,10 @@ impl<S: Sink + ?Sized> Sink for Box<S> {
 
     fn as_forward(&mut self) -> Option<&mut forward::Forward> {
         (**self).as_forward()
+    }
+
+    fn as_owned_store(&mut self) -> Option<&mut parquet::Parquet> {
+        (**self).as_owned_store()
     }
 
     fn relay(&self) -> Option<parquet::Relay> {

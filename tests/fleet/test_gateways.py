@@ -12,10 +12,11 @@ import urllib.request
 from collections import Counter
 from pathlib import Path
 
+import backups
 import pyarrow
 import pyarrow.parquet
 import pytest
-from gateway_proxy import Proxy, request
+from gateway_proxy import Proxy, SlowLink, request
 from metlog_process import Metlog, all_stored, balanced, free_port, until
 
 HOSTS = ("web", "db")
@@ -244,6 +245,73 @@ def test_two_hosts_of_one_name_overwrite_nothing(site):
     assert site.stored() == expected
 
 
+def test_clones_of_a_host_keep_all_rows_once(site, tmp_path):
+    gateway = site.gateway()
+    first, clone = site.host("web", gateway, roll="1h"), site.host("web", gateway)
+    send(first, "in the image")
+    backups.back_up(first.folder / "data", tmp_path / "image")
+    send(first, "after the image")
+    first.stop()
+    first.config.write_text(first.config.read_text().replace('"1h"', '"200ms"'))
+    first.start()
+    clone.kill()
+    backups.restore(tmp_path / "image", clone.folder / "data", is_image=True)
+    clone.start()
+    for nth in range(3):
+        for host, name in ((first, "first"), (clone, "clone")):
+            send(host, f"{name} {nth}")
+            all_stored(host)
+    name = json.loads((clone.folder / "data/owner.json").read_text())["name"]
+    assert site.stored() == {
+        "web": ["after the image", "first 0", "first 1", "first 2", "in the image"],
+        name: ["clone 0", "clone 1", "clone 2"],
+    }
+    until("both are announced", lambda: {"web", name} <= {it.stem for it in site.warehouse.glob("listeners/*.json")})
+
+
+def test_check_names_each_gateway_that_is_unusable(site, tmp_path):
+    good, other = site.gateway(), site.gateway("other", warehouse=tmp_path / "other")
+    host = site.host("web", good, site.gateway("second"))
+    text = host.config.read_text()
+
+    def check(*urls):
+        host.config.write_text(text.replace(f'"{good.proxy.url}"', ", ".join(map(json.dumps, (good.proxy.url, *urls)))))
+        return run(host, "check", "--online", "--config", str(host.config))
+
+    assert (done := check()).returncode == 0 and done.stdout.count("reachable and usable") == 3, done
+    faults = {
+        site.gateway("strict", hosts=["db"]).proxy.url: "403",
+        f"http://127.0.0.1:{free_port()}": "error sending request",
+        other.proxy.url: f"it has another warehouse than {good.proxy.url}",
+    }
+    done = check(*faults)
+    assert done.returncode == 1 and all(f"{url}: {why}" in done.stderr for url, why in faults.items()), done
+    assert f"gateway {good.proxy.url}: reachable" in done.stdout
+    wait_for_problem(site.host("db", good, other), "another warehouse")
+
+
+def test_a_gateway_warns_of_its_open_inputs(site):
+    gateway = site.gateway()
+    assert "[[listener.submit.tokens]]" in (gateway.folder / "metlog.log").read_text()
+    assert "[[listener.submit.tokens]]" in run(gateway, "check", "--config", str(gateway.config)).stderr
+    closed = site.gateway(extra=f'[[listener.submit.tokens]]\nname = "a"\nsha256 = "{"0" * 64}"\nloggers = ["a"]\n')
+    assert "listener.submit" not in run(closed, "check", "--config", str(closed.config)).stderr
+    for path in ("/api/messages", "/loki/api/v1/push", "/elasticsearch/_bulk", "/api/v1/write"):
+        assert request(closed.intake, path, {}, "{}")[0] in (401, 403), path
+
+
+@pytest.mark.parametrize(("rate", "timeout"), [(100_000, "1s"), (12_000, "2m")])
+def test_a_slow_link_only_delays_a_segment(site, rate, timeout):
+    """The segment takes longer than the host's `timeout`, or than a gateway allows any other request."""
+    link = SlowLink(site.gateway().intake, rate)
+    site.proxies.append(link)
+    host = site.host("web", urls=[link.url], parquet=f'timeout = "{timeout}"\n')
+    payloads = [random.Random(nth).randbytes(10_000).hex() for nth in range(40)]
+    send(host, *payloads)
+    until("it is stored", lambda: host.ledger()["stored"] == len(payloads), 180)
+    assert site.stored() == {"web": sorted(payloads)}
+
+
 def test_a_host_that_loses_its_claim_stores_nothing_under_that_name(site):
     host, owner = site.host("web", site.gateway()), site.warehouse / "_owners/web"
     shutil.rmtree(owner)
@@ -458,3 +526,12 @@ def test_a_gateway_must_prove_its_identity_over_tls(site, tmp_path):
     all_stored(trusting)
     wait_for_problem(wary, "certificate")
     assert site.stored() == {"web": ["encrypted"]}
+
+
+def test_an_authoritys_certificate_on_a_gateway_is_explained(site, tmp_path):
+    certificate, key = tmp_path / "certificate.pem", tmp_path / "key.pem"
+    command = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=metlog"]
+    subprocess.run([*command, "-keyout", key, "-out", certificate], check=True, capture_output=True)
+    gateway = site.gateway(extra=f'[listener.tls]\ncertificate = "{certificate}"\nkey = "{key}"\n')
+    urls = [f"https://127.0.0.1:{gateway.intake}"]
+    wait_for_problem(site.host("web", urls=urls, environment={"SSL_CERT_FILE": str(certificate)}), "CA:FALSE")

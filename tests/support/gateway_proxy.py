@@ -1,9 +1,11 @@
-"""An HTTP proxy in front of a gateway, through which a test loses, damages and delays segments and their responses."""
+"""Proxies in front of a gateway, through which a test loses, damages, delays and slows segments and their responses."""
 
 import contextlib
 import http.client
 import http.server
+import socket
 import threading
+import time
 
 
 class Proxy:
@@ -59,6 +61,38 @@ class Proxy:
     def close(self):
         self.server.shutdown()
         self.server.server_close()
+
+
+class SlowLink:
+    """Passes bytes on to `port` at `rate` bytes a second, and responses at once.
+
+    The kernel buffers what the host sends, so the host sees no progress.
+    """
+
+    def __init__(self, port, rate):
+        self.port, self.rate = port, rate
+        self.server = socket.create_server(("127.0.0.1", 0))
+        self.url = f"http://127.0.0.1:{self.server.getsockname()[1]}"
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        with contextlib.suppress(OSError):
+            while True:
+                host, gateway = self.server.accept()[0], socket.create_connection(("127.0.0.1", self.port))
+                threading.Thread(target=self.carry, args=(host, gateway, self.rate), daemon=True).start()
+                threading.Thread(target=self.carry, args=(gateway, host, 1 << 30), daemon=True).start()
+
+    @staticmethod
+    def carry(source, target, rate):
+        with contextlib.suppress(OSError):
+            while piece := source.recv(4096):
+                target.sendall(piece)
+                time.sleep(len(piece) / rate)
+            target.shutdown(socket.SHUT_WR)
+
+    def close(self):
+        self.server.shutdown(socket.SHUT_RDWR)
+        self.server.close()
 
 
 def request(port, path, headers, body, method="POST"):

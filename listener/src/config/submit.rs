@@ -120,11 +120,15 @@ impl SubmitConfig {
             return Ok(());
         }
         self.allow_origin(headers)?;
-        let every = |loggers: &[LoggerPattern]| loggers.iter().any(LoggerPattern::is_every);
-        if self.tokens.is_empty() || every(&self.loggers) {
+        if self.is_open_to_all() {
             return Ok(());
         }
-        self.allow_token(headers, now, every, || Denied::NoToken)
+        self.allow_token(headers, now, |loggers| loggers.iter().any(LoggerPattern::is_every), || Denied::NoToken)
+    }
+
+    /// True if a request needs no token to post to arbitrary loggers.
+    pub fn is_open_to_all(&self) -> bool {
+        self.tokens.is_empty() || self.loggers.iter().any(LoggerPattern::is_every)
     }
 
     /// Whether a page from the request's origin may post; a request without an origin is not from a page.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use metlog_model::budget::Use;
 use metlog_sink::forward::protocol::Kind;
 use metlog_sink::forward::{Forward, NAME};
+use metlog_sink::parquet::History;
 use metlog_sink::{Receipt, SinkError};
 use std::io;
 use std::sync::Arc;
@@ -49,26 +50,39 @@ async fn send(
     if outbox.has_no_rows(number) {
         return Ok(Ok(0));
     }
-    let packed = |messages| {
+    let packed = |messages, history| {
         let syncer = syncer.clone();
-        blocking(outbox, move |outbox| pack(outbox, &syncer, number, messages).map(Bytes::from))
+        blocking(outbox, move |outbox| pack(outbox, &syncer, number, messages, history).map(Bytes::from))
     };
     let mut messages = outbox.expected(number);
     let mut is_recounted = false;
+    let mut is_renamed = false;
     let mut backoff = Backoff::default();
-    let mut envelope = packed(messages).await?;
+    let mut envelope = packed(messages, sink.history(number)).await?;
     let _charged = outbox.config().budget.charge(Use::Sinks, envelope.len() as u64);
     loop {
         let Err(refused) = sink.send(envelope.clone(), messages).await else {
             note(states, NAME, &Ok(Receipt { written: messages, set_aside: 0 }));
             return Ok(Ok(messages));
         };
+        // The new name is random, so a second refusal has another cause.
+        if refused.kinds.contains(&Kind::Reused) && !is_renamed {
+            match sink.rename(outbox.active_segment()).await {
+                Ok(name) => {
+                    outbox.rename(name);
+                    is_renamed = true;
+                    envelope = packed(messages, sink.history(number)).await?;
+                    continue;
+                }
+                Err(error) => tracing::error!("{NAME}: cannot take a new name: {error}"),
+            }
+        }
         // Either the file is damaged, or the gateway is too old for it. Only the first is a reason to go on without a part.
         if refused.kinds.contains(&Kind::Undecodable) && !std::mem::replace(&mut is_recounted, true) {
             let readable = blocking(outbox, move |outbox| outbox.recount(number)).await?;
             if readable != messages {
                 messages = readable;
-                envelope = packed(readable).await?;
+                envelope = packed(readable, sink.history(number)).await?;
                 continue;
             }
         }
@@ -87,8 +101,8 @@ async fn send(
 ///
 /// A gateway may finish an attempt after the host has restarted and had the segment stored again, so both must have the
 /// same content. Without the sync, a power cut could change where the segment ends.
-pub fn pack(outbox: &Outbox, syncer: &Syncer, number: u64, messages: u64) -> io::Result<Vec<u8>> {
+pub fn pack(outbox: &Outbox, syncer: &Syncer, number: u64, messages: u64, history: History) -> io::Result<Vec<u8>> {
     // A disk that cannot sync is reported elsewhere, and is all the more reason to get the segment off it.
     syncer.sync();
-    envelope::pack(&outbox.cold(number)?, &outbox.config().name, messages)
+    envelope::pack(&outbox.cold(number)?, &outbox.stored_name(), messages, history)
 }

@@ -3,6 +3,7 @@
 mod forward;
 mod probe;
 mod reports;
+pub mod store;
 
 #[cfg(test)]
 pub use forward::pack;
@@ -17,6 +18,7 @@ use probe::Probe;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// Initial and maximum backoff after a failure; it doubles each time.
 const WAIT_MIN: Duration = Duration::from_millis(100);
@@ -53,13 +55,15 @@ pub async fn deliver(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dyn
     let mut progress = outbox.watch();
     let mut cursor = (0, 0);
     let mut probe = Probe::new();
+    let look_interval = sink.as_owned_store().map(|store| store::look_interval(store));
+    let mut look_at = Instant::now();
     loop {
         probe.run(&mut *sink, &states).await;
         progress.borrow_and_update();
         let served = match sink.role() {
             Role::Store | Role::Copy => match sink.as_forward() {
                 Some(sink) => forward::segment(&outbox, &syncer, sink, &states).await,
-                None => segment(&outbox, &mut *sink, &states).await,
+                None => segment(&outbox, &syncer, &mut *sink, &states).await,
             },
             Role::Windows => windows(&outbox, &mut *sink, &states, &mut cursor).await,
         };
@@ -68,6 +72,12 @@ pub async fn deliver(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dyn
             Ok(false) => tokio::select! {
                 changed = progress.changed() => if changed.is_err() { return },
                 () = probe.due() => (),
+                () = tokio::time::sleep_until(look_at), if look_interval.is_some() => {
+                    if let Some(store) = sink.as_owned_store().filter(|store| outbox.next_segment(store.name()).is_none()) {
+                        store::look_for_twin(&outbox, store).await;
+                    }
+                    look_at = Instant::now() + look_interval.unwrap_or_default();
+                }
             },
             Err(error) if error.kind() == std::io::ErrorKind::QuotaExceeded => pause(sink.name(), &states, error).await,
             Err(error) => {
@@ -79,7 +89,12 @@ pub async fn deliver(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dyn
 }
 
 /// Delivers the next sealed segment; false if there is none.
-async fn segment(outbox: &Arc<Outbox>, sink: &mut dyn Sink, states: &SinkStates) -> std::io::Result<bool> {
+async fn segment(
+    outbox: &Arc<Outbox>,
+    syncer: &Arc<Syncer>,
+    sink: &mut dyn Sink,
+    states: &SinkStates,
+) -> std::io::Result<bool> {
     let Some(number) = outbox.next_segment(sink.name()) else { return Ok(false) };
     // A copy sink recognises retries by their content, so the content must always be the same.
     let in_order = sink.role() == Role::Copy;
@@ -94,7 +109,10 @@ async fn segment(outbox: &Arc<Outbox>, sink: &mut dyn Sink, states: &SinkStates)
     }
     let bytes = batch.rows.iter().flat_map(|(_, rows)| rows).map(|rows| rows.get_array_memory_size() as u64).sum();
     let charged = outbox.config().budget.charge(Use::Sinks, bytes);
-    let written = write(sink, &batch, states).await;
+    let written = match sink.as_owned_store() {
+        Some(store) => store::write(outbox, syncer, store, &batch, states).await,
+        None => write(sink, &batch, states).await,
+    };
     drop((batch, charged));
     if let Err(error) = &written {
         let messages = outbox.expected(number);
@@ -244,7 +262,7 @@ fn set_aside(outbox: &Outbox, number: u64, sink: &str, messages: u64, why: &str)
         folder.display()
     );
     let stored = outbox.expected(number).saturating_sub(messages);
-    let listener = Some(outbox.config().name.clone());
+    let listener = Some(outbox.stored_name().to_string());
     let note = Note {
         sink: sink.to_owned(),
         messages,

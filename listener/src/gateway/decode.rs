@@ -3,11 +3,12 @@ use super::memory::Room;
 use super::refusal::Refusal;
 use crate::journal::envelope::{Label, Opened};
 use crate::journal::replay::{self, Collector};
-use crate::journal::state_file;
+use crate::journal::{origin, state_file};
 use arrow::array::RecordBatch;
 use metlog_model::table::{Table, TableMap};
 use metlog_model::window::Window;
 use metlog_sink::Batch;
+use metlog_sink::parquet::Origin;
 use std::cell::Cell;
 use std::io::{self, Cursor, Read, Seek, SeekFrom};
 use std::sync::Arc;
@@ -21,12 +22,19 @@ const STATE_COPIES: u64 = 8;
 /// Approximate memory of a series while its segment is replayed.
 const SERIES_BYTES: u64 = 512;
 
-/// The batch in an envelope, and its number of messages. `allow` judges the label before anything else is read.
+/// What an envelope holds.
+pub struct Decoded {
+    pub batch: Batch,
+    pub origin: Origin,
+    pub messages: u64,
+}
+
+/// `allow` judges the label before anything else is read.
 pub fn decode(
     envelope: Vec<u8>,
     room: &mut Room,
     allow: impl FnOnce(&Label) -> Result<(), Refusal>,
-) -> Result<(Batch, u64), Refusal> {
+) -> Result<Decoded, Refusal> {
     let opened = Opened::new(&envelope).map_err(Refusal::damaged)?;
     let label = opened.label.clone();
     allow(&label)?;
@@ -46,14 +54,15 @@ pub fn decode(
     if let Some(refusal) = rows.refusal {
         return Err(refusal);
     }
-    match replayed.map_err(|error| Refusal::Unreadable(error.to_string()))?.facts {
-        read if read != label.messages => Err(Refusal::Miscounted { read, counted: label.messages }),
-        // The store needs no windows: their rows are in `metrics`.
-        read => Ok((
-            Batch { listener: label.listener.into(), segment: label.segment, rows: rows.rows, windows: vec![] },
-            read,
-        )),
+    let unreadable = |error: io::Error| Refusal::Unreadable(error.to_string());
+    let messages = replayed.map_err(unreadable)?.facts;
+    if messages != label.messages {
+        return Err(Refusal::Miscounted { read: messages, counted: label.messages });
     }
+    let origin = origin::of(Cursor::new(segment), label.sealed, messages, label.history).map_err(unreadable)?;
+    // The store needs no windows: their rows are in `metrics`.
+    let batch = Batch { listener: label.listener.into(), segment: label.segment, rows: rows.rows, windows: vec![] };
+    Ok(Decoded { batch, origin, messages })
 }
 
 /// Keeps rows for as long as the room grows with them.

@@ -11,10 +11,11 @@ pub use routes::{OPENAPI, router};
 
 use crate::config::submit::{SubmitConfig, SubmitToken};
 use crate::lock;
+use decode::Decoded;
 use memory::{Memory, Room};
 use metlog_model::budget::Budget;
 use metlog_sink::forward::protocol::Kind;
-use metlog_sink::parquet::{Host, Relay};
+use metlog_sink::parquet::{History, Host, Relay};
 use refusal::{KINDS, Refusal};
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -70,9 +71,15 @@ impl Gateway {
                 (decoded, room)
             });
             let (decoded, _room) = decoding.await.map_err(|error| Refusal::Unreadable(error.to_string()))?;
-            let (batch, messages) = decoded?;
+            let Decoded { batch, mut origin, messages } = decoded?;
+            // A token allows no entries in the register of another host's name.
+            if let History::Inherited(former) = &mut origin.history
+                && !host.may_have_had(former)
+            {
+                *former = batch.listener.to_string();
+            }
             self.admit(&host, &batch.listener).await?;
-            self.relay.store(&batch).await?;
+            self.relay.store(&batch, &origin).await?;
             let mut counts = lock(&self.counts);
             counts.segments += 1;
             counts.messages += messages;

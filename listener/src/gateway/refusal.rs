@@ -3,14 +3,15 @@ use crate::config::submit::Denied;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use metlog_sink::forward::protocol::Kind;
-use metlog_sink::parquet::ClaimError;
+use metlog_sink::parquet::{ClaimError, Unstored};
 use metlog_sink::{Next, SinkError};
 use serde_json::json;
 
 /// Each kind that a gateway responds with, its status, and its name in metrics.
-pub const KINDS: [(Kind, StatusCode, &str); 8] = [
+pub const KINDS: [(Kind, StatusCode, &str); 9] = [
     (Kind::Token, StatusCode::FORBIDDEN, "token"),
     (Kind::Name, StatusCode::CONFLICT, "name"),
+    (Kind::Reused, StatusCode::CONFLICT, "reused"),
     (Kind::Damaged, StatusCode::BAD_REQUEST, "damaged"),
     (Kind::TooLarge, StatusCode::PAYLOAD_TOO_LARGE, "too_large"),
     (Kind::Busy, StatusCode::TOO_MANY_REQUESTS, "busy"),
@@ -28,6 +29,11 @@ pub enum Refusal {
     OtherName(String),
     #[error("the name belongs to another data directory in this warehouse, or is not claimed yet")]
     Unclaimed,
+    #[error(
+        "{}. A host of an earlier release cannot go on by itself: upgrade it, or stop it and delete its owner.json",
+        Unstored::Reused
+    )]
+    Reused,
     #[error("the request is damaged: {0}")]
     Damaged(String),
     #[error(
@@ -51,6 +57,7 @@ impl Refusal {
         match self {
             Refusal::Token(_) | Refusal::OtherName(_) => Kind::Token,
             Refusal::Unclaimed => Kind::Name,
+            Refusal::Reused => Kind::Reused,
             Refusal::Damaged(_) => Kind::Damaged,
             Refusal::TooLarge(_) => Kind::TooLarge,
             Refusal::Busy => Kind::Busy,
@@ -70,6 +77,15 @@ impl From<ClaimError> for Refusal {
         match error {
             ClaimError::Taken => Refusal::Unclaimed,
             ClaimError::Denied(_) | ClaimError::Unavailable(_) => SinkError::retry(error).into(),
+        }
+    }
+}
+
+impl From<Unstored> for Refusal {
+    fn from(unstored: Unstored) -> Refusal {
+        match unstored {
+            Unstored::Reused => Refusal::Reused,
+            Unstored::Failed(error) => Refusal::Store(error),
         }
     }
 }

@@ -3,6 +3,7 @@ use super::Gateway;
 use super::memory::Room;
 use super::refusal::Refusal;
 use crate::config::submit::Denied;
+use crate::intake::connections::BodyLimit;
 use axum::body::{Body, HttpBody};
 use axum::extract::{Path, Request, State};
 use axum::http::HeaderMap;
@@ -16,12 +17,15 @@ use metlog_sink::forward::protocol::{Claim, Done, Withdraw};
 use metlog_sink::parquet::{Host, Presence};
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The description of a gateway's routes.
 pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 
 /// Of the bodies that are JSON. Servers do not read a much larger announcement.
 const JSON_BYTES_MAX: usize = 8 << 10;
+/// How long a check waits for the store. Hosts wait three seconds for the response.
+const STORE_WAIT: Duration = Duration::from_secs(2);
 
 pub fn router(gateway: Arc<Gateway>) -> Router {
     let routes = [("/api/forward/v1/{name}", get(check)), ("/api/forward/v1/{name}/{id}/{action}", post(act))];
@@ -34,7 +38,8 @@ async fn check(
     headers: HeaderMap,
 ) -> Result<Json<Done>, Refusal> {
     allow(&gateway, &name, &headers).inspect_err(|refusal| gateway.note(&name, refusal))?;
-    Ok(Json(Done { stored: 0 }))
+    let ids = tokio::time::timeout(STORE_WAIT, gateway.relay.warehouse_ids()).await;
+    Ok(Json(Done { stored: 0, warehouse: ids.ok().and_then(Result::ok).unwrap_or_default() }))
 }
 
 async fn act(
@@ -45,6 +50,10 @@ async fn act(
     let acted = async {
         allow(&gateway, &name, request.headers())?;
         let host = Host::new(&name, &id).ok_or_else(|| Refusal::damaged("the name or the ID is invalid"))?;
+        // A host would send the same segment again for ever, and no faster.
+        if let Some(limit) = request.extensions().get::<BodyLimit>() {
+            limit.only_stalling();
+        }
         let body = request.into_body();
         match action.as_str() {
             "segment" => {
@@ -69,7 +78,7 @@ async fn act(
         Ok(0)
     };
     let stored = acted.await.inspect_err(|refusal| gateway.note(&name, refusal))?;
-    Ok(Json(Done { stored }))
+    Ok(Json(Done { stored, warehouse: Vec::new() }))
 }
 
 fn allow(gateway: &Gateway, name: &str, headers: &HeaderMap) -> Result<(), Refusal> {

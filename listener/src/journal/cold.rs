@@ -7,6 +7,7 @@ use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use metlog_model::hot::ColdSegment;
 use metlog_model::table::TableMap;
+use metlog_sink::parquet::{History, Origin};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io;
@@ -63,6 +64,11 @@ impl Cold {
             sealed: Some(sealed),
             made: state_file::encode(&state_file::StateAt::default())?.into(),
         })
+    }
+
+    /// The origin of the segment's rows, of which there are this many messages.
+    pub(crate) fn origin(&self, messages: u64, history: History) -> io::Result<Origin> {
+        super::origin::of(self.segment()?, self.sealed, messages, history)
     }
 
     pub(super) fn state_bytes(&self) -> io::Result<u64> {

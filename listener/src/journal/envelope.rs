@@ -3,6 +3,7 @@
 use super::cold::Cold;
 use super::replay::Sealed;
 use metlog_model::hot::ColdSegment;
+use metlog_sink::parquet::History;
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Read, Write};
 
@@ -24,6 +25,8 @@ pub struct Label {
     /// What the host has counted in it. A gateway that reads any other number stores nothing.
     pub messages: u64,
     pub sealed: Option<Sealed>,
+    #[serde(default)]
+    pub history: History,
     pub state_bytes: u64,
     /// Of the state and the segment together.
     pub bytes: u64,
@@ -33,13 +36,14 @@ pub struct Label {
 ///
 /// # Errors
 /// If they cannot be read.
-pub fn pack(cold: &Cold, listener: &str, messages: u64) -> io::Result<Vec<u8>> {
+pub fn pack(cold: &Cold, listener: &str, messages: u64, history: History) -> io::Result<Vec<u8>> {
     let label = Label {
         version: VERSION,
         listener: listener.to_owned(),
         segment: cold.number,
         messages,
         sealed: cold.sealed,
+        history,
         state_bytes: cold.state_bytes()?,
         bytes: cold.bytes()?,
     };

@@ -12,6 +12,7 @@ pub(crate) mod cold;
 pub(crate) mod dump;
 pub(crate) mod envelope;
 pub(crate) mod ordered;
+pub(crate) mod origin;
 pub(crate) mod reader;
 pub(crate) mod receipts;
 pub mod record;

@@ -82,6 +82,11 @@ impl Framing {
         }
     }
 
+    /// The file's salt; `None` in a version 0.1 file.
+    pub(crate) fn salt(&self) -> Option<u64> {
+        self.salt
+    }
+
     /// True for a version 0.1 file.
     pub fn is_v1(&self) -> bool {
         self.salt.is_none()

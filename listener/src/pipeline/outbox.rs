@@ -36,6 +36,8 @@ pub struct ClosedWindows {
 pub struct Outbox {
     config: Arc<Config>,
     writer: Arc<Writer>,
+    /// See [`Outbox::stored_name`].
+    name: watch::Sender<Arc<str>>,
     pub(super) segments: Ranked<Segments>,
     pub quota: SetAsideQuota,
     acknowledging: Ranked<()>,
@@ -48,6 +50,7 @@ impl Outbox {
     pub(super) fn new(config: Arc<Config>, segments: Segments, writer: Arc<Writer>) -> Outbox {
         Outbox {
             quota: SetAsideQuota::new(&config, writer.clone()),
+            name: watch::Sender::new(config.name.as_str().into()),
             config,
             writer,
             segments: Ranked::new(Rank::Segments, segments),
@@ -60,6 +63,21 @@ impl Outbox {
     /// The configuration.
     pub fn config(&self) -> &Config {
         &self.config
+    }
+
+    /// The listener's name in the warehouse. Other sinks keep the one that the process started with.
+    pub fn stored_name(&self) -> Arc<str> {
+        self.name.borrow().clone()
+    }
+
+    /// Changes that name. Nothing may be stored under the new one yet, or queries would see its rows twice.
+    pub fn rename(&self, name: &str) {
+        self.name.send_replace(name.into());
+    }
+
+    /// The number of the active segment.
+    pub fn active_segment(&self) -> u64 {
+        self.segments.lock().active().map_or(0, |segment| segment.number)
     }
 
     /// Changes whenever a sink may have something to do.

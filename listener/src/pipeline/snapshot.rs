@@ -23,7 +23,7 @@ impl Pipeline {
             }
         }
         let first_segment = segments.first_without(segments.store);
-        HotRows { listener: self.config.name.as_str().into(), first_segment, batches, cold }
+        HotRows { listener: self.outbox.stored_name(), first_segment, batches, cold }
     }
 
     /// A sender's accepted sequence numbers from `from` on, once they are on disk; `None` if the sync fails.

@@ -29,6 +29,9 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+/// The size of a segment's file before its first record.
+const SPARE_BYTES: u64 = 16;
+
 /// Locks the data folder for as long as the returned file is open.
 ///
 /// # Errors
@@ -70,7 +73,10 @@ pub struct Recovered {
 /// # Errors
 /// On a disk error.
 pub fn last_segment(data: &Path) -> io::Result<Option<u64>> {
-    Ok(journal::segments(&data.join("journal"))?.into_iter().map(|(number, _)| number).max())
+    let segments = journal::segments(&data.join("journal"))?;
+    // The number of a spare file is used again.
+    let last = segments.iter().rfind(|(_, bytes)| *bytes > SPARE_BYTES).or(segments.last());
+    Ok(last.map(|(number, _)| *number))
 }
 
 /// A segment as found on disk.
@@ -256,7 +262,7 @@ fn on_disk(
 
 /// True for a file with no intact record, whose first record was torn while being written.
 fn is_unused(path: &Path) -> io::Result<bool> {
-    if path.metadata()?.len() < 16 {
+    if path.metadata()?.len() < SPARE_BYTES {
         return Ok(true);
     }
     let Some(mut reader) = Reader::open(path)?.filter(|reader| !reader.framing().is_v1()) else { return Ok(false) };

@@ -9,6 +9,8 @@ use crate::journal::set_aside::Note;
 use crate::journal::{self, envelope, receipts, replay, state_file};
 use crate::ledger::Receipts;
 use metlog_model::object_path::LISTENER_BYTES_MAX;
+use metlog_sink::forward::protocol::Kind;
+use metlog_sink::parquet::{History, Unstored};
 use metlog_sink::set_aside::Redelivery;
 use metlog_sink::{Batch, Sink, SinkError};
 use std::collections::HashSet;
@@ -137,7 +139,13 @@ async fn segment(
     let is_for_store = note.as_ref().is_none_or(|note| receipts::is_same_store(&note.sink, store.name()));
     if is_for_store {
         let cold = Cold::in_folder(&folder, number, note.as_ref().map(|note| note.sealed));
-        if let Err(error) = write(store, &batch, &cold, facts).await {
+        let mut written = write(store, &batch, &cold, facts).await;
+        // A twin has stored another segment under that name and number.
+        if matches!(written, Err(Unstored::Reused)) {
+            written =
+                write(store, &Batch { listener: config.name.as_str().into(), ..batch.clone() }, &cold, facts).await;
+        }
+        if let Err(error) = written {
             return Ok(left(error));
         }
         let name = journal::file_name(number);
@@ -175,10 +183,18 @@ async fn segment(
 }
 
 /// Gives the store a segment with this many messages, as rows or as its files.
-async fn write(store: &mut dyn Sink, batch: &Batch, cold: &Cold, messages: u64) -> Result<(), SinkError> {
-    let Some(forward) = store.as_forward() else { return store.write(batch).await.map(drop) };
-    let envelope = envelope::pack(cold, &batch.listener, messages).map_err(SinkError::retry)?;
-    forward.send(envelope.into(), messages).await.map_err(SinkError::retry)
+async fn write(store: &mut dyn Sink, batch: &Batch, cold: &Cold, messages: u64) -> Result<(), Unstored> {
+    if let Some(forward) = store.as_forward() {
+        let envelope = envelope::pack(cold, &batch.listener, messages, History::SetAside).map_err(SinkError::retry)?;
+        return forward.send(envelope.into(), messages).await.map_err(|refused| {
+            if refused.kinds.contains(&Kind::Reused) { Unstored::Reused } else { SinkError::retry(refused).into() }
+        });
+    }
+    match store.as_owned_store() {
+        Some(store) => store.store(batch, &cold.origin(messages, History::SetAside).map_err(SinkError::retry)?).await?,
+        None => store.write(batch).await?,
+    };
+    Ok(())
 }
 
 /// Writes a segment to the sink with this name. Returns why that failed, if it did.

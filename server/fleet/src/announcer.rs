@@ -46,7 +46,9 @@ impl Announcer {
         let usual = if store.folder.is_some() { INTERVALS.0 } else { INTERVALS.1 };
         let interval = config.announce_interval.unwrap_or(usual).min(heartbeat);
         let sweep = delete_expired(store.clone());
-        let mut writer = Writer { member, store, interval, heartbeat, last: None, oldest: i64::MAX, is_failing: false };
+        let name = member.name();
+        let mut writer =
+            Writer { member, name, store, interval, heartbeat, last: None, oldest: i64::MAX, is_failing: false };
         let (stop, mut stopped) = oneshot::channel();
         let (started, has_started) = oneshot::channel();
         let task = tokio::spawn(async move {
@@ -80,6 +82,8 @@ impl Announcer {
 
 struct Writer {
     member: Arc<Member>,
+    /// The name that it is announced under.
+    name: String,
     store: Store,
     interval: Duration,
     heartbeat: Duration,
@@ -111,10 +115,26 @@ impl Writer {
         self.step(true).await;
     }
 
+    /// Deletes its announcement, unless a twin has replaced that. It would look like a listener that is down.
+    async fn withdraw(&self) {
+        if let Ok((found, object)) = Announcement::read(&self.store, &self.name).await
+            && found.instance == self.member.instance
+            && let Err(error) = self.store.objects.delete(&object.location).await
+        {
+            tracing::warn!("cannot delete this listener's announcement under its former name: {error}");
+        }
+    }
+
     async fn announce_if_due(&mut self, stopped: bool) -> io::Result<()> {
         let (rows, report) = self.member.observe().await.map_err(io::Error::other)?;
         let oldest = oldest(&rows);
+        let name = rows.listener.to_string();
         drop(rows);
+        if name != self.name {
+            self.withdraw().await;
+            self.name.clone_from(&name);
+            self.last = None;
+        }
         self.oldest = self.oldest.min(oldest);
         let is_due = self.last.as_ref().is_none_or(|(at, last)| {
             let wait = if last.report == report { self.heartbeat } else { self.interval };
@@ -124,7 +144,7 @@ impl Writer {
             return Ok(());
         }
         let announcement = Announcement {
-            name: self.member.name.clone(),
+            name,
             instance: self.member.instance.clone(),
             address: self.member.address,
             host: HOST.clone(),

@@ -1,6 +1,7 @@
 //! The announcements as a server knows them. They are listed only when needed, and read only when they have changed.
 use crate::announcement::{self, Announcement, DIRECTORY, ReadError};
 use crate::client::Dialer;
+use crate::member::Member;
 use crate::peer::{Peer, no_response};
 use futures::future::ready;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -25,7 +26,7 @@ const READS_AT_ONCE: usize = 64;
 pub(crate) struct Directory {
     store: Store,
     /// The listener of this process, which is not a peer.
-    own: Option<String>,
+    own: Option<Arc<Member>>,
     pub(crate) dialer: Dialer,
     known: Mutex<Known>,
     refreshing: tokio::sync::Mutex<()>,
@@ -51,7 +52,7 @@ struct AgeLimits {
 }
 
 impl Directory {
-    pub(crate) fn new(store: Store, own: Option<String>, dialer: Dialer) -> Arc<Directory> {
+    pub(crate) fn new(store: Store, own: Option<Arc<Member>>, dialer: Dialer) -> Arc<Directory> {
         Arc::new(Directory { store, own, dialer, known: Mutex::default(), refreshing: tokio::sync::Mutex::default() })
     }
 
@@ -129,7 +130,7 @@ impl Directory {
             let name = announcement::name_of(&self.store, &object).map(str::to_owned);
             let is_current = !announcement::is_expired(announcement::written_at(&object));
             ready(Ok(name
-                .filter(|name| is_current && self.own.as_ref() != Some(name))
+                .filter(|name| is_current && self.own.as_ref().is_none_or(|own| own.name() != *name))
                 .map(|name| (name, Some(object)))))
         });
         let mut listed: BTreeMap<String, Option<ObjectMeta>> = listed.take(LISTENERS_MAX + 1).try_collect().await?;

@@ -42,8 +42,7 @@ impl Fleet {
     /// # Errors
     /// If TLS cannot be set up.
     pub fn new(config: Config, store: Store, own: Option<Arc<Member>>) -> Result<Fleet, Error> {
-        let name = own.as_ref().map(|own| own.name.clone());
-        Ok(Fleet { directory: Directory::new(store, name, Dialer::new(config)?), own })
+        Ok(Fleet { directory: Directory::new(store, own.clone(), Dialer::new(config)?), own })
     }
 
     /// Reads the announcements now, so that the next query need not wait for that.
@@ -108,10 +107,16 @@ impl Fleet {
         let mut rows: Vec<_> =
             outcomes.into_iter().map(|(peer, reply)| peer.row(reply.is_some(), self.config())).collect();
         if let Some(own) = &self.own {
-            let name = own.name.clone();
             let address = Some(own.address.to_string());
             let (_, report) = own.observe().await?;
-            rows.push(ListenerRow { name, state: State::Up, address, last_contact: now(), problem: None, report });
+            rows.push(ListenerRow {
+                name: own.name(),
+                state: State::Up,
+                address,
+                last_contact: now(),
+                problem: None,
+                report,
+            });
         }
         Ok(FleetStatus::new(rows, error))
     }

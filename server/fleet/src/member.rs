@@ -7,6 +7,7 @@ use metlog_read::{Hot, HotRows, Permissions};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use tokio::sync::watch;
 
 /// A running listener.
 pub trait Local: Hot {
@@ -18,7 +19,7 @@ pub trait Local: Hot {
 
 /// A listener with its identity.
 pub struct Member {
-    pub(crate) name: String,
+    name: watch::Sender<String>,
     pub(crate) instance: String,
     pub(crate) address: SocketAddr,
     pub(crate) local: Arc<dyn Local>,
@@ -27,12 +28,23 @@ pub struct Member {
 impl Member {
     /// `name` is the one in its object keys, and `address` is where peers reach it.
     pub fn new(name: String, address: SocketAddr, local: Arc<dyn Local>) -> Arc<Member> {
-        Arc::new(Member { name, instance: format!("{:032x}", rand::random::<u128>()), address, local })
+        Arc::new(Member {
+            name: watch::Sender::new(name),
+            instance: format!("{:032x}", rand::random::<u128>()),
+            address,
+            local,
+        })
+    }
+
+    /// Its name as of the last observation. It changes if a twin turns out to store under the same one.
+    pub(crate) fn name(&self) -> String {
+        self.name.borrow().clone()
     }
 
     /// Its unstored rows, and its state.
     pub(crate) async fn observe(&self) -> Result<(HotRows, Report), ArrowError> {
         let rows = self.local.rows().await?;
+        self.name.send_replace(rows.listener.to_string());
         let local = Arc::clone(&self.local);
         let mut report = blocking(move || Ok(local.report())).await?;
         // A new journal does not start at zero.

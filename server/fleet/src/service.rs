@@ -117,7 +117,7 @@ impl Service {
     async fn respond(self: Arc<Self>, ticket: Ticket, signature: Option<Vec<u8>>) -> Result<Messages, Status> {
         let request: Request = serde_json::from_slice(&ticket.ticket)
             .map_err(|error| Status::invalid_argument(format!("it does not understand the request: {error}")))?;
-        if request.listener != self.member.name || request.instance != self.member.instance {
+        if request.listener != self.member.name() || request.instance != self.member.instance {
             return Err(Status::not_found("another process has its address now"));
         }
         if let Some((token, signature)) = self.token.as_ref().zip(signature)
@@ -137,6 +137,10 @@ impl Service {
             Call::Status => (stream::empty().boxed(), false),
         };
         let (rows, report) = self.member.observe().await.map_err(internal)?;
+        // The caller would leave out a twin's stored rows, and not this listener's.
+        if *rows.listener != request.listener {
+            return Err(Status::not_found("it has another name now"));
+        }
         let has_rows = |table: &Table| !rows.cold.is_empty() || !rows.batches[*table].is_empty();
         let tables = Table::ALL.into_iter().filter(has_rows).map(|table| table.name()).chain([SENDERS]);
         let summary = Summary {

@@ -1,26 +1,56 @@
 //! A host's connections to its gateways: a request goes to one after the other, until one has done it.
 use super::Config;
+use super::patience::Patience;
 use super::protocol::{self, Done, Kind, PATH};
 use crate::http::header;
 use crate::parquet::owner::{REMOTE_TIMEOUT, Registry};
 use crate::parquet::{ClaimError, Stored};
 use bytes::Bytes;
+use futures::future::join_all;
 use metlog_model::error::with_causes;
 use metlog_store::CONNECT_TIMEOUT;
 use metlog_store::secret::{redact, register};
 use reqwest::header::HeaderMap;
-use reqwest::{Client, Method, StatusCode, redirect};
+use reqwest::{Client, RequestBuilder, StatusCode, redirect};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// How much of a response is read.
 const RESPONSE_BYTES_MAX: usize = 8 << 10;
 const NO_GATEWAY: &str = "it is not a gateway: upgrade it, give it [[listener.gateway.tokens]], and use the address of \
                           its `listener.http`";
+/// How `rustls` refuses a certificate that is marked as an authority's.
+const AUTHORITY_ERROR: &str = "CaUsedAsEndEntity";
+const AUTHORITY: &str = "its certificate is marked as an authority's, as `openssl req -x509` does by default, and cannot \
+                         identify a server: make it with `-addext basicConstraints=CA:FALSE`";
+
+/// What a check has found out about one gateway.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Checked {
+    /// It accepts the token, and has the warehouse of the others.
+    #[error("reachable and usable")]
+    Usable,
+    /// It accepts the token.
+    #[error("reachable, but its warehouse is unknown: it is of an earlier release, or its store is unavailable")]
+    UnknownWarehouse,
+    /// It has another warehouse than the gateway with this URL.
+    #[error("it has another warehouse than {0}")]
+    OtherWarehouse(String),
+    /// It does not respond, or refuses.
+    #[error("{0}")]
+    Unusable(String),
+}
+
+impl Checked {
+    /// True if the gateway must not be relied on.
+    pub fn is_fault(&self) -> bool {
+        matches!(self, Checked::OtherWarehouse(_) | Checked::Unusable(_))
+    }
+}
 
 /// Why no gateway did what was asked.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -40,6 +70,21 @@ pub(super) struct Gateways {
     name: String,
     timeout: Duration,
     first: Arc<AtomicUsize>,
+    patience: Arc<Patience>,
+}
+
+/// Why one gateway did not do what was asked.
+struct Failure {
+    kind: Kind,
+    message: String,
+}
+
+impl From<reqwest::Error> for Failure {
+    fn from(error: reqwest::Error) -> Failure {
+        let message = with_causes(&error.without_url());
+        let message = if message.contains(AUTHORITY_ERROR) { AUTHORITY.to_owned() } else { message };
+        Failure { kind: Kind::Other, message }
+    }
 }
 
 impl Gateways {
@@ -54,23 +99,89 @@ impl Gateways {
             .connect_timeout(CONNECT_TIMEOUT)
             // A gateway serves only so many connections, and most hosts send once a minute.
             .pool_max_idle_per_host(0)
-            .redirect(redirect::Policy::none())
-            .build()
-            .map_err(|error| with_causes(&error))?;
+            .redirect(redirect::Policy::none());
+        // A proxy that buffers for a slow link takes nothing for a long time, and the kernel would end the connection.
+        #[cfg(target_os = "linux")]
+        let client = client.tcp_user_timeout(None);
+        let client = client.build().map_err(|error| with_causes(&error))?;
         let urls: Arc<[String]> = config.gateways.iter().map(|url| url.trim_end_matches('/').to_owned()).collect();
         // Hosts with the same list spread over it.
         let first = Arc::new(rand::random_range(0..urls.len()).into());
-        Ok(Gateways { client, urls, name: name.to_owned(), timeout: config.timeout, first })
+        let patience = Arc::new(Patience::new(config.timeout));
+        Ok(Gateways { client, urls, name: name.to_owned(), timeout: config.timeout, first, patience })
     }
 
-    /// Asks whether a gateway accepts the token.
+    fn url(&self, at: usize, path: &str) -> String {
+        format!("{}{PATH}/{}{path}", self.urls[at], self.name)
+    }
+
+    /// Fails if no gateway accepts the token, or if a change of gateway would change the warehouse.
     pub(super) async fn check(&self) -> Result<(), Refused> {
-        self.request(Method::GET, "", Bytes::new(), 0, REMOTE_TIMEOUT).await
+        let checked = self.check_each().await;
+        let is_split = checked.iter().any(|(_, checked)| matches!(checked, Checked::OtherWarehouse(_)));
+        let faults = checked.iter().filter(|(_, checked)| checked.is_fault());
+        let faults: Vec<_> = faults.map(|(url, checked)| format!("{url}: {checked}")).collect();
+        if !is_split && faults.len() < checked.len() {
+            faults.iter().for_each(|fault| tracing::warn!("{}: {fault}", super::NAME));
+            return Ok(());
+        }
+        Err(Refused { kinds: vec![Kind::Other], message: faults.join("; ") })
+    }
+
+    /// Asks each gateway whether it accepts the token, and which warehouse it has.
+    pub(super) async fn check_each(&self) -> Vec<(String, Checked)> {
+        let ask_all = || {
+            let ask = |at| exchange(self.client.get(self.url(at, "")).timeout(REMOTE_TIMEOUT), 0);
+            join_all((0..self.urls.len()).map(ask))
+        };
+        let mut checked = self.compare(ask_all().await);
+        // Gateways of a warehouse without an ID each give it one, and know each other's only afterwards.
+        if checked.iter().any(|(_, checked)| matches!(checked, Checked::OtherWarehouse(_))) {
+            checked = self.compare(ask_all().await);
+        }
+        checked
+    }
+
+    fn compare(&self, responses: Vec<Result<Done, Failure>>) -> Vec<(String, Checked)> {
+        let mut first: Option<(&String, Vec<String>)> = None;
+        let mut all = Vec::new();
+        for (url, response) in self.urls.iter().zip(responses) {
+            let checked = match response {
+                Err(failure) => Checked::Unusable(printable(&failure.message)),
+                Ok(done) if done.warehouse.is_empty() => Checked::UnknownWarehouse,
+                Ok(done) => {
+                    let (first_url, ids) = first.get_or_insert_with(|| (url, done.warehouse.clone()));
+                    match done.warehouse.iter().any(|id| ids.contains(id)) {
+                        true => Checked::Usable,
+                        false => Checked::OtherWarehouse((*first_url).clone()),
+                    }
+                }
+            };
+            all.push((url.clone(), checked));
+        }
+        all
     }
 
     /// Posts a segment, until a gateway says that it has stored this many messages.
     pub(super) async fn store(&self, id: &str, body: Bytes, messages: u64) -> Result<(), Refused> {
-        self.request(Method::POST, &format!("/{id}/segment"), body, messages, self.timeout).await
+        let path = format!("/{id}/segment");
+        let has_stalled = &AtomicBool::new(false);
+        let attempt = |at| {
+            let request = self.client.post(self.url(at, &path));
+            let sent = self.patience.send(request, body.clone(), move |request| exchange(request, messages));
+            async move {
+                sent.await.unwrap_or_else(|stalled| {
+                    has_stalled.store(true, Ordering::Relaxed);
+                    Err(Failure { kind: Kind::Other, message: stalled.to_string() })
+                })
+            }
+        };
+        let stored = self.in_turn(attempt).await;
+        // Only now: as long as another gateway takes over, it is not the link that is slow.
+        if stored.is_err() && has_stalled.load(Ordering::Relaxed) {
+            self.patience.grow(body.len());
+        }
+        stored
     }
 
     /// Posts JSON. `limit` is for each gateway.
@@ -81,45 +192,45 @@ impl Gateways {
         body: impl Serialize,
         limit: Duration,
     ) -> Result<(), Refused> {
-        self.request(Method::POST, &format!("/{id}/{action}"), json!(body).to_string().into(), 0, limit).await
+        let path = format!("/{id}/{action}");
+        let body = json!(body).to_string();
+        self.in_turn(|at| exchange(self.client.post(self.url(at, &path)).body(body.clone()).timeout(limit), 0)).await
     }
 
-    async fn request(
-        &self,
-        method: Method,
-        path: &str,
-        body: Bytes,
-        stored: u64,
-        limit: Duration,
-    ) -> Result<(), Refused> {
+    async fn in_turn<F>(&self, attempt: impl Fn(usize) -> F) -> Result<(), Refused>
+    where
+        F: Future<Output = Result<Done, Failure>>,
+    {
         let first = self.first.load(Ordering::Relaxed);
         let mut kinds = Vec::new();
         let mut messages = Vec::new();
-        for at in (0..self.urls.len()).map(|nth| (first + nth) % self.urls.len()) {
+        for nth in 0..self.urls.len() {
+            let at = (first + nth) % self.urls.len();
             // If the caller gives up on this one, its next request does not begin here again.
             self.first.store(at + 1, Ordering::Relaxed);
-            let url = format!("{}{PATH}/{}{path}", self.urls[at], self.name);
-            let request = self.client.request(method.clone(), url).body(body.clone()).timeout(limit);
-            let (kind, message) = match exchange(request).await {
-                Ok((status, response)) => match judge(status, &response, stored) {
-                    Ok(()) => {
-                        self.first.store(at, Ordering::Relaxed);
-                        return Ok(());
-                    }
-                    Err((kind, why)) => (kind, format!("{status}: {why}")),
-                },
-                Err(error) => (Kind::Other, with_causes(&error.without_url())),
+            let Err(Failure { kind, message }) = attempt(at).await else {
+                self.first.store(at, Ordering::Relaxed);
+                return Ok(());
             };
             kinds.push(kind);
-            messages.push(format!("{}: {}", self.urls[at], message.replace(char::is_control, " ")));
+            messages.push(format!("{}: {message}", self.urls[at]));
+            // The next gateway may be of a release that would overwrite those rows.
+            if kind == Kind::Reused {
+                self.first.store(at, Ordering::Relaxed);
+                break;
+            }
         }
         messages.sort();
-        Err(Refused { kinds, message: redact(&messages.join("; ")) })
+        Err(Refused { kinds, message: printable(&messages.join("; ")) })
     }
 }
 
-/// The status, and the body if it is JSON of a plausible size.
-async fn exchange(request: reqwest::RequestBuilder) -> reqwest::Result<(StatusCode, Value)> {
+fn printable(message: &str) -> String {
+    redact(&message.replace(char::is_control, " "))
+}
+
+/// Sends a request that is to store this many messages.
+async fn exchange(request: RequestBuilder, stored: u64) -> Result<Done, Failure> {
     let mut response = request.send().await?;
     let mut body = Vec::new();
     while body.len() <= RESPONSE_BYTES_MAX
@@ -127,19 +238,18 @@ async fn exchange(request: reqwest::RequestBuilder) -> reqwest::Result<(StatusCo
     {
         body.extend_from_slice(&chunk);
     }
-    Ok((response.status(), serde_json::from_slice(&body).unwrap_or_default()))
-}
-
-fn judge(status: StatusCode, response: &Value, stored: u64) -> Result<(), (Kind, &str)> {
+    let status = response.status();
+    let response: Value = serde_json::from_slice(&body).unwrap_or_default();
     let error = &response["error"];
-    match status {
-        StatusCode::OK if Done::deserialize(response).is_ok_and(|done| done.stored == stored) => Ok(()),
-        StatusCode::NOT_FOUND => Err((Kind::Other, NO_GATEWAY)),
-        _ => Err((
+    let (kind, why) = match Done::deserialize(&response) {
+        Ok(done) if status == StatusCode::OK && done.stored == stored => return Ok(done),
+        _ if status == StatusCode::NOT_FOUND => (Kind::Other, NO_GATEWAY),
+        _ => (
             Kind::deserialize(&error["kind"]).unwrap_or(Kind::Other),
             error["message"].as_str().unwrap_or("this is not a gateway's response"),
-        )),
-    }
+        ),
+    };
+    Err(Failure { kind, message: format!("{status}: {why}") })
 }
 
 impl Registry for Gateways {

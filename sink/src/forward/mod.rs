@@ -1,14 +1,16 @@
 //! The forward sink: the store of a host without credentials. It sends sealed segments to gateways, which write their
 //! objects under the host's name and segment number before they respond, so a retry through any of them overwrites
-//! what an earlier attempt left.
+//! what an earlier attempt left. They refuse a number that is used for other rows; the host then takes a new name.
 mod gateways;
+mod patience;
 #[doc(hidden)]
 pub mod protocol;
 
 #[doc(hidden)]
-pub use gateways::Refused;
+pub use gateways::{Checked, Refused};
 
-use crate::parquet::{Owner, Presence};
+use crate::parquet::owner::Registry;
+use crate::parquet::{History, Owner, Presence};
 use crate::{Batch, Receipt, Role, Sink, SinkError};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -18,6 +20,7 @@ use protocol::Kind;
 use std::path::Path;
 use std::time::Duration;
 use std::{fmt, io};
+use tokio::sync::watch;
 
 /// The sink's name.
 pub const NAME: &str = "forward";
@@ -27,6 +30,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 const REPORTS_MISSED_MAX: u32 = 3;
 /// … and this long, since servers do not list the announcements for every query.
 const LISTING_SECONDS: u32 = 15;
+const NOT_SETTLED: &str = "the listener's name is not settled";
 
 /// Where segments go.
 #[derive(Clone)]
@@ -36,7 +40,7 @@ pub struct Config {
     pub gateways: Vec<String>,
     /// Valid at each of them for this host's name.
     pub token: String,
-    /// How long one gateway may take to receive and store one segment.
+    /// How long one gateway may go without taking more of a segment, or responding. It is raised for a slow link.
     pub timeout: Duration,
     /// How often the fleet is told this host's ledger; `None` for never.
     pub report_interval: Option<Duration>,
@@ -68,6 +72,8 @@ pub struct Forward {
     name: String,
     report_interval: Option<Duration>,
     owner: Option<Owner>,
+    /// The owner as of its last change of name, for the reporter.
+    reported: watch::Sender<Option<Owner>>,
 }
 
 impl Forward {
@@ -77,7 +83,8 @@ impl Forward {
     /// If there is no gateway, the token cannot be sent, or TLS setup fails.
     pub fn new(config: &Config, name: &str) -> Result<Forward, SetupError> {
         let gateways = Gateways::new(config, name).map_err(SetupError)?;
-        Ok(Forward { gateways, name: name.to_owned(), report_interval: config.report_interval, owner: None })
+        let reported = watch::Sender::new(None);
+        Ok(Forward { gateways, name: name.to_owned(), report_interval: config.report_interval, owner: None, reported })
     }
 
     /// Settles the data directory's name in the warehouse as [`Owner::settle`] does, and returns it.
@@ -85,7 +92,36 @@ impl Forward {
     /// # Errors
     /// If the data directory cannot be read or written.
     pub async fn settle(&mut self, data: &Path, last_segment: Option<u64>) -> io::Result<&str> {
-        Ok(self.owner.insert(Owner::settle_in(&self.name, data, last_segment, &self.gateways).await?).name())
+        let owner = Owner::settle_in(&self.name, data, last_segment, &self.gateways).await?;
+        self.reported.send_replace(Some(owner.clone()));
+        Ok(self.owner.insert(owner).name())
+    }
+
+    /// What else may have happened to a segment in the journal.
+    #[doc(hidden)]
+    pub fn history(&self, segment: u64) -> History {
+        self.owner.as_ref().map_or(History::Own, |owner| owner.history(segment))
+    }
+
+    /// Leaves the name to a twin, and returns the new one. `last_segment` is the newest in the journal.
+    ///
+    /// # Errors
+    /// If the name is not settled, or the data directory cannot be written.
+    #[doc(hidden)]
+    pub async fn rename(&mut self, last_segment: u64) -> Result<&str, SinkError> {
+        let owner = self.owner.as_mut().ok_or_else(|| SinkError::retry(NOT_SETTLED))?;
+        owner.rename(last_segment).await?;
+        // It would look like a host that is down. A twin that is still running announces itself again.
+        if let Some(former) = self.reported.send_replace(Some(owner.clone())) {
+            self.gateways.withdraw(former.name(), former.id()).await;
+        }
+        Ok(owner.name())
+    }
+
+    /// Tries every gateway.
+    #[doc(hidden)]
+    pub async fn check_each(&self) -> Vec<(String, Checked)> {
+        self.gateways.check_each().await
     }
 
     /// Sends a packed segment with this many messages. `Ok` means that they are in the store.
@@ -95,7 +131,7 @@ impl Forward {
     #[doc(hidden)]
     pub async fn send(&mut self, segment: Bytes, messages: u64) -> Result<(), Refused> {
         let unsent = |message: String| Refused { kinds: vec![Kind::Other], message };
-        let owner = self.owner.as_mut().ok_or_else(|| unsent("the listener's name is not settled".to_owned()))?;
+        let owner = self.owner.as_mut().ok_or_else(|| unsent(NOT_SETTLED.to_owned()))?;
         owner.confirm(&self.gateways).await.map_err(|error| unsent(error.message))?;
         let sent = self.gateways.store(owner.id(), segment, messages).await;
         if sent.as_ref().is_err_and(|refused| refused.kinds.contains(&Kind::Name)) {
@@ -107,7 +143,11 @@ impl Forward {
     /// What keeps the fleet informed, if it is to be.
     #[doc(hidden)]
     pub fn reporter(&self) -> Option<Reporter> {
-        Some(Reporter { gateways: self.gateways.clone(), owner: self.owner.clone()?, interval: self.report_interval? })
+        Some(Reporter {
+            gateways: self.gateways.clone(),
+            owner: self.reported.subscribe(),
+            interval: self.report_interval?,
+        })
     }
 }
 
@@ -144,7 +184,7 @@ impl Sink for Forward {
 #[derive(Debug)]
 pub struct Reporter {
     gateways: Gateways,
-    owner: Owner,
+    owner: watch::Receiver<Option<Owner>>,
     /// How often a report is expected.
     pub interval: Duration,
 }
@@ -155,9 +195,10 @@ impl Reporter {
     /// # Errors
     /// If no gateway has written it.
     pub async fn send(&self, report: Report, stopped: bool) -> Result<(), Refused> {
+        let Some(owner) = self.owner.borrow().clone() else { return Ok(()) };
         let overdue_seconds = (self.interval * REPORTS_MISSED_MAX).as_secs() as u32 + LISTING_SECONDS;
-        let presence = Presence { listener: self.owner.name().to_owned(), overdue_seconds, stopped, report };
-        self.gateways.post(self.owner.id(), "report", presence, REPORT_TIMEOUT).await
+        let presence = Presence { listener: owner.name().to_owned(), overdue_seconds, stopped, report };
+        self.gateways.post(owner.id(), "report", presence, REPORT_TIMEOUT).await
     }
 }
 

@@ -28,6 +28,9 @@ pub struct Withdraw {
 pub struct Done {
     /// The messages that this request put into the store.
     pub stored: u64,
+    /// In the response to a check, the IDs of the gateway's warehouse. Two gateways have the same one if they share an ID.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warehouse: Vec<String>,
 }
 
 /// Why a gateway refuses a request.
@@ -38,6 +41,8 @@ pub enum Kind {
     Token,
     /// The host's data directory does not have the claim to the name.
     Name,
+    /// The segment's name and number are used for other rows.
+    Reused,
     /// The request is malformed or cut off.
     Damaged,
     /// It would not fit into the gateway's memory at any time.

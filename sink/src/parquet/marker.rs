@@ -23,9 +23,15 @@ pub(super) async fn mark_if_new(writer: &ObjectWriter) -> Result<(), SinkError> 
 
 /// Writes the marker for an object that was just stored, if it needs one.
 pub(super) async fn announce(writer: &ObjectWriter, stored: &str) -> Result<(), SinkError> {
-    let now = chrono::Utc::now().timestamp_micros();
-    let Some(marker) = ObjectPath::parse(stored).and_then(|path| key(&path, now)) else { return Ok(()) };
+    let Some(path) = ObjectPath::parse(stored) else { return Ok(()) };
     let store = writer.store();
+    let mut marker = key(&path, chrono::Utc::now().timestamp_micros());
+    // This host's clock may be slow. In a directory, readers notice a change without a marker.
+    if marker.is_none() && store.folder.is_none() {
+        let object = writer.head(stored).await?;
+        marker = object.and_then(|object| key(&path, object.last_modified.timestamp_micros()));
+    }
+    let Some(marker) = marker else { return Ok(()) };
     match tokio::time::timeout(writer.timeout(), store.objects.head(&store.path(COMPACTOR_KEY))).await {
         Ok(Err(object_store::Error::NotFound { .. })) => Ok(()),
         // Also if the store does not tell: a needless marker costs only a listing.

@@ -5,7 +5,10 @@
 //! many hours have few rows, they share one object. With the first batch, each table without stored objects gets an
 //! empty one, so that engines can infer its columns from the files.
 //!
+//! A listener [stores](Parquet::store) segments instead, which never overwrites other rows than their own.
+//!
 //! `Ok` means that every object is complete, and for a folder that it is synced to the disk.
+mod admit;
 mod encode;
 mod marker;
 mod objects;
@@ -13,7 +16,9 @@ mod order;
 pub(crate) mod owner;
 mod probe;
 mod put;
+mod register;
 mod relay;
+mod stored_rows;
 mod summaries;
 #[cfg(test)]
 mod tests;
@@ -21,14 +26,19 @@ mod traces;
 mod write;
 
 pub use crate::compat::parquet::*;
+#[doc(hidden)]
+pub use admit::{History, Origin, Unstored};
 pub use metlog_store::parquet::Config;
 pub use owner::Owner;
 #[doc(hidden)]
 pub use owner::{ClaimError, Stored};
 #[doc(hidden)]
+pub use register::Fingerprint;
+#[doc(hidden)]
 pub use relay::{Host, Presence, Relay};
 
 use crate::{Batch, Receipt, Role, Sink, SinkError, in_background};
+use admit::Admitted;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use metlog_model::object_path::Partition;
@@ -37,6 +47,7 @@ use metlog_store::Store;
 use objects::OrderedRows;
 use probe::Probe;
 use put::ObjectWriter;
+use register::Register;
 use std::sync::Arc;
 
 /// See the module.
@@ -84,6 +95,60 @@ impl Parquet {
         self
     }
 
+    /// Stores the rows of a journal segment that the warehouse lacks.
+    ///
+    /// # Errors
+    /// [`Unstored`].
+    #[doc(hidden)]
+    pub async fn store(&mut self, batch: &Batch, origin: &Origin) -> Result<Receipt, Unstored> {
+        if has_rows(batch) {
+            self.confirm_owner().await?;
+            match admit::admit(&self.writer, batch, origin).await? {
+                Admitted::Whole => self.write_all(batch, Existing::Overwrite).await?,
+                Admitted::Rest(rest) => self.write_all(&rest, Existing::Keep).await?,
+            }
+            if let Some(owner) = &self.owner {
+                owner.note_stored().await;
+            }
+        }
+        Ok(receipt(batch))
+    }
+
+    /// What else may have happened to a segment in the owner's journal.
+    #[doc(hidden)]
+    pub fn history(&self, segment: u64) -> History {
+        self.owner.as_ref().map_or(History::Own, |owner| owner.history(segment))
+    }
+
+    /// True if a twin has used this number or a higher one, which the owner has yet to store.
+    ///
+    /// # Errors
+    /// If the store fails.
+    #[doc(hidden)]
+    pub async fn is_used(&self, segment: u64) -> Result<bool, SinkError> {
+        let Some(owner) = &self.owner else { return Ok(false) };
+        let entries = Register { writer: &self.writer, name: owner.name() }.around(segment).await?;
+        Ok(register::highest(&entries.unwrap_or_default()) >= Some(segment))
+    }
+
+    /// Leaves the owner's name to its twin, and returns the new one. `last_segment` is the newest in the journal.
+    ///
+    /// # Errors
+    /// If there is no owner, or its data directory cannot be written.
+    #[doc(hidden)]
+    pub async fn rename(&mut self, last_segment: u64) -> Result<&str, SinkError> {
+        let owner = self.owner.as_mut().ok_or_else(|| SinkError::retry(Unstored::Reused))?;
+        owner.rename(last_segment).await?;
+        self.probe = Probe::new(owner.name());
+        Ok(owner.name())
+    }
+
+    /// True if the warehouse is a directory, where requests cost nothing.
+    #[doc(hidden)]
+    pub fn is_local(&self) -> bool {
+        self.writer.store().folder.is_some()
+    }
+
     async fn confirm_owner(&mut self) -> Result<(), SinkError> {
         match &mut self.owner {
             Some(owner) => owner.confirm(&self.writer).await,
@@ -91,16 +156,13 @@ impl Parquet {
         }
     }
 
-    async fn write_all(&mut self, batch: &Batch) -> Result<Receipt, SinkError> {
-        let receipt = Receipt { written: batch.fact_rows() + batch.value_count(), set_aside: 0 };
-        if Table::ALL.into_iter().any(|table| batch.row_count(table) > 0) {
-            self.confirm_owner().await?;
-            if self.marks_new
-                && !self.has_introduced
-                && let Err(error) = marker::mark_if_new(&self.writer).await
-            {
-                tracing::warn!("parquet: if the warehouse is new, it keeps its originals all the same: {error}");
-            }
+    async fn write_all(&mut self, batch: &Batch, existing: Existing) -> Result<(), SinkError> {
+        if has_rows(batch)
+            && self.marks_new
+            && !self.has_introduced
+            && let Err(error) = marker::mark_if_new(&self.writer).await
+        {
+            tracing::warn!("parquet: if the warehouse is new, it keeps its originals all the same: {error}");
         }
         let shared = Arc::new(batch.clone());
         let ordered = in_background({
@@ -117,7 +179,9 @@ impl Parquet {
                 let config = self.config.clone();
                 let encoded = in_background(move || encode(&rows, at, &batch, &config));
                 if let Some((key, bytes)) = encoded.await? {
-                    self.writer.put(&key, bytes).await?;
+                    if existing == Existing::Overwrite || self.writer.head(&key).await?.is_none() {
+                        self.writer.put(&key, bytes).await?;
+                    }
                     marker::announce(&self.writer, &key).await?;
                 }
             }
@@ -134,7 +198,7 @@ impl Parquet {
         if let Some(partition) = first {
             self.introduce(partition, batch).await;
         }
-        Ok(receipt)
+        Ok(())
     }
 
     async fn put_summaries(&mut self, batch: Arc<Batch>) -> Result<(), SinkError> {
@@ -175,6 +239,21 @@ impl Parquet {
     }
 }
 
+/// What becomes of the objects that an earlier attempt has left.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Existing {
+    Overwrite,
+    Keep,
+}
+
+fn has_rows(batch: &Batch) -> bool {
+    Table::ALL.into_iter().any(|table| batch.row_count(table) > 0)
+}
+
+fn receipt(batch: &Batch) -> Receipt {
+    Receipt { written: batch.fact_rows() + batch.value_count(), set_aside: 0 }
+}
+
 fn encode(rows: &OrderedRows, at: usize, batch: &Batch, config: &Config) -> Result<Option<(String, Bytes)>, SinkError> {
     let encoded = rows.encode(at, batch, config).transpose().map_err(SinkError::set_aside)?;
     Ok(encoded.map(|(path, bytes)| (path.key(), bytes)))
@@ -205,7 +284,13 @@ impl Sink for Parquet {
     }
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Receipt, SinkError>> {
-        Box::pin(self.write_all(batch))
+        Box::pin(async move {
+            if has_rows(batch) {
+                self.confirm_owner().await?;
+                self.write_all(batch, Existing::Overwrite).await?;
+            }
+            Ok(receipt(batch))
+        })
     }
 
     fn probe(&mut self) -> BoxFuture<'_, Result<(), SinkError>> {
@@ -213,6 +298,10 @@ impl Sink for Parquet {
             self.probe.run(&self.writer).await?;
             self.confirm_owner().await
         })
+    }
+
+    fn as_owned_store(&mut self) -> Option<&mut Parquet> {
+        self.owner.is_some().then_some(self)
     }
 
     fn relay(&self) -> Option<Relay> {

@@ -8,7 +8,7 @@ use futures::StreamExt;
 use futures::future::try_join_all;
 use metlog_store::Store;
 use object_store::path::Path;
-use object_store::{Error, MultipartUpload, ObjectStore, ObjectStoreExt};
+use object_store::{Error, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt};
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -62,6 +62,27 @@ impl ObjectWriter {
     /// The time limit for one object.
     pub fn timeout(&self) -> Duration {
         self.timeout
+    }
+
+    /// Gives a request the time limit for one object.
+    pub async fn in_time<T>(&self, request: impl Future<Output = T>) -> Result<T, SinkError> {
+        let late = |_| SinkError::retry(format!("the store did not respond within {:?}", self.timeout));
+        tokio::time::timeout(self.timeout, request).await.map_err(late)
+    }
+
+    /// A listed object's key in the warehouse.
+    pub fn key_of<'o>(&self, object: &'o ObjectMeta) -> &'o str {
+        object.location.as_ref().strip_prefix(self.store.prefix.as_ref()).unwrap_or_default().trim_start_matches('/')
+    }
+
+    /// The object at `key`, if there is one that the credentials may read.
+    pub async fn head(&self, key: &str) -> Result<Option<ObjectMeta>, SinkError> {
+        match self.in_time(self.store.objects.head(&self.store.path(key))).await? {
+            Ok(object) => Ok(Some(object)),
+            Err(Error::NotFound { .. }) => Ok(None),
+            Err(error) if is_denied(&error) => Ok(None),
+            Err(error) => Err(SinkError::retry(error)),
+        }
     }
 
     /// Deletes the object at `key` in the warehouse, if there is one.
@@ -129,6 +150,11 @@ impl Drop for Unfinished {
             });
         }
     }
+}
+
+/// True if a permission is missing. For a listing, only the wording says so.
+pub fn is_denied(error: &Error) -> bool {
+    matches!(error, Error::PermissionDenied { .. }) || error.to_string().contains("403 Forbidden")
 }
 
 /// Errors are temporary by default: a store that is down, misconfigured or full recovers once someone fixes it, and the

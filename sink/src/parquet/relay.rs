@@ -2,24 +2,30 @@
 //!
 //! Nothing about a host is remembered, since its next request may go to another gateway. An attempt that the host has
 //! given up on may also still be running there.
-use super::Parquet;
 use super::owner::{Claim, ClaimError, Stored, is_id, unique_name, visible_to_hive};
 use super::put::ObjectWriter;
+use super::{Origin, Parquet, Unstored};
 use crate::{Batch, SinkError};
+use bytes::Bytes;
+use futures::TryStreamExt;
 use metlog_model::fleet::Report;
 use metlog_model::object_path::{LISTENER_BYTES_MAX, is_listener_name};
 use metlog_model::time::{SECOND, TIMESTAMP_MIN};
 use metlog_store::Store;
+use metlog_store::checksum::add_to_json;
 use metlog_store::parquet::Config;
-use object_store::ObjectStoreExt;
+use object_store::{ObjectStore, ObjectStoreExt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Ends the name under which a listener stores records that an older release could not read.
 const RECOVERED: &str = ".recovered";
 /// How late rows may arrive at a host that holds none, in µs, as for any listener of the fleet.
 const LATENESS_MICROS: i64 = 5 * 60 * SECOND;
+/// Holds an empty object with a random name, by which gateways show that they have the same warehouse.
+const WAREHOUSE_IDS: &str = "_owners/.warehouse";
 
 /// The data directory of a forwarding host.
 #[derive(Debug, Clone)]
@@ -43,6 +49,12 @@ impl Host {
         };
         if is_of(&unique_name(&self.wanted, &self.id)) { Some(false) } else { is_of(&self.wanted).then_some(true) }
     }
+
+    /// True for a name that a data directory with this host's configured name can have.
+    pub fn may_have_had(&self, listener: &str) -> bool {
+        let is_unique = |(_, id): (&str, &str)| is_id(id) && listener == unique_name(&self.wanted, id);
+        listener == self.wanted || listener.rsplit_once('.').is_some_and(is_unique)
+    }
 }
 
 /// What a forwarding host tells the fleet. Fields may be added.
@@ -56,6 +68,33 @@ pub struct Presence {
     pub stopped: bool,
     /// Its ledger and lag.
     pub report: Report,
+}
+
+/// A forwarding host in the form in which the `fleet` crate reads listeners.
+#[derive(Serialize)]
+struct Announcement<'a> {
+    name: &'a str,
+    instance: &'a str,
+    #[serde(flatten)]
+    location: Unreachable,
+    oldest: i64,
+    stopped: bool,
+    overdue_seconds: u32,
+    #[serde(flatten)]
+    report: &'a Report,
+}
+
+/// Servers of every release require an address. They never call one on the loopback interface of another host.
+#[derive(Serialize)]
+struct Unreachable {
+    address: SocketAddr,
+    host: &'static str,
+}
+
+impl Default for Unreachable {
+    fn default() -> Unreachable {
+        Unreachable { address: (Ipv4Addr::LOCALHOST, 0).into(), host: "behind a gateway" }
+    }
 }
 
 /// A gateway's access to its warehouse.
@@ -100,8 +139,8 @@ impl Relay {
     /// Stores a batch under its own listener and segment. Its keys depend on nothing else but its rows.
     ///
     /// # Errors
-    /// As for any sink.
-    pub async fn store(&self, batch: &Batch) -> Result<(), SinkError> {
+    /// [`Unstored`].
+    pub async fn store(&self, batch: &Batch, origin: &Origin) -> Result<(), Unstored> {
         // A new sink each time: one that remembered the host's trace index would miss what other gateways add to it.
         let mut sink = Parquet {
             writer: self.writer(),
@@ -109,9 +148,25 @@ impl Relay {
             marks_new: self.marks_new,
             ..Parquet::new(self.config.clone(), self.store.clone())
         };
-        sink.write_all(batch).await?;
+        sink.store(batch, origin).await?;
         self.has_introduced.fetch_or(sink.has_introduced, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// The warehouse's IDs; more than one if several gateways were the first to be asked.
+    ///
+    /// # Errors
+    /// If the store refuses.
+    pub async fn warehouse_ids(&self) -> Result<Vec<String>, SinkError> {
+        let listing = self.store.objects.list(Some(&self.store.path(WAREHOUSE_IDS)));
+        let objects: Vec<_> = listing.try_collect().await.map_err(SinkError::retry)?;
+        let mut ids: Vec<_> = objects.iter().filter_map(|it| it.location.filename()).map(str::to_owned).collect();
+        if ids.is_empty() {
+            let id = format!("{:016x}", rand::random::<u64>());
+            self.writer().put(&format!("{WAREHOUSE_IDS}/{id}"), Bytes::new()).await?;
+            ids.push(id);
+        }
+        Ok(ids)
     }
 
     /// Writes the host's announcement, which the `fleet` crate reads.
@@ -121,21 +176,22 @@ impl Relay {
     pub async fn announce(&self, host: &Host, presence: &Presence) -> Result<(), SinkError> {
         let Presence { listener, overdue_seconds, stopped, report } = presence;
         let recent = chrono::Utc::now().timestamp_micros() - LATENESS_MICROS;
-        let mut announcement = json!(report);
-        for (key, value) in [
-            ("name", json!(listener)),
-            ("instance", json!(host.id)),
-            // Servers of every release take the loopback interface of another host for `isolated`, and never call it.
-            ("address", json!("127.0.0.1:0")),
-            ("host", json!("behind a gateway")),
-            ("oldest", json!(if report.ledger.held > 0 { TIMESTAMP_MIN } else { recent })),
-            ("stopped", json!(stopped)),
-            ("overdue_seconds", json!(overdue_seconds)),
-        ] {
-            announcement[key] = value;
-        }
+        let announcement = json!(Announcement {
+            name: listener,
+            instance: &host.id,
+            location: Unreachable::default(),
+            oldest: if report.ledger.held > 0 { TIMESTAMP_MIN } else { recent },
+            stopped: *stopped,
+            overdue_seconds: *overdue_seconds,
+            report,
+        });
         let path = self.store.path(&announcement_key(listener));
-        self.store.objects.put(&path, announcement.to_string().into()).await.map(drop).map_err(SinkError::retry)
+        self.store
+            .objects
+            .put(&path, add_to_json(announcement.to_string()).into())
+            .await
+            .map(drop)
+            .map_err(SinkError::retry)
     }
 
     /// Deletes the announcement under a former name, if it is this host's.

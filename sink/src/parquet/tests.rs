@@ -5,6 +5,7 @@ mod random;
 mod strays;
 mod summaries;
 mod traces;
+mod twins;
 
 use super::objects::OrderedRows;
 use super::*;

@@ -47,6 +47,18 @@ fn online(config: &Config) -> Result<(), Failure> {
         }
     }
     let mut broken = Vec::new();
+    if let Some(forward) = sinks.first_mut().and_then(|store| store.as_forward()) {
+        for (url, checked) in runtime.block_on(forward.check_each()) {
+            match checked.is_fault() {
+                true => broken.push(format!("sink.forward: {url}: {checked}")),
+                false => print(&format!("gateway {url}: {checked}\n"))?,
+            }
+        }
+        // The sink is content with one gateway.
+        if !broken.is_empty() {
+            tried.retain(|(name, _)| *name != metlog_sink::forward::NAME);
+        }
+    }
     for (name, result) in &tried {
         match result {
             Ok(()) => print(&format!("sink.{name}: reachable and usable\n"))?,

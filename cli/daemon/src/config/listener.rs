@@ -169,10 +169,10 @@ fn journal(document: &Document<'_>, root: &mut Section<'_>, parquet: &ParquetCon
     let least = config.roll_bytes.saturating_mul(SEGMENTS_IN_BUDGET_MIN);
     if config.budget_bytes < least {
         let [budget, roll] = [config.budget_bytes, config.roll_bytes].map(values::format_size);
-        let message = format!(
-            "the budget of {budget} must be at least {SEGMENTS_IN_BUDGET_MIN} times sink.parquet.roll_bytes ({roll})"
-        );
-        document.conflict(&["journal.budget", "sink.parquet.roll_bytes"], message);
+        let key =
+            if document.sets("sink.forward.gateways") { "sink.forward.roll_bytes" } else { "sink.parquet.roll_bytes" };
+        let message = format!("the budget of {budget} must be at least {SEGMENTS_IN_BUDGET_MIN} times {key} ({roll})");
+        document.conflict(&["journal.budget", key], message);
     }
     config
 }

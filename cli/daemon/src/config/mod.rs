@@ -76,8 +76,11 @@ pub struct Config {
 }
 
 impl Config {
-    /// Logs the settings that need a server somewhere else.
+    /// Logs the settings that need a server somewhere else, or do less than they suggest.
     pub fn warn_of_unused(&self) {
+        if let Some(warning) = forward::open_inputs(self) {
+            tracing::warn!("{warning}");
+        }
         if !self.unused.is_empty() {
             tracing::warn!(
                 "{}: left to `metlog up` or `metlog serve`, which must run elsewhere",

@@ -20,7 +20,7 @@ use roster::{Entry, Peer, Roster};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -218,7 +218,10 @@ fn service(
         let is_http1 = request.version() < Version::HTTP_2;
         let is_sending = !request.headers().contains_key(header::EXPECT);
         let until = Box::pin(sleep(limits.body));
-        let request = request.map(|body| Body::new(Timely { body: Some(body), until, is_http1, is_sending }));
+        let limit = BodyLimit { time: limits.body, is_for_stalling: Arc::default() };
+        request.extensions_mut().insert(limit.clone());
+        let request = request
+            .map(|body| Body::new(Timely { body: Some(body), until, limit, is_read: false, is_http1, is_sending }));
         // The request is in progress until the body of its response is dropped.
         let hold = move |error: axum::Error| {
             let _busy = &busy;
@@ -303,14 +306,37 @@ where
     }
 }
 
+/// The time that a request's body may take; an extension of every request.
+#[derive(Debug, Clone)]
+pub(crate) struct BodyLimit {
+    time: Duration,
+    is_for_stalling: Arc<AtomicBool>,
+}
+
+impl BodyLimit {
+    /// Lets the body take any time, as long as it keeps arriving. Only for a client that has authenticated itself.
+    pub(crate) fn only_stalling(&self) {
+        self.is_for_stalling.store(true, Ordering::Relaxed);
+    }
+}
+
 /// A request body with a deadline.
 struct Timely {
     /// `None` once it has ended or failed.
     body: Option<Incoming>,
     until: Pin<Box<Sleep>>,
+    limit: BodyLimit,
+    /// False while the request waits for its turn, which is not the client's fault.
+    is_read: bool,
     is_http1: bool,
     /// False while the client waits for `100 Continue`, which reading the body sends.
     is_sending: bool,
+}
+
+impl Timely {
+    fn restart(&mut self) {
+        self.until.as_mut().reset(tokio::time::Instant::now() + self.limit.time);
+    }
 }
 
 impl HttpBody for Timely {
@@ -322,6 +348,9 @@ impl HttpBody for Timely {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<bytes::Bytes>, Self::Error>>> {
         self.is_sending = true;
+        if !std::mem::replace(&mut self.is_read, true) {
+            self.restart();
+        }
         let Some(body) = &mut self.body else { return Poll::Ready(None) };
         let polled = match Pin::new(body).poll_frame(context) {
             Poll::Ready(frame) => Poll::Ready(frame.map(|frame| frame.map_err(Into::into))),
@@ -331,6 +360,8 @@ impl HttpBody for Timely {
         };
         if matches!(polled, Poll::Ready(None | Some(Err(_)))) {
             self.body = None;
+        } else if polled.is_ready() && self.limit.is_for_stalling.load(Ordering::Relaxed) {
+            self.restart();
         }
         polled
     }

@@ -11,7 +11,7 @@ use metlog_model::budget::Budget;
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::TableMap;
 use metlog_sink::Sink;
-use metlog_sink::parquet::{self as sink, Config, Host, Parquet};
+use metlog_sink::parquet::{self as sink, Config, History, Host, Parquet};
 use metlog_sink::store::open_store;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReader;
 use rand::RngExt;
@@ -72,7 +72,9 @@ impl Gateways {
     /// Lets the delayed requests arrive, and compares the warehouse with what was acknowledged.
     pub(super) fn audit(mut self, acknowledged: &Stored) -> Result<(), String> {
         for (nth, envelope) in std::mem::take(&mut self.delayed).into_iter().enumerate() {
-            assert!(self.post(nth % SETTINGS.len(), envelope));
+            if !self.post(nth % SETTINGS.len(), envelope) {
+                return Err("a delayed request is refused".to_owned());
+            }
         }
         let mut segments = BTreeMap::<u64, TableMap<Vec<RecordBatch>>>::new();
         for path in self.keys().iter().filter_map(|key| ObjectPath::parse(key)) {
@@ -98,13 +100,15 @@ impl World {
         let outbox = &self.pipeline.outbox;
         let messages = self.pipeline.outbox.expected(number);
         match self.fault {
-            Fault::UnsyncedEnvelope => envelope::pack(&outbox.cold(number).unwrap(), "test", messages).unwrap(),
+            Fault::UnsyncedEnvelope => {
+                envelope::pack(&outbox.cold(number).unwrap(), "test", messages, History::Own).unwrap()
+            }
             // As if a gateway stored under a name of its own.
             Fault::GatewaysName if self.random.random_range(0..2) == 0 => {
-                envelope::pack(&outbox.cold(number).unwrap(), "test.0123456789ab", messages).unwrap()
+                envelope::pack(&outbox.cold(number).unwrap(), "test.0123456789ab", messages, History::Own).unwrap()
             }
             _ => {
-                let envelope = pack(outbox, &self.pipeline.syncer, number, messages).unwrap();
+                let envelope = pack(outbox, &self.pipeline.syncer, number, messages, History::Own).unwrap();
                 self.note_durable();
                 envelope
             }

@@ -3,9 +3,10 @@
 //! appears once, including everything that was acknowledged.
 //!
 //! Two faults can be injected to check that they are detected: an acknowledgement before the sync, and a receipt before
-//! the store has the rows. `gateways` runs it with forwarding, and has two more.
+//! the store has the rows. `gateways` runs it with forwarding, and has two more. `restores` adds backups and clones.
 mod gateways;
 mod losses;
+mod restores;
 
 use super::*;
 use crate::clock::Now;

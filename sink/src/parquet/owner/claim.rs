@@ -4,10 +4,9 @@
 //! sees the other, so at most one finds itself alone. That one writes `owner.json`, which answers all later questions.
 use crate::SinkError;
 use crate::parquet::put::ObjectWriter;
-use futures::{TryStreamExt, stream};
-use metlog_model::object_path::{ObjectPath, Partition};
-use metlog_model::table::Table;
-use metlog_model::time::Hour;
+use crate::parquet::register::Register;
+use futures::TryStreamExt;
+use metlog_store::checksum::add_to_json;
 use object_store::{Error, ObjectStore, ObjectStoreExt};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -15,8 +14,6 @@ use std::time::Duration;
 
 /// Beside the tables, where no reader looks.
 const DIRECTORY: &str = "_owners";
-/// How long whole tables are searched for another writer's objects. A large warehouse is searched only in part.
-const SEARCH_TIME: Duration = Duration::from_millis(1_500);
 
 /// What the data directory has stored under the name so far.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -109,44 +106,24 @@ impl Claim<'_> {
         if self.has_other_writer(stored).await? {
             return Err(ClaimError::Taken);
         }
-        let content = json!({"id": self.id}).to_string();
-        self.writer.put(&claim, content.clone().into()).await?;
+        let content = add_to_json(json!({"id": self.id}).to_string());
+        self.writer.put(&claim, content.clone()).await?;
         if list().await? != [store.path(&claim)] {
             // If it stays, it only makes later candidates choose a unique name too.
             let _ = store.objects.delete(&store.path(&claim)).await;
             return Err(ClaimError::Taken);
         }
-        Ok(self.writer.put(&owner, content.into()).await?)
+        Ok(self.writer.put(&owner, content).await?)
     }
 
     /// Finds the objects of a version that claims no name. Only higher segment numbers than this directory's own could be
     /// hidden or overwritten. A new directory numbers by the clock, so for it only a running listener matters.
     async fn has_other_writer(&self, stored: Stored) -> Result<bool, Error> {
-        let now = Hour::of(chrono::Utc::now().timestamp_micros());
-        let in_hour = |hour| Table::ALL.map(|table| format!("{}/{}", table.name(), Partition::Hour(hour).folder()));
-        let recent = [in_hour(now), in_hour(Hour(now.0 - 1))].concat();
+        let register = Register { writer: self.writer, name: self.name };
         match stored {
-            Stored::Nothing => self.has_objects_above(0, &recent).await,
-            Stored::UpTo(last) if self.has_objects_above(last, &recent).await? => Ok(true),
-            Stored::UpTo(last) => {
-                let tables = Table::ALL.map(|table| table.name().to_owned());
-                tokio::time::timeout(SEARCH_TIME, self.has_objects_above(last, &tables)).await.unwrap_or(Ok(false))
-            }
+            Stored::Nothing => register.has_recent_objects_above(0).await,
+            Stored::UpTo(last) => register.finds_objects_above(last).await,
             Stored::Unknown => Ok(false),
         }
-    }
-
-    async fn has_objects_above(&self, segment: u64, directories: &[String]) -> Result<bool, Error> {
-        let store = self.writer.store();
-        let listings: Vec<_> = directories.iter().map(|key| store.objects.list(Some(&store.path(key)))).collect();
-        let mut objects = stream::select_all(listings);
-        while let Some(object) = objects.try_next().await? {
-            let key = object.location.as_ref().strip_prefix(store.prefix.as_ref()).unwrap_or_default();
-            let path = ObjectPath::parse(key.trim_start_matches('/'));
-            if path.is_some_and(|path| path.listener == self.name && path.segment > segment) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
 }

@@ -5,7 +5,8 @@
 //! owns it for good. Every other one appends its own random ID, which needs nobody's consent. A twin and a replaced disk are
 //! therefore the same case, and nothing depends on leases, clocks or knowing whether the owner is alive.
 //!
-//! The name is settled before intake starts and stays the same while the process runs, because queries and retries rely on it.
+//! The name is settled before intake starts. It changes later only if the warehouse shows that a twin with the same ID has
+//! used this directory's segment numbers: after a restore, a revert to a snapshot, or on a cloned disk.
 mod claim;
 mod record;
 mod registry;
@@ -17,6 +18,7 @@ pub use claim::{ClaimError, Stored};
 pub(super) use record::is_id;
 pub(crate) use registry::{REMOTE_TIMEOUT, Registry};
 
+use super::admit::History;
 use super::put::ObjectWriter;
 use crate::SinkError;
 use metlog_model::object_path::LISTENER_BYTES_MAX;
@@ -33,6 +35,10 @@ const STEM_BYTES_MAX: usize = LISTENER_BYTES_MAX - 1 - record::ID_DIGITS - ".rec
 pub struct Owner {
     data: PathBuf,
     record: Record,
+    /// The name that it would like to have.
+    wanted: String,
+    /// True if the warehouse is inside the directory, and so in its copies.
+    has_warehouse: bool,
     /// What the directory may have stored under its name before this process started.
     stored: Stored,
     /// False until this process has seen that the name is this directory's.
@@ -43,7 +49,7 @@ impl Owner {
     /// Settles the name of the data directory `data`, whose listener is configured as `name`. The caller holds the
     /// directory's lock. `last_segment` is the newest in its journal, which may be of a version that recorded no owner.
     ///
-    /// The store is contacted only if the name or the warehouse is new to this directory, and need not be available.
+    /// The store need not be available.
     ///
     /// # Errors
     /// If the data directory cannot be read or written.
@@ -64,10 +70,18 @@ impl Owner {
         // A copy that brought its warehouse along shares nothing with the original.
         let has_warehouse = registry.folder().zip(data.canonicalize().ok()).is_some_and(|(w, d)| w.starts_with(d));
         let record = match found {
-            Some((record, is_copy)) if !is_copy || has_warehouse => record,
-            Some(_) => {
+            Some((record, is_copy)) if !is_copy || has_warehouse => match last_segment {
+                Some(last) if registry.is_ahead(&record.name, last, is_copy).await => {
+                    let renamed = renamed(&record, &wanted, last, data)?;
+                    registry.withdraw(&record.name, &record.id).await;
+                    renamed
+                }
+                _ if is_copy => record.write(data).map(|()| record)?,
+                _ => record,
+            },
+            Some((record, _)) => {
                 tracing::warn!("{} is a copy of another data directory, and gets an ID of its own", data.display());
-                Record::new(String::new())
+                record.successor(last_segment)
             }
             None if last_segment.is_some() => {
                 let record = Record::new(name.to_owned());
@@ -84,13 +98,15 @@ impl Owner {
             (false, Some(_)) => Stored::UpTo(0),
             (false, None) => Stored::Nothing,
         };
-        let mut owner = Owner { data: data.to_owned(), is_confirmed: record.name == own, record, stored };
+        let is_confirmed = record.name == own;
+        let mut owner =
+            Owner { data: data.to_owned(), record, wanted: wanted.clone(), has_warehouse, stored, is_confirmed };
         if owner.is_confirmed || is_in_use && owner.record.warehouse.as_ref() == Some(&warehouse) {
             return Ok(owner);
         }
         let was_own =
             owner.record.warehouse.as_ref() == Some(&warehouse) || owner.record.name.ends_with(&owner.record.id);
-        let former = was_own.then(|| owner.record.name.clone());
+        let announced = was_own.then(|| owner.record.name.clone());
         let claimed = registry.acquire(&wanted, &owner.record.id, stored, false).await;
         (owner.record.name, owner.record.warehouse) = match claimed {
             Ok(()) => (wanted, Some(warehouse)),
@@ -108,8 +124,8 @@ impl Owner {
         };
         owner.record.write(data)?;
         // Its announcement under the former name would count its ledger twice, and look like a listener that is down.
-        if let Some(former) = former {
-            registry.withdraw(&former, &owner.record.id).await;
+        if let Some(announced) = announced {
+            registry.withdraw(&announced, &owner.record.id).await;
         }
         Ok(Owner { is_confirmed: true, ..owner })
     }
@@ -122,6 +138,33 @@ impl Owner {
     /// The data directory's ID.
     pub(crate) fn id(&self) -> &str {
         &self.record.id
+    }
+
+    /// What else may have happened to a segment in the directory's journal.
+    pub(crate) fn history(&self, segment: u64) -> History {
+        // All that have a copy of the segment know the name under which it began.
+        let former = self.record.former.iter().find(|former| segment <= former.last_segment);
+        former.map_or(History::Own, |former| History::Inherited(former.name.clone()))
+    }
+
+    /// Leaves the name to a twin, and takes a new ID. `last_segment` is the newest in the journal.
+    pub(crate) async fn rename(&mut self, last_segment: u64) -> Result<(), SinkError> {
+        let record = self.record.clone();
+        let wanted = self.wanted.clone();
+        let data = self.data.clone();
+        let write = move || renamed(&record, &wanted, last_segment, &data).map_err(SinkError::retry);
+        self.record = super::in_background(write).await?;
+        self.is_confirmed = true;
+        Ok(())
+    }
+
+    /// Notes that a segment is stored.
+    pub(crate) async fn note_stored(&self) {
+        if self.has_warehouse {
+            let data = self.data.clone();
+            // Without it, a restore is only noticed later.
+            let _ = tokio::task::spawn_blocking(move || Record::touch(&data)).await;
+        }
     }
 
     /// Makes [`Owner::confirm`] claim the name again, unless it needs no claim.
@@ -154,6 +197,21 @@ impl Owner {
         }
         Err(SinkError::retry(message))
     }
+}
+
+/// Writes the record with which a directory goes on after it has left a name to its twin.
+fn renamed(former: &Record, wanted: &str, last_segment: u64, data: &Path) -> io::Result<Record> {
+    let mut record = former.successor(Some(last_segment));
+    record.name = unique_name(wanted, &record.id);
+    tracing::warn!(
+        "the warehouse has segments of `{}` that {} did not store: it was restored, reverted or cloned. Both sets of rows \
+         are kept, and objects are now stored as `{}`",
+        former.name,
+        data.display(),
+        record.name
+    );
+    record.write(data)?;
+    Ok(record)
 }
 
 /// The name of a directory that cannot have the one it wants.

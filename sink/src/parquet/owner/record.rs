@@ -1,4 +1,5 @@
 //! `owner.json` in a data directory: its random ID, and the name that it stores under.
+use metlog_model::object_path::is_listener_name;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, Metadata};
 use std::io::{self, Write};
@@ -23,6 +24,17 @@ pub struct Record {
     pub name: String,
     /// The warehouse that granted the name. `None` for a name that ends in the ID, or that is not claimed yet.
     pub warehouse: Option<String>,
+    /// Oldest first: one for each time that the directory has turned out to be a copy, or older than the warehouse.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former: Vec<Former>,
+}
+
+/// The name that a data directory shared with a twin.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Former {
+    pub name: String,
+    /// The last segment that the twin may have too.
+    pub last_segment: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -54,7 +66,15 @@ impl Record {
     /// A record with a new ID.
     pub fn new(name: String) -> Record {
         let id = format!("{:0ID_DIGITS$x}", rand::random::<u64>() >> (64 - 4 * ID_DIGITS));
-        Record { id, name, warehouse: None }
+        Record { id, name, warehouse: None, former: Vec::new() }
+    }
+
+    /// A record with a new ID and no name yet, for a directory whose journal a twin may have up to `last_segment`.
+    pub fn successor(&self, last_segment: Option<u64>) -> Record {
+        let mut former = self.former.clone();
+        let last_segment = last_segment.filter(|_| is_listener_name(&self.name));
+        former.extend(last_segment.map(|last_segment| Former { name: self.name.clone(), last_segment }));
+        Record { former, ..Record::new(String::new()) }
     }
 
     /// The directory's record, and whether its file is a copy. A damaged record counts as none.
@@ -69,6 +89,11 @@ impl Record {
             return Ok(None);
         };
         Ok(Some((saved.record, saved.file.differs_from(&FileIdentity::new(&fs::metadata(&path)?)))))
+    }
+
+    /// Changes the file's time. A restore that skips unchanged files then replaces it, and so is recognised as a copy.
+    pub fn touch(data: &Path) -> io::Result<()> {
+        File::options().write(true).open(data.join(FILE))?.set_modified(SystemTime::now())
     }
 
     /// Replaces the directory's record, durably.

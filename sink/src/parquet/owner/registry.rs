@@ -1,12 +1,15 @@
 //! Where a data directory claims its name: in the store, or through a gateway.
 use super::claim::{Claim, ClaimError, Stored};
 use crate::parquet::put::ObjectWriter;
+use crate::parquet::register::{Register, highest};
 use metlog_store::Store;
 use std::path::Path;
 use std::time::Duration;
 
 /// The longest that a remote store, or one gateway, can delay a start.
 pub const REMOTE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same for a directory that has its name, and only looks for signs of a restore.
+const REMOTE_LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 /// A local directory is only ever slow to sync, which is no reason to give up a name.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -24,6 +27,11 @@ pub trait Registry: Sync {
         stored: Stored,
         is_patient: bool,
     ) -> impl Future<Output = Result<(), ClaimError>> + Send;
+    /// True if the name is found to have segments above `last`. `is_backup`: the warehouse was copied too, perhaps while
+    /// it was written to. Storing checks this again, so it is false if it cannot be told.
+    fn is_ahead(&self, _name: &str, _last: u64, _is_backup: bool) -> impl Future<Output = bool> + Send {
+        std::future::ready(false)
+    }
     /// Tries to delete the announcement under a name that the directory no longer has.
     fn withdraw(&self, name: &str, id: &str) -> impl Future<Output = ()> + Send;
 }
@@ -40,6 +48,21 @@ impl Registry for ObjectWriter {
     async fn acquire(&self, name: &str, id: &str, stored: Stored, is_patient: bool) -> Result<(), ClaimError> {
         let limit = if is_patient { self.timeout() } else { timeout(self.store()) };
         Claim { writer: self, name, id }.acquire(stored, limit).await
+    }
+
+    async fn is_ahead(&self, name: &str, last: u64, is_backup: bool) -> bool {
+        let register = Register { writer: self, name };
+        let search = async {
+            let Ok(Some(entries)) = register.around(last).await else { return false };
+            match highest(&entries) {
+                Some(highest) if highest > last => true,
+                _ if is_backup => register.has_objects_above(last).await.unwrap_or(true),
+                Some(_) => false,
+                None => register.finds_objects_above(last).await.unwrap_or(false),
+            }
+        };
+        let limit = if self.store().folder.is_some() { LOCAL_TIMEOUT } else { REMOTE_LOOK_TIMEOUT };
+        tokio::time::timeout(limit, search).await.unwrap_or(is_backup)
     }
 
     async fn withdraw(&self, name: &str, _: &str) {

@@ -40,12 +40,18 @@ pub struct Faulty {
     /// Each request takes up to this many milliseconds.
     latency_max: u64,
     random: Arc<Mutex<u64>>,
+    /// How far its clock is ahead.
+    skew: chrono::TimeDelta,
 }
 
 impl Faulty {
     /// With seeded random latencies, for a paused clock.
     pub fn with_latency(seed: u64) -> Faulty {
         Faulty { latency_max: 50, random: Arc::new(Mutex::new(seed)), ..Faulty::default() }
+    }
+
+    pub fn with_clock_ahead(hours: i64) -> Faulty {
+        Faulty { skew: chrono::TimeDelta::hours(hours), ..Faulty::default() }
     }
 
     pub fn store(&self) -> Store {
@@ -110,7 +116,9 @@ impl ObjectStore for Faulty {
 
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
         self.admit(Request::Get).await?;
-        self.objects.get_opts(path, options).await
+        let mut object = self.objects.get_opts(path, options).await?;
+        object.meta.last_modified += self.skew;
+        Ok(object)
     }
 
     fn delete_stream(&self, paths: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {

@@ -66,3 +66,14 @@ async fn failed_and_abandoned_uploads_are_aborted() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_listener_with_a_slow_clock_announces_what_is_late_for_the_store() {
+    for (hours, markers) in [(0, 0), (2, 1)] {
+        let store = Faulty::with_clock_ahead(hours);
+        store.objects.put(&store.store().path(metlog_store::late::COMPACTOR_KEY), "".into()).await.unwrap();
+        let batch = batch_of(vec![messages(&[chrono::Utc::now().timestamp_micros()])]);
+        Parquet::new(Config::default(), store.store()).write(&batch).await.unwrap();
+        assert_eq!(store.keys("catalog/late").await.len(), markers);
+    }
+}

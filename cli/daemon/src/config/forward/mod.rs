@@ -70,6 +70,19 @@ fn hosts(value: &DeValue<'_>) -> Result<Vec<LoggerPattern>, String> {
     values::texts(value)?.iter().map(pattern).collect()
 }
 
+/// The warning for a gateway whose address takes messages from anyone, which its tokens suggest that it does not.
+pub fn open_inputs(config: &Config) -> Option<String> {
+    let addresses: Vec<_> = config.listener.http.iter().map(ToString::to_string).collect();
+    (!config.intake.gateway_tokens.is_empty() && config.listener.submit.is_open_to_all()).then(|| {
+        format!(
+            "the gateway's tokens protect only forwarding: /api/messages, Loki, Elasticsearch and remote write at {} accept \
+             anyone's messages. To close them, add a token in [[listener.submit.tokens]], and list no `*` in \
+             listener.submit.loggers",
+            addresses.join(", ")
+        )
+    })
+}
+
 /// Checks what concerns several sections, and takes the warehouse away from a forwarding host.
 pub fn apply(document: &Document<'_>, config: &mut Config) {
     let is_gateway = !config.intake.gateway_tokens.is_empty();
@@ -119,6 +132,21 @@ mod tests {
     }
 
     #[test]
+    fn a_gateway_with_open_inputs_gets_a_warning() {
+        let gateway = format!("listener.http = '127.0.0.1:1'\n{GATEWAY}hosts = ['a']\n");
+        let token = GATEWAY.replace("gateway", "submit") + "loggers = ['a']\n";
+        for (text, is_open) in [
+            (gateway.clone(), true),
+            (format!("{gateway}[listener.submit]\nloggers = ['a']"), true),
+            (format!("{gateway}[listener.submit]\nloggers = ['*']\n{token}"), true),
+            (format!("{gateway}{token}"), false),
+            ("listener.http = '127.0.0.1:1'".to_owned(), false),
+        ] {
+            assert_eq!(super::open_inputs(&config(&text)).is_some(), is_open, "{text}");
+        }
+    }
+
+    #[test]
     fn mistakes_are_named() {
         for (text, expected) in [
             ("sink.forward.token = 'x'".to_owned(), "sink.forward.gateways: is required"),
@@ -129,6 +157,7 @@ mod tests {
             (format!("{HOST}[sink.parquet]\nroll_after = '5s'"), "move it there"),
             (format!("{HOST}[warehouse.retention]\nmessages = '2d'"), "move this to a gateway"),
             (format!("{HOST}[fleet]\nadvertise = '127.0.0.1:1'"), "nobody connects to this host"),
+            (format!("{HOST}[journal]\nbudget = '20MiB'"), "times sink.forward.roll_bytes (16MiB)"),
             (GATEWAY.to_owned(), "hosts: is required"),
             (format!("{GATEWAY}hosts = ['web-1']"), "must be a listener's name"),
             (format!("{GATEWAY}hosts = ['web_*']"), "needs an address in listener.http"),

@@ -1,0 +1,102 @@
+//! Delivery to the warehouse itself, by a data directory that may turn out to be restored, reverted or cloned. It then
+//! goes on under a new name, and its twin's rows stay as they are.
+use super::{Backoff, SinkStates, blocking, note};
+use crate::pipeline::{Outbox, Syncer};
+use metlog_model::table::Table;
+use metlog_sink::parquet::{History, Origin, Parquet, Unstored};
+use metlog_sink::{Batch, Next, Receipt, Sink, SinkError};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often an idle listener looks for a twin in a directory, where that is free, and in a remote store.
+const LOCAL_INTERVAL: Duration = Duration::from_secs(2);
+const REMOTE_INTERVAL: Duration = Duration::from_secs(120);
+/// The longest that looking can delay the next segment.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Retries a segment until the store has it; an error means a permanent refusal.
+pub async fn write(
+    outbox: &Arc<Outbox>,
+    syncer: &Arc<Syncer>,
+    store: &mut Parquet,
+    batch: &Batch,
+    states: &SinkStates,
+) -> Result<Receipt, SinkError> {
+    if Table::ALL.into_iter().all(|table| batch.row_count(table) == 0) {
+        return super::write(store, batch, states).await;
+    }
+    let number = batch.segment;
+    let messages = batch.fact_rows() + batch.value_count();
+    let syncer = syncer.clone();
+    let origin = match blocking(outbox, move |outbox| origin(outbox, &syncer, number, messages)).await {
+        Ok(origin) => origin,
+        Err(error) => {
+            // The rows are in memory, and this is their last chance.
+            tracing::error!("segment {number} cannot be read back, and is stored all the same: {error}");
+            Origin::unique()
+        }
+    };
+    let mut backoff = Backoff::default();
+    loop {
+        let result = attempt(outbox, store, batch, &origin).await;
+        note(states, store.name(), &result);
+        match result {
+            Err(error) if error.next != Next::SetAside => backoff.wait(store.name(), &error).await,
+            result => return result,
+        }
+    }
+}
+
+/// Identifies a sealed segment. Without the sync, a power cut could shorten it, and its retry would look like a twin's.
+pub fn origin(outbox: &Outbox, syncer: &Syncer, number: u64, messages: u64) -> io::Result<Origin> {
+    syncer.sync();
+    outbox.cold(number)?.origin(messages, History::Own)
+}
+
+/// One attempt to store a segment, under a new name if its number is used.
+pub async fn attempt(
+    outbox: &Outbox,
+    store: &mut Parquet,
+    batch: &Batch,
+    origin: &Origin,
+) -> Result<Receipt, SinkError> {
+    let mut stored = under_current_name(outbox, store, batch, origin).await;
+    if matches!(stored, Err(Unstored::Reused)) {
+        outbox.rename(store.rename(outbox.active_segment()).await?);
+        stored = under_current_name(outbox, store, batch, origin).await;
+    }
+    stored.map_err(|unstored| match unstored {
+        Unstored::Failed(error) => error,
+        Unstored::Reused => SinkError::retry(Unstored::Reused),
+    })
+}
+
+async fn under_current_name(
+    outbox: &Outbox,
+    store: &mut Parquet,
+    batch: &Batch,
+    origin: &Origin,
+) -> Result<Receipt, Unstored> {
+    let batch = Batch { listener: outbox.stored_name(), ..batch.clone() };
+    let origin = Origin { history: store.history(batch.segment), ..origin.clone() };
+    store.store(&batch, &origin).await
+}
+
+/// How long the listener may be idle before it looks for a twin.
+pub fn look_interval(store: &Parquet) -> Duration {
+    if store.is_local() { LOCAL_INTERVAL } else { REMOTE_INTERVAL }
+}
+
+/// Takes a new name if a twin has stored numbers that this listener has yet to reach: its queries would take them for
+/// its own hot rows, and leave them out. No segment may be waiting for the store.
+pub async fn look_for_twin(outbox: &Outbox, store: &mut Parquet) {
+    let unstored = outbox.last_stored().map_or(0, |last| last + 1);
+    // A store that fails is reported when there is something to store.
+    if matches!(tokio::time::timeout(LOOK_TIMEOUT, store.is_used(unstored)).await, Ok(Ok(true))) {
+        match store.rename(outbox.active_segment()).await {
+            Ok(name) => outbox.rename(name),
+            Err(error) => tracing::error!("parquet: cannot take a new name: {error}"),
+        }
+    }
+}

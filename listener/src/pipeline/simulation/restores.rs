@@ -1,0 +1,383 @@
+//! The simulation with backups, restores and clones of the data directory, the real store, and passes that replace
+//! originals. In the end each row must be there once, if it was ever stored or is in a journal that still exists.
+use super::{Fault, SECOND, World, contents, seeds};
+use crate::clock::Clock;
+use crate::delivery::store::{attempt, look_for_twin, origin};
+use crate::recovery::last_segment;
+use arrow::array::RecordBatch;
+use metlog_model::object_path::ObjectPath;
+use metlog_model::table::{Table, TableMap};
+use metlog_sink::parquet::{Config, History, Owner, Parquet};
+use metlog_sink::store::{Store, open_store};
+use metlog_sink::{Batch, Sink};
+use parquet::arrow::ArrowWriter;
+use parquet::arrow::arrow_reader::ParquetRecordBatchReader;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+use tempfile::TempDir;
+use tokio::runtime::{Builder, Runtime};
+
+const STEPS: usize = 60;
+const MACHINES_MAX: usize = 3;
+const MERGED: &str = "metlog.merged";
+
+/// Each breaks one rule from outside the code under test.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Bug {
+    /// Objects are written without asking the register.
+    NoRegister,
+    /// A directory that takes a new name forgets that its twin may have its segments.
+    ForgetsFormerName,
+    /// It takes for granted that its twin has stored them.
+    DropsInherited,
+    /// It does not tell its twin that it stores them.
+    DoesNotTellTwin,
+    /// It looks for their rows only in originals.
+    IgnoresMerged,
+    /// An idle listener never looks for a twin.
+    NeverLooks,
+}
+
+struct Machine {
+    world: World,
+    store: Parquet,
+}
+
+/// A copy of a running data directory, and the payloads in its past.
+struct Backup {
+    data: PathBuf,
+    acknowledged: Vec<String>,
+}
+
+struct Site {
+    random: StdRng,
+    runtime: Runtime,
+    bug: Option<Bug>,
+    warehouse: Store,
+    machines: Vec<Machine>,
+    backups: Vec<Backup>,
+    /// The originals that merged objects have replaced. Readers skip them, and passes delete them.
+    cover: BTreeSet<ObjectPath>,
+    /// The payloads that had a receipt.
+    stored: BTreeSet<String>,
+    /// Numbers directories and merged objects.
+    serial: u64,
+    log: Vec<String>,
+    folder: TempDir,
+}
+
+fn files(directory: &Path) -> BTreeSet<PathBuf> {
+    let paths = fs::read_dir(directory).into_iter().flatten().map(|entry| entry.unwrap().path());
+    paths.flat_map(|path| if path.is_dir() { files(&path) } else { [path].into() }).collect()
+}
+
+fn copy(from: &Path, to: &Path) {
+    for file in files(from).into_iter().filter(|file| !file.ends_with("reserve")) {
+        let target = to.join(file.strip_prefix(from).unwrap());
+        fs::create_dir_all(target.parent().unwrap()).unwrap();
+        fs::copy(file, target).unwrap();
+    }
+}
+
+impl Site {
+    fn new(seed: u64, bug: Option<Bug>) -> Site {
+        let memory = Path::new("/dev/shm");
+        let folder = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }.unwrap();
+        let mut site = Site {
+            random: StdRng::seed_from_u64(seed),
+            runtime: Builder::new_current_thread().enable_all().build().unwrap(),
+            bug,
+            warehouse: open_store(&format!("file://{}/warehouse", folder.path().display()), &[], []).unwrap(),
+            machines: Vec::new(),
+            backups: Vec::new(),
+            cover: BTreeSet::new(),
+            stored: BTreeSet::new(),
+            serial: 0,
+            log: Vec::new(),
+            folder,
+        };
+        let data = site.new_directory();
+        let first = site.boot(&data);
+        site.machines.push(first);
+        site
+    }
+
+    fn new_directory(&mut self) -> PathBuf {
+        self.serial += 1;
+        self.folder.path().join(self.serial.to_string())
+    }
+
+    fn root(&self) -> PathBuf {
+        self.warehouse.folder.clone().unwrap()
+    }
+
+    fn settle(&self, data: &Path) -> Owner {
+        drop(crate::recovery::lock(data).unwrap());
+        self.runtime.block_on(Owner::settle("test", data, last_segment(data).unwrap(), &self.warehouse)).unwrap()
+    }
+
+    fn boot(&mut self, data: &Path) -> Machine {
+        let owner = self.settle(data);
+        // Each machine's clock starts at the same time, which is wrong for all but the first.
+        let mut world = World::new(self.random.random(), data, Fault::None);
+        world.sent = 1_000 * self.serial;
+        world.pipeline.outbox.rename(owner.name());
+        Machine { world, store: Parquet::new(Config::default(), self.warehouse.clone()).owned_by(owner) }
+    }
+
+    fn restart(&mut self, at: usize) {
+        let owner = self.settle(&self.machines[at].world.data);
+        let machine = &mut self.machines[at];
+        machine.world.kill(false);
+        machine.world.pipeline.outbox.rename(owner.name());
+        machine.store = Parquet::new(Config::default(), self.warehouse.clone()).owned_by(owner);
+    }
+
+    fn receive(&mut self, at: usize) {
+        self.machines[at].world.messages();
+        self.machines[at].world.sync();
+    }
+
+    fn seal(&mut self, at: usize) {
+        let pipeline = &self.machines[at].world.pipeline;
+        let finish = || while pipeline.background.make_once() || pipeline.background.write_once().unwrap() {};
+        finish();
+        pipeline.sealer.seal().unwrap();
+        finish();
+    }
+
+    fn back_up(&mut self, at: usize) {
+        let data = self.new_directory();
+        copy(&self.machines[at].world.data, &data);
+        self.backups.push(Backup { data, acknowledged: self.machines[at].world.acknowledged.clone() });
+    }
+
+    /// Starts a machine from a backup. Nothing on the disk of an image shows that it is one.
+    fn restore(&mut self, backup: usize, is_image: bool) -> Machine {
+        let data = self.new_directory();
+        copy(&self.backups[backup].data, &data);
+        let mut record: Value = serde_json::from_slice(&fs::read(data.join("owner.json")).unwrap()).unwrap();
+        let created = if is_image { Value::Null } else { json!({"secs_since_epoch": 1, "nanos_since_epoch": 0}) };
+        record["file"] = json!({"inode": 0, "created": created});
+        fs::write(data.join("owner.json"), record.to_string()).unwrap();
+        let mut machine = self.boot(&data);
+        machine.world.acknowledged.clone_from(&self.backups[backup].acknowledged);
+        machine
+    }
+
+    /// Stores the sealed segments. If it `may_fail`, the receipt of one may be lost, and some of its objects.
+    fn deliver(&mut self, at: usize, may_fail: bool) {
+        while let Some(number) = self.machines[at].world.pipeline.outbox.next_segment("store") {
+            let batch = self.machines[at].world.pipeline.outbox.batch(number, false).unwrap();
+            let before = files(&self.root().join("messages"));
+            self.store(at, &batch);
+            if may_fail && self.random.random_range(0..4) == 0 {
+                for file in files(&self.root().join("messages")).difference(&before) {
+                    if self.random.random() {
+                        fs::remove_file(file).unwrap();
+                    }
+                }
+                return;
+            }
+            self.stored.extend(contents(&batch.rows).0);
+            self.machines[at].world.pipeline.outbox.acknowledge("store", number, false, 0).unwrap();
+        }
+    }
+
+    fn store(&mut self, at: usize, batch: &Batch) {
+        let root = self.root();
+        let merged: Vec<_> = self.objects(Table::Messages).into_iter().filter(|it| it.listener == MERGED).collect();
+        let hidden = merged.iter().map(|path| root.join(path.key())).filter(|_| self.bug == Some(Bug::IgnoresMerged));
+        let hidden: Vec<_> = hidden.collect();
+        hidden.iter().for_each(|file| fs::rename(file, file.with_extension("hidden")).unwrap());
+        let Machine { world, store } = &mut self.machines[at];
+        let outbox = &world.pipeline.outbox;
+        let messages = batch.fact_rows() + batch.value_count();
+        let origin = origin(outbox, &world.pipeline.syncer, batch.segment, messages).unwrap();
+        let named = Batch { listener: outbox.stored_name(), ..batch.clone() };
+        let is_inherited = store.history(batch.segment) != History::Own;
+        match self.bug {
+            Some(Bug::NoRegister) => drop(self.runtime.block_on(store.write(&named))),
+            Some(Bug::ForgetsFormerName) if is_inherited => drop(self.runtime.block_on(store.store(&named, &origin))),
+            Some(Bug::DropsInherited) if is_inherited => (),
+            _ => drop(self.runtime.block_on(attempt(outbox, store, batch, &origin)).unwrap()),
+        }
+        hidden.iter().for_each(|file| fs::rename(file.with_extension("hidden"), file).unwrap());
+        if self.bug == Some(Bug::DoesNotTellTwin) {
+            let entries = files(&root.join("_owners"));
+            let told = entries.iter().filter(|file| file.extension().is_some_and(|end| end == "elsewhere"));
+            told.for_each(|file| fs::remove_file(file).unwrap());
+        }
+    }
+
+    fn objects(&self, table: Table) -> Vec<ObjectPath> {
+        let root = self.root();
+        let parse = |file: &PathBuf| ObjectPath::parse(file.strip_prefix(&root).ok()?.to_str()?);
+        files(&root.join(table.name())).iter().filter_map(parse).collect()
+    }
+
+    fn read(&self, path: &ObjectPath) -> Vec<RecordBatch> {
+        let file = File::open(self.root().join(path.key())).unwrap();
+        ParquetRecordBatchReader::try_new(file, 1024).unwrap().map(Result::unwrap).collect()
+    }
+
+    /// Replaces the originals that their listener has gone beyond, as the compactor does.
+    fn pass(&mut self) {
+        let mut originals = self.objects(Table::Messages);
+        originals.retain(|path| path.listener != MERGED);
+        let is_settled = |path: &&ObjectPath| {
+            originals.iter().any(|later| later.listener == path.listener && later.segment > path.segment)
+        };
+        let mut hours = BTreeMap::<_, Vec<RecordBatch>>::new();
+        for path in originals.iter().filter(is_settled) {
+            if self.cover.insert(path.clone()) {
+                hours.entry(path.partition).or_default().extend(self.read(path));
+            }
+            fs::remove_file(self.root().join(path.key())).unwrap();
+        }
+        for (partition, batches) in hours {
+            self.serial += 1;
+            let path = ObjectPath { table: Table::Messages, partition, listener: MERGED.into(), segment: self.serial };
+            let file = File::create(self.root().join(path.key())).unwrap();
+            let mut writer = ArrowWriter::try_new(file, Table::Messages.schema().clone(), None).unwrap();
+            batches.iter().for_each(|rows| writer.write(rows).unwrap());
+            writer.close().unwrap();
+        }
+    }
+
+    /// The queries of a listener that has caught up must leave out no stored object.
+    fn query(&mut self, at: usize) -> Result<(), String> {
+        self.deliver(at, false);
+        let Machine { world, store } = &mut self.machines[at];
+        if self.bug != Some(Bug::NeverLooks) {
+            self.runtime.block_on(look_for_twin(&world.pipeline.outbox, store));
+        }
+        let hot = world.pipeline.hot();
+        let is_hidden = |path: &ObjectPath| path.listener == *hot.listener && path.segment >= hot.first_segment;
+        let hidden = self.objects(Table::Messages).into_iter().chain(self.cover.iter().cloned()).find(is_hidden);
+        hidden.map_or(Ok(()), |path| Err(format!("hot rows hide {}", path.key())))
+    }
+
+    fn step(&mut self) -> Result<(), String> {
+        let at = self.random.random_range(0..self.machines.len());
+        let step = self.random.random_range(0..100);
+        self.log.push(format!("{step} on {at}"));
+        match step {
+            0..30 => self.receive(at),
+            30..45 => self.seal(at),
+            45..65 => {
+                self.seal(at);
+                self.deliver(at, true);
+            }
+            65..70 => self.restart(at),
+            70..75 => self.pass(),
+            75..80 => self.query(at)?,
+            80..83 => drop(self.machines[at].world.time()),
+            83..92 => self.back_up(at),
+            _ if self.backups.is_empty() => (),
+            _ => {
+                let backup = self.random.random_range(0..self.backups.len());
+                let is_image = self.random.random_bool(0.7);
+                let machine = self.restore(backup, is_image);
+                match self.machines.len() < MACHINES_MAX && self.random.random() {
+                    true => self.machines.push(machine),
+                    false => self.machines[at] = machine,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The payloads and the sum of the counter, as a reader sees them.
+    fn contents(&self) -> (Vec<String>, f64) {
+        let mut rows = TableMap::<Vec<RecordBatch>>::default();
+        for table in [Table::Messages, Table::Metrics] {
+            for path in self.objects(table).iter().filter(|path| !self.cover.contains(path)) {
+                rows[table].extend(self.read(path));
+            }
+        }
+        contents(&rows)
+    }
+
+    fn end(&mut self) -> Result<(), String> {
+        for at in 0..self.machines.len() {
+            self.seal(at);
+            self.deliver(at, false);
+            self.stored.extend(self.machines[at].world.acknowledged.iter().cloned());
+        }
+        self.pass();
+        let mut seen = BTreeSet::new();
+        if let Some(payload) = self.contents().0.into_iter().find(|payload| !seen.insert(payload.clone())) {
+            return Err(format!("{payload} is stored twice"));
+        }
+        self.stored.difference(&seen).next().map_or(Ok(()), |payload| Err(format!("{payload} is lost")))
+    }
+}
+
+fn run(seed: u64, bug: Option<Bug>) -> Result<(), String> {
+    let mut site = Site::new(seed, bug);
+    let outcome = (0..STEPS).try_for_each(|_| site.step()).and_then(|()| site.end());
+    outcome.map_err(|what| format!("seed {seed}: {what} after {:?}", site.log))
+}
+
+#[test]
+fn each_row_is_stored_once_through_restores_and_clones() {
+    // Each run writes and reads dozens of objects.
+    for seed in 0..seeds().div_ceil(10) {
+        run(seed, None).unwrap();
+    }
+}
+
+#[test]
+fn each_planted_bug_is_found() {
+    for (bug, symptom) in [
+        (Bug::NoRegister, "is lost"),
+        (Bug::ForgetsFormerName, "twice"),
+        (Bug::DropsInherited, "is lost"),
+        (Bug::DoesNotTellTwin, "twice"),
+        (Bug::IgnoresMerged, "twice"),
+        (Bug::NeverLooks, "hot rows hide"),
+    ] {
+        assert!((0..300).any(|seed| run(seed, Some(bug)).is_err_and(|what| what.contains(symptom))), "{bug:?}");
+    }
+}
+
+#[test]
+fn a_window_that_a_backup_cuts_is_counted_once() {
+    for is_sealed_in_window in [false, true] {
+        let mut site = Site::new(0, None);
+        let close_window = |site: &Site| {
+            let world = &site.machines[0].world;
+            world.clock.steady.fetch_add(2 * SECOND, Ordering::Relaxed);
+            world.clock.wall.fetch_add(2 * SECOND, Ordering::Relaxed);
+            world.pipeline.active.close_window_if_due();
+        };
+        site.machines[0].world.lines();
+        site.receive(0);
+        site.back_up(0);
+        site.machines[0].world.lines();
+        if is_sealed_in_window {
+            site.seal(0);
+        }
+        close_window(&site);
+        site.seal(0);
+        site.deliver(0, false);
+        let expected = site.contents();
+        assert_eq!(expected.1, site.machines[0].world.values);
+        // The window is over when the backup starts.
+        let data = site.new_directory();
+        copy(&site.backups[0].data, &data);
+        let world = &mut site.machines[0].world;
+        assert!(world.clock.now().wall > 1_001 * SECOND);
+        world.data = data;
+        site.restart(0);
+        site.end().unwrap();
+        assert_ne!(&*site.machines[0].world.pipeline.outbox.stored_name(), "test");
+        assert_eq!(site.contents(), expected);
+    }
+}

@@ -1,0 +1,79 @@
+//! How long a host waits for a gateway. Only stalling is limited, so a slow link delays a segment but never stops it.
+//!
+//! Progress shows only when the connection takes more of the body. Buffers in the kernel and in proxies take megabytes at
+//! once and then hide it, so a wait that turns out too short is doubled.
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use reqwest::header::CONTENT_LENGTH;
+use reqwest::{Body, RequestBuilder};
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep};
+
+/// The body is handed to the connection in pieces of this size.
+const PIECE_BYTES: usize = 16 << 10;
+/// The wait grows no further than a whole body takes at this rate.
+const BYTES_PER_SECOND_MIN: usize = 100;
+
+/// A request that was given up after this long without progress.
+#[derive(Debug, thiserror::Error)]
+#[error("timed out: it neither took more of the segment nor responded for {0:?}")]
+pub struct Stalled(Duration);
+
+/// See the module.
+#[derive(Debug)]
+pub struct Patience {
+    configured: Duration,
+    current: watch::Sender<Duration>,
+}
+
+impl Patience {
+    pub fn new(configured: Duration) -> Patience {
+        Patience { configured, current: watch::Sender::new(configured) }
+    }
+
+    /// Gives `request` its body, and runs `exchange` for as long as it makes progress.
+    pub async fn send<T, E, F: Future<Output = Result<T, E>>>(
+        &self,
+        request: RequestBuilder,
+        body: Bytes,
+        exchange: impl FnOnce(RequestBuilder) -> F,
+    ) -> Result<Result<T, E>, Stalled> {
+        let progress = Arc::new(Notify::new());
+        let taken = progress.clone();
+        let length = body.len();
+        let pieces = stream::iter((0..length).step_by(PIECE_BYTES)).map(move |start| {
+            taken.notify_one();
+            Ok::<_, Infallible>(body.slice(start..length.min(start + PIECE_BYTES)))
+        });
+        let mut exchange = pin!(exchange(request.header(CONTENT_LENGTH, length).body(Body::wrap_stream(pieces))));
+        let limit = *self.current.borrow();
+        let mut longest = Duration::ZERO;
+        loop {
+            let started = Instant::now();
+            let outcome = tokio::select! {
+                biased;
+                outcome = &mut exchange => Some(outcome),
+                () = progress.notified() => None,
+                () = sleep(limit) => return Err(Stalled(limit)),
+            };
+            longest = longest.max(started.elapsed());
+            if let Some(outcome) = outcome {
+                // It shrinks only by half, since the next segment may be larger again.
+                if outcome.is_ok() {
+                    self.current.send_replace(self.configured.max(limit / 2).max(limit.min(2 * longest)));
+                }
+                return Ok(outcome);
+            }
+        }
+    }
+
+    /// Waits longer from now on, because a body of this size has stalled.
+    pub fn grow(&self, bytes: usize) {
+        let longest = self.configured + Duration::from_secs(bytes.div_ceil(BYTES_PER_SECOND_MIN) as u64);
+        self.current.send_modify(|current| *current = longest.min(2 * *current));
+    }
+}

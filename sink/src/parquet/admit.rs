@@ -1,0 +1,153 @@
+//! Decides whether a segment may be stored under its name and number, and which of its rows.
+//!
+//! A data directory that was restored, reverted or cloned repeats numbers, and nothing on its own disk need show that. So
+//! the warehouse decides: a writer adds an entry to the name's register and lists it again. Of two writers with one number,
+//! at least the later one sees the other, and goes on under a new name. Only the same content gets the same keys again.
+//!
+//! The journal of such a directory may also hold rows that its twin has stored. Those are left out, but only if they are
+//! found in the warehouse: an entry does not prove that its objects were written, or that a backup has them.
+use super::put::{ObjectWriter, is_denied};
+use super::register::{Entry, Fingerprint, KEPT, Register, highest};
+use super::stored_rows::{self, Match};
+use crate::{Batch, SinkError};
+use metlog_model::object_path::ObjectPath;
+use serde::{Deserialize, Serialize};
+
+/// What else may have happened to a segment.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum History {
+    /// Nothing that its data directory knows of.
+    #[default]
+    Own,
+    /// It began when the directory had this name, which a twin has too.
+    Inherited(String),
+    /// It was set aside, so later segments are stored. So may be its readable part, which it replaces.
+    SetAside,
+}
+
+/// The journal segment that a batch was built from.
+#[derive(Debug, Clone)]
+pub struct Origin {
+    /// Its content.
+    pub fingerprint: Fingerprint,
+    /// True if it ends where its process was killed or its file was copied, which may be in the middle of a window.
+    pub is_cut: bool,
+    /// See [`History`].
+    pub history: History,
+}
+
+impl Origin {
+    /// For rows whose file is lost, so that no other attempt can have them.
+    pub fn unique() -> Origin {
+        let fingerprint = Fingerprint { salt: rand::random(), bytes: 0, checksum: 0 };
+        Origin { fingerprint, is_cut: false, history: History::Own }
+    }
+}
+
+/// Why a segment is not stored.
+#[derive(Debug, thiserror::Error)]
+pub enum Unstored {
+    /// The data directory must store it under another name.
+    #[error("its name and number are used for other rows: the data directory was restored, reverted or cloned")]
+    Reused,
+    /// As for any batch.
+    #[error(transparent)]
+    Failed(#[from] SinkError),
+}
+
+/// What to store of a segment.
+#[derive(Debug)]
+pub(super) enum Admitted {
+    /// All of it, over any earlier attempt.
+    Whole,
+    /// The rows that the warehouse lacks. An earlier attempt stays, since a twin may have left out its rows in turn.
+    Rest(Box<Batch>),
+}
+
+/// See the module.
+pub(super) async fn admit(writer: &ObjectWriter, batch: &Batch, origin: &Origin) -> Result<Admitted, Unstored> {
+    let register = Register { writer, name: &batch.listener };
+    let Some(entries) = register.around(batch.segment).await? else { return Ok(Admitted::Whole) };
+    let own = Entry { segment: batch.segment, fingerprint: origin.fingerprint, is_elsewhere: false };
+    if origin.history == History::SetAside {
+        return if is_other_file(&own, &entries) { Err(Unstored::Reused) } else { Ok(Admitted::Whole) };
+    }
+    let mut entries = reserve(register, &own, entries, batch).await?;
+    let mut may_be_shared = copies(&own, &entries).any(|entry| entry.is_elsewhere);
+    if let History::Inherited(former) = &origin.history {
+        let former = Register { writer, name: former };
+        entries = former.around(batch.segment).await?.unwrap_or_default();
+        may_be_shared |= !is_other_file(&own, &entries);
+        // Tells a twin that has yet to store its copy.
+        former.enter(&Entry { is_elsewhere: true, ..own }).await?;
+    }
+    if !may_be_shared {
+        return Ok(Admitted::Whole);
+    }
+    // A longer copy has the whole of the window that this one ends in, and a shorter one only a part.
+    let is_longer = copies(&own, &entries).any(|entry| entry.fingerprint.bytes < own.fingerprint.bytes);
+    let by = if origin.is_cut && !is_longer { Match::Series } else { Match::Row };
+    Ok(Admitted::Rest(stored_rows::rest(writer, batch, by).await?.into()))
+}
+
+/// Makes the number this content's, and returns the entries around it.
+async fn reserve(
+    register: Register<'_>,
+    own: &Entry,
+    mut entries: Vec<Entry>,
+    batch: &Batch,
+) -> Result<Vec<Entry>, Unstored> {
+    let has_rival = |entries: &[Entry]| {
+        entries.iter().any(|entry| entry.segment == own.segment && !entry.is_elsewhere && entry != own)
+    };
+    let is_used = |entries: &[Entry]| has_rival(entries) || highest(entries) > Some(own.segment);
+    // Further back, a rival's entry may be deleted.
+    let is_retry = entries.contains(own) && highest(&entries) <= Some(own.segment.saturating_add(KEPT));
+    if is_retry {
+        return if has_rival(&entries) { Err(Unstored::Reused) } else { Ok(entries) };
+    }
+    if is_used(&entries) || is_used_without_entry(register, &entries, batch).await? {
+        return Err(Unstored::Reused);
+    }
+    register.enter(own).await?;
+    entries = register.around(own.segment).await?.unwrap_or_default();
+    if is_used(&entries) {
+        return Err(Unstored::Reused);
+    }
+    register.prune(&entries).await;
+    Ok(entries)
+}
+
+/// Earlier releases made no entries, and a backup may have objects that are newer than its entries.
+async fn is_used_without_entry(register: Register<'_>, entries: &[Entry], batch: &Batch) -> Result<bool, SinkError> {
+    if highest(entries).is_none() {
+        match register.writer.in_time(register.finds_objects_above(batch.segment)).await? {
+            Ok(true) => return Ok(true),
+            Err(error) if !is_denied(&error) => return Err(SinkError::retry(error)),
+            _ => (),
+        }
+    }
+    for (table, rows) in batch.rows.iter() {
+        let mut existing = Vec::new();
+        for partition in stored_rows::likely_partitions(table, rows)? {
+            let path = ObjectPath { table, partition, listener: register.name.to_owned(), segment: batch.segment };
+            existing.extend(register.writer.head(&path.key()).await?);
+        }
+        if !stored_rows::includes(register.writer, table, rows, &existing).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The entries for copies of the same file.
+fn copies<'e>(own: &'e Entry, entries: &'e [Entry]) -> impl Iterator<Item = &'e Entry> {
+    entries.iter().filter(|entry| entry.segment == own.segment && entry.fingerprint.salt == own.fingerprint.salt)
+}
+
+/// True if the number is known to be used, but not for a copy of this file.
+fn is_other_file(own: &Entry, entries: &[Entry]) -> bool {
+    let is_used = entries.iter().any(|entry| entry.segment == own.segment && !entry.is_elsewhere);
+    is_used && copies(own, entries).next().is_none()
+}

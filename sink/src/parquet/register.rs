@@ -1,0 +1,153 @@
+//! The register of a listener name: which of its latest segment numbers are used, and for what content.
+//!
+//! An entry is an empty object, `_owners/.segments/<name>/<number>-<fingerprint>`, that is written before the segment's
+//! objects. It outlives them, so a number stays used after they are merged. Entries are never overwritten with other
+//! content, so the store needs no conditional writes.
+use super::put::{ObjectWriter, is_denied};
+use crate::SinkError;
+use bytes::Bytes;
+use futures::{TryStreamExt, stream};
+use metlog_model::object_path::{ObjectPath, Partition};
+use metlog_model::table::Table;
+use metlog_model::time::Hour;
+use object_store::{Error, ObjectStore, ObjectStoreExt};
+use std::time::Duration;
+
+/// No listener's name begins with a dot.
+const DIRECTORY: &str = "_owners/.segments";
+/// Ends an entry for a segment that a copy of the data directory stores under another name.
+const ELSEWHERE: &str = ".elsewhere";
+/// Entries are kept for this many numbers below the highest.
+pub const KEPT: u64 = 64;
+/// Deletes after one segment: more than one, so that a backlog shrinks.
+const DELETES_MAX: usize = 4;
+/// How long whole tables are searched for a name's objects. A large warehouse is searched only in part.
+const SEARCH_TIME: Duration = Duration::from_millis(1_500);
+
+/// Identifies the content of a journal segment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Fingerprint {
+    /// Random for each file, so only a segment and its copies share it, however far each has got.
+    pub salt: u64,
+    /// The file's length.
+    pub bytes: u64,
+    /// Of all that determines its rows.
+    pub checksum: u32,
+}
+
+/// A segment that is stored, or about to be.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Entry {
+    pub segment: u64,
+    pub fingerprint: Fingerprint,
+    /// True if it is stored under another name, and so does not use up its number.
+    pub is_elsewhere: bool,
+}
+
+impl Entry {
+    fn file_name(&self) -> String {
+        let Fingerprint { salt, bytes, checksum } = self.fingerprint;
+        let end = if self.is_elsewhere { ELSEWHERE } else { "" };
+        format!("{:020}-{salt:016x}-{bytes}-{checksum:08x}{end}", self.segment)
+    }
+
+    fn parse(name: &str) -> Option<Entry> {
+        let stem = name.strip_suffix(ELSEWHERE);
+        let mut parts = stem.unwrap_or(name).split('-');
+        let segment = parts.next()?.parse().ok()?;
+        let salt = u64::from_str_radix(parts.next()?, 16).ok()?;
+        let bytes = parts.next()?.parse().ok()?;
+        let checksum = u32::from_str_radix(parts.next()?, 16).ok()?;
+        Some(Entry { segment, fingerprint: Fingerprint { salt, bytes, checksum }, is_elsewhere: stem.is_some() })
+    }
+}
+
+/// The highest number that these entries use up.
+pub fn highest(entries: &[Entry]) -> Option<u64> {
+    entries.iter().filter(|entry| !entry.is_elsewhere).map(|entry| entry.segment).max()
+}
+
+/// See the module.
+#[derive(Debug, Clone, Copy)]
+pub struct Register<'a> {
+    pub writer: &'a ObjectWriter,
+    pub name: &'a str,
+}
+
+impl Register<'_> {
+    fn key(&self, file_name: &str) -> String {
+        format!("{DIRECTORY}/{}/{file_name}", self.name)
+    }
+
+    /// The entries from shortly before `segment` on. `None` if the credentials may not list them.
+    pub async fn around(&self, segment: u64) -> Result<Option<Vec<Entry>>, SinkError> {
+        let store = self.writer.store();
+        let directory = store.path(&format!("{DIRECTORY}/{}", self.name));
+        // Where deletes are denied, earlier entries pile up.
+        let first = store.path(&self.key(&format!("{:020}", segment.saturating_sub(2 * KEPT))));
+        let listing = store.objects.list_with_offset(Some(&directory), &first);
+        let entries = listing.try_filter_map(async |object| Ok(object.location.filename().and_then(Entry::parse)));
+        match self.writer.in_time(entries.try_collect()).await? {
+            Ok(entries) => Ok(Some(entries)),
+            Err(error) if is_denied(&error) => Ok(None),
+            Err(error) => Err(SinkError::retry(error)),
+        }
+    }
+
+    /// Adds an entry, unless the credentials may write only to the tables.
+    pub async fn enter(&self, entry: &Entry) -> Result<(), SinkError> {
+        let store = self.writer.store();
+        let key = self.key(&entry.file_name());
+        if store.folder.is_some() {
+            return self.writer.put(&key, Bytes::new()).await;
+        }
+        match self.writer.in_time(store.objects.put(&store.path(&key), Bytes::new().into())).await? {
+            Err(error) if !is_denied(&error) => Err(SinkError::retry(error)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Tries to delete those of `entries` that are no longer kept.
+    pub async fn prune(&self, entries: &[Entry]) {
+        let first_kept = highest(entries).unwrap_or_default().saturating_sub(KEPT);
+        for entry in entries.iter().filter(|entry| entry.segment < first_kept).take(DELETES_MAX) {
+            let key = self.key(&entry.file_name());
+            if !matches!(self.writer.in_time(self.writer.delete(&key)).await, Ok(Ok(()))) {
+                return;
+            }
+        }
+    }
+
+    /// Searches the tables for a segment above `last`, for a short time. Earlier releases made no entries.
+    pub async fn finds_objects_above(&self, last: u64) -> Result<bool, Error> {
+        if self.has_recent_objects_above(last).await? {
+            return Ok(true);
+        }
+        tokio::time::timeout(SEARCH_TIME, self.has_objects_above(last)).await.unwrap_or(Ok(false))
+    }
+
+    /// Searches this hour and the previous one.
+    pub async fn has_recent_objects_above(&self, last: u64) -> Result<bool, Error> {
+        let now = Hour::of(chrono::Utc::now().timestamp_micros());
+        let in_hour = |hour| Table::ALL.map(|table| format!("{}/{}", table.name(), Partition::Hour(hour).folder()));
+        self.search(last, &[in_hour(now), in_hour(Hour(now.0 - 1))].concat()).await
+    }
+
+    /// Searches the whole of every table.
+    pub async fn has_objects_above(&self, last: u64) -> Result<bool, Error> {
+        self.search(last, &Table::ALL.map(|table| table.name().to_owned())).await
+    }
+
+    async fn search(&self, last: u64, directories: &[String]) -> Result<bool, Error> {
+        let store = self.writer.store();
+        let listings: Vec<_> = directories.iter().map(|key| store.objects.list(Some(&store.path(key)))).collect();
+        let mut objects = stream::select_all(listings);
+        while let Some(object) = objects.try_next().await? {
+            let path = ObjectPath::parse(self.writer.key_of(&object));
+            if path.is_some_and(|path| path.listener == self.name && path.segment > last) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}

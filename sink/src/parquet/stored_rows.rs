@@ -1,0 +1,284 @@
+//! Compares the rows of a batch with those that the warehouse has, for the few segments that two journals may share.
+//!
+//! Objects are read a row group at a time, and only where their times overlap the batch's.
+use super::objects::HOURS_MAX;
+use super::order::times;
+use super::put::ObjectWriter;
+use crate::{Batch, SinkError, in_background};
+use arrow::array::{Array, BooleanArray, RecordBatch};
+use arrow::compute::filter_record_batch;
+use arrow::error::ArrowError;
+use arrow::util::display::{ArrayFormatter, FormatOptions};
+use bytes::Bytes;
+use futures::TryStreamExt;
+use metlog_model::object_path::{ObjectPath, Partition};
+use metlog_model::table::{Definition, Table};
+use metlog_model::time::Hour;
+use object_store::{ObjectMeta, ObjectStore};
+use parquet::DecodeResult;
+use parquet::arrow::push_decoder::ParquetPushDecoderBuilder;
+use parquet::errors::ParquetError;
+use parquet::file::metadata::{PageIndexPolicy, ParquetMetaDataPushDecoder, RowGroupMetaData};
+use parquet::file::statistics::Statistics;
+use std::collections::{BTreeSet, HashMap};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The listener name of the compactor's merged objects.
+const MERGED: &str = "metlog.merged";
+/// Ends the listener names of the objects that mark a replacement in progress.
+const GUARD: &str = ".metlog.guard";
+/// Where the compactor keeps merged objects until they have replaced their inputs.
+const COPIES: &str = "merged";
+/// With its key, this column identifies a series' window in a table of sums.
+const TAGS: &str = "tags";
+
+/// When two rows count as the same.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Match {
+    /// If all their values are equal.
+    Row,
+    /// Also if they sum up the same series and window.
+    Series,
+}
+
+/// The batch without the rows that other listeners' objects for its segment, or merged objects, have.
+pub async fn rest(writer: &ObjectWriter, batch: &Batch, by: Match) -> Result<Batch, SinkError> {
+    // A window that is open when a segment is sealed ends in the next one.
+    let segments = batch.segment..=batch.segment.saturating_add(u64::from(by == Match::Series));
+    let mut rest = batch.clone();
+    for (table, rows) in batch.rows.iter().filter(|(table, _)| batch.row_count(*table) > 0) {
+        let hours = hours(table, rows)?;
+        // An earlier attempt's rows stay in, to be indexed, unless fewer rows could be split differently among objects.
+        let is_candidate = |path: &ObjectPath| {
+            let counts = path.listener != *batch.listener || hours.len() > HOURS_MAX;
+            path.listener == MERGED || (counts && segments.contains(&path.segment))
+        };
+        let objects = candidates(writer, table, &hours, &is_candidate).await?;
+        if !objects.is_empty() {
+            let tally = compare(writer, table, rows, by, &objects).await?;
+            let rows = rows.clone();
+            rest.rows[table] = in_background(move || tally.unmatched(&rows).map_err(SinkError::retry)).await?;
+        }
+    }
+    Ok(rest)
+}
+
+/// True if all rows of these objects are among `rows`, so that overwriting them loses nothing.
+pub async fn includes(
+    writer: &ObjectWriter,
+    table: Table,
+    rows: &[RecordBatch],
+    objects: &[ObjectMeta],
+) -> Result<bool, SinkError> {
+    Ok(objects.is_empty() || !compare(writer, table, rows, Match::Row, objects).await?.has_others)
+}
+
+/// The partitions that rows are stored in; only some of them if there are very many.
+pub fn likely_partitions(table: Table, rows: &[RecordBatch]) -> Result<Vec<Partition>, SinkError> {
+    let hours = hours(table, rows)?;
+    let unknown = (hours.len() > HOURS_MAX).then_some(Partition::Unknown);
+    Ok(hours.into_iter().take(HOURS_MAX).map(Partition::Hour).chain(unknown).collect())
+}
+
+fn hours(table: Table, rows: &[RecordBatch]) -> Result<BTreeSet<Hour>, SinkError> {
+    let mut hours = BTreeSet::new();
+    for rows in rows {
+        let times = times(rows, table.definition().time).map_err(SinkError::set_aside)?;
+        hours.extend(times.chunk_by(|a, b| Hour::of(*a) == Hour::of(*b)).map(|run| Hour::of(run[0])));
+    }
+    Ok(hours)
+}
+
+/// The objects that may have rows of these hours.
+async fn candidates(
+    writer: &ObjectWriter,
+    table: Table,
+    hours: &BTreeSet<Hour>,
+    is_candidate: &(impl Fn(&ObjectPath) -> bool + Sync),
+) -> Result<Vec<ObjectMeta>, SinkError> {
+    let store = writer.store();
+    let directory = |partition: Partition| format!("{}/{}", table.name(), partition.folder());
+    let mut directories: Vec<String> = match hours.len() > HOURS_MAX {
+        true => vec![table.name().to_owned()],
+        false => hours.iter().copied().map(Partition::Hour).chain([Partition::Unknown]).map(directory).collect(),
+    };
+    let mut replacing = BTreeSet::new();
+    let mut objects = Vec::new();
+    while let Some(listed) = directories.pop() {
+        let mut listing = store.objects.list(Some(&store.path(&listed)));
+        while let Some(object) = writer.in_time(listing.try_next()).await?.map_err(SinkError::retry)? {
+            let key = writer.key_of(&object);
+            let key = key.strip_prefix(COPIES).map_or(key, |key| key.trim_start_matches('/'));
+            let Some(path) = ObjectPath::parse(key) else { continue };
+            if path.partition.hour().is_some_and(|hour| !hours.contains(&hour)) {
+                continue;
+            }
+            // The listing may then miss both the originals and their replacement.
+            if path.listener.ends_with(GUARD) && replacing.insert(path.partition) {
+                directories.push(format!("{COPIES}/{}", directory(path.partition)));
+            } else if !path.listener.ends_with(GUARD) && is_candidate(&path) {
+                objects.push(object);
+            }
+        }
+    }
+    Ok(objects)
+}
+
+async fn compare(
+    writer: &ObjectWriter,
+    table: Table,
+    rows: &[RecordBatch],
+    by: Match,
+    objects: &[ObjectMeta],
+) -> Result<Tally, SinkError> {
+    let rows = rows.to_vec();
+    let mut tally = in_background(move || Tally::new(table.definition(), &rows, by).map_err(SinkError::retry)).await?;
+    for object in objects {
+        match read(writer, object, &mut tally).await {
+            Ok(()) => (),
+            Err(Unread::Store(error)) => return Err(error),
+            Err(Unread::Damaged(error)) => {
+                tracing::warn!("parquet: {} is unreadable, so its rows count as missing: {error}", object.location);
+                tally.has_others = true;
+            }
+        }
+    }
+    Ok(tally)
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Unread {
+    #[error(transparent)]
+    Store(#[from] SinkError),
+    #[error(transparent)]
+    Damaged(#[from] ParquetError),
+}
+
+/// Matches the rows of an object against the tally.
+async fn read(writer: &ObjectWriter, object: &ObjectMeta, tally: &mut Tally) -> Result<(), Unread> {
+    let mut footer = ParquetMetaDataPushDecoder::try_new(object.size)?.with_page_index_policy(PageIndexPolicy::Skip);
+    let metadata = loop {
+        match footer.try_decode()? {
+            DecodeResult::NeedsData(ranges) => {
+                footer.push_ranges(ranges.clone(), get(writer, object, &ranges).await?)?
+            }
+            DecodeResult::Data(metadata) => break Arc::new(metadata),
+            DecodeResult::Finished => return Err(ParquetError::General("it has no footer".to_owned()).into()),
+        }
+    };
+    let groups: Vec<usize> =
+        (0..metadata.num_row_groups()).filter(|at| tally.overlaps(metadata.row_group(*at))).collect();
+    tally.has_others |= groups.len() < metadata.num_row_groups();
+    let mut decoder = ParquetPushDecoderBuilder::try_new_decoder(metadata)?.with_row_groups(groups).build()?;
+    loop {
+        match decoder.try_next_reader()? {
+            DecodeResult::NeedsData(ranges) => {
+                decoder.push_ranges(ranges.clone(), get(writer, object, &ranges).await?)?;
+            }
+            DecodeResult::Data(mut reader) => {
+                let mut taken = std::mem::take(tally);
+                let matching = move || {
+                    let outcome = reader.try_for_each(|rows| taken.match_with(&rows?));
+                    Ok((taken, outcome))
+                };
+                let (taken, outcome) = in_background(matching).await?;
+                *tally = taken;
+                outcome.map_err(ParquetError::from)?;
+            }
+            DecodeResult::Finished => return Ok(()),
+        }
+    }
+}
+
+async fn get(writer: &ObjectWriter, object: &ObjectMeta, ranges: &[Range<u64>]) -> Result<Vec<Bytes>, Unread> {
+    if ranges.iter().any(|range| range.is_empty() || range.end > object.size) {
+        return Err(ParquetError::General("its footer points outside it".to_owned()).into());
+    }
+    let parts = writer.in_time(writer.store().objects.get_ranges(&object.location, ranges)).await?;
+    Ok(parts.map_err(SinkError::retry)?)
+}
+
+/// A row's time, and a hash of its values.
+type Key = (i64, u64);
+
+/// The rows of a batch that no stored row has matched yet.
+#[derive(Default)]
+struct Tally {
+    time: &'static str,
+    columns: Vec<String>,
+    times: BTreeSet<i64>,
+    /// How many there are of each.
+    rows: HashMap<Key, usize>,
+    /// True once a stored row has matched none.
+    has_others: bool,
+}
+
+impl Tally {
+    fn new(definition: &'static Definition, batches: &[RecordBatch], by: Match) -> Result<Tally, ArrowError> {
+        let mut columns: Vec<String> = definition.schema().fields().iter().map(|field| field.name().clone()).collect();
+        if by == Match::Series && !definition.rows_are_facts {
+            columns.retain(|name| name == TAGS || definition.key.contains(&name.as_str()));
+        }
+        let mut tally = Tally { time: definition.time, columns, ..Tally::default() };
+        for rows in batches {
+            tally.times.extend(times(rows, tally.time)?);
+            for key in tally.keys(rows)?.into_iter().flatten() {
+                *tally.rows.entry(key).or_default() += 1;
+            }
+        }
+        Ok(tally)
+    }
+
+    /// The key of each row; `None` for one whose time no row of the batch has.
+    fn keys(&self, rows: &RecordBatch) -> Result<Vec<Option<Key>>, ArrowError> {
+        // Text is the same for every encoding of a value. A column that an object lacks counts as null.
+        let options = FormatOptions::default();
+        let mut columns = Vec::new();
+        for name in &self.columns {
+            if let Some(column) = rows.column_by_name(name) {
+                columns.push((name, column, ArrayFormatter::try_new(column.as_ref(), &options)?));
+            }
+        }
+        let hash = |row: usize| {
+            let mut hasher = DefaultHasher::new();
+            for (name, _, formatter) in columns.iter().filter(|(_, column, _)| column.is_valid(row)) {
+                (name, formatter.value(row).to_string()).hash(&mut hasher);
+            }
+            hasher.finish()
+        };
+        let times = times(rows, self.time)?.iter().enumerate();
+        Ok(times.map(|(row, time)| self.times.contains(time).then(|| (*time, hash(row)))).collect())
+    }
+
+    /// Takes one row out, if there is such a row.
+    fn take(&mut self, key: Option<Key>) -> bool {
+        let count = key.and_then(|key| self.rows.get_mut(&key)).filter(|count| **count > 0);
+        count.map(|count| *count -= 1).is_some()
+    }
+
+    fn match_with(&mut self, stored: &RecordBatch) -> Result<(), ArrowError> {
+        for key in self.keys(stored)? {
+            self.has_others |= !self.take(key);
+        }
+        Ok(())
+    }
+
+    fn overlaps(&self, group: &RowGroupMetaData) -> bool {
+        let column = group.columns().iter().find(|column| column.column_path().parts() == [self.time]);
+        let Some(Statistics::Int64(bounds)) = column.and_then(|column| column.statistics()) else { return true };
+        let Some((first, last)) = bounds.min_opt().zip(bounds.max_opt()) else { return true };
+        self.times.range(first..).next().is_some_and(|time| time <= last)
+    }
+
+    fn unmatched(mut self, batches: &[RecordBatch]) -> Result<Vec<RecordBatch>, ArrowError> {
+        let mut rest = Vec::new();
+        for rows in batches {
+            let is_left: Vec<bool> = self.keys(rows)?.into_iter().map(|key| self.take(key)).collect();
+            rest.push(filter_record_batch(rows, &BooleanArray::from(is_left))?);
+        }
+        rest.retain(|rows| rows.num_rows() > 0);
+        Ok(rest)
+    }
+}
