@@ -2,9 +2,11 @@
 //!
 //! A rule covers every form of its target (`pattern` lists the keys a field may have), even inside values that are JSON
 //! text. A message nested too deeply to inspect is refused as a whole. Host names, loggers, types, metric names and set
-//! members are not fields: no rule changes them.
+//! members are not fields: no rule changes them. `copies` follows a target into the copies of a parsed line.
+mod copies;
 mod pattern;
 
+use copies::{Found, Within};
 use hmac::{Hmac, KeyInit, Mac};
 use metlog_formats::metlog_json::nested;
 use metlog_formats::{DROPPED, Redactor, UNREADABLE};
@@ -124,6 +126,9 @@ impl Redactor for Rules {
             if !applies(&rule.r#type, &message.r#type) || !applies(&rule.logger, &message.logger) {
                 continue;
             }
+            let redact_copies = |message: &mut Message, values: Vec<String>, within: Within<'_>| {
+                copies::redact(message, Found { values, within, action: &rule.action }).map_err(|_| UNREADABLE)
+            };
             match about {
                 About::Message => {
                     if matches!(rule.action, Action::Drop) {
@@ -132,15 +137,18 @@ impl Redactor for Rules {
                 }
                 About::Tokens(pattern) => {
                     let mut tokens = Vec::with_capacity(message.tokens.len());
+                    let mut values = Vec::new();
                     for mut token in std::mem::take(&mut message.tokens) {
                         unescape(&mut token)?;
                         let is_covered = matches_within(pattern, &token, 0).map_err(|_| UNREADABLE)?;
+                        values.extend(is_covered.then(|| token.clone()));
                         tokens.extend(if is_covered { rule.action.of(&token) } else { Some(token) });
                     }
                     message.tokens = tokens;
+                    redact_copies(message, values, Within::Tokens)?;
                 }
                 About::Fields(key) => {
-                    rewrite(&mut message.fields, |(name, _)| key.matches(name), |(_, value)| value, &rule.action);
+                    let values = rewrite(&mut message.fields, |name| key.matches(name), &rule.action);
                     // A line of JSON without a message is its own payload.
                     let fields = message.fields.iter_mut().map(|(name, value)| (name.as_str(), value));
                     for (name, value) in fields.chain([("", &mut message.payload)]) {
@@ -151,9 +159,12 @@ impl Redactor for Rules {
                             *value = rewritten.text;
                         }
                     }
+                    redact_copies(message, values, Within::Fields(key))?;
                 }
                 About::Payload(pattern) => {
                     unescape(&mut message.payload)?;
+                    let values = pattern.find_iter(&message.payload).map(|found| found.as_str().to_owned()).collect();
+                    redact_copies(message, values, Within::Payload)?;
                     let put = |found: &regex::Captures<'_>| rule.action.of(&found[0]).unwrap_or_default();
                     message.payload = pattern.replace_all(&message.payload, put).into_owned();
                 }
@@ -164,7 +175,7 @@ impl Redactor for Rules {
 
     fn tags(&self, tags: &mut Vec<(String, String)>) {
         for (key, action) in self.of_tags() {
-            rewrite(tags, |(name, _)| key.matches_tag(name), |(_, value)| value, action);
+            rewrite(tags, |name| key.matches_tag(name), action);
         }
     }
 
@@ -252,21 +263,18 @@ impl Action {
     }
 }
 
-/// Applies an action to the text of each matching item; drops the item if nothing is left.
-fn rewrite<T>(items: &mut Vec<T>, matches: impl Fn(&T) -> bool, text: impl Fn(&mut T) -> &mut String, action: &Action) {
-    items.retain_mut(|item| {
-        if !matches(item) {
+/// Applies an action to the value of each matching key, and drops the pair if nothing is left. Returns the former values.
+fn rewrite(pairs: &mut Vec<(String, String)>, matches: impl Fn(&str) -> bool, action: &Action) -> Vec<String> {
+    let mut former = Vec::new();
+    pairs.retain_mut(|(key, value)| {
+        if !matches(key) {
             return true;
         }
-        let text = text(item);
-        match action.of(text) {
-            Some(put) => {
-                *text = put;
-                true
-            }
-            None => false,
-        }
+        let put = action.of(value);
+        former.push(std::mem::take(value));
+        put.map(|put| *value = put).is_some()
     });
+    former
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
 //! Tests rules on datagrams of every form: the output contains nothing that a rule removed.
+mod copies;
 mod forms;
 
 use super::*;

@@ -1,0 +1,243 @@
+//! Removes what a rule covers from the copies of a line, which shippers keep beside the fields that they parse from it.
+//!
+//! A copy can be in any field and any format, so it is searched for two things: logfmt's `key=value` with a covered key,
+//! and the values that the rule has found in the message.
+use super::pattern::Key;
+use super::{Action, JSON_IN_STRINGS_MAX};
+use metlog_formats::metlog_json::nested::{self, Unreadable};
+use metlog_model::wire::Message;
+use std::borrow::Cow;
+use std::cell::{Cell, LazyCell};
+use std::ops::Range;
+
+/// The type of messages whose payload may be the line that their fields were parsed from.
+const LINE_TYPE: &str = "line";
+/// A shorter value may be in a text by chance, so it is removed only if the text has another part of the message too.
+const DISTINCT_BYTES_MIN: usize = 6;
+/// How many fields are tried as that other part.
+const PARTS_MAX: usize = 100;
+/// The most text that is searched for one rule and message. Each value needs a search of its own.
+const SEARCHED_BYTES_MAX: usize = 256 << 20;
+
+/// What a rule has found in a message.
+pub(super) struct Found<'r> {
+    pub values: Vec<String>,
+    pub within: Within<'r>,
+    pub action: &'r Action,
+}
+
+/// Where it was found.
+#[derive(Clone, Copy)]
+pub(super) enum Within<'r> {
+    Fields(&'r Key),
+    Tokens,
+    /// The values may be parts of words.
+    Payload,
+}
+
+/// Rewrites the message's copies of its line. For a payload rule, the payload must still be as it came.
+pub(super) fn redact(message: &mut Message, mut found: Found<'_>) -> Result<(), Unreadable> {
+    let is_telling = |value: &str| value.contains(char::is_alphanumeric) && !matches!(value, "true" | "false" | "null");
+    found.values.retain(|value| is_telling(value));
+    found.values.sort_unstable();
+    found.values.dedup();
+    // A statistic is no line, and one of its fields is its name.
+    let is_statistic = matches!(message.r#type.as_str(), "counter" | "timer");
+    if is_statistic || (found.values.is_empty() && !matches!(found.within, Within::Fields(_))) {
+        return Ok(());
+    }
+    let has_line = message.r#type == LINE_TYPE && !matches!(found.within, Within::Payload);
+    let search = Search { found, message, searched: Cell::new(0) };
+    let payload = if has_line { search.rewritten(&message.payload, 0)? } else { None };
+    let mut fields = Vec::new();
+    for (at, (_, value)) in message.fields.iter().enumerate() {
+        // A field that only has the same value is one that the rule does not name.
+        if *value == message.payload || search.found.values.binary_search(value).is_err() {
+            fields.extend(search.rewritten(value, 0)?.map(|text| (at, text)));
+        }
+    }
+    if let Some(payload) = payload {
+        message.payload = payload;
+    }
+    for (at, text) in fields {
+        message.fields[at].1 = text;
+    }
+    Ok(())
+}
+
+struct Search<'s> {
+    found: Found<'s>,
+    message: &'s Message,
+    searched: Cell<usize>,
+}
+
+/// A part of a text, and the value that it stands for once it is unescaped.
+type Place<'v> = (Range<usize>, Cow<'v, str>);
+
+impl Search<'_> {
+    /// `None` if nothing in the text is covered. `depth` counts the JSON strings around it.
+    fn rewritten(&self, text: &str, depth: usize) -> Result<Option<String>, Unreadable> {
+        if self.found.values.is_empty() && !text.contains('=') && !(nested::may_nest(text) && text.contains('\\')) {
+            return Ok(None);
+        }
+        if nested::may_nest(text) && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok() {
+            return self.rewritten_json(text, depth);
+        }
+        let mut places = self.values_in(text, depth)?;
+        if let Within::Fields(key) = self.found.within {
+            places.extend(pairs_in(text, key));
+        }
+        places.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
+        let put = |(range, value): Place<'_>| (range, self.found.action.of(&value).unwrap_or_default());
+        Ok(replaced(text, places.into_iter().map(put)))
+    }
+
+    /// Only strings are rewritten, so that the text stays JSON.
+    fn rewritten_json(&self, text: &str, depth: usize) -> Result<Option<String>, Unreadable> {
+        if depth == JSON_IN_STRINGS_MAX {
+            return Err(Unreadable);
+        }
+        let mut changes = Vec::new();
+        let mut end = 0;
+        while let Some(start) = text[end..].find('"').map(|at| end + at) {
+            end = (start + 1 + quoted_length(&text[start + 1..], "\"") + 1).min(text.len());
+            if text[end..].trim_ascii_start().starts_with(':') {
+                continue;
+            }
+            let mut string = unescaped(text.get(start + 1..end - 1).unwrap_or_default());
+            // As Docker wraps a line of JSON.
+            if let Within::Fields(key) = self.found.within
+                && let Some(inner) = nested::rewritten("", &string, &super::Inside { key, action: self.found.action })?
+                && inner.is_changed
+            {
+                string = self.rewritten(&inner.text, depth + 1)?.unwrap_or(inner.text).into();
+            } else if let Some(inner) = self.rewritten(&string, depth + 1)? {
+                string = inner.into();
+            } else {
+                continue;
+            }
+            changes.push((start..end, serde_json::Value::from(string).to_string()));
+        }
+        Ok(replaced(text, changes.into_iter()))
+    }
+
+    /// Where the text has the values that the rule has found, as they are or escaped.
+    fn values_in(&self, text: &str, depth: usize) -> Result<Vec<Place<'_>>, Unreadable> {
+        self.searched.set(self.searched.get() + self.found.values.len() * text.len().max(16));
+        if self.searched.get() > SEARCHED_BYTES_MAX {
+            return Err(Unreadable);
+        }
+        let is_copy = LazyCell::new(|| self.is_copy(text, depth));
+        let mut places = Vec::new();
+        for value in self.found.values.iter().filter(|value| value.len() <= text.len()) {
+            for form in forms(value) {
+                let ranges = text.match_indices(&*form).map(|(at, _)| at..at + form.len());
+                let ranges =
+                    ranges.filter(|range| matches!(self.found.within, Within::Payload) || is_word(text, range));
+                let ranges = ranges.filter(|_| value.len() >= DISTINCT_BYTES_MIN || *is_copy);
+                places.extend(ranges.map(|range| (range, Cow::Borrowed(value.as_str()))));
+            }
+            // Values that overlap could be found in more places than the text has bytes.
+            if places.len() > 2 * text.len() {
+                return Err(Unreadable);
+            }
+        }
+        Ok(places)
+    }
+
+    /// True if the text has the message's payload or another field's value as a word.
+    fn is_copy(&self, text: &str, depth: usize) -> bool {
+        let Message { payload, fields, .. } = self.message;
+        let values = fields.iter().take(PARTS_MAX).map(|(_, value)| value);
+        let parts = values.filter(|value| self.found.values.binary_search(value).is_err()).chain([payload]);
+        // The text itself is one of them, unless it is a second copy of the payload.
+        let is_other = |part: &&String| !part.is_empty() && part.len() < text.len();
+        let has = |form: Cow<'_, str>| text.match_indices(&*form).any(|(at, _)| is_word(text, &(at..at + form.len())));
+        let is_payload = text == payload && (depth > 0 || matches!(self.found.within, Within::Payload));
+        is_payload || parts.filter(is_other).flat_map(|part| forms(part)).any(has)
+    }
+}
+
+/// The values of the text's `key=value` pairs whose key is covered.
+fn pairs_in<'t>(text: &'t str, key: &Key) -> Vec<Place<'t>> {
+    let mut places = Vec::new();
+    let mut from = 0;
+    while let Some((before, after)) = text[from..].split_once('=') {
+        from += before.len() + 1;
+        let name = before.rsplit([' ', '\t', '\n', '"']).next().unwrap_or_default();
+        if name.is_empty() || !key.matches(name) {
+            continue;
+        }
+        // The second is a quote inside another quoted value.
+        let quote = ["\"", "\\\"", "'"].into_iter().find(|quote| after.starts_with(quote));
+        let start = from + quote.map_or(0, str::len);
+        let rest = &text[start..];
+        let value = match quote {
+            Some(quote) => &rest[..quoted_length(rest, quote)],
+            None => rest.split([' ', '\t', '\r', '\n']).next().unwrap_or_default().trim_end_matches('"'),
+        };
+        from = start + value.len();
+        if !value.is_empty() {
+            places.push((start..from, if quote.is_some() { unescaped(value) } else { value.into() }));
+        }
+    }
+    places
+}
+
+/// The length of the text before the closing quote, or all of it if there is none.
+fn quoted_length(text: &str, quote: &str) -> usize {
+    let bytes = text.as_bytes();
+    let mut at = 0;
+    while at < bytes.len() && !bytes[at..].starts_with(quote.as_bytes()) {
+        // Inside a quote that is escaped itself, a backslash is written twice, and so is what it escapes.
+        let is_twice = quote.len() > 1 && bytes[at..].starts_with(br"\\\");
+        at += match bytes[at] {
+            b'\\' if is_twice => 4,
+            b'\\' => 2,
+            _ => 1,
+        };
+    }
+    at.min(bytes.len())
+}
+
+/// What is between two quotes, without JSON's escapes. An invalid one leaves it as it is.
+fn unescaped(text: &str) -> Cow<'_, str> {
+    let read = || serde_json::from_str::<String>(&format!("\"{text}\"")).ok();
+    text.contains('\\').then(read).flatten().map_or(Cow::Borrowed(text), Cow::Owned)
+}
+
+/// A value, and what JSON and logfmt make of it if that differs.
+fn forms(value: &str) -> impl Iterator<Item = Cow<'_, str>> {
+    let escaped = value.contains(|c: char| matches!(c, '"' | '\\') || c.is_control()).then(|| {
+        let quoted = serde_json::Value::from(value).to_string();
+        Cow::Owned(quoted[1..quoted.len() - 1].to_owned())
+    });
+    [Cow::Borrowed(value)].into_iter().chain(escaped)
+}
+
+/// False if the range begins or ends within a run of letters and digits.
+fn is_word(text: &str, range: &Range<usize>) -> bool {
+    let is_within = |at: usize| {
+        let (before, after) = text.split_at(at);
+        let is_escape = before.ends_with("\\n") || before.ends_with("\\t");
+        let is_plain = |c: char| c.is_ascii_alphanumeric();
+        before.ends_with(is_plain) && after.starts_with(is_plain) && !is_escape
+    };
+    !is_within(range.start) && !is_within(range.end)
+}
+
+/// Replaces parts of a text, which are sorted by their start; `None` if there are none. One that overlaps the part
+/// before it extends that.
+fn replaced(text: &str, changes: impl Iterator<Item = (Range<usize>, String)>) -> Option<String> {
+    let mut changes = changes.peekable();
+    changes.peek()?;
+    let mut result = String::new();
+    let mut end = 0;
+    for (range, put) in changes {
+        if range.start >= end {
+            result.extend([&text[end..range.start], &put]);
+        }
+        end = end.max(range.end);
+    }
+    Some(result + &text[end..])
+}

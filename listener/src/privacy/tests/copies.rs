@@ -1,0 +1,91 @@
+//! A rule covers the copy of a line in any field and format, and leaves other text alone.
+use super::*;
+
+fn line(payload: &str, fields: &[(&str, &str)]) -> Message {
+    let fields = fields.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
+    Message { r#type: "line".into(), payload: payload.into(), fields, ..Message::default() }
+}
+
+fn masked(target: Target, mut message: Message) -> Message {
+    Rules::new(vec![rule(target, Action::Mask("*".into()))]).message(&mut message).unwrap();
+    message
+}
+
+fn password() -> Target {
+    Target::Fields(pattern("password"))
+}
+
+#[test]
+fn field_rule_covers_the_copy() {
+    for (value, copy, expected) in [
+        ("s3cret", "level=info msg=login password=s3cret n=1", "level=info msg=login password=* n=1"),
+        ("a \"b\"", r#"password="a \"b\"" n=1"#, r#"password="*" n=1"#),
+        ("two words", "password=two words", "password=*"),
+        // The shipper has changed or renamed the value.
+        ("other", "password=x password='y z' password=\"cut é", "password=* password='*' password=\"*"),
+        (
+            "other",
+            r#"log="a=1 password=x" raw="password=\"y\\\" z\" b=2""#,
+            r#"log="a=1 password=*" raw="password=\"*\" b=2""#,
+        ),
+        ("s3cret", "pw=s3cret", "pw=*"),
+        // It has parsed the line by a pattern.
+        ("s3cret", "05:06:07,ann,s3cret,s3crets", "05:06:07,ann,*,s3crets"),
+        ("42", "login of 142 with 42", "login of 142 with *"),
+        // JSON, also in a runtime's envelope.
+        (
+            "a\"b",
+            r#"05:06:07 stdout F {"msg":"login","password":"a\"b"}"#,
+            r#"05:06:07 stdout F {"msg":"login","password":"*"}"#,
+        ),
+        ("7", r#"{"log":"password=7\n","n":7}"#, r#"{"log":"password=*\n","n":7}"#),
+        ("7", r#"{"log":"{\"password\":7}\n"}"#, r#"{"log":"{\"password\":\"*\"}"}"#),
+    ] {
+        for key in ["log", "event.original", "message", "any"] {
+            let found = masked(password(), line("login", &[("password", value), (key, copy)]));
+            assert_eq!(found, line("login", &[("password", "*"), (key, expected)]));
+        }
+        let found = masked(password(), line(copy, &[("password", value), ("action", "login")]));
+        assert_eq!(found.payload, expected);
+    }
+}
+
+#[test]
+fn copy_gets_the_hash_of_the_field() {
+    let mut message = line("login", &[("password", "a \"b\" c"), ("log", r#"password="a \"b\" c""#)]);
+    Rules::new(vec![rule(password(), Action::Hash(b"k".to_vec()))]).message(&mut message).unwrap();
+    assert_eq!(message.fields[1].1, format!("password=\"{}\"", message.fields[0].1));
+}
+
+#[test]
+fn payload_and_token_rules_cover_the_copy() {
+    let payload = "\"card\" 12345678";
+    let copies =
+        [("log", r#"msg="\"card\" 12345678""#), ("message", payload), ("raw", r#"{"msg":"\"card\" 12345678"}"#)];
+    let found =
+        masked(Target::Payload(pattern("[0-9]{4}")), line(payload, &[&copies[..], &[("port", "1234")]].concat()));
+    let copies = [("log", r#"msg="\"card\" **""#), ("message", "\"card\" **"), ("raw", r#"{"msg":"\"card\" **"}"#)];
+    assert_eq!(found, line("\"card\" **", &[&copies[..], &[("port", "1234")]].concat()));
+
+    let message = Message { tokens: vec!["session-7".into()], ..line("in", &[("log", r#"{"tokens":["session-7"]}"#)]) };
+    assert_eq!(masked(Target::Tokens(pattern("session-.*")), message).fields[0].1, r#"{"tokens":["*"]}"#);
+}
+
+#[test]
+fn other_text_stays() {
+    let others = [("n", "25"), ("note", "old_password=a password b"), ("json", r#"{"25": 25, "a": "=\u0041"}"#)];
+    let message = line("took 25 ms", &[&[("password", "25")], &others[..]].concat());
+    assert_eq!(masked(password(), message), line("took 25 ms", &[&[("password", "*")], &others[..]].concat()));
+    // A program's own payload is no copy, and a statistic keeps its name.
+    let own = Message { r#type: "login".into(), ..line("password=s3cret", &[("password", "s3cret")]) };
+    assert_eq!(masked(password(), own).payload, "password=s3cret");
+    let counter = Message { r#type: "counter".into(), ..line("1", &[("name", "a.s3cret"), ("password", "s3cret")]) };
+    assert_eq!(masked(password(), counter).fields[0].1, "a.s3cret");
+}
+
+#[test]
+fn message_that_would_take_too_long_to_search_is_refused() {
+    let mut message = line(&"x".repeat(1 << 20), &[]);
+    message.fields.extend((0..1_000).map(|n| (format!("password[{n}]"), format!("secret-{n}"))));
+    assert_eq!(Rules::new(vec![rule(password(), Action::Drop)]).message(&mut message), Err(UNREADABLE));
+}
