@@ -3,7 +3,9 @@ use super::counts::Counts;
 use super::{severity, short};
 use crate::lines::LINE_BYTES_MAX;
 use crate::record::{Fields, Record};
+use metlog_model::time::HOUR;
 use std::borrow::Cow;
+use std::ops::RangeInclusive;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Column {
@@ -20,11 +22,15 @@ pub enum Column {
 pub const COLUMNS: usize = Column::SpanId as usize + 1;
 /// The rank of keys that applications use for other things too, so that an unreadable value is no mistake.
 const AMBIGUOUS: u8 = 9;
+/// When a line can have been written, from the time at which another program passed it on. Anything else is the time of
+/// a booking, or a duration. A day allows for any time zone.
+const PLAUSIBLE: RangeInclusive<i64> = -20 * 365 * 24 * HOUR..=24 * HOUR;
 
 /// The column that a key may stand for, and its rank: the lowest with a readable value wins, and then the first.
 pub fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
+    let has = |key: &str| fields.get(key).is_some();
     // zap's settings for development have keys of one letter.
-    let is_zap = || ["L", "T", "M"].into_iter().all(|letter| fields.get(letter).is_some());
+    let is_zap = || ["L", "T", "M"].into_iter().all(has);
     Some(match key {
         "T" if is_zap() => (Column::Time, 1),
         "L" if is_zap() => (Column::Severity, 1),
@@ -34,12 +40,22 @@ pub fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
         "time" | "ts" | "timestamp" | "Timestamp" | "asctime" => (Column::Time, 1),
         // MongoDB, log4j2 and Loguru.
         "t.$date" | "instant.epochSecond" | "record.time.timestamp" => (Column::Time, 1),
-        "s" if fields.get("t.$date").is_some() => (Column::Severity, 1),
+        "s" if has("t.$date") => (Column::Severity, 1),
         "error_severity" | "@level" | "@fields.level" | "record.level.name" => (Column::Severity, 1),
         "@message" | "record.message" => (Column::Message, 1),
-        "t" | "date" | "datetime" | "timeMillis" => (Column::Time, AMBIGUOUS),
+        // Monolog and log4j2.
+        "datetime" if has("level_name") => (Column::Time, 2),
+        "timeMillis" if has("loggerName") => (Column::Time, 2),
+        // rsyslog and syslog-ng. `timegenerated` is the time of receipt.
+        "timereported" | "ISODATE" => (Column::Time, 1),
+        "timegenerated" => (Column::Time, 2),
+        "t" | "date" | "DATE" | "datetime" | "timeMillis" => (Column::Time, AMBIGUOUS),
         "log.level" | "@l" | "level_name" | "levelname" | "PRIORITY" => (Column::Severity, 0),
         "level" | "lvl" | "severity" | "Level" | "LogLevel" | "log_level" => (Column::Severity, 1),
+        "log.syslog.severity.code" | "syslogseverity" | "LEVEL_NUM" => (Column::Severity, 2),
+        "log.syslog.severity.name" | "syslogseverity-text" | "syslog.severity_label" => (Column::Severity, 2),
+        "log.syslog.priority" => (Column::Severity, 3),
+        "priority" | "pri" if is_of_syslog(fields) => (Column::Severity, 3),
         "msg" | "@m" | "RenderedMessage" | "MESSAGE" => (Column::Message, 0),
         "message" => (Column::Message, 1),
         "Message" | "event" | "fields.message" | "log" => (Column::Message, AMBIGUOUS),
@@ -48,10 +64,14 @@ pub fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
         "logger" | "log.logger" => (Column::Logger, 1),
         // Only bunyan, which also writes `v`, reserves the name.
         "name" if fields.get("v") == Some("0") => (Column::Logger, 1),
-        "hostname" | "host.hostname" | "_HOSTNAME" => (Column::Hostname, 0),
-        "host.name" => (Column::Hostname, 1),
-        // Vector's; elsewhere it is often the host of a request.
-        "host" if fields.get("source_type").is_some() => (Column::Hostname, 1),
+        // Beside this one, the others name the host that has received the message.
+        "log.syslog.hostname" | "sysloghost" => (Column::Hostname, 0),
+        "hostname" | "host.hostname" | "_HOSTNAME" => (Column::Hostname, 1),
+        "host.name" => (Column::Hostname, 2),
+        // Except in the documents of Vector and syslog daemons, it is often the host of a request.
+        "host" if has("source_type") || is_of_syslog(fields) => (Column::Hostname, 2),
+        "HOST" if has("MESSAGE") => (Column::Hostname, 2),
+        "fromhost" => (Column::Hostname, 3),
         "pid" | "process.pid" | "_PID" => (Column::Pid, 0),
         "trace_id" => (Column::TraceId, 0),
         "traceId" | "traceID" | "traceid" | "TraceId" | "trace.id" | "@tr" | "otelTraceID" => (Column::TraceId, 1),
@@ -61,6 +81,19 @@ pub fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
         "Properties.SpanId" => (Column::SpanId, 2),
         _ => return None,
     })
+}
+
+/// True for what rsyslog, or a shipper's parser, has made of a syslog message.
+fn is_of_syslog(fields: &Fields) -> bool {
+    const FACILITIES: [&str; 12] =
+        ["kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv", "ftp"];
+    let is_telling = |(key, value): (&str, &str)| match key {
+        "timereported" | "timegenerated" | "fromhost" | "syslogtag" | "facility_label" => true,
+        "facility" => FACILITIES.contains(&value.trim()) || value.strip_prefix("local").is_some_and(|n| n.len() == 1),
+        _ => false,
+    };
+    // The latter are Fluent Bit's.
+    fields.iter().any(is_telling) || (fields.get("pri").is_some() && fields.get("ident").is_some())
 }
 
 /// True for a key with which other loggers state a time, severity or message, and Metlog JSON does not.
@@ -78,10 +111,12 @@ pub struct Found {
     pub has_message: bool,
 }
 
-/// Moves fields of the record into its columns. A value that cannot be read stays a field.
+/// Moves fields of the record into its columns. A value that cannot be read stays a field. So does a doubtful time, if
+/// a shipper or runtime has dated the line at `passed_at`.
 pub fn extract(
     record: &mut Record,
     takes_logger: bool,
+    passed_at: Option<i64>,
     read_time: impl Fn(&str) -> Option<i64>,
     counts: &mut Counts,
 ) -> Found {
@@ -97,11 +132,19 @@ pub fn extract(
         };
         let name = Some(short(value)).filter(|name| !matches!(*name, "" | "null"));
         let read = match column {
-            Column::Time => read_time(value).map(|time| found.time = Some(time + fraction_beside(key, &record.fields))),
+            Column::Time if rank == AMBIGUOUS && passed_at.is_some() => continue,
+            Column::Time => match (read_time(value), passed_at) {
+                (Some(time), Some(passed_at)) if !PLAUSIBLE.contains(&(time - passed_at)) => continue,
+                (time, _) => time.map(|time| found.time = Some(time + fraction_beside(key, &record.fields))),
+            },
             Column::Severity => {
                 let is_nextcloud =
                     value.len() == 1 && ["reqId", "app"].iter().all(|it| record.fields.get(it).is_some());
-                let severity = if is_nextcloud { severity::of_nextcloud(value) } else { severity::of_field(value) };
+                let severity = match key {
+                    "priority" | "pri" | "log.syslog.priority" => severity::of_priority(value),
+                    _ if is_nextcloud => severity::of_nextcloud(value),
+                    _ => severity::of_field(value),
+                };
                 severity.map(|severity| found.severity = Some(severity.number()))
             }
             Column::Message => {

@@ -25,7 +25,7 @@ mod trace;
 pub use counts::{Counts, Remark, Throttle};
 pub(crate) use join::{Joiner, Settled};
 pub use options::{Format, Multiline, Options, UnknownFormat, UnknownMultiline};
-pub use time::{UnknownZone, Zone};
+pub use time::{UnknownZone, Zone, since_1970};
 
 use crate::record::{Fields, RECORD_BYTES_MAX, Record};
 use container::Envelope;
@@ -133,6 +133,8 @@ struct Context {
     /// The time of the line before.
     before: Option<i64>,
     is_in_container: bool,
+    /// `now` is the time that a runtime or shipper gives for this line.
+    is_dated: bool,
     /// The layout of the lines before.
     shown: Shown,
     /// The line has the layout of a text log, so it is not that of an access log.
@@ -158,6 +160,8 @@ pub struct Parser {
     pub(crate) record: Record,
     scratch: String,
     undated: u64,
+    /// The time that comes with a line is its shipper's, and not just that of reading.
+    pub(crate) is_dated: bool,
     /// Totals so far.
     pub counts: Counts,
     /// The format that the first lines seem to have, if they were taken as mere text.
@@ -180,6 +184,7 @@ impl Parser {
             record: Record::default(),
             scratch: String::new(),
             undated: 0,
+            is_dated: false,
             counts: Counts::default(),
             suggestion: None,
         }
@@ -286,7 +291,8 @@ impl Parser {
         let before = previous.timestamp;
         let shown = previous.shown;
         let has_layout = text.head.is_some();
-        let context = Context { now, before, is_in_container, shown, has_layout, takes_logger };
+        let is_dated = is_in_container || self.is_dated;
+        let context = Context { now, before, is_in_container, is_dated, shown, has_layout, takes_logger };
         if self.is_verbatim() && self.counts.texts <= EXAMINED_LINES && self.suggestion.is_none() {
             self.suggestion = self.suggest(&text.lines, context);
         }
@@ -369,6 +375,7 @@ impl Parser {
         // A runtime's time is better than one without a zone.
         let runtime = context.is_in_container.then_some(context.now);
         let read_time = |text: &str| times.read_or(text, context.now, context.before, runtime);
+        let passed_at = context.is_dated.then_some(context.now);
         let (first, rest) = split_first(lines);
         // An object may span the lines, or be the first of them.
         let mut as_json = |text: &str| json::flatten(text, scratch, &mut record.fields);
@@ -376,7 +383,7 @@ impl Parser {
             && lines.trim_ascii_start().starts_with('{')
             && let Some(rest) = as_json(lines).map(|()| "").or_else(|| as_json(first).map(|()| rest))
         {
-            let found = columns::extract(record, context.takes_logger, read_time, counts);
+            let found = columns::extract(record, context.takes_logger, passed_at, read_time, counts);
             match found.has_message {
                 true => record.payload.push_str(rest),
                 false => lines.clone_into(&mut record.payload),
@@ -403,7 +410,7 @@ impl Parser {
             (format == Format::Logfmt || columns::has_any(&record.fields)).then_some(())?;
             // The line is no payload, not even without a message: privacy rules for fields would not cover it.
             record.payload.clear();
-            let found = columns::extract(record, context.takes_logger, read_time, counts);
+            let found = columns::extract(record, context.takes_logger, passed_at, read_time, counts);
             (Format::Logfmt, (found.time, found.severity))
         };
         record.payload.push_str(rest);

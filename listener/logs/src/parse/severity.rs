@@ -47,6 +47,11 @@ pub fn of_field(text: &str) -> Option<Severity> {
     })
 }
 
+/// syslog's priority: the name of a severity, or the facility times eight plus its number.
+pub fn of_priority(text: &str) -> Option<Severity> {
+    text.trim().parse::<u8>().map_or_else(|_| read(text), |number| Severity::new(number % 8))
+}
+
 /// Nextcloud counts from 0 for debugging to 4 for fatal errors.
 pub fn of_nextcloud(text: &str) -> Option<Severity> {
     let all = [Severity::DEBUG, Severity::INFORMATIONAL, Severity::WARNING, Severity::ERROR, Severity::CRITICAL];

@@ -267,8 +267,9 @@ fn in_zone(local: NaiveDateTime, zone: Zone, previous: Option<i64>) -> Option<i6
     }
 }
 
-/// Seconds, milliseconds, microseconds or nanoseconds since 1970, depending on the number of digits.
-fn since_1970(text: &str) -> Option<i64> {
+/// Reads seconds, milliseconds, microseconds or nanoseconds since 1970 as µs. The number of digits tells the unit, so
+/// only times from 1973 to 2286 can be read.
+pub fn since_1970(text: &str) -> Option<i64> {
     // Tools that rewrite JSON may give a number an exponent.
     if text.as_bytes().get(1) == Some(&b'.') && text.contains(['e', 'E']) {
         return since_1970(&format!("{:.6}", text.parse::<f64>().ok()?));

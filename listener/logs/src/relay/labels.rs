@@ -13,7 +13,7 @@ fn column_of_label(key: &str, value: &str) -> Option<(Column, u8)> {
         "service" | "app" | "application" | "app_kubernetes_io_name" => (Column::Logger, 2),
         "container" | "container_name" => (Column::Logger, 3),
         "job" => (Column::Logger, 4),
-        "host" | "host_name" => (Column::Hostname, 2),
+        "host" | "host_name" => (Column::Hostname, 3),
         "detected_level" | "severity_text" => (Column::Severity, 2),
         _ => column_of(key, &Fields::default())?,
     };

@@ -84,7 +84,7 @@ impl Relay {
     pub fn document(&mut self, text: &str, index: &str, now: i64) -> Option<Parsed<'_>> {
         let text = Some(text.trim_ascii()).filter(|text| text.starts_with('{'))?;
         let json = || Single::new(Options { format: Format::Json, ..self.options.clone() });
-        let mut read = self.documents.get_or_insert_with(json).read(text, now, &mut self.record);
+        let mut read = self.documents.get_or_insert_with(json).read(text, now, false, &mut self.record);
         if read.is_whole && self.record.fields.is_empty() {
             serde_json::from_str::<IgnoredAny>(text).ok()?;
         }
@@ -130,7 +130,7 @@ impl Relay {
         let line = &whole[..whole.floor_char_boundary(LINE_BYTES_MAX)];
         self.truncated += u64::from(line.len() < whole.len());
         let Relay { options, lines, record, .. } = self;
-        let read = lines.get_or_insert_with(|| Single::new(options.clone())).read(line, time, record);
+        let read = lines.get_or_insert_with(|| Single::new(options.clone())).read(line, time, is_dated, record);
         if is_dated && read.is_local && ZONE_OFFSETS.contains(&(record.timestamp - time).abs()) {
             record.timestamp = time;
         }

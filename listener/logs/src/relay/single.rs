@@ -31,8 +31,10 @@ impl Single {
         Single { parser, joiner: Joiner::new(Path::new("")) }
     }
 
-    /// Replaces `record` with the line's message. `now` is its time unless it has one.
-    pub fn read(&mut self, text: &str, now: i64, record: &mut Record) -> Read {
+    /// Replaces `record` with the line's message. `now` is its time unless it has one. `is_dated`: that is the shipper's
+    /// time, and not just that of receipt.
+    pub fn read(&mut self, text: &str, now: i64, is_dated: bool, record: &mut Record) -> Read {
+        self.parser.is_dated = is_dated;
         let mut previous = Previous::default();
         let mut statistic = None;
         let metlog_before = self.parser.counts.json;

@@ -110,6 +110,70 @@ fn shippers_time_wins_only_over_a_local_one() {
 }
 
 #[test]
+fn doubtful_time_in_a_line_stays_a_field() {
+    for (key, value) in [
+        ("date", "2025-03-01T00:00:00Z"),
+        ("datetime", "2025-03-01 00:00:00"),
+        ("t", "1740787200"),
+        ("timeMillis", "1740787200000"),
+        // A booking, and a duration in nanoseconds.
+        ("time", "2025-08-01T00:00:00Z"),
+        ("time", "123456789"),
+    ] {
+        for line in [json!({"msg": "booked", key: value}).to_string(), format!("msg=booked {key}=\"{value}\"")] {
+            let document = json!({"@timestamp": "2025-03-04T05:06:07Z", "log": line}).to_string();
+            let docker = json!({"log": format!("{line}\n"), "stream": "stdout", "time": "2025-03-04T05:06:07Z"});
+            let entry = Record { payload: line.clone(), timestamp: TIME, ..Record::default() };
+            for found in [
+                labelled(&line, &[]),
+                record(Relay::default().document(&document, "hotel", NOW).unwrap()),
+                record(Relay::of_payloads(Format::Auto).inside(&entry)),
+                in_file(&format!("2025-03-04T05:06:07Z stdout F {line}")),
+                in_file(&docker.to_string()),
+            ] {
+                assert_eq!((found.timestamp, found.fields.get(key)), (TIME, Some(value)), "{line}");
+            }
+        }
+    }
+    // Without a shipper's time there is nothing better, and some loggers are known to mean these keys.
+    let undated = r#"{"log":"{\"date\":\"2025-03-04T05:06:07Z\"}"}"#;
+    assert_eq!(record(Relay::default().document(undated, "", NOW).unwrap()).timestamp, TIME);
+    for line in [
+        r#"{"message":"Monolog","level_name":"INFO","datetime":"2025-03-04T05:06:06+00:00"}"#,
+        r#"{"message":"log4j2","loggerName":"a.B","timeMillis":1741064766000}"#,
+    ] {
+        assert_eq!(labelled(line, &[]).timestamp, TIME - 1_000_000, "{line}");
+    }
+}
+
+#[test]
+fn documents_of_syslog_messages_keep_their_time_severity_and_host() {
+    let time = "2025-03-04T06:06:07+01:00";
+    let later = "2025-03-04T05:06:09Z";
+    for document in [
+        // rsyslog: its default, `jsonmesg`, and the template in its manual.
+        json!({"message": "no", "fromhost": "web-1", "facility": "user", "priority": "err", "timegenerated": later,
+            "timereported": time}),
+        json!({"msg": "no", "timereported": time, "hostname": "web-1", "fromhost": "relay", "pri": "11",
+            "syslogseverity": "3"}),
+        json!({"@timestamp": time, "host": "web-1", "severity": "err", "facility": "local3", "message": "no"}),
+        // syslog-ng.
+        json!({"PRIORITY": "err", "MESSAGE": "no", "ISODATE": time, "HOST": "web-1", "DATE": "Mar  4 06:06:07"}),
+        // Filebeat, logstash without ECS, and Fluent Bit.
+        json!({"@timestamp": time, "message": "no", "host": {"hostname": "relay"},
+            "log": {"syslog": {"hostname": "web-1", "severity": {"code": 3}}}}),
+        json!({"@timestamp": time, "message": "no", "host": "web-1", "priority": 27, "facility_label": "system"}),
+        json!({"@timestamp": time, "pri": "163", "host": "web-1", "ident": "shop", "message": "no"}),
+    ] {
+        let found = record(Relay::default().document(&document.to_string(), "syslog", NOW).unwrap());
+        let columns = (found.timestamp, found.severity, found.hostname.as_deref(), found.payload.as_str());
+        assert_eq!(columns, (TIME, 3, Some("web-1"), "no"), "{document}");
+    }
+    let ticket = labelled(r#"{"msg":"opened","priority":1,"facility":"Leeds","host":"db","HOST":"::"}"#, &[]);
+    assert_eq!((ticket.severity, ticket.hostname, ticket.fields.len()), (6, None, 4));
+}
+
+#[test]
 fn wrapper_adds_its_columns_and_fields() {
     let line = r#"{"msg":"m","logger":"db"}"#;
     let beat = json!({"@timestamp": "2025-03-04T05:06:07Z", "message": line, "host": {"name": "web-1"},
