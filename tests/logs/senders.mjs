@@ -1,4 +1,4 @@
-// Sends one warning with a real library: senders.mjs NODE_MODULES SENDER URL TOKEN
+// Sends one warning, or a backlog of them, with a real library: senders.mjs NODE_MODULES SENDER URL TOKEN
 import { createRequire } from 'node:module'
 
 const [modules, sender, host, token] = process.argv.slice(2)
@@ -28,6 +28,20 @@ const senders = {
   },
   'winston-loki-json': () => winstonLoki(true),
   'winston-loki-protobuf': () => winstonLoki(false),
+  'winston-elasticsearch'() {
+    const { ElasticsearchTransport } = require('winston-elasticsearch')
+    const transport = new ElasticsearchTransport({ indexPrefix: 'shop', clientOpts: { node: `${host}/elasticsearch` } })
+    transport.on('warning', (error) => {
+      console.error(error)
+      process.exit(1)
+    })
+    const logger = require('winston').createLogger({ transports: [transport] })
+    const timestamp = '2025-03-04T05:06:07Z'
+    for (let n = 0; n < 20_000; n++) {
+      logger.warn(`line ${n}`, { timestamp })
+      if (n === 10_000) logger.warn('too long'.repeat(1 << 20))
+    }
+  },
   async elasticsearch() {
     const { Client } = require('@elastic/elasticsearch')
     const client = new Client({ node: `${host}/elasticsearch`, auth: { bearer: token }, compression: true })

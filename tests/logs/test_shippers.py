@@ -1,7 +1,7 @@
 """Loki's push API and Elasticsearch's bulk API in a real server.
 
 Fluent Bit, Vector, Filebeat and Logstash are in no registry that the stages install from, so their requests are written
-out here, as their documentation and source have them."""
+out here, as their documentation and source have them. Fluent Bit itself is run if the variable FLUENT_BIT names it."""
 
 import gzip
 import hashlib
@@ -9,6 +9,7 @@ import json
 import os
 import socket
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -98,8 +99,75 @@ def test_rsyslog(start, tmp_path):
         with socket.create_connection(("127.0.0.1", port)) as connection:
             connection.sendall(f"<11>1 {TIME} web-1 shop 7 - - refused\n".encode())
         until("the line arrives", lambda: metlog.ledger()["received"])
-    assert rows(metlog, "logger, payload") == [("shop", "refused")]
+    assert rows(metlog, "timestamp, severity, hostname, logger, payload") == [(TIME, 3, "web-1", "shop", "refused")]
     assert not (tmp_path / "errors").exists()
+
+
+def each_once(metlog, count, columns="logger"):
+    """Checks that the lines `line 0` to `line N` are there once, and returns their distinct values of some columns."""
+    lines = "from messages where payload like 'line %'"
+    assert metlog.sql(f"select count(*) as n, count(distinct payload) as d {lines}") == [{"n": count, "d": count}]
+    return [tuple(row.values()) for row in metlog.sql(f"select distinct {columns} {lines}")]
+
+
+def test_winston_elasticsearch(start, node_modules):
+    metlog, script = start(), Path(__file__).with_name("senders.mjs")
+    subprocess.run(["node", script, node_modules("shippers"), "winston-elasticsearch", metlog.url], check=True)
+    assert each_once(metlog, 20_000, "timestamp, severity, logger") == [(TIME, 4, "shop")]
+    assert rejected(metlog) == {"message_too_long": 1}
+
+
+def test_java_client(start, jars):
+    metlog, source = start(), Path(__file__).with_name("Sender.java")
+    subprocess.run(["java", "-ea", "-cp", f"{jars('shippers')}/*", source, metlog.url], check=True)
+    assert each_once(metlog, 10_000, "timestamp, severity, hostname, logger") == [(TIME, 4, "web-1", "shop")]
+
+
+@pytest.mark.full
+def test_go_client(start):
+    metlog = start()
+    subprocess.run(
+        [Path(os.environ["METLOG_CACHE"]) / "go/shippers/shippers", f"{metlog.url}/elasticsearch"], check=True
+    )
+    assert each_once(metlog, 100_000, "timestamp, severity, hostname, logger") == [(TIME, 4, "web-1", "shop")]
+
+
+def test_backlog_in_the_shape_of_fluent_bit(start):
+    """It sends all chunks at once, reads 512,000 bytes of a response, and is content if any item has succeeded."""
+    metlog, numbers = start(), range(0, 100_000, 10_000)
+
+    def send(first):
+        lines = [{"@timestamp": TIME, "log": f"line {n} {'x' * 400}"} for n in range(first, first + 10_000)]
+        response = bulk(metlog, [["no object"]] * (first // 10) + lines, headers={"User-Agent": "Fluent-Bit"})
+        assert response.status_code == 200 and len(response.content) < 500_000
+        return response.json()["errors"], any(item["create"]["status"] == 201 for item in response.json()["items"])
+
+    with ThreadPoolExecutor(len(numbers)) as pool:
+        assert list(pool.map(send, numbers)) == [(first > 0, True) for first in numbers]
+    assert each_once(metlog, 100_000) == [("shop",)]
+
+
+@pytest.mark.skipif("FLUENT_BIT" not in os.environ, reason="FLUENT_BIT does not name the program")
+@pytest.mark.parametrize(
+    "output",
+    [
+        "es path=/elasticsearch index=shop",
+        "loki labels=job=shop",
+        "http format=json_lines uri=/api/messages?format=json&logger=shop",
+    ],
+)
+def test_fluent_bit(start, tmp_path, output):
+    metlog, (name, *settings) = start(), output.split()
+    (tmp_path / "log").write_text("".join(f"line {n} {'x' * 400}\n" for n in range(100_000)))
+    command = [os.environ["FLUENT_BIT"], "-i", "tail", f"-ppath={tmp_path}/log", "-pread_from_head=on", "-o", name]
+    command += [f"-p{it}" for it in ["match=*", "host=127.0.0.1", f"port={metlog.url.rsplit(':')[-1]}", *settings]]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            until("the lines arrive", lambda: metlog.ledger()["received"] >= 100_000, 180)
+        finally:
+            process.terminate()
+        assert "failed to flush" not in process.communicate()[1]
+    assert each_once(metlog, 100_000) == [("shop",)]
 
 
 LINES = [
@@ -152,7 +220,8 @@ def test_calls_that_shippers_make_first(start):
     # Logstash and Filebeat.
     for root in ["", "/"]:
         call("HEAD", root)
-        assert call("GET", root).json()["version"] == {"number": "8.19.0", "build_flavor": "default"}
+        version = call("GET", root).json()["version"]
+        assert (version["number"], version["build_flavor"]) == ("8.19.0", "default")
     assert call("GET", "/_license").json()["license"]["status"] == "active"
     for path in ["/_index_template/ecs-logstash", "/_template/logstash", "/ecs-logstash"]:
         call("HEAD", path)
@@ -200,6 +269,9 @@ def test_tokens_and_keys(start):
         assert statuses(metlog, headers=headers) == [403, 403, 403]
     assert statuses(metlog, headers={"Authorization": f"Bearer {TOKEN}"}) == [204, 200, 200]
     assert len(rows(metlog)) == 2
+    assert rejected(metlog) == {"no_token": 3, "wrong_token": 3, "wrong_origin": 3}
+    assert metlog.log().count("refused a request from 127.0.0.1") == 3
+    assert "this token is not valid here" in metlog.log()
 
     metlog = start(extra=KEY)
     assert statuses(metlog) == [403, 403, 200]
@@ -222,6 +294,20 @@ def test_privacy_rules_apply_before_the_disk(start):
     written = b"".join(path.read_bytes() for path in (metlog.folder / "data/journal").iterdir())
     assert b'{"n":1}' in written
     assert not any(text in written + metlog.get("/api/rejected") for text in [b"ann@", b"hunter2"])
+
+
+def test_privacy_rules_cover_the_copy_of_a_parsed_line(start):
+    rules = ('fields = "password"\naction = "drop"', 'payload = "4111[0-9]+"\naction = "mask"')
+    metlog = start(roll="1h", extra="".join(f"[[privacy.rules]]\n{rule}\n" for rule in rules))
+    parsed = {"level": "info", "msg": "paid with 41112222", "password": "s3cret"}
+    lines = [json.dumps(parsed), 'level=info msg="paid with 41112222" password=s3cret', "s3cret|paid with 41112222"]
+    documents = [parsed | {key: line} for key in ["log", "event.original", "message", "raw"] for line in lines]
+    assert not bulk(metlog, documents).json()["errors"]
+    assert push(metlog, [[NANOSECONDS, json.dumps(document)] for document in documents]).status_code == 204
+    assert requests.post(f"{metlog.url}/api/messages?format=json", json=documents, timeout=60).ok
+    assert rows(metlog, "cardinality(fields) > 0 as has_copy") == [(True,)] * 3 * len(documents)
+    written = b"".join(path.read_bytes() for path in (metlog.folder / "data/journal").iterdir())
+    assert b"paid with" in written and b"s3cret" not in written and b"41112222" not in written
 
 
 def test_bad_requests_are_explained_and_counted(start):

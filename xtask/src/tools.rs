@@ -21,6 +21,8 @@ pub enum Tool {
     Node(&'static str),
     /// The jars that `tests/environments/java/NAME/pom.xml` depends on.
     Jars(&'static str),
+    /// A directory with the program of `tests/environments/go/NAME`.
+    Go(&'static str),
     /// A named directory with these packages from conda-forge.
     Conda(&'static str, &'static [&'static str]),
     /// Not something to install: the stage must run as root.
@@ -31,6 +33,8 @@ pub const PYTHON: Tool = Tool::System("python3", "python3");
 pub const NODE: Tool = Tool::System("node", "nodejs");
 pub const NPM: Tool = Tool::System("npm", "npm");
 pub const JAVA: Tool = Tool::System("javac", "default-jdk-headless");
+/// Debian's is too old for current modules.
+pub const GO: Tool = Tool::Conda("go", &["go-nocgo=1.26.3"]);
 pub const CHROMIUM: Tool = Tool::System("chromium", "chromium");
 pub const ZOOKEEPER: Tool = Tool::System("/usr/share/java/zookeeper.jar", "zookeeper");
 pub const IP: Tool = Tool::System("ip", "iproute2");
@@ -51,6 +55,7 @@ impl Tool {
             Tool::PythonSource(name, _) => cache().join("sources").join(name),
             Tool::Node(name) => cache().join("node").join(name).join("node_modules"),
             Tool::Jars(name) => cache().join("java").join(name),
+            Tool::Go(name) => cache().join("go").join(name),
             Tool::Conda(name, _) => cache().join("conda").join(name),
             Tool::Root => PathBuf::new(),
         }
@@ -103,6 +108,16 @@ impl Tool {
                 once(&path, &read(&pom)?, || {
                     let into = format!("-DoutputDirectory={}", path.display());
                     run(Command::new("mvn").args(["-q", "-B", "-f", &pom, "dependency:copy-dependencies", &into]))
+                })
+            }
+            Tool::Go(name) => {
+                let source = root().join("tests/environments/go").join(name);
+                once(&path, &(read(source.join("go.mod"))? + &read(source.join("main.go"))?), || {
+                    GO.install()?;
+                    // Optimising it would take longer than its test runs.
+                    let mut build = GO.command("go");
+                    build.arg("build").arg("-C").arg(&source).args(["-gcflags=all=-N -l", "-o"]).arg(path.join(name));
+                    run(build.env("GOWORK", "off").env("CGO_ENABLED", "0"))
                 })
             }
             Tool::Conda(_, packages) => once(&path, &packages.join(" "), || {

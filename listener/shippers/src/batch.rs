@@ -82,6 +82,15 @@ impl<'r> Batch<'r> {
         Batch { relay, bulk, rejected, received_at, items, undated, label_bytes, response_bytes, reserved, reserve }
     }
 
+    /// Adds what the caller's own parser has made of a line.
+    ///
+    /// # Errors
+    /// [`Error::TooLarge`] or [`Error::Busy`].
+    pub fn message(&mut self, parsed: Parsed<'_>) -> Result<(), Error> {
+        pack(&mut self.bulk, parsed);
+        self.count()
+    }
+
     /// Ends the request.
     pub fn finish(mut self) -> Decoded {
         let datagrams = self.bulk.take();
@@ -112,7 +121,11 @@ impl<'r> Batch<'r> {
         self.count().map(|()| true)
     }
 
-    pub(crate) fn reject(&mut self, reason: &'static str, item: &str) -> Result<(), Error> {
+    /// Counts an item that is left out.
+    ///
+    /// # Errors
+    /// As for [`Batch::message`].
+    pub fn reject(&mut self, reason: &'static str, item: &str) -> Result<(), Error> {
         match self.rejected.iter_mut().find(|rejection| rejection.reason == reason) {
             Some(rejection) => rejection.count += 1,
             None => {

@@ -1,5 +1,6 @@
 //! Reads request bodies within the memory budget.
-use super::submit::{BUSY_WAIT, Room, Submit, TOO_LARGE, Unavailable};
+use super::failure::Failure;
+use super::submit::{BUSY_WAIT, Room, Submit, Unavailable};
 use axum::body::Body;
 use axum::extract::ConnectInfo;
 use axum::http::header;
@@ -11,33 +12,16 @@ use std::net::SocketAddr;
 /// bodies and send nothing must not lock out the others.
 const FIRST_BYTES: usize = 1 << 10;
 
-/// Why the body could not be read.
-#[derive(Debug)]
-pub enum Unread {
-    /// It is longer than allowed.
-    TooLong,
-    /// The connection ended or stalled.
-    Broken(String),
-    /// There is no memory for it now.
-    Unavailable(Unavailable),
-}
-
-impl From<Unavailable> for Unread {
-    fn from(unavailable: Unavailable) -> Unread {
-        Unread::Unavailable(unavailable)
-    }
-}
-
 /// Reads a body of at most `bytes_max`. It takes memory for requests as it arrives.
 ///
 /// # Errors
-/// [`Unread`].
-pub async fn read(submit: &Submit, head: &Parts, body: Body, bytes_max: usize) -> Result<(Vec<u8>, Room), Unread> {
+/// [`Failure`].
+pub async fn read(submit: &Submit, head: &Parts, body: Body, bytes_max: usize) -> Result<(Vec<u8>, Room), Failure> {
     let length =
         head.headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
     let check = |bytes: usize| match bytes {
-        _ if bytes > bytes_max => Err(Unread::TooLong),
-        _ if bytes > submit.body_bytes_max() => Err(TOO_LARGE.into()),
+        _ if bytes > bytes_max => Err(Failure::TooLong(bytes_max)),
+        _ if bytes > submit.body_bytes_max() => Err(Failure::OverBudget),
         _ => Ok(()),
     };
     check(length.unwrap_or_default())?;
@@ -46,7 +30,7 @@ pub async fn read(submit: &Submit, head: &Parts, body: Body, bytes_max: usize) -
     let mut bytes = Vec::new();
     let mut frames = body.into_data_stream();
     while let Some(frame) = frames.next().await {
-        let frame = frame.map_err(|error| Unread::Broken(error.to_string()))?;
+        let frame = frame.map_err(|error| Failure::Invalid(error.to_string()))?;
         check(bytes.len() + frame.len())?;
         if bytes.len() + frame.len() > bytes.capacity() {
             let needed = bytes.len() + frame.len();
@@ -54,7 +38,7 @@ pub async fn read(submit: &Submit, head: &Parts, body: Body, bytes_max: usize) -
             if !upload.resize(capacity) {
                 return Err(Unavailable::Busy(BUSY_WAIT).into());
             }
-            room.reach(capacity)?;
+            room.grow(capacity)?;
             bytes.reserve_exact(capacity - bytes.len());
         }
         bytes.extend_from_slice(&frame);

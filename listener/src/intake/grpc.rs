@@ -2,9 +2,10 @@
 //!
 //! Messages stay as bytes for the caller to decode. Memory is reserved before a message is read, which is why this is
 //! not a generated service.
-use super::body::{self, Unread};
-use super::inflate::{Encoding, Refused};
-use super::submit::{Room, SEND_LESS, Submit, TOO_LARGE, Unavailable};
+use super::body;
+use super::failure::Failure;
+use super::inflate::Encoding;
+use super::submit::{Room, Submit};
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
@@ -86,27 +87,14 @@ impl Status {
     }
 }
 
-impl From<Unavailable> for Status {
-    fn from(unavailable: Unavailable) -> Status {
-        let (code, message, wait) = match unavailable {
-            TOO_LARGE => return Status::new(Code::ResourceExhausted, SEND_LESS),
-            Unavailable::Busy(wait) => (Code::ResourceExhausted, "too many concurrent requests", wait),
-            Unavailable::Full(wait) => (Code::Unavailable, "the journal is full", wait),
-            Unavailable::Stopping => (Code::Unavailable, "the listener is stopping", Duration::from_secs(5)),
+impl From<Failure> for Status {
+    fn from(failure: Failure) -> Status {
+        let code = match failure.status() {
+            StatusCode::PAYLOAD_TOO_LARGE | StatusCode::TOO_MANY_REQUESTS => Code::ResourceExhausted,
+            StatusCode::SERVICE_UNAVAILABLE => Code::Unavailable,
+            _ => Code::InvalidArgument,
         };
-        Status { code, message: format!("{message}: nothing was accepted, retry later"), retry: Some(wait) }
-    }
-}
-
-impl From<Refused> for Status {
-    fn from(refused: Refused) -> Status {
-        match refused {
-            Refused::TooLong => Status::new(Code::ResourceExhausted, "the message is too long"),
-            Refused::Invalid(why) => {
-                Status::new(Code::InvalidArgument, format!("the message cannot be decompressed: {why}"))
-            }
-            Refused::Unavailable(unavailable) => unavailable.into(),
-        }
+        Status { code, message: failure.to_string(), retry: failure.retry_after() }
     }
 }
 
@@ -134,12 +122,7 @@ pub struct Call {
 /// The status to respond with.
 pub async fn receive(submit: &Submit, request: Request, bytes_max: usize) -> Result<Call, Status> {
     let (head, body) = request.into_parts();
-    let read = body::read(submit, &head, body, bytes_max + PREFIX_BYTES).await;
-    let (mut bytes, room) = read.map_err(|unread| match unread {
-        Unread::TooLong => Status::from(Refused::TooLong),
-        Unread::Broken(why) => Status::new(Code::InvalidArgument, format!("invalid message: {why}")),
-        Unread::Unavailable(unavailable) => unavailable.into(),
-    })?;
+    let (mut bytes, room) = body::read(submit, &head, body, bytes_max + PREFIX_BYTES).await?;
     let cut = || Status::new(Code::InvalidArgument, "the call must contain exactly one complete message");
     let (prefix, message) = bytes.split_first_chunk::<PREFIX_BYTES>().ok_or_else(cut)?;
     let [compressed, length @ ..] = *prefix;

@@ -1,5 +1,6 @@
 //! Inflates compressed requests incrementally, so that a few bytes cannot expand beyond the request size limit.
-use super::submit::{Room, Unavailable};
+use super::failure::Failure;
+use super::submit::Room;
 use axum::http::{HeaderMap, header};
 use flate2::bufread::{MultiGzDecoder, ZlibDecoder};
 use std::io::Read;
@@ -48,24 +49,13 @@ impl Encoding {
     }
 }
 
-/// Why a body was not inflated.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Refused {
-    /// It is longer than allowed.
-    TooLong,
-    /// It does not match its declared encoding.
-    Invalid(String),
-    /// There is no memory for it now.
-    Unavailable(Unavailable),
-}
-
 /// Decompresses a body. Its size is added to the reservation in `room`.
 ///
 /// # Errors
-/// [`Refused`].
-pub fn inflate(encoding: Encoding, body: Vec<u8>, bytes_max: usize, room: &mut Room) -> Result<Vec<u8>, Refused> {
+/// [`Failure`].
+pub fn inflate(encoding: Encoding, body: Vec<u8>, bytes_max: usize, room: &mut Room) -> Result<Vec<u8>, Failure> {
     match encoding {
-        Encoding::Identity if body.len() > bytes_max => Err(Refused::TooLong),
+        Encoding::Identity if body.len() > bytes_max => Err(Failure::TooLong(bytes_max)),
         Encoding::Identity => Ok(body),
         Encoding::Gzip => read(MultiGzDecoder::new(&body[..]), body.len(), COPIES, bytes_max, room),
         Encoding::Deflate => read(ZlibDecoder::new(&body[..]), body.len(), COPIES, bytes_max, room),
@@ -82,9 +72,9 @@ pub fn inflate(encoding: Encoding, body: Vec<u8>, bytes_max: usize, room: &mut R
         Encoding::Snappy => {
             let length = snap::raw::decompress_len(&body).map_err(invalid)?;
             if length > bytes_max {
-                return Err(Refused::TooLong);
+                return Err(Failure::TooLong(bytes_max));
             }
-            room.reach(body.len() + length).map_err(Refused::Unavailable)?;
+            room.grow(body.len() + length)?;
             snap::raw::Decoder::new().decompress_vec(&body).map_err(invalid)
         }
     }
@@ -97,18 +87,18 @@ fn read(
     copies: usize,
     bytes_max: usize,
     room: &mut Room,
-) -> Result<Vec<u8>, Refused> {
+) -> Result<Vec<u8>, Failure> {
     let mut inflated = Vec::new();
     loop {
-        room.reach(held + copies * (inflated.len() + STEP_BYTES).min(bytes_max)).map_err(Refused::Unavailable)?;
+        room.grow(held + copies * (inflated.len() + STEP_BYTES).min(bytes_max))?;
         match (&mut decoder).take(STEP_BYTES as u64).read_to_end(&mut inflated).map_err(invalid)? {
             0 => return Ok(inflated),
-            _ if inflated.len() > bytes_max => return Err(Refused::TooLong),
+            _ if inflated.len() > bytes_max => return Err(Failure::TooLong(bytes_max)),
             _ => (),
         }
     }
 }
 
-fn invalid(error: impl std::error::Error) -> Refused {
-    Refused::Invalid(error.to_string())
+fn invalid(error: impl std::error::Error) -> Failure {
+    Failure::Invalid(format!("the body cannot be decompressed: {error}"))
 }

@@ -79,7 +79,7 @@ pub async fn grpc(State(submit): State<Submit>, request: Request) -> Response {
     };
     let message = match crate::intake::inflate::inflate(encoding, message, NAME_BYTES_MAX, &mut room) {
         Ok(message) => message,
-        Err(refused) => return Status::from(refused).into_response(),
+        Err(failure) => return Status::from(failure).into_response(),
     };
     let mut service = String::new();
     let mut cursor = Cursor::new(&message);

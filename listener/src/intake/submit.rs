@@ -3,6 +3,8 @@
 //! One sync serves all waiters (`pipeline/sync.rs`). A request that cannot be accepted now is refused with a retry
 //! delay.
 use super::cors::Origins;
+use super::failure::Failure;
+use super::shippers::{Denials, Turns};
 use super::uploads::Uploads;
 use crate::config::scale::{is_small, scaled};
 use crate::journal::record::code;
@@ -36,11 +38,6 @@ const THREADS_MIN: usize = 8;
 pub(super) const BUSY_WAIT: Duration = Duration::from_secs(1);
 /// The journal is full or the disk refuses writes.
 const FULL: Unavailable = Unavailable::Full(Duration::from_secs(10));
-
-/// The request needs more memory than it can ever get.
-pub(super) const TOO_LARGE: Unavailable = Unavailable::Busy(Duration::MAX);
-/// What its sender is told.
-pub(super) const SEND_LESS: &str = "the request needs more memory than `limits.memory` allows: send less at a time";
 
 /// The outcome of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -103,12 +100,21 @@ impl Room {
     /// Grows the reservation to at least this many bytes.
     ///
     /// # Errors
-    /// [`Unavailable::Busy`] if the remaining memory is in use.
+    /// [`Unavailable::Busy`] if the remaining memory is in use, or can never be enough.
     pub fn reach(&mut self, bytes: usize) -> Result<(), Unavailable> {
+        self.grow(bytes).map_err(|failure| match failure {
+            Failure::Unavailable(unavailable) => unavailable,
+            // `Unavailable` is released, so it cannot get a variant for this.
+            _ => Unavailable::Busy(Duration::MAX),
+        })
+    }
+
+    /// The same, and tells the two causes apart.
+    pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Failure> {
         let budget = self.submit.ingest.budget();
         let all = self.submit.bytes_max();
         if is_small(budget) && bytes > all {
-            return Err(TOO_LARGE);
+            return Err(Failure::OverBudget);
         }
         let counted = if is_small(budget) { bytes } else { bytes.min(ONE_REQUEST_BYTES_MAX) };
         let more = counted.saturating_sub(self.permit.num_permits());
@@ -116,7 +122,7 @@ impl Room {
             self.permit.merge(self.submit.permit(more)?);
         }
         if !self.reservation.grow(bytes as u64) {
-            return Err(Unavailable::Busy(BUSY_WAIT));
+            return Err(Unavailable::Busy(BUSY_WAIT).into());
         }
         Ok(())
     }
@@ -133,6 +139,8 @@ pub struct Submit {
     memory: Arc<Semaphore>,
     threads: Arc<Semaphore>,
     pub(super) uploads: Arc<Uploads>,
+    pub(super) turns: Arc<Turns>,
+    pub(super) denials: Arc<Denials>,
     end: Arc<AtomicBool>,
     sampling: Arc<Sampling>,
     /// The read API served at the addresses that Zipkin clients send to.
@@ -164,6 +172,8 @@ impl Submit {
                 (2 * cores).max(THREADS_MIN)
             })),
             uploads: Arc::new(Uploads::new(bytes_max)),
+            turns: Arc::new(Turns::new(bytes_max)),
+            denials: Arc::default(),
             end,
             sampling,
             reads: Arc::default(),
@@ -344,7 +354,7 @@ impl Submit {
         let _ = self.memory.acquire_many(self.bytes_max() as u32).await;
     }
 
-    /// A longer body is [`TOO_LARGE`]: it is in memory as itself, its record and its rows.
+    /// A longer body is [`Failure::OverBudget`]: it is in memory as itself, its record and its rows.
     pub(super) fn body_bytes_max(&self) -> usize {
         self.bytes_max() / 3
     }

@@ -217,3 +217,21 @@ async fn format_keeps_repeated_keys_and_warns_of_what_it_cannot_read() {
     let twice = rows.iter().find(|row| row["payload"] == "twice").unwrap();
     assert_eq!(twice["fields"], json!({"tag": "a", "tag#2": "b"}));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn format_counts_statistics_and_names_what_a_rule_drops() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::default();
+    let rule = Rule { r#type: None, logger: Some("noise".into()), target: Target::Message, action: Action::Drop };
+    let listener = start(Config { privacy: vec![rule], ..with_http(&folder.path().join("data")) }, &store);
+    let send = |body: &str| request(&address(&listener, "http"), "/api/messages?format=json", "", body.as_bytes());
+    let noise = r#"{"msg":"dropped","logger":"noise"}"#;
+    let counter = r#"{"type":"counter","logger":"shop","payload":"2","fields":{"name":"hits"}}"#;
+    let (status, _, response) = send(&[r#"{"msg":"kept"}"#, counter, noise].join("\n"));
+    let errors = json!([{"index": 2, "reason": "privacy"}]);
+    assert_eq!((status, response), (200, json!({"accepted": 2, "rejected": 1, "errors": errors})));
+    assert_eq!((send(noise).0, send("").0), (400, 200));
+    assert_eq!(stop(&listener).await, 0);
+    assert_eq!((store.payloads(), store.count_of("shop.hits")), (vec!["kept".to_owned()], 2.0));
+    assert_eq!((listener.ledger().received, listener.ledger().rejected), (4, 2));
+}

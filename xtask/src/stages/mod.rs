@@ -132,7 +132,7 @@ pub const STAGES: &[Stage] = &[
     // The longest first, so that none is left to run by itself at the end.
     ci("page", System, page::NEEDS, page::test),
     ci("clients", System, clients::NEEDS, clients::test),
-    ci("pytest", System, &[PYTEST, Python("apps"), Node("apps"), Node("otlp"), page::BROWSER, CHROMIUM, Tool::System("logrotate", "logrotate"), LOGGER, RSYSLOG, RSYSLOG_TLS, RSYSLOG_BULK, JOURNAL_REMOTE, Python("shippers"), Node("shippers")], |it| pytest(it, "not full")),
+    ci("pytest", System, &[PYTEST, Python("apps"), Node("apps"), Node("otlp"), page::BROWSER, CHROMIUM, Tool::System("logrotate", "logrotate"), LOGGER, RSYSLOG, RSYSLOG_TLS, RSYSLOG_BULK, JOURNAL_REMOTE, Python("shippers"), Node("shippers"), Jars("shippers")], |it| pytest(it, "not full")),
     ci("manual", System, &[PYTEST, CURL, NGINX, GRAPHITE, page::BROWSER, CHROMIUM], |it| manual(it, "not full")),
     ci("openapi", System, &[Python("schemathesis")], openapi),
     ci("engines", System, &[Python("engines"), JAVA], |it| run(&mut it.script(Python("engines"), "tests/query/engines.py"))),
@@ -149,7 +149,7 @@ pub const STAGES: &[Stage] = &[
     ci("statsd", System, &[GRAPHITE, Node("statsd")], statsd),
     ci("notebook", System, &[NOTEBOOK], |it| run(&mut it.script(NOTEBOOK, "tests/query/notebook.py"))),
 
-    full("pytest-full", Alone, &[PYTEST, SEAWEEDFS, Node("azurite"), ALERTMANAGER, HELM, KUBERNETES, Tool::System("openssl", "openssl")], |it| pytest(it, "full")),
+    full("pytest-full", Alone, &[PYTEST, SEAWEEDFS, Node("azurite"), ALERTMANAGER, HELM, KUBERNETES, Tool::Go("shippers"), Tool::System("openssl", "openssl")], |it| pytest(it, "full")),
     full("manual-full", Alone, &[PYTEST, SEAWEEDFS, HELM], |it| manual(it, "full")),
     full("hive", Alone, engines::HIVE_NEEDS, engines::hive),
     full("trino", Alone, engines::TRINO_NEEDS, engines::trino),

@@ -4,10 +4,8 @@ use super::promql::MODULE;
 use crate::Outcome;
 use crate::command::{output, run};
 use crate::paths::cache;
-use crate::tools::{Tool, once};
+use crate::tools::{GO, Tool, once};
 
-/// Debian's is too old to compile it.
-const GO: Tool = Tool::Conda("go", &["go-nocgo=1.26.3"]);
 const PYTHON: Tool = Tool::Python("prometheus");
 pub const NEEDS: &[Tool] = &[PYTHON, Tool::System("prometheus-node-exporter", "prometheus-node-exporter")];
 

@@ -1,4 +1,5 @@
 //! Reads documents, alone or after the action lines of `_bulk`, and writes the result of each.
+use super::index::logger_of;
 use crate::batch::text_of_body;
 use crate::{Batch, Error};
 use jiter::{Jiter, Peek};
@@ -10,15 +11,43 @@ const DOCUMENT_BYTES_MAX: usize = 6 << 20;
 /// As in Elasticsearch.
 const INDEX_BYTES_MAX: usize = 255;
 const ACTIONS: [&str; 4] = ["index", "create", "update", "delete"];
+/// The most that the items of [`Listing::Brief`] take.
+const BRIEF_BYTES_MAX: usize = 64 << 10;
 
-/// Why an item is rejected: its reason in the ledger, and the type and text of its error.
-type Refusal = [&'static str; 3];
+/// Why an item is rejected.
+#[derive(Debug, Clone, Copy)]
+struct ItemError {
+    /// As in the ledger.
+    reason: &'static str,
+    /// Elasticsearch's type of error.
+    kind: &'static str,
+    message: &'static str,
+}
 
-const UNSUPPORTED: Refusal =
-    ["bulk_unsupported_action", "illegal_argument_exception", "documents can only be added, with `index` or `create`"];
-const NOT_JSON: Refusal = ["not_json", "document_parsing_exception", "the document is not a JSON object"];
-const TOO_LONG: Refusal = ["message_too_long", "illegal_argument_exception", "the document exceeds 6 MiB"];
-const BAD_INDEX: Refusal = ["bulk_bad_index", "invalid_index_name_exception", "the index name exceeds 255 bytes"];
+const UNSUPPORTED: ItemError = ItemError {
+    reason: "bulk_unsupported_action",
+    kind: "illegal_argument_exception",
+    message: "documents can only be added, with `index` or `create`",
+};
+const NOT_JSON: ItemError =
+    ItemError { reason: "not_json", kind: "document_parsing_exception", message: "the document is not a JSON object" };
+const TOO_LONG: ItemError =
+    ItemError { reason: "message_too_long", kind: "illegal_argument_exception", message: "the document exceeds 6 MiB" };
+const BAD_INDEX: ItemError = ItemError {
+    reason: "bulk_bad_index",
+    kind: "invalid_index_name_exception",
+    message: "the index name exceeds 255 bytes",
+};
+
+/// Which items a response lists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Listing {
+    /// One for each action. Most senders match them by position.
+    Whole,
+    /// The first ones, and one success if there is any. That is all that Fluent Bit looks for, and it sends a request
+    /// again if the response exceeds its buffer of 512,000 bytes.
+    Brief,
+}
 
 /// An action line.
 #[derive(Debug, Default)]
@@ -26,35 +55,92 @@ struct Action<'b> {
     line: &'b str,
     name: &'static str,
     index: String,
-    /// The start of its result.
-    head: String,
+    /// The `_id` member of its result, if it has one.
+    id: String,
+    /// It has winston-elasticsearch's key `attempts`.
+    counts_attempts: bool,
 }
 
 impl<'b> Action<'b> {
     fn read(line: &'b str, index: &str) -> Option<Action<'b>> {
         let mut jiter = Jiter::new(line.as_bytes());
-        let mut index = index.to_owned();
-        let mut id = String::new();
         let name = jiter.next_object().ok()??;
         let name = ACTIONS.into_iter().find(|known| *known == name)?;
+        let mut action = Action { line, name, index: index.to_owned(), ..Action::default() };
         let kind_of = |key: &str| (key == "_index", key == "_id");
         let mut next = jiter.next_object().ok()?.map(kind_of);
         while let Some((is_index, is_id)) = next {
             let peek = jiter.peek().ok()?;
             let start = jiter.current_index();
             match peek {
-                Peek::String if is_index => jiter.known_str().ok()?.clone_into(&mut index),
+                Peek::String if is_index => jiter.known_str().ok()?.clone_into(&mut action.index),
                 _ => jiter.known_skip(peek).ok()?,
             }
-            if is_id {
-                id = format!("\"_id\":{},", line.get(start..jiter.current_index())?);
+            let value = line.get(start..jiter.current_index())?;
+            match peek {
+                Peek::String if is_id => action.id = format!("\"_id\":{value},"),
+                // Typed clients expect a string.
+                _ if is_id && peek.is_num() => action.id = format!("\"_id\":\"{value}\","),
+                _ => (),
             }
             next = jiter.next_key().ok()?.map(kind_of);
         }
-        jiter.next_key().ok()?.is_none().then_some(())?;
-        jiter.finish().ok()?;
-        let head = format!("{{\"{name}\":{{\"_index\":{},{id}", Value::from(index.as_str()));
-        Some(Action { line, name, index, head })
+        // Elasticsearch 8 ignores further keys.
+        while let Some(key) = jiter.next_key().ok()? {
+            (!ACTIONS.contains(&key)).then_some(())?;
+            action.counts_attempts |= key == "attempts";
+            jiter.next_skip().ok()?;
+        }
+        jiter.finish().ok().map(|()| action)
+    }
+}
+
+/// Where documents go.
+#[derive(Debug)]
+struct Index {
+    name: String,
+    /// The name as JSON.
+    quoted: String,
+    /// `None` if the name is too long.
+    logger: Option<String>,
+}
+
+impl Index {
+    fn new(name: &str) -> Index {
+        let logger = (name.len() <= INDEX_BYTES_MAX).then(|| logger_of(name));
+        Index { name: name.to_owned(), quoted: Value::from(name).to_string(), logger }
+    }
+}
+
+/// The response to `_bulk`, while it is written.
+#[derive(Debug)]
+struct Results {
+    listing: Listing,
+    items: String,
+    has_success: bool,
+    has_error: bool,
+    is_cut: bool,
+}
+
+impl Results {
+    fn push(&mut self, action: &Action<'_>, index: &Index, error: Option<ItemError>) {
+        let is_first_success = error.is_none() && !self.has_success;
+        self.has_success |= error.is_none();
+        self.has_error |= error.is_some();
+        let bytes = self.items.len() + index.quoted.len() + action.id.len();
+        self.is_cut |= self.listing == Listing::Brief && bytes > BRIEF_BYTES_MAX;
+        if self.is_cut && !is_first_success {
+            return;
+        }
+        let comma = if self.items.is_empty() { "" } else { "," };
+        let id = if self.is_cut { "" } else { &action.id };
+        self.items.extend([comma, "{\"", action.name, "\":{\"_index\":", &index.quoted, ",", id]);
+        match error {
+            None => self.items.push_str(r#""status":201,"result":"created"}}"#),
+            Some(ItemError { kind, message, .. }) => {
+                _ = write!(self.items, r#""status":400,"error":{{"type":"{kind}","reason":"{message}"}}}}}}"#)
+            }
+        }
     }
 }
 
@@ -62,37 +148,36 @@ impl<'b> Action<'b> {
 ///
 /// # Errors
 /// [`Error`]. After an invalid action, documents could not be told from actions.
-pub fn read_bulk(body: &[u8], index: &str, batch: &mut Batch<'_>) -> Result<String, Error> {
+pub fn read_bulk(body: &[u8], index: &str, listing: Listing, batch: &mut Batch<'_>) -> Result<String, Error> {
     let text = text_of_body(body);
     let mut lines = text.lines().zip(1..);
     let mut action = Action::default();
-    let mut items = String::new();
-    let mut has_errors = false;
+    let mut current = Index::new(index);
+    let mut results = Results { listing, items: String::new(), has_success: false, has_error: false, is_cut: false };
     while let Some((line, number)) = lines.find(|(line, _)| !line.trim_ascii().is_empty()) {
-        // Most senders repeat one action.
+        // Most senders repeat one action, or at least its index.
         if line != action.line {
             let expected = "must be an action, such as {\"create\":{}}, and its document the next line";
             let invalid = || Error::Unreadable(format!("line {number} {expected}"));
             action = Action::read(line, index).ok_or_else(invalid)?;
-        }
-        let document = if action.name == "delete" { "" } else { lines.next().map_or("", |(line, _)| line) };
-        items.extend([if items.is_empty() { "" } else { "," }, &action.head]);
-        batch.set_response_bytes(items.len());
-        let refusal = match action.name {
-            "index" | "create" => add(document, &action.index, batch)?,
-            _ => refuse(UNSUPPORTED, line, batch)?,
-        };
-        has_errors |= refusal.is_some();
-        match refusal {
-            None => items.push_str(r#""status":201,"result":"created"}}"#),
-            Some([_, kind, why]) => {
-                _ = write!(items, r#""status":400,"error":{{"type":"{kind}","reason":"{why}"}}}}}}"#)
+            if action.index != current.name {
+                current = Index::new(&action.index);
             }
         }
+        let document = if action.name == "delete" { "" } else { lines.next().map_or("", |(line, _)| line) };
+        batch.set_response_bytes(results.items.len());
+        let error = match action.name {
+            "index" | "create" => add(document, &current, batch)?,
+            _ => reject(UNSUPPORTED, line, batch)?,
+        };
+        results.push(&action, &current, error);
     }
-    if items.is_empty() {
+    let Results { items, has_success, has_error, .. } = results;
+    if !has_success && !has_error {
         return Err(Error::Unreadable("it is empty".to_owned()));
     }
+    // Told of any error, winston-elasticsearch sends the accepted documents again too, 400 times.
+    let has_errors = has_error && !(has_success && action.counts_attempts);
     // Fluent Bit and Vector search the text for these keys, in this order and without spaces.
     Ok(format!(r#"{{"took":0,"errors":{has_errors},"items":[{items}]}}"#))
 }
@@ -103,38 +188,22 @@ pub fn read_bulk(body: &[u8], index: &str, batch: &mut Batch<'_>) -> Result<Stri
 /// [`Error`].
 pub fn read_document(body: &[u8], index: &str, id: &str, batch: &mut Batch<'_>) -> Result<(u16, Value), Error> {
     let shards = json!({"total": 1, "successful": 1, "failed": 0});
-    Ok(match add(&text_of_body(body), index, batch)? {
+    Ok(match add(&text_of_body(body), &Index::new(index), batch)? {
         None => (201, json!({"_index": index, "_id": id, "_version": 1, "result": "created", "_shards": shards})),
-        Some([_, kind, why]) => (400, super::error(400, kind, why)),
+        Some(error) => (400, super::error(400, error.kind, error.message)),
     })
 }
 
-fn add(document: &str, index: &str, batch: &mut Batch<'_>) -> Result<Option<Refusal>, Error> {
-    let refusal = if index.len() > INDEX_BYTES_MAX {
-        BAD_INDEX
-    } else if document.len() > DOCUMENT_BYTES_MAX {
-        TOO_LONG
-    } else if batch.document(document, without_date(index))? {
-        return Ok(None);
-    } else {
-        NOT_JSON
+fn add(document: &str, index: &Index, batch: &mut Batch<'_>) -> Result<Option<ItemError>, Error> {
+    let error = match &index.logger {
+        None => BAD_INDEX,
+        Some(_) if document.len() > DOCUMENT_BYTES_MAX => TOO_LONG,
+        Some(logger) if batch.document(document, logger)? => return Ok(None),
+        Some(_) => NOT_JSON,
     };
-    refuse(refusal, document, batch)
+    reject(error, document, batch)
 }
 
-fn refuse(refusal: Refusal, item: &str, batch: &mut Batch<'_>) -> Result<Option<Refusal>, Error> {
-    batch.reject(refusal[0], item).map(|()| Some(refusal))
-}
-
-/// The name of an index without the date or version at its end, which would make a new logger every day.
-pub(super) fn without_date(index: &str) -> &str {
-    let numbers = index.trim_end_matches(|c: char| c.is_ascii_digit() || matches!(c, '.' | '-' | '_')).len();
-    let is_start = |at: &usize| {
-        let rest = &index[at + 1..];
-        let first = rest.split(['-', '_']).next().unwrap_or_default();
-        let is_date = first.starts_with("20") && matches!(first.len(), 4 | 6 | 8) && rest.len() >= 6;
-        *at > 0 && (is_date || first.contains('.'))
-    };
-    let mut starts = index[numbers..].match_indices(['-', '_']).map(|(at, _)| numbers + at);
-    &index[..starts.find(is_start).unwrap_or(index.len())]
+fn reject(error: ItemError, item: &str, batch: &mut Batch<'_>) -> Result<Option<ItemError>, Error> {
+    batch.reject(error.reason, item).map(|()| Some(error))
 }

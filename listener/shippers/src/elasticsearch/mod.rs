@@ -1,14 +1,17 @@
 //! Elasticsearch's API, as far as log shippers use it: adding documents, and the calls that they make before.
 mod bulk;
+mod index;
 #[cfg(test)]
 mod tests;
 
-pub use bulk::{read_bulk, read_document};
+pub use bulk::{Listing, read_bulk, read_document};
 
 use serde_json::{Value, json};
 
 /// The version that senders are told. Those of the major versions 7, 8 and 9 all write to it.
 const VERSION: &str = "8.19.0";
+/// For the dates that clients require.
+const EPOCH: &str = "1970-01-01T00:00:00Z";
 
 /// What a request asks for.
 #[derive(Debug, PartialEq, Eq)]
@@ -44,26 +47,58 @@ pub fn call<'p>(method: &str, path: &[&'p str]) -> Call<'p> {
         [index, "_bulk"] | [index, _, "_bulk"] if writes && is_index(index) => Call::Bulk { index },
         [index, "_doc"] if writes && is_index(index) => Call::Document { index, id: None },
         [index, "_doc" | "_create", id] if writes && is_index(index) => Call::Document { index, id: Some(id) },
-        [] if reads => Call::Fixed(json!({
-            "name": "metlog", "cluster_name": "metlog", "cluster_uuid": "metlog",
-            "version": {"number": VERSION, "build_flavor": "default"},
-        })),
+        [] if reads => Call::Fixed(info()),
         // Logstash and Filebeat send nothing without this response.
-        ["_license"] if reads => {
-            Call::Fixed(json!({"license": {"uid": "metlog", "type": "basic", "status": "active"}}))
-        }
+        ["_license"] if reads => Call::Fixed(json!({"license": {
+            "uid": "metlog", "type": "basic", "status": "active", "issuer": "metlog", "issued_to": "metlog",
+            "issue_date": EPOCH, "issue_date_in_millis": 0, "start_date_in_millis": 0,
+        }})),
         ["_xpack"] if reads => Call::Fixed(json!({"features": {"ilm": {"available": true, "enabled": true}}})),
-        ["_cluster", "health"] if reads => Call::Fixed(json!({"cluster_name": "metlog", "status": "green"})),
+        ["_cluster", "health"] | ["_cluster", "health", _] if reads => Call::Fixed(health()),
         // Rows can be queried as soon as they are accepted.
-        ["_refresh"] | [_, "_refresh"] => Call::Fixed(json!({"_shards": {"total": 1, "successful": 1, "failed": 0}})),
+        ["_refresh" | "_flush"] | [_, "_refresh" | "_flush"] => {
+            Call::Fixed(json!({"_shards": {"total": 1, "successful": 1, "failed": 0}}))
+        }
+        ["_index_template", _] if reads => Call::Fixed(json!({"index_templates": []})),
+        ["_component_template", _] if reads => Call::Fixed(json!({"component_templates": []})),
+        ["_data_stream", _] if reads => Call::Fixed(json!({"data_streams": []})),
         ["_index_template" | "_component_template" | "_template" | "_data_stream" | "_alias", _]
         | ["_ilm", "policy", _]
         | ["_ingest", "pipeline", _]
         | ["_cat", "templates", _] => setup(),
+        [index, "_mapping" | "_settings"] | [index, "_alias" | "_aliases", _] if is_index(index) => setup(),
+        [index] if is_index(index) && reads => setup(),
         // A document that is posted here must not seem to be stored.
-        [index] if is_index(index) && method != "POST" => setup(),
+        [index] if is_index(index) && method == "PUT" => {
+            Call::Fixed(json!({"acknowledged": true, "shards_acknowledged": true, "index": index}))
+        }
         _ => Call::Unsupported,
     }
+}
+
+/// The Java client throws an exception if any of these keys is missing.
+fn info() -> Value {
+    let version = json!({
+        "number": VERSION, "build_flavor": "default", "build_type": "metlog", "build_hash": "metlog",
+        "build_date": EPOCH, "build_snapshot": false, "lucene_version": "9.12.2",
+        "minimum_wire_compatibility_version": "7.17.0", "minimum_index_compatibility_version": "7.0.0",
+    });
+    // Clients of version 7 compare the tagline.
+    json!({
+        "name": "metlog", "cluster_name": "metlog", "cluster_uuid": "metlog", "version": version,
+        "tagline": "You Know, for Search",
+    })
+}
+
+/// Likewise.
+fn health() -> Value {
+    json!({
+        "cluster_name": "metlog", "status": "green", "timed_out": false, "number_of_nodes": 1,
+        "number_of_data_nodes": 1, "active_primary_shards": 1, "active_shards": 1, "relocating_shards": 0,
+        "initializing_shards": 0, "unassigned_shards": 0, "unassigned_primary_shards": 0,
+        "delayed_unassigned_shards": 0, "number_of_pending_tasks": 0, "number_of_in_flight_fetch": 0,
+        "task_max_waiting_in_queue_millis": 0, "active_shards_percent_as_number": 100.0,
+    })
 }
 
 /// The body of a response that reports a failure.

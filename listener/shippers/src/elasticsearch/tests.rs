@@ -5,7 +5,11 @@ use crate::testing::{NOW, Outcome, damaged, decode};
 use proptest::prelude::*;
 
 fn bulk(body: impl AsRef<[u8]>) -> Result<Outcome<Value>, Error> {
-    decode(|batch| read_bulk(body.as_ref(), "shop", batch).map(|response| serde_json::from_str(&response).unwrap()))
+    listed(body.as_ref(), Listing::Whole)
+}
+
+fn listed(body: &[u8], listing: Listing) -> Result<Outcome<Value>, Error> {
+    decode(|batch| read_bulk(body, "shop", listing, batch).map(|response| serde_json::from_str(&response).unwrap()))
 }
 
 /// The action and status of each item.
@@ -37,7 +41,7 @@ fn each_item_has_its_result() {
         let expected =
             [("create", 201), ("delete", 400), ("update", 400), ("index", 201), ("index", 400), ("index", 400)];
         assert_eq!(results(&response), expected);
-        let created = json!({"_index": "a\"é-2025.03.04", "_id": 8, "status": 201, "result": "created"});
+        let created = json!({"_index": "a\"é-2025.03.04", "_id": "8", "status": 201, "result": "created"});
         assert_eq!((&response["errors"], &response["items"][3]["index"]), (&json!(true), &created));
     }
 }
@@ -51,6 +55,49 @@ fn invalid_action_refuses_the_request() {
         assert!(error.contains("line 3 must be an action"), "{line}: {error}");
     }
     assert_eq!(bulk("\n").unwrap_err().to_string(), "the body cannot be read: it is empty");
+}
+
+#[test]
+fn keys_after_an_action_are_ignored() {
+    let outcome = bulk("{\"index\":{\"pipeline\":null},\"more\":{\"_index\":\"other\"},\"n\":[1]}\n{}\n").unwrap();
+    assert_eq!((results(&outcome.response), &*outcome.messages[0].logger), (vec![("index", 201)], "shop"));
+}
+
+#[test]
+fn winston_is_told_of_errors_only_if_sending_again_doubles_nothing() {
+    let item = |document: &str| format!("{{\"index\":{{}},\"attempts\":0}}\n{document}\n");
+    let Outcome { response, rejected, .. } = bulk(item("{}") + &item("7")).unwrap();
+    assert_eq!((&response["errors"], results(&response)), (&json!(false), vec![("index", 201), ("index", 400)]));
+    assert_eq!(rejected, [("not_json", 1)]);
+    assert_eq!(bulk(item("7")).unwrap().response["errors"], true);
+}
+
+#[test]
+fn brief_response_is_short_and_has_a_success_if_there_is_any() {
+    let good = "{\"create\":{}}\n{}\n";
+    let bad = "{\"create\":{}}\n7\n";
+    let long_id = format!("{}\n{{}}\n", json!({"create": {"_id": "7".repeat(600_000)}}));
+    for (body, accepted, has_errors) in [
+        (good.repeat(20_000), 20_000, false),
+        (good.repeat(20_000) + bad, 20_000, true),
+        (bad.repeat(20_000) + good, 1, true),
+        (bad.repeat(20_000), 0, true),
+        (long_id, 1, false),
+    ] {
+        let Outcome { messages, response, .. } = listed(body.as_bytes(), Listing::Brief).unwrap();
+        assert_eq!((messages.len(), &response["errors"]), (accepted, &json!(has_errors)));
+        assert_eq!(results(&response).contains(&("create", 201)), accepted > 0);
+        assert!(response.to_string().len() < 100_000);
+    }
+    assert_eq!(results(&bulk(good.repeat(20_000)).unwrap().response).len(), 20_000);
+}
+
+#[test]
+fn time_of_a_document_may_be_in_any_unit() {
+    for time in ["1741064766", "1741064766.0", "\"1741064766000\"", "1741064766000000", "1.741064766e18"] {
+        let outcome = bulk(format!("{{\"create\":{{}}}}\n{{\"@timestamp\":{time}}}\n")).unwrap();
+        assert_eq!(outcome.messages[0].timestamp, NOW - 1_000_000, "{time}");
+    }
 }
 
 #[test]
@@ -68,11 +115,24 @@ fn logger_is_the_index_without_its_date_or_version() {
         ("filebeat-9.1.0-2025.03.04-000001", "filebeat"),
         ("web-1-2025-03-04", "web-1"),
         ("k8s_20250304", "k8s"),
+        ("filebeat-9.1.0", "filebeat"),
+        ("shop-7-202503", "shop-7"),
+        ("shop-2025.03.04-eu", "shop-eu"),
+        ("web-01-02-2025-03-04", "web-01-02"),
+        ("shop-201234-2025.03.04", "shop-201234"),
     ] {
-        assert_eq!(bulk::without_date(index), logger);
+        assert_eq!(index::logger_of(index), logger);
     }
-    for index in ["", "shop", "web-1", "port-2049", "2025.03.04", "logs-generic-default", "é-"] {
-        assert_eq!(bulk::without_date(index), index);
+    let dated = "shop.2025.03.04 shop_2025_03_04 shop.20250304 shop2025.03.04 shop-2025.03.04.23 shop-2025030423 \
+        shop-2024-02-29-1 shop-04.03.2025 shop-03-31-2025 shop.2025.03 shop-2025-03-000002 shop-2025.53 2025.03.04-shop";
+    for index in dated.split(' ') {
+        assert_eq!(index::logger_of(index), "shop", "{index}");
+    }
+    let others = " shop web-1 port-2049 2025.03.04 logs-generic-default é- 2é25-03-04 shop-201234 shop-209876 \
+        shop-301212 shop-20251304 shop-20250229 shop-2025.04.31 shop-2025.13.45 shop-2025-34 shop-120250304 \
+        shop-000001 api-1.2 host-10.0.0.1 shop-202503-eu";
+    for index in others.split(' ') {
+        assert_eq!(index::logger_of(index), index);
     }
 }
 

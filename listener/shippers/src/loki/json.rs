@@ -79,7 +79,7 @@ fn stream(jiter: &mut Jiter<'_>, push: &mut Push<'_, '_>) -> Result<(), Error> {
 fn entry(jiter: &mut Jiter<'_>, push: &mut Push<'_, '_>, line: &mut String) -> Result<(), Error> {
     let wrong = || Error::Unreadable("an entry must be [timestamp, line] or [timestamp, line, metadata]".to_owned());
     jiter.next_array()?.ok_or_else(wrong)?;
-    let nanoseconds = text(jiter)?.parse::<i64>().ok().filter(|nanoseconds| *nanoseconds >= 0);
+    let time = Time::in_any_unit(text(jiter)?);
     jiter.array_step()?.ok_or_else(wrong)?;
     jiter.next_str()?.clone_into(line);
     push.metadata.clear();
@@ -87,7 +87,7 @@ fn entry(jiter: &mut Jiter<'_>, push: &mut Push<'_, '_>, line: &mut String) -> R
         labels(jiter, &mut push.metadata)?;
         jiter.array_step()?.is_none().then_some(()).ok_or_else(wrong)?;
     }
-    push.entry(nanoseconds.map_or(Time::Invalid, |nanoseconds| Time::At(nanoseconds / 1_000)), line)
+    push.entry(time, line)
 }
 
 fn labels(jiter: &mut Jiter<'_>, labels: &mut Labels) -> Result<(), Error> {

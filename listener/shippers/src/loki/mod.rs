@@ -9,6 +9,7 @@ pub use json::read as read_json;
 pub use protobuf::read as read_protobuf;
 
 use crate::{Batch, Error, Rejection};
+use metlog_logs::parse::since_1970;
 use metlog_logs::record::Fields;
 
 /// The most labels of a stream, and the most structured metadata of an entry.
@@ -19,7 +20,9 @@ const BAD_LABELS: &str = "loki_bad_labels";
 /// Tells the sender which entries were rejected; `None` if there are none.
 pub fn describe(rejected: &[Rejection]) -> Option<String> {
     let describe = |rejection: &Rejection| match rejection.reason {
-        BAD_TIMESTAMP => format!("{} whose timestamp is not a number of nanoseconds since 1970", rejection.count),
+        BAD_TIMESTAMP => {
+            format!("{} whose timestamp is not a time from 1973 to 2286, in nanoseconds since 1970", rejection.count)
+        }
         _ => format!("{} whose labels are not {{name=\"value\", …}}, or more than {LABELS_MAX}", rejection.count),
     };
     let reasons = Vec::from_iter(rejected.iter().map(describe)).join("; ");
@@ -57,6 +60,13 @@ enum Time {
     At(i64),
     Missing,
     Invalid,
+}
+
+impl Time {
+    /// Senders mistake the unit. As nanoseconds, their times would be in 1970, and retention would delete the rows.
+    fn in_any_unit(number: &str) -> Time {
+        since_1970(number).map_or(Time::Invalid, Time::At)
+    }
 }
 
 /// What both encodings are read into.

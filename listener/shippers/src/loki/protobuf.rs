@@ -10,9 +10,10 @@ use super::{Push, Time, selector};
 use crate::batch::text_of;
 use crate::{Batch, Error};
 use prost::encoding::{WireType, decode_key, decode_varint};
+use std::ops::Range;
 
-/// The end of the year 9999, in seconds since 1970.
-const LATEST: u64 = 253_402_300_799;
+/// The seconds since 1970 that can be in no other unit.
+const SECONDS: Range<u64> = 100_000_000..10_000_000_000;
 
 /// Adds the entries of a request in protobuf that is no longer compressed.
 ///
@@ -65,9 +66,12 @@ fn timestamp(message: &[u8]) -> Result<Time, Error> {
         Ok(())
     })?;
     // Negative numbers are huge here.
-    Ok(match seconds <= LATEST && nanoseconds < 1_000_000_000 {
-        true => Time::At((seconds * 1_000_000 + nanoseconds / 1_000) as i64),
-        false => Time::Invalid,
+    Ok(match seconds {
+        _ if nanoseconds >= 1_000_000_000 => Time::Invalid,
+        _ if SECONDS.contains(&seconds) => Time::At((seconds * 1_000_000 + nanoseconds / 1_000) as i64),
+        // The sender has taken a larger unit for nanoseconds, or a smaller one for seconds.
+        _ if seconds < SECONDS.start => Time::in_any_unit(&(seconds * 1_000_000_000 + nanoseconds).to_string()),
+        _ => Time::in_any_unit(&seconds.to_string()),
     })
 }
 

@@ -3,7 +3,7 @@ use super::*;
 use crate::testing::{NOW, Outcome, damaged, decode, fields};
 use proptest::prelude::*;
 use prost::Message;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 #[derive(Clone, PartialEq, Message)]
@@ -85,14 +85,15 @@ fn refuses_json_of_another_shape() {
 #[test]
 fn invalid_entries_are_rejected_and_the_others_accepted() {
     let many: BTreeMap<_, _> = (0..=LABELS_MAX).map(|n| (n.to_string(), "v")).collect();
-    let values = json!([["1", "good"], ["-1", "a"], ["soon", "b"], ["1", "c", many]]);
+    let values =
+        json!([["1741064767000000000", "good"], ["-1", "a"], ["soon", "b"], ["1741064767000000000", "c", many]]);
     let outcome = of_json(json!({"streams": [{"stream": {}, "values": values}]}).to_string()).unwrap();
     assert_eq!((outcome.messages.len(), outcome.rejected), (1, vec![(BAD_TIMESTAMP, 2), (BAD_LABELS, 1)]));
 
     let too_many = format!("{{{}}}", "a=\"b\",".repeat(LABELS_MAX + 1));
     let streams = [
-        encoded("{job=cart}", vec![entry(1, "a")]),
-        encoded(&too_many, vec![entry(1, "b")]),
+        encoded("{job=cart}", vec![entry(NOW * 1_000, "a")]),
+        encoded(&too_many, vec![entry(NOW * 1_000, "b")]),
         encoded("", vec![entry(-1, "c"), Entry { time: None, ..entry(0, "good") }]),
     ];
     let outcome = of_protobuf(&streams.concat()).unwrap();
@@ -101,15 +102,43 @@ fn invalid_entries_are_rejected_and_the_others_accepted() {
 }
 
 #[test]
+fn time_in_another_unit_is_converted_or_rejected() {
+    let time_of = |outcome: Result<Outcome<()>, Error>| {
+        let Outcome { messages, rejected, .. } = outcome.unwrap();
+        assert_eq!(rejected == [(BAD_TIMESTAMP, 1)], messages.is_empty());
+        messages.first().map(|message| message.timestamp)
+    };
+    let in_json = |time: Value| time_of(of_json(json!({"streams": [{"values": [[time, "a"]]}]}).to_string()));
+    let in_protobuf = |entry: Entry| time_of(of_protobuf(&encoded("", vec![entry])));
+    for (number, expected) in [
+        (1_741_064_767, Some(NOW)),
+        (1_741_064_767_123, Some(NOW + 123_000)),
+        (1_741_064_767_123_456, Some(NOW + 123_456)),
+        (1_741_064_767_123_456_789, Some(NOW + 123_456)),
+        (0, None),
+        (86_400, None),
+        (17_410_647_671, None),
+        (17_410_647_671_234_567, None),
+        (-1_741_064_767, None),
+    ] {
+        let as_seconds = Entry { time: Some(Timestamp { seconds: number, nanos: 0 }), ..entry(0, "a") };
+        let found = [in_json(json!(number)), in_json(json!(number.to_string())), in_protobuf(entry(number, "a"))];
+        assert_eq!(found, [expected; 3], "{number}");
+        assert_eq!(in_protobuf(as_seconds), expected, "{number}");
+    }
+    assert_eq!(in_json(json!("1741064767.25")), Some(NOW + 250_000));
+}
+
+#[test]
 fn reads_the_escapes_of_labels() {
     let labels = r#" { a = "\"b\", c=\\d\n", "e.f"="\xc3\xa9\u00e9\U0001F600\101", g="C:\logs "x" y", } "#;
-    let outcome = of_protobuf(&encoded(labels, vec![entry(1, "a")])).unwrap();
+    let outcome = of_protobuf(&encoded(labels, vec![entry(NOW * 1_000, "a")])).unwrap();
     assert_eq!(fields(&outcome.messages[0]), [("a", "\"b\", c=\\d\n"), ("e.f", "éé😀A"), ("g", r#"C:\logs "x" y"#)]);
 }
 
 #[test]
 fn labels_cannot_multiply_a_request_beyond_its_limit() {
-    let body = encoded(&format!("{{path=\"{}\"}}", "x".repeat(1 << 20)), vec![entry(1, ""); 65]);
+    let body = encoded(&format!("{{path=\"{}\"}}", "x".repeat(1 << 20)), vec![entry(NOW * 1_000, ""); 65]);
     assert_eq!(of_protobuf(&body), Err(Error::TooLarge));
     assert_eq!(read_protobuf(&body, &mut Batch::new(NOW, &mut |bytes| bytes < 3 << 20)), Err(Error::Busy));
 }
@@ -126,7 +155,7 @@ fn sample_json() -> Vec<u8> {
 
 fn sample_protobuf() -> Vec<u8> {
     let metadata = [("user".to_owned(), "u1".to_owned())].into();
-    let entries = vec![Entry { metadata, ..entry(NOW * 1_000, r#"{"log":"é"}"#) }, entry(5, "WARN: a")];
+    let entries = vec![Entry { metadata, ..entry(NOW * 1_000, r#"{"log":"é"}"#) }, entry(NOW * 1_000 + 5, "WARN: a")];
     encoded(r#"{job="cart", "é"="\"\xc3\u00e9\101"}"#, entries)
 }
 
@@ -136,7 +165,7 @@ proptest! {
     #[test]
     fn both_encodings_give_the_same_messages(
         labels in labels(),
-        entries in prop::collection::vec((0..i64::MAX, "(?s:.{0,20})", labels()), 0..4),
+        entries in prop::collection::vec((10_i64.pow(17)..i64::MAX, "(?s:.{0,20})", labels()), 0..4),
     ) {
         let values = Vec::from_iter(entries.iter().map(|(time, line, metadata)| json!([time.to_string(), line, metadata])));
         let json = of_json(json!({"streams": [{"stream": labels, "values": values}]}).to_string()).unwrap();
@@ -155,7 +184,7 @@ proptest! {
 
     #[test]
     fn damaged_json_is_refused_or_all_its_entries_are_counted(body in damaged(sample_json())) {
-        let other = serde_json::from_str::<serde_json::Value>(&String::from_utf8_lossy(&body));
+        let other = serde_json::from_str::<Value>(&String::from_utf8_lossy(&body));
         if let (Ok(outcome), Ok(other)) = (of_json(&body), other) {
             let streams = other["streams"].as_array().into_iter().flatten();
             let entries: usize = streams.map(|stream| stream["values"].as_array().map_or(0, Vec::len)).sum();

@@ -6,7 +6,8 @@
 mod repeats;
 
 use super::cors::{self, PREFLIGHT_SECONDS};
-use super::http::{Body, Failed, peer_of, refusal, retry_later, split_within};
+use super::failure::Failure;
+use super::http::{Body, peer_of, refusal, split_within};
 use super::submit::{Room, Submit, Submitted, Unavailable};
 use crate::config::submit::{Denied, SubmitConfig};
 use axum::Router;
@@ -82,7 +83,7 @@ fn preflight(has_origin: bool) -> Response {
     (StatusCode::NO_CONTENT, headers).into_response()
 }
 
-pub(super) fn refused(denied: Denied) -> Response {
+fn refused(denied: Denied) -> Response {
     let status = if denied == Denied::UnknownLogger { StatusCode::NOT_FOUND } else { StatusCode::FORBIDDEN };
     refusal(status, denied.message())
 }
@@ -99,7 +100,7 @@ impl Intake {
         let source = peer_of(&request);
         let (body, items, room) = match read_items(&self.submit, request).await {
             Ok(read) => read,
-            Err(failed) => return failed.into_response(),
+            Err(failure) => return failure.into_response(),
         };
         if items.is_empty() {
             return refusal(StatusCode::BAD_REQUEST, "the body has no messages");
@@ -110,7 +111,7 @@ impl Intake {
                 self.submit.refuse_many("repeated_id", items.len() as u64, source);
                 return created(id, &[]);
             }
-            Some((Begun::UnderWay, _)) => return retry_later(Unavailable::Busy(UNDER_WAY_WAIT)),
+            Some((Begun::UnderWay, _)) => return Failure::from(Unavailable::Busy(UNDER_WAY_WAIT)).into_response(),
             Some((Begun::New(under_way), _)) => Some(under_way),
             None => None,
         };
@@ -127,15 +128,15 @@ impl Intake {
             Ok(submitted)
         });
         match journaled.await.unwrap_or(Err(Unavailable::Stopping)) {
-            Err(unavailable) => retry_later(unavailable),
-            Ok(submitted) if submitted.accepted == 0 => super::http::answer(&submitted, &[]),
+            Err(unavailable) => Failure::from(unavailable).into_response(),
+            Ok(submitted) if submitted.accepted == 0 => super::http::answer(&submitted),
             Ok(Submitted { rejected, .. }) => created(&id.unwrap_or_else(new_id), &rejected),
         }
     }
 }
 
 /// A request's body and a copy of each message, with their memory reservation.
-async fn read_items(submit: &Submit, request: Request) -> Result<(Vec<u8>, Vec<Vec<u8>>, Room), Failed> {
+async fn read_items(submit: &Submit, request: Request) -> Result<(Vec<u8>, Vec<Vec<u8>>, Room), Failure> {
     let (body, mut room) = Body::read(submit, request, BODY_BYTES_MAX).await?;
     let text = body.into_text(&mut room)?;
     let items = split_within(&text, ITEMS_MAX, &mut room)?.into_iter().map(<[u8]>::to_vec).collect();

@@ -1,7 +1,7 @@
 //! OTLP over gRPC: the three services' `Export`.
-use super::{Failed, Form, REQUEST_BYTES_MAX, Received, export, response};
+use super::{Form, REQUEST_BYTES_MAX, Received, export, response};
 use crate::intake::connections::service::{Server, Service};
-use crate::intake::grpc::{Call, Code, Status, receive, respond, unimplemented};
+use crate::intake::grpc::{Call, Status, receive, respond, unimplemented};
 use crate::intake::submit::Submit;
 use axum::extract::connect_info::ConnectInfo;
 use axum::extract::{Request, State};
@@ -44,18 +44,6 @@ async fn answer(
     let received = Received { signal, form: Form::Protobuf, encoding, bytes: message };
     match export(&submit, received, source, room).await {
         Ok(whole) => respond(&response(&whole)),
-        Err(failed) => Status::from(failed).into_response(),
-    }
-}
-
-impl From<Failed> for Status {
-    fn from(failed: Failed) -> Status {
-        match failed {
-            Failed::TooLong => {
-                Status::new(Code::ResourceExhausted, format!("the message exceeds {REQUEST_BYTES_MAX} bytes"))
-            }
-            Failed::Invalid(why) => Status::new(Code::InvalidArgument, why),
-            Failed::Unavailable(unavailable) => unavailable.into(),
-        }
+        Err(failure) => Status::from(failure).into_response(),
     }
 }

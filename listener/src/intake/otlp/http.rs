@@ -1,13 +1,14 @@
 //! OTLP over HTTP: `POST /v1/traces`, `/v1/logs` and `/v1/metrics`, protobuf or JSON, compressed or not.
 //!
 //! A response uses the request's format. 429 and 503 say when to retry; other errors are final.
-use super::{Failed, Form, REQUEST_BYTES_MAX, Received, export, partial, rejected_name, response};
-use crate::intake::body::{self, Unread};
+use super::{Form, REQUEST_BYTES_MAX, Received, export, partial, rejected_name, response};
+use crate::intake::body;
 use crate::intake::connections::service::{Server, Service};
 use crate::intake::cors;
+use crate::intake::failure::Failure;
 use crate::intake::grpc::{Code, Status};
 use crate::intake::inflate::{Encoding, UNSUPPORTED};
-use crate::intake::submit::{Submit, TOO_LARGE, Unavailable};
+use crate::intake::submit::Submit;
 use axum::extract::connect_info::ConnectInfo;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -80,12 +81,10 @@ async fn answer(
     };
     let (bytes, room) = match body::read(&submit, &head, body, REQUEST_BYTES_MAX).await {
         Ok(read) => read,
-        Err(Unread::TooLong) => return failure(form, Failed::TooLong),
-        Err(Unread::Unavailable(unavailable)) => return failure(form, unavailable.into()),
-        Err(Unread::Broken(why)) => return refusal(form, StatusCode::BAD_REQUEST, Code::InvalidArgument, &why),
+        Err(failure) => return failed(form, failure),
     };
     match export(&submit, Received { signal, form, encoding, bytes }, source, room).await {
-        Err(failed) => failure(form, failed),
+        Err(failure) => failed(form, failure),
         Ok(whole) if form == Form::Protobuf => ([(header::CONTENT_TYPE, PROTOBUF)], response(&whole)).into_response(),
         Ok(whole) => {
             let partial = partial(&whole).map(|(rejected, message)| {
@@ -96,14 +95,8 @@ async fn answer(
     }
 }
 
-fn failure(form: Form, failed: Failed) -> Response {
-    let status = match &failed {
-        Failed::TooLong | Failed::Unavailable(TOO_LARGE) => StatusCode::PAYLOAD_TOO_LARGE,
-        Failed::Invalid(_) => StatusCode::BAD_REQUEST,
-        Failed::Unavailable(Unavailable::Busy(_)) => StatusCode::TOO_MANY_REQUESTS,
-        Failed::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
-    };
-    write(form, status, &failed.into())
+fn failed(form: Form, failure: Failure) -> Response {
+    write(form, failure.status(), &failure.into())
 }
 
 fn refusal(form: Form, status: StatusCode, code: Code, message: &str) -> Response {

@@ -7,8 +7,9 @@ mod unique;
 pub use grpc::GRPC;
 pub use http::HTTP;
 
-use super::inflate::{Encoding, Refused, inflate};
-use super::submit::{Room, Submit, Unavailable, Whole};
+use super::failure::Failure;
+use super::inflate::{Encoding, inflate};
+use super::submit::{Room, Submit, Whole};
 use crate::pipeline::Source;
 use metlog_formats::otlp::proto::put_bytes;
 use metlog_formats::otlp::proto::put_number;
@@ -28,33 +29,6 @@ enum Form {
     Json,
 }
 
-/// Why no part of a request was accepted.
-#[derive(Debug)]
-enum Failed {
-    /// It is longer than allowed.
-    TooLong,
-    /// It cannot be read.
-    Invalid(String),
-    /// It can be retried.
-    Unavailable(Unavailable),
-}
-
-impl From<Unavailable> for Failed {
-    fn from(unavailable: Unavailable) -> Failed {
-        Failed::Unavailable(unavailable)
-    }
-}
-
-impl From<Refused> for Failed {
-    fn from(refused: Refused) -> Failed {
-        match refused {
-            Refused::TooLong => Failed::TooLong,
-            Refused::Invalid(why) => Failed::Invalid(format!("the body cannot be decompressed: {why}")),
-            Refused::Unavailable(unavailable) => Failed::Unavailable(unavailable),
-        }
-    }
-}
-
 /// A request as received.
 #[derive(Debug)]
 struct Received {
@@ -65,30 +39,30 @@ struct Received {
 }
 
 /// Accepts a request and returns once it is on disk. A request that can never be accepted counts as one message.
-async fn export(submit: &Submit, received: Received, source: Source, room: Room) -> Result<Whole, Failed> {
+async fn export(submit: &Submit, received: Received, source: Source, room: Room) -> Result<Whole, Failure> {
     let signal = received.signal;
     let is_unique = move |request: &[u8]| unique::is_unique(signal, request);
     let exported =
         submit.submit_request(signal.code(), source, room, is_unique, move |room| to_journal(received, room)).await;
     match &exported {
-        Err(Failed::TooLong) => submit.refuse("otlp_too_long", source, b""),
-        Err(Failed::Invalid(_)) => submit.refuse(UNREADABLE, source, b""),
+        Err(Failure::TooLong(_)) => submit.refuse("otlp_too_long", source, b""),
+        Err(Failure::Invalid(_)) => submit.refuse(UNREADABLE, source, b""),
         _ => (),
     }
     exported
 }
 
 /// The request as protobuf, with its outer structure validated.
-fn to_journal(received: Received, room: &mut Room) -> Result<Vec<u8>, Failed> {
+fn to_journal(received: Received, room: &mut Room) -> Result<Vec<u8>, Failure> {
     let Received { signal, form, encoding, bytes } = received;
     let mut bytes = inflate(encoding, bytes, REQUEST_BYTES_MAX, room)?;
     if form == Form::Json {
-        room.reach(3 * bytes.len())?;
-        bytes = json::to_protobuf(signal.request(), &bytes).map_err(|invalid| Failed::Invalid(invalid.0))?;
+        room.grow(3 * bytes.len())?;
+        bytes = json::to_protobuf(signal.request(), &bytes).map_err(|invalid| Failure::Invalid(invalid.0))?;
     }
     match otlp::count(signal, &bytes) {
         Ok(_) => Ok(bytes),
-        Err(_) => Err(Failed::Invalid("the body is not a valid protobuf request for this endpoint".to_owned())),
+        Err(_) => Err(Failure::Invalid("the body is not a valid protobuf request for this endpoint".to_owned())),
     }
 }
 

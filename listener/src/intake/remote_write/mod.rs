@@ -6,8 +6,9 @@ mod active;
 
 pub use active::ActiveSeries;
 
-use super::bagheera;
-use super::http::{Body, Failed, peer_of, refusal};
+use super::failure::Failure;
+use super::http::{Body, peer_of, refusal};
+use super::shippers::allow;
 use super::submit::{Room, Submit};
 use crate::config::submit::SubmitConfig;
 use crate::pipeline::{Source, Trust};
@@ -31,11 +32,11 @@ where
     S: Clone + Send + Sync + 'static,
 {
     let handle = move |request: Request| async move {
-        if let Err(denied) = config.allow_any(request.headers(), bagheera::now_seconds()) {
-            return bagheera::refused(denied);
+        if let Err(failure) = allow(&submit, &config, &request) {
+            return failure.into_response();
         }
         let (samples, mut response) =
-            write(&submit, active, request).await.unwrap_or_else(|failed| (0, failed.into_response()));
+            write(&submit, active, request).await.unwrap_or_else(|failure| (0, failure.into_response()));
         if response.status() == StatusCode::TOO_MANY_REQUESTS {
             *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
         }
@@ -65,17 +66,16 @@ fn version(headers: &HeaderMap) -> Option<Version> {
 }
 
 /// Returns the number of samples on disk, and the response.
-async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request) -> Result<(u64, Response), Failed> {
-    let unsupported = |why: &str| Failed::Permanent(StatusCode::UNSUPPORTED_MEDIA_TYPE, why.to_owned());
+async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request) -> Result<(u64, Response), Failure> {
     if metlog_formats::name(CODE).is_none() {
         let why = "this program was built without the feature `samples` of metlog-schemas";
-        return Err(Failed::Permanent(StatusCode::NOT_FOUND, why.to_owned()));
+        return Ok((0, refusal(StatusCode::NOT_FOUND, why)));
     }
-    let version = version(request.headers()).ok_or_else(|| unsupported(CONTENT_TYPES))?;
+    let version = version(request.headers()).ok_or(Failure::Unsupported(CONTENT_TYPES))?;
     // vmagent prefers zstd.
     let encoding = request.headers_mut().entry(header::CONTENT_ENCODING).or_insert(HeaderValue::from_static("snappy"));
     if !["snappy", "zstd"].iter().any(|name| encoding.as_bytes().eq_ignore_ascii_case(name.as_bytes())) {
-        return Err(unsupported("the content encoding must be snappy or zstd"));
+        return Err(Failure::Unsupported("the content encoding must be snappy or zstd"));
     }
     let source = peer_of(&request);
     let series_max = active.series_max;
@@ -87,14 +87,14 @@ async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request)
         let make = move |room: &mut Room| {
             let (record, prepared) = prepare(&this, &active, version, body, source, room)?;
             outcome.get_or_init(|| prepared);
-            Ok::<_, Failed>(record)
+            Ok::<_, Failure>(record)
         };
         submit.submit_request(CODE, source, room, |samples| !samples.is_empty(), make).await
     };
-    let whole = journaled.await.inspect_err(|failed| match failed {
-        Failed::Permanent(StatusCode::PAYLOAD_TOO_LARGE, _) => submit.refuse("remote_write_too_long", source, b""),
-        Failed::Permanent(..) => submit.refuse("remote_write_unreadable", source, b""),
-        Failed::Unavailable(_) => (),
+    let whole = journaled.await.inspect_err(|failure| {
+        if let Some(reason) = failure.reason("remote_write_too_long", "remote_write_unreadable") {
+            submit.refuse(reason, source, b"");
+        }
     })?;
     let mut problems = Vec::new();
     if let Some(prepared) = outcome.get() {
@@ -124,20 +124,20 @@ fn prepare(
     body: Body,
     source: Source,
     room: &mut Room,
-) -> Result<(Vec<u8>, Prepared), Failed> {
+) -> Result<(Vec<u8>, Prepared), Failure> {
     let body = body.into_bytes(room)?;
     let mut admission = active.begin(submit.ingest.privacy_rules());
     let mut prepared = prometheus::prepare(version, &body, &mut admission).map_err(|invalid| match invalid {
         Invalid::TooLarge => {
             let why = format!("its samples and their labels exceed {ROW_BYTES_MAX} bytes: send fewer at a time");
-            Failed::Permanent(StatusCode::PAYLOAD_TOO_LARGE, why)
+            Failure::TooMany(why)
         }
         _ => {
             let why = "the body is not the protobuf message that its content type declares";
-            Failed::Permanent(StatusCode::BAD_REQUEST, why.to_owned())
+            Failure::Invalid(why.to_owned())
         }
     })?;
-    room.reach(body.len() + 2 * prepared.samples.len() + prepared.row_bytes)?;
+    room.grow(body.len() + 2 * prepared.samples.len() + prepared.row_bytes)?;
     if !prepared.metadata.is_empty() {
         submit.journal(CODE, std::iter::once(prepared.metadata.as_slice()), source, Trust::Authorised)?;
         admission.commit_metadata();

@@ -1,6 +1,6 @@
 //! `POST /loki/api/v1/push`: 204 once the entries are on disk, or 400 if any is rejected, which senders do not retry.
-use super::Intake;
-use crate::intake::bagheera::refused;
+use super::{Intake, allow};
+use crate::intake::failure::Failure;
 use crate::intake::http::{BODY_BYTES_MAX, Body, refusal};
 use crate::intake::submit::Room;
 use axum::extract::{Request, State};
@@ -8,10 +8,8 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use metlog_shippers::loki;
 
-pub(super) async fn push(State(intake): State<Intake>, request: Request) -> Response {
-    if let Err(denied) = intake.allow(&request) {
-        return refused(denied);
-    }
+pub(super) async fn push(State(intake): State<Intake>, request: Request) -> Result<Response, Failure> {
+    allow(&intake.submit, &intake.config, &request)?;
     let kind = request.headers().get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     // Protobuf is the default, but no sender of it names another type, as curl does for JSON.
     let is_json = kind.is_some_and(|kind| !kind.contains("proto") && !kind.contains("octet-stream"));
@@ -21,11 +19,9 @@ pub(super) async fn push(State(intake): State<Intake>, request: Request) -> Resp
         false => Body::of_snappy(body.into_bytes(room)?, BODY_BYTES_MAX).into_bytes(room),
     };
     let decode = if is_json { loki::read_json } else { loki::read_protobuf };
-    match intake.take(request, "loki_unreadable", unpack, decode).await {
-        Ok(((), rejected)) => match loki::describe(&rejected) {
-            None => StatusCode::NO_CONTENT.into_response(),
-            Some(message) => refusal(StatusCode::BAD_REQUEST, &message),
-        },
-        Err(failed) => failed.into_response(),
-    }
+    let journaled = intake.take(request, "loki_unreadable", unpack, decode).await?;
+    Ok(match loki::describe(&journaled.rejected) {
+        None => StatusCode::NO_CONTENT.into_response(),
+        Some(message) => refusal(StatusCode::BAD_REQUEST, &message),
+    })
 }

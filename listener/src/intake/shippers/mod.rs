@@ -1,19 +1,25 @@
 //! The routes for log shippers on `listener.http`, and the way of their requests into the journal.
 //!
 //! Success means what it does at `/api/messages`: the accepted messages are journaled and synced.
+mod denials;
 mod elasticsearch;
+pub(super) mod lines;
 mod loki;
+mod turns;
 
-use super::bagheera::now_seconds;
-use super::http::{BODY_BYTES_MAX, Body, Failed, peer_of};
+pub(super) use denials::Denials;
+pub(super) use turns::Turns;
+
+use super::failure::Failure;
+use super::http::{BODY_BYTES_MAX, Body, peer_of};
 use super::openapi::SHIPPERS_OPENAPI;
 use super::submit::{BUSY_WAIT, Room, Submit, Unavailable};
-use crate::config::submit::{Denied, SubmitConfig};
+use crate::config::submit::SubmitConfig;
+use crate::ledger::Totals;
 use crate::pipeline::Trust;
 use crate::undated::Protocol;
 use axum::Router;
 use axum::extract::Request;
-use axum::http::StatusCode;
 use axum::routing::{any, get, post};
 use metlog_shippers::{Batch, Decoded, Error, Rejection};
 use std::cell::Cell;
@@ -44,65 +50,97 @@ pub fn router(submit: Submit, config: Arc<SubmitConfig>) -> Router {
     SHIPPERS_OPENAPI.register(Router::new(), Router::route, routes).with_state(Intake { submit, config })
 }
 
-impl From<Error> for Failed {
-    fn from(error: Error) -> Failed {
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
         match error {
-            Error::Unreadable(_) => Failed::Permanent(StatusCode::BAD_REQUEST, error.to_string()),
-            Error::TooLarge => Failed::Permanent(StatusCode::PAYLOAD_TOO_LARGE, error.to_string()),
+            Error::Unreadable(_) => Failure::Invalid(error.to_string()),
+            Error::TooLarge => Failure::TooMany(error.to_string()),
             Error::Busy => Unavailable::Busy(BUSY_WAIT).into(),
         }
     }
 }
 
-impl Intake {
-    fn allow(&self, request: &Request) -> Result<(), Denied> {
-        self.config.allow_any(request.headers(), now_seconds())
-    }
+/// Checks a shipper's token. The ledger counts a request that is not allowed as one message.
+pub(super) fn allow(submit: &Submit, config: &SubmitConfig, request: &Request) -> Result<(), Failure> {
+    submit.denials.check(config, request).map_err(|denied| {
+        submit.refuse(denials::reason(denied), peer_of(request), request.uri().path().as_bytes());
+        Failure::Forbidden(denied.message())
+    })
+}
 
-    /// Journals an allowed request, and returns once it is on disk. `unpack` decompresses its body, and `decode` reads
-    /// that. If either fails, the ledger counts one message as `unreadable`.
+impl Intake {
+    /// [`journal`] for Loki and Elasticsearch. If it fails for good, the ledger counts one message as `unreadable`.
     async fn take<T: Send + 'static>(
         &self,
         request: Request,
         unreadable: &'static str,
-        unpack: impl FnOnce(Body, &mut Room) -> Result<Vec<u8>, Failed> + Send + 'static,
+        unpack: impl FnOnce(Body, &mut Room) -> Result<Vec<u8>, Failure> + Send + 'static,
         decode: impl FnOnce(&[u8], &mut Batch<'_>) -> Result<T, Error> + Send + 'static,
-    ) -> Result<(T, Vec<Rejection>), Failed> {
+    ) -> Result<Journaled<T>, Failure> {
         let source = peer_of(&request);
         // No shipper can sign, so a token stands in for a key, as it does at `/submit`.
         let trust = if self.config.tokens.is_empty() { Trust::Signature } else { Trust::Authorised };
-        let submitted = async {
-            let (body, room) = Body::read(&self.submit, request, BODY_BYTES_MAX).await?;
-            let journal = move |submit: &Submit, room: &mut Room| {
-                let body = unpack(body, room)?;
-                let refusal = Cell::new(None);
-                let mut reserve = |bytes: usize| {
-                    room.reach(body.len() + COPIES * bytes).map_err(|why| refusal.set(Some(why))).is_ok()
-                };
-                let mut batch = Batch::new(crate::clock::wall(), &mut reserve);
-                let response = decode(&body, &mut batch)
-                    .map_err(|error| refusal.get().map_or_else(|| error.into(), Failed::from))?;
-                let Decoded { datagrams, rejected, undated, truncated } = batch.finish();
-                drop(body);
-                Ok::<_, Failed>(submit.journal_logs(&datagrams, source, trust, |counts| {
-                    // Only now, since a request that the journal refuses comes again.
-                    for Rejection { reason, count, sample } in &rejected {
-                        submit.ingest.reject(reason, *count, source, sample.as_bytes());
-                    }
-                    submit.ingest.undated.add(Protocol::Shipper, source, undated);
-                    if truncated > 0 {
-                        tracing::warn!("{truncated} lines of a log shipper were cut to the longest that a row holds");
-                    }
-                    (!counts.rejected.contains_key("unsigned")).then_some((response, rejected))
-                })?)
-            };
-            self.submit.submit_with(room, journal).await
-        };
-        let outcome = submitted.await;
-        if let Err(Failed::Permanent(status, message)) = &outcome {
-            let reason = if *status == StatusCode::PAYLOAD_TOO_LARGE { TOO_LONG } else { unreadable };
-            self.submit.refuse(reason, source, message.as_bytes());
+        let decode = |body: Vec<u8>, batch: &mut Batch<'_>| decode(&body, batch);
+        let journaled = journal(&self.submit, request, trust, unpack, decode).await.inspect_err(|failure| {
+            if let Some(reason) = failure.reason(TOO_LONG, unreadable) {
+                self.submit.refuse(reason, source, failure.to_string().as_bytes());
+            }
+        })?;
+        if journaled.counts.rejected.contains_key("unsigned") {
+            Err(Failure::Forbidden(UNSIGNED))
+        } else {
+            Ok(journaled)
         }
-        outcome?.ok_or_else(|| Failed::Permanent(StatusCode::FORBIDDEN, UNSIGNED.to_owned()))
     }
+}
+
+/// A request that is on disk.
+struct Journaled<T> {
+    /// What its decoder returned.
+    response: T,
+    /// What its decoder left out.
+    rejected: Vec<Rejection>,
+    /// What became of the rest.
+    counts: Totals,
+}
+
+/// Journals an allowed request, and returns once it is on disk. `unpack` decompresses its body, and `decode` reads that.
+async fn journal<T: Send + 'static>(
+    submit: &Submit,
+    request: Request,
+    trust: Trust,
+    unpack: impl FnOnce(Body, &mut Room) -> Result<Vec<u8>, Failure> + Send + 'static,
+    decode: impl FnOnce(Vec<u8>, &mut Batch<'_>) -> Result<T, Error> + Send + 'static,
+) -> Result<Journaled<T>, Failure> {
+    let source = peer_of(&request);
+    let turn = submit.turns.wait(&request).await;
+    let mut reading = std::pin::pin!(Body::read(submit, request, BODY_BYTES_MAX));
+    let (body, room) = match tokio::time::timeout(turns::ARRIVAL_MAX, &mut reading).await {
+        Ok(read) => read?,
+        Err(_) => {
+            drop(turn);
+            reading.await?
+        }
+    };
+    let journal = move |submit: &Submit, room: &mut Room| {
+        let body = unpack(body, room)?;
+        let held = body.len();
+        let refusal = Cell::new(None);
+        let mut reserve = |bytes: usize| room.grow(held + COPIES * bytes).map_err(|why| refusal.set(Some(why))).is_ok();
+        let mut batch = Batch::new(crate::clock::wall(), &mut reserve);
+        let response = decode(body, &mut batch).map_err(|error| refusal.take().unwrap_or_else(|| error.into()))?;
+        let Decoded { datagrams, rejected, undated, truncated } = batch.finish();
+        Ok::<_, Failure>(submit.journal_logs(&datagrams, source, trust, |counts| {
+            // Only now, since a request that the journal refuses comes again.
+            for Rejection { reason, count, sample } in &rejected {
+                submit.ingest.reject(reason, *count, source, sample.as_bytes());
+            }
+            submit.ingest.undated.add(Protocol::Shipper, source, undated);
+            if truncated > 0 {
+                tracing::warn!("{truncated} lines of a log shipper were cut to the longest that a row holds");
+            }
+            Journaled { response, rejected, counts }
+        })?)
+    };
+    submit.submit_with(room, journal).await
 }

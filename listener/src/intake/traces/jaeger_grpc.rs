@@ -1,5 +1,5 @@
 //! Jaeger's collector over gRPC: `PostSpans`, and the strategies of its sampling manager.
-use super::{Failed, REQUEST_BYTES_MAX, RequestFormat, refused, source_of, take};
+use super::{REQUEST_BYTES_MAX, RequestFormat, refused, source_of, take};
 use crate::intake::connections::service::{Server, Service};
 use crate::intake::grpc::{Call, Code, Status, receive, respond, unimplemented};
 use crate::intake::submit::Submit;
@@ -50,11 +50,6 @@ async fn post_spans(State(submit): State<Submit>, request: Request) -> Response 
             Status::new(Code::InvalidArgument, refused(&whole)).into_response()
         }
         Ok(_) => respond(b""),
-        Err(Failed::TooLong) => {
-            let text = format!("the message exceeds {REQUEST_BYTES_MAX} bytes");
-            Status::new(Code::ResourceExhausted, text).into_response()
-        }
-        Err(Failed::Invalid(why)) => Status::new(Code::InvalidArgument, why).into_response(),
-        Err(Failed::Unavailable(unavailable)) => Status::from(unavailable).into_response(),
+        Err(failure) => Status::from(failure).into_response(),
     }
 }

@@ -10,48 +10,19 @@ pub use jaeger_http::JAEGER_HTTP;
 pub use scribe::{MILO, SCRIBE};
 pub use zipkin::ZIPKIN;
 
-use super::body::{self, Unread};
-use super::inflate::{Encoding, Refused, UNSUPPORTED, inflate};
-use super::submit::{Room, SEND_LESS, Submit, TOO_LARGE, Unavailable, Whole};
+use super::body;
+use super::failure::Failure;
+use super::inflate::{Encoding, UNSUPPORTED, inflate};
+use super::submit::{Room, Submit, Whole};
 use crate::pipeline::Source;
 use axum::extract::Request;
 use axum::extract::connect_info::ConnectInfo;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use std::net::SocketAddr;
-use std::time::Duration;
 
 /// Maximum uncompressed request size, in bytes.
 pub(super) const REQUEST_BYTES_MAX: usize = 20 << 20;
-/// Retry delay while the listener is stopping.
-const STOPPING_WAIT: Duration = Duration::from_secs(5);
-
-/// Why no part of a request was accepted.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Failed {
-    /// It is longer than allowed.
-    TooLong,
-    /// It can never be accepted.
-    Invalid(String),
-    /// It can be retried.
-    Unavailable(Unavailable),
-}
-
-impl From<Unavailable> for Failed {
-    fn from(unavailable: Unavailable) -> Failed {
-        Failed::Unavailable(unavailable)
-    }
-}
-
-impl From<Refused> for Failed {
-    fn from(refused: Refused) -> Failed {
-        match refused {
-            Refused::TooLong => Failed::TooLong,
-            Refused::Invalid(why) => Failed::Invalid(format!("the body cannot be decompressed: {why}")),
-            Refused::Unavailable(unavailable) => Failed::Unavailable(unavailable),
-        }
-    }
-}
 
 /// A kind of request, and how its bytes are converted for the journal.
 #[derive(Debug, Clone, Copy)]
@@ -74,14 +45,14 @@ async fn take(
     bytes: Vec<u8>,
     source: Source,
     room: Room,
-) -> Result<Whole, Failed> {
+) -> Result<Whole, Failure> {
     let make = move |room: &mut Room| {
         let bytes = inflate(encoding, bytes, REQUEST_BYTES_MAX, room)?;
-        room.reach(2 * bytes.len())?;
-        (kind.to_journal)(bytes).map_err(Failed::Invalid)
+        room.grow(2 * bytes.len())?;
+        (kind.to_journal)(bytes).map_err(Failure::Invalid)
     };
     let taken = submit.submit_request(kind.code, source, room, kind.has_spans, make).await;
-    if matches!(taken, Err(Failed::TooLong | Failed::Invalid(_))) {
+    if matches!(taken, Err(Failure::TooLong(_) | Failure::Invalid(_))) {
         submit.refuse(kind.unreadable, source, b"");
     }
     taken
@@ -97,16 +68,16 @@ async fn take_http(submit: &Submit, request: Request, kind: RequestFormat) -> Re
     };
     let (bytes, room) = match body::read(submit, &head, body, REQUEST_BYTES_MAX).await {
         Ok(read) => read,
-        Err(Unread::TooLong) => {
-            submit.refuse(kind.unreadable, source, b"");
-            return failure(Failed::TooLong);
+        Err(failure) => {
+            if matches!(failure, Failure::TooLong(_)) {
+                submit.refuse(kind.unreadable, source, b"");
+            }
+            return failed(&failure);
         }
-        Err(Unread::Unavailable(unavailable)) => return failure(unavailable.into()),
-        Err(Unread::Broken(why)) => return failure(Failed::Invalid(why)),
     };
     match take(submit, kind, encoding, bytes, source, room).await {
-        Err(failed) => failure(failed),
-        Ok(whole) if whole.accepted == 0 && !whole.rejected.is_empty() => failure(Failed::Invalid(refused(&whole))),
+        Err(failure) => failed(&failure),
+        Ok(whole) if whole.accepted == 0 && !whole.rejected.is_empty() => failed(&Failure::Invalid(refused(&whole))),
         Ok(_) => StatusCode::ACCEPTED.into_response(),
     }
 }
@@ -121,25 +92,9 @@ fn source_of(request: &Request) -> Source {
     request.extensions().get::<ConnectInfo<SocketAddr>>().map(|ConnectInfo(address)| *address)
 }
 
-fn failure(failed: Failed) -> Response {
-    let (status, text, wait) = match failed {
-        Failed::TooLong => (StatusCode::PAYLOAD_TOO_LARGE, format!("the body exceeds {REQUEST_BYTES_MAX} bytes"), None),
-        Failed::Invalid(why) => (StatusCode::BAD_REQUEST, format!("Unable to process request body: {why}"), None),
-        Failed::Unavailable(TOO_LARGE) => (StatusCode::PAYLOAD_TOO_LARGE, SEND_LESS.to_owned(), None),
-        Failed::Unavailable(unavailable) => {
-            let (status, text, wait) = match unavailable {
-                Unavailable::Busy(wait) => (StatusCode::TOO_MANY_REQUESTS, "too many concurrent requests", wait),
-                Unavailable::Full(wait) => (StatusCode::SERVICE_UNAVAILABLE, "the journal is full", wait),
-                Unavailable::Stopping => (StatusCode::SERVICE_UNAVAILABLE, "the listener is stopping", STOPPING_WAIT),
-            };
-            (status, format!("{text}: nothing was accepted, retry later"), Some(wait))
-        }
-    };
-    let mut response = (status, format!("{text}\n")).into_response();
-    if let Some(wait) = wait {
-        response.headers_mut().insert(header::RETRY_AFTER, wait.as_secs().max(1).into());
-    }
-    response
+fn failed(failure: &Failure) -> Response {
+    let start = if matches!(failure, Failure::Invalid(_)) { "Unable to process request body: " } else { "" };
+    failure.respond_with(format!("{start}{failure}\n").into_response())
 }
 
 /// The body's content type, in lower case and without parameters.

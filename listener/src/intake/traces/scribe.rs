@@ -1,8 +1,9 @@
 //! Scribe: `Log` over framed Thrift in the binary protocol. OK when all entries are on disk, TRY_LATER when none is.
-use super::{Failed, REQUEST_BYTES_MAX, RequestFormat, take};
+use super::{REQUEST_BYTES_MAX, RequestFormat, take};
 use crate::intake::connections::service::{Server, Service, Stream};
+use crate::intake::failure::Failure;
 use crate::intake::inflate::Encoding;
-use crate::intake::submit::{SEND_LESS, Submit, TOO_LARGE};
+use crate::intake::submit::Submit;
 use futures::FutureExt;
 use metlog_formats::scribe;
 use metlog_formats::thrift::write::{Writer, call, code};
@@ -69,7 +70,7 @@ async fn serve(mut stream: Stream, peer: SocketAddr, submit: Submit) -> std::io:
         }
         if length > submit.body_bytes_max() {
             let head = timeout(WHOLE, pass(&mut stream, length)).await??;
-            reply(&mut stream, &head, Reply::Exception(PROTOCOL_ERROR, SEND_LESS)).await?;
+            reply(&mut stream, &head, Reply::Exception(PROTOCOL_ERROR, Failure::OverBudget.to_string())).await?;
             continue;
         }
         // If there is no memory for the call, skip its bytes, so that replies still match their calls.
@@ -86,15 +87,15 @@ async fn serve(mut stream: Stream, peer: SocketAddr, submit: Submit) -> std::io:
                 submit.refuse(LOG.unreadable, Some(peer), &frame[..frame.len().min(256)]);
                 return Err(std::io::Error::other(error.reason()));
             }
-            Ok(Method::Unknown) => (Reply::Exception(UNKNOWN_METHOD, "unknown method"), frame),
+            Ok(Method::Unknown) => (Reply::Exception(UNKNOWN_METHOD, "unknown method".to_owned()), frame),
             Ok(Method::Log { start, end }) => {
                 let list = frame[start..end].to_vec();
                 let with = match take(&submit, LOG, Encoding::Identity, list, Some(peer), room).await {
                     // Rejected entries are counted, and a retry would be rejected too.
                     Ok(_) => Reply::Result(OK),
-                    Err(Failed::Unavailable(TOO_LARGE)) => Reply::Exception(PROTOCOL_ERROR, SEND_LESS),
-                    Err(Failed::Unavailable(_)) => Reply::Result(TRY_LATER),
-                    Err(Failed::Invalid(_) | Failed::TooLong) => Reply::Exception(PROTOCOL_ERROR, "bad arguments"),
+                    Err(Failure::Unavailable(_)) => Reply::Result(TRY_LATER),
+                    Err(failure @ Failure::OverBudget) => Reply::Exception(PROTOCOL_ERROR, failure.to_string()),
+                    Err(_) => Reply::Exception(PROTOCOL_ERROR, "bad arguments".to_owned()),
                 };
                 (with, frame)
             }
@@ -128,14 +129,14 @@ async fn read(
     let mut frame = Vec::new();
     while frame.len() < length {
         let step = (length - frame.len()).min(frame.len().max(16 << 10));
-        if !upload.resize(frame.len() + step) || room.reach(frame.len() + step).is_err() {
+        if !upload.resize(frame.len() + step) || room.grow(frame.len() + step).is_err() {
             return Ok(None);
         }
         let at = frame.len();
         frame.resize(at + step, 0);
         stream.read_exact(&mut frame[at..]).await?;
     }
-    Ok(room.reach(3 * length).is_ok().then_some(frame))
+    Ok(room.grow(3 * length).is_ok().then_some(frame))
 }
 
 enum Method {
@@ -165,7 +166,7 @@ fn method(frame: &[u8]) -> Result<Method, Error> {
 
 enum Reply {
     Result(i32),
-    Exception(i32, &'static str),
+    Exception(i32, String),
 }
 
 /// Replies to a call in the format it used.

@@ -1,0 +1,67 @@
+//! The logger for an index: its name without a date or version, which would make a new logger every day.
+
+const SEPARATORS: [char; 3] = ['-', '_', '.'];
+/// Layouts of days, in the order in which they are tried. `-` stands for any separator.
+const DAYS: [&str; 6] = ["YYYY-MM-DD-hh", "YYYY-MM-DD", "YYYYMMDDhh", "YYYYMMDD", "DD-MM-YYYY", "MM-DD-YYYY"];
+/// Months, and logstash's weeks. Other numbers often look like them, so they count only at the end.
+const PERIODS: [&str; 3] = ["YYYY-MM", "YYYY.ww", "YYYYMM"];
+/// The digits of the number that Elasticsearch appends when it rolls an index over.
+const GENERATION_DIGITS: usize = 6;
+
+/// Other numbers stay, and so does a name that has nothing else.
+pub fn logger_of(index: &str) -> String {
+    let found = DAYS.iter().chain(&PERIODS).find_map(|layout| around_date(index, layout));
+    let (before, after) = found.unwrap_or((index, ""));
+    let logger = match without_version(before) {
+        "" => after.trim_start_matches(SEPARATORS).to_owned(),
+        before => format!("{before}{after}"),
+    };
+    if logger.is_empty() { index.to_owned() } else { logger }
+}
+
+/// The text before a date in this layout, and that after the date and its generation.
+fn around_date<'i>(index: &'i str, layout: &str) -> Option<(&'i str, &'i str)> {
+    let is_day = layout.contains('D');
+    index.match_indices(|c: char| c.is_ascii_digit()).find_map(|(at, _)| {
+        let (before, rest) = index.split_at(at);
+        let (date, after) = rest.split_at_checked(layout.len())?;
+        let starts = before.is_empty() || before.ends_with(SEPARATORS);
+        let is_attached = is_day && before.ends_with(char::is_alphabetic);
+        let ends = after.is_empty() || after.starts_with(SEPARATORS);
+        let generation = after.strip_prefix('-').filter(|rest| is_number(rest));
+        let is_last = after.is_empty() || generation.is_some_and(|it| is_day || it.len() == GENERATION_DIGITS);
+        let is_found = (starts || is_attached) && ends && (is_day || is_last) && is_date(date, layout);
+        is_found.then(|| (before.trim_end_matches(SEPARATORS), if is_last { "" } else { after }))
+    })
+}
+
+/// True if a text of the layout's length is a date of this century.
+fn is_date(text: &str, layout: &str) -> bool {
+    let fits = text.chars().zip(layout.chars()).all(|(found, wanted)| match wanted {
+        '-' => SEPARATORS.contains(&found),
+        '.' => found == '.',
+        _ => found.is_ascii_digit(),
+    });
+    let part = |letters: &str| text.get(layout.find(letters)?..)?.get(..letters.len())?.parse::<u32>().ok();
+    let year = part("YYYY").unwrap_or_default();
+    let days = match part("MM").unwrap_or(1) {
+        2 => 28 + u32::from(year.is_multiple_of(4)),
+        4 | 6 | 9 | 11 => 30,
+        1..=12 => 31,
+        _ => return false,
+    };
+    let limits = [("YYYY", 2000..=2099), ("DD", 1..=days), ("ww", 1..=53), ("hh", 0..=23)];
+    fits && limits.iter().all(|(letters, range)| part(letters).is_none_or(|number| range.contains(&number)))
+}
+
+/// Beats add their version: `filebeat-9.1.0`.
+fn without_version(name: &str) -> &str {
+    let is_version = |text: &str| {
+        text.split('.').count() == 3 && text.split('.').all(|number| is_number(number) && number.len() <= 2)
+    };
+    name.rsplit_once(['-', '_']).filter(|(_, last)| is_version(last)).map_or(name, |(before, _)| before)
+}
+
+fn is_number(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}

@@ -1,0 +1,82 @@
+//! Why no part of a request was accepted, whatever its protocol. Each protocol has its own form for the response.
+use super::submit::Unavailable;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::Response;
+use std::time::Duration;
+
+/// Retry delay while the listener is stopping.
+const STOPPING_WAIT: Duration = Duration::from_secs(5);
+
+/// Only a request that was [`Failure::Unavailable`] can succeed if it is sent again.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Failure {
+    /// The body has more than this many bytes, as it was sent or once it is decompressed.
+    #[error("the body exceeds {0} bytes")]
+    TooLong(usize),
+    /// What it contains is past a limit.
+    #[error("{0}")]
+    TooMany(String),
+    #[error("the request needs more memory than `limits.memory` allows: send less at a time")]
+    OverBudget,
+    /// It cannot be read, or did not arrive whole.
+    #[error("{0}")]
+    Invalid(String),
+    /// Its content type or encoding.
+    #[error("{0}")]
+    Unsupported(&'static str),
+    #[error("{0}")]
+    Forbidden(&'static str),
+    #[error("{}: nothing was accepted, retry later", cause(.0))]
+    Unavailable(Unavailable),
+}
+
+fn cause(unavailable: &Unavailable) -> &'static str {
+    match unavailable {
+        Unavailable::Busy(_) => "too many concurrent requests",
+        Unavailable::Full(_) => "the journal is full",
+        Unavailable::Stopping => "the listener is stopping",
+    }
+}
+
+impl From<Unavailable> for Failure {
+    fn from(unavailable: Unavailable) -> Failure {
+        Failure::Unavailable(unavailable)
+    }
+}
+
+impl Failure {
+    pub fn status(&self) -> StatusCode {
+        match self {
+            Failure::TooLong(_) | Failure::TooMany(_) | Failure::OverBudget => StatusCode::PAYLOAD_TOO_LARGE,
+            Failure::Invalid(_) => StatusCode::BAD_REQUEST,
+            Failure::Unsupported(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            Failure::Forbidden(_) => StatusCode::FORBIDDEN,
+            Failure::Unavailable(Unavailable::Busy(_)) => StatusCode::TOO_MANY_REQUESTS,
+            Failure::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
+        }
+    }
+
+    /// When to send the request again; `None` if it would fail again.
+    pub fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Failure::Unavailable(Unavailable::Busy(wait) | Unavailable::Full(wait)) => Some(*wait),
+            Failure::Unavailable(Unavailable::Stopping) => Some(STOPPING_WAIT),
+            _ => None,
+        }
+    }
+
+    /// Which of a protocol's two reasons the ledger counts it under; `None` if the request will come again.
+    pub fn reason(&self, too_long: &'static str, unreadable: &'static str) -> Option<&'static str> {
+        let reason = if self.status() == StatusCode::PAYLOAD_TOO_LARGE { too_long } else { unreadable };
+        self.retry_after().is_none().then_some(reason)
+    }
+
+    /// Gives a response its status and `Retry-After`.
+    pub fn respond_with(&self, mut response: Response) -> Response {
+        *response.status_mut() = self.status();
+        if let Some(wait) = self.retry_after() {
+            response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(wait.as_secs().max(1)));
+        }
+        response
+    }
+}

@@ -1,0 +1,40 @@
+//! Logs the requests that `[listener.submit]` does not allow. A shipper with a wrong token tells only its own log.
+use crate::config::submit::{Denied, SubmitConfig};
+use crate::intake::bagheera::now_seconds;
+use crate::intake::http::peer_of;
+use axum::extract::Request;
+use std::collections::HashMap;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+/// Each reason is logged at most this often.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// When each reason was last logged.
+#[derive(Debug, Default)]
+pub struct Denials(Mutex<HashMap<&'static str, Instant>>);
+
+impl Denials {
+    /// Whether a request may post to all loggers.
+    pub fn check(&self, config: &SubmitConfig, request: &Request) -> Result<(), Denied> {
+        config.allow_any(request.headers(), now_seconds()).inspect_err(|denied| {
+            let mut logged = crate::lock(&self.0);
+            if logged.get(reason(*denied)).is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+                logged.insert(reason(*denied), Instant::now());
+                let sender = peer_of(request).map(|peer| format!(" from {}", peer.ip())).unwrap_or_default();
+                let path: String = request.uri().path().chars().take(100).collect();
+                tracing::warn!("listener.http: refused a request{sender} to {path:?}: {}", denied.message());
+            }
+        })
+    }
+}
+
+/// As in the ledger.
+pub fn reason(denied: Denied) -> &'static str {
+    match denied {
+        Denied::NoToken | Denied::UnknownLogger => "no_token",
+        Denied::WrongToken => "wrong_token",
+        Denied::Expired => "expired_token",
+        Denied::Origin => "wrong_origin",
+    }
+}

@@ -1,0 +1,150 @@
+//! The `format` parameter of `POST /api/messages`: reads a body of log lines with the parsers of files.
+use super::{Journaled, journal};
+use crate::intake::failure::Failure;
+use crate::intake::http::{Body, ITEMS_MAX, LISTED_MAX, peer_of, report};
+use crate::intake::split::{self, Unsplit};
+use crate::intake::submit::Submit;
+use crate::pipeline::Trust;
+use crate::privacy::Rules;
+use crate::undated::Protocol;
+use axum::extract::Request;
+use axum::response::Response;
+use metlog_formats::{Redactor, metlog_json};
+use metlog_logs::lines::Encoding;
+use metlog_logs::parse::{Counts, Format, Options, Parsed, Parser, Remark};
+use metlog_logs::stream::Stream;
+use metlog_shippers::{Batch, Error};
+use serde::de::IgnoredAny;
+use std::fmt::Display;
+use std::io::Cursor;
+use std::path::Path;
+
+/// The first bytes of gzip and zstd, which the parsers would decompress without a limit.
+const COMPRESSED: [&[u8]; 2] = [b"\x1f\x8b", b"\x28\xb5\x2f\xfd"];
+
+/// The parser's settings in a URL's query; `None` if it has no `format`.
+pub fn options(query: &str) -> Result<Option<Options>, Failure> {
+    fn invalid<E: Display>(name: &'static str) -> impl Fn(E) -> Failure {
+        move |error| Failure::Invalid(format!("the parameter `{name}` is invalid: {error}"))
+    }
+    let get = |name: &str| {
+        form_urlencoded::parse(query.as_bytes()).find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
+    };
+    let Some(format) = get("format") else { return Ok(None) };
+    // An unescaped `+` arrives as a space.
+    let zone = get("time_zone").map(|zone| zone.replace(' ', "+").parse()).transpose();
+    Ok(Some(Options {
+        format: format.parse().map_err(invalid("format"))?,
+        zone: zone.map_err(invalid("time_zone"))?.unwrap_or_default(),
+        r#type: get("type").unwrap_or_else(|| "line".to_owned()),
+        logger: get("logger"),
+        ..Options::default()
+    }))
+}
+
+/// Journals the lines of an allowed request, and responds once they are on disk.
+pub async fn respond(submit: &Submit, request: Request, options: Options) -> Result<Response, Failure> {
+    let source = peer_of(&request);
+    let ingest = submit.ingest.clone();
+    let decode = move |body: Vec<u8>, batch: &mut Batch<'_>| read(body, options, ingest.privacy_rules(), batch);
+    let Journaled { response: Read { parser, mut errors }, rejected, counts } =
+        journal(submit, request, Trust::Signature, Body::into_text, decode).await?;
+    submit.ingest.undated.add(Protocol::Http, source, parser.undated());
+    if parser.counts.truncated > 0 {
+        tracing::warn!("/api/messages: {} lines were cut to the longest that a row holds", parser.counts.truncated);
+    }
+    let rejected = rejected.iter().map(|it| it.count).chain(counts.rejected.values().copied()).sum();
+    if counts.rejected.contains_key("unsigned") {
+        errors = (0..LISTED_MAX.min(rejected as usize)).map(|index| (index, "unsigned")).collect();
+    }
+    Ok(report(counts.facts, rejected, &errors, &warnings(&parser.counts)))
+}
+
+/// What became of a body.
+struct Read {
+    /// It has counted the lines.
+    parser: Parser,
+    /// The index and reason of the first messages that privacy rules reject.
+    errors: Vec<(usize, &'static str)>,
+}
+
+fn read(mut body: Vec<u8>, options: Options, rules: &Rules, batch: &mut Batch<'_>) -> Result<Read, Error> {
+    if COMPRESSED.iter().any(|start| body.starts_with(start)) {
+        return Err(Error::Unreadable("it is compressed: name its encoding in Content-Encoding".to_owned()));
+    }
+    if matches!(options.format, Format::Auto | Format::Json) {
+        body = as_lines(&body, ITEMS_MAX)?.unwrap_or(body);
+    }
+    let unreadable = |error: std::io::Error| Error::Unreadable(error.to_string());
+    let mut stream = Stream::open(Cursor::new(body), Path::new(""), Encoding::Utf8).map_err(unreadable)?;
+    let mut parser = Parser::new(options);
+    let now = crate::clock::wall();
+    let mut errors = Vec::new();
+    let mut index = 0;
+    let mut has_more = true;
+    while has_more {
+        let mut added = Ok(());
+        let mut add = |parsed: Parsed<'_>| {
+            let rejection = rejection(parsed, rules);
+            errors.extend(rejection.filter(|_| errors.len() < LISTED_MAX).map(|reason| (index, reason)));
+            index += 1;
+            if added.is_ok() {
+                added = if let Some(reason) = rejection { batch.reject(reason, "") } else { batch.message(parsed) };
+            }
+        };
+        has_more = stream.step(&mut parser, now, &mut add).map_err(unreadable)?;
+        added?;
+    }
+    Ok(Read { parser, errors })
+}
+
+/// Why the rules will reject a message. The pipeline applies them to whole datagrams, so it cannot tell its index.
+fn rejection(parsed: Parsed<'_>, rules: &Rules) -> Option<&'static str> {
+    match parsed {
+        Parsed::Text(record) | Parsed::Json(record, _) if !rules.is_empty() => {
+            rules.message(&mut record.to_message()).err()
+        }
+        _ => None,
+    }
+}
+
+/// What the sender should know about lines that were stored, without the options that only `metlog replay` has.
+fn warnings(counts: &Counts) -> Vec<String> {
+    let reword = |remark: &Remark| remark.to_string().replace(": see --encoding", "").replace("--", "");
+    counts.remarks().iter().map(reword).collect()
+}
+
+/// One object per line, for the other layouts that log shippers send: an array, and objects without newlines between
+/// them. `None` for any other body.
+fn as_lines(body: &[u8], items_max: usize) -> Result<Option<Vec<u8>>, Error> {
+    let text = split::without_mark(body).trim_ascii();
+    let items = match text.first() {
+        Some(b'[') => match split::messages(text, items_max) {
+            Err(Unsplit::TooMany(_)) => return Err(Error::TooLarge),
+            items => items.ok().filter(|items| items.iter().all(|item| metlog_json::is_json(item))),
+        },
+        Some(b'{') => concatenated(text, items_max),
+        _ => None,
+    };
+    // In valid JSON, a newline can only be white space.
+    let in_one_line =
+        |item: &&[u8]| item.iter().copied().filter(|byte| *byte != b'\n').chain([b'\n']).collect::<Vec<_>>();
+    Ok(items.map(|items| items.iter().flat_map(in_one_line).collect()))
+}
+
+/// The values of a stream of JSON, unless its first line is one value already. It stops after `items_max` and one more.
+fn concatenated(text: &[u8], items_max: usize) -> Option<Vec<&[u8]>> {
+    let first_line = text.split(|byte| *byte == b'\n').next()?.trim_ascii_end();
+    let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
+    let mut items = Vec::new();
+    let mut start = 0;
+    while let Some(value) = values.next().filter(|_| items.len() <= items_max) {
+        let end = values.byte_offset();
+        if value.is_err() || end == first_line.len() && start == 0 {
+            return None;
+        }
+        items.push(text[start..end].trim_ascii_start());
+        start = end;
+    }
+    Some(items)
+}
