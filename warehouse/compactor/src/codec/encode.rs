@@ -1,6 +1,7 @@
 //! The layout of merged and rewritten objects: the sink's encodings, with an order and row groups that need few requests.
 use super::Output;
 use super::side::Sides;
+use super::size;
 use super::sort::Order;
 use crate::error::Result;
 use crate::layout::{self, Kind, Side};
@@ -144,7 +145,7 @@ impl Encoder {
             spans.flush(&mut self.writer, &mut self.sides)?;
         }
         spans.rows += batch.num_rows();
-        spans.bytes += batch.get_array_memory_size();
+        spans.bytes += size::of_batch(&batch);
         spans.batches.push(batch);
         Ok(())
     }

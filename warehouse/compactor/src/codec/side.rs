@@ -3,6 +3,7 @@ use super::encode::{GROUP_BYTES_MAX, config};
 use super::first_rows::FirstRows;
 use super::rollup::RollupWriter;
 use super::series::SeriesSummary;
+use super::size;
 use crate::error::Result;
 use crate::layout::{self, Side};
 use arrow::array::RecordBatch;
@@ -112,7 +113,7 @@ impl SideWriter for TraceSummaries {
         if self.bytes >= 2 * GROUP_BYTES_MAX {
             self.end_group()?;
         }
-        self.bytes += rows.get_array_memory_size();
+        self.bytes += size::of_batch(rows);
         self.spans.push(rows.clone());
         Ok(())
     }

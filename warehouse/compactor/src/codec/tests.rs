@@ -178,6 +178,15 @@ fn merged_spans_are_sorted_like_originals_and_summarised() {
 }
 
 #[test]
+fn spans_that_were_sorted_in_many_chunks_fill_their_row_group() {
+    let name = "n".repeat(200);
+    let rows: Vec<_> = (1..=1_000).map(|trace| (trace, name.as_str())).collect();
+    let inputs: Vec<_> = (0..8).map(|second| spans(second * 1_000_000, &rows)).collect();
+    let merged = merge(Table::Spans, 1, &inputs).object;
+    assert_eq!(ParquetRecordBatchReaderBuilder::try_new(merged).unwrap().metadata().num_row_groups(), 1);
+}
+
+#[test]
 fn columns_that_an_older_release_lacked_become_null() {
     let rows = sample_rows(Table::Metrics).unwrap().slice(0, 1);
     let samples = rows.schema().index_of("samples").unwrap();
