@@ -95,6 +95,10 @@ pub fn run(options: &DeleteOptions) -> Result<(), Failure> {
     bar.reset();
     let result = runtime.block_on(compactor.erase(table, &filter));
     bar.finish_and_clear();
+    // Until their listings expire, servers can answer from what they have cached of the earlier objects.
+    if count.erased_rows > 0 || !result.as_ref().is_ok_and(|report| report.erased_rows == 0) {
+        std::thread::sleep(metlog_store::LISTING_REUSE_TIME);
+    }
     let report = result.map_err(failed)?;
     print(&format!("erased {}\n{OUT_OF_REACH}", counted(report.erased_rows, "row")))?;
     check(&report)?;

@@ -218,6 +218,9 @@ impl Warehouse {
     /// When the store fails, the previous listing is better than none, and the result says so.
     fn fall_back(&self, of: Of) -> Arc<Listing> {
         let last = self.store.shared.listings.last(&of, &self.progress);
+        if last.is_some() {
+            self.gaps().note_old_listing();
+        }
         self.gaps().leave_out(match last {
             Some(_) => "recently stored rows may be missing",
             None => "stored rows are missing",

@@ -37,7 +37,7 @@ type Plan = Arc<dyn ExecutionPlan>;
 /// Only if DataFusion rejects a rebuilt operator, which would be a defect.
 pub(crate) fn apply(plan: Plan, cache: &Arc<AggregateCache>, gaps: &Gaps, threads: usize) -> Result<Plan> {
     // EXPLAIN ANALYZE shows what the query itself costs.
-    if !cache.is_enabled() || plan.is::<AnalyzeExec>() {
+    if !cache.is_enabled() || !gaps.trusts_caches() || plan.is::<AnalyzeExec>() {
         return Ok(plan);
     }
     let session = cache.session();

@@ -1,27 +1,29 @@
 //! Reads one Parquet object with few requests: a small one with a single request, a large one with one for its footer
-//! and one for each group of nearby ranges.
+//! and one for each group of nearby ranges. Every byte is compared with its checksum, if the object has them.
 //!
 //! Requests run as tasks of their own, so they proceed, and do not time out, while the scan is busy with another object.
 use super::metrics::BYTES_SCANNED;
 use crate::scan::store::QueryStore;
 use bytes::Bytes;
+use datafusion::common::HashMap;
 use datafusion::common::runtime::SpawnedTask;
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::ParquetFileReaderFactory;
-use datafusion::datasource::physical_plan::parquet::CachedParquetMetaData;
-use datafusion::execution::cache::cache_manager::CachedFileMetadataEntry;
+use datafusion::execution::cache::cache_manager::{CachedFileMetadataEntry, FileMetadata};
 use datafusion::physical_plan::metrics::{Count, ExecutionPlanMetricsSet, MetricBuilder};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use metlog_catalog::{Object, Side};
 use metlog_model::table::Table;
+use metlog_store::checksum::{Checksums, Tail, tail_start};
 use object_store::ObjectMeta;
 use parquet::arrow::arrow_reader::ArrowReaderOptions;
 use parquet::arrow::async_reader::{AsyncFileReader, MetadataFetch};
 use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, ParquetMetaDataReader};
+use std::any::Any;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::{Mutex, OnceCell, OwnedSemaphorePermit, Semaphore};
 
 /// An object of up to this size is fetched whole: a further request would take longer than the unwanted columns.
@@ -33,7 +35,7 @@ const DAILY_BYTES_MAX: u64 = 8 << 20;
 /// The end of a larger object that is fetched for its footer and page index.
 const FOOTER_BYTES: u64 = 128 << 10;
 
-/// The bytes that opening an object of this size fetches.
+/// The bytes that opening an object of this size fetches, besides its checksums.
 fn tail_bytes(size: u64) -> u64 {
     if size <= SMALL_BYTES_MAX { size } else { FOOTER_BYTES }
 }
@@ -43,10 +45,33 @@ fn tail_bytes(size: u64) -> u64 {
 pub(crate) struct OpenObject {
     store: Arc<QueryStore>,
     meta: ObjectMeta,
-    tail_bytes: u64,
+    /// Where the first request starts.
+    tail_start: u64,
     tail: OnceCell<Bytes>,
+    /// From the tail, or from the cache of footers.
+    checksums: OnceLock<Arc<Checksums>>,
     /// Held while the footer is loaded, so that the other readers find it in the cache.
     loading: Mutex<()>,
+}
+
+/// An entry of the cache of footers.
+struct CachedFooter {
+    footer: Arc<ParquetMetaData>,
+    checksums: Arc<Checksums>,
+}
+
+impl FileMetadata for CachedFooter {
+    fn as_any(&self) -> &dyn Any {
+        self
+    }
+
+    fn memory_size(&self) -> usize {
+        self.footer.memory_size() + self.checksums.memory_bytes()
+    }
+
+    fn extra_info(&self) -> HashMap<String, String> {
+        HashMap::default()
+    }
 }
 
 impl OpenObject {
@@ -65,12 +90,20 @@ impl OpenObject {
     }
 
     fn with_tail(store: Arc<QueryStore>, tail_bytes: u64, meta: ObjectMeta) -> Arc<OpenObject> {
-        Arc::new(OpenObject { store, meta, tail_bytes, tail: OnceCell::new(), loading: Mutex::new(()) })
+        let tail_start = tail_start(meta.size, tail_bytes);
+        Arc::new(OpenObject {
+            store,
+            meta,
+            tail_start,
+            tail: OnceCell::new(),
+            checksums: OnceLock::new(),
+            loading: Mutex::new(()),
+        })
     }
 
     /// The bytes that opening it fetches.
     pub(super) fn tail_bytes(&self) -> u64 {
-        self.tail_bytes
+        self.meta.size - self.tail_start
     }
 
     /// A reader outside of a plan.
@@ -79,52 +112,76 @@ impl OpenObject {
         Box::new(Reader { object, allowance: None, held: None, bytes_scanned: Count::new(), needs_page_index: false })
     }
 
-    fn tail_start(&self) -> u64 {
-        self.meta.size - self.tail_bytes
+    fn is_in_tail(&self, ranges: &[Range<u64>]) -> bool {
+        let start = self.tail.get().map_or(self.tail_start, |tail| self.meta.size - tail.len() as u64);
+        ranges.iter().all(|range| range.start >= start)
     }
 
-    fn is_in_tail(&self, ranges: &[Range<u64>]) -> bool {
-        ranges.iter().all(|range| range.start >= self.tail_start())
+    /// The object's last bytes, which hold its footer and its checksums.
+    async fn tail(&self) -> Result<&Bytes> {
+        let size = self.meta.size;
+        let fetch = || async {
+            let mut start = self.tail_start;
+            loop {
+                let read = self.store.read(&self.meta, start..size, &|tail| Checksums::of_tail(tail, size)).await?;
+                match read.map_err(|damage| self.store.damaged(&self.meta, &damage))? {
+                    (_, Tail::StartsAt(earlier)) => start = earlier,
+                    (tail, Tail::Checked(checksums)) => {
+                        self.checksums.get_or_init(|| Arc::new(checksums));
+                        return Result::Ok(tail);
+                    }
+                }
+            }
+        };
+        self.tail.get_or_try_init(fetch).await
+    }
+
+    async fn checksums(&self) -> Result<&Arc<Checksums>> {
+        if self.checksums.get().is_none() {
+            self.tail().await?;
+        }
+        self.checksums.get().ok_or_else(|| ParquetError::General("a tail without checksums".to_owned()))
     }
 
     async fn read(&self, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
-        // Ranges come from the footer, which may be damaged.
+        // Ranges come from the footer, which may be damaged if it has no checksum.
         if ranges.iter().any(|range| range.start > range.end || range.end > self.meta.size) {
             return Err(ParquetError::EOF(format!("{} is shorter than its footer says", self.meta.location)));
         }
-        let external = |error| ParquetError::External(Box::new(error));
         if !self.is_in_tail(ranges) {
-            return self.store.read_ranges(&self.meta, ranges).await.map_err(external);
+            return self.store.read_ranges(&self.meta, ranges, self.checksums().await?).await;
         }
-        let start = self.tail_start();
-        let tail = self.tail.get_or_try_init(|| self.store.read(&self.meta, start..self.meta.size));
-        let tail = tail.await.map_err(external)?;
+        let tail = self.tail().await?;
+        let start = self.meta.size - tail.len() as u64;
         Ok(ranges
             .iter()
             .map(|range| tail.slice((range.start - start) as usize..(range.end - start) as usize))
             .collect())
     }
 
+    fn cached_footer(&self) -> Option<Arc<ParquetMetaData>> {
+        let entry = self.store.cached_footer(&self.meta)?;
+        let cached = entry.file_metadata.as_any().downcast_ref::<CachedFooter>()?;
+        self.checksums.get_or_init(|| Arc::clone(&cached.checksums));
+        Some(Arc::clone(&cached.footer))
+    }
+
     async fn footer(&self, page_index: PageIndexPolicy) -> Result<Arc<ParquetMetaData>> {
         let _loading = self.loading.lock().await;
-        let cache = &self.store.shared.footers;
-        let cached = cache.get(&self.meta.location).filter(|entry| entry.meta == self.meta).and_then(|entry| {
-            let footer = entry.file_metadata.as_any().downcast_ref::<CachedParquetMetaData>()?;
-            Some(Arc::clone(footer.parquet_metadata()))
-        });
         let is_enough = |footer: &Arc<ParquetMetaData>| {
             page_index == PageIndexPolicy::Skip || footer.offset_index().is_some() || !has_page_index(footer)
         };
-        if let Some(footer) = cached.filter(is_enough) {
+        if let Some(footer) = self.cached_footer().filter(is_enough) {
             return Ok(footer);
         }
         let reader = ParquetMetaDataReader::new().with_page_index_policy(page_index);
+        let checksums = Arc::clone(self.checksums().await?);
         let footer = Arc::new(reader.load_and_finish(self, self.meta.size).await.map_err(|error| match error {
             ParquetError::External(_) => error,
-            other => ParquetError::General(format!("{} is damaged: {other}", self.meta.location)),
+            other => self.store.damaged(&self.meta, &other),
         })?);
-        let entry = Arc::new(CachedParquetMetaData::new(Arc::clone(&footer)));
-        cache.put(&self.meta.location, CachedFileMetadataEntry::new(self.meta.clone(), entry));
+        let entry = Arc::new(CachedFooter { footer: Arc::clone(&footer), checksums });
+        self.store.shared.footers.put(&self.meta.location, CachedFileMetadataEntry::new(self.meta.clone(), entry));
         Ok(footer)
     }
 }

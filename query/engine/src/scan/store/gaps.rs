@@ -32,6 +32,7 @@ struct State {
     /// The first failure since the store last answered.
     failing_since: Option<Instant>,
     has_skipped_objects: bool,
+    has_old_listing: bool,
     /// The listeners whose unstored rows are missing, and why.
     listeners: BTreeMap<String, String>,
     /// Why there may be more of them.
@@ -87,6 +88,16 @@ impl Gaps {
     /// True once a scan has gone on without some rows of an object.
     pub(crate) fn has_skipped_objects(&self) -> bool {
         self.state().has_skipped_objects
+    }
+
+    /// Records that the query makes do with the listing of an earlier one.
+    pub(crate) fn note_old_listing(&self) {
+        self.state().has_old_listing = true;
+    }
+
+    /// False if the versions in the query's listings may be out of date: what is cached of them may have erased rows.
+    pub(crate) fn trusts_caches(&self) -> bool {
+        !self.state().has_old_listing
     }
 
     /// Records an omission; the first description wins.

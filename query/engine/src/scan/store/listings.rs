@@ -4,21 +4,18 @@
 //! store. A listing made after those rows were taken includes the objects of all earlier segments, so it is complete
 //! for any query whose hot rows start at the same segments of the same listeners. When one of them stores another
 //! segment, the listing is refreshed. Other listeners' objects can appear at any time, and become visible within
-//! [`FRESH_TIME`]. Without a listener in this process nothing is reused unless the store fails: then a stale listing is
-//! better than none, and the result says so.
+//! [`LISTING_REUSE_TIME`]. Without a listener in this process nothing is reused unless the store fails: then a stale
+//! listing is better than none, and the result says so.
 use metlog_catalog::{DailyPart, Hot, Object};
 use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
+use metlog_store::LISTING_REUSE_TIME;
 use object_store::ObjectMeta;
 use object_store::path::Path;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 use tokio::time::Instant;
-
-/// How long a listing is reused.
-const FRESH_TIME: Duration = Duration::from_secs(5);
 
 /// Maximum number of cached objects and directories across all listings.
 const ENTRIES_MAX: usize = 100_000;
@@ -102,7 +99,7 @@ impl Listings {
         let kept = self.kept();
         let found = kept.listings.get(of)?;
         let is_fresh = progress.digest.is_some() && found.progress.digest == progress.digest;
-        (is_fresh && now.duration_since(found.made) < FRESH_TIME).then(|| Arc::clone(&found.listing))
+        (is_fresh && now.duration_since(found.made) < LISTING_REUSE_TIME).then(|| Arc::clone(&found.listing))
     }
 
     /// The latest listing, however old, unless it may have rows that are hot for this query.
@@ -169,7 +166,7 @@ mod tests {
         assert!(kept(Some(7), made));
         assert!(!kept(Some(8), made), "one more is stored");
         assert!(!kept(None, made), "nobody knows what is stored");
-        assert!(!kept(Some(7), made + FRESH_TIME), "others may have stored something");
+        assert!(!kept(Some(7), made + LISTING_REUSE_TIME), "others may have stored something");
         assert!(listings.last(&of, &own(Some(8))).is_some());
         assert!(listings.last(&of, &own(Some(6))).is_none(), "it may have rows that are hot again");
         listings.clear();

@@ -4,6 +4,7 @@ mod bounded;
 pub(crate) mod cache;
 mod gaps;
 pub(crate) mod listings;
+mod ranges;
 mod sides;
 
 pub(crate) use bounded::Bounded;
@@ -11,17 +12,14 @@ pub(crate) use gaps::Gaps;
 pub(crate) use sides::Stage;
 
 use crate::error::ErrorKind;
-use bytes::Bytes;
-use cache::{ENTRY_BYTES_MAX, RangeCache};
-use datafusion::execution::cache::cache_manager::FileMetadataCache;
-use futures::future::try_join_all;
+use cache::RangeCache;
+use datafusion::execution::cache::cache_manager::{CachedFileMetadataEntry, FileMetadataCache};
 use gaps::Verb;
 use listings::Listings;
 use metlog_catalog::Catalog;
 use object_store::path::Path;
-use object_store::{Error, GetOptions, ObjectMeta, ObjectStore, Result};
+use object_store::{Error, ObjectMeta, ObjectStore, Result};
 use std::fmt;
-use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -34,9 +32,6 @@ pub(crate) const REQUESTS_MAX: usize = 64;
 
 /// Timeout per MiB of an object, on top of the wait for its first byte.
 const WAIT_A_MIB: Duration = Duration::from_secs(1);
-
-/// Ranges that are at most this far apart are fetched together: the bytes between them cost less than a request.
-const GAP_BYTES_MAX: u64 = 256 << 10;
 
 /// The memory that a query needs for each object that it lists, roughly.
 const LISTED_OBJECT_BYTES: usize = 512;
@@ -117,6 +112,11 @@ impl QueryStore {
         Err(crate::error::Error::new(ErrorKind::Limit, message))
     }
 
+    /// What the cache of footers has for this version of an object.
+    pub(crate) fn cached_footer(&self, object: &ObjectMeta) -> Option<CachedFileMetadataEntry> {
+        self.shared.footers.get(&object.location).filter(|entry| entry.meta == *object && self.gaps.trusts_caches())
+    }
+
     async fn bounded<T>(&self, verb: Verb, bytes: u64, request: impl Future<Output = Result<T>>) -> Result<T> {
         let _permit = match verb {
             Verb::Read => self.requests.acquire().await.ok(),
@@ -131,74 +131,4 @@ impl QueryStore {
         self.gaps.note(verb, outcome.as_ref().err(), self.wait / 2);
         outcome
     }
-
-    /// Ranges of an object, with few requests.
-    pub(crate) async fn read_ranges(&self, object: &ObjectMeta, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
-        if self.shared.is_local {
-            let bytes = ranges.iter().map(|range| range.end - range.start).sum();
-            return self.bounded(Verb::Read, bytes, self.shared.inner.get_ranges(&object.location, ranges)).await;
-        }
-        let spans = coalesce(ranges);
-        let fetched = try_join_all(spans.iter().map(|span| self.read(object, span.clone()))).await?;
-        let slice = |range: &Range<u64>| {
-            let at = spans.partition_point(|span| span.start <= range.start) - 1;
-            let offset = |position: u64| (position - spans[at].start) as usize;
-            fetched[at].slice(offset(range.start)..offset(range.end))
-        };
-        Ok(ranges.iter().map(slice).collect())
-    }
-
-    /// One range of an object. A long one is fetched in parts, all at once.
-    pub(crate) async fn read(&self, object: &ObjectMeta, range: Range<u64>) -> Result<Bytes> {
-        let part = |start: u64| self.read_part(object, start..range.end.min(start + ENTRY_BYTES_MAX as u64));
-        let mut parts = try_join_all(range.clone().step_by(ENTRY_BYTES_MAX).map(part)).await?;
-        Ok(if parts.len() == 1 { parts.swap_remove(0) } else { parts.concat().into() })
-    }
-
-    async fn read_part(&self, object: &ObjectMeta, range: Range<u64>) -> Result<Bytes> {
-        let cache = self.shared.ranges.as_ref().map(|cache| (cache, cache::key(object, &range)));
-        if let Some((cache, key)) = cache
-            && let Some(bytes) = cache.get(key).await
-        {
-            return Ok(bytes);
-        }
-        let length = range.end - range.start;
-        let request = async {
-            let options = GetOptions { range: Some(range.into()), ..GetOptions::default() };
-            let response = self.shared.inner.get_opts(&object.location, options).await?;
-            if response.meta.size != object.size {
-                let source = "it was replaced by one of another size".into();
-                return Err(Error::NotFound { path: object.location.to_string(), source });
-            }
-            Ok((is_same_version(&response.meta, object), response.bytes().await?))
-        };
-        let (is_listed_version, bytes) = self.bounded(Verb::Read, length, request).await?;
-        if bytes.len() as u64 != length {
-            return Err(failure(format!("{} ends after {} of {length} bytes", object.location, bytes.len())));
-        }
-        if let Some((cache, key)) = cache.filter(|_| is_listed_version) {
-            cache.put(key, bytes.clone()).await;
-        }
-        Ok(bytes)
-    }
-}
-
-/// False if the object was overwritten after it was listed. Azure quotes the tag in responses but not in listings.
-fn is_same_version(found: &ObjectMeta, listed: &ObjectMeta) -> bool {
-    let tags = found.e_tag.as_ref().zip(listed.e_tag.as_ref());
-    tags.is_none_or(|(found, listed)| found.trim_matches('"') == listed.trim_matches('"'))
-}
-
-/// The fewest sorted, disjoint ranges that hold these, without large gaps.
-fn coalesce(ranges: &[Range<u64>]) -> Vec<Range<u64>> {
-    let mut spans = ranges.to_vec();
-    spans.sort_unstable_by_key(|range| range.start);
-    spans.dedup_by(|next, span| {
-        let is_near = next.start <= span.end.saturating_add(GAP_BYTES_MAX);
-        if is_near {
-            span.end = span.end.max(next.end);
-        }
-        is_near
-    });
-    spans
 }

@@ -101,17 +101,21 @@ impl Warehouse {
             if listed.is_empty() {
                 return Ok(None);
             }
-            let found = async { self.locate(self.look_up(state, listed, ids).await?).await };
-            match found.await {
-                Ok(objects) => return Ok(Some(objects)),
-                // Objects are deleted after being merged, so the next listing has their replacement.
-                Err(_) if !is_last_try => {
-                    self.forget_files(trace_index::FOLDER);
-                    is_last_try = true;
-                }
-                Err(error) if self.gaps().is_strict() => return Err(error),
-                Err(_) => return Ok(None),
+            let error = match self.look_up(state, listed, ids).await {
+                Ok(originals) => match self.locate(originals).await {
+                    Ok(objects) => return Ok(Some(objects)),
+                    Err(error) if is_last_try && self.gaps().is_strict() => return Err(error),
+                    Err(error) => error,
+                },
+                Err(error) => error,
+            };
+            if is_last_try {
+                tracing::warn!("warehouse: cannot use the trace index, so all spans are searched: {error}");
+                return Ok(None);
             }
+            // Objects are deleted after being merged, so the next listing has their replacement.
+            self.forget_files(trace_index::FOLDER);
+            is_last_try = true;
         }
     }
 

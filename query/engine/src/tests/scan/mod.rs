@@ -1,5 +1,6 @@
 //! What queries read from the store and the listener.
 mod aggregate_cache;
+mod checksums;
 mod daily;
 mod map_values;
 mod merged;

@@ -210,7 +210,7 @@ async fn unreadable_rollup_costs_only_the_rows_of_its_own_hour() {
     assert_eq!((&rows[0]["n"], partial.is_some()), (&json!(180), true));
 }
 
-struct Matching(Condition);
+pub(super) struct Matching(pub(super) Condition);
 
 impl RowFilter for Matching {
     fn matches(&self, rows: &RecordBatch) -> Result<BooleanArray, ArrowError> {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use datafusion::execution::cache::cache_manager::{CachedFileMetadataEntry, FileMetadata};
 use datafusion::physical_plan::metrics::Count;
 use metlog_catalog::search::{Column, Directory, Section};
+use metlog_store::checksum::Checksums;
 use object_store::ObjectMeta;
 use std::any::Any;
 use std::collections::{BTreeSet, HashMap};
@@ -45,7 +46,9 @@ impl Index {
     async fn read(&self, ranges: Vec<Range<u64>>) -> Option<Vec<Bytes>> {
         let store = Arc::clone(&self.store);
         let meta = self.meta.clone();
-        let parts = spawned(async move { Ok(store.read_ranges(&meta, &ranges).await.ok()) }).await.ok()??;
+        // Each part has its own checksum.
+        let parts =
+            spawned(async move { store.read_ranges(&meta, &ranges, &Checksums::default()).await }).await.ok()?;
         self.bytes_scanned.add(parts.iter().map(Bytes::len).sum());
         Some(parts)
     }
@@ -57,7 +60,7 @@ impl Index {
     pub(super) async fn directory(&self) -> Option<Arc<Directory>> {
         let cache = &self.store.shared.footers;
         let size = self.meta.size;
-        if let Some(entry) = cache.get(&self.meta.location).filter(|entry| entry.meta == self.meta) {
+        if let Some(entry) = self.store.cached_footer(&self.meta) {
             return Some(Arc::clone(&entry.file_metadata.as_any().downcast_ref::<Cached>()?.0));
         }
         let tail_start = size.saturating_sub(TAIL_BYTES);

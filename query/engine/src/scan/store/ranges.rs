@@ -1,0 +1,177 @@
+//! Reads ranges of an object, with few requests. Bytes are checked before they are used or cached.
+use super::cache::{self, ENTRY_BYTES_MAX, Key};
+use super::gaps::Verb;
+use super::{QueryStore, failure};
+use bytes::Bytes;
+use futures::future::try_join_all;
+use metlog_store::checksum::{Checksums, Damage};
+use object_store::{Error, GetOptions, ObjectMeta};
+use parquet::errors::{ParquetError, Result};
+use std::fmt::Display;
+use std::ops::Range;
+
+/// Ranges that are at most this far apart are fetched together: the bytes between them cost less than a request.
+const GAP_BYTES_MAX: u64 = 256 << 10;
+
+/// A range that is at most as long as an entry of the cache.
+struct Part {
+    bytes: Bytes,
+    is_cached: bool,
+    /// Its key in the cache, if it belongs there.
+    key: Option<Key>,
+}
+
+fn external(error: Error) -> ParquetError {
+    ParquetError::External(Box::new(error))
+}
+
+/// The error on which a query lists its objects again.
+fn replaced(object: &ObjectMeta) -> Error {
+    Error::NotFound { path: object.location.to_string(), source: "it was replaced by another".into() }
+}
+
+impl QueryStore {
+    /// Ranges of an object, which are compared with these checksums.
+    pub(crate) async fn read_ranges(
+        &self,
+        object: &ObjectMeta,
+        ranges: &[Range<u64>],
+        checksums: &Checksums,
+    ) -> Result<Vec<Bytes>> {
+        let covers = ranges.iter().filter(|range| !range.is_empty()).map(|range| checksums.cover(range)).collect();
+        let spans = coalesce(covers, if self.shared.is_local { 0 } else { GAP_BYTES_MAX });
+        let fetched = if self.shared.is_local {
+            self.read_file(object, &spans, checksums).await?
+        } else {
+            let read = |span: Range<u64>| async move {
+                let check = |bytes: &[u8]| checksums.check(span.start, bytes);
+                match self.read(object, span.clone(), &check).await? {
+                    Ok((bytes, ())) => Ok(bytes),
+                    Err(damage) => Err(self.explain(object, checksums, damage).await),
+                }
+            };
+            try_join_all(spans.iter().cloned().map(read)).await?
+        };
+        let slice = |range: &Range<u64>| {
+            let at = spans.partition_point(|span| span.start <= range.start) - 1;
+            let offset = |position: u64| (position - spans[at].start) as usize;
+            fetched[at].slice(offset(range.start)..offset(range.end))
+        };
+        Ok(ranges.iter().map(|range| if range.is_empty() { Bytes::new() } else { slice(range) }).collect())
+    }
+
+    async fn read_file(&self, object: &ObjectMeta, spans: &[Range<u64>], checksums: &Checksums) -> Result<Vec<Bytes>> {
+        let bytes = spans.iter().map(|span| span.end - span.start).sum();
+        let request = self.shared.inner.get_ranges(&object.location, spans);
+        let fetched = self.bounded(Verb::Read, bytes, request).await.map_err(external)?;
+        for (span, bytes) in spans.iter().zip(&fetched) {
+            if bytes.len() as u64 != span.end - span.start {
+                return Err(external(replaced(object)));
+            }
+            if let Err(damage) = checksums.check(span.start, bytes) {
+                return Err(self.explain(object, checksums, damage).await);
+            }
+        }
+        Ok(fetched)
+    }
+
+    /// One range of an object, and what `check` finds in it. A long one is fetched in parts, all at once.
+    pub(crate) async fn read<T>(
+        &self,
+        object: &ObjectMeta,
+        range: Range<u64>,
+        check: &(dyn Fn(&[u8]) -> Result<T, Damage> + Sync),
+    ) -> Result<Result<(Bytes, T), Damage>> {
+        let mut uses_cache = self.gaps.trusts_caches();
+        loop {
+            let part =
+                move |start| self.read_part(object, start..range.end.min(start + ENTRY_BYTES_MAX as u64), uses_cache);
+            let parts = try_join_all(range.clone().step_by(ENTRY_BYTES_MAX).map(part)).await.map_err(external)?;
+            let bytes = match &parts[..] {
+                [only] => only.bytes.clone(),
+                _ => Vec::from_iter(parts.iter().map(|part| &part.bytes[..])).concat().into(),
+            };
+            match check(&bytes) {
+                Ok(found) => {
+                    self.keep(parts).await;
+                    return Ok(Ok((bytes, found)));
+                }
+                // The cache on disk can be damaged too.
+                Err(_) if parts.iter().any(|part| part.is_cached) => uses_cache = false,
+                Err(damage) => return Ok(Err(damage)),
+            }
+        }
+    }
+
+    async fn keep(&self, parts: Vec<Part>) {
+        let Some(cache) = &self.shared.ranges else { return };
+        for part in parts {
+            if let Some(key) = part.key {
+                cache.put(key, part.bytes).await;
+            }
+        }
+    }
+
+    async fn read_part(&self, object: &ObjectMeta, range: Range<u64>, uses_cache: bool) -> object_store::Result<Part> {
+        let cache = self.shared.ranges.as_ref().filter(|_| uses_cache).map(|cache| (cache, cache::key(object, &range)));
+        if let Some((cache, key)) = cache
+            && let Some(bytes) = cache.get(key).await
+        {
+            return Ok(Part { bytes, is_cached: true, key: None });
+        }
+        let length = range.end - range.start;
+        let request = async {
+            let options = GetOptions { range: Some(range.into()), ..GetOptions::default() };
+            let response = self.shared.inner.get_opts(&object.location, options).await?;
+            if response.meta.size != object.size {
+                return Err(replaced(object));
+            }
+            Ok((is_same_version(&response.meta, object), response.bytes().await?))
+        };
+        let (is_listed_version, bytes) = self.bounded(Verb::Read, length, request).await?;
+        if bytes.len() as u64 != length {
+            return Err(failure(format!("{} ends after {} of {length} bytes", object.location, bytes.len())));
+        }
+        Ok(Part { bytes, is_cached: false, key: cache.filter(|_| is_listed_version).map(|(_, key)| key) })
+    }
+
+    /// The error for bytes that do not match checksums which were read earlier. If the object no longer has those, an
+    /// erasure has overwritten it.
+    async fn explain(&self, object: &ObjectMeta, checksums: &Checksums, damage: Damage) -> ParquetError {
+        let last_block = checksums.cover(&(object.size - 1..object.size));
+        match self.read_part(object, last_block.clone(), false).await {
+            Ok(part) if checksums.check(last_block.start, &part.bytes).is_ok() => self.damaged(object, &damage),
+            Ok(_) => {
+                self.shared.footers.remove(&object.location);
+                external(replaced(object))
+            }
+            Err(error) => external(error),
+        }
+    }
+
+    /// Names the object by its key, since the reason of a partial result is cut short.
+    pub(crate) fn damaged(&self, object: &ObjectMeta, damage: &dyn Display) -> ParquetError {
+        let path: &str = object.location.as_ref();
+        let key = path.strip_prefix(self.shared.prefix.as_ref()).unwrap_or(path).trim_start_matches('/');
+        ParquetError::General(format!("{key} is damaged: {damage}"))
+    }
+}
+
+/// False if the object was overwritten after it was listed. Azure quotes the tag in responses but not in listings.
+fn is_same_version(found: &ObjectMeta, listed: &ObjectMeta) -> bool {
+    let tags = found.e_tag.as_ref().zip(listed.e_tag.as_ref());
+    tags.is_none_or(|(found, listed)| found.trim_matches('"') == listed.trim_matches('"'))
+}
+
+/// The fewest sorted, disjoint ranges that hold these, without gaps of more than `gap_bytes_max`.
+fn coalesce(mut spans: Vec<Range<u64>>, gap_bytes_max: u64) -> Vec<Range<u64>> {
+    spans.sort_unstable_by_key(|range| range.start);
+    spans.dedup_by(|next, span| {
+        let is_near = next.start <= span.end.saturating_add(gap_bytes_max);
+        if is_near {
+            span.end = span.end.max(next.end);
+        }
+        is_near
+    });
+    spans
+}
