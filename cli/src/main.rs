@@ -55,6 +55,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Recover(options) => recover::run(Program::Metlog, &options),
         Command::Compact(options) => commands::warehouse::compact::run(&options),
         Command::Delete(options) => commands::warehouse::delete::run(&options),
+        Command::Verify(options) => commands::warehouse::verify::run(&options),
         Command::CompactWorker => commands::warehouse::worker::run(),
         Command::Ddl(options) => commands::ddl::run(&options),
         Command::Password => commands::password::run(),

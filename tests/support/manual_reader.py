@@ -40,7 +40,7 @@ case "$1 $* " in
   query\\ *\\ --warehouse\\ *) moved=();;
   query\\ * | status\\ *) moved=("${{server[@]}}");;
   send\\ * | replay\\ *) moved=("${{server[@]}}" --to 127.0.0.1:{udp});;
-  check\\ * | compact\\ * | ddl\\ * | token\\ *) moved=();;
+  check\\ * | compact\\ * | ddl\\ * | token\\ * | verify\\ *) moved=();;
   *) echo "the test cannot move the ports of: metlog $1" >&2; exit 2;;
 esac
 exec {binary} "$1" "${{moved[@]}}" "${{@:2}}"

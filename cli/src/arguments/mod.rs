@@ -11,7 +11,7 @@ pub use deploy::NodeLabelOptions;
 pub use metlog_daemon::arguments::*;
 pub use promql::PromqlOptions;
 pub use ship::{ReplayOptions, SendOptions};
-pub use warehouse::{CompactOptions, DeleteOptions, WarehouseOptions};
+pub use warehouse::{CompactOptions, DeleteOptions, VerifyOptions, WarehouseOptions};
 
 use clap::builder::TypedValueParser;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -98,6 +98,9 @@ pub enum Command {
     /// Erase the stored rows that match a condition. Shows their number and asks first.
     #[command(after_help = warehouse::DELETE_HELP)]
     Delete(DeleteOptions),
+    /// Read the warehouse, and name each damaged, missing or doubled object. Exits with 1 if there is one.
+    #[command(after_help = warehouse::VERIFY_HELP)]
+    Verify(VerifyOptions),
     /// Print the statements that define the tables in another engine.
     #[command(
         after_help = "Examples:\n  metlog ddl --dialect duckdb --warehouse file:///var/lib/metlog/warehouse | duckdb\n  metlog ddl --dialect hive --config metlog.toml > metlog.hql\n  metlog ddl --dialect trino --iceberg --warehouse s3://logs/metlog"

@@ -1,4 +1,4 @@
-//! Options of the commands that change the warehouse.
+//! Options of the commands that check or change the warehouse.
 use super::{ConfigOptions, warehouse};
 use clap::Args;
 use metlog_model::table::Table;
@@ -15,6 +15,12 @@ pub(super) const DELETE_HELP: &str = "Examples:
   metlog delete --warehouse s3://logs/metlog --table spans --where \"service = 'test'\" --yes
 
 If it is interrupted, run the same command again.";
+
+pub(super) const VERIFY_HELP: &str = "Examples:
+  metlog verify --config metlog.toml
+  metlog verify --warehouse s3://logs/metlog --table spans --from -7d --repair
+
+It is safe while listeners, queries and compactors run. Without --repair or --accept-loss, it writes nothing.";
 
 /// The warehouse to change.
 #[derive(Debug, Args)]
@@ -53,6 +59,32 @@ pub struct DeleteOptions {
     /// Only count the rows, and show a few.
     #[arg(long, conflicts_with = "yes")]
     pub dry_run: bool,
+}
+
+/// `metlog verify`.
+#[derive(Debug, Args)]
+pub struct VerifyOptions {
+    #[command(flatten)]
+    pub target: WarehouseOptions,
+    /// Read only this table; can be repeated.
+    #[arg(long, value_parser = table)]
+    pub table: Vec<Table>,
+    /// Skip the hours before this time, such as -7d, 2026-01-02 or 2026-01-02T03:00:00Z.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = time)]
+    pub from: Option<i64>,
+    /// Skip the hours from this time on.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = time)]
+    pub to: Option<i64>,
+    /// Rebuild manifests, indexes, rollups and the Iceberg export, and put back the objects whose rows have a copy.
+    #[arg(long)]
+    pub repair: bool,
+    /// Give up the rows of missing and damaged objects, so that they are no longer reported. Damaged ones move to `damaged/`.
+    #[arg(long)]
+    pub accept_loss: bool,
+}
+
+fn time(text: &str) -> Result<i64, String> {
+    metlog_reports::range::moment(text, chrono::Utc::now().timestamp_micros())
 }
 
 fn table(name: &str) -> Result<Table, String> {

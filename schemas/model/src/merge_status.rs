@@ -1,4 +1,4 @@
-//! Whether merging keeps up: published by compactors, and shown by the server, the web UI and `metlog status`.
+//! Whether merging keeps up, and which objects are lost: published by compactors, and shown by the server, the web UI and `metlog status`.
 use crate::time::SECOND;
 use crate::warehouse_status::WarehouseStatus;
 use serde::{Deserialize, Serialize};
@@ -16,6 +16,10 @@ pub struct MergeStatus {
     pub backlogs: BTreeMap<String, Backlog>,
     /// The size of the originals that `warehouse.replace_after` would delete; 0 if it is in effect.
     pub reclaimable_bytes: u64,
+    /// The objects that are missing or damaged, and whose loss has not been accepted.
+    pub lost_objects: u64,
+    /// What is wrong with the first few, each beginning with its key.
+    pub losses: Vec<String>,
 }
 
 /// The originals of a table that wait to be merged. Sizes are in bytes.
@@ -54,6 +58,17 @@ pub enum Outlook {
 }
 
 impl MergeStatus {
+    /// What the operator must know about lost objects, if there are any.
+    pub fn loss_warning(&self) -> Option<String> {
+        let first = self.losses.first()?;
+        let more = match self.lost_objects.saturating_sub(1) {
+            0 => String::new(),
+            1 => ", and 1 more object is lost".to_owned(),
+            others => format!(", and {others} more objects are lost"),
+        };
+        Some(format!("the warehouse has lost rows: {first}{more}; run `metlog verify`"))
+    }
+
     /// The outlook of a table at `now`, in µs.
     pub fn outlook(&self, warehouse: &WarehouseStatus, table: &str, now: i64) -> Outlook {
         let is_fresh = |backlog: &Backlog| now.saturating_sub(backlog.updated_at) / SECOND <= SILENCE_SECONDS_MAX;
@@ -138,7 +153,7 @@ mod tests {
             let entry = |(table, minute, merged, stored): (&str, i64, u64, u64)| {
                 (table.to_owned(), Backlog::new(minute * 60 * SECOND, 6_000, merged, stored))
             };
-            let status = MergeStatus { backlogs: backlog.into_iter().map(entry).collect(), reclaimable_bytes: 0 };
+            let status = MergeStatus { backlogs: backlog.into_iter().map(entry).collect(), ..MergeStatus::default() };
             let text = status.describe(&warehouse, minute * 60 * SECOND, |bytes| format!("{bytes} B")).concat();
             assert!(text.contains(expected), "{text}");
         }

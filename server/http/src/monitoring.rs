@@ -47,13 +47,16 @@ pub fn routes(listener: Option<Listener>, process: Arc<dyn Process>) -> Router {
 
 /// Anyone may check health; only users who may see everything get the details.
 async fn health(permissions: Option<Extension<Permissions>>, State(monitored): State<Monitored>) -> Response {
+    let hides_details = permissions.is_none_or(|permissions| permissions.is_restricted());
+    let loss = monitored.process.warehouse().1.loss_warning();
     let Some(listener) = monitored.listener else {
-        return Json(json!({"ok": true, "problems": []})).into_response();
+        let warnings = Vec::from_iter(loss.filter(|_| !hides_details));
+        return Json(json!({"ok": true, "problems": [], "warnings": warnings})).into_response();
     };
     let mut health = listener.health();
-    health.warnings.extend(monitored.process.warning());
+    health.warnings.extend(monitored.process.warning().into_iter().chain(loss));
     let status = if health.ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    if permissions.is_none_or(|permissions| permissions.is_restricted()) {
+    if hides_details {
         health.problems.clear();
         health.warnings.clear();
     }

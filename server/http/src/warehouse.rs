@@ -11,6 +11,9 @@ pub fn metrics_text(status: &WarehouseStatus, merging: &MergeStatus, now: i64) -
          # TYPE metlog_warehouse_compaction_failing gauge\n",
     );
     let _ = writeln!(text, "metlog_warehouse_compaction_failing {}", u8::from(status.error.is_some()));
+    text += "# HELP metlog_warehouse_lost_objects Objects that are missing or damaged.\n\
+             # TYPE metlog_warehouse_lost_objects gauge\n";
+    let _ = writeln!(text, "metlog_warehouse_lost_objects {}", merging.lost_objects);
     if status.tables.is_empty() && merging.backlogs.is_empty() {
         return text;
     }

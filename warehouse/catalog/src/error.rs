@@ -1,4 +1,5 @@
 //! The crate's error type.
+use crate::catalog::Loss;
 use metlog_model::table::Table;
 
 /// Why an operation on the warehouse failed.
@@ -8,7 +9,7 @@ pub enum Error {
     /// A request to the store failed.
     #[error(transparent)]
     Store(#[from] object_store::Error),
-    /// A manifest is corrupt, or was written by a newer release.
+    /// A manifest was written by a newer release.
     #[error("cannot read {key}: {reason}")]
     Manifest {
         /// Its key in the warehouse.
@@ -16,6 +17,12 @@ pub enum Error {
         /// What is wrong with it.
         reason: String,
     },
+    /// A manifest is cut short, or does not match its checksum. The next pass rebuilds it.
+    #[error("{0} is damaged; `metlog compact` rebuilds it")]
+    DamagedManifest(String),
+    /// An object is missing or damaged, and its owner has not accepted that.
+    #[error("{0}; run `metlog verify`")]
+    Lost(Loss),
     /// Rows could not be decoded, filtered or encoded.
     #[error(transparent)]
     Parquet(#[from] parquet::errors::ParquetError),
@@ -50,7 +57,7 @@ pub enum Error {
     #[error("the listener is storing old segments of {} again; repeat the query when it has caught up", .0.name())]
     Redelivery(Table),
     /// A replacement is incomplete, and the catalog does not know it.
-    #[error("{0} marks an interrupted replacement that the catalog does not record; restore the `catalog` directory")]
+    #[error("{0} marks an interrupted replacement that the catalog does not record; run `metlog verify --repair`")]
     UnknownGuard(String),
 }
 

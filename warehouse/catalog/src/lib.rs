@@ -17,7 +17,8 @@ pub mod search;
 #[doc(hidden)]
 pub mod storage;
 
+pub use catalog::{Defect, Loss};
 pub use error::{Error, Result};
 pub use layout::{Day, Side};
 pub use place::Place;
-pub use read::{Catalog, DailyPart, Hot, Object, Substitute, TableView, substitute_daily};
+pub use read::{Catalog, DailyPart, Found, Hot, Object, Substitute, TableView, substitute_daily};

@@ -80,9 +80,15 @@ impl Storage {
 
     /// The objects below a table's directory, sorted by path. Other files, and empty ones, are ignored.
     pub async fn list_objects(&self, directory: &str) -> Result<Vec<Listed>> {
+        let mut objects = self.list_with_empty(directory).await?;
+        objects.retain(|object| object.meta.size > 0);
+        Ok(objects)
+    }
+
+    /// The same with the empty objects, which are damaged.
+    pub async fn list_with_empty(&self, directory: &str) -> Result<Vec<Listed>> {
         let parse = |meta: ObjectMeta| Some(Listed { path: ObjectPath::parse(self.key(&meta.location))?, meta });
-        let listed = self.list(directory).await?.into_iter().filter(|meta| meta.size > 0);
-        let mut objects: Vec<Listed> = listed.filter_map(parse).collect();
+        let mut objects: Vec<Listed> = self.list(directory).await?.into_iter().filter_map(parse).collect();
         objects.sort_by(|a, b| a.path.cmp(&b.path));
         // Some file systems list a file twice if it is overwritten meanwhile.
         objects.dedup_by(|a, b| a.path == b.path);
@@ -122,9 +128,10 @@ impl Storage {
         Ok(if found.is_empty() { Vec::new() } else { day.hours().filter(exists).collect() })
     }
 
-    /// When a local directory last gained or lost a file, in µs; `None` if it cannot be read.
-    pub(crate) fn modified_at(root: &std::path::Path, directory: &str) -> Option<i64> {
-        let modified = fs::metadata(root.join(directory)).ok()?.modified().ok()?;
+    /// When an hour's local directory last gained or lost a file, in µs; `None` if there is none.
+    pub fn modified_at(&self, table: Table, hour: Hour) -> Option<i64> {
+        let directory = self.directory.as_ref()?.join(layout::directory(table.name(), hour));
+        let modified = fs::metadata(directory).ok()?.modified().ok()?;
         i64::try_from(modified.duration_since(UNIX_EPOCH).ok()?.as_micros()).ok()
     }
 

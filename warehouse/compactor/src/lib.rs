@@ -15,5 +15,5 @@ use metlog_catalog::{catalog, error, layout, read, rollup, storage};
 
 pub use codec::RowFilter;
 pub use compact::{CapObstacle, CapOutcome, Compactor, Mode, Progress, Report, Retention, Role, Settings, Step};
-pub use compact::{default_workers, merge_status, status};
-pub use metlog_catalog::{Error, Place, Result};
+pub use compact::{Event, Finding, Outcome, Scope, Totals, default_workers, merge_status, status};
+pub use metlog_catalog::{Defect, Error, Place, Result};

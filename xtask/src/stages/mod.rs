@@ -99,6 +99,9 @@ pub const NOTEBOOK: Tool = Python("notebook");
 const PYTEST: Tool = Python("pytest");
 const LOGGER: Tool = Tool::System("logger", "bsdutils");
 const CURL: Tool = Tool::System("curl", "curl");
+const RSYNC: Tool = Tool::System("rsync", "rsync");
+const RCLONE: Tool = Tool::System("rclone", "rclone");
+const FAKETIME: Tool = Tool::System("faketime", "faketime");
 const HELM: Tool = Conda("helm", &["kubernetes-helm=4.2.0"]);
 const NGINX: Tool = Conda("nginx", &["nginx=1.31.1"]);
 const RSYSLOG: Tool = Tool::System("/usr/sbin/rsyslogd", "rsyslog");
@@ -132,8 +135,8 @@ pub const STAGES: &[Stage] = &[
     // The longest first, so that none is left to run by itself at the end.
     ci("page", System, page::NEEDS, page::test),
     ci("clients", System, clients::NEEDS, clients::test),
-    ci("pytest", System, &[PYTEST, Python("apps"), Node("apps"), Node("otlp"), page::BROWSER, CHROMIUM, Tool::System("logrotate", "logrotate"), LOGGER, RSYSLOG, RSYSLOG_TLS, RSYSLOG_BULK, JOURNAL_REMOTE, Python("shippers"), Node("shippers"), Jars("shippers")], |it| pytest(it, "not full")),
-    ci("manual", System, &[PYTEST, CURL, NGINX, GRAPHITE, page::BROWSER, CHROMIUM], |it| manual(it, "not full")),
+    ci("pytest", System, &[PYTEST, FAKETIME, Python("apps"), Node("apps"), Node("otlp"), page::BROWSER, CHROMIUM, Tool::System("logrotate", "logrotate"), LOGGER, RSYSLOG, RSYSLOG_TLS, RSYSLOG_BULK, JOURNAL_REMOTE, Python("shippers"), Node("shippers"), Jars("shippers")], |it| pytest(it, "not full")),
+    ci("manual", System, &[PYTEST, CURL, RSYNC, NGINX, GRAPHITE, page::BROWSER, CHROMIUM], |it| manual(it, "not full")),
     ci("openapi", System, &[Python("schemathesis")], openapi),
     ci("engines", System, &[Python("engines"), JAVA], |it| run(&mut it.script(Python("engines"), "tests/query/engines.py"))),
     ci("mesh", System, &[mesh::PYTHON, JAVA, ZOOKEEPER], mesh::test),
@@ -150,7 +153,7 @@ pub const STAGES: &[Stage] = &[
     ci("notebook", System, &[NOTEBOOK], |it| run(&mut it.script(NOTEBOOK, "tests/query/notebook.py"))),
 
     full("pytest-full", Alone, &[PYTEST, SEAWEEDFS, Node("azurite"), ALERTMANAGER, HELM, KUBERNETES, Tool::Go("shippers"), Tool::System("openssl", "openssl")], |it| pytest(it, "full")),
-    full("manual-full", Alone, &[PYTEST, SEAWEEDFS, HELM], |it| manual(it, "full")),
+    full("manual-full", Alone, &[PYTEST, SEAWEEDFS, RCLONE, HELM], |it| manual(it, "full")),
     full("hive", Alone, engines::HIVE_NEEDS, engines::hive),
     full("trino", Alone, engines::TRINO_NEEDS, engines::trino),
     full("spark", Alone, engines::SPARK_NEEDS, engines::spark),

@@ -6,6 +6,7 @@ use crate::failure::Failure;
 use crate::output::plural::grouped;
 use crate::output::warehouse::describe;
 use metlog_model::fleet::FleetStatus;
+use metlog_model::merge_status::MergeStatus;
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 use std::fmt::Write;
@@ -46,12 +47,29 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
             return show_fleet(&server, options.json).await;
         }
         let health: Value = json(&server, "/health", true).await?;
-        let ledger: Value = required(&server, "/api/ledger", NO_LEDGER).await?;
+        let warehouse: Value = json(&server, "/api/warehouse", false).await.unwrap_or_default();
+        let merging: Option<MergeStatus> = serde_json::from_value(warehouse["merging"].clone()).ok();
+        let loss = merging.as_ref().and_then(MergeStatus::loss_warning).map(|loss| metlog_read::harmless(&loss).to_string());
+        let in_warehouse = describe(
+            &serde_json::from_value(warehouse.clone()).unwrap_or_default(),
+            merging.as_ref(),
+            chrono::Utc::now().timestamp_micros(),
+        );
+        let Some(ledger) = optional(&server, "/api/ledger").await? else {
+            let address = server.address();
+            if in_warehouse.is_empty() && loss.is_none() {
+                return Err(Failure::failed(format!("{address} {NO_LEDGER}")));
+            }
+            let status =
+                json!({"server": address, "ok": loss.is_none(), "wrong": loss, "health": health, "warehouse": warehouse});
+            eprintln!("{address} {NO_LEDGER}");
+            print(&if options.json { format!("{status}\n") } else { in_warehouse })?;
+            return loss.map_or(Ok(()), |loss| Err(Failure::failed(loss)));
+        };
         // An older server has no sample.
         let rejected: Value = json(&server, "/api/rejected", false).await.unwrap_or_default();
-        let warehouse: Value = json(&server, "/api/warehouse", false).await.unwrap_or_default();
         let files: Value = json(&server, "/api/files", false).await.unwrap_or_default();
-        let wrong = wrong(&health, &ledger);
+        let wrong = wrong(&health, &ledger).or(loss);
         let text = match options.json {
             true => {
                 let mut status = in_json(server.address(), &health, &ledger, wrong.as_deref());
@@ -61,12 +79,10 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
                 format!("{status}\n")
             }
             false => {
-                let merging = serde_json::from_value(warehouse["merging"].clone()).ok();
-                let warehouse = serde_json::from_value(warehouse).unwrap_or_default();
                 in_words(server.address(), &health, &ledger)
                     + &sample(&rejected)
                     + &crate::output::files::describe(serde_json::from_value(files).unwrap_or_default())
-                    + &describe(&warehouse, merging.as_ref(), chrono::Utc::now().timestamp_micros())
+                    + &in_warehouse
             }
         };
         print(&text)?;
@@ -75,7 +91,8 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
 }
 
 async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
-    let mut value = required(server, "/api/fleet", NO_FLEET).await?;
+    let absent = || Failure::failed(format!("{} {NO_FLEET}", server.address()));
+    let mut value = optional(server, "/api/fleet").await?.ok_or_else(absent)?;
     let status: FleetStatus = serde_json::from_value(value.clone()).map_err(Failure::failed)?;
     let wrong = match status.warnings().is_empty() {
         true => wrong(&json!({"ok": true}), &value["total"]),
@@ -120,13 +137,13 @@ pub(super) async fn json(server: &ApiClient, path: &str, even_if_failed: bool) -
     decode(server, path, server.get_with_timeout(path, &[]).await?, even_if_failed).await
 }
 
-/// `if_absent` says what it means that a server lacks this route.
-async fn required(server: &ApiClient, path: &str, if_absent: &str) -> Result<Value, Failure> {
+/// `None` if the server lacks this route.
+async fn optional(server: &ApiClient, path: &str) -> Result<Option<Value>, Failure> {
     let response = server.get_with_timeout(path, &[]).await?;
     if response.status() == StatusCode::NOT_FOUND {
-        return Err(Failure::failed(format!("{} {if_absent}", server.address())));
+        return Ok(None);
     }
-    decode(server, path, response, false).await
+    decode(server, path, response, false).await.map(Some)
 }
 
 async fn decode(server: &ApiClient, path: &str, response: Response, even_if_failed: bool) -> Result<Value, Failure> {

@@ -6,6 +6,9 @@ use metlog_store::secret::redact;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
+/// A directory costs nothing to read, and a command may have found a loss since the last pass.
+const LOCAL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
 /// Reads the status at every `interval`, and after each of this process's own `passes`, which send their error.
 /// `on_read` is called whenever the store has responded. Needs a runtime.
 pub fn follow(
@@ -16,6 +19,7 @@ pub fn follow(
 ) -> (watch::Receiver<WarehouseStatus>, watch::Receiver<MergeStatus>) {
     let (sender, receiver) = watch::channel(WarehouseStatus::default());
     let (merging, merging_receiver) = watch::channel(MergeStatus::default());
+    let interval = if store.folder.is_some() { interval.min(LOCAL_INTERVAL_MAX) } else { interval };
     tokio::spawn(async move {
         let mut stored = WarehouseStatus::default();
         let mut own_error = None;
@@ -38,7 +42,10 @@ pub fn follow(
                 if is_read {
                     on_read(&stored, &status);
                 }
-                merging.send_replace(status);
+                let loss = status.loss_warning();
+                if merging.send_replace(status).loss_warning() != loss {
+                    loss.inspect(|loss| tracing::warn!("{loss}"));
+                }
             }
             let status = WarehouseStatus { error: own_error.clone().or(stored.error.clone()), ..stored.clone() };
             let previous = sender.send_replace(status).error;

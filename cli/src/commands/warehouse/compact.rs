@@ -1,5 +1,5 @@
 //! `metlog compact`: one complete pass over the warehouse.
-use super::{Opened, check, failed, limit_memory, open, runtime};
+use super::{Opened, check, check_losses, failed, limit_memory, open, runtime};
 use crate::arguments::CompactOptions;
 use crate::commands::print;
 use crate::failure::Failure;
@@ -24,7 +24,7 @@ const ATTEMPTS_MAX: usize = 64;
 /// Merges, and replaces and expires as configured, in a child process whose memory is limited.
 ///
 /// # Errors
-/// Exit code 2 if the configuration is invalid, 1 if anything was left undone or the size cap cannot be met.
+/// Exit code 2 if the configuration is invalid, 1 if anything is lost or was left undone, or if the size cap cannot be met.
 pub fn run(options: &CompactOptions) -> Result<(), Failure> {
     if let Ok(text) = std::env::var(CHILD_VARIABLE) {
         let (steps, crashes): (PathBuf, Vec<Step>) = serde_json::from_str(&text).map_err(Failure::failed)?;
@@ -97,6 +97,6 @@ fn compact(options: &CompactOptions, mut steps: File, crashes: &[Step]) -> Resul
     }
     let merging = (!options.dry_run).then(|| runtime.block_on(merge_status(&store)).ok()).flatten();
     print(&(text + &describe(&report.status, merging.as_ref(), report.status.updated_at)))?;
-    check(&report)?;
+    check_losses(&compactor).and(check(&report))?;
     cap.obstacle.as_ref().map_or(Ok(()), |obstacle| Err(Failure::failed(obstacle)))
 }

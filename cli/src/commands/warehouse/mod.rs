@@ -1,6 +1,7 @@
-//! The commands that change the warehouse, and what they share.
+//! The commands that check or change the warehouse, and what they share.
 pub mod compact;
 pub mod delete;
+pub mod verify;
 pub mod worker;
 
 use crate::arguments::{AddressOptions, WarehouseOptions};
@@ -16,6 +17,9 @@ use metlog_store::Store;
 use nix::sys::resource::{Resource, setrlimit};
 use std::os::unix::fs::MetadataExt;
 use tokio::runtime::{Builder, Runtime};
+
+/// A pass names no more lost objects.
+const LOSSES_MAX: usize = 20;
 
 /// Makes allocations beyond this many bytes end the process, which `startup::compactor::limited` must have started.
 fn limit_memory(bytes: u64) -> Result<(), Failure> {
@@ -84,6 +88,18 @@ fn failed(error: metlog_compactor::Error) -> Failure {
     Failure::failed(with_causes(&error))
 }
 
+/// Fails if the pass knows of lost objects, and names them.
+fn check_losses(compactor: &Compactor) -> Result<(), Failure> {
+    compactor.losses().take(LOSSES_MAX).for_each(|loss| logs::say_failure(&loss.to_string()));
+    match compactor.losses().count() as u64 {
+        0 => Ok(()),
+        count => Err(Failure::failed(format!(
+            "the warehouse has lost {}; `metlog verify` says what can be repaired, and what to restore",
+            counted(count, "object")
+        ))),
+    }
+}
+
 /// Fails if a pass left anything undone.
 fn check(report: &Report) -> Result<(), Failure> {
     for (table, day, error) in &report.errors {
@@ -95,6 +111,9 @@ fn check(report: &Report) -> Result<(), Failure> {
         }
         (0, 0) => Ok(()),
         (0, objects) => Err(Failure::failed(format!("skipped {}; see above", counted(objects, "unreadable object")))),
+        _ if report.errors.iter().all(|(.., error)| matches!(error, metlog_compactor::Error::Lost(_))) => {
+            Err(Failure::failed("lost objects may have such rows; repair or accept the loss, then run this again"))
+        }
         (days, _) => {
             Err(Failure::failed(format!("could not finish {}; run the same command again", counted(days, "day"))))
         }

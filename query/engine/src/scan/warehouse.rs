@@ -16,10 +16,11 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::union::UnionExec;
 use futures::future::{join, try_join_all};
 use futures::{StreamExt, TryStreamExt, stream};
-use metlog_catalog::{Substitute, TableView, substitute_daily};
+use metlog_catalog::{Day, Loss, Substitute, TableView, substitute_daily};
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::{Table, TableMap};
 use metlog_model::time::Hour;
+use metlog_model::trace_index;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore};
 use std::collections::{BTreeSet, HashMap};
@@ -79,31 +80,67 @@ impl Warehouse {
         }
         let seen = self.seen();
         let listings = partitions.into_iter().filter_map(|partition| seen.get(&Of::Partition(table, partition)));
+        self.report(listings.clone().find_map(|listing| listing.losses.first()))?;
         Ok(listings.flat_map(|listing| listing.objects.iter().cloned()).collect())
     }
 
-    /// The days of a table that exist and may hold matching rows, oldest first.
+    /// A lost object fails a strict query, and makes any other partial.
+    fn report(&self, loss: Option<&Loss>) -> Result<()> {
+        let Some(error) = loss.cloned().map(metlog_catalog::Error::Lost) else { return Ok(()) };
+        if self.gaps().is_strict() {
+            return Err(store_error(error).into());
+        }
+        self.gaps().leave_out("some stored rows could not be read");
+        self.gaps().note_cause(&error);
+        Ok(())
+    }
+
+    /// The days of a table that exist, or should, and may hold matching rows, oldest first.
     pub(crate) async fn days(&self, table: Table, pruning: &Pruning) -> Result<Vec<Hours>> {
-        let days = self.listing(Of::Directories(self.path(table.name())));
-        // The catalog is needed next, unless the cache has the hours as well. Its failure is reported then.
-        let listing = match self.known(&Of::Directories(self.path(table.name()))) {
-            Some(listing) => listing,
-            None => join(days, self.view(table)).await.0?,
-        };
+        let listing = self.directories(table, None).await?;
         let mut days: Vec<Hours> =
             listing.directories.iter().filter_map(|day| Hours::of_folder(day.filename()?)).collect();
         days.sort_unstable_by_key(|day| day.first);
         pruning.keep(days, |day| *day)
     }
 
-    /// The hours of a day that exist and may hold matching rows, oldest first.
+    /// The hours of a day that exist, or should, and may hold matching rows, oldest first.
     pub(crate) async fn hours(&self, table: Table, day: Hours, pruning: &Pruning) -> Result<Vec<Hours>> {
-        let directory = self.path(&format!("{}/dt={}", table.name(), day.first.date()));
-        let listing = self.listing(Of::Directories(directory)).await?;
+        let listing = self.directories(table, Some(day.first.into())).await?;
         let mut hours: Vec<Hours> =
             listing.directories.iter().filter_map(|hour| day.of_folder_in(hour.filename()?)).collect();
         hours.sort_unstable_by_key(|hour| hour.first);
         pruning.keep(hours, |hour| *hour)
+    }
+
+    /// The directories of a table or of one of its days, with those that have lost all their objects.
+    async fn directories(&self, table: Table, day: Option<Day>) -> Result<Arc<Listing>> {
+        let root = table.name();
+        let of = Of::Directories(self.path(&day.map_or_else(|| root.to_owned(), |day| day.directory(root))));
+        if let Some(listing) = self.known(&of) {
+            return Ok(listing);
+        }
+        let made = Instant::now();
+        // The catalog is needed next anyway. Its failure is reported then.
+        let (listing, view) = join(self.fetch(&of), self.view(table)).await;
+        let Some(mut listing) = listing? else { return Ok(self.fall_back(of)) };
+        let expected: Vec<String> = match (view, day) {
+            (Err(_), _) => Vec::new(),
+            (Ok(view), Some(day)) => {
+                let hours = view.expected_hours(day).await.into_iter();
+                hours.map(|hour| format!("{root}/{}", Partition::Hour(hour).folder())).collect()
+            }
+            (Ok(view), None) => {
+                let days = listing.directories.iter().filter_map(|path| Hours::of_folder(path.filename()?));
+                let mut days: Vec<Day> = days.map(|day| day.first.into()).collect();
+                days.sort_unstable();
+                view.vanished_days(&days).await.into_iter().map(|day| day.directory(root)).collect()
+            }
+        };
+        listing.directories.extend(expected.iter().map(|directory| self.path(directory)));
+        listing.directories.sort_unstable();
+        listing.directories.dedup();
+        Ok(self.keep(of, made, listing))
     }
 
     async fn view(&self, table: Table) -> Result<&TableView, metlog_catalog::Error> {
@@ -138,7 +175,10 @@ impl Warehouse {
         let made = Instant::now();
         let mut found: HashMap<Partition, Listing> = partitions.iter().map(|at| (*at, Listing::default())).collect();
         let view = self.view(table).await?;
-        let objects = view.objects(partitions).await?;
+        let metlog_catalog::Found { objects, losses, .. } = view.find(partitions).await?;
+        for loss in losses {
+            found.entry(loss.path.partition).or_default().losses.push(loss);
+        }
         for part in view.daily_parts(&objects).await {
             found.entry(part.hour().into()).or_default().daily.push(part);
         }
@@ -153,16 +193,21 @@ impl Warehouse {
 
     /// The objects that hold the rows of these originals, as far as they still exist and are not hot.
     pub(crate) async fn locate(&self, originals: BTreeSet<ObjectPath>) -> Result<Vec<Object>> {
-        let found = self.store.shared.catalog.locate(self.bounded(), originals, Some(&self.progress.hot)).await;
-        Ok(found.map_err(store_error)?.into_iter().map(Arc::new).collect())
+        let found = self.store.shared.catalog.find_originals(self.bounded(), originals, Some(&self.progress.hot)).await;
+        let found = found.map_err(store_error)?;
+        self.report(found.losses.first())?;
+        Ok(found.objects.into_iter().map(Arc::new).collect())
     }
 
     /// All objects in these directories, which are not those of a table.
     pub(crate) async fn files(&self, directories: &[String]) -> Result<Vec<ObjectMeta>> {
+        // An empty object of the index must fail the lookup, which would otherwise miss its traces.
+        let index = self.path(trace_index::FOLDER);
+        let is_used = |meta: &&ObjectMeta| meta.size > 0 || meta.location.prefix_matches(&index);
         let mut files = Vec::new();
         for some in directories.chunks(DAYS_AT_ONCE) {
             let listings = try_join_all(some.iter().map(|name| self.listing(Of::Files(self.path(name))))).await?;
-            files.extend(listings.iter().flat_map(|listing| &listing.files).filter(|meta| meta.size > 0).cloned());
+            files.extend(listings.iter().flat_map(|listing| &listing.files).filter(is_used).cloned());
         }
         Ok(files)
     }
@@ -178,9 +223,17 @@ impl Warehouse {
             return Ok(listing);
         }
         let made = Instant::now();
+        Ok(match self.fetch(&of).await? {
+            Some(listing) => self.keep(of, made, listing),
+            None => self.fall_back(of),
+        })
+    }
+
+    /// `None` if the store fails, and the query may go on.
+    async fn fetch(&self, of: &Of) -> Result<Option<Listing>> {
         let store = self.bounded();
         let mut listing = Listing::default();
-        let listed = match &of {
+        let listed = match of {
             Of::Directories(path) => {
                 store.list_with_delimiter(Some(path)).await.map(|found| listing.directories = found.common_prefixes)
             }
@@ -189,9 +242,9 @@ impl Warehouse {
         };
         self.store.check_listed()?;
         match listed {
-            Ok(()) => Ok(self.keep(of, made, listing)),
+            Ok(()) => Ok(Some(listing)),
             Err(error) if self.gaps().is_strict() => Err(error.into()),
-            Err(_) => Ok(self.fall_back(of)),
+            Err(_) => Ok(None),
         }
     }
 

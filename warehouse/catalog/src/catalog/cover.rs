@@ -106,7 +106,7 @@ impl Cover {
 impl<'p> FromIterator<&'p ObjectPath> for Cover {
     fn from_iter<I: IntoIterator<Item = &'p ObjectPath>>(paths: I) -> Cover {
         let mut paths: Vec<_> = paths.into_iter().collect();
-        paths.sort();
+        paths.sort_by_key(|path| (&path.listener, path.segment));
         let mut cover = Cover::default();
         for path in paths {
             let ranges = cover.0.entry(path.listener.clone()).or_default();

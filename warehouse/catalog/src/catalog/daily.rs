@@ -1,7 +1,8 @@
 //! What a manifest says about *daily objects*, each of which repeats many small objects of its day, its *parts*.
 //!
 //! **Invariant.** A daily object stays in the manifest only while each part has its *mark*. A mark is an empty side
-//! object, so whatever drops or outdates the side objects of a merged object, in any release, does the same to it.
+//! object, so whatever drops or outdates the side objects of a merged object, in any release, does the same to it. The one
+//! exception has the rows of a lost part: it stays, and no query reads it.
 use super::{Manifest, Merged, StoredSide};
 use crate::layout::{Day, MergedId, Side};
 use metlog_model::table::Table;
@@ -76,7 +77,8 @@ impl Manifest {
     pub(super) fn drop_stale_daily(&mut self, table: Table) {
         self.retain_daily(table, |manifest, kind, daily| {
             let name = kind.name();
-            manifest.merged().filter_map(|merged| daily.mark(&name, merged)).count() == daily.parts
+            let is_spare = kind.0.is_none() && manifest.lost().any(|merged| daily.mark(&name, merged).is_some());
+            is_spare || manifest.merged().filter_map(|merged| daily.mark(&name, merged)).count() == daily.parts
         });
     }
 

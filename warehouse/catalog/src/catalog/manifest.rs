@@ -1,7 +1,8 @@
 //! A manifest: what is merged in one day of one table, and what each hour held when it was last listed.
 use super::cover::{Cover, Fingerprint};
 use super::daily::StoredDaily;
-use crate::layout::{self, Kind, MergedId, Side};
+use super::losses::Losses;
+use crate::layout::{self, Day, Kind, MergedId, Side};
 use crate::storage::{Listed, Storage, unquoted};
 use metlog_model::table::Table;
 use metlog_model::time::{HOUR, Hour, SECOND};
@@ -17,6 +18,8 @@ pub(crate) const FORMAT: u32 = 1;
 pub const CLOSED_AFTER_MICROS: i64 = LATE_AFTER_MICROS + 10 * 60 * SECOND;
 /// Readers trust a seal for this many µs, which bounds how long an unannounced change stays unnoticed.
 pub const TRUST_MICROS: i64 = 24 * HOUR;
+/// A clock may be this many µs ahead of the store's, or of a reader's, before its seals are distrusted.
+pub const CLOCK_LEAD_MICROS: i64 = 2 * 60 * SECOND;
 /// The coarsest resolution of file times.
 const FILE_TIME_MICROS: i64 = 2 * SECOND;
 
@@ -26,6 +29,9 @@ pub struct Manifest {
     /// From the file name; 0 if the day has no manifest.
     #[serde(skip)]
     pub version: u64,
+    /// The [version](StoredSide::version_of) of its file, which damage or a restore changes.
+    #[serde(skip)]
+    pub stored_as: Option<u32>,
     /// Background passes leave the day alone until then, because rows are being erased. This only saves work.
     pub held_until: i64,
     /// What retention has deleted.
@@ -57,6 +63,38 @@ impl Manifest {
             }
         }
         self
+    }
+
+    /// Only the state of its hours tells that an earlier release was about to delete them.
+    pub(super) fn note_unmarked_expiry(&mut self) {
+        for hour in &mut self.hours {
+            let is_stripped = hour.merged.iter().all(|it| it.state == State::Replaced && it.sides.is_empty());
+            hour.is_expired |= is_stripped && hour.pending_since == Some(hour.listed_at);
+        }
+    }
+
+    /// Takes back what a compactor with a fast clock has claimed, given the store's time of this manifest in µs. Writers
+    /// do not announce what they add to an hour that is still open.
+    pub(super) fn correct_times(&mut self, day: Day, stored_at: i64) {
+        for hour in day.hours() {
+            let state = self.hour_mut(hour);
+            if state.listed_at > stored_at + CLOCK_LEAD_MICROS {
+                state.listed_at = stored_at;
+                // A stall may have come between the listing and the commit.
+                if stored_at < layout::end(hour) + CLOSED_AFTER_MICROS + HOUR {
+                    state.unseal();
+                }
+            }
+        }
+    }
+
+    /// Leaves out of `unmerged` what a cover says already.
+    pub(super) fn shrink_unmerged(&mut self) {
+        for hour in &mut self.hours {
+            for merged in &hour.merged {
+                hour.unmerged = hour.unmerged.without(&merged.cover);
+            }
+        }
     }
 
     /// The same without its covers, which are nearly all of its size.
@@ -101,6 +139,27 @@ pub struct HourState {
     /// Their covers are disjoint.
     #[serde(default, skip_serializing_if = "is_default")]
     pub merged: Vec<Merged>,
+    /// The originals that were listed, as far as no cover has them. Earlier releases drop this and the following fields.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unmerged: Cover,
+    /// By key, the listed objects whose footers have been read: replacements, and originals that may never be merged.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub checked: BTreeMap<String, Checked>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub losses: Losses,
+    /// True from when its objects may be deleted for their age until they are all gone. They are no losses.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_expired: bool,
+    /// When its local directory had last changed before the listing, in µs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub modified_at: Option<i64>,
+}
+
+/// An object whose footer is whole.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Checked {
+    pub size: u64,
+    pub rows: u64,
 }
 
 /// A replacement as it was listed.
@@ -131,19 +190,33 @@ impl HourState {
                 _ => return,
             }
         }
-        if covered == self.listed.objects && self.listed_at >= layout::end(hour) + CLOSED_AFTER_MICROS {
+        let is_closed = self.listed_at >= layout::end(hour) + CLOSED_AFTER_MICROS;
+        if covered == self.listed.objects && is_closed && self.losses.is_empty() {
             self.is_sealed = replacements.is_empty();
             self.sealed_replacements = replacements;
         }
     }
 
+    pub fn unseal(&mut self) {
+        self.is_sealed = false;
+        self.sealed_replacements.clear();
+    }
+
+    /// True if it had objects at its last listing, or should have had.
+    pub fn expects_objects(&self) -> bool {
+        self.listed.objects > 0 || !self.losses.is_empty()
+    }
+
     /// True if the warehouse is a directory in which this hour may have changed since it was listed.
     pub fn is_modified(&self, storage: &Storage, table: Table, hour: Hour) -> bool {
-        let Some(root) = &storage.directory else { return false };
-        match Storage::modified_at(root, &layout::directory(table.name(), hour)) {
-            Some(modified_at) => modified_at + FILE_TIME_MICROS >= self.listed_at,
-            None => self.listed.objects > 0,
+        if storage.directory.is_none() {
+            return false;
         }
+        let Some(modified_at) = storage.modified_at(table, hour) else { return self.listed.objects > 0 };
+        // A restore, or a clock that was set back, gives a changed directory an old time.
+        modified_at + FILE_TIME_MICROS >= self.listed_at
+            || self.modified_at.is_some_and(|listed| listed != modified_at)
+            || self.checked.iter().any(|(key, checked)| storage.file_size(key) != Some(checked.size))
     }
 }
 

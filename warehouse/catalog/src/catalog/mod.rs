@@ -3,20 +3,26 @@
 //! A commit creates the next version if it is absent, so of two processes that read the same version only one succeeds.
 mod cover;
 mod daily;
+mod losses;
 mod manifest;
 mod stand_ins;
+mod survey;
 
 pub use cover::{Cover, Fingerprint};
 pub use daily::{DailyKind, StoredDaily};
+pub use losses::{Defect, Loss, Losses};
 pub use manifest::{
-    CLOSED_AFTER_MICROS, Expired, HourState, Manifest, Merged, State, StoredSide, TRUST_MICROS, fingerprint,
+    CLOCK_LEAD_MICROS, CLOSED_AFTER_MICROS, Checked, Expired, HourState, Manifest, Merged, State, StoredSide,
+    TRUST_MICROS, fingerprint,
 };
+pub use survey::REPLACES_KEY;
 
 use crate::error::{Error, Result};
 use crate::layout::{self, Day};
 use crate::storage::Storage;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
+use metlog_store::checksum::{Integrity, add_to_json, check_json};
 use metlog_store::late;
 use object_store::ObjectMeta;
 use object_store::path::Path;
@@ -70,12 +76,63 @@ pub async fn late_markers(storage: &Storage, table: Table) -> Result<BTreeMap<Ho
 pub async fn load(storage: &Storage, listed: Option<(u64, &ObjectMeta)>) -> Result<Manifest> {
     let Some((version, meta)) = listed else { return Ok(Manifest::default()) };
     let bytes = storage.get(&meta.location).await?.ok_or(Error::Conflict)?;
-    let invalid = |reason: String| Error::Manifest { key: storage.key(&meta.location).to_owned(), reason };
-    let manifest: Manifest = serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
-    match manifest.format {
-        manifest::FORMAT => Ok(Manifest { version, ..manifest.upgraded().without_stand_ins() }),
-        other => Err(invalid(format!("it has format {other}; upgrade metlog"))),
+    let key = storage.key(&meta.location);
+    let damaged = || Error::DamagedManifest(key.to_owned());
+    let integrity = check_json(&bytes).map_err(|_| damaged())?;
+    let parsed = serde_json::from_slice::<Manifest>(&bytes).ok();
+    let Some(manifest) = parsed.filter(|manifest| manifest.format == manifest::FORMAT) else {
+        let any: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        let format = any["format"].as_u64().filter(|format| *format > manifest::FORMAT.into()).ok_or_else(damaged)?;
+        return Err(Error::Manifest { key: key.to_owned(), reason: format!("it has format {format}; upgrade metlog") });
+    };
+    let stored_as = Some(StoredSide::version_of(meta));
+    let mut manifest = Manifest { version, stored_as, ..manifest.upgraded().without_stand_ins() };
+    if integrity == Integrity::NoChecksum {
+        manifest.note_unmarked_expiry();
     }
+    if let Some((day, _)) = meta.location.filename().and_then(layout::parse_manifest_name) {
+        manifest.correct_times(day, meta.last_modified.timestamp_micros());
+    }
+    Ok(manifest)
+}
+
+/// A day's newest manifest that is whole, and all those that are damaged. If that is not the newest of all, it is made
+/// fit to be committed as the next version.
+pub async fn salvage(storage: &Storage, versions: &Versions, day: Day) -> Result<(Manifest, Vec<Path>)> {
+    let mut whole = None;
+    let mut damaged = Vec::new();
+    for listed in versions.all(day).rev() {
+        match load(storage, Some(listed)).await {
+            Ok(manifest) => whole = whole.or(Some(manifest)),
+            Err(Error::DamagedManifest(_)) => damaged.push(listed.1.location.clone()),
+            // An old version has been pruned.
+            Err(Error::Conflict) if whole.is_some() => (),
+            Err(error) => return Err(error),
+        }
+    }
+    let mut manifest = whole.unwrap_or_default();
+    if let Some((newest, _)) = versions.newest(day).filter(|(newest, _)| *newest != manifest.version) {
+        manifest.version = newest;
+        manifest.stored_as = None;
+        for state in &mut manifest.hours {
+            state.unseal();
+            state.listed_at = 0;
+            // Beyond whatever the damaged versions had counted.
+            state.epoch += newest << 16;
+        }
+    }
+    Ok((manifest, damaged))
+}
+
+/// Replaces a day's damaged manifests, and returns the versions afterwards. Like a catalog from a backup, the result lacks
+/// only what the next listing of each hour shows.
+pub async fn rebuild(storage: &Storage, table: Table, day: Day) -> Result<Versions> {
+    let (mut manifest, damaged) = salvage(storage, &Versions::list(storage, table).await?, day).await?;
+    if manifest.stored_as.is_none() {
+        commit(storage, table, day, &mut manifest).await?;
+    }
+    storage.delete(damaged).await?;
+    Versions::list(storage, table).await
 }
 
 /// Stores `manifest` as the version after the one it was read as, and returns a listing in which it is the newest.
@@ -83,15 +140,18 @@ pub async fn commit(storage: &Storage, table: Table, day: Day, manifest: &mut Ma
     manifest.format = manifest::FORMAT;
     manifest.version += 1;
     manifest.drop_stale_daily(table);
+    manifest.shrink_unmerged();
     let key = layout::manifest_key(table, day, manifest.version);
     let invalid = |error: serde_json::Error| Error::Manifest { key: key.clone(), reason: error.to_string() };
-    if !storage.create(&key, serde_json::to_vec(&manifest.with_stand_ins(table, day)).map_err(invalid)?.into()).await? {
+    let content = serde_json::to_vec(&manifest.with_stand_ins(table, day)).map_err(invalid)?;
+    if !storage.create(&key, add_to_json(content)).await? {
         return Err(Error::Conflict);
     }
     // After a long stall, the version may have been free only because it was pruned.
     let versions = Versions::list(storage, table).await?;
-    let is_newest = versions.newest(day).is_some_and(|(newest, _)| newest == manifest.version);
-    if is_newest { Ok(versions) } else { Err(Error::Conflict) }
+    let (_, stored) = versions.newest(day).filter(|(newest, _)| *newest == manifest.version).ok_or(Error::Conflict)?;
+    manifest.stored_as = Some(StoredSide::version_of(stored));
+    Ok(versions)
 }
 
 /// Parsed manifests.

@@ -103,7 +103,7 @@ impl TableView {
 
     async fn parts_of_day(&self, day: Day, objects: &[Object]) -> Vec<DailyPart> {
         let mut parts = Vec::new();
-        let Ok(manifest) = self.catalog.manifests.load(&self.storage, self.versions.newest(day)).await else {
+        let Ok(manifest) = self.manifests.load(&self.storage, self.versions.newest(day)).await else {
             return parts;
         };
         for kind in DailyKind::of(self.table).collect::<Vec<_>>() {

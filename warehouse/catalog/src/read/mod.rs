@@ -4,18 +4,21 @@
 //! after committing what it announced. Manifests are listed again after the objects, because a replacement that started
 //! in between invalidates the listing. Neither depends on timing: a slow reader can fail, but not be wrong.
 mod daily;
+mod locate;
 mod resolve;
 
 pub use daily::{DailyPart, Substitute, substitute_daily};
 pub use resolve::Resolver;
-pub use resolve::{Hot, Object};
+pub use resolve::{Found, Hot, Object};
 
-use crate::catalog::{self, Manifest, ManifestCache, Merged, State, TRUST_MICROS, Versions};
+use crate::catalog::{
+    self, CLOCK_LEAD_MICROS, Defect, Loss, Manifest, ManifestCache, Merged, State, TRUST_MICROS, Versions,
+};
 use crate::error::{Error, Result};
 use crate::layout::{self, Day};
 use crate::storage::{CONCURRENT_REQUESTS, Listed, Storage};
 use futures::{StreamExt, TryStreamExt, stream};
-use metlog_model::object_path::{ObjectPath, Partition};
+use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use object_store::path::Path;
@@ -37,7 +40,7 @@ const DISTRUST_TIME: Duration = Duration::from_secs(60);
 pub struct Catalog {
     prefix: Path,
     directory: Option<PathBuf>,
-    manifests: ManifestCache,
+    manifests: Arc<ManifestCache>,
     invalidated_at: Mutex<Option<Instant>>,
 }
 
@@ -45,7 +48,7 @@ impl Catalog {
     /// The catalog of the warehouse at `prefix` in its store. If the store is a local `directory`, naming it lets
     /// readers notice unannounced changes at once.
     pub fn new(prefix: Path, directory: Option<PathBuf>) -> Catalog {
-        Catalog { prefix, directory, manifests: ManifestCache::default(), invalidated_at: Mutex::default() }
+        Catalog { prefix, directory, manifests: Arc::default(), invalidated_at: Mutex::default() }
     }
 
     fn storage(&self, store: Arc<dyn ObjectStore>) -> Storage {
@@ -68,69 +71,31 @@ impl Catalog {
         hot: Option<Hot>,
         now: i64,
     ) -> Result<TableView> {
-        let storage = self.storage(store);
+        self.view(self.storage(store), table, hot, now).await
+    }
+
+    async fn view(&self, storage: Storage, table: Table, hot: Option<Hot>, now: i64) -> Result<TableView> {
         let late = catalog::late_markers(&storage, table).await?.into_keys().collect();
         let versions = Versions::list(&storage, table).await?;
         let invalidated_at = *self.invalidated_at.lock().unwrap_or_else(PoisonError::into_inner);
         let is_distrustful = invalidated_at.is_some_and(|at| at.elapsed() < DISTRUST_TIME);
-        Ok(TableView { catalog: Arc::clone(self), storage, table, hot, now, late, versions, is_distrustful })
-    }
-
-    /// The objects that hold the rows of these originals of one table, such as those that the trace index names. The
-    /// result omits hot and deleted ones, and may hold other rows too.
-    ///
-    /// # Errors
-    /// If the store fails, or a manifest cannot be read.
-    pub async fn locate(
-        &self,
-        store: Arc<dyn ObjectStore>,
-        mut paths: BTreeSet<ObjectPath>,
-        hot: Option<&Hot>,
-    ) -> Result<Vec<Object>> {
-        let Some(table) = paths.first().map(|path| path.table) else { return Ok(Vec::new()) };
-        let storage = &self.storage(store);
-        let resolver = Resolver { storage, table, hot };
-        paths.retain(|path| !resolver.is_hot(path));
-        let heads = stream::iter(paths).map(|path| async move { Result::Ok((storage.head(&path.key()).await?, path)) });
-        let heads: Vec<_> = heads.buffered(CONCURRENT_REQUESTS).try_collect().await?;
-        let mut objects = Vec::new();
-        let mut missing = BTreeMap::<Hour, Vec<ObjectPath>>::new();
-        for (meta, path) in heads {
-            match (meta.filter(|meta| meta.size > 0), path.partition) {
-                (Some(meta), _) => objects.push(Object { path, meta, sides: Vec::new(), is_summary: false }),
-                (None, Partition::Hour(hour)) => missing.entry(hour).or_default().push(path),
-                (None, Partition::Unknown) => (),
-            }
-        }
-        // A replacement is committed before it deletes anything, so these manifests know where the rows went.
-        let versions = if missing.is_empty() { Versions::default() } else { Versions::list(storage, table).await? };
-        for (hour, paths) in missing {
-            let manifest = self.manifests.load(storage, versions.newest(hour.into())).await?;
-            for merged in &manifest.hour(hour).merged {
-                if merged.state == State::Copy || !paths.iter().any(|path| merged.cover.contains(path)) {
-                    continue;
-                }
-                if resolver.has_hot_rows(merged) {
-                    return Err(Error::Redelivery(table));
-                }
-                let mut object = resolver.copy(hour, merged);
-                if merged.state == State::Replaced {
-                    let Some(meta) = storage.head(&object.path.key()).await? else { continue };
-                    object = resolver.stored_at(hour, merged, meta);
-                }
-                objects.retain(|it| it.path.partition != hour.into() || !merged.cover.contains(&it.path));
-                objects.push(object);
-            }
-        }
-        objects.sort_by(|a, b| a.path.cmp(&b.path));
-        Ok(objects)
+        Ok(TableView {
+            manifests: Arc::clone(&self.manifests),
+            storage,
+            table,
+            hot,
+            now,
+            late,
+            versions,
+            is_distrustful,
+        })
     }
 }
 
 /// One query's view of a table.
 #[derive(Debug)]
 pub struct TableView {
-    catalog: Arc<Catalog>,
+    manifests: Arc<ManifestCache>,
     storage: Storage,
     table: Table,
     hot: Option<Hot>,
@@ -149,23 +114,59 @@ struct Draft {
     version: u64,
     /// The hours that were listed, with their epochs.
     listed: Vec<(Hour, u64)>,
-    objects: Result<Vec<Object>>,
+    found: Result<Found>,
 }
 
 impl TableView {
-    /// The days that have objects, in order.
+    /// The days that have objects, or have lost them, in order.
     ///
     /// # Errors
     /// If the store fails.
     pub async fn days(&self) -> Result<Vec<Day>> {
-        self.storage.days(self.table.name()).await
+        let mut days = self.storage.days(self.table.name()).await?;
+        days.extend(self.vanished_days(&days).await);
+        days.sort();
+        Ok(days)
     }
 
-    /// The objects with the stored rows of these partitions, except those that are hot, sorted by path.
+    /// The days that should have objects, and are not among the sorted ones that are `listed`.
+    pub async fn vanished_days(&self, listed: &[Day]) -> Vec<Day> {
+        let absent: Vec<Day> = self.versions.days().filter(|day| listed.binary_search(day).is_err()).collect();
+        let mut vanished = Vec::new();
+        for day in absent.into_iter().rev() {
+            match self.manifests.load(&self.storage, self.versions.newest(day)).await {
+                Ok(manifest) if !day.hours().any(|hour| manifest.hour(hour).expects_objects()) => {
+                    // The oldest days expire first, and their manifests stay for ever.
+                    if manifest.expired.objects > 0 && listed.first().is_none_or(|first| day < *first) {
+                        break;
+                    }
+                }
+                // A failure is reported when its objects are looked up.
+                _ => vanished.push(day),
+            }
+        }
+        vanished
+    }
+
+    /// The hours of a day that should have objects. A manifest that cannot be read gives them all.
+    pub async fn expected_hours(&self, day: Day) -> Vec<Hour> {
+        let manifest = self.manifests.load(&self.storage, self.versions.newest(day)).await.ok();
+        day.hours().filter(|hour| manifest.as_ref().is_none_or(|it| it.hour(*hour).expects_objects())).collect()
+    }
+
+    /// The objects that [`TableView::find`] gives, whatever is lost.
+    ///
+    /// # Errors
+    /// As for that.
+    pub async fn objects(&self, partitions: &[Partition]) -> Result<Vec<Object>> {
+        Ok(self.find(partitions).await?.objects)
+    }
+
+    /// The objects with the stored rows of these partitions, except those that are hot, and the objects that are lost.
     ///
     /// # Errors
     /// If the store fails, a manifest cannot be read, or no exact result is possible at the moment.
-    pub async fn objects(&self, partitions: &[Partition]) -> Result<Vec<Object>> {
+    pub async fn find(&self, partitions: &[Partition]) -> Result<Found> {
         let mut days: BTreeMap<Day, Vec<Hour>> = BTreeMap::new();
         for hour in partitions.iter().filter_map(|partition| partition.hour()).collect::<BTreeSet<_>>() {
             days.entry(hour.into()).or_default().push(hour);
@@ -174,21 +175,26 @@ impl TableView {
             if !partitions.contains(&Partition::Unknown) {
                 return Ok(Vec::new());
             }
-            self.storage.list_objects(&layout::directory(self.table.name(), Partition::Unknown)).await
+            self.storage.list_with_empty(&layout::directory(self.table.name(), Partition::Unknown)).await
         };
-        let (mut objects, unknown) = futures::future::try_join(self.days_objects(days), unknown).await?;
-        objects.extend(unknown.iter().filter(|object| !self.resolver().is_hot(&object.path)).map(Object::from));
+        let (mut found, unknown) = futures::future::try_join(self.days_objects(days), unknown).await?;
+        for object in unknown.iter().filter(|object| !self.resolver().is_hot(&object.path)) {
+            match object.meta.size {
+                0 => found.losses.push(Loss { path: object.path.clone(), defect: Defect::Damaged }),
+                _ => found.objects.push(object.into()),
+            }
+        }
         // Paths are unique, and a stable sort would need room for half the objects again.
-        objects.sort_unstable_by(|a, b| a.path.cmp(&b.path));
-        Ok(objects)
+        found.objects.sort_unstable_by(|a, b| a.path.cmp(&b.path));
+        Ok(found)
     }
 
     fn resolver(&self) -> Resolver<'_> {
         Resolver { storage: &self.storage, table: self.table, hot: self.hot.as_ref() }
     }
 
-    async fn days_objects(&self, mut days: BTreeMap<Day, Vec<Hour>>) -> Result<Vec<Object>> {
-        let mut objects = Vec::<Object>::new();
+    async fn days_objects(&self, mut days: BTreeMap<Day, Vec<Hour>>) -> Result<Found> {
+        let mut found = Found::default();
         let mut newer = None;
         for _ in 0..ATTEMPTS_MAX {
             let versions = newer.as_ref().unwrap_or(&self.versions);
@@ -197,16 +203,16 @@ impl TableView {
             if drafts.iter().any(|draft| !draft.listed.is_empty()) {
                 newer = Some(Versions::list(&self.storage, self.table).await?);
             }
-            objects.reserve_exact(drafts.iter().map(|draft| draft.objects.as_ref().map_or(0, Vec::len)).sum());
+            found.objects.reserve_exact(drafts.iter().flat_map(|draft| &draft.found).map(|it| it.objects.len()).sum());
             for draft in drafts {
                 if self.is_current(&draft, newer.as_ref().unwrap_or(&self.versions)).await? {
-                    objects.extend(draft.objects?);
+                    found.append(draft.found?);
                 } else {
                     days.insert(draft.day, draft.hours);
                 }
             }
             if days.is_empty() {
-                return Ok(objects);
+                return Ok(found);
             }
         }
         Err(Error::Conflict)
@@ -214,15 +220,24 @@ impl TableView {
 
     async fn is_current(&self, draft: &Draft, versions: &Versions) -> Result<bool> {
         let newest = versions.newest(draft.day);
+        if matches!(draft.found, Err(Error::Conflict)) {
+            return Ok(false);
+        }
         if draft.listed.is_empty() || newest.map_or(0, |(version, _)| version) == draft.version {
             return Ok(true);
         }
-        let manifest = self.catalog.manifests.load(&self.storage, newest).await?;
-        Ok(draft.listed.iter().all(|(hour, epoch)| manifest.hour(*hour).epoch == *epoch))
+        let manifest = self.manifests.load(&self.storage, newest).await?;
+        // What seems lost may have expired, which is committed first.
+        let is_known = |loss: &Loss| {
+            let recorded = |hour| manifest.hour(hour).losses.iter(self.table, hour).any(|it| it == *loss);
+            loss.path.partition.hour().is_some_and(recorded)
+        };
+        Ok(draft.listed.iter().all(|(hour, epoch)| manifest.hour(*hour).epoch == *epoch)
+            && draft.found.iter().flat_map(|found| &found.losses).all(is_known))
     }
 
     async fn draft(&self, versions: &Versions, day: Day, hours: Vec<Hour>) -> Result<Draft> {
-        let manifest = self.catalog.manifests.load(&self.storage, versions.newest(day)).await?;
+        let manifest = self.manifests.load(&self.storage, versions.newest(day)).await?;
         let is_cheap =
             || self.storage.directory.is_some() && !(hours.len() == 24 && self.has_daily_objects(&manifest, day));
         let is_checked = (self.is_distrustful || is_cheap()) && manifest.merged().next().is_some();
@@ -236,31 +251,41 @@ impl TableView {
         let (sealed, open): (Vec<Hour>, Vec<Hour>) = hours.iter().partition(|hour| {
             let state = manifest.hour(**hour);
             (state.is_sealed || (!state.sealed_replacements.is_empty() && !self.is_distrustful))
-                && self.now < state.listed_at + TRUST_MICROS
+                && (state.listed_at - CLOCK_LEAD_MICROS..state.listed_at + TRUST_MICROS).contains(&self.now)
                 && !self.late.contains(hour)
                 && !state.is_modified(&self.storage, self.table, **hour)
                 && state.merged.iter().all(|merged| is_usable(**hour, merged) && !resolver.has_hot_rows(merged))
         });
-        let listing = self.list(day, &manifest, &open).await?;
+        let mut listing = self.list(day, &manifest, &open).await?;
+        let mut surveys = Vec::new();
+        for hour in open.iter().rev() {
+            listing.truncate(listing.partition_point(|object| object.path.partition <= Partition::Hour(*hour)));
+            let start = listing.partition_point(|object| object.path.partition < Partition::Hour(*hour));
+            let of_hour = listing.split_off(start);
+            let mut state = manifest.hour(*hour).clone();
+            let unknown = state.find_unknown(&self.storage, &of_hour).await;
+            surveys.push((*hour, state, of_hour, unknown));
+        }
+        drop(listing);
         let resolve = || {
-            let mut objects = Vec::new();
+            let mut found = Found::default();
             for hour in &sealed {
                 let state = manifest.hour(*hour);
-                objects.extend(state.merged.iter().map(|merged| resolver.sealed(*hour, state, merged)));
+                found.objects.extend(state.merged.iter().map(|merged| resolver.sealed(*hour, state, merged)));
             }
-            for hour in &open {
-                let start = listing.partition_point(|object| object.path.partition < Partition::Hour(*hour));
-                let end = listing.partition_point(|object| object.path.partition <= Partition::Hour(*hour));
-                objects.extend(resolver.resolve(&manifest, *hour, &listing[start..end], |it| is_usable(*hour, it))?);
+            for (hour, state, listing, unknown) in surveys {
+                let is_usable = |merged: &Merged| is_usable(hour, merged);
+                found.append(resolver.find((hour, manifest.version), state, listing, unknown?, is_usable)?);
             }
-            for object in &mut objects {
+            for object in &mut found.objects {
                 object.sides.retain(|(_, meta)| exists(meta));
             }
-            objects.shrink_to_fit();
-            Ok(objects)
+            found.objects.shrink_to_fit();
+            Ok(found)
         };
+        let found = resolve();
         let listed = open.iter().map(|hour| (*hour, manifest.hour(*hour).epoch)).collect();
-        Ok(Draft { day, hours, version: manifest.version, listed, objects: resolve() })
+        Ok(Draft { day, hours, version: manifest.version, listed, found })
     }
 
     /// Lists at least these hours of a day, sorted by path.
@@ -271,13 +296,13 @@ impl TableView {
             let is_replaced = |merged: &Merged| merged.state == State::Replaced;
             let is_wanted = hours.len() == 24 || manifest.merged().next().is_some();
             if is_wanted && manifest.merged().all(is_replaced) {
-                return self.storage.list_objects(&day.directory(root)).await;
+                return self.storage.list_with_empty(&day.directory(root)).await;
             }
             let existing = self.storage.hours(root, day).await?;
             hours.retain(|hour| existing.contains(hour));
         }
         let listings = stream::iter(hours)
-            .map(|hour| async move { self.storage.list_objects(&layout::directory(root, hour)).await });
+            .map(|hour| async move { self.storage.list_with_empty(&layout::directory(root, hour)).await });
         listings.buffered(CONCURRENT_REQUESTS).try_concat().await
     }
 }

@@ -1,5 +1,5 @@
 //! The rule that gives each row of an hour exactly once: from its manifest, its listing and the hot rows to objects.
-use crate::catalog::{HourState, Manifest, Merged, State};
+use crate::catalog::{Defect, HourState, Loss, Manifest, Merged, State};
 use crate::error::{Error, Result};
 use crate::layout::{Kind, Side};
 use crate::storage::{Listed, Storage};
@@ -9,6 +9,9 @@ use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use object_store::ObjectMeta;
 use std::collections::BTreeMap;
+
+/// A reader names no more of an hour's losses.
+const LOSSES_MAX: usize = 16;
 
 /// The rows that a query takes from running listeners rather than from the store: for each listener's name, those of one
 /// segment and all later ones.
@@ -63,6 +66,23 @@ impl From<&Listed> for Object {
     }
 }
 
+/// What a query must read, and what it cannot.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Found {
+    /// Sorted by path.
+    pub objects: Vec<Object>,
+    /// Some of each hour that has any. The rows of `objects` are then not exactly those that were stored.
+    pub losses: Vec<Loss>,
+}
+
+impl Found {
+    pub(super) fn append(&mut self, other: Found) {
+        self.objects.extend(other.objects);
+        self.losses.extend(other.losses);
+    }
+}
+
 /// One reader's way of choosing a table's objects.
 #[derive(Debug, Clone, Copy)]
 pub struct Resolver<'r> {
@@ -107,8 +127,35 @@ impl Resolver<'_> {
         ObjectMeta { location: self.storage.path(key), last_modified, size, e_tag: None, version: None }
     }
 
-    /// The objects to read for an hour. The hour's epoch must not have changed between reading `manifest` and the end of
-    /// `listing`. Copies that are not `is_usable` give way to their inputs.
+    /// The objects and losses of an hour, given its `state` in the manifest `version`, and a listing with empty objects.
+    /// The epoch must not have changed between reading the manifest and the end of the listing.
+    pub(super) fn find(
+        &self,
+        (hour, version): (Hour, u64),
+        mut state: HourState,
+        mut listing: Vec<Listed>,
+        unknown: Vec<Merged>,
+        is_usable: impl Fn(&Merged) -> bool,
+    ) -> Result<Found> {
+        // A query reads what it can of these.
+        let is_original = |object: &Listed| Kind::from(&object.path) == Kind::Original;
+        let damaged: Vec<Listed> =
+            listing.iter().filter(|it| is_original(it) && state.losses.is_damaged(it)).cloned().collect();
+        // Only its rows tell what the replacement of an earlier release replaces, and only a compactor compares those.
+        let has_originals = listing.iter().any(is_original);
+        let doubtful = unknown.iter().filter(|merged| has_originals && merged.cover.is_empty());
+        let doubtful = doubtful.map(|merged| Loss { path: merged.id.path(self.table, hour), defect: Defect::Doubled });
+        let mut losses: Vec<Loss> = doubtful.collect();
+        state.survey((self.table, hour), &mut listing, unknown, &is_usable);
+        let mut objects = self.choose(&state, version, hour, &listing, is_usable)?;
+        let readable = damaged.iter().filter(|it| it.meta.size > 0 && state.losses.is_damaged(it));
+        objects.extend(readable.filter(|it| !self.is_hot(&it.path)).map(Object::from));
+        losses.extend(state.losses.iter(self.table, hour).filter(|loss| !self.is_hot(&loss.path)).take(LOSSES_MAX));
+        Ok(Found { objects, losses })
+    }
+
+    /// The objects to read for an hour whose state in `manifest` is up to date with `listing`. Copies that are not
+    /// `is_usable` give way to their inputs.
     pub fn resolve(
         &self,
         manifest: &Manifest,
@@ -116,15 +163,27 @@ impl Resolver<'_> {
         listing: &[Listed],
         is_usable: impl Fn(&Merged) -> bool,
     ) -> Result<Vec<Object>> {
+        self.choose(manifest.hour(hour), manifest.version, hour, listing, is_usable)
+    }
+
+    fn choose(
+        &self,
+        state: &HourState,
+        version: u64,
+        hour: Hour,
+        listing: &[Listed],
+        is_usable: impl Fn(&Merged) -> bool,
+    ) -> Result<Vec<Object>> {
         let mut objects = Vec::new();
         let mut used = Vec::new();
-        for merged in &manifest.hour(hour).merged {
+        for merged in &state.merged {
             let object = match merged.state {
                 State::Copy if self.has_hot_rows(merged) || !is_usable(merged) || !merged.is_intact(listing) => {
                     continue;
                 }
-                State::Copy | State::Replacing => self.copy(hour, merged),
-                State::Replaced => match merged.replacement_in(listing) {
+                State::Copy => self.copy(hour, merged),
+                State::Replacing if is_usable(merged) => self.copy(hour, merged),
+                State::Replacing | State::Replaced => match merged.replacement_in(listing) {
                     Some(listed) => self.stored_at(hour, merged, listed.meta.clone()),
                     None => continue,
                 },
@@ -138,13 +197,11 @@ impl Resolver<'_> {
         for listed in listing {
             let is_hidden = match Kind::from(&listed.path) {
                 Kind::Original => self.is_hot(&listed.path) || used.iter().any(|it| it.cover.contains(&listed.path)),
-                Kind::Replacement(id) => {
-                    used.iter().any(|merged| merged.id == id || merged.cover.contains(&listed.path))
-                }
-                Kind::Guard(id) if id.version() <= manifest.version => true,
+                Kind::Replacement(id) => used.iter().any(|it| it.id == id || it.cover.contains(&listed.path)),
+                Kind::Guard(id) if id.version() <= version || used.iter().any(|it| it.holds(id)) => true,
                 Kind::Guard(_) => return Err(Error::UnknownGuard(listed.path.key())),
             };
-            if !is_hidden {
+            if !is_hidden && listed.meta.size > 0 {
                 objects.push(listed.into());
             }
         }

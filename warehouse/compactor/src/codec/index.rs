@@ -1,6 +1,7 @@
-//! Removes entries from an object of the trace index.
+//! Reads, builds and prunes objects of the trace index.
+use super::decode::decode_as;
 use crate::error::Result;
-use arrow::array::{AsArray, BooleanArray};
+use arrow::array::{ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch, StringArray};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::Int64Type;
 use bytes::Bytes;
@@ -11,10 +12,46 @@ use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use parquet::basic::{Compression, Encoding, ZstdLevel};
 use parquet::errors::ParquetError;
 use parquet::file::properties::WriterProperties;
+use std::sync::Arc;
 
 /// A lookup finds its page by the page's bounds, and reads no other.
 const PAGE_ROWS: usize = 2 * 1024;
 const GROUP_ROWS: usize = 128 * 1024;
+
+fn writer() -> Result<ArrowWriter<Vec<u8>>> {
+    let properties = WriterProperties::builder()
+        .set_compression(Compression::ZSTD(ZstdLevel::default()))
+        .set_max_row_group_row_count(Some(GROUP_ROWS))
+        .set_data_page_row_count_limit(PAGE_ROWS)
+        .set_column_dictionary_enabled("trace_id".into(), false)
+        .set_column_encoding("trace_id".into(), Encoding::DELTA_BYTE_ARRAY);
+    Ok(ArrowWriter::try_new(Vec::new(), schema().clone(), Some(properties.build()))?)
+}
+
+/// An object with these sorted traces and hours, all of segment 0.
+pub(crate) fn build_index(entries: &[(String, i64)]) -> Result<Bytes> {
+    let mut writer = writer()?;
+    for page in entries.chunks(PAGE_ROWS) {
+        let columns: Vec<ArrayRef> = vec![
+            Arc::new(StringArray::from_iter_values(page.iter().map(|(trace, _)| trace))),
+            Arc::new(Int64Array::from_value(0, page.len())),
+            Arc::new(Int64Array::from_iter_values(page.iter().map(|(_, hour)| *hour))),
+        ];
+        writer.write(&RecordBatch::try_new(schema().clone(), columns)?)?;
+    }
+    Ok(finish_parquet(writer)?)
+}
+
+/// Shows each entry's trace and hour to `on_entry`.
+pub(crate) fn read_index(object: Bytes, mut on_entry: impl FnMut(&str, i64)) -> Result<()> {
+    for batch in decode_as(schema().clone(), object)?.1 {
+        let batch = batch?;
+        let traces = batch.column(0).as_string::<i32>();
+        let hours = batch.column(2).as_primitive::<Int64Type>();
+        (0..batch.num_rows()).for_each(|row| on_entry(traces.value(row), hours.value(row)));
+    }
+    Ok(())
+}
 
 /// The object with only the entries that `keep` accepts, given their trace, segment and hour, and the number left;
 /// `None` if it accepts all.
@@ -27,13 +64,7 @@ pub(crate) fn prune_index(
     if builder.schema().fields() != schema().fields() {
         return Err(ParquetError::General("it does not have the columns of the trace index".to_owned()).into());
     }
-    let properties = WriterProperties::builder()
-        .set_compression(Compression::ZSTD(ZstdLevel::default()))
-        .set_max_row_group_row_count(Some(GROUP_ROWS))
-        .set_data_page_row_count_limit(PAGE_ROWS)
-        .set_column_dictionary_enabled("trace_id".into(), false)
-        .set_column_encoding("trace_id".into(), Encoding::DELTA_BYTE_ARRAY);
-    let mut writer = ArrowWriter::try_new(Vec::new(), schema().clone(), Some(properties.build()))?;
+    let mut writer = writer()?;
     let mut entries = 0;
     let mut left = 0;
     for batch in builder.build()? {

@@ -13,7 +13,7 @@ mod sort;
 mod tests;
 
 pub(crate) use daily::combine_sides;
-pub(crate) use index::prune_index;
+pub(crate) use index::{build_index, prune_index, read_index};
 
 use crate::catalog::Cover;
 use crate::error::{Error, Result};
@@ -171,7 +171,7 @@ impl Codec for Parquet {
 
     fn with_cover(&self, object: Bytes, cover: &Cover) -> Result<Bytes> {
         let cover = serde_json::to_string(cover).unwrap_or_default();
-        Ok(checksum::add_to_parquet(object, &[("metlog.replaces", &cover)]).map_err(ParquetError::from)?)
+        Ok(checksum::add_to_parquet(object, &[(crate::catalog::REPLACES_KEY, &cover)]).map_err(ParquetError::from)?)
     }
 
     fn unpacked_bytes(&self, object: &Bytes) -> u64 {

@@ -14,6 +14,9 @@ const KEY: &str = "catalog/merging.json";
 /// The rate at which originals arrive is their average over this many µs.
 const WINDOW_MICROS: i64 = 10 * 60 * SECOND;
 
+/// The status names no more lost objects.
+const LOSSES_MAX: usize = 10;
+
 /// The work on the current table.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
@@ -68,8 +71,20 @@ impl Compactor {
         self.publish(|status| {
             status.backlogs.retain(|name, _| finished.iter().all(|table| table.name() != name));
             status.reclaimable_bytes = if self.settings.replace_after.is_none() { duplicate_bytes } else { 0 };
+            self.describe_losses(status);
         })
         .await;
+    }
+
+    /// Needs the outlines of all tables.
+    pub(super) async fn publish_losses(&self) {
+        self.publish(|status| self.describe_losses(status)).await;
+    }
+
+    fn describe_losses(&self, status: &mut MergeStatus) {
+        let hours = Table::ALL.into_iter().flat_map(|table| self.hours(table));
+        status.lost_objects = hours.map(|(_, state)| state.losses.count()).sum();
+        status.losses = self.losses().take(LOSSES_MAX).map(|loss| loss.to_string()).collect();
     }
 
     /// Two servers can undo each other's change, until their next rounds.

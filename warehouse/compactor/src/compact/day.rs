@@ -8,7 +8,8 @@ use super::garbage::Collect;
 use super::plan::Outcome;
 use super::settings::Cutoffs;
 use super::{Compactor, Mode, Report};
-use crate::catalog::{self, CLOSED_AFTER_MICROS, Expired, HourState, Manifest, Merged, TRUST_MICROS, Versions};
+use crate::catalog::{self, CLOCK_LEAD_MICROS, CLOSED_AFTER_MICROS, TRUST_MICROS};
+use crate::catalog::{Expired, HourState, Manifest, Merged, Versions};
 use crate::codec::RowFilter;
 use crate::error::{Error, Result};
 use crate::layout::{self, Day, MergedId};
@@ -91,10 +92,30 @@ impl<'j> DayJob<'j> {
 
     /// `exists` tells whether the table has a directory for the day.
     pub(super) async fn run(mut self, versions: &Versions, exists: bool) -> Result<()> {
+        // Boxed, like other large futures, to spare the stack.
+        match Box::pin(self.run_rounds(versions, exists)).await {
+            Err(Error::DamagedManifest(key)) if self.task.mode != Mode::DryRun => {
+                tracing::warn!("warehouse: {key} is damaged, so it is rebuilt from the objects");
+                let versions = catalog::rebuild(&self.compactor.storage, self.table, self.day).await?;
+                Box::pin(self.run_rounds(&versions, exists)).await?;
+            }
+            other => other?,
+        }
+        // The rows may be in the object, in its copy or in its daily object, none of which can be rewritten.
+        let outline = self.compactor.outlines.get(&(self.table, self.day)).filter(|_| self.task.erase.is_some());
+        let mut losses = outline.into_iter().flat_map(|outline| {
+            let unreachable = self.day.hours().map(|hour| (hour, &outline.hour(hour).losses));
+            let unreachable = unreachable.filter(|(_, losses)| !losses.merged.is_empty() || !losses.damaged.is_empty());
+            unreachable.flat_map(|(hour, losses)| losses.iter(self.table, hour))
+        });
+        losses.next().map_or(Ok(()), |loss| Err(Error::Lost(loss)))
+    }
+
+    async fn run_rounds(&mut self, versions: &Versions, exists: bool) -> Result<()> {
         let key = (self.table, self.day);
         self.compactor.refresh_outline(self.table, self.day, versions).await?;
         let outline = self.compactor.outlines.get(&key).cloned().unwrap_or_default();
-        let is_empty = |hour| outline.hour(hour).listed.objects + outline.hour(hour).summary_bytes == 0;
+        let is_empty = |hour| !outline.hour(hour).expects_objects() && outline.hour(hour).summary_bytes == 0;
         // The manifest of a day that is gone stays, so that its version numbers are never used twice.
         let is_gone = !exists && self.markers.is_empty() && self.day.hours().all(is_empty);
         let mut queue: BTreeSet<Hour> =
@@ -152,7 +173,8 @@ impl<'j> DayJob<'j> {
         self.task.mode != Mode::Background
             || self.markers.contains_key(&hour)
             || state.pending_since.is_some()
-            || now >= state.listed_at + TRUST_MICROS / 2
+            || !(state.listed_at - CLOCK_LEAD_MICROS..state.listed_at + TRUST_MICROS / 2).contains(&now)
+            || !state.losses.is_empty()
             || (hour.start() <= now && state.listed_at < layout::end(hour) + CLOSED_AFTER_MICROS)
             || (self.is_replace_due(hour) && state.merged.iter().any(Merged::is_ready))
             || (state.listed.objects > 0 && is_expiring)
@@ -167,7 +189,9 @@ impl<'j> DayJob<'j> {
         self.count_committed(&manifest);
         let started = self.compactor.now();
         self.compactor.lease.renew(&storage, started).await?;
-        if (started < manifest.held_until && !self.ignores_hold) || self.compactor.lease.has_lost_table() {
+        // A fast clock must not hold a day for longer.
+        let is_held = (started + 1..=started + HOLD_MICROS + CLOCK_LEAD_MICROS).contains(&manifest.held_until);
+        if (is_held && !self.ignores_hold) || self.compactor.lease.has_lost_table() {
             queue.clear();
             return Ok(Vec::new());
         }
@@ -209,6 +233,7 @@ impl<'j> DayJob<'j> {
         let mut acted = Vec::new();
         for (hour, action) in actions {
             self.compactor.crashes.step(Some(Step::new(self.table, hour)));
+            Box::pin(self.keep_unique_rows(&manifest, hour, &action)).await?;
             self.act(hour, action, manifest.hour(hour)).await?;
             acted.push(hour);
         }
@@ -225,7 +250,8 @@ impl<'j> DayJob<'j> {
         let storage = self.compactor.storage.clone();
         let existing = if queue.len() > 2 { Some(storage.hours(self.table.name(), self.day).await?) } else { None };
         // Without merged objects, a day has copies only if its manifests were deleted.
-        let lists_copies = manifest.merged().next().is_some() || self.task.mode != Mode::Background;
+        let lists_copies =
+            manifest.merged().next().is_some() || manifest.has_losses() || self.task.mode != Mode::Background;
         let copies = if lists_copies { storage.list_copies(self.table, self.day).await? } else { BTreeMap::new() };
         manifest.drop_lost_daily(self.table, self.day, |key| copies.get(&storage.path(key)).copied());
         let mut outcomes = Vec::new();
@@ -265,7 +291,10 @@ impl<'j> DayJob<'j> {
                 self.compactor.crashes.step(Some(Step::new(self.table, hour)));
                 let version = manifest.version + 1;
                 let state = manifest.hour_mut(hour);
-                if self.enter(state, &listing, &merges, &mut results).await? {
+                let unreadable = self.report.unreadable.len();
+                let has_more = self.enter(state, &listing, &merges, &mut results).await?;
+                // The next round records what is damaged.
+                if has_more || self.report.unreadable.len() > unreadable {
                     continue;
                 }
                 outcome = self.conclude(state, hour, listing, version).await?;

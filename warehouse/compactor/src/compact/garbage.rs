@@ -43,7 +43,8 @@ impl DayJob<'_> {
                 break;
             }
             let manifest = catalog::load(storage, Some(*listed)).await?;
-            for (key, _) in manifest.daily_files(self.table, self.day) {
+            let daily = manifest.daily_files(self.table, self.day).map(|(key, _)| key);
+            for key in daily.chain(manifest.spare_copies(self.table, self.day)) {
                 garbage.remove(&storage.path(&key));
             }
             for hour in self.day.hours() {

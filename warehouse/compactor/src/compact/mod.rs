@@ -11,6 +11,7 @@ mod daily;
 mod day;
 mod export;
 mod garbage;
+mod integrity;
 mod lease;
 mod merge;
 mod one_copy;
@@ -25,6 +26,7 @@ mod settings;
 mod sides;
 mod sweep;
 mod traces;
+mod verify;
 mod work;
 
 pub use backlog::merge_status;
@@ -33,6 +35,7 @@ pub use crashes::Step;
 pub use lease::Role;
 pub use report::{Progress, Report};
 pub use settings::{Retention, Settings};
+pub use verify::{Event, Finding, Outcome, Scope, Totals};
 pub use work::default_workers;
 
 use crate::catalog::{self, Manifest, Versions};
@@ -87,6 +90,9 @@ pub struct Compactor {
     pub(crate) codec: Arc<dyn Codec>,
     /// The time in µs.
     clock: Box<dyn Fn() -> i64>,
+    pub(crate) clock_check: integrity::ClockCheck,
+    /// False if objects are not Parquet.
+    pub(crate) reads_footers: bool,
     pub(crate) random: StdRng,
     on_progress: Box<dyn FnMut(Progress)>,
     /// The newest manifests without their covers, so that a pass reads only those that changed.
@@ -99,7 +105,7 @@ pub struct Compactor {
     /// The merged objects that were bad in the table, until the next round sees to them.
     unsound: BTreeSet<MergedId>,
     /// The objects that were deleted from a full volume ahead of the commit. They are not lost.
-    freed: BTreeSet<object_store::path::Path>,
+    pub(crate) freed: BTreeSet<object_store::path::Path>,
     lease: lease::Lease,
     cap_outcome: CapOutcome,
     /// The warehouse's URL, if tables are exported.
@@ -133,6 +139,8 @@ impl Compactor {
             codec: Arc::new(codec::Parquet::new(settings.compression_level)),
             settings,
             clock: Box::new(|| chrono::Utc::now().timestamp_micros()),
+            clock_check: Default::default(),
+            reads_footers: true,
             random: StdRng::seed_from_u64(rand::random()),
             on_progress: Box::new(drop),
             outlines: BTreeMap::new(),
@@ -159,9 +167,10 @@ impl Compactor {
         }
     }
 
-    /// Takes the time, in µs, from `clock`.
+    /// Takes the time, in µs, from `clock`, even if that is ahead of the store's.
     #[must_use]
-    pub fn with_clock(self, clock: impl Fn() -> i64 + 'static) -> Compactor {
+    pub fn with_clock(mut self, clock: impl Fn() -> i64 + 'static) -> Compactor {
+        self.clock_check.is_skipped = true;
         Compactor { clock: Box::new(clock), ..self }
     }
 
@@ -219,14 +228,16 @@ impl Compactor {
         if mode != Mode::DryRun {
             self.check_conditional_writes().await?;
         }
+        self.check_clock(mode).await?;
         let mut report = Report::default();
         let mut status = read_status(&self.storage).await?.unwrap_or_default();
-        let sweeps = mode != Mode::Background || self.now() >= status.swept_at + catalog::TRUST_MICROS / 2;
+        let sweeps = mode != Mode::Background || (self.now() - status.swept_at).abs() >= catalog::TRUST_MICROS / 2;
         self.decide_replacement(mode).await?;
         report.is_low_on_memory = mode != Mode::Background && self.crashes.has_given_up();
         let mut finished = Vec::new();
         for table in tables.iter().copied() {
             if self.lease.acquire_table(&self.storage, table, (self.clock)()).await? {
+                self.check_clock(mode).await?;
                 let task = Task { mode, cutoffs: self.cutoffs(table, 0), erase: None };
                 self.run_and_export(&task, table, &mut report).await?;
                 let has_failed = report.errors.iter().any(|(of, ..)| *of == table);
@@ -302,7 +313,9 @@ impl Compactor {
         let hours = days.iter().map(|day| day.hours().map(Partition::Hour).collect());
         for (days_done, partitions) in hours.chain([vec![Partition::Unknown]]).enumerate() {
             (self.on_progress)(Progress { table, days_done, days: days.len() });
-            let objects = view.objects(&partitions).await?.into_iter().map(|object| object.meta).collect();
+            let found = view.find(&partitions).await?;
+            found.losses.iter().for_each(|loss| report.note_unreadable(&loss.path.key(), &Error::Lost(loss.clone())));
+            let objects = found.objects.into_iter().map(|object| object.meta).collect();
             report.erased_rows += self.count_rows(table, objects, filter, &mut report).await?;
         }
         Ok(report)
@@ -320,6 +333,7 @@ impl Compactor {
 
     async fn erase_once(&mut self, table: Table, filter: &dyn RowFilter) -> Result<Report> {
         self.check_conditional_writes().await?;
+        self.check_clock(Mode::Complete).await?;
         let mut report = Report::default();
         let task = Task { mode: Mode::Complete, cutoffs: Cutoffs::new(table, None, 0, 0), erase: Some(filter) };
         self.run_table(&task, table, &mut report).await?;
@@ -342,16 +356,12 @@ impl Compactor {
         catalog.table(Arc::clone(&self.storage.store), table, None, i64::MAX).await
     }
 
-    fn now(&self) -> i64 {
-        (self.clock)()
-    }
-
     fn is_low_on_disk(&self) -> bool {
         self.storage.free_bytes().is_some_and(|free| free < self.free_bytes_min)
     }
 
     fn cutoffs(&self, table: Table, floor: i64) -> Cutoffs {
-        Cutoffs::new(table, self.settings.retention.get(table.name()), self.now(), floor)
+        Cutoffs::new(table, self.settings.retention.get(table.name()), self.retention_time(), floor)
     }
 
     fn is_replace_due(&self, hour: Hour) -> bool {

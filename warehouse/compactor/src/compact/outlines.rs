@@ -1,7 +1,7 @@
 //! What a compactor remembers between passes: the newest manifests without their covers, and each listener's last segment.
 use super::Compactor;
-use crate::catalog::{self, Manifest, Versions};
-use crate::error::Result;
+use crate::catalog::{self, Manifest, StoredSide, Versions};
+use crate::error::{Error, Result};
 use crate::layout::Day;
 use metlog_model::table::Table;
 
@@ -11,7 +11,11 @@ impl Compactor {
         let versions = Versions::list(&self.storage, table).await?;
         self.outlines.retain(|(of, day), _| *of != table || versions.newest(*day).is_some());
         for day in versions.days() {
-            self.refresh_outline(table, day, &versions).await?;
+            match self.refresh_outline(table, day, &versions).await {
+                // That server rebuilds it.
+                Err(Error::DamagedManifest(_)) => (),
+                other => other?,
+            }
         }
         Ok(())
     }
@@ -19,7 +23,8 @@ impl Compactor {
     /// Reads a day's manifest if it has changed.
     pub(super) async fn refresh_outline(&mut self, table: Table, day: Day, versions: &Versions) -> Result<()> {
         let newest = versions.newest(day);
-        if self.outlines.get(&(table, day)).map(|outline| outline.version) != newest.map(|(version, _)| version) {
+        let known = self.outlines.get(&(table, day)).map(|outline| (outline.version, outline.stored_as));
+        if known != newest.map(|(version, meta)| (version, Some(StoredSide::version_of(meta)))) {
             let manifest = catalog::load(&self.storage, newest).await?;
             self.remember(table, day, &manifest);
         }

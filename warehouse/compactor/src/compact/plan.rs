@@ -23,6 +23,8 @@ const SETTLED_AFTER_MICROS: i64 = 7 * 24 * HOUR;
 #[derive(Debug, Default)]
 pub(super) struct Listing {
     started_at: i64,
+    /// When its local directory had last changed.
+    modified_at: Option<i64>,
     pub(super) objects: Vec<Listed>,
     pub(super) summaries: Vec<ObjectMeta>,
 }
@@ -44,11 +46,12 @@ impl DayJob<'_> {
         if absent_at.is_some() {
             return Ok(listing);
         }
+        listing.modified_at = self.compactor.storage.modified_at(self.table, hour);
         // Summaries are written last, so one whose original is missing from the later listing is an orphan.
         if layout::has_traces(self.table) {
             listing.summaries = self.compactor.storage.list(&layout::directory(trace_summary::NAME, hour)).await?;
         }
-        listing.objects = self.compactor.storage.list_objects(&layout::directory(self.table.name(), hour)).await?;
+        listing.objects = self.compactor.storage.list_with_empty(&layout::directory(self.table.name(), hour)).await?;
         listing
             .objects
             .iter()
@@ -75,11 +78,15 @@ impl DayJob<'_> {
         &mut self,
         manifest: &mut Manifest,
         hour: Hour,
-        listing: Listing,
+        mut listing: Listing,
         copies: &BTreeMap<Path, u64>,
     ) -> Result<Outcome> {
-        self.check_guards(manifest.version, &listing.objects).await?;
         let version = manifest.version;
+        let state = manifest.hour_mut(hour);
+        state.is_expired |= self.task.cutoffs.expires_all(hour);
+        let unreadable = &self.report.unreadable;
+        Box::pin(self.compactor.survey((self.table, hour), state, &mut listing.objects, copies, unreadable)).await?;
+        self.check_guards(version, state, &listing.objects).await?;
         self.reconcile(manifest.hour_mut(hour), hour, &listing, copies);
         if self.task.mode == Mode::DryRun {
             return self.preview(manifest, hour, &listing).await.map(|()| Outcome::Finished);
@@ -119,16 +126,18 @@ impl DayJob<'_> {
     }
 
     /// A guard from the future is another compactor's, or else the catalog was lost during a replacement.
-    async fn check_guards(&self, version: u64, objects: &[Listed]) -> Result<()> {
-        let is_unknown =
-            |object: &&Listed| matches!(Kind::from(&object.path), Kind::Guard(id) if id.version() > version);
+    async fn check_guards(&self, version: u64, state: &HourState, objects: &[Listed]) -> Result<()> {
+        let is_unknown = |object: &&Listed| match Kind::from(&object.path) {
+            Kind::Guard(id) => id.version() > version && !state.replacements().any(|merged| merged.holds(id)),
+            _ => false,
+        };
         let Some(guard) = objects.iter().find(is_unknown) else { return Ok(()) };
         let versions = Versions::list(&self.compactor.storage, self.table).await?;
         let is_outdated = versions.newest(self.day).is_some_and(|(newest, _)| newest > version);
         Err(if is_outdated { Error::Conflict } else { Error::UnknownGuard(guard.path.key()) })
     }
 
-    /// Records the listing, and drops the merged objects that it contradicts.
+    /// Records a listing that has been surveyed, and drops the copies that are gone.
     fn reconcile(&self, state: &mut HourState, hour: Hour, listing: &Listing, copies: &BTreeMap<Path, u64>) {
         let objects = &listing.objects;
         state.merged.retain_mut(|merged| {
@@ -138,20 +147,18 @@ impl DayJob<'_> {
             if merged.state == State::Replacing && has_replacement && merged.inputs_in(objects).next().is_none() {
                 merged.state = State::Replaced;
             }
-            match merged.state {
-                State::Copy => copy_size == Some(merged.size) && merged.is_intact(objects),
-                State::Replacing => copy_size.is_some() || has_replacement,
-                State::Replaced => has_replacement,
-            }
+            merged.state != State::Copy || copy_size == Some(merged.size)
         });
         let listed = catalog::fingerprint(objects);
         state.checked_rules = state.checked_rules.filter(|_| listed == state.listed);
         state.listed = listed;
         state.listed_at = listing.started_at;
         state.summary_bytes = listing.summaries.iter().map(|meta| meta.size).sum();
-        state.is_sealed = false;
+        state.modified_at = listing.modified_at;
+        state.unmerged = objects.iter().map(|it| &it.path).filter(|it| Kind::from(*it) == Kind::Original).collect();
+        state.is_expired &= !objects.is_empty();
         state.pending_since = None;
-        state.sealed_replacements.clear();
+        state.unseal();
     }
 
     /// What must be deleted or rewritten before anything is merged, if anything.
@@ -214,7 +221,10 @@ impl DayJob<'_> {
         let is_replaced = |object: &Listed| {
             state.merged.iter().any(|merged| merged.state == State::Replaced && merged.cover.contains(&object.path))
         };
-        let is_leftover = |object: &&Listed| matches!(Kind::from(&object.path), Kind::Guard(_)) || is_replaced(object);
+        // Guards go last, because other engines would count the others twice.
+        let has_doubles = listing.objects.iter().any(is_replaced);
+        let is_guard = |object: &Listed| matches!(Kind::from(&object.path), Kind::Guard(_));
+        let is_leftover = |object: &&Listed| if has_doubles { is_replaced(object) } else { is_guard(object) };
         let names: BTreeSet<_> = listing.objects.iter().filter_map(|object| object.meta.location.filename()).collect();
         let orphans =
             listing.summaries.iter().filter(|meta| meta.location.filename().is_some_and(|it| !names.contains(it)));

@@ -1,16 +1,17 @@
-//! Removes erased traces from the trace index.
+//! Removes erased traces from the trace index, and adds those that no listener has entered.
 //!
 //! Their IDs are noted in the catalog before their spans go, so that an interrupted erasure still finds them.
 use super::{Compactor, Report};
-use crate::codec::{RowFilter, prune_index};
+use crate::codec::{RowFilter, build_index, prune_index};
 use crate::error::{Error, Result};
 use crate::layout;
 use arrow::array::{AsArray, BooleanArray, RecordBatch};
 use arrow::error::ArrowError;
+use bytes::Bytes;
 use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
-use metlog_model::trace_index::UNKNOWN_HOUR;
+use metlog_model::trace_index::{IndexPath, UNKNOWN_HOUR};
 use object_store::ObjectMeta;
 use rand::RngExt;
 use std::cell::RefCell;
@@ -18,13 +19,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Each object here is named after an hour, and has a trace ID on each line.
 const NOTES: &str = "catalog/erased-traces";
+/// The listener name of added entries. It has no objects, so a lookup reads all those of an entry's hour.
+const REBUILT: &str = "metlog.rebuilt";
 /// Bytes of notes that are handled in one rewrite of the index.
 const NOTE_BYTES_MAX: u64 = 16 << 20;
 /// How often the index is listed again because listeners were merging it.
 const CONFLICTS_MAX: usize = 4;
 
 /// Matches no row, but shows each batch and its trace IDs to a function.
-struct Inspect<F>(RefCell<F>);
+pub(super) struct Inspect<F>(pub(super) RefCell<F>);
 
 impl<F: FnMut(&RecordBatch, Vec<&str>) -> std::result::Result<(), ArrowError>> RowFilter for Inspect<F> {
     fn matches(&self, rows: &RecordBatch) -> std::result::Result<BooleanArray, ArrowError> {
@@ -78,6 +81,29 @@ impl Compactor {
         let hour = partition.hour().map_or(UNKNOWN_HOUR, |hour| hour.0);
         let key = format!("{NOTES}/{hour}_{:08x}", self.random.random::<u32>());
         self.storage.put(&key, traces.into()).await
+    }
+
+    /// The traces that an object has spans of.
+    pub(super) fn traces_in(&self, spans: Bytes) -> Result<BTreeSet<String>> {
+        let mut traces = BTreeSet::new();
+        let collect = |_: &RecordBatch, ids: Vec<&str>| {
+            traces.extend(ids.into_iter().map(str::to_owned));
+            Ok(())
+        };
+        self.codec.count(Table::Spans, spans, &Inspect(collect.into()))?;
+        Ok(traces)
+    }
+
+    /// Adds these traces to the index, each for an hour.
+    pub(super) async fn index_traces(&mut self, mut entries: Vec<(String, i64)>) -> Result<()> {
+        if entries.is_empty() {
+            return Ok(());
+        }
+        entries.sort_unstable();
+        entries.dedup();
+        let number = self.random.random::<u32>().into();
+        let path = IndexPath { listener: REBUILT.to_owned(), level: 0, first: number, last: number };
+        self.storage.put(&path.key(), build_index(&entries)?).await
     }
 
     /// Drops the index entries of noted traces that have no spans left in their hour, and then the notes.

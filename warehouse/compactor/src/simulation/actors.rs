@@ -6,10 +6,10 @@ use crate::catalog::{Manifest, State};
 use crate::error::{Error, Result};
 use crate::{Compactor, Mode, Role, Settings, layout};
 use bytes::Bytes;
-use metlog_catalog::{Catalog, Hot, Object, substitute_daily};
+use metlog_catalog::{Catalog, Found, Hot, Object, substitute_daily};
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
-use metlog_model::time::Hour;
+use metlog_model::time::{HOUR, Hour};
 use metlog_store::Store;
 use metlog_store::late;
 use object_store::ObjectStoreExt;
@@ -36,6 +36,8 @@ struct Journal {
 pub(super) struct Model {
     journals: [Journal; LISTENERS],
     rows: u8,
+    /// Stored under the name of a segment that had been replaced.
+    returned: Vec<Row>,
     has_started_erasing: bool,
     /// True once faults have stopped.
     pub(super) is_settling: bool,
@@ -48,7 +50,8 @@ pub(super) struct Model {
 
 impl Model {
     pub(super) fn stored(&self) -> BTreeSet<Row> {
-        self.journals.iter().flat_map(|journal| journal.segments[..journal.stored].concat()).collect()
+        let stored = self.journals.iter().flat_map(|journal| journal.segments[..journal.stored].concat());
+        stored.chain(self.returned.iter().copied()).collect()
     }
 }
 
@@ -63,6 +66,10 @@ pub(super) struct Run {
     pub(super) builds_daily: bool,
     /// True if the warehouse was created to keep each row once.
     pub(super) is_new: bool,
+    /// True if some compactors' clocks are fast or slow.
+    pub(super) has_wrong_clocks: bool,
+    /// True if a listener is restored in the end, and does not notice.
+    pub(super) reuses_segment: bool,
     pub(super) model: RefCell<Model>,
 }
 
@@ -189,16 +196,39 @@ impl Run {
         Ok(())
     }
 
+    /// Stores other rows under the name of an original that is gone.
+    pub(super) fn reuse_segment(&self) {
+        let mut model = self.model.borrow_mut();
+        let mut world = self.client.world();
+        let segments = model.journals[1].segments.iter().enumerate().filter(|_| self.reuses_segment);
+        let mut originals = segments.map(|(segment, rows)| (path(1, segment, &rows[0]), rows[0].age));
+        let is_gone =
+            |path: &ObjectPath| path.partition != Partition::Unknown && !world.objects.contains_key(&path.key());
+        let Some((path, age)) = originals.find(|(path, _)| is_gone(path)) else { return };
+        model.returned = [202, 203, 206, 207].map(|id| Row { id, age }).into();
+        world.write(&path.key().into(), Some(rows::encode(&model.returned)));
+    }
+
+    fn store(&self) -> Store {
+        Store { objects: Arc::new(self.client.clone()), prefix: Path::default(), folder: None }
+    }
+
     pub(super) fn compactor(&self) -> Compactor {
-        let store = Store { objects: Arc::new(self.client.clone()), prefix: Path::default(), folder: None };
         let mut settings = self.settings.clone();
         for keep in settings.retention.values_mut().filter_map(|retention| retention.default.as_mut()) {
             *keep -= Duration::from_secs(if self.has(Bug::ExpiresEarly) { 3_600 } else { 0 });
         }
         let client = self.client.clone();
         let has_faults = !self.model.borrow().is_settling;
-        let mut compactor = Compactor::new(store, settings).with_clock(move || client.world().now);
+        let lead = if self.has_wrong_clocks && has_faults { [0, 2, 1_000, -3][self.below(4)] * HOUR } else { 0 };
+        let mut compactor = Compactor::new(self.store(), settings).with_clock(move || client.world().now + lead);
+        compactor.clock_check.is_skipped = !self.has_wrong_clocks || self.has(Bug::TrustsClock);
         compactor.codec = Arc::new(self.codec.clone());
+        compactor.reads_footers = false;
+        // A process that is killed while it makes room leaves losses, which the owner accepts.
+        if !has_faults && self.client.world().runs_full {
+            compactor.freed = self.client.world().deleted.clone();
+        }
         // One in three is like a compactor of an earlier release: a single worker that shares nothing, and has no default.
         if self.is_new && !has_faults || self.below(3) > 0 {
             let role = if self.below(4) == 0 { Role::Host } else { Role::Server };
@@ -234,6 +264,17 @@ impl Run {
             is_complete = report.errors.is_empty();
         }
         Ok(is_complete)
+    }
+
+    /// A pass of an earlier release, which trusts its fast clock.
+    pub(super) async fn compact_ahead(&self) -> Result<()> {
+        let client = self.client.clone();
+        let mut compactor = Compactor::new(self.store(), Settings::default());
+        compactor = compactor.with_clock(move || client.world().now + 2 * HOUR);
+        compactor.codec = Arc::new(self.codec.clone());
+        compactor.reads_footers = false;
+        compactor.random = StdRng::seed_from_u64(self.below(usize::MAX) as u64);
+        compactor.run_tables(Mode::Complete, &[Table::Messages]).await.map(drop)
     }
 
     /// Merges for a planner, as another server.
@@ -285,7 +326,10 @@ impl Run {
                 _ => required.iter().map(|row| row.hour()).collect(),
             };
             let partitions: Vec<_> = hours.into_iter().map(Partition::Hour).chain([Partition::Unknown]).collect();
-            let objects = view.objects(&partitions).await?;
+            let Found { objects, losses, .. } = view.find(&partitions).await?;
+            // On a full volume, objects go before the commit that allows it.
+            let false_loss = losses.first().filter(|_| !self.client.world().runs_full);
+            self.model.borrow_mut().violations.extend(false_loss.map(|loss| format!("a query took it that {loss}")));
             if self.builds_daily {
                 parts = view.daily_parts(&objects).await;
                 // As a scan does with the hours at the ends of its time range.

@@ -78,6 +78,14 @@ enum Bug {
     UnannouncedGuards,
     /// On a full volume, an object is deleted although some of its rows are to stay.
     FreesLiveRows,
+    /// A compactor does not compare its clock with the store's.
+    TrustsClock,
+    /// A manifest's own time is that of a fast clock, so readers keep its seals.
+    KeepsEarlySeals,
+    /// Manifests do not say that an hour is about to be deleted.
+    UnmarkedExpiry,
+    /// A segment that returns is deleted if its rows only resemble those of its replacement.
+    ComparesPartsOfRows,
 }
 
 fn start(seed: u64, bug: Option<Bug>) -> Run {
@@ -102,6 +110,7 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
         objects: BTreeMap::new(),
         table_changes: 0,
         writes: 0,
+        deleted: BTreeSet::new(),
     };
     let is_new = world.random.random_bool(0.5);
     if is_new || bug == Some(Bug::ReplacesInOldWarehouse) {
@@ -110,9 +119,22 @@ fn start(seed: u64, bug: Option<Bug>) -> Run {
     let catalog = Arc::new(Catalog::new(Default::default(), None));
     let copies_alone = seed % 5 >= 3;
     let builds_daily = seed.is_multiple_of(2);
+    let has_wrong_clocks = seed % 7 == 3;
+    let reuses_segment = seed % 7 == 4;
     let client = Client::new(world);
     let model = Default::default();
-    Run { client, catalog, settings, codec, copies_alone, builds_daily, is_new, model }
+    Run {
+        client,
+        catalog,
+        settings,
+        codec,
+        copies_alone,
+        builds_daily,
+        is_new,
+        has_wrong_clocks,
+        reuses_segment,
+        model,
+    }
 }
 
 /// The next thing that process `slot` does: two listeners, two compactors, two readers, a user who erases, and a
@@ -130,6 +152,8 @@ fn spawn(run: &Run, slot: usize) -> LocalBoxFuture<'_, ()> {
             4 | 5 => run.query(run.below(3) == 0, run.below(2) == 0).await,
             HELPER => run.help().await,
             _ if run.below(4) == 0 => run.erase().await,
+            // Without a stall, after which nothing would show that its clock was wrong.
+            _ if run.has_wrong_clocks => finish(run.compact_ahead()),
             _ => Ok(()),
         }
     };
@@ -186,6 +210,7 @@ async fn settle(run: &Run) -> crate::Result<()> {
     for listener in 0..LISTENERS {
         run.store_segment(listener, false).await?;
     }
+    run.reuse_segment();
     run.client.world().now += HOUR;
     let expired_by = run.client.world().now;
     let mut is_complete = run.compact(Mode::Complete, 1).await?;
@@ -256,6 +281,7 @@ fn readers_see_each_row_once_whatever_fails() {
 
 #[test]
 fn simulation_finds_each_planted_bug() {
+    let mut missed = Vec::new();
     for (bug, symptom) in [
         (Bug::NoMarkers, "a query saw"),
         (Bug::HotRowsInCopies, "twice"),
@@ -275,6 +301,10 @@ fn simulation_finds_each_planted_bug() {
         (Bug::ReplacesInOldWarehouse, "unasked"),
         (Bug::ImmortalServers, "a pass without faults failed"),
         (Bug::EternalTableLeases, "nobody worked"),
+        (Bug::TrustsClock, "not at all"),
+        (Bug::KeepsEarlySeals, "not at all"),
+        (Bug::UnmarkedExpiry, "took"),
+        (Bug::ComparesPartsOfRows, "not at all"),
         (Bug::UncheckedCopies, "failed without faults"),
         (Bug::UncheckedReplacements, "failed without faults"),
         (Bug::MergesDamage, "not at all"),
@@ -285,9 +315,10 @@ fn simulation_finds_each_planted_bug() {
         let shows =
             |seed: &u64| simulate(*seed, Some(bug)).violations.iter().any(|violation| violation.contains(symptom));
         // Few seeds show this bug, so the search begins at one that does.
-        let first = if bug == Bug::NoSecondLook { 330 } else { 0 };
+        let first = if bug == Bug::NoSecondLook { 1_237 } else { 0 };
         let seed = (first..SEEDS).chain(0..first).find(shows);
         println!("{bug:?}: seed {seed:?}");
-        assert!(seed.is_some(), "{bug:?} was not found");
+        missed.extend(seed.is_none().then_some(bug));
     }
+    assert_eq!(missed, []);
 }

@@ -4,7 +4,7 @@ use crate::catalog::Cover;
 use crate::codec::{Codec, Fit, Merger, Output, Reading, RowFilter};
 use crate::error::Result;
 use crate::layout::Side;
-use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, StringArray, TimestampMicrosecondArray};
+use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, StringArray, TimestampMicrosecondArray, UInt8Array};
 use arrow::error::ArrowError;
 use bytes::Bytes;
 use metlog_model::object_path::ObjectPath;
@@ -73,10 +73,12 @@ pub(super) struct Tiny {
     pub(super) bug: Option<Bug>,
 }
 
-fn without(object: &[u8], filter: &dyn RowFilter) -> Vec<Row> {
+fn without(object: &[u8], filter: &dyn RowFilter, bug: Option<Bug>) -> Vec<Row> {
     let times = TimestampMicrosecondArray::from_iter_values(decode(object).map(|row| row.hour().start()));
     let loggers = StringArray::from_iter_values(decode(object).map(Row::logger));
-    let columns = [("timestamp", Arc::new(times) as ArrayRef), ("logger", Arc::new(loggers))];
+    let ids = UInt8Array::from_iter_values(decode(object).map(|row| row.id));
+    let columns = [("timestamp", Arc::new(times) as ArrayRef), ("logger", Arc::new(loggers)), ("id", Arc::new(ids))];
+    let columns = columns.into_iter().filter(|(name, _)| *name != "id" || bug != Some(Bug::ComparesPartsOfRows));
     let matches = filter.matches(&RecordBatch::try_from_iter(columns).unwrap()).unwrap();
     decode(object).zip(matches.values()).filter(|(_, matches)| !matches).map(|(row, _)| row).collect()
 }
@@ -95,11 +97,11 @@ impl Codec for Tiny {
 
     fn count(&self, _: Table, object: Bytes, filter: &dyn RowFilter) -> Result<u64> {
         self.read(&object)?;
-        Ok((decode(&object).count() - without(&object, filter).len()) as u64)
+        Ok((decode(&object).count() - without(&object, filter, self.bug).len()) as u64)
     }
 
     fn erase(&self, _: &ObjectPath, object: Bytes, filter: &dyn RowFilter) -> Result<(Bytes, u64)> {
-        let mut rest = without(&object, filter);
+        let mut rest = without(&object, filter, self.bug);
         if self.bug == Some(Bug::ErasesTooMuch) {
             rest.pop();
         }

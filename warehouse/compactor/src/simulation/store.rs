@@ -7,6 +7,7 @@ use chrono::DateTime;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use metlog_model::time::SECOND;
+use metlog_store::checksum::add_to_json;
 use object_store::path::Path;
 use object_store::{
     CopyOptions, Error, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
@@ -40,6 +41,7 @@ pub(super) struct World {
     /// Counts the writes to the table's directory.
     pub(super) table_changes: u64,
     pub(super) writes: u64,
+    pub(super) deleted: BTreeSet<Path>,
 }
 
 impl World {
@@ -69,6 +71,8 @@ impl World {
         self.writes += 1;
         self.table_changes += u64::from(is_in_table);
         let age = if is_in_table && self.bug == Some(Bug::ReplacesUnsettled) { 8 * 86_400 * SECOND } else { 0 };
+        let is_late = self.bug == Some(Bug::KeepsEarlySeals) && key.starts_with("catalog/messages/");
+        let age = if is_late { -7_200 * SECOND } else { age };
         let bytes = bytes.map(|it| if is_copy(&key) { self.perhaps_damaged(it, Damage::Upload) } else { it });
         match bytes.map(|bytes| tamper(self.bug, &key, bytes)) {
             Some(_) if self.bug == Some(Bug::UnannouncedGuards) && key.contains("_metlog.merged") => (),
@@ -76,7 +80,7 @@ impl World {
             None if self.bug == Some(Bug::KeepsCopies) && key.starts_with("merged/") => (),
             None if self.bug == Some(Bug::KeepsDailyObjects) && key.contains(".daily-") => (),
             None if self.bug == Some(Bug::KeepsJobs) && key.starts_with("catalog/jobs/") => (),
-            None => drop(self.objects.remove(&key)),
+            None => self.deleted.extend(self.objects.remove(&key).map(|(meta, _)| meta.location)),
             Some(bytes) => {
                 let meta = ObjectMeta {
                     location: path.clone(),
@@ -125,13 +129,17 @@ fn is_copy(key: &str) -> bool {
 fn tamper_with_manifest(bug: Bug, bytes: &[u8]) -> Bytes {
     let mut manifest: Value = serde_json::from_slice(bytes).unwrap();
     let hours = manifest["hours"].as_array_mut().unwrap().iter_mut();
+    if bug == Bug::UnmarkedExpiry {
+        hours.for_each(|hour| drop(hour.as_object_mut().unwrap().remove("is_expired")));
+        return add_to_json(manifest.to_string());
+    }
     for entries in hours.filter_map(|hour| hour.get_mut("merged")?.as_array_mut()) {
         entries.retain(|entry| entry["cover"]["metlog.merged"][0][0] != entry["id"] || entry["size"] != 64);
         for entry in entries.iter_mut().filter(|_| bug == Bug::ForgetsJoined) {
             entry["cover"].as_object_mut().unwrap().remove("metlog.merged");
         }
     }
-    manifest.to_string().into()
+    add_to_json(manifest.to_string())
 }
 
 /// Plants the bugs that are in what servers tell each other.
@@ -140,7 +148,9 @@ fn tamper(bug: Option<Bug>, key: &str, bytes: Bytes) -> Bytes {
         (Some(Bug::OverlappingJobs), Some("offer")) | (Some(Bug::OverstatedResults), Some("result")) => {
             serde_json::from_slice(&bytes).unwrap()
         }
-        (Some(bug @ (Bug::ForgetsJoined | Bug::NoStandIns)), _) if key.starts_with("catalog/messages/") => {
+        (Some(bug @ (Bug::ForgetsJoined | Bug::NoStandIns | Bug::UnmarkedExpiry)), _)
+            if key.starts_with("catalog/messages/") =>
+        {
             return tamper_with_manifest(bug, &bytes);
         }
         _ => return bytes,

@@ -224,7 +224,7 @@ async fn keeps_the_last_version_and_reports_a_day_that_cannot_be_read() {
     let warehouse = Warehouse::remote();
     warehouse.store(50, "app", &["a", "b"]).await;
     warehouse.export(Mode::Complete, &Settings::default()).await;
-    warehouse.put(&warehouse.keys("catalog/messages").await.pop().unwrap(), "damaged").await;
+    warehouse.put(&warehouse.keys("catalog/messages").await.pop().unwrap(), r#"{"format": 2}"#).await;
     let report = warehouse.exporter(&Settings::default()).run(Mode::Background).await.unwrap();
     assert!(report.errors.iter().any(|(_, _, error)| matches!(error, Error::Export(_))), "{report:?}");
     assert_eq!(warehouse.exported().await, ["a", "b"]);

@@ -148,7 +148,8 @@ async fn index_under_an_unknown_name_is_ignored_rebuilt_and_deleted() {
         for key in warehouse.keys("catalog/messages").await {
             let path = warehouse.store.path(&key);
             let bytes = warehouse.store.objects.get(&path).await.unwrap().bytes().await.unwrap();
-            let manifest = std::str::from_utf8(&bytes).unwrap().replace(Side::Search.name(), "search");
+            // Without its checksum, as such a release wrote it.
+            let manifest = std::str::from_utf8(&bytes).unwrap().trim_end().replace(Side::Search.name(), "search");
             warehouse.store.objects.put(&path, manifest.into()).await.unwrap();
         }
         let old = warehouse.keys(INDEXES).await;

@@ -5,11 +5,13 @@ mod crashes;
 mod daily;
 mod export;
 mod indexing;
+mod losses;
 mod merging;
 mod older_releases;
 mod quirks;
 mod removal;
 mod replacing;
+mod restores;
 mod sides;
 mod workers;
 
@@ -141,7 +143,7 @@ impl Warehouse {
     }
 
     async fn compact(&self, mode: Mode, settings: &Settings) -> Report {
-        let report = self.compactor(settings).run(mode).await.unwrap();
+        let report = Box::pin(self.compactor(settings).run(mode)).await.unwrap();
         assert!(report.errors.is_empty(), "{report:?}");
         report
     }

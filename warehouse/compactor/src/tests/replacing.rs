@@ -16,7 +16,7 @@ fn replacing() -> Settings {
 }
 
 impl Warehouse {
-    async fn content(&self, key: &str) -> Bytes {
+    pub(super) async fn content(&self, key: &str) -> Bytes {
         self.store.objects.get(&self.store.path(key)).await.unwrap().bytes().await.unwrap()
     }
 

@@ -6,7 +6,7 @@
 //! segment, the listing is refreshed. Other listeners' objects can appear at any time, and become visible within
 //! [`LISTING_REUSE_TIME`]. Without a listener in this process nothing is reused unless the store fails: then a stale
 //! listing is better than none, and the result says so.
-use metlog_catalog::{DailyPart, Hot, Object};
+use metlog_catalog::{DailyPart, Hot, Loss, Object};
 use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
 use metlog_store::LISTING_REUSE_TIME;
@@ -39,6 +39,8 @@ pub(crate) struct Listing {
     pub(crate) objects: Vec<Arc<Object>>,
     /// Those of `objects`, and of their side objects, that daily objects repeat.
     pub(crate) daily: Vec<DailyPart>,
+    /// What should be among `objects`.
+    pub(crate) losses: Vec<Loss>,
 }
 
 impl Listing {

@@ -113,6 +113,7 @@ fn judge(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> (S
     wrong.extend(missing(fleet));
     let of_warehouse = |what| Wrong { what, since: None, read: ("#warehouse".to_owned(), "Warehouse") };
     wrong.extend(watch.warehouse().borrow().warnings().into_iter().map(of_warehouse));
+    wrong.extend(watch.merging().loss_warning().map(of_warehouse));
     for ((count, noun, what, place, title), (total, ..)) in losses(&status.ledger).into_iter().zip(losses(&fleet.total))
     {
         if total > count && fleet.listeners.len() > usize::from(request.site.live.is_some()) {

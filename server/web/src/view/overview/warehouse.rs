@@ -10,7 +10,7 @@ use metlog_reports::number::{bytes, grouped, span};
 pub(super) fn card(status: &WarehouseStatus, merging: &MergeStatus, now: i64) -> Markup {
     let tables = status.tables.iter().filter(|(_, table)| table.bytes + table.expired_objects > 0);
     let tables: Vec<_> = tables.collect();
-    let warnings = status.warnings();
+    let warnings: Vec<String> = merging.loss_warning().into_iter().chain(status.warnings()).collect();
     let outlook = merging.describe(status, now, bytes);
     let is_behind =
         |table: &&str| matches!(merging.outlook(status, table, now), Outlook::FallsBehind | Outlook::Stopped);

@@ -85,6 +85,10 @@ impl Compactor {
         let (table, day) = key;
         let now = self.now();
         let mut changes = Vec::new();
+        // Its daily object may be the last that has the lost rows.
+        if manifest.has_losses() {
+            return changes;
+        }
         let first = Hour(day.0 * 24);
         let last = Hour(day.0 * 24 + 23);
         let cutoffs = self.cutoffs(table, 0);

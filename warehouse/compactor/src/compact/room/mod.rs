@@ -83,6 +83,7 @@ impl Compactor {
 
     /// Applies retention and the size cap.
     async fn delete_expired(&mut self, room: &mut Room) -> Result<()> {
+        self.check_clock(Mode::Complete).await?;
         if self.settings.max_bytes.is_some() {
             // The dry run takes no turn: that would write a lease.
             let lease = std::mem::take(&mut self.lease);
@@ -136,7 +137,7 @@ impl Compactor {
     /// The empty one if it is damaged, which the pass reports.
     async fn readable_manifest(&self, versions: &Versions, day: Day) -> Result<Manifest> {
         match catalog::load(&self.storage, versions.newest(day)).await {
-            Err(Error::Manifest { .. }) => Ok(Manifest::default()),
+            Err(Error::Manifest { .. } | Error::DamagedManifest(_)) => Ok(Manifest::default()),
             other => other,
         }
     }
@@ -198,7 +199,7 @@ impl Compactor {
             for day in versions.days() {
                 let mut job = DayJob::new(self, &task, table, day, BTreeMap::new(), &mut room.report);
                 match job.collect_garbage(&versions, Collect::WithoutGrace).await {
-                    Ok(()) | Err(Error::Manifest { .. } | Error::Conflict) => (),
+                    Ok(()) | Err(Error::Manifest { .. } | Error::DamagedManifest(_) | Error::Conflict) => (),
                     Err(error) => return Err(error),
                 }
                 if needed > 0 && !has_room(self) {
@@ -214,7 +215,9 @@ impl Compactor {
 
     /// Deletes a day's side objects, its daily objects, and the copies whose originals are all there.
     async fn delete_derived(&self, table: Table, day: Day, manifest: &Manifest) -> Result<()> {
-        let mut keys: Vec<String> = manifest.daily_files(table, day).map(|(key, _)| key).collect();
+        // A daily object may be the last that has the rows of a lost object.
+        let daily = manifest.daily_files(table, day).filter(|_| !manifest.has_losses());
+        let mut keys: Vec<String> = daily.map(|(key, _)| key).collect();
         let listing = self.storage.list_objects(&day.directory(table.name())).await?;
         for (hour, merged) in manifest.merged_by_hour(day) {
             keys.extend(merged.stored_sides(table).map(|(side, stored)| side.key(table, hour, stored.id)));

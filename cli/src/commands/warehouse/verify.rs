@@ -1,0 +1,112 @@
+//! `metlog verify`: reads the warehouse, and prints what is wrong with it.
+use super::{Opened, failed, open, runtime};
+use crate::arguments::VerifyOptions;
+use crate::commands::print;
+use crate::failure::Failure;
+use crate::output::plural::{counted, grouped};
+use indicatif::{HumanBytes, ProgressStyle};
+use metlog_compactor::{Defect, Event, Finding, Outcome, Scope};
+use metlog_model::table::Table;
+use metlog_model::time::{Hour, TIMESTAMP_END};
+use std::ops::Range;
+
+/// # Errors
+/// Exit code 2 if the configuration or the range is invalid, 1 if anything is still wrong at the end.
+pub fn run(options: &VerifyOptions) -> Result<(), Failure> {
+    let scope = scope(options)?;
+    let runtime = runtime()?;
+    let writes = scope.repairs || scope.accepts_losses;
+    let Opened { mut compactor, bar, emptiness, .. } = open(&options.target, writes, &runtime)?;
+    // A catalog that has lost all its tables is the worst case, not an empty one.
+    let emptiness = emptiness.map_or(Ok(()), Err);
+    let style = ProgressStyle::with_template("{msg:10} {bar:40} {pos}/{len} hours {elapsed}");
+    bar.set_style(style.map_err(Failure::failed)?);
+    let mut outcomes = Vec::new();
+    let mut printed = Ok(());
+    let mut on_event = |event| match event {
+        Event::Progress { table, hours_done, hours } => {
+            bar.set_message(table.name());
+            bar.set_length(hours as u64);
+            bar.set_position(hours_done as u64);
+        }
+        Event::Finding(finding) => {
+            outcomes.push(finding.outcome);
+            if printed.is_ok() {
+                printed = bar.suspend(|| print(&describe(&finding)));
+            }
+        }
+    };
+    let looking = Scope { repairs: false, accepts_losses: false, ..scope.clone() };
+    let result = runtime.block_on(compactor.verify(if emptiness.is_ok() { &scope } else { &looking }, &mut on_event));
+    bar.finish_and_clear();
+    printed?;
+    let totals = result.map_err(failed)?;
+    if outcomes.is_empty() {
+        emptiness?;
+    }
+    let mut text = format!("read {}, {}\n", counted(totals.objects, "object"), HumanBytes(totals.bytes));
+    if totals.without_checksums > 0 {
+        text += &format!(
+            "{} from an earlier release, without checksums, could only be decoded\n",
+            grouped(totals.without_checksums)
+        );
+    }
+    let count = |wanted: Outcome| outcomes.iter().filter(|outcome| **outcome == wanted).count() as u64;
+    for (outcome, verb) in [(Outcome::Repaired, "repaired"), (Outcome::Accepted, "gave up")] {
+        text.extend((count(outcome) > 0).then(|| format!("{verb} {}\n", counted(count(outcome), "object"))));
+    }
+    let repairable = count(Outcome::Repairable);
+    let lost = count(Outcome::Lost);
+    if repairable + lost == 0 {
+        return print(&(text + "nothing is damaged, missing or doubled\n"));
+    }
+    print(&text)?;
+    let repair = match options.repair {
+        true => format!("{} could not be repaired", counted(repairable, "object")),
+        false => format!("`--repair` can mend {}", counted(repairable, "object")),
+    };
+    let restore =
+        format!("restore {} from a backup, or give up the rows with `--accept-loss`", counted(lost, "object"));
+    let advice = [(repairable, repair), (lost, restore)].into_iter().filter(|(count, _)| *count > 0);
+    Err(Failure::failed(advice.map(|(_, advice)| advice).collect::<Vec<_>>().join("; ")))
+}
+
+fn scope(options: &VerifyOptions) -> Result<Scope, Failure> {
+    let from = options.from.unwrap_or(0).clamp(0, TIMESTAMP_END);
+    let to = options.to.unwrap_or(TIMESTAMP_END).clamp(0, TIMESTAMP_END);
+    if from >= to {
+        return Err(Failure::usage("--from must be before --to"));
+    }
+    let is_wanted = |table: &Table| options.table.is_empty() || options.table.contains(table);
+    Ok(Scope {
+        tables: Table::ALL.into_iter().filter(is_wanted).collect(),
+        hours: Hour::of(from)..Hour(Hour::of(to - 1).0 + 1),
+        repairs: options.repair,
+        accepts_losses: options.accept_loss,
+    })
+}
+
+/// Two lines: what is wrong with which object, then its hours and rows, the reason and the outcome.
+fn describe(finding: &Finding) -> String {
+    let defect = match finding.defect {
+        Defect::Missing => "missing",
+        Defect::Doubled => "doubled",
+        _ => "damaged",
+    };
+    let outcome = match finding.outcome {
+        Outcome::Repairable => "can be repaired",
+        Outcome::Lost => "LOST",
+        Outcome::Repaired => "repaired",
+        Outcome::Accepted => "given up",
+    };
+    let hours = finding.hours.as_ref().map_or_else(|| "any hour".to_owned(), span);
+    let rows = finding.rows.map_or_else(|| "rows unknown".to_owned(), |rows| counted(rows, "row"));
+    let reason = metlog_read::harmless(&finding.reason);
+    format!("{defect}: {}\n  {hours}, {rows}; {reason}; {outcome}\n", metlog_read::harmless(&finding.key))
+}
+
+/// Of hours within one day.
+fn span(hours: &Range<Hour>) -> String {
+    let first = hours.start.of_day();
+    format!("{} {first:02}:00 to {:02}:00 UTC", hours.start.date(), first + hours.end.0 - hours.start.0)
+}

@@ -1,0 +1,109 @@
+//! What an hour should hold and does not. A manifest keeps this until the objects are back, or their owner gives them up.
+use super::{Cover, Manifest, Merged, StoredSide};
+use crate::layout::Day;
+use crate::storage::Listed;
+use metlog_model::object_path::ObjectPath;
+use metlog_model::table::Table;
+use metlog_model::time::Hour;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// What is wrong with an object.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Defect {
+    /// It was there, and metlog did not delete it.
+    Missing,
+    /// It is empty, cut short, or does not match its checksums.
+    Damaged,
+    /// Some of its rows are, or may be, also in another object.
+    Doubled,
+}
+
+/// An object that keeps a result from having each stored row once.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Loss {
+    /// Its path in the table.
+    pub path: ObjectPath,
+    /// What is wrong with it.
+    pub defect: Defect,
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let defect = match self.defect {
+            Defect::Missing => "is missing",
+            Defect::Damaged => "is damaged",
+            Defect::Doubled => "may repeat the rows of other objects",
+        };
+        write!(f, "{} {defect}", self.path.key())
+    }
+}
+
+/// The losses of one hour.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Losses {
+    pub missing: Cover,
+    /// By key, each with the [version](StoredSide::version_of) that is damaged.
+    pub damaged: BTreeMap<String, u32>,
+    /// Replacements that share only some of their originals with another. They are hidden, and hold rows of their own.
+    pub doubled: Cover,
+    /// The merged objects that are lost, or whose inputs are. Their copies and daily objects may have the last of the rows.
+    pub merged: Vec<Merged>,
+}
+
+impl Losses {
+    pub fn is_empty(&self) -> bool {
+        self.missing.is_empty() && self.damaged.is_empty() && self.doubled.is_empty()
+    }
+
+    /// True if this very version of an object was found damaged.
+    pub fn is_damaged(&self, object: &Listed) -> bool {
+        !self.damaged.is_empty() && self.damaged.get(&object.path.key()) == Some(&StoredSide::version_of(&object.meta))
+    }
+
+    pub fn note_damaged(&mut self, object: &Listed) {
+        self.damaged.insert(object.path.key(), StoredSide::version_of(&object.meta));
+    }
+
+    pub(super) fn damaged_paths(&self) -> Vec<ObjectPath> {
+        self.damaged.keys().filter_map(|key| ObjectPath::parse(key)).collect()
+    }
+
+    /// Stops missing these objects, and lets go of the merged objects that were kept only for them.
+    pub fn forget(&mut self, gone: &Cover, table: Table, hour: Hour) {
+        self.missing = self.missing.without(gone);
+        let left = self.missing.union(&self.damaged_paths().iter().collect());
+        self.merged.retain(|merged| left.contains(&merged.id.path(table, hour)) || merged.cover.overlaps(&left));
+    }
+
+    pub fn count(&self) -> u64 {
+        self.missing.len() + self.damaged.len() as u64 + self.doubled.len()
+    }
+
+    pub fn iter(&self, table: Table, hour: Hour) -> impl Iterator<Item = Loss> {
+        let damaged = self.damaged_paths().into_iter().map(|path| Loss { path, defect: Defect::Damaged });
+        let missing = self.missing.paths(table, hour).map(|path| Loss { path, defect: Defect::Missing });
+        let doubled = self.doubled.paths(table, hour).map(|path| Loss { path, defect: Defect::Doubled });
+        damaged.chain(missing).chain(doubled)
+    }
+}
+
+impl Manifest {
+    pub fn has_losses(&self) -> bool {
+        self.hours.iter().any(|hour| !hour.losses.is_empty())
+    }
+
+    pub(super) fn lost(&self) -> impl Iterator<Item = &Merged> {
+        self.hours.iter().flat_map(|hour| &hour.losses.merged)
+    }
+
+    /// The keys of the copies that must stay, because they may have the rows of lost objects.
+    pub fn spare_copies(&self, table: Table, day: Day) -> impl Iterator<Item = String> {
+        let of_hour = move |hour| self.hour(hour).losses.merged.iter().map(move |it| it.id.copy_key(table, hour));
+        day.hours().flat_map(of_hour)
+    }
+}

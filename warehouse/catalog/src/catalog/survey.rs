@@ -1,0 +1,189 @@
+//! Compares an hour's manifest with its listing, for readers and compactors alike.
+//!
+//! After a restore either may be the newer one, and the table may hold objects from before and after a replacement. So a
+//! replacement names what it replaces in its own footer, and one that the manifest lacks is entered from there.
+//!
+//! **Invariant.** An object leaves the manifest only if another holds its rows, or its hour has expired. Any other that
+//! is not listed is a loss.
+use super::{Cover, HourState, Losses, Merged, State};
+use crate::error::Result;
+use crate::layout::{Kind, MergedId};
+use crate::storage::{Listed, Storage};
+use metlog_model::table::Table;
+use metlog_model::time::Hour;
+use object_store::ObjectMeta;
+use parquet::file::metadata::ParquetMetaData;
+use std::mem::take;
+
+/// The entry of a merged object's footer that has its [`Cover`], as JSON.
+pub const REPLACES_KEY: &str = "metlog.replaces";
+
+impl Merged {
+    /// The entry for a stored merged object. Its cover is empty if an earlier release wrote it.
+    pub fn from_footer(id: MergedId, state: State, meta: &ObjectMeta, footer: &ParquetMetaData) -> Merged {
+        let mut entries = footer.file_metadata().key_value_metadata().into_iter().flatten();
+        let value = entries.find(|entry| entry.key == REPLACES_KEY).and_then(|entry| entry.value.as_deref());
+        Merged {
+            id,
+            state,
+            created_at: meta.last_modified.timestamp_micros(),
+            size: meta.size,
+            sides: Default::default(),
+            summary_size: None,
+            is_held: false,
+            inputs: Default::default(),
+            cover: value.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default(),
+        }
+    }
+
+    /// True if it is this merged object, or has replaced it.
+    pub fn holds(&self, id: MergedId) -> bool {
+        self.id == id || self.joined().any(|joined| joined == id)
+    }
+
+    /// True if it has all rows of `other`, whose own path is `name`.
+    fn supersedes(&self, other: &Merged, name: &Cover) -> bool {
+        self.cover.includes(name) || (!other.cover.is_empty() && self.cover.includes(&other.cover))
+    }
+}
+
+impl HourState {
+    /// The merged objects that readers use whatever else is listed.
+    pub fn replacements(&self) -> impl Iterator<Item = &Merged> {
+        self.merged.iter().filter(|merged| merged.state != State::Copy)
+    }
+
+    /// The entries for the listed replacements that this manifest does not know. Those without a footer are noted as
+    /// damaged.
+    pub async fn find_unknown(&mut self, storage: &Storage, listing: &[Listed]) -> Result<Vec<Merged>> {
+        let mut unknown = Vec::new();
+        for object in listing {
+            let Kind::Replacement(id) = Kind::from(&object.path) else { continue };
+            if self.accounts_for(id, object, listing) {
+                continue;
+            }
+            match storage.footer(&object.meta).await? {
+                Some(footer) => unknown.push(Merged::from_footer(id, State::Replaced, &object.meta, &footer)),
+                None => self.losses.note_damaged(object),
+            }
+        }
+        Ok(unknown)
+    }
+
+    fn accounts_for(&self, id: MergedId, object: &Listed, listing: &[Listed]) -> bool {
+        let is_there = |merged: &&Merged| merged.state == State::Replacing || merged.replacement_in(listing).is_some();
+        self.merged.iter().chain(&self.losses.merged).any(|merged| merged.id == id)
+            || self.replacements().filter(is_there).any(|merged| merged.cover.contains(&object.path))
+            || self.losses.is_damaged(object)
+    }
+
+    /// Brings the entries and losses up to date with a listing that includes empty objects, and takes the damaged
+    /// objects out of that. `unknown` is from [`HourState::find_unknown`].
+    pub fn survey(
+        &mut self,
+        (table, hour): (Table, Hour),
+        listing: &mut Vec<Listed>,
+        unknown: Vec<Merged>,
+        has_copy: impl Fn(&Merged) -> bool,
+    ) {
+        let name = |merged: &Merged| Cover::from_iter([&merged.id.path(table, hour)]);
+        let listed: Cover = listing.iter().map(|object| &object.path).collect();
+        let was_damaged: Cover = self.losses.damaged_paths().iter().collect();
+        let mut expected = self.unmerged.union(&self.losses.missing).union(&was_damaged);
+        let mut damaged: Vec<Listed> =
+            listing.extract_if(.., |object| object.meta.size == 0 || self.losses.is_damaged(object)).collect();
+
+        let mut arrivals = unknown;
+        let mut lost = Vec::new();
+        let current = take(&mut self.merged).into_iter().map(|merged| (merged, false));
+        for (merged, was_lost) in current.chain(take(&mut self.losses.merged).into_iter().map(|merged| (merged, true)))
+        {
+            let is_in_table = merged.replacement_in(listing).is_some();
+            let has_inputs = || merged.inputs.objects > 0 && merged.is_intact(listing);
+            if merged.state == State::Copy {
+                expected = expected.union(&merged.cover);
+            }
+            match merged.state {
+                _ if is_in_table && (was_lost || merged.state == State::Copy) => {
+                    arrivals.push(Merged { state: State::Replaced, ..merged });
+                }
+                _ if is_in_table => self.merged.push(merged),
+                State::Copy if !was_lost && has_inputs() => self.merged.push(merged),
+                State::Copy => lost.push(merged),
+                State::Replacing if !was_lost && has_copy(&merged) => self.merged.push(merged),
+                // The table is older than the manifest.
+                _ if has_inputs() && !listed.includes(&name(&merged)) => expected = expected.without(&name(&merged)),
+                _ => {
+                    expected = expected.union(&name(&merged));
+                    lost.push(merged);
+                }
+            }
+        }
+        // The later of two comes first.
+        arrivals.sort_by_key(|merged| std::cmp::Reverse(merged.cover.len()));
+        for merged in arrivals {
+            self.admit(merged, name);
+        }
+        lost.retain(|lost| lost.state == State::Copy || !self.hide(lost, &name(lost)));
+
+        let replaced = self.replacements().fold(Cover::default(), |all, merged| all.union(&merged.cover));
+        // These hold no rows that anybody needs, and are deleted like any others of their kind.
+        let is_void = |object: &mut Listed| {
+            self.is_expired || replaced.contains(&object.path) || matches!(Kind::from(&object.path), Kind::Guard(_))
+        };
+        let void: Vec<Listed> = damaged.extract_if(.., is_void).collect();
+        if !void.is_empty() {
+            listing.extend(void);
+            listing.sort_by(|a, b| a.path.cmp(&b.path));
+        }
+        let missing = expected.without(&listed).without(&replaced);
+        let unreadable = missing.union(&damaged.iter().map(|object| &object.path).collect());
+        lost.retain(|it| it.state != State::Copy || (has_copy(it) && it.cover.overlaps(&unreadable)));
+        let gone = self.losses.doubled.without(&listed);
+        let doubled = self.losses.doubled.without(&gone);
+        self.losses = Losses { missing, doubled, merged: lost, ..Losses::default() };
+        damaged.iter().for_each(|object| self.losses.note_damaged(object));
+        if self.is_expired {
+            self.losses = Losses::default();
+        }
+    }
+
+    /// Enters a replacement that is in the table, so that the covers stay disjoint. `name` gives an entry's own path.
+    fn admit(&mut self, mut new: Merged, name: impl Fn(&Merged) -> Cover) {
+        // What it replaces is about to be deleted, which invalidates the listings in progress.
+        self.epoch += 1;
+        if self.hide(&new, &name(&new)) {
+            return;
+        }
+        let is_superseded =
+            |new: &Merged, old: &Merged| old.state == State::Replaced && new.supersedes(old, &name(old));
+        let is_rival =
+            |old: &&mut Merged| old.state != State::Copy && !is_superseded(&new, old) && old.cover.overlaps(&new.cover);
+        if let Some(rival) = self.merged.iter_mut().find(is_rival) {
+            // The inputs of one that is still replacing are deleted unread.
+            if rival.state == State::Replaced {
+                rival.cover = rival.cover.union(&name(&new));
+            }
+            self.losses.doubled = self.losses.doubled.union(&name(&new));
+            return;
+        }
+        for old in take(&mut self.merged) {
+            if is_superseded(&new, &old) {
+                new.cover = new.cover.union(&old.cover).union(&name(&old));
+            } else if !old.cover.overlaps(&new.cover) {
+                self.merged.push(old);
+            }
+        }
+        self.merged.push(new);
+    }
+
+    /// If a replacement has all rows of `other`, makes it hide that, and returns true.
+    fn hide(&mut self, other: &Merged, name: &Cover) -> bool {
+        let mut entries = self.merged.iter_mut();
+        let Some(later) = entries.find(|it| it.state != State::Copy && it.supersedes(other, name)) else {
+            return false;
+        };
+        later.cover = later.cover.union(name);
+        true
+    }
+}

@@ -1,0 +1,107 @@
+//! Finds the objects that hold the rows of given originals, without a listing unless the manifest cannot tell.
+use super::{Catalog, Found, Hot, Object, Resolver};
+use crate::catalog::{HourState, State, Versions};
+use crate::error::{Error, Result};
+use crate::storage::CONCURRENT_REQUESTS;
+use futures::{StreamExt, TryStreamExt, stream};
+use metlog_model::object_path::{ObjectPath, Partition};
+use metlog_model::time::Hour;
+use object_store::ObjectStore;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+impl Catalog {
+    /// The objects that [`Catalog::find_originals`] gives, whatever is lost.
+    ///
+    /// # Errors
+    /// As for that.
+    pub async fn locate(
+        &self,
+        store: Arc<dyn ObjectStore>,
+        paths: BTreeSet<ObjectPath>,
+        hot: Option<&Hot>,
+    ) -> Result<Vec<Object>> {
+        Ok(self.find_originals(store, paths, hot).await?.objects)
+    }
+
+    /// The objects that hold the rows of these originals of one table, such as those that the trace index names. The
+    /// result omits hot and expired ones, and may hold other rows too.
+    ///
+    /// # Errors
+    /// If the store fails, or a manifest cannot be read.
+    pub async fn find_originals(
+        &self,
+        store: Arc<dyn ObjectStore>,
+        mut paths: BTreeSet<ObjectPath>,
+        hot: Option<&Hot>,
+    ) -> Result<Found> {
+        let Some(table) = paths.first().map(|path| path.table) else { return Ok(Found::default()) };
+        let storage = &self.storage(store);
+        let resolver = Resolver { storage, table, hot };
+        paths.retain(|path| !resolver.is_hot(path));
+        let heads = stream::iter(paths).map(|path| async move { Result::Ok((storage.head(&path.key()).await?, path)) });
+        let heads: Vec<_> = heads.buffered(CONCURRENT_REQUESTS).try_collect().await?;
+        let mut found = Found::default();
+        let mut missing = BTreeMap::<Partition, Vec<ObjectPath>>::new();
+        for (meta, path) in heads {
+            match meta.filter(|meta| meta.size > 0) {
+                Some(meta) => found.objects.push(Object { path, meta, sides: Vec::new(), is_summary: false }),
+                None => missing.entry(path.partition).or_default().push(path),
+            }
+        }
+        // A replacement is committed before it deletes anything, so these manifests know where the rows went.
+        let versions = if missing.is_empty() { Versions::default() } else { Versions::list(storage, table).await? };
+        let mut unexplained = Vec::new();
+        for (partition, paths) in missing {
+            let Some(hour) = partition.hour() else {
+                unexplained.push(partition);
+                continue;
+            };
+            let manifest = self.manifests.load(storage, versions.newest(hour.into())).await?;
+            if !resolver.add_replacements(hour, manifest.hour(hour), &paths, &mut found.objects).await? {
+                unexplained.push(partition);
+            }
+        }
+        if !unexplained.is_empty() {
+            // At that time, no seal is trusted.
+            let view = self.view(storage.clone(), table, hot.cloned(), i64::MAX).await?;
+            found.objects.retain(|object| !unexplained.contains(&object.path.partition));
+            found.append(view.find(&unexplained).await?);
+        }
+        found.objects.sort_by(|a, b| a.path.cmp(&b.path));
+        Ok(found)
+    }
+}
+
+impl Resolver<'_> {
+    /// Adds what has replaced the `missing` originals to `objects`. Returns false unless that is found for all of them.
+    async fn add_replacements(
+        &self,
+        hour: Hour,
+        state: &HourState,
+        missing: &[ObjectPath],
+        objects: &mut Vec<Object>,
+    ) -> Result<bool> {
+        let is_replaced = |path| state.replacements().any(|merged| merged.cover.contains(path));
+        if !missing.iter().all(is_replaced) || !state.losses.is_empty() {
+            return Ok(false);
+        }
+        for merged in &state.merged {
+            if merged.state == State::Copy || !missing.iter().any(|path| merged.cover.contains(path)) {
+                continue;
+            }
+            if self.has_hot_rows(merged) {
+                return Err(Error::Redelivery(self.table));
+            }
+            let mut object = self.copy(hour, merged);
+            if merged.state == State::Replaced {
+                let meta = self.storage.head(&object.path.key()).await?;
+                let Some(meta) = meta.filter(|meta| meta.size > 0) else { return Ok(false) };
+                object = self.stored_at(hour, merged, meta);
+            }
+            objects.retain(|it| it.path.partition != hour.into() || !merged.cover.contains(&it.path));
+            objects.push(object);
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,138 @@
+//! What lies beside a replacement under the name of one of its inputs is deleted only once its rows are known to be safe.
+//!
+//! A name proves nothing: a listener whose disk was restored can store other rows under it.
+use crate::catalog::{Cover, Manifest, Merged, State};
+use crate::compact::action::Action;
+use crate::compact::day::DayJob;
+use crate::compact::{Compactor, download};
+use crate::error::{Error, Result};
+use crate::layout::{self, Kind};
+use crate::read::Resolver;
+use crate::storage::Listed;
+use futures::TryStreamExt;
+use metlog_model::object_path::ObjectPath;
+use metlog_model::time::Hour;
+use std::collections::BTreeSet;
+
+/// Begins the listener name of the rows that are kept.
+const KEPT: &str = "metlog.kept_";
+
+impl DayJob<'_> {
+    /// Stores, under other names, the rows that no other object has, of the inputs that `action` is about to delete.
+    pub(in crate::compact) async fn keep_unique_rows(
+        &mut self,
+        manifest: &Manifest,
+        hour: Hour,
+        action: &Action,
+    ) -> Result<()> {
+        let state = manifest.hour(hour);
+        match action {
+            // Those that are all there are the ones that were merged.
+            Action::Replace(listing) => {
+                for merged in state.merged.iter().filter(|it| it.state == State::Replacing && !it.is_intact(listing)) {
+                    let originals = merged.inputs_in(listing).filter(|it| Kind::from(&it.path) == Kind::Original);
+                    self.keep_rows_beyond(manifest, (hour, merged), originals.collect(), listing).await?;
+                }
+            }
+            Action::Delete(leftovers) => {
+                let storage = &self.compactor.storage;
+                let paths = leftovers.iter().filter_map(|path| ObjectPath::parse(storage.key(path)));
+                let paths: BTreeSet<_> = paths.filter(|path| !matches!(Kind::from(path), Kind::Guard(_))).collect();
+                if paths.is_empty() {
+                    return Ok(());
+                }
+                let listing = storage.list_objects(&layout::directory(self.table.name(), hour)).await?;
+                for merged in state.merged.iter().filter(|merged| merged.state == State::Replaced) {
+                    let inputs = merged.inputs_in(&listing).filter(|input| paths.contains(&input.path));
+                    self.keep_rows_beyond(manifest, (hour, merged), inputs.collect(), &listing).await?;
+                }
+            }
+            Action::Expire(_) | Action::Erase(_) => (),
+        }
+        Ok(())
+    }
+
+    async fn keep_rows_beyond(
+        &mut self,
+        manifest: &Manifest,
+        (hour, merged): (Hour, &Merged),
+        inputs: Vec<&Listed>,
+        listing: &[Listed],
+    ) -> Result<()> {
+        if inputs.is_empty() {
+            return Ok(());
+        }
+        let compactor = &mut *self.compactor;
+        let storage = compactor.storage.clone();
+        let resolver = Resolver { storage: &storage, table: self.table, hot: None };
+        let holder =
+            merged.replacement_in(listing).map_or_else(|| resolver.copy(hour, merged).meta, |it| it.meta.clone());
+        let is_doubled = |input: &Listed| manifest.hour(hour).losses.doubled.contains(&input.path);
+        let mut holders = vec![holder.clone()];
+        if inputs.iter().any(|input| is_doubled(input)) {
+            holders = resolver.resolve(manifest, hour, listing, |_| true)?.into_iter().map(|it| it.meta).collect();
+        }
+        let rows = match compactor.rows_of(self.table, holders).await {
+            // The replacement finds that out itself.
+            Err(Error::Parquet(_)) if merged.state == State::Replacing => return Ok(()),
+            // The next round records the damage, and then these are the last good copies.
+            rows => compactor.skip_unreadable(&holder, rows, self.report)?.ok_or(Error::Conflict)?,
+        };
+        // Rows that it lacks may have been erased from it, and must not return then.
+        let is_rewritten = holder.size != merged.size;
+        if is_rewritten && merged.is_intact(listing) {
+            return Ok(());
+        }
+        // The name of a replacement is never used twice.
+        let doubtful = inputs.into_iter().filter(|it| Kind::from(&it.path) == Kind::Original || is_doubled(it));
+        let doubtful: Vec<&Listed> = doubtful.collect();
+        let mut downloads = std::pin::pin!(download(&storage, doubtful.iter().map(|it| it.meta.clone()).collect()));
+        for input in doubtful {
+            let (meta, bytes) = downloads.try_next().await?.ok_or(Error::Conflict)?;
+            let path = ObjectPath { listener: format!("{KEPT}{:08x}", crc32c::crc32c(&bytes)), ..input.path.clone() };
+            let repeats = rows.repeats();
+            let (rest, count) = match compactor.codec.erase(&input.path, bytes, &repeats) {
+                Ok((_, 0)) | Err(Error::Parquet(_)) => continue,
+                Ok(_) if is_rewritten && repeats.has_matched() && !is_doubled(input) => continue,
+                other => other?,
+            };
+            tracing::warn!(
+                "warehouse: {} has {count} rows that its replacement lacks; they are kept in {}",
+                storage.key(&meta.location),
+                path.key()
+            );
+            storage.put(&path.key(), rest.clone()).await?;
+            if layout::has_traces(self.table) {
+                let traces = compactor.traces_in(rest)?;
+                compactor.index_traces(traces.into_iter().map(|trace| (trace, hour.0)).collect()).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Compactor {
+    /// The listed originals whose rows are all in a replacement that does not say what it replaces.
+    pub(super) async fn originals_within(&self, replacement: &Listed, listing: &[Listed]) -> Result<Cover> {
+        let table = replacement.path.table;
+        let originals: Vec<&Listed> =
+            listing.iter().filter(|it| Kind::from(&it.path) == Kind::Original && it.meta.size > 0).collect();
+        if originals.is_empty() {
+            return Ok(Cover::default());
+        }
+        let rows = match self.rows_of(table, vec![replacement.meta.clone()]).await {
+            Err(Error::Parquet(_)) => return Ok(Cover::default()),
+            other => other?,
+        };
+        let mut within = Vec::new();
+        let mut downloads =
+            std::pin::pin!(download(&self.storage, originals.iter().map(|it| it.meta.clone()).collect()));
+        for original in originals {
+            let (_, bytes) = downloads.try_next().await?.ok_or(Error::Conflict)?;
+            let repeats = rows.repeats();
+            let is_within = matches!(self.codec.erase(&original.path, bytes, &repeats), Ok((_, 0)));
+            within.extend((is_within && repeats.has_matched()).then_some(&original.path));
+        }
+        Ok(within.into_iter().collect())
+    }
+}

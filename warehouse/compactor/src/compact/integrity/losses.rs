@@ -1,0 +1,99 @@
+//! A pass's side of `catalog::survey`: it also reads footers, to find the objects that are cut short.
+use crate::catalog::{Checked, HourState, Loss, Merged, State};
+use crate::compact::Compactor;
+use crate::error::Result;
+use crate::layout::Kind;
+use crate::storage::{CONCURRENT_REQUESTS, Listed};
+use futures::{StreamExt, TryStreamExt, stream};
+use metlog_model::table::Table;
+use metlog_model::time::Hour;
+use object_store::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Up to this many originals may stay unmerged, so that nothing else would read them.
+const FEW_ORIGINALS: usize = 2;
+
+impl Compactor {
+    /// The objects that the last pass found missing or damaged, and whose loss has not been accepted.
+    pub fn losses(&self) -> impl Iterator<Item = Loss> {
+        self.outlines.iter().flat_map(|((table, day), outline)| {
+            day.hours().flat_map(move |hour| outline.hour(hour).losses.iter(*table, hour))
+        })
+    }
+
+    /// Brings `state` up to date with a listing that includes empty objects, and takes the damaged ones out of that.
+    /// `copies` are those that exist, and `unreadable` the keys of objects that could not be decoded.
+    pub(in crate::compact) async fn survey(
+        &self,
+        (table, hour): (Table, Hour),
+        state: &mut HourState,
+        listing: &mut Vec<Listed>,
+        copies: &BTreeMap<Path, u64>,
+        unreadable: &BTreeSet<String>,
+    ) -> Result<()> {
+        if self.reads_footers {
+            self.check_footers(state, listing, unreadable).await?;
+        }
+        let mut unknown = state.find_unknown(&self.storage, listing).await?;
+        for merged in unknown.iter_mut().filter(|merged| merged.cover.is_empty()) {
+            let Some(replacement) = merged.replacement_in(listing) else { continue };
+            merged.cover = self.originals_within(replacement, listing).await?;
+        }
+        let has_copy = |it: &Merged| copies.get(&self.storage.path(&it.id.copy_key(table, hour))) == Some(&it.size);
+        state.survey((table, hour), listing, unknown, has_copy);
+        if !self.freed.is_empty() {
+            let missing = state.losses.missing.paths(table, hour);
+            let freed: Vec<_> = missing.filter(|path| self.freed.contains(&self.storage.path(&path.key()))).collect();
+            state.losses.forget(&freed.iter().collect(), table, hour);
+        }
+        if !state.checked.is_empty() {
+            let lost = state.losses.iter(table, hour).map(|loss| loss.path.key());
+            let keys: BTreeSet<String> = listing.iter().map(|object| object.path.key()).chain(lost).collect();
+            state.checked.retain(|key, _| keys.contains(key));
+        }
+        Ok(())
+    }
+
+    async fn check_footers(
+        &self,
+        state: &mut HourState,
+        listing: &[Listed],
+        unreadable: &BTreeSet<String>,
+    ) -> Result<()> {
+        let is_unmerged = |object: &Listed| !state.merged.iter().any(|merged| merged.cover.contains(&object.path));
+        let originals = listing.iter().filter(|it| Kind::from(&it.path) == Kind::Original && is_unmerged(it));
+        let has_few_originals = originals.count() <= FEW_ORIGINALS;
+        let changed: Vec<&Merged> =
+            state.merged.iter().filter(|merged| merged.state == State::Copy && !merged.is_intact(listing)).collect();
+        let mut suspects = Vec::new();
+        for object in listing.iter().filter(|object| object.meta.size > 0 && !state.losses.is_damaged(object)) {
+            let key = object.path.key();
+            let is_read_whole = unreadable.contains(&key) || state.losses.damaged.contains_key(&key);
+            let is_suspect = match (state.checked.get(&key), Kind::from(&object.path)) {
+                (Some(checked), _) => checked.size != object.meta.size,
+                (None, Kind::Original) if is_unmerged(object) => has_few_originals,
+                (None, Kind::Original) => changed.iter().any(|merged| merged.cover.contains(&object.path)),
+                (None, Kind::Replacement(_)) => is_unmerged(object),
+                (None, Kind::Guard(_)) => false,
+            };
+            suspects.extend((is_suspect || is_read_whole).then_some((object, is_read_whole)));
+        }
+        let counts = stream::iter(&suspects).map(|(object, is_read_whole)| self.rows_if_whole(object, *is_read_whole));
+        let counts: Vec<Option<u64>> = counts.buffered(CONCURRENT_REQUESTS / 8).try_collect().await?;
+        for ((object, _), rows) in suspects.into_iter().zip(counts) {
+            match rows {
+                Some(rows) => drop(state.checked.insert(object.path.key(), Checked { size: object.meta.size, rows })),
+                None => state.losses.note_damaged(object),
+            }
+        }
+        Ok(())
+    }
+
+    /// The rows that an object's footer counts; `None` if it is damaged.
+    async fn rows_if_whole(&self, object: &Listed, is_read_whole: bool) -> Result<Option<u64>> {
+        if is_read_whole && self.storage.check_parquet(&object.meta).await?.is_err() {
+            return Ok(None);
+        }
+        Ok(self.storage.footer(&object.meta).await?.map(|footer| footer.file_metadata().num_rows().unsigned_abs()))
+    }
+}

@@ -1,0 +1,9 @@
+//! Keeps a pass from deleting or hiding rows when the world is not as it left it: a clock is wrong, objects are lost or
+//! damaged, or a restore has brought back what was replaced.
+mod clock;
+mod leftovers;
+mod losses;
+mod rows;
+
+pub(crate) use clock::ClockCheck;
+pub(super) use rows::RowSet;

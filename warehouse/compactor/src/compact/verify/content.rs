@@ -1,0 +1,155 @@
+//! Reads objects whole, and tells whether they are as they were written.
+use super::remedy::Fix;
+use super::{Problem, Verifier};
+use crate::catalog::{Defect, StoredSide};
+use crate::compact::download;
+use crate::error::Result;
+use bytes::Bytes;
+use futures::TryStreamExt;
+use metlog_catalog::search;
+use metlog_model::time::Hour;
+use metlog_store::checksum::{Damage, Integrity, check_parquet};
+use object_store::ObjectMeta;
+use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+use parquet::errors::ParquetError;
+use parquet::file::metadata::ParquetMetaDataReader;
+use std::fmt;
+use std::ops::Range;
+use std::panic::catch_unwind;
+
+/// Rows that are decoded at a time.
+const BATCH_ROWS: usize = 256;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Format {
+    Parquet,
+    /// Parquet with spans, whose traces the index must have for this hour.
+    Spans(i64),
+    SearchIndex,
+}
+
+/// What reading an object has shown.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Content {
+    pub(super) damage: Option<String>,
+    /// According to its footer.
+    pub(super) rows: Option<u64>,
+    /// The traces that the index lacked at the time.
+    pub(super) unindexed: Vec<String>,
+}
+
+impl Verifier<'_> {
+    /// What [`Verifier::read`] has found.
+    pub(super) fn content(&self, meta: &ObjectMeta) -> Option<&Content> {
+        self.contents.get(&self.version(meta))
+    }
+
+    fn version(&self, meta: &ObjectMeta) -> (String, u32) {
+        (self.compactor.storage.key(&meta.location).to_owned(), StoredSide::version_of(meta))
+    }
+
+    /// Reads those of these objects that it does not know yet.
+    pub(super) async fn read(&mut self, mut objects: Vec<ObjectMeta>, format: Format) -> Result<()> {
+        let storage = self.compactor.storage.clone();
+        objects.retain(|meta| self.content(meta).is_none());
+        let mut downloads = std::pin::pin!(download(&storage, objects));
+        while let Some((meta, bytes)) = downloads.try_next().await? {
+            let integrity = check(&bytes, format);
+            let damage = integrity.as_ref().err().map(Fault::to_string);
+            let mut content = Content { damage, rows: rows(&bytes), unindexed: Vec::new() };
+            if let (Format::Spans(hour), Ok(_)) = (format, &integrity) {
+                // A newer release may have added a column.
+                let traces = self.compactor.traces_in(bytes).unwrap_or_default();
+                content.unindexed = self.unindexed(hour, traces.into_iter().collect()).await?;
+            }
+            if !self.is_rereading {
+                self.totals.objects += 1;
+                self.totals.bytes += meta.size;
+                self.totals.without_checksums += u64::from(matches!(integrity, Ok(Integrity::NoChecksum)));
+            }
+            self.contents.insert(self.version(&meta), content);
+        }
+        Ok(())
+    }
+
+    /// An object and its content; `None` if there is none.
+    pub(super) async fn read_key(&mut self, key: &str, format: Format) -> Result<Option<(ObjectMeta, Content)>> {
+        let Some(meta) = self.compactor.storage.head(key).await? else { return Ok(None) };
+        self.read(vec![meta.clone()], format).await?;
+        Ok(self.content(&meta).cloned().map(|content| (meta, content)))
+    }
+
+    /// Looks at objects that a pass can build again.
+    pub(super) async fn look_at_derived(
+        &mut self,
+        files: Vec<(String, Format)>,
+        hours: Range<Hour>,
+    ) -> Result<Vec<Problem>> {
+        let mut problems = Vec::new();
+        for (key, format) in files {
+            let problem = |defect, reason: &str, fix| Problem::new(&key, defect, reason, Some(hours.clone()), fix);
+            match self.read_key(&key, format).await? {
+                None => problems.push(problem(Defect::Missing, "the catalog names it", Fix::Pass)),
+                Some((_, Content { damage: Some(reason), rows, .. })) => {
+                    problems.push(problem(Defect::Damaged, &reason, Fix::Delete).with_rows(rows));
+                }
+                Some(_) => (),
+            }
+        }
+        Ok(problems)
+    }
+}
+
+/// How an object is damaged.
+#[derive(Debug)]
+enum Fault {
+    Empty,
+    Index,
+    Checksums(Damage),
+    Undecodable(ParquetError),
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Fault::Empty => f.write_str("it is empty"),
+            Fault::Index => f.write_str("it does not match its checksums"),
+            Fault::Checksums(damage) => damage.fmt(f),
+            Fault::Undecodable(error) => write!(f, "it cannot be decoded: {error}"),
+        }
+    }
+}
+
+fn check(object: &Bytes, format: Format) -> std::result::Result<Integrity, Fault> {
+    if object.is_empty() {
+        return Err(Fault::Empty);
+    }
+    if format == Format::SearchIndex {
+        return search::is_intact(object).then_some(Integrity::Verified).ok_or(Fault::Index);
+    }
+    let integrity = check_parquet(object).map_err(Fault::Checksums)?;
+    if integrity == Integrity::NoChecksum {
+        // The decoder panics on some corrupt objects.
+        let corrupt = |_| Err(ParquetError::General("it is corrupt".to_owned()));
+        catch_unwind(|| decode(object.clone())).unwrap_or_else(corrupt).map_err(Fault::Undecodable)?;
+    }
+    Ok(integrity)
+}
+
+fn decode(object: Bytes) -> std::result::Result<(), ParquetError> {
+    let builder = ParquetRecordBatchReaderBuilder::try_new(object)?;
+    let counted = builder.metadata().file_metadata().num_rows().unsigned_abs();
+    let mut decoded = 0;
+    for batch in builder.with_batch_size(BATCH_ROWS).build()? {
+        decoded += batch?.num_rows() as u64;
+    }
+    if decoded != counted {
+        return Err(ParquetError::General(format!("it has {decoded} rows, but its footer counts {counted}")));
+    }
+    Ok(())
+}
+
+fn rows(object: &Bytes) -> Option<u64> {
+    let footer = catch_unwind(|| ParquetMetaDataReader::new().parse_and_finish(object)).ok()?.ok()?;
+    Some(footer.file_metadata().num_rows().unsigned_abs())
+}

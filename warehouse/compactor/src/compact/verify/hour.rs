@@ -1,0 +1,255 @@
+//! Looks at one partition: reads its objects, and compares them with its manifest as a pass would. Changes nothing.
+use super::content::Format;
+use super::remedy::{Fix, Source};
+use super::{ATTEMPTS_MAX, Problem, Verifier, directory};
+use crate::catalog::{self, DailyKind, Defect, HourState, Loss, Manifest, Merged, State, Versions};
+use crate::error::{Error, Result};
+use crate::layout::{self, COPIES, Day, Kind, MergedId, Side};
+use crate::storage::Listed;
+use metlog_model::object_path::Partition;
+use metlog_model::time::{Hour, SECOND};
+use metlog_model::trace_index::UNKNOWN_HOUR;
+use metlog_model::trace_summary;
+use object_store::ObjectMeta;
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// A replacement whose guards are older than this many µs has been interrupted.
+const REPLACING_MICROS_MAX: i64 = 10 * 60 * SECOND;
+
+/// What was seen of a partition.
+#[derive(Default)]
+pub(super) struct Look {
+    pub(super) problems: Vec<Problem>,
+    /// That of its day, with the hour's state as it should be. The unknown partition has none.
+    pub(super) manifest: Option<Manifest>,
+    /// The objects that are not damaged.
+    pub(super) listing: Vec<Listed>,
+}
+
+fn only(hour: Hour) -> Range<Hour> {
+    hour..Hour(hour.0 + 1)
+}
+
+impl Verifier<'_> {
+    /// A day's newest manifest that is whole.
+    pub(super) async fn manifest(&self, day: Day) -> Result<Arc<Manifest>> {
+        let storage = &self.compactor.storage;
+        let versions = Versions::list(storage, self.table).await?;
+        match self.manifests.load(storage, versions.newest(day)).await {
+            Err(Error::DamagedManifest(_)) => Ok(Arc::new(catalog::salvage(storage, &versions, day).await?.0)),
+            other => other,
+        }
+    }
+
+    /// Looks again while the problems may be the work of a running compactor.
+    pub(super) async fn look(&mut self, partition: Partition) -> Result<Look> {
+        let mut previous = None;
+        for _ in 0..ATTEMPTS_MAX {
+            let look = match partition {
+                Partition::Hour(hour) => Box::pin(self.look_at_hour(hour)).await,
+                Partition::Unknown => Box::pin(self.look_at_unpartitioned()).await,
+            };
+            let look = match look {
+                Err(Error::Conflict) => continue,
+                other => other?,
+            };
+            let Some((hour, seen)) = partition.hour().zip(look.manifest.as_ref()) else { return Ok(look) };
+            let findings = Some(look.problems.iter().map(|problem| problem.finding.clone()).collect::<Vec<_>>());
+            if look.problems.is_empty()
+                || previous == findings
+                || self.manifest(hour.into()).await?.version == seen.version
+            {
+                return Ok(look);
+            }
+            previous = findings;
+        }
+        Err(Error::Conflict)
+    }
+
+    /// Lists and reads the objects of a partition.
+    async fn read_partition(&mut self, partition: Partition) -> Result<Vec<Listed>> {
+        let listing = self.compactor.storage.list_with_empty(&directory(self.table, partition)).await?;
+        let hour = partition.hour().map_or(UNKNOWN_HOUR, |hour| hour.0);
+        let format = if layout::has_traces(self.table) { Format::Spans(hour) } else { Format::Parquet };
+        let objects = listing.iter().filter(|object| !matches!(Kind::from(&object.path), Kind::Guard(_)));
+        self.read(objects.map(|object| object.meta.clone()).collect(), format).await?;
+        Ok(listing)
+    }
+
+    async fn look_at_unpartitioned(&mut self) -> Result<Look> {
+        let listing = self.read_partition(Partition::Unknown).await?;
+        let mut problems = self.look_at_traces(&listing).await?;
+        for object in &listing {
+            let Some(content) = self.content(&object.meta) else { continue };
+            let problem = |reason: &String| Problem::new(&object.path.key(), Defect::Damaged, reason, None, Fix::None);
+            problems.extend(content.damage.as_ref().map(|reason| problem(reason).with_rows(content.rows)));
+        }
+        Ok(Look { problems, ..Look::default() })
+    }
+
+    async fn look_at_hour(&mut self, hour: Hour) -> Result<Look> {
+        let storage = self.compactor.storage.clone();
+        let table = self.table;
+        let stored = self.manifest(hour.into()).await?;
+        // A copy is written after its inputs, so the later listing must have those.
+        let copies = storage.list(&layout::directory(&format!("{COPIES}/{}", table.name()), hour)).await?;
+        let all = self.read_partition(hour.into()).await?;
+        let mut manifest = Manifest::clone(&stored);
+        let state = manifest.hour_mut(hour);
+        for object in all.iter().filter(|it| self.content(&it.meta).is_some_and(|content| content.damage.is_some())) {
+            state.losses.note_damaged(object);
+        }
+        // The upload of a copy can outlast its hour.
+        let has_expired = all.is_empty() && stored.expired.objects > 0;
+        if !has_expired {
+            self.add_unknown_copies(state, &copies, &all).await?;
+        }
+        let sizes = copies.into_iter().map(|meta| (meta.location, meta.size)).collect();
+        let mut listing = all.clone();
+        self.compactor.survey((table, hour), state, &mut listing, &sizes, &BTreeSet::new()).await?;
+
+        let mut problems = Vec::new();
+        for loss in manifest.hour(hour).losses.iter(table, hour) {
+            problems.push(self.explain(&loss, &manifest, hour, &all).await?);
+        }
+        let state = manifest.hour(hour);
+        problems.extend(self.look_for_doubles(stored.hour(hour), state, hour, &listing));
+        if all.is_empty() && !has_expired && problems.is_empty() && storage.modified_at(table, hour).is_some() {
+            let reason = "the directory is empty, as when its objects vanish during a copy";
+            let key = directory(table, hour.into());
+            problems.push(Problem::new(&key, Defect::Missing, reason, Some(only(hour)), Fix::None));
+        }
+        let derived = self.derived_files(state, hour).await?;
+        problems.extend(self.look_at_derived(derived, only(hour)).await?);
+        problems.extend(self.look_at_traces(&listing).await?);
+        Ok(Look { problems, manifest: Some(manifest), listing })
+    }
+
+    /// A copy that the manifest does not know still says which originals there were.
+    async fn add_unknown_copies(&self, state: &mut HourState, copies: &[ObjectMeta], listing: &[Listed]) -> Result<()> {
+        for meta in copies.iter().filter(|meta| meta.size > 0) {
+            let Some(id) = meta.location.filename().and_then(MergedId::parse) else { continue };
+            let is_known = state.merged.iter().chain(&state.losses.merged).any(|merged| merged.id == id);
+            if is_known || listing.iter().any(|object| Kind::from(&object.path) == Kind::Replacement(id)) {
+                continue;
+            }
+            let footer = self.compactor.storage.footer(meta).await?;
+            state.losses.merged.extend(footer.map(|footer| Merged::from_footer(id, State::Copy, meta, &footer)));
+        }
+        Ok(())
+    }
+
+    /// `all` includes the damaged objects.
+    async fn explain(&mut self, loss: &Loss, manifest: &Manifest, hour: Hour, all: &[Listed]) -> Result<Problem> {
+        let state = manifest.hour(hour);
+        let key = loss.path.key();
+        let listed = all.binary_search_by(|object| object.path.cmp(&loss.path)).ok();
+        let content = listed.and_then(|at| self.content(&all[at].meta)).cloned().unwrap_or_default();
+        let rows = state.checked.get(&key).map(|checked| checked.rows).or(content.rows);
+        let (reason, fix) = match loss.defect {
+            Defect::Doubled => ("another merged object has some of its rows".to_owned(), Fix::Pass),
+            _ => {
+                let reason = content.damage.unwrap_or_else(|| "metlog did not delete it".to_owned());
+                (reason, self.find_fix(loss, manifest, hour, all).await?)
+            }
+        };
+        Ok(Problem::new(&key, loss.defect, &reason, Some(only(hour)), fix).with_rows(rows))
+    }
+
+    /// Where else the rows of a missing or damaged object are.
+    async fn find_fix(&mut self, loss: &Loss, manifest: &Manifest, hour: Hour, all: &[Listed]) -> Result<Fix> {
+        let table = self.table;
+        let state = manifest.hour(hour);
+        let is_itself = |merged: &Merged| Kind::from(&loss.path) == Kind::Replacement(merged.id);
+        let entries = state.losses.merged.iter().chain(&state.merged);
+        let mut holders: Vec<&Merged> = entries.filter(|it| is_itself(it) || it.cover.contains(&loss.path)).collect();
+        holders.sort_by_key(|merged| std::cmp::Reverse(merged.cover.len()));
+        for merged in holders {
+            let put_back = |source| Fix::PutBack { merged: Box::new(merged.clone()), source };
+            // Its copy and inputs would bring back what was erased from it.
+            let checked = state.checked.get(&merged.id.path(table, hour).key());
+            if checked.is_none_or(|checked| checked.size == merged.size) {
+                let key = merged.id.copy_key(table, hour);
+                if self.is_whole(&key).await? {
+                    return Ok(put_back(Source::Copy(key)));
+                }
+                let has_inputs = merged.inputs.objects > 0 && merged.is_intact(all);
+                if is_itself(merged) && has_inputs && !merged.inputs_in(all).any(|it| state.losses.is_damaged(it)) {
+                    return Ok(Fix::Delete);
+                }
+            }
+            let name = DailyKind(None).name();
+            let daily = manifest.daily.get(&name).filter(|daily| daily.mark(&name, merged).is_some());
+            if let Some((key, _)) = daily.and_then(|daily| daily.files(table, hour.into(), DailyKind(None)).next())
+                && self.is_whole(&key).await?
+            {
+                return Ok(put_back(Source::Daily(key)));
+            }
+        }
+        Ok(Fix::None)
+    }
+
+    async fn is_whole(&mut self, key: &str) -> Result<bool> {
+        Ok(self.read_key(key, Format::Parquet).await?.is_some_and(|(_, content)| content.damage.is_none()))
+    }
+
+    /// What other engines would count twice or fail on, and what only the footers say. `stored` is the manifest's state.
+    fn look_for_doubles(&self, stored: &HourState, state: &HourState, hour: Hour, listing: &[Listed]) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        for object in listing.iter().filter(|object| !state.losses.doubled.contains(&object.path)) {
+            let rows = self.content(&object.meta).and_then(|content| content.rows);
+            let problem = |defect, reason: &str, fix| {
+                Problem::new(&object.path.key(), defect, reason, Some(only(hour)), fix).with_rows(rows)
+            };
+            let holder = state.replacements().find(|merged| merged.cover.contains(&object.path));
+            let entry = |id| state.merged.iter().chain(&state.losses.merged).find(|merged| merged.id == id);
+            problems.extend(match (Kind::from(&object.path), holder) {
+                (Kind::Guard(id), _) => {
+                    let age = self.compactor.now() - object.meta.last_modified.timestamp_micros();
+                    let fix = match entry(id) {
+                        Some(merged) if merged.state == State::Replacing && age < REPLACING_MICROS_MAX => continue,
+                        Some(merged) if state.merged.contains(merged) && merged.state != State::Copy => Fix::Pass,
+                        // Nothing tells whether the originals are all there.
+                        None if stored.listed_at == 0 && state.merged.is_empty() => Fix::None,
+                        _ => Fix::Delete,
+                    };
+                    Some(problem(Defect::Doubled, "it guards a replacement that was interrupted", fix))
+                }
+                (_, Some(holder)) if holder.state == State::Replaced => {
+                    let reason = format!("{} has replaced it", holder.id.path(self.table, hour).key());
+                    Some(problem(Defect::Doubled, &reason, Fix::Pass))
+                }
+                (Kind::Replacement(id), None) if stored.replacements().all(|merged| merged.id != id) => {
+                    let key = format!("the catalog's entry for {}", object.path.key());
+                    let reason = "the catalog is older than the table";
+                    Some(Problem::new(&key, Defect::Missing, reason, Some(only(hour)), Fix::Pass).with_rows(rows))
+                }
+                _ => None,
+            });
+        }
+        problems
+    }
+
+    /// The copies, side objects and trace summaries that queries may read.
+    async fn derived_files(&self, state: &HourState, hour: Hour) -> Result<Vec<(String, Format)>> {
+        let storage = &self.compactor.storage;
+        let mut files = Vec::new();
+        for merged in &state.merged {
+            if merged.state != State::Replaced {
+                files.push((merged.id.copy_key(self.table, hour), Format::Parquet));
+            }
+            for (side, stored) in merged.stored_sides(self.table) {
+                let format = if side == Side::Search { Format::SearchIndex } else { Format::Parquet };
+                files.push((side.key(self.table, hour, stored.id), format));
+            }
+        }
+        if layout::has_traces(self.table) {
+            let summaries = storage.list(&layout::directory(trace_summary::NAME, hour)).await?;
+            let keys = summaries.iter().map(|meta| storage.key(&meta.location)).filter(|key| key.ends_with(".parquet"));
+            files.extend(keys.map(|key| (key.to_owned(), Format::Parquet)));
+        }
+        Ok(files)
+    }
+}

@@ -1,0 +1,356 @@
+//! Reads everything that a warehouse holds, names what is damaged, missing or doubled, and on request mends it.
+//!
+//! It takes one hour and a few objects at a time, beside any number of listeners and compactors. It only puts objects
+//! back and takes damaged ones away; an ordinary pass over the day, without retention, then rebuilds what is derived.
+mod content;
+mod hour;
+mod remedy;
+mod trace_index;
+
+use super::day::{DayJob, Task};
+use super::export::Refresh;
+use super::settings::Cutoffs;
+use super::{Compactor, Mode, Report, read_status};
+use crate::catalog::{self, DailyKind, Defect, ManifestCache, Versions};
+use crate::error::{Error, Result};
+use crate::iceberg::Transaction;
+use crate::layout::{self, COPIES, Day};
+use content::{Content, Format};
+use metlog_model::object_path::Partition;
+use metlog_model::table::Table;
+use metlog_model::time::Hour;
+use remedy::Fix;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
+use trace_index::TraceIndex;
+
+/// How often something is looked at again because it was changing.
+const ATTEMPTS_MAX: usize = 16;
+
+/// What to verify, and what to do about it.
+#[derive(Debug, Clone)]
+pub struct Scope {
+    /// The tables, each with what is derived from it.
+    pub tables: Vec<Table>,
+    /// Objects that belong to no hour are always read.
+    pub hours: Range<Hour>,
+    /// Rebuild what can be derived, and put back what has a copy.
+    pub repairs: bool,
+    /// Give up the rows of what is still missing or damaged after that.
+    pub accepts_losses: bool,
+}
+
+/// What became of a finding.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    /// A repair would mend it.
+    Repairable,
+    /// Only a backup has its rows.
+    Lost,
+    /// It is mended.
+    Repaired,
+    /// Its rows are given up.
+    Accepted,
+}
+
+/// An object that is not as it should be.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding {
+    /// Relative to the warehouse.
+    pub key: String,
+    /// What is wrong with it.
+    pub defect: Defect,
+    /// How that shows.
+    pub reason: String,
+    /// Those that it belongs to, if any.
+    pub hours: Option<Range<Hour>>,
+    /// If they are known.
+    pub rows: Option<u64>,
+    /// What became of it.
+    pub outcome: Outcome,
+}
+
+/// What a verification tells as it goes.
+#[derive(Debug)]
+pub enum Event {
+    /// It has come this far in a table.
+    Progress {
+        /// The table.
+        table: Table,
+        /// Its hours that are finished.
+        hours_done: usize,
+        /// Its hours in all.
+        hours: usize,
+    },
+    /// Each comes once, with its final outcome.
+    Finding(Finding),
+}
+
+/// What was read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Totals {
+    /// Objects with rows, and those that are derived from them.
+    pub objects: u64,
+    /// Their size.
+    pub bytes: u64,
+    /// Those of an earlier release, which could only be decoded.
+    pub without_checksums: u64,
+}
+
+/// A finding, and how a repair would go about it.
+struct Problem {
+    finding: Finding,
+    fix: Fix,
+}
+
+impl Problem {
+    fn new(key: &str, defect: Defect, reason: &str, hours: Option<Range<Hour>>, fix: Fix) -> Problem {
+        let outcome = if matches!(fix, Fix::None) { Outcome::Lost } else { Outcome::Repairable };
+        let finding = Finding { key: key.to_owned(), defect, reason: reason.to_owned(), hours, rows: None, outcome };
+        Problem { finding, fix }
+    }
+
+    fn with_rows(mut self, rows: Option<u64>) -> Problem {
+        self.finding.rows = rows;
+        self
+    }
+}
+
+/// The work on one table.
+struct Verifier<'v> {
+    compactor: &'v mut Compactor,
+    scope: &'v Scope,
+    table: Table,
+    on_event: &'v mut dyn FnMut(Event),
+    totals: &'v mut Totals,
+    manifests: ManifestCache,
+    /// What has been read for the current hour, by key and version.
+    contents: HashMap<(String, u32), Content>,
+    /// True while objects are read for the second time.
+    is_rereading: bool,
+    index: TraceIndex,
+    /// The keys of what has been given up.
+    accepted: BTreeSet<String>,
+}
+
+impl Compactor {
+    /// Checks the objects in `scope`. Unless that says to mend them, it writes nothing.
+    ///
+    /// # Errors
+    /// If the store fails, a newer release has written a manifest, or an hour keeps changing.
+    pub async fn verify(&mut self, scope: &Scope, on_event: &mut dyn FnMut(Event)) -> Result<Totals> {
+        let writes = scope.repairs || scope.accepts_losses;
+        if writes {
+            self.check_conditional_writes().await?;
+            self.check_clock(Mode::Complete).await?;
+        }
+        let mut totals = Totals::default();
+        for table in scope.tables.iter().copied() {
+            let verifier = Verifier {
+                compactor: self,
+                scope,
+                table,
+                on_event,
+                totals: &mut totals,
+                manifests: ManifestCache::default(),
+                contents: HashMap::new(),
+                is_rereading: false,
+                index: TraceIndex::default(),
+                accepted: BTreeSet::new(),
+            };
+            Box::pin(verifier.run()).await?;
+        }
+        if writes {
+            for table in Table::ALL {
+                self.observe(table).await?;
+            }
+            let mut status = read_status(&self.storage).await?.unwrap_or_default();
+            Box::pin(self.update_daily(Mode::Complete, &scope.tables, &mut status, &mut Report::default())).await;
+            self.publish_losses().await;
+        }
+        Ok(totals)
+    }
+}
+
+impl Verifier<'_> {
+    fn writes(&self) -> bool {
+        self.scope.repairs || self.scope.accepts_losses
+    }
+
+    async fn run(mut self) -> Result<()> {
+        let storage = self.compactor.storage.clone();
+        let table = self.table;
+        let mut days: BTreeSet<Day> = Versions::list(&storage, table).await?.days().collect();
+        days.extend(storage.days(table.name()).await?);
+        days.extend(storage.days(&format!("{COPIES}/{}", table.name())).await?);
+        days.retain(|day| day.hours().any(|hour| self.scope.hours.contains(&hour)));
+
+        let index = self.look_at_index().await?;
+        self.mend(&index).await?;
+        let left = if self.scope.repairs { Vec::new() } else { self.look_at_index().await? };
+        self.tell(index, left);
+        for (days_done, day) in days.iter().enumerate() {
+            Box::pin(self.verify_day(*day, 24 * days_done..24 * days.len())).await?;
+        }
+        let unpartitioned = self.verify_partition(Partition::Unknown).await?;
+        let export = self.look_at_export().await?;
+        self.mend(&export).await?;
+        let found: Vec<Problem> = unpartitioned.into_iter().chain(export).collect();
+        if !self.writes() {
+            self.tell_as_found(found);
+            return Ok(());
+        }
+        self.store_index().await?;
+        let mut report = Report::default();
+        self.compactor.observe(table).await?;
+        Box::pin(self.compactor.export(table, &Cutoffs::new(table, None, 0, 0), Refresh::Changed, &mut report)).await;
+        warn_of(&report);
+        self.is_rereading = true;
+        let mut left = self.look(Partition::Unknown).await?.problems;
+        left.extend(self.look_at_export().await?);
+        self.tell(found, left);
+        Ok(())
+    }
+
+    /// `progress` runs from the table's hours that are finished to their number.
+    async fn verify_day(&mut self, day: Day, progress: Range<usize>) -> Result<()> {
+        let storage = self.compactor.storage.clone();
+        let mut found = self.look_at_manifests(day).await?;
+        if self.writes() && !found.is_empty() {
+            catalog::rebuild(&storage, self.table, day).await?;
+        }
+        let manifest = self.manifest(day).await?;
+        let mut used: BTreeSet<Hour> = day.hours().filter(|hour| manifest.hour(*hour).expects_objects()).collect();
+        used.extend(storage.hours(self.table.name(), day).await?);
+        used.extend(storage.hours(&format!("{COPIES}/{}", self.table.name()), day).await?);
+        let mut troubled = Vec::new();
+        for hour in used.into_iter().filter(|hour| self.scope.hours.contains(hour)) {
+            let hours_done = progress.start + hour.of_day() as usize;
+            (self.on_event)(Event::Progress { table: self.table, hours_done, hours: progress.end });
+            let problems = self.verify_partition(hour.into()).await?;
+            troubled.extend((!problems.is_empty()).then_some(hour));
+            found.extend(problems);
+        }
+        let daily = self.look_at_daily(day).await?;
+        self.mend(&daily).await?;
+        found.extend(daily);
+        if !self.writes() {
+            self.tell_as_found(found);
+            return Ok(());
+        }
+        self.store_index().await?;
+        self.run_pass(day).await?;
+        if !found.is_empty() {
+            self.is_rereading = true;
+            let mut left = self.look_at_manifests(day).await?;
+            for hour in troubled {
+                self.contents.clear();
+                left.extend(self.look(hour.into()).await?.problems);
+            }
+            left.extend(self.look_at_daily(day).await?);
+            self.is_rereading = false;
+            self.tell(found, left);
+        }
+        Ok(())
+    }
+
+    /// Returns what was wrong before any remedy.
+    async fn verify_partition(&mut self, partition: Partition) -> Result<Vec<Problem>> {
+        self.contents.clear();
+        let problems = self.look(partition).await?.problems;
+        if self.scope.repairs && !problems.is_empty() {
+            // What is put back changes what the rest needs.
+            if Box::pin(self.repair(partition)).await? {
+                Box::pin(self.repair(partition)).await?;
+            }
+        }
+        if self.scope.accepts_losses && !problems.is_empty() {
+            Box::pin(self.accept(partition)).await?;
+        }
+        Ok(problems)
+    }
+
+    async fn run_pass(&mut self, day: Day) -> Result<()> {
+        let task = Task { mode: Mode::Complete, cutoffs: Cutoffs::new(self.table, None, 0, 0), erase: None };
+        let versions = Versions::list(&self.compactor.storage, self.table).await?;
+        let exists = !self.compactor.storage.hours(self.table.name(), day).await?.is_empty();
+        let mut report = Report::default();
+        let job = DayJob::new(self.compactor, &task, self.table, day, BTreeMap::new(), &mut report);
+        match Box::pin(job.run(&versions, exists)).await {
+            Err(error @ Error::Store(_)) => return Err(error),
+            // The second look shows what it has left undone.
+            outcome => report.errors.extend(outcome.err().map(|error| (self.table, day, error))),
+        }
+        warn_of(&report);
+        Ok(())
+    }
+
+    fn tell_as_found(&mut self, found: Vec<Problem>) {
+        found.into_iter().for_each(|problem| (self.on_event)(Event::Finding(problem.finding)));
+    }
+
+    /// Tells of the problems that are `left` after the remedies, and of those that were `found` and are gone.
+    fn tell(&mut self, found: Vec<Problem>, left: Vec<Problem>) {
+        let keys: BTreeSet<&str> = left.iter().map(|problem| problem.finding.key.as_str()).collect();
+        for Problem { finding, .. } in found.into_iter().filter(|problem| !keys.contains(problem.finding.key.as_str()))
+        {
+            let outcome = if self.accepted.remove(&finding.key) { Outcome::Accepted } else { Outcome::Repaired };
+            (self.on_event)(Event::Finding(Finding { outcome, ..finding }));
+        }
+        self.tell_as_found(left);
+    }
+
+    async fn look_at_manifests(&self, day: Day) -> Result<Vec<Problem>> {
+        let storage = &self.compactor.storage;
+        let (_, damaged) = catalog::salvage(storage, &Versions::list(storage, self.table).await?, day).await?;
+        let reason = "it is cut short, or does not match its checksum";
+        let problem = |path| Problem::new(storage.key(path), Defect::Damaged, reason, Some(hours_of(day)), Fix::Pass);
+        Ok(damaged.iter().map(problem).collect())
+    }
+
+    async fn look_at_daily(&mut self, day: Day) -> Result<Vec<Problem>> {
+        self.contents.clear();
+        for _ in 0..ATTEMPTS_MAX {
+            let manifest = self.manifest(day).await?;
+            let mut files = Vec::new();
+            for kind in DailyKind::of(self.table) {
+                let stored =
+                    manifest.daily.get(&kind.name()).into_iter().flat_map(|it| it.files(self.table, day, kind));
+                files
+                    .extend(stored.zip([Format::Parquet, Format::SearchIndex]).map(|((key, _), format)| (key, format)));
+            }
+            match self.look_at_derived(files, hours_of(day)).await {
+                Ok(problems) if problems.is_empty() || self.manifest(day).await?.version == manifest.version => {
+                    return Ok(problems);
+                }
+                Ok(_) | Err(Error::Conflict) => (),
+                Err(error) => return Err(error),
+            }
+        }
+        Err(Error::Conflict)
+    }
+
+    async fn look_at_export(&self) -> Result<Vec<Problem>> {
+        let Some(url) = &self.compactor.export_url else { return Ok(Vec::new()) };
+        let transaction = Transaction::begin(self.compactor.storage.clone(), url, self.table).await?;
+        let problem = |(key, is_deletable): (String, bool)| {
+            let fix = if is_deletable { Fix::Delete } else { Fix::Pass };
+            Problem::new(&key, Defect::Damaged, "the Iceberg export cannot be read", None, fix)
+        };
+        Ok(transaction.damaged_files().await?.into_iter().map(problem).collect())
+    }
+}
+
+fn hours_of(day: Day) -> Range<Hour> {
+    Hour(day.0 * 24)..Hour(day.0 * 24 + 24)
+}
+
+fn directory(table: Table, partition: Partition) -> String {
+    layout::directory(table.name(), partition)
+}
+
+fn warn_of(report: &Report) {
+    for (table, day, error) in &report.errors {
+        tracing::warn!("warehouse: {} on {}: {error}", table.name(), day.date());
+    }
+}

@@ -1,0 +1,177 @@
+//! The only changes that a verification makes by itself: it records losses, puts objects back, and takes them away.
+use super::hour::Look;
+use super::{ATTEMPTS_MAX, Problem, Verifier};
+use crate::catalog::{self, Cover, Defect, Manifest, Merged};
+use crate::codec::RowFilter;
+use crate::compact::integrity::RowSet;
+use crate::error::{Error, Result};
+use crate::layout::Kind;
+use crate::read::Resolver;
+use crate::storage::Listed;
+use arrow::array::{AsArray, BooleanArray, RecordBatch};
+use arrow::datatypes::TimestampMicrosecondType;
+use arrow::error::ArrowError;
+use bytes::Bytes;
+use metlog_model::object_path::{ObjectPath, Partition};
+use metlog_model::time::Hour;
+use std::collections::BTreeSet;
+
+/// Where damaged objects go when their loss is accepted. Other tools may still get most of their rows out.
+const DAMAGED: &str = "damaged";
+
+/// How a repair mends a problem.
+pub(super) enum Fix {
+    /// It cannot.
+    None,
+    /// A pass does.
+    Pass,
+    /// A pass does, once the object is gone.
+    Delete,
+    /// A merged object that has the rows is stored in the table.
+    PutBack { merged: Box<Merged>, source: Source },
+    /// These traces are added to the index, for this hour.
+    Index { traces: Vec<String>, hour: i64 },
+}
+
+/// The key of an object that has all rows of a merged one.
+pub(super) enum Source {
+    Copy(String),
+    Daily(String),
+}
+
+/// Matches the rows of a daily object that belong to other hours, or to other objects.
+struct OtherParts<'o, F> {
+    time: &'o str,
+    hour: Hour,
+    repeats: F,
+}
+
+impl<F: RowFilter> RowFilter for OtherParts<'_, F> {
+    fn matches(&self, rows: &RecordBatch) -> std::result::Result<BooleanArray, ArrowError> {
+        let times = rows.column_by_name(self.time).and_then(|it| it.as_primitive_opt::<TimestampMicrosecondType>());
+        let times = times.ok_or_else(|| ArrowError::SchemaError(format!("no column {}", self.time)))?;
+        let of_other_hours = BooleanArray::from_unary(times, |time| Hour::of(time) != self.hour);
+        arrow::compute::or(&of_other_hours, &self.repeats.matches(rows)?)
+    }
+}
+
+impl Verifier<'_> {
+    /// Carries out the fixes that need no manifest, if this is a repair.
+    pub(super) async fn mend(&mut self, problems: &[Problem]) -> Result<()> {
+        let storage = self.compactor.storage.clone();
+        for Problem { finding, fix } in problems.iter().filter(|_| self.scope.repairs) {
+            match fix {
+                Fix::Delete => storage.delete(vec![storage.path(&finding.key)]).await?,
+                Fix::Index { traces, hour } => self.add_to_index(traces, *hour).await?,
+                Fix::None | Fix::Pass | Fix::PutBack { .. } => (),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if it tried to put an object back.
+    pub(super) async fn repair(&mut self, partition: Partition) -> Result<bool> {
+        let look = self.record(partition, |_| ()).await?;
+        self.mend(&look.problems).await?;
+        let Some((hour, manifest)) = partition.hour().zip(look.manifest) else { return Ok(false) };
+        let storage = self.compactor.storage.clone();
+        let mut done = BTreeSet::new();
+        for problem in &look.problems {
+            let Fix::PutBack { merged, source } = &problem.fix else { continue };
+            let (Source::Copy(key) | Source::Daily(key)) = source;
+            if !done.insert(merged.id) {
+                continue;
+            }
+            let bytes = storage.get(&storage.path(key)).await?.ok_or(Error::Conflict)?;
+            let object = match source {
+                Source::Copy(_) => Some(bytes),
+                Source::Daily(_) => self.cut_from_daily(bytes, merged, (&manifest, hour), &look.listing).await?,
+            };
+            if let Some(object) = object {
+                storage.put(&merged.id.path(self.table, hour).key(), object).await?;
+            }
+        }
+        Ok(!done.is_empty())
+    }
+
+    /// The rows of one part; `None` if they cannot be told from the others.
+    async fn cut_from_daily(
+        &self,
+        daily: Bytes,
+        part: &Merged,
+        (manifest, hour): (&Manifest, Hour),
+        listing: &[Listed],
+    ) -> Result<Option<Bytes>> {
+        let state = manifest.hour(hour);
+        let path = part.id.path(self.table, hour);
+        let resolver = Resolver { storage: &self.compactor.storage, table: self.table, hot: None };
+        let others = resolver.resolve(manifest, hour, listing, |_| true)?.into_iter().filter(|it| it.is_merged());
+        let others: RowSet = self.compactor.rows_of(self.table, others.map(|it| it.meta).collect()).await?;
+        let filter = OtherParts { time: self.table.definition().time, hour, repeats: others.repeats() };
+        let (object, rows) = self.compactor.codec.erase(&path, daily, &filter)?;
+        if !state.checked.get(&path.key()).map_or(state.losses.merged.len() == 1, |checked| checked.rows == rows) {
+            tracing::warn!("warehouse: the rows of {} cannot be told apart in its daily object", path.key());
+            return Ok(None);
+        }
+        self.compactor.codec.with_cover(object, &part.cover).map(Some)
+    }
+
+    /// Gives up what is missing or damaged in the table. Queries are whole without it from then on.
+    pub(super) async fn accept(&mut self, partition: Partition) -> Result<()> {
+        let storage = self.compactor.storage.clone();
+        let look = self.look(partition).await?;
+        for Problem { finding, fix } in &look.problems {
+            let kind = ObjectPath::parse(&finding.key).map(|path| Kind::from(&path));
+            match (kind, finding.defect, fix) {
+                (Some(Kind::Guard(_)), _, Fix::None) => storage.delete(vec![storage.path(&finding.key)]).await?,
+                (Some(_), Defect::Damaged, _) => {
+                    let Some(bytes) = storage.get(&storage.path(&finding.key)).await? else { continue };
+                    if !bytes.is_empty() {
+                        storage.put(&format!("{DAMAGED}/{}", finding.key), bytes).await?;
+                    }
+                    storage.delete(vec![storage.path(&finding.key)]).await?;
+                }
+                (Some(_), Defect::Missing, _) | (None, _, Fix::None) => (),
+                _ => continue,
+            }
+            self.accepted.insert(finding.key.clone());
+        }
+        let Some((hour, manifest)) = partition.hour().zip(look.manifest) else { return Ok(()) };
+        // They would tell of the loss again.
+        let spare = manifest.hour(hour).losses.merged.iter().map(|it| storage.path(&it.id.copy_key(self.table, hour)));
+        storage.delete(spare.collect()).await?;
+        // A loss that has come since the first look stays.
+        let table = self.table;
+        let accepted: Vec<ObjectPath> = manifest.hour(hour).losses.iter(table, hour).map(|loss| loss.path).collect();
+        let accepted: Cover = accepted.iter().collect();
+        let forget = |manifest: &mut Manifest| {
+            let state = manifest.hour_mut(hour);
+            state.unmerged = state.unmerged.without(&accepted);
+            state.losses.forget(&accepted, table, hour);
+        };
+        self.record(partition, forget).await?;
+        if let Some(root) = &storage.directory {
+            // Fails unless it is empty.
+            let _ = std::fs::remove_dir(root.join(super::directory(table, partition)));
+        }
+        Ok(())
+    }
+
+    /// Commits what a look shows, after `change`, so that queries and passes know of the damage too.
+    async fn record(&mut self, partition: Partition, change: impl Fn(&mut Manifest)) -> Result<Look> {
+        for _ in 0..ATTEMPTS_MAX {
+            let mut look = self.look(partition).await?;
+            let Some((hour, manifest)) = partition.hour().zip(look.manifest.as_mut()) else { return Ok(look) };
+            change(manifest);
+            let state = manifest.hour_mut(hour);
+            state.unseal();
+            // Any pass finishes the work if this one is interrupted.
+            state.pending_since = Some(self.compactor.now());
+            match catalog::commit(&self.compactor.storage, self.table, hour.into(), manifest).await {
+                Err(Error::Conflict) => (),
+                other => return other.map(|_| look),
+            }
+        }
+        Err(Error::Conflict)
+    }
+}

@@ -1,0 +1,174 @@
+//! Checks that the trace index finds every stored trace, and adds those that it does not.
+//!
+//! The index is sorted by trace rather than by time, so it is read again for each run of hours that fits in memory.
+use super::content::Format;
+use super::remedy::Fix;
+use super::{ATTEMPTS_MAX, Problem, Verifier};
+use crate::catalog::Defect;
+use crate::codec::read_index;
+use crate::compact::download;
+use crate::error::{Error, Result};
+use crate::layout;
+use crate::storage::Listed;
+use futures::TryStreamExt;
+use metlog_model::time::{Hour, SECOND};
+use metlog_model::trace_index::{FOLDER, IndexPath, UNKNOWN_HOUR, current};
+use object_store::ObjectMeta;
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::ops::Range;
+use std::time::Duration;
+
+/// Entries that are held at a time, as hashes of eight bytes, unless one hour has more.
+const LOADED_ENTRIES_MAX: u64 = 8 << 20;
+/// Entries that are added in one object.
+const ADDED_ENTRIES_MAX: usize = 1 << 20;
+/// A listener stores entries after their spans. If those are younger than this many µs, it gets a moment to do so.
+const FRESH_MICROS: i64 = 60 * SECOND;
+const PATIENCE: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub(super) struct TraceIndex {
+    /// The objects that lookups use, each with its number of entries for each hour. A damaged one has none.
+    objects: Vec<(ObjectMeta, BTreeMap<i64, u64>)>,
+    loaded: Range<i64>,
+    /// Of the entries of those hours, sorted.
+    hashes: Vec<u64>,
+    /// Not stored yet.
+    added: Vec<(String, i64)>,
+}
+
+fn hash(trace: &str, hour: i64) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one((trace, hour))
+}
+
+impl Verifier<'_> {
+    /// The damaged objects of the index.
+    pub(super) async fn look_at_index(&mut self) -> Result<Vec<Problem>> {
+        if !layout::has_traces(self.table) {
+            return Ok(Vec::new());
+        }
+        for _ in 0..ATTEMPTS_MAX {
+            let objects = self.compactor.index_objects(self.table).await?;
+            match self.read(objects.clone(), Format::Parquet).await {
+                Err(Error::Conflict) => continue,
+                other => other?,
+            }
+            self.list_index().await?;
+            let problem = |meta: &ObjectMeta| {
+                let content = self.content(meta)?;
+                let key = self.compactor.storage.key(&meta.location);
+                let problem = Problem::new(key, Defect::Damaged, content.damage.as_ref()?, None, Fix::Delete);
+                Some(problem.with_rows(content.rows))
+            };
+            return Ok(objects.iter().filter_map(problem).collect());
+        }
+        Err(Error::Conflict)
+    }
+
+    /// Reads the objects that are new since the last call.
+    async fn list_index(&mut self) -> Result<()> {
+        let storage = &self.compactor.storage;
+        let listed = self.compactor.index_objects(self.table).await?.into_iter().filter(|meta| meta.size > 0);
+        let named = listed.filter_map(|meta| Some((IndexPath::parse(storage.key(&meta.location))?, meta)));
+        let (used, _) = current(named.collect(), |(path, _): &(IndexPath, ObjectMeta)| path);
+        let index = &mut self.index;
+        index.objects.retain(|(known, _)| used.iter().any(|(_, meta)| meta == known));
+        for (_, meta) in used {
+            if index.objects.iter().any(|(known, _)| *known == meta) {
+                continue;
+            }
+            // If it has been merged, the next listing has its entries.
+            let Some(bytes) = storage.get(&meta.location).await? else { continue };
+            let mut counts = BTreeMap::new();
+            if read_index(bytes, |_, hour| *counts.entry(hour).or_default() += 1).is_err() {
+                counts.clear();
+            }
+            if counts.keys().any(|hour| index.loaded.contains(hour)) {
+                index.loaded = Range::default();
+            }
+            index.objects.push((meta, counts));
+        }
+        Ok(())
+    }
+
+    /// Loads the entries of this hour, and of as many later ones as fit.
+    async fn load_index(&mut self, first: i64) -> Result<()> {
+        let index = &mut self.index;
+        let mut counts = BTreeMap::<i64, u64>::new();
+        for (hour, count) in index.objects.iter().flat_map(|(_, counts)| counts.range(first..)) {
+            *counts.entry(*hour).or_default() += count;
+        }
+        let mut total = 0;
+        let too_much = counts.into_iter().find(|(hour, count)| {
+            total += count;
+            total > LOADED_ENTRIES_MAX && *hour > first
+        });
+        let hours = first..too_much.map_or(i64::MAX, |(hour, _)| hour);
+        let needed = index.objects.iter().filter(|(_, counts)| counts.range(hours.clone()).next().is_some());
+        let needed = needed.map(|(meta, _)| meta.clone()).collect();
+        index.loaded = Range::default();
+        index.hashes.clear();
+        let mut downloads = std::pin::pin!(download(&self.compactor.storage, needed));
+        while let Some((_, bytes)) = downloads.try_next().await? {
+            read_index(bytes, |trace, hour| index.hashes.extend(hours.contains(&hour).then(|| hash(trace, hour))))?;
+        }
+        index.hashes.sort_unstable();
+        index.loaded = hours;
+        Ok(())
+    }
+
+    /// Those of these traces that the index lacks for this hour.
+    pub(super) async fn unindexed(&mut self, hour: i64, mut traces: Vec<String>) -> Result<Vec<String>> {
+        if !self.index.loaded.contains(&hour)
+            && let Err(error) = self.load_index(hour).await
+        {
+            // A listener may have merged some of its objects.
+            self.list_index().await?;
+            return Err(error);
+        }
+        traces.retain(|trace| self.index.hashes.binary_search(&hash(trace, hour)).is_err());
+        Ok(traces)
+    }
+
+    /// The traces of one partition's objects that no lookup would find.
+    pub(super) async fn look_at_traces(&mut self, listing: &[Listed]) -> Result<Vec<Problem>> {
+        let lacking = listing.iter().filter_map(|object| Some((object, self.content(&object.meta)?.unindexed.clone())));
+        let lacking: Vec<_> = lacking.filter(|(_, traces)| !traces.is_empty()).collect();
+        if lacking.is_empty() {
+            return Ok(Vec::new());
+        }
+        let fresh_since = self.compactor.now() - FRESH_MICROS;
+        let is_fresh = |object: &Listed| object.meta.last_modified.timestamp_micros() > fresh_since;
+        if lacking
+            .iter()
+            .any(|(object, _)| is_fresh(object) && layout::Kind::from(&object.path) == layout::Kind::Original)
+        {
+            tokio::time::sleep(PATIENCE).await;
+        }
+        self.list_index().await?;
+        let mut problems = Vec::new();
+        for (object, traces) in lacking {
+            let hours = object.path.partition.hour().map(|hour| hour..Hour(hour.0 + 1));
+            let hour = hours.as_ref().map_or(UNKNOWN_HOUR, |hours| hours.start.0);
+            let traces = self.unindexed(hour, traces).await?;
+            if !traces.is_empty() {
+                let key = format!("the entries in {FOLDER} for {}", object.path.key());
+                let reason = format!("{} of its traces cannot be found by ID", traces.len());
+                let rows = self.content(&object.meta).and_then(|content| content.rows);
+                let fix = Fix::Index { traces, hour };
+                problems.push(Problem::new(&key, Defect::Missing, &reason, hours, fix).with_rows(rows));
+            }
+        }
+        Ok(problems)
+    }
+
+    pub(super) async fn add_to_index(&mut self, traces: &[String], hour: i64) -> Result<()> {
+        self.index.added.extend(traces.iter().map(|trace| (trace.clone(), hour)));
+        if self.index.added.len() >= ADDED_ENTRIES_MAX { self.store_index().await } else { Ok(()) }
+    }
+
+    pub(super) async fn store_index(&mut self) -> Result<()> {
+        self.compactor.index_traces(std::mem::take(&mut self.index.added)).await
+    }
+}

@@ -1,0 +1,290 @@
+//! Lost and damaged objects are reported until they are back or given up, and a verification mends what it can.
+use super::*;
+use crate::{Defect, Error, Event, Finding, Outcome, Retention, Scope, merge_status};
+use metlog_model::object_path::ObjectPath;
+use metlog_model::time::HOUR;
+use std::time::Duration;
+
+pub(super) fn replacing() -> Settings {
+    Settings { replace_after: Some(Duration::ZERO), ..Settings::default() }
+}
+
+/// What can happen to an object; `None` is its deletion.
+type Harm = fn(&[u8]) -> Option<Vec<u8>>;
+
+const HARMS: [Harm; 3] = [|_| None, |_| Some(Vec::new()), |it| Some(it[..it.len() / 2].into())];
+
+fn flipped(content: &[u8]) -> Option<Vec<u8>> {
+    let mut content = content.to_vec();
+    content[20] ^= 1;
+    Some(content)
+}
+
+impl Warehouse {
+    pub(super) async fn write(&self, key: &str, content: impl Into<Bytes>) {
+        self.store.objects.put(&self.store.path(key), content.into().into()).await.unwrap();
+    }
+
+    /// Returns what it held before.
+    async fn harm(&self, key: &str, harm: Harm) -> Bytes {
+        let content = self.content(key).await;
+        match harm(&content) {
+            Some(harmed) => self.write(key, harmed).await,
+            None => self.delete(key).await,
+        }
+        content
+    }
+
+    /// The keys of the losses that a query of all days reports.
+    pub(super) async fn reported(&self) -> Vec<String> {
+        let view =
+            self.catalog.table(Arc::clone(&self.store.objects), Table::Messages, None, self.now()).await.unwrap();
+        let hours = view.days().await.unwrap().into_iter().flat_map(|day| day.hours());
+        let found = view.find(&hours.map(Partition::Hour).collect::<Vec<_>>()).await.unwrap();
+        found.losses.iter().map(|loss| loss.path.key()).collect()
+    }
+
+    pub(super) async fn verify(&self, repairs: bool, accepts_losses: bool) -> Vec<Finding> {
+        let scope = Scope { tables: Table::ALL.into(), hours: Hour(0)..Hour(i64::MAX), repairs, accepts_losses };
+        let mut findings = Vec::new();
+        let mut on_event = |event| findings.extend(if let Event::Finding(it) = event { Some(it) } else { None });
+        let mut compactor = self.compactor(&Settings::default()).with_export("s3://bucket");
+        Box::pin(compactor.verify(&scope, &mut on_event)).await.unwrap();
+        findings
+    }
+
+    async fn outcomes(&self, repairs: bool, accepts_losses: bool) -> Vec<(String, Outcome)> {
+        self.verify(repairs, accepts_losses).await.into_iter().map(|it| (it.key, it.outcome)).collect()
+    }
+
+    /// Replaces two rows of an hour on another day, and returns the key of their only copy.
+    async fn with_replacement(&self) -> String {
+        self.store(30, "app", &["a", "b"]).await;
+        self.store(0, "app", &["z"]).await;
+        self.compact(Mode::Complete, &replacing()).await;
+        self.keys("messages").await.remove(0)
+    }
+}
+
+#[tokio::test]
+async fn lost_replacement_is_reported_until_it_is_put_back() {
+    for harm in HARMS {
+        for warehouse in Warehouse::both() {
+            let key = warehouse.with_replacement().await;
+            let content = warehouse.harm(&key, harm).await;
+            for mode in [Mode::Complete, Mode::Background, Mode::Complete] {
+                warehouse.compact(mode, &replacing()).await;
+                assert_eq!(warehouse.reported().await, [key.as_str()]);
+                assert!(merge_status(&warehouse.store).await.unwrap().loss_warning().unwrap().contains(&key));
+                warehouse.ahead.set(warehouse.ahead.get() + 2 * HOUR);
+            }
+            let [finding] = &warehouse.verify(true, false).await[..] else { panic!("not one finding") };
+            let hour = Hour::of(warehouse.hours_ago(30));
+            assert_eq!((finding.rows, finding.outcome), (Some(2), Outcome::Lost));
+            assert_eq!(finding.hours, Some(hour..Hour(hour.0 + 1)));
+            let erasure = warehouse.compactor(&replacing()).erase(Table::Messages, &Logger("other")).await.unwrap();
+            assert!(matches!(erasure.errors[..], [(_, _, Error::Lost(_))]), "{erasure:?}");
+
+            warehouse.write(&key, content).await;
+            warehouse.compact(Mode::Background, &replacing()).await;
+            assert_eq!((warehouse.reported().await.len(), warehouse.payloads().await.concat()), (0, "abz".into()));
+            assert_eq!(merge_status(&warehouse.store).await.unwrap().loss_warning(), None);
+        }
+    }
+}
+
+#[tokio::test]
+async fn query_reports_a_vanished_day_before_any_pass() {
+    for warehouse in Warehouse::both() {
+        let key = warehouse.with_replacement().await;
+        warehouse.delete(&key).await;
+        if let Some(root) = &warehouse.store.folder {
+            std::fs::remove_dir_all(root.join(&key).ancestors().nth(2).unwrap()).unwrap();
+        } else {
+            // As the engine does when it misses an object.
+            warehouse.catalog.invalidate();
+        }
+        assert_eq!(warehouse.reported().await, [key]);
+    }
+}
+
+#[tokio::test]
+async fn accepted_loss_is_forgotten_and_a_damaged_object_is_moved_aside() {
+    for (harm, is_kept) in [(HARMS[0], false), (HARMS[1], false), (HARMS[2], true), (flipped, true)] {
+        for warehouse in Warehouse::both() {
+            let key = warehouse.with_replacement().await;
+            warehouse.harm(&key, harm).await;
+            assert_eq!(warehouse.outcomes(false, false).await, [(key.clone(), Outcome::Lost)]);
+            assert_eq!(warehouse.outcomes(false, true).await, [(key.clone(), Outcome::Accepted)]);
+            warehouse.compact(Mode::Complete, &replacing()).await;
+            assert_eq!((warehouse.reported().await.len(), warehouse.payloads().await.concat()), (0, "z".into()));
+            assert_eq!(warehouse.verify(false, false).await, []);
+            assert_eq!(warehouse.keys("damaged").await, Vec::from_iter(is_kept.then(|| format!("damaged/{key}"))));
+        }
+    }
+}
+
+#[tokio::test]
+async fn lone_original_is_missed_too() {
+    for harm in HARMS {
+        let warehouse = Warehouse::remote();
+        warehouse.store(30, "app", &["a"]).await;
+        warehouse.compact(Mode::Complete, &replacing()).await;
+        let key = warehouse.keys("messages").await.remove(0);
+        warehouse.harm(&key, harm).await;
+        warehouse.compact(Mode::Complete, &replacing()).await;
+        assert_eq!(warehouse.reported().await, [key]);
+    }
+}
+
+#[tokio::test]
+async fn copy_outlives_its_lost_original_and_a_repair_puts_it_in_the_table() {
+    for harm in HARMS {
+        for warehouse in Warehouse::both() {
+            warehouse.store(30, "app", &["a", "b", "c"]).await;
+            warehouse.compact(Mode::Complete, &Settings::default()).await;
+            let key = warehouse.keys("messages").await.remove(1);
+            warehouse.harm(&key, harm).await;
+            for hours in [0, 2, 4] {
+                warehouse.ahead.set(hours * HOUR);
+                warehouse.compact(Mode::Complete, &Settings::default()).await;
+            }
+            assert_eq!(warehouse.outcomes(false, false).await, [(key.clone(), Outcome::Repairable)]);
+            assert_eq!(warehouse.outcomes(true, false).await, [(key, Outcome::Repaired)]);
+            assert_eq!(warehouse.glob("messages", "payload").await, ["a", "b", "c"]);
+            assert_eq!(warehouse.payloads().await, ["a", "b", "c"]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn daily_object_outlives_its_lost_part_and_a_repair_takes_the_rows_from_it() {
+    for harm in HARMS {
+        let warehouse = Warehouse::remote();
+        let age = |hour| Hour::of(warehouse.started).of_day() + 48 - hour;
+        for hour in 0..8 {
+            warehouse.store(age(hour), "app", &[&format!("a{hour}"), &format!("b{hour}")]).await;
+        }
+        warehouse.store(0, "app", &["z"]).await;
+        warehouse.compact(Mode::Complete, &replacing()).await;
+        let key = warehouse.keys("messages").await.remove(3);
+        // Another part changes, which would outdate the daily object.
+        warehouse.store(age(5), "app", &["late"]).await;
+        warehouse.store(0, "app", &["zz"]).await;
+        let all = warehouse.payloads().await;
+        warehouse.harm(&key, harm).await;
+        for hours in [0, 2, 4] {
+            warehouse.ahead.set(hours * HOUR);
+            warehouse.compact(Mode::Complete, &replacing()).await;
+        }
+        assert_eq!(warehouse.outcomes(true, false).await, [(key, Outcome::Repaired)]);
+        assert_eq!((warehouse.payloads().await, warehouse.glob("messages", "payload").await), (all.clone(), all));
+    }
+}
+
+#[tokio::test]
+async fn loss_ends_when_its_hour_expires() {
+    let warehouse = Warehouse::remote();
+    let key = warehouse.with_replacement().await;
+    warehouse.delete(&key).await;
+    warehouse.compact(Mode::Complete, &replacing()).await;
+    let retention = Retention { default: Some(Duration::from_secs(20 * 3_600)), ..Retention::default() };
+    let settings = Settings { retention: [("messages".to_owned(), retention)].into(), ..replacing() };
+    warehouse.compact(Mode::Background, &settings).await;
+    assert_eq!((warehouse.reported().await.len(), warehouse.verify(false, false).await.len()), (0, 0));
+}
+
+#[tokio::test]
+async fn damaged_manifest_is_rebuilt_and_deletes_nothing() {
+    let cover: Harm = |it| Some(String::from_utf8_lossy(it).replace("[[1,2]]", "[[1,6]]").into());
+    for harm in [HARMS[1], HARMS[2], flipped, cover] {
+        for newest in [1, usize::MAX] {
+            let warehouse = Warehouse::remote();
+            warehouse.with_replacement().await;
+            warehouse.store(30, "app", &["c"]).await;
+            let date = Hour::of(warehouse.hours_ago(30)).date();
+            let keys = warehouse.keys("catalog/messages").await;
+            for key in keys.iter().rev().filter(|key| key.contains(&date)).take(newest) {
+                warehouse.harm(key, harm).await;
+            }
+            assert_eq!(warehouse.verify(false, false).await[0].defect, Defect::Damaged);
+            warehouse.compact(Mode::Background, &replacing()).await;
+            assert_eq!(warehouse.payloads().await, ["a", "b", "c", "z"]);
+            assert_eq!(warehouse.verify(false, false).await, []);
+        }
+    }
+}
+
+#[tokio::test]
+async fn whatever_is_derived_is_named_and_rebuilt() {
+    let warehouse = Warehouse::local();
+    let many: Vec<(u128, &str)> =
+        (0..metlog_catalog::search::ROWS_MIN.max(1_100) as u128).map(|nth| (16 + nth % 2 * 16, "pay")).collect();
+    for rows in [&many[..], &many[..2], &many[..1]] {
+        warehouse.store_rows(Table::Spans, spans(warehouse.hours_ago(30), rows)).await;
+    }
+    warehouse.compactor(&Settings::default()).with_export("s3://bucket").run(Mode::Complete).await.unwrap();
+    assert_eq!(warehouse.verify(false, false).await, []);
+    for directory in
+        ["merged/span_search", "merged/trace_summaries", "merged/spans", "trace_summaries", "iceberg/spans"]
+    {
+        let keys = warehouse.keys(directory).await;
+        let key =
+            keys.iter().rfind(|key| !key.starts_with("iceberg") || key.ends_with(".avro") && !key.contains("list"));
+        let named = warehouse.objects(Table::Spans).await.remove(0);
+        let used = named.sides.iter().map(|(_, meta)| meta).chain([&named.meta]).map(|meta| meta.location.to_string());
+        let used: Vec<String> = used.collect();
+        let key = keys.iter().find(|key| used.iter().any(|path| path.ends_with(*key))).or(key).expect(directory);
+        warehouse.harm(key, flipped).await;
+        assert_eq!(warehouse.outcomes(false, false).await, [(key.clone(), Outcome::Repairable)]);
+        assert_eq!(warehouse.outcomes(true, false).await, [(key.clone(), Outcome::Repaired)]);
+        assert_eq!(warehouse.verify(false, false).await, []);
+        assert_eq!(warehouse.objects(Table::Spans).await[0].sides.len(), 2, "{directory}");
+    }
+}
+
+#[tokio::test]
+async fn trace_is_found_without_its_catalog_and_after_its_index_is_rebuilt() {
+    let warehouse = Warehouse::remote();
+    for trace in [1, 2, 3] {
+        warehouse.store_rows(Table::Spans, spans(warehouse.hours_ago(30), &[(trace, "pay")])).await;
+    }
+    let first = ObjectPath::parse(&warehouse.keys("spans").await[0]).unwrap();
+    warehouse.compact(Mode::Complete, &replacing()).await;
+    let finds = async |path: ObjectPath| {
+        let objects =
+            warehouse.catalog.locate(Arc::clone(&warehouse.store.objects), [path].into(), None).await.unwrap();
+        strings(&warehouse.get(&objects[0].meta.location).await, "trace_id").contains(&format!("{:032x}", 1))
+    };
+    for key in warehouse.keys("catalog").await {
+        warehouse.delete(&key).await;
+    }
+    assert!(finds(first.clone()).await);
+    warehouse.compact(Mode::Complete, &replacing()).await;
+    assert!(finds(first.clone()).await);
+
+    warehouse.harm(&warehouse.keys("trace_index").await[0], flipped).await;
+    let outcomes = warehouse.outcomes(true, false).await;
+    assert_eq!(
+        outcomes.iter().map(|(_, outcome)| *outcome).collect::<Vec<_>>(),
+        [Outcome::Repaired; 2],
+        "{outcomes:?}"
+    );
+    assert_eq!(warehouse.glob("trace_index", "trace_id").await, [1, 2, 3].map(|id| format!("{id:032x}")));
+    assert!(finds(ObjectPath { listener: "metlog.rebuilt".to_owned(), segment: 0, ..first }).await);
+}
+
+#[tokio::test]
+async fn retention_waits_when_the_clock_of_a_directory_has_leapt() {
+    let warehouse = Warehouse::local();
+    warehouse.store(24 * 40, "app", &["a"]).await;
+    warehouse.compact(Mode::Complete, &Settings::default()).await;
+    let status = std::fs::File::open(warehouse.store.folder.as_ref().unwrap().join("catalog/status.json")).unwrap();
+    status.set_modified(std::time::SystemTime::now() - Duration::from_secs(400 * 86_400)).unwrap();
+    let retention = Retention { default: Some(Duration::from_secs(30 * 86_400)), ..Retention::default() };
+    let settings = Settings { retention: [("messages".to_owned(), retention)].into(), ..Settings::default() };
+    for expired in [0, 1] {
+        let report = Compactor::new(warehouse.store.clone(), settings.clone()).run(Mode::Complete).await.unwrap();
+        assert_eq!(report.expired, expired);
+    }
+}
