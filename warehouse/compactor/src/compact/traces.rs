@@ -12,12 +12,13 @@ use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use metlog_model::trace_index::{IndexPath, UNKNOWN_HOUR};
+use metlog_store::checksum::Damage;
 use object_store::ObjectMeta;
 use rand::RngExt;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Each object here is named after an hour, and has a trace ID on each line.
+/// Each object here is named `<hour>_<random>_<checksum>`, and has a trace ID on each line.
 const NOTES: &str = "catalog/erased-traces";
 /// The listener name of added entries. It has no objects, so a lookup reads all those of an entry's hour.
 const REBUILT: &str = "metlog.rebuilt";
@@ -25,6 +26,10 @@ const REBUILT: &str = "metlog.rebuilt";
 const NOTE_BYTES_MAX: u64 = 16 << 20;
 /// How often the index is listed again because listeners were merging it.
 const CONFLICTS_MAX: usize = 4;
+
+fn checksum(note: &[u8]) -> String {
+    format!("{:08x}", crc32c::crc32c(note))
+}
 
 /// Matches no row, but shows each batch and its trace IDs to a function.
 pub(super) struct Inspect<F>(pub(super) RefCell<F>);
@@ -79,7 +84,7 @@ impl Compactor {
             return Ok(());
         }
         let hour = partition.hour().map_or(UNKNOWN_HOUR, |hour| hour.0);
-        let key = format!("{NOTES}/{hour}_{:08x}", self.random.random::<u32>());
+        let key = format!("{NOTES}/{hour}_{:08x}_{}", self.random.random::<u32>(), checksum(traces.as_bytes()));
         self.storage.put(&key, traces.into()).await
     }
 
@@ -134,6 +139,12 @@ impl Compactor {
         for note in notes {
             let hour = note.location.filename().and_then(|name| name.split_once('_')?.0.parse().ok());
             if let Some((hour, ids)) = hour.zip(self.storage.get(&note.location).await?) {
+                // Earlier releases write no checksum.
+                let stored = note.location.filename().and_then(|name| name.split('_').nth(2));
+                if stored.is_some_and(|stored| stored != checksum(&ids)) {
+                    let damage = Damage::Mismatch { start: 0, end: note.size };
+                    report.note_unreadable(self.storage.key(&note.location), &damage);
+                }
                 gone.entry(hour).or_default().extend(String::from_utf8_lossy(&ids).lines().map(str::to_owned));
             }
         }

@@ -190,6 +190,20 @@ async fn erasure_drops_traces_without_remaining_spans_from_the_index_even_after_
     }
 }
 
+#[tokio::test]
+async fn damaged_note_of_erased_traces_is_reported() {
+    let warehouse = Warehouse::remote();
+    warehouse.store_rows(Table::Spans, spans(warehouse.hours_ago(3), &[(1, "secret")])).await;
+    warehouse.store_rows(Table::Spans, spans(warehouse.hours_ago(50), &[(5, "fails")])).await;
+    let mut compactor = warehouse.compactor(&Settings::default());
+    assert!(compactor.erase(Table::Spans, &FailsPartWay).await.is_err());
+    let note = warehouse.keys("catalog/erased-traces").await.remove(0);
+    let flipped = format!("{:032x}\n", 3);
+    warehouse.store.objects.put(&warehouse.store.path(&note), flipped.into()).await.unwrap();
+    let report = compactor.erase(Table::Spans, &Logger("secret")).await.unwrap();
+    assert_eq!(report.unreadable, [note].into());
+}
+
 struct FailsPartWay;
 
 impl RowFilter for FailsPartWay {
