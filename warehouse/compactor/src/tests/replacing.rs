@@ -207,12 +207,16 @@ async fn joined_spans_are_located_by_their_originals() {
     assert_eq!(strings(&warehouse.get(&joined.meta.location).await, "name"), ["a", "b", "c", "d"]);
 }
 
+fn volume_is_full() -> Error {
+    let source = std::io::Error::from(ErrorKind::StorageFull).into();
+    object_store::Error::Generic { store: "test", source }.into()
+}
+
 /// Runs a pass or an erasure in a warehouse that takes no write while it has this object.
 async fn with_full_volume(warehouse: &Warehouse, settings: &Settings, erased: Option<&Logger>, filler: &str) -> Report {
     let pass = async |compactor: &mut Compactor| {
         if warehouse.keys("").await.iter().any(|key| key == filler) {
-            let source = std::io::Error::from(ErrorKind::StorageFull).into();
-            return Err(object_store::Error::Generic { store: "test", source }.into());
+            return Err(volume_is_full());
         }
         match erased {
             Some(filter) => compactor.erase(Table::Messages, filter).await.map(Some),
@@ -253,4 +257,21 @@ async fn retention_the_cap_and_erasure_delete_before_they_write_on_a_full_volume
             assert!(!warehouse.glob("merged/messages", "payload").await.contains(&"x".to_owned()), "{case}");
         }
     }
+}
+
+#[tokio::test]
+async fn what_an_interrupted_erasure_deleted_from_a_full_volume_is_no_loss() {
+    let warehouse = Warehouse::local();
+    warehouse.store(72, "old", &["x", "y"]).await;
+    warehouse.store(0, "app", &["last"]).await;
+    warehouse.compact(Mode::Complete, &replacing()).await;
+    let fail = async |_: &mut Compactor| Err(volume_is_full());
+    let erasure = Some((Table::Messages, &Logger("old") as &dyn RowFilter));
+    assert!(warehouse.compactor(&replacing()).with_room(erasure, fail).await.is_err());
+    warehouse.ahead.set(2 * metlog_model::time::HOUR);
+    let mut other = warehouse.compactor(&replacing());
+    assert!(other.run(Mode::Complete).await.unwrap().errors.is_empty());
+    assert_eq!(other.losses().count(), 0);
+    warehouse.assert_has(&["last"]).await;
+    assert_eq!(warehouse.keys("catalog/freed").await, [""; 0]);
 }

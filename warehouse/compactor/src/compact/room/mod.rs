@@ -2,6 +2,8 @@
 //!
 //! This is the one exception to "commit, then act". It is safe because it only deletes: rows that are due to go, and
 //! objects that can be made again. The pass that follows records it.
+mod note;
+
 use super::day::{DayJob, Task};
 use super::garbage::Collect;
 use super::settings::Cutoffs;
@@ -13,6 +15,7 @@ use crate::layout::{self, COPIES, Day, Kind};
 use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, rfc3339};
+use note::Note;
 use object_store::path::Path;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -27,6 +30,7 @@ const WRITE_TIME: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 struct Room {
     report: Report,
+    note: Note,
     /// The size cap deleted all earlier hours.
     deleted_before: Option<Hour>,
     /// The size of the largest object that must be written to remove rows, if any are to go.
@@ -57,9 +61,14 @@ impl Compactor {
         erasure: Option<(Table, &dyn RowFilter)>,
         pass: impl AsyncFn(&mut Compactor) -> Result<Option<Report>>,
     ) -> Result<Option<Report>> {
+        let notes = self.read_freed().await?;
         let failed = match Box::pin(pass(self)).await {
             Ok(Some(report)) if report.errors.iter().any(|(_, _, error)| is_full(error)) => report,
             Err(error) if is_full(&error) => Report::default(),
+            // Only a whole pass has a status.
+            Ok(Some(report)) if report.errors.is_empty() && report.status.updated_at > 0 => {
+                return self.delete_old_notes(notes).await.map(|()| Some(report));
+            }
             other => return other,
         };
         let mut room = Room { report: failed, ..Room::default() };
@@ -70,13 +79,14 @@ impl Compactor {
             None => self.delete_expired(&mut room).await?,
         }
         self.delete_spare(&mut room).await?;
+        self.write_freed(&mut room.note).await;
         let Some(mut report) = Box::pin(pass(self)).await? else { return Ok(None) };
         report.replaced += room.report.replaced;
         report.expired += room.report.expired;
         report.erased_rows += room.report.erased_rows;
         self.cap_outcome.deleted_before = self.cap_outcome.deleted_before.max(room.deleted_before);
         if report.errors.is_empty() && !self.lease.is_guest() {
-            self.freed.clear();
+            self.withdraw_freed(&room.note).await?;
         }
         Ok(Some(report))
     }
@@ -126,6 +136,7 @@ impl Compactor {
                 }
             }
             self.storage.remove_empty_directories(table, day);
+            self.write_freed(&mut room.note).await;
         }
         self.delete_matching(table, Partition::Unknown, erase.unwrap_or(cutoffs), erase.is_some(), room).await?;
         if !days.is_empty() && self.storage.days(table.name()).await?.is_empty() {
