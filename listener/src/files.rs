@@ -47,6 +47,12 @@ pub struct FilesStatus {
     pub undated: Vec<Undated>,
     /// The time between checks for new lines, in ms. It grows with the number of files.
     pub check_interval_ms: u64,
+    /// Those of the problems that keep a file from being read.
+    #[serde(skip)]
+    pub(crate) failures: Vec<String>,
+    /// Those about files that are lost, skipped or waiting.
+    #[serde(skip)]
+    pub(crate) warnings: Vec<String>,
 }
 
 /// Follows the files.
@@ -62,6 +68,8 @@ pub struct Files {
     inputs: Vec<(String, Throttle)>,
     logged: BTreeSet<String>,
     notices: VecDeque<String>,
+    /// Why the last scan failed.
+    scan_failure: Option<String>,
 }
 
 impl Files {
@@ -89,28 +97,35 @@ impl Files {
         let open_max = intake::connections::descriptor_limit() / DESCRIPTOR_FRACTION;
         let mut follower = Follower::new(Options { inputs, excluded, follow: true, open_max }, tracked);
         follower.set_services(services);
-        if let Some(pods) = pods.clone() {
-            follower.set_containers(move |name| pods.describe(name));
+        if let Some(pods) = pods {
+            follower.set_containers(move |name| pods.describe(name, Instant::now()));
         }
         let bulk = Bulk::new(&pipeline.config.hostname);
-        let logged = Default::default();
-        let notices = Default::default();
-        let mut files =
-            Files { pipeline, worker, end, status, follower, changes, bulk, inputs: names, logged, notices };
-        std::thread::Builder::new().name("log files".into()).spawn(move || {
-            pods.iter().for_each(|pods| pods.wait_for_first_list());
-            files.run();
-        })
+        let logged = BTreeSet::new();
+        let notices = VecDeque::new();
+        let mut files = Files {
+            pipeline,
+            worker,
+            end,
+            status,
+            follower,
+            changes,
+            bulk,
+            inputs: names,
+            logged,
+            notices,
+            scan_failure: None,
+        };
+        std::thread::Builder::new().name("log files".into()).spawn(move || files.run())
     }
 
     fn run(&mut self) {
         while !self.has_ended() {
             // Scans go on while the journal is full, so that deleted files stay open and the lag is current.
-            let failure = self.follower.scan(Instant::now()).err();
-            self.notices.extend(failure.iter().map(ToString::to_string).filter(|it| !self.logged.contains(it)));
+            self.scan_failure = self.follower.scan(Instant::now()).err().map(|error| error.to_string());
             let is_done = self.read();
             self.publish(!is_done);
-            let has_more = is_done && failure.is_none() && self.follower.has_more();
+            let has_more = is_done && self.scan_failure.is_none() && self.follower.has_more();
             let until = Instant::now() + if has_more { Duration::ZERO } else { self.follower.rest() };
             while Instant::now() < until && !self.has_ended() {
                 std::thread::sleep(until.saturating_duration_since(Instant::now()).min(NAP_MAX));
@@ -172,7 +187,12 @@ impl Files {
     /// Updates the status, and logs what is new in it.
     fn publish(&mut self, is_waiting: bool) {
         self.notices.extend(self.follower.take_notices());
-        let problems: BTreeSet<String> = self.follower.problems().iter().chain(&self.notices).cloned().collect();
+        let problems = self.follower.problems().iter().chain(&self.scan_failure).chain(&self.notices);
+        let problems: BTreeSet<String> = problems.cloned().collect();
+        let failures: BTreeSet<String> = self.follower.failures().iter().chain(&self.scan_failure).cloned().collect();
+        let with_key = |problem: &String| format!("listener.files: {problem}");
+        let warnings = problems.difference(&failures).map(with_key).collect();
+        let failures = failures.iter().map(with_key).collect();
         problems.difference(&self.logged).for_each(|problem| tracing::warn!("listener.files: {problem}"));
         self.notices.drain(..self.notices.len().saturating_sub(NOTICES_MAX));
         self.logged = problems.clone();
@@ -192,8 +212,15 @@ impl Files {
         };
         let undated = self.follower.undated().into_iter().map(undated).collect();
         let check_interval_ms = self.follower.rest().as_millis() as u64;
-        *lock(&self.status) =
-            FilesStatus { files: self.follower.lags(), is_waiting, problems, undated, check_interval_ms };
+        *lock(&self.status) = FilesStatus {
+            files: self.follower.lags(),
+            is_waiting,
+            problems,
+            undated,
+            check_interval_ms,
+            failures,
+            warnings,
+        };
     }
 }
 

@@ -1,50 +1,54 @@
-//! systemd's journal as an input: one thread reads the output of `journalctl` straight into our own journal.
+//! systemd's journal as an input: one thread runs `journalctl` on each file that has new entries, and reads its output
+//! straight into our own journal.
 //!
-//! As with log files, each record holds messages together with the cursor after them, and reading waits for room.
+//! As with log files, each record holds messages together with the positions after them, and reading waits for room.
 use crate::config::JournaldConfig;
 use crate::pipeline::Pipeline;
 use crate::positions::Positions;
-use crate::problems::Problems;
+use crate::problems::{Level, Problems, Subject};
 use crate::{clock, files};
-use metlog_logs::journald::Entries;
+use metlog_logs::journald::{Journal, Unread};
 use metlog_logs::pack::Bulk;
 use metlog_logs::parse::Parsed;
 use std::io::{self, ErrorKind, Read};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// How long messages are collected for one record, and how often a waiting thread checks whether it should stop.
-const POLL: Duration = Duration::from_millis(200);
-/// A cursor that has only moved past entries that are not selected is journaled this often.
-const CURSOR_EVERY: Duration = Duration::from_secs(60);
-/// The wait before `journalctl` is started again. Once it has run for as long, its last failure is over.
-const RETRY: Duration = Duration::from_secs(3);
+/// How often a waiting thread checks whether it should stop.
+const POLL: Duration = Duration::from_millis(100);
+/// Positions that have only moved past entries that are not selected are journaled this often.
+const POSITIONS_EVERY: Duration = Duration::from_secs(60);
+/// The time between scans grows with the number of processes that the last one needed.
+const REST_PER_FILE: Duration = Duration::from_millis(50);
+const REST_MIN: Duration = Duration::from_millis(500);
+const REST_MAX: Duration = Duration::from_secs(5);
+/// A process that writes nothing for this long has failed.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
 const BUFFER_BYTES: usize = 64 << 10;
-/// The subjects of problems.
-const PROCESS: &str = "journalctl";
-const GAP: &str = "journald gap";
-const CUT: &str = "journald cut";
+const PROGRAM: Subject = (Level::Failure, "journalctl");
+const FILES: Subject = (Level::Failure, "journald files");
+const LOSSES: Subject = (Level::Warning, "journald losses");
+const ROOM: Subject = (Level::Warning, "journald room");
 
 struct Journald {
-    directory: Option<PathBuf>,
     pipeline: Arc<Pipeline>,
     worker: usize,
     end: Arc<AtomicBool>,
     problems: Arc<Problems>,
-    entries: Entries,
+    journal: Journal,
     bulk: Bulk,
-    /// The last cursor that was journaled, and when.
-    journaled: (Option<String>, Instant),
+    stored_at: Option<Instant>,
+    /// The listener stopped while a record waited for room, so no later positions may be stored.
+    has_given_up: bool,
 }
 
-/// Starts the thread, from the cursor in the journal. It runs until `end` is set.
+/// Starts the thread, from the positions in the journal. It runs until `end` is set.
 pub fn start(
     config: JournaldConfig,
     pipeline: Arc<Pipeline>,
@@ -52,124 +56,158 @@ pub fn start(
     end: Arc<AtomicBool>,
     problems: Arc<Problems>,
 ) -> io::Result<JoinHandle<()>> {
-    let cursor = pipeline.active.with_ordered(|ordered| ordered.senders.positions.cursor().map(str::to_owned));
-    let entries = Entries::new(config.selection, cursor.clone());
+    let positions = pipeline.active.with_ordered(|ordered| ordered.senders.positions.clone());
+    let journal = Journal::new(config.directory, config.selection, positions.of_journald(), positions.old_cursor());
     let bulk = Bulk::new(&pipeline.config.hostname);
-    let directory = config.directory;
-    let journaled = (cursor, Instant::now());
-    let mut journald = Journald { directory, pipeline, worker, end, problems, entries, bulk, journaled };
+    let mut journald =
+        Journald { pipeline, worker, end, problems, journal, bulk, stored_at: None, has_given_up: false };
     std::thread::Builder::new().name("journald".into()).spawn(move || journald.run())
+}
+
+fn add(bulk: &mut Bulk, parsed: Parsed<'_>) {
+    match parsed {
+        Parsed::Text(record) | Parsed::Json(record, _) => bulk.push(record),
+        Parsed::Statistic(text) => bulk.push_datagram(text.as_bytes()),
+    }
 }
 
 impl Journald {
     fn run(&mut self) {
-        while !self.has_ended() {
-            if let Err(error) = self.follow() {
-                self.problems.set(PROCESS, Some(format!("listener.journald: journalctl failed: {error}")));
+        // Without new entries, nothing else would show that it cannot run.
+        while let Err(error) = self.read(Command::new("journalctl").arg("--version").stdin(Stdio::null()), |_, _| true)
+        {
+            if self.has_ended() {
+                return;
             }
-            self.journal();
-            let until = Instant::now() + RETRY;
-            while Instant::now() < until && !self.has_ended() {
-                std::thread::sleep(POLL);
+            self.report(PROGRAM, [error.to_string()]);
+            self.rest(REST_MAX);
+        }
+        self.report(PROGRAM, []);
+        while let Some(files) = self.read_new_entries() {
+            if self.bulk.bytes() > 0 || self.stored_at.is_none_or(|at| at.elapsed() >= POSITIONS_EVERY) {
+                self.store();
+            }
+            self.report(FILES, self.journal.failures());
+            self.report(LOSSES, self.journal.warnings());
+            self.rest((REST_PER_FILE * files).clamp(REST_MIN, REST_MAX));
+            if self.has_ended() {
+                self.journal.finish(&mut |parsed| add(&mut self.bulk, parsed));
+                break;
             }
         }
+        self.store();
     }
 
     fn has_ended(&self) -> bool {
         self.end.load(Ordering::Relaxed)
     }
 
-    /// Reads the output of one process, until it fails or the listener stops.
-    fn follow(&mut self) -> io::Result<()> {
-        let mut process = Journalctl::start(self.directory.as_ref(), self.entries.cursor())?;
-        self.entries.restart();
-        let mut buffer = vec![0; BUFFER_BYTES];
+    fn rest(&self, duration: Duration) {
+        let until = Instant::now() + duration;
+        while Instant::now() < until && !self.has_ended() {
+            std::thread::sleep(POLL);
+        }
+    }
+
+    fn report(&self, subject: Subject, problems: impl IntoIterator<Item = String>) {
+        self.problems.set(subject, problems.into_iter().map(|problem| format!("listener.journald: {problem}")));
+    }
+
+    /// Returns how many files had some; `None` if the listener stops first.
+    fn read_new_entries(&mut self) -> Option<u32> {
         let bytes_max = files::record_bytes(&self.pipeline);
-        let started = Instant::now();
-        while !self.has_ended() {
-            let read = match process.output.read(&mut buffer) {
-                Ok(0) => return Err(process.failure()),
-                Ok(read) => read,
-                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => 0,
-                Err(error) => return Err(error),
-            };
-            self.entries.feed(&buffer[..read], clock::wall(), &mut |parsed| match parsed {
-                Parsed::Text(record) | Parsed::Json(record, _) => self.bulk.push(record),
-                Parsed::Statistic(text) => self.bulk.push_datagram(text.as_bytes()),
+        let mut files = 0;
+        self.journal.scan(Instant::now());
+        while let Some(Unread { file, cursor, .. }) = self.journal.next_file() {
+            let mut command = Command::new("journalctl");
+            // By now its path may lead to its successor.
+            command.args(["--output=export", "--all", "--file=/dev/stdin", "--cursor", &cursor]).stdin(file);
+            let outcome = self.read(&mut command, |this, bytes| {
+                let has_more = this.journal.feed(bytes, clock::wall(), &mut |parsed| add(&mut this.bulk, parsed));
+                if this.bulk.bytes() >= bytes_max {
+                    this.store();
+                }
+                has_more
             });
-            let wait = if self.bulk.bytes() == 0 { CURSOR_EVERY } else { POLL };
-            if self.bulk.bytes() >= bytes_max || self.journaled.1.elapsed() >= wait {
-                self.journal();
+            if self.has_ended() {
+                return None;
             }
-            let warning = process.warning();
-            if started.elapsed() >= RETRY {
-                self.problems.set(PROCESS, warning.map(|text| format!("listener.journald: journalctl: {text}")));
+            self.journal.close_file(outcome);
+            files += 1;
+        }
+        self.journal.conclude(&mut |parsed| add(&mut self.bulk, parsed));
+        Some(files)
+    }
+
+    /// Passes on the output of a process until it ends, `take` wants no more, or the listener stops.
+    fn read(&mut self, command: &mut Command, mut take: impl FnMut(&mut Self, &[u8]) -> bool) -> io::Result<()> {
+        let failed = |error: io::Error| io::Error::other(format!("journalctl failed: {error}"));
+        let mut process = Journalctl::start(command).map_err(failed)?;
+        let mut buffer = vec![0; BUFFER_BYTES];
+        let mut heard_at = Instant::now();
+        while !self.has_ended() {
+            match process.output.read(&mut buffer) {
+                Ok(0) => return process.outcome().map_err(failed),
+                Ok(read) if !take(self, &buffer[..read]) => break,
+                Ok(_) => heard_at = Instant::now(),
+                Err(_) if heard_at.elapsed() >= SILENCE_MAX => return Err(failed(ErrorKind::TimedOut.into())),
+                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => (),
+                Err(error) => return Err(failed(error)),
             }
         }
         Ok(())
     }
 
-    /// Journals the messages that were read, and the cursor, unless the listener stops while there is no room.
-    fn journal(&mut self) {
-        let Some(cursor) = self.entries.cursor().filter(|it| Some(*it) != self.journaled.0.as_deref()) else { return };
-        let positions = Positions::encode_cursor(cursor);
+    /// Journals the messages that were read, and the positions, unless the listener stops while there is no room.
+    fn store(&mut self) {
         let datagrams = self.bulk.take();
-        // Whatever happens next: this cursor must not be journaled later without these messages.
-        self.journaled = (Some(cursor.to_owned()), Instant::now());
-        while !self.pipeline.ingest.offer_files(self.worker, &positions, &datagrams) && !self.has_ended() {
-            self.problems.set(PROCESS, Some("listener.journald: waiting for room in metlog's journal".to_owned()));
+        let changes = self.journal.take_changes();
+        self.stored_at = Some(Instant::now());
+        if datagrams.is_empty() && changes.is_empty() {
+            return;
+        }
+        let positions = Positions::encode(&changes);
+        while !self.has_given_up && !self.pipeline.ingest.offer_files(self.worker, &positions, &datagrams) {
+            self.has_given_up = self.has_ended();
+            self.report(ROOM, ["waiting for room in metlog's journal".to_owned()]);
             std::thread::sleep(POLL);
         }
-        let gap = "listener.journald: the last entry that was read is gone: systemd may have deleted unread ones";
-        self.problems.set(GAP, self.entries.has_gap().then(|| gap.to_owned()));
-        let cut = "listener.journald: entries with more than 2 MiB were cut";
-        self.problems.set(CUT, (self.entries.truncated() > 0).then(|| cut.to_owned()));
+        self.report(ROOM, []);
     }
 }
 
-/// A process that follows the journal. It writes to sockets, since reading a pipe cannot time out, and it exits once
-/// they are closed, even by a kill.
+/// A running `journalctl`. It writes to sockets, since reading a pipe cannot time out.
 struct Journalctl {
     child: Child,
     output: UnixStream,
     errors: UnixStream,
-    warning: String,
 }
 
 impl Journalctl {
-    fn start(directory: Option<&PathBuf>, cursor: Option<&str>) -> io::Result<Journalctl> {
+    fn start(command: &mut Command) -> io::Result<Journalctl> {
         let (output, stdout) = UnixStream::pair()?;
         let (errors, stderr) = UnixStream::pair()?;
         output.set_read_timeout(Some(POLL))?;
         errors.set_nonblocking(true)?;
-        let mut command = Command::new("journalctl");
-        // Without `--merge`, following leaves out earlier boots, even after a cursor.
-        command.args(["--output=export", "--all", "--follow", "--no-tail", "--merge"]);
-        command.args(cursor.map(|cursor| format!("--cursor={cursor}")));
-        if let Some(directory) = directory {
-            command.arg("--directory").arg(directory);
-        }
         // Ctrl+C is for the listener, which would take the exit for a failure.
-        command.process_group(0).stdin(Stdio::null()).stdout(OwnedFd::from(stdout)).stderr(OwnedFd::from(stderr));
-        Ok(Journalctl { child: command.spawn()?, output, errors, warning: String::new() })
+        let child = command.process_group(0).stdout(OwnedFd::from(stdout)).stderr(OwnedFd::from(stderr)).spawn();
+        // The output would not end while the command has these open.
+        command.stdout(Stdio::null()).stderr(Stdio::null());
+        Ok(Journalctl { child: child?, output, errors })
     }
 
-    /// The last line that it has written to stderr.
-    fn warning(&mut self) -> Option<&str> {
-        let mut bytes = Vec::new();
-        // This ends with an error once there is no more for now.
-        let _ = (&self.errors).take(BUFFER_BYTES as u64).read_to_end(&mut bytes);
-        if let Some(line) = String::from_utf8_lossy(&bytes).lines().rfind(|line| !line.trim().is_empty()) {
-            line.trim().clone_into(&mut self.warning);
+    /// Once its output has ended. An error has the last line that it wrote to stderr.
+    fn outcome(&mut self) -> io::Result<()> {
+        let status = self.child.wait()?;
+        if status.success() {
+            return Ok(());
         }
-        Some(self.warning.as_str()).filter(|warning| !warning.is_empty())
-    }
-
-    /// Why its output has ended.
-    fn failure(&mut self) -> io::Error {
-        let _ = self.child.kill();
-        let status = self.child.wait().map_or_else(|error| error.to_string(), |status| status.to_string());
-        io::Error::other(self.warning().map_or(status, str::to_owned))
+        let mut bytes = Vec::new();
+        // This ends with an error if another process still has the socket.
+        let _ = (&self.errors).take(BUFFER_BYTES as u64).read_to_end(&mut bytes);
+        let text = String::from_utf8_lossy(&bytes);
+        let last = text.lines().map(str::trim).rfind(|line| !line.is_empty());
+        Err(io::Error::other(last.map_or_else(|| status.to_string(), str::to_owned)))
     }
 }
 

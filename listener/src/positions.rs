@@ -1,12 +1,12 @@
-//! How far log files have been read, as the journal has it. The keys and values are those of `metlog-logs`,
-//! except for the cursor in systemd's journal.
+//! How far log files and systemd's journal have been read, as the journal has it. The keys and values are those of `metlog-logs`.
 use metlog_logs::files::Change;
+use metlog_logs::journald::Journal;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The key of that cursor. Files count theirs up from 0.
-const JOURNALD: u64 = 1 << 62;
+/// The key of the one cursor that earlier releases kept in systemd's journal. Log files count theirs up from 0.
+const OLD_CURSOR: u64 = 1 << 62;
 
 /// A copy is cheap: one is made at every seal, while intake waits.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -35,17 +35,16 @@ impl Positions {
         }
     }
 
-    /// Like [`Positions::encode`], for a new cursor in systemd's journal.
-    pub fn encode_cursor(cursor: &str) -> Vec<u8> {
-        Positions::encode(&[(JOURNALD, cursor.to_owned())])
+    pub fn old_cursor(&self) -> Option<&str> {
+        self.0.get(&OLD_CURSOR).map(|cursor| &**cursor)
     }
 
-    pub fn cursor(&self) -> Option<&str> {
-        self.0.get(&JOURNALD).map(|cursor| &**cursor)
+    pub fn of_journald(&self) -> impl Iterator<Item = (u64, &str)> {
+        self.0.range(Journal::FIRST_KEY..).map(|(key, value)| (*key, &**value))
     }
 
     pub fn of_files(&self) -> impl Iterator<Item = (u64, &str)> {
-        self.0.iter().filter(|(key, _)| **key != JOURNALD).map(|(key, value)| (*key, &**value))
+        self.0.range(..OLD_CURSOR).map(|(key, value)| (*key, &**value))
     }
 
     pub fn is_empty(&self) -> bool {

@@ -3,25 +3,35 @@ use crate::lock;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-/// The current problem of each subject.
+/// How bad a problem is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Level {
+    /// An input does not work now.
+    Failure,
+    /// It works, but has lost or ignored something.
+    Warning,
+}
+
+/// What a problem is about.
+pub type Subject = (Level, &'static str);
+
+/// The current problems of each subject.
 #[derive(Debug, Default)]
-pub struct Problems(Mutex<BTreeMap<&'static str, String>>);
+pub struct Problems(Mutex<BTreeMap<Subject, Vec<String>>>);
 
 impl Problems {
-    /// Replaces a subject's problem, and logs it if it is new.
-    pub fn set(&self, subject: &'static str, problem: Option<String>) {
+    /// Replaces a subject's problems, and logs those that are new.
+    pub fn set(&self, subject: Subject, problems: impl IntoIterator<Item = String>) {
+        let problems = Vec::from_iter(problems);
         let mut all = lock(&self.0);
-        match problem {
-            None => drop(all.remove(subject)),
-            Some(problem) if all.get(subject) == Some(&problem) => (),
-            Some(problem) => {
-                tracing::warn!("{problem}");
-                all.insert(subject, problem);
-            }
+        let known = all.entry(subject).or_default();
+        if *known != problems {
+            problems.iter().filter(|problem| !known.contains(problem)).for_each(|problem| tracing::warn!("{problem}"));
+            *known = problems;
         }
     }
 
-    pub fn all(&self) -> Vec<String> {
-        lock(&self.0).values().cloned().collect()
+    pub fn of(&self, level: Level) -> Vec<String> {
+        lock(&self.0).iter().filter(|(subject, _)| subject.0 == level).flat_map(|(_, all)| all.clone()).collect()
     }
 }

@@ -2,6 +2,7 @@
 
 import html
 import json
+import lzma
 import resource
 import subprocess
 
@@ -64,3 +65,36 @@ def test_rows_carry_their_path_and_lines_without_a_time_are_reported(start_metlo
     note = f"{undated}: 2 lines got the time of reading"
     assert note in status and "time_format or line_regex" in status
     assert html.escape(note) in metlog.get("/overview").decode()
+
+
+def test_last_words_carriage_returns_and_arrays_become_rows(start_metlog, tmp_path):
+    (tmp_path / "crashed.log").write_text("last words")
+    (tmp_path / "mac.log").write_bytes(b"one\rtwo\r")
+    (tmp_path / "export.log").write_text(json.dumps([{"msg": "three"}, {"msg": "four"}], indent=2))
+    metlog = following(start_metlog, tmp_path)
+    until("all are read", lambda: metlog.ledger()["received"] >= 5)
+    metlog.kill()
+    with open(tmp_path / "crashed.log", "a") as file:
+        file.write("\nrestarted\n")
+    metlog.start()
+    until("the rest arrives", lambda: "restarted" in payloads(metlog))
+    assert payloads(metlog) == ["four", "last words", "one", "restarted", "three", "two"]
+
+
+def test_dead_inputs_fail_status_but_not_probes(start_metlog, tmp_path):
+    socket = tmp_path / "s"
+    metlog = start_metlog(listener=f'files = [{{paths = ["{tmp_path}/*.log"]}}]\nstatsd_unix = "{socket}"\n')
+
+    def exit_code(command):
+        arguments = [metlog.binary, command, "--server", f"127.0.0.1:{metlog.http}"]
+        return subprocess.run(arguments, capture_output=True, check=False).returncode
+
+    until("the pattern is mentioned", lambda: "no such file matches" in str(metlog.health()["warnings"]))
+    assert exit_code("status") == 0
+    (tmp_path / "app.log").write_bytes(lzma.compress(b"text\n"))
+    until("the file is reported", lambda: "app.log: xz is not supported" in str(metlog.health()["problems"]))
+    assert (exit_code("status"), exit_code("health")) == (1, 0)
+    (tmp_path / "app.log").unlink()
+    until("the problem is over", lambda: exit_code("status") == 0)
+    socket.unlink()
+    assert "listener.statsd_unix: the socket" in metlog.health()["problems"][0]

@@ -50,13 +50,14 @@ def problems(metlog):
 
 
 @contextlib.contextmanager
-def mock_api(port, pods):
+def mock_api(port, pods, on_request=lambda path: None):
     """Lists these pods, and sends what is put into the queue to a watch. `None` ends that."""
     events = queue.Queue()
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             assert "fieldSelector=spec.nodeName%3Dnode-1" in self.path and "Authorization" not in self.headers
+            on_request(self.path)
             self.send_response(200)
             self.end_headers()
             if "watch=true" not in self.path:
@@ -92,7 +93,7 @@ def test_pods_describe_their_logs_and_lines_flow_without_the_api(start_metlog, t
         events.put(("DELETED", cart))
         events.put(("ADDED", successor))
         until("the annotation is reported", lambda: "metlog/format is not auto" in problems(metlog))
-    until("the outage is reported", lambda: "get no labels" in problems(metlog))
+    until("the outage is reported", lambda: "get no labels" in str(metlog.health()["problems"]))
     log(tmp_path, cart, "d")
     log(tmp_path, successor, "e")
     assert (fields_of(metlog, "d"), fields_of(metlog, "e")["label.app"]) == (CART_FIELDS, "next")
@@ -109,6 +110,60 @@ def test_pods_describe_their_logs_and_lines_flow_without_the_api(start_metlog, t
         until("the API is back", lambda: not problems(metlog))
         log(tmp_path, cart, "g")
         assert fields_of(metlog, "g") == CART_FIELDS
+
+
+def named(pod, name):
+    return pod | {"namespace": "default", "name": name, "uid": name}
+
+
+def test_excluded_pod_is_not_stored_however_late_the_api_describes_it(start_metlog, tmp_path):
+    cart = named(CART, "cart")
+    pods = [cart, named(QUIET, "first")]
+    paths = []
+    may_list = threading.Event()
+
+    def on_request(path):
+        paths.append(path)
+        may_list.wait()
+
+    log(tmp_path, cart, "a")
+    log(tmp_path, pods[1], "excluded")
+    (tmp_path / "plain.log").write_text("no pod's last words")
+    port = free_port()
+    with mock_api(port, pods, on_request) as events:
+        settings = f'url = "http://127.0.0.1:{port}"\n[[listener.files]]\npaths = ["{tmp_path}/plain.log"]\n'
+        metlog = following(start_metlog, tmp_path, settings)
+        # That line takes seconds, and other files do not wait for the first list.
+        until("the other file is read", lambda: metlog.ledger()["received"])
+        may_list.set()
+        assert fields_of(metlog, "a") == CART_FIELDS
+
+        # The watch says nothing about these two.
+        pods += [named(QUIET, "second"), named(CART, "third")]
+        log(tmp_path, pods[2], "excluded")
+        log(tmp_path, pods[3], "b")
+        assert fields_of(metlog, "b") == CART_FIELDS
+
+        events.put(("BOOKMARK", {"resourceVersion": "9"}))
+        events.put(None)
+        until("the watch resumes", lambda: "watch=true" in paths[-1] and "resourceVersion=9" in paths[-1])
+        assert sum("resourceVersion=0" in path for path in paths) == 1
+
+        log(tmp_path, named(CART, "deleted"), "c")
+        assert fields_of(metlog, "c") == {}
+        until("the pod is mentioned", lambda: "default/deleted" in str(metlog.health()["warnings"]))
+        assert metlog.health()["problems"] == []
+        assert payloads(metlog) == ["a", "b", "c", "no pod's last words"]
+
+
+def test_node_without_the_pods_of_the_logs_is_a_problem(start_metlog, tmp_path):
+    log(tmp_path, named(CART, "cart"), "a")
+    port = free_port()
+    with mock_api(port, []):
+        metlog = following(start_metlog, tmp_path, f'url = "http://127.0.0.1:{port}"\n')
+        [problem] = until("it is reported", lambda: metlog.health()["problems"], 60)
+        assert "default/cart" in problem and "no such pod on the node `node-1`" in problem
+        assert fields_of(metlog, "a") == {}
 
 
 @pytest.fixture

@@ -6,6 +6,7 @@
 //! Nothing here uses the network or an async runtime, and the caller supplies the time of messages.
 pub mod files;
 pub mod fragment;
+mod framing;
 pub mod journald;
 pub mod lines;
 pub mod pack;

@@ -1,4 +1,5 @@
 //! Turns a stream of bytes into lines of text: compression, encodings and line endings.
+use crate::framing::{Framing, START_BYTES_MAX, Splitter, Step};
 use flate2::read::MultiGzDecoder;
 use std::io::{self, BufRead, BufReader, Cursor, ErrorKind, Read};
 use std::str::FromStr;
@@ -7,6 +8,7 @@ use std::str::FromStr;
 pub const LINE_BYTES_MAX: usize = 2 << 20;
 
 const BUFFER_BYTES: usize = 64 << 10;
+const PEEK_BYTES: usize = 1_024;
 /// The length of the longest signature.
 const SIGNATURE_BYTES: usize = 10;
 const GZIP: &[u8] = &[0x1f, 0x8b];
@@ -70,6 +72,26 @@ impl Encoding {
         }
     }
 
+    /// The framing of a text that starts with these bytes.
+    pub(crate) fn framing(self, start: &[u8], takes_arrays: bool) -> Framing {
+        Framing::detect(&self.decode_start(start), takes_arrays)
+    }
+
+    /// False if more of the text is needed to tell its framing.
+    pub(crate) fn shows_framing(self, start: &[u8]) -> bool {
+        start.contains(&b'\n') && Framing::is_decided(&self.decode_start(start))
+    }
+
+    /// Leaves out a character that is cut off.
+    fn decode_start(self, start: &[u8]) -> String {
+        self.decode(start.to_vec()).0.trim_end_matches(char::REPLACEMENT_CHARACTER).to_owned()
+    }
+
+    /// The size of its smallest character.
+    pub(crate) fn unit_bytes(self) -> usize {
+        if matches!(self, Encoding::Utf16Le | Encoding::Utf16Be) { 2 } else { 1 }
+    }
+
     /// The text, and [`Line::invalid`].
     pub(crate) fn decode(self, bytes: Vec<u8>) -> (String, Option<Vec<u8>>) {
         let unit = match self {
@@ -112,6 +134,9 @@ pub struct Line {
 pub struct Lines {
     reader: BufReader<Source>,
     encoding: Encoding,
+    framing: Framing,
+    /// It starts like an array of JSON objects.
+    is_array: bool,
 }
 
 impl Lines {
@@ -120,17 +145,24 @@ impl Lines {
     /// # Errors
     /// If it cannot be read, or has a known format that is not supported ([`ErrorKind::Unsupported`]).
     pub fn open(source: impl Read + Send + 'static, encoding: Encoding) -> io::Result<Lines> {
-        let (start, source) = peek(Box::new(source))?;
-        let (start, source) = match is_compressed(&start)? {
-            true => peek(decompress(&start, source)?)?,
-            false => (start, source),
-        };
-        Ok(Lines::new(source, encoding.detect(&start)))
+        let (start, source) = peek(Box::new(source), |start| start.len() >= SIGNATURE_BYTES || start.contains(&b'\n'))?;
+        let source = if is_compressed(&start)? { decompress(&start, source)? } else { source };
+        let (start, source) = peek_framing(source, encoding)?;
+        let encoding = encoding.detect(&start);
+        let is_array = encoding.framing(&start, true) == Framing::Array;
+        Ok(Lines { is_array, ..Lines::new(source, encoding, encoding.framing(&start, false)) })
     }
 
     /// Reads uncompressed text from the start of a line.
-    pub(crate) fn new(source: Source, encoding: Encoding) -> Lines {
-        Lines { reader: BufReader::with_capacity(BUFFER_BYTES, source), encoding }
+    pub(crate) fn new(source: Source, encoding: Encoding, framing: Framing) -> Lines {
+        Lines { reader: BufReader::with_capacity(BUFFER_BYTES, source), encoding, framing, is_array: false }
+    }
+
+    /// Makes a line of each object, if the source is a JSON array.
+    pub(crate) fn split_array(&mut self) {
+        if self.is_array {
+            self.framing = Framing::Array;
+        }
     }
 
     /// True if the next read may block.
@@ -148,6 +180,7 @@ impl Lines {
         let mut line = Line::default();
         let mut bytes = Vec::new();
         let mut half = None;
+        let mut splitter = Splitter::new(self.framing);
         while !line.is_terminated {
             let available = match self.reader.fill_buf() {
                 Ok([]) => break,
@@ -156,15 +189,19 @@ impl Lines {
                 Err(error) => return Err(error),
             };
             let (taken, is_terminated) = match self.encoding {
-                Encoding::Utf8 | Encoding::Latin1 => take_bytes(available, &mut bytes),
-                Encoding::Utf16Le => take_units(available, [b'\n', 0], &mut half, &mut bytes),
-                Encoding::Utf16Be => take_units(available, [0, b'\n'], &mut half, &mut bytes),
+                Encoding::Utf8 | Encoding::Latin1 if self.framing == Framing::Newlines => {
+                    take_bytes(available, &mut bytes)
+                }
+                encoding => take_units(available, encoding, &mut splitter, &mut half, &mut bytes),
             };
             line.is_terminated = is_terminated;
             line.is_truncated |= bytes.len() > LINE_BYTES_MAX;
             bytes.truncate(LINE_BYTES_MAX);
             consumed(&available[..taken]);
             self.reader.consume(taken);
+        }
+        if splitter.is_between_objects() {
+            return Ok(None);
         }
         bytes.extend(half);
         (line.text, line.invalid) = self.encoding.decode(bytes);
@@ -188,24 +225,51 @@ fn take_bytes(available: &[u8], line: &mut Vec<u8>) -> (usize, bool) {
     (text.len() + usize::from(end.is_some()), end.is_some())
 }
 
-/// Like [`take_bytes`], for UTF-16. `half` is the first byte of an incomplete unit.
-fn take_units(available: &[u8], newline: [u8; 2], half: &mut Option<u8>, line: &mut Vec<u8>) -> (usize, bool) {
-    for (at, byte) in available.iter().enumerate() {
-        match half.take().map(|first| [first, *byte]) {
-            None => *half = Some(*byte),
-            Some(unit) if unit == newline => return (at + 1, true),
-            Some([0, 0]) if line.is_empty() => (),
-            Some(unit) => line.extend(unit),
+/// Like [`take_bytes`], for any encoding and framing. `half` is the first byte of an incomplete unit of UTF-16.
+fn take_units(
+    available: &[u8],
+    encoding: Encoding,
+    splitter: &mut Splitter,
+    half: &mut Option<u8>,
+    line: &mut Vec<u8>,
+) -> (usize, bool) {
+    for (at, &byte) in available.iter().enumerate() {
+        let first = half.take();
+        let unit = match (encoding, first) {
+            (Encoding::Utf8 | Encoding::Latin1, _) => u16::from(byte),
+            (Encoding::Utf16Le, Some(first)) => u16::from_le_bytes([first, byte]),
+            (Encoding::Utf16Be, Some(first)) => u16::from_be_bytes([first, byte]),
+            (_, None) => {
+                *half = Some(byte);
+                continue;
+            }
+        };
+        let step = splitter.step(unit);
+        if matches!(step, Step::Restart | Step::Discard) {
+            line.clear();
+        }
+        if matches!(step, Step::Keep | Step::Restart | Step::Close) {
+            line.extend(first);
+            line.push(byte);
+        }
+        if matches!(step, Step::Close | Step::Terminate) {
+            return (at + 1, true);
         }
     }
     (available.len(), false)
 }
 
-/// The first bytes of a source, and the whole source. It does not wait for interactive input beyond the first line.
-fn peek(mut source: Source) -> io::Result<(Vec<u8>, Source)> {
+/// Enough of a text to tell its framing, and the whole text. It does not wait for interactive input beyond the first line,
+/// unless that opens an array.
+pub(crate) fn peek_framing(source: Source, encoding: Encoding) -> io::Result<(Vec<u8>, Source)> {
+    peek(source, |start| encoding.detect(start).shows_framing(start))
+}
+
+/// The first bytes of a source, and the whole source.
+fn peek(mut source: Source, is_enough: impl Fn(&[u8]) -> bool) -> io::Result<(Vec<u8>, Source)> {
     let mut start = Vec::new();
-    while start.len() < SIGNATURE_BYTES && !start.contains(&b'\n') {
-        let mut bytes = [0; SIGNATURE_BYTES];
+    let mut bytes = [0; PEEK_BYTES];
+    while start.len() < START_BYTES_MAX && !is_enough(&start) {
         match source.read(&mut bytes) {
             Ok(0) => break,
             Ok(length) => start.extend_from_slice(&bytes[..length]),
@@ -271,6 +335,30 @@ pub(crate) mod tests {
                     assert_eq!(texts(&bytes, Encoding::Utf8), expected, "{bytes:?}");
                 }
             }
+        }
+    }
+
+    #[test]
+    fn carriage_returns_end_lines_only_where_no_newline_does() {
+        let long = "x".repeat(5_000);
+        assert_eq!(texts(format!("{long}\rb\r\rc").as_bytes(), Encoding::Utf8), [&long, "b", "", "c"]);
+        assert_eq!(texts(b"10%\r20%\ndone\r\n", Encoding::Utf8), ["10%\r20%", "done"]);
+    }
+
+    #[test]
+    fn objects_of_an_array_are_lines_and_no_other_text_is_lost() {
+        let split = |text: &str| {
+            let mut lines = Lines::open(Cursor::new(text.to_owned()), Encoding::Utf8).unwrap();
+            lines.split_array();
+            Vec::from_iter(std::iter::from_fn(|| lines.read(|_| ()).unwrap()).map(|line| line.text))
+        };
+        let tricky = r#"{"a":"}\"{\\","b":[{}]}"#;
+        assert_eq!(split(&format!("\u{feff} [{tricky}, {{}}]\n[{tricky}]")), [tricky, "{}", tricky]);
+        assert_eq!(split("[\r\n  {\r\n    \"a\": 1\r\n  }\r\n]\r\n"), ["{\"a\": 1}"]);
+        assert_eq!(split("[{\"a\":\"cut\n[main] died\n[{\"b\""), ["{\"a\":\"cut", "[main] died", "{\"b\""]);
+        assert_eq!(split("[]\n"), [""; 0]);
+        for text in ["[2025-03-04] a, {b}", "[{main}] a", "[] a"] {
+            assert_eq!(split(text), [text]);
         }
     }
 

@@ -40,6 +40,9 @@ impl Stream {
     /// # Errors
     /// If the source cannot be read or decompressed. All that came before has been passed on.
     pub fn step(&mut self, parser: &mut Parser, now: i64, each: &mut dyn FnMut(Parsed<'_>)) -> io::Result<bool> {
+        if parser.reads_json() {
+            self.lines.split_array();
+        }
         let mut output = parser.output(&mut self.previous, now, each);
         match self.lines.read(|_| ()) {
             Ok(Some(line)) => {

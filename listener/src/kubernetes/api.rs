@@ -1,17 +1,20 @@
-//! Lists the pods of a node and then watches them, again and again.
+//! Lists the pods of a node and then watches them. It lists them again if logs wait for a pod that the watch has missed.
 use super::pods::{Metadata, Pods};
 use crate::config::KubernetesConfig;
 use metlog_model::error::with_causes;
 use reqwest::{Certificate, Client, Response, header};
 use serde::Deserialize;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// The least and the most time between attempts.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(16);
+/// How often the unknown pods are looked at.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The server ends a watch after this long.
@@ -41,17 +44,46 @@ struct Event {
 
 /// Keeps `pods` up to date, for as long as it is polled.
 pub async fn watch(config: KubernetesConfig, pods: Arc<Pods>) {
+    tokio::join!(follow(&config, &pods), look_for_unknown(&config, &pods));
+}
+
+async fn follow(config: &KubernetesConfig, pods: &Arc<Pods>) {
     let mut wait = RETRY_MIN;
     loop {
-        if let Err(failure) = list_and_watch(&config, &pods, &mut wait).await {
+        let earliest = tokio::time::Instant::now() + RETRY_MIN;
+        if let Err(failure) = list_and_watch(config, pods, &mut wait).await {
             pods.set_failure(Some(with_causes(&*failure)));
+            tokio::time::sleep(wait).await;
+            wait = (2 * wait).min(RETRY_MAX);
         }
-        tokio::time::sleep(wait).await;
-        wait = (2 * wait).min(RETRY_MAX);
+        tokio::time::sleep_until(earliest).await;
     }
 }
 
-/// Resets `wait` once the watch works.
+async fn look_for_unknown(config: &KubernetesConfig, pods: &Arc<Pods>) {
+    loop {
+        tokio::time::sleep(CHECK_EVERY).await;
+        if pods.needs_list() {
+            if let Err(failure) = list_again(config, pods).await {
+                tracing::warn!("listener.kubernetes: {}", with_causes(&*failure));
+            }
+            tokio::time::sleep(RETRY_MIN).await;
+        }
+        pods.report_unknown(&config.node);
+    }
+}
+
+async fn list_again(config: &KubernetesConfig, pods: &Arc<Pods>) -> Result<(), Failure> {
+    let asked_at = Instant::now();
+    let api = Api::new(config)?;
+    // Without a version, the list has every pod that exists now.
+    let list = api.get("PartialObjectMetadataList", &[], LIST_TIMEOUT).await?;
+    let List { items, .. } = list.json().await?;
+    pods.complete(items.into_iter().flatten().map(|pod| pod.metadata), &config.node, asked_at);
+    save(pods).await
+}
+
+/// Returns when the pods must be listed again. Resets `wait` once the watch works.
 async fn list_and_watch(config: &KubernetesConfig, pods: &Arc<Pods>, wait: &mut Duration) -> Result<(), Failure> {
     let api = Api::new(config)?;
     // Version 0 lets the server answer from its cache, and the watch catches up.
@@ -60,10 +92,33 @@ async fn list_and_watch(config: &KubernetesConfig, pods: &Arc<Pods>, wait: &mut 
     pods.replace(items.into_iter().flatten().map(|pod| pod.metadata), &config.node);
     save(pods).await?;
     let seconds = WATCH.as_secs().to_string();
-    let query = [("watch", "true"), ("resourceVersion", &metadata.resource_version), ("timeoutSeconds", &seconds)];
-    let mut events = api.get("PartialObjectMetadata", &query, WATCH + LIST_TIMEOUT).await?;
-    pods.set_failure(None);
-    *wait = RETRY_MIN;
+    let mut version = metadata.resource_version;
+    loop {
+        // A proxy that ends each watch at once must not cause a flood of them.
+        let earliest = tokio::time::Instant::now() + RETRY_MIN;
+        let query = [
+            ("watch", "true"),
+            ("allowWatchBookmarks", "true"),
+            ("resourceVersion", &version),
+            ("timeoutSeconds", &seconds),
+        ];
+        let events = api.get("PartialObjectMetadata", &query, WATCH + LIST_TIMEOUT).await?;
+        pods.set_failure(None);
+        *wait = RETRY_MIN;
+        if read_events(events, &config.node, pods, &mut version).await?.is_break() {
+            return Ok(());
+        }
+        tokio::time::sleep_until(earliest).await;
+    }
+}
+
+/// Reads one watch, and moves `version` past its events. Breaks if another cannot resume from there.
+async fn read_events(
+    mut events: Response,
+    node: &str,
+    pods: &Arc<Pods>,
+    version: &mut String,
+) -> Result<ControlFlow<()>, Failure> {
     let mut line = Vec::new();
     while let Some(chunk) = events.chunk().await.map_err(reqwest::Error::without_url)? {
         for part in chunk.split_inclusive(|byte| *byte == b'\n') {
@@ -73,17 +128,20 @@ async fn list_and_watch(config: &KubernetesConfig, pods: &Arc<Pods>, wait: &mut 
             }
             if line.ends_with(b"\n") {
                 let Event { r#type, object } = serde_json::from_slice(&std::mem::take(&mut line))?;
+                if !object.metadata.resource_version.is_empty() {
+                    version.clone_from(&object.metadata.resource_version);
+                }
                 match r#type.as_str() {
-                    "ADDED" | "MODIFIED" | "DELETED" => pods.update(object.metadata, &config.node, r#type == "DELETED"),
-                    // The version of the list has expired.
-                    "ERROR" => return Ok(()),
+                    "ADDED" | "MODIFIED" | "DELETED" => pods.update(object.metadata, node, r#type == "DELETED"),
+                    // The version has expired.
+                    "ERROR" => return Ok(ControlFlow::Break(())),
                     _ => (),
                 }
             }
         }
         save(pods).await?;
     }
-    Ok(())
+    Ok(ControlFlow::Continue(()))
 }
 
 async fn save(pods: &Arc<Pods>) -> Result<(), Failure> {

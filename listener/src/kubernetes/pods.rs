@@ -1,5 +1,6 @@
 //! The known pods, and what their labels, owners and annotations mean for their logs.
-use crate::problems::Problems;
+use super::unknown::Unknown;
+use crate::problems::{Level, Problems, Subject};
 use crate::{atomic_file, lock};
 use metlog_logs::files::{Container, ContainerName};
 use metlog_logs::parse::Format;
@@ -7,7 +8,7 @@ use metlog_logs::record::Fields;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// The annotations. Each can be followed by `.` and the name of a container, and then wins for that one.
@@ -17,12 +18,11 @@ const FORMAT: &str = "metlog/format";
 const MIRROR: &str = "kubernetes.io/config.mirror";
 /// A pod is remembered for this long after it is gone, for the rest of its logs.
 const KEEP_GONE: Duration = Duration::from_secs(3_600);
-/// At the start, log files wait this long for an API server that neither responds nor refuses.
-const FIRST_LIST_WAIT: Duration = Duration::from_secs(2);
-/// The subjects of problems.
-const API: &str = "kubernetes api";
-const ANNOTATION: &str = "kubernetes annotation";
-const FILE: &str = "kubernetes file";
+const API: Subject = (Level::Failure, "kubernetes api");
+const NODE: Subject = (Level::Failure, "kubernetes node");
+const UNKNOWN: Subject = (Level::Warning, "kubernetes unknown");
+const ANNOTATION: Subject = (Level::Warning, "kubernetes annotation");
+const FILE: Subject = (Level::Warning, "kubernetes file");
 
 /// A pod's `metadata`.
 #[derive(Debug, Default, Deserialize)]
@@ -46,6 +46,15 @@ struct Owner {
 }
 
 impl Metadata {
+    fn full_name(&self) -> String {
+        format!("{}/{}", self.namespace, self.name)
+    }
+
+    /// The UID in the paths of its logs.
+    fn uid_on_node(&self) -> &str {
+        self.annotations.get(MIRROR).unwrap_or(&self.uid)
+    }
+
     fn fields(&self, node: &str) -> Fields {
         let mut fields = Fields::default();
         let owners = &self.owner_references;
@@ -69,8 +78,9 @@ struct Pod {
     name: String,
     uid: String,
     annotations: BTreeMap<String, String>,
+    /// `None` until this process has heard of it from the API.
     #[serde(skip)]
-    fields: Fields,
+    fields: Option<Fields>,
     #[serde(skip)]
     gone_since: Option<Instant>,
 }
@@ -111,7 +121,7 @@ pub struct Pods {
     /// Keeps the annotations for a start while the API is away.
     file: PathBuf,
     saved: Mutex<Vec<u8>>,
-    was_asked: (Mutex<bool>, Condvar),
+    unknown: Mutex<Unknown>,
     problems: Arc<Problems>,
 }
 
@@ -125,22 +135,25 @@ impl Pods {
             Ok(pods) => pods.into_iter().for_each(|pod| known.entry(pod.name.clone()).or_default().push(pod)),
             Err(error) => tracing::warn!("{} is ignored: {error}", file.display()),
         }
-        Pods { known: known.into(), file, saved: saved.into(), was_asked: Default::default(), problems }
+        Pods { known: known.into(), file, saved: saved.into(), unknown: Mutex::default(), problems }
     }
 
-    /// Returns once the API has responded or failed, so that a backlog of lines is not read without it.
-    pub fn wait_for_first_list(&self) {
-        let (was_asked, changed) = &self.was_asked;
-        drop(changed.wait_timeout_while(lock(was_asked), FIRST_LIST_WAIT, |was_asked| !*was_asked));
-    }
-
-    /// `None` if its pod is not known.
-    pub fn describe(&self, name: ContainerName<'_>) -> Option<Container> {
+    /// `None` if its pod is not known, and no longer waited for.
+    pub fn describe(&self, name: ContainerName<'_>, now: Instant) -> Option<Container> {
+        let full_name = format!("{}/{}", name.namespace, name.pod);
         let known = lock(&self.known);
-        let pods = known.get(&format!("{}/{}", name.namespace, name.pod))?;
-        let pod = pods.iter().rfind(|pod| name.uid.is_none_or(|uid| uid == pod.uid))?;
+        let pod = known.get(&full_name).and_then(|all| all.iter().rfind(|pod| name.uid.is_none_or(|it| it == pod.uid)));
         let mut container = Container::default();
-        container.fields = pod.fields.clone();
+        let mut unknown = lock(&self.unknown);
+        match pod.and_then(|pod| pod.fields.as_ref()) {
+            Some(fields) => {
+                unknown.has_known_a_log = true;
+                container.fields = fields.clone();
+            }
+            // Saved annotations may be out of date, and come without labels.
+            None => container.is_pending = unknown.is_awaited(&full_name, name.uid, now),
+        }
+        let Some(pod) = pod else { return container.is_pending.then_some(container) };
         container.is_excluded = pod.annotation(EXCLUDE, name.container).and_then(exclusion) == Some(true);
         container.format = pod.annotation(FORMAT, name.container).and_then(format);
         Some(container)
@@ -148,37 +161,73 @@ impl Pods {
 
     /// Notes how asking the API went.
     pub(super) fn set_failure(&self, failure: Option<String>) {
+        lock(&self.unknown).set_failing(failure.is_some(), Instant::now());
         let problem = |why| format!("listener.kubernetes: the logs of new pods get no labels or annotations: {why}");
         self.problems.set(API, failure.map(problem));
-        *lock(&self.was_asked.0) = true;
-        self.was_asked.1.notify_all();
     }
 
     /// Takes the list of all pods that exist.
     pub(super) fn replace(&self, all: impl Iterator<Item = Metadata>, node: &str) {
         let now = Instant::now();
-        lock(&self.known).retain(|_, pods| {
-            pods.retain_mut(|pod| now.duration_since(*pod.gone_since.get_or_insert(now)) < KEEP_GONE);
-            !pods.is_empty()
-        });
+        lock(&self.known).values_mut().flatten().for_each(|pod| pod.gone_since = pod.gone_since.or(Some(now)));
         all.for_each(|metadata| self.update(metadata, node, false));
     }
 
+    /// True if logs wait for a pod that the watch should have reported by now.
+    pub(super) fn needs_list(&self) -> bool {
+        lock(&self.unknown).needs_list(Instant::now())
+    }
+
+    /// Takes the awaited pods from a list that was asked for at this time. Of the others, the watch may know newer versions.
+    pub(super) fn complete(&self, all: impl Iterator<Item = Metadata>, node: &str, asked_at: Instant) {
+        for metadata in all {
+            let is_awaited = lock(&self.unknown).found(&metadata.full_name(), metadata.uid_on_node());
+            if is_awaited {
+                self.update(metadata, node, false);
+            }
+        }
+        lock(&self.unknown).listed_at = Some(asked_at);
+    }
+
+    /// Reports the pods whose logs were read although the API works and does not know them.
+    pub(super) fn report_unknown(&self, node: &str) {
+        let mut unknown = lock(&self.unknown);
+        let names = unknown.given_up(Instant::now());
+        // The logs of a deleted pod stay for a while, but some log should belong to a pod of this node.
+        let is_wrong_node = !unknown.has_known_a_log;
+        drop(unknown);
+        let problem = names.first().map(|first| {
+            let others = if names.len() > 1 { format!(" and {} more", names.len() - 1) } else { String::new() };
+            let advice = if is_wrong_node { ": is `node` what `kubectl get nodes` calls this node?" } else { "" };
+            format!(
+                "listener.kubernetes: the logs of {first}{others} were read without labels, and without current \
+                 annotations, because the API has no such pod on the node `{node}`{advice}"
+            )
+        });
+        self.problems.set(NODE, problem.clone().filter(|_| is_wrong_node));
+        self.problems.set(UNKNOWN, problem.filter(|_| !is_wrong_node));
+    }
+
     pub(super) fn update(&self, mut metadata: Metadata, node: &str, is_gone: bool) {
-        let name = format!("{}/{}", metadata.namespace, metadata.name);
-        let fields = metadata.fields(node);
-        let uid = metadata.annotations.remove(MIRROR).unwrap_or(metadata.uid);
+        let name = metadata.full_name();
+        let fields = Some(metadata.fields(node));
+        let uid = metadata.uid_on_node().to_owned();
         metadata.annotations.retain(|key, _| key.starts_with("metlog/"));
         let mut known = lock(&self.known);
+        lock(&self.unknown).found(&name, &uid);
         let pods = known.entry(name.clone()).or_default();
         pods.retain(|pod| pod.uid != uid);
         pods.push(Pod { name, uid, annotations: metadata.annotations, fields, gone_since: is_gone.then(Instant::now) });
     }
 
-    /// Reports an invalid annotation, and saves the annotations if they have changed. This blocks.
+    /// Forgets old pods, reports an invalid annotation, and saves the annotations if they have changed. This blocks.
     pub(super) fn save(&self) {
-        let known = lock(&self.known);
         let mut saved = lock(&self.saved);
+        let mut known = lock(&self.known);
+        known.retain(|_, pods| {
+            pods.retain(|pod| pod.gone_since.is_none_or(|since| since.elapsed() < KEEP_GONE));
+            !pods.is_empty()
+        });
         let annotated: Vec<&Pod> = known.values().flatten().filter(|pod| !pod.annotations.is_empty()).collect();
         let problem = annotated.iter().filter(|pod| pod.gone_since.is_none()).find_map(|pod| pod.problem());
         let bytes = serde_json::to_vec(&annotated).unwrap_or_default();

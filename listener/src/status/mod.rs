@@ -1,10 +1,12 @@
 //! What operators see of a listener: each sink's progress and the journal's fill level here, health and metrics in
 //! `report`.
+mod inputs;
 pub mod metric;
 mod report;
 
 pub use metlog_model::status::{Health, JournalRow, SinkRow};
 
+use crate::problems::Level;
 use crate::{Listener, lock};
 
 impl Listener {
@@ -33,7 +35,7 @@ impl Listener {
     /// The log files that it follows, and the files and senders whose lines have no time.
     pub fn files(&self) -> crate::FilesStatus {
         let mut status = lock(&self.inner.files).clone();
-        status.problems.extend(self.inner.problems.all());
+        status.problems.extend([Level::Failure, Level::Warning].into_iter().flat_map(|it| self.inner.problems.of(it)));
         status.undated.extend(self.inner.pipeline.ingest.undated.rows());
         status.undated.sort_by_key(|undated| std::cmp::Reverse(undated.lines));
         status

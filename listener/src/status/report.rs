@@ -21,7 +21,10 @@ impl Listener {
             let why = state.failing.as_ref().or(state.probe_failure.as_ref());
             problems.extend(why.map(|why| format!("{sink}: {why}")));
         }
+        // They leave `ok` alone: restarting this listener, or sending it nothing, would only stop its other inputs too.
+        problems.extend(self.input_failures());
         let mut warnings = self.inner.left_out.clone();
+        warnings.extend(self.input_warnings());
         warnings.extend(self.kernel_drops().into_iter().map(|(address, count)| {
             format!("datagrams dropped by the kernel at {address} since the server started: {count}")
         }));

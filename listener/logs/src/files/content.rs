@@ -1,5 +1,6 @@
 //! Recognises a file by its content, and reads it from a position without mixing old and new content.
-use crate::lines::{Encoding, Line, Lines, Source, decompress, is_compressed};
+use crate::framing::Framing;
+use crate::lines::{Encoding, Line, Lines, Source, decompress, is_compressed, peek_framing};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{self, Read};
@@ -97,40 +98,100 @@ pub struct Reader {
     sample: Sample,
     /// After that line.
     pub position: Position,
+    /// The offset at which it began.
+    pub start: u64,
+    encoding: Encoding,
+    framing: Framing,
+    /// The reading has ended before a line without its end.
+    pub has_left_a_line: bool,
+    /// A line was the rest of one that had been taken without its end.
+    pub has_split_a_line: bool,
+}
+
+/// A last line without its end.
+#[derive(Debug, Clone, Copy)]
+pub struct Unterminated {
+    /// The offset after it.
+    pub end: u64,
+    /// Whatever is appended could not be read without it: it ends within a character, an object or preallocated space.
+    pub is_inseparable: bool,
 }
 
 impl Reader {
     /// Reads no further than the offset `end`. Fails with [`Changed`] if the file does not match the position.
-    pub fn open(file: &Arc<File>, position: &Position, end: u64, encoding: Encoding) -> io::Result<Reader> {
+    pub fn open(
+        file: &Arc<File>,
+        position: &Position,
+        end: u64,
+        encoding: Encoding,
+        takes_arrays: bool,
+    ) -> io::Result<Reader> {
         let (mut sample, source) = seek(file, position.offset)?;
         if !sample.matches(position) {
             return Err(io::Error::other(Changed));
         }
         let source = Box::new(source.take(end.saturating_sub(position.offset)));
-        let lines = Lines::new(source, encoding.detect(&sample.head));
+        let encoding = encoding.detect(&sample.head);
+        let framing = match sample.head.len() < MARK_BYTES || encoding.shows_framing(&sample.head) {
+            true => encoding.framing(&sample.head, takes_arrays),
+            false => encoding.framing(&peek_framing(seek(file, 0)?.1, encoding)?.0, takes_arrays),
+        };
+        let lines = Lines::new(source, encoding, framing);
         // The rest of the head must come from the same read as the lines: the file may be truncated in between.
         sample.head.truncate(position.offset.min(MARK_BYTES as u64) as usize);
-        Ok(Reader { lines, sample, position: *position })
+        Ok(Reader {
+            lines,
+            sample,
+            position: *position,
+            start: position.offset,
+            encoding,
+            framing,
+            has_left_a_line: false,
+            has_split_a_line: false,
+        })
     }
 
     pub fn is_compressed(&self) -> bool {
         self.sample.is_compressed
     }
 
-    /// The next line. An unterminated one counts only if `takes_unterminated`; `None` ends the reading.
-    pub fn read(&mut self, takes_unterminated: bool) -> io::Result<Option<Line>> {
-        loop {
-            let ended_line = matches!(self.sample.tail[..], [] | [.., b'\n'] | [.., b'\n', 0]);
+    /// The next line. An unterminated one counts only if `takes` says so; `None` ends the reading.
+    pub fn read(&mut self, takes: impl FnOnce(Unterminated) -> bool) -> io::Result<Option<Line>> {
+        let (line, ended_line) = loop {
+            let ended_line = self.has_ended_line();
             match self.lines.read(|bytes| self.sample.advance(bytes))? {
                 // The terminator of a line that was taken before it had one.
                 Some(line) if line.text.is_empty() && !ended_line => (),
-                Some(line) if line.is_terminated || takes_unterminated => {
-                    self.position = self.sample.position_after(self.position);
-                    return Ok(Some(line));
-                }
-                _ => return Ok(None),
+                Some(line) => break (line, ended_line),
+                None => return Ok(None),
+            }
+        };
+        if !line.is_terminated {
+            let end = self.sample.offset;
+            let is_in_unit = !end.is_multiple_of(self.encoding.unit_bytes() as u64);
+            let is_inseparable = is_in_unit || self.framing == Framing::Array || line.text.ends_with('\0');
+            self.has_left_a_line = !takes(Unterminated { end, is_inseparable });
+            if self.has_left_a_line {
+                return Ok(None);
             }
         }
+        self.has_split_a_line |= !ended_line;
+        self.position = self.sample.position_after(self.position);
+        Ok(Some(line))
+    }
+
+    fn has_ended_line(&self) -> bool {
+        match self.sample.tail[..] {
+            [] | [.., b'\n'] | [.., b'\n', 0] => true,
+            [.., b'\r'] | [.., b'\r', 0] => self.framing != Framing::Newlines,
+            _ => self.framing == Framing::Array,
+        }
+    }
+
+    /// Once the reading has ended: true if no line is between the position and `size`, nor space for one.
+    pub fn is_blank_until(&self, size: u64) -> bool {
+        let is_passed = self.position.offset < size && size <= self.sample.offset;
+        is_passed && !self.has_left_a_line && !self.sample.tail.ends_with(&[0, 0])
     }
 }
 

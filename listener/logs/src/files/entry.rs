@@ -46,6 +46,16 @@ pub(super) struct Entry {
     pub is_current: bool,
     /// It had been read from before the last scan, so a truncation since then cannot go unnoticed.
     pub is_anchored: bool,
+    /// Its stamp when only punctuation followed the position. That stays before the bracket that closes an array, which
+    /// its writer may overwrite.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blank_rest: Option<Stamp>,
+    /// Its last growth was a multiple of the usual size of a buffer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub grew_by_buffers: bool,
+    /// This process has said that it leaves its last line for the next run.
+    #[serde(skip)]
+    pub has_noted_last_line: bool,
     #[serde(skip)]
     pub found: Option<Candidate>,
     /// Kept open so that it can be read to its end if it is deleted or moved away.
@@ -54,9 +64,9 @@ pub(super) struct Entry {
     /// When it was last seen to be current or to grow.
     #[serde(skip)]
     pub active_at: Option<Instant>,
-    /// Its stamp when decompression failed; there is no point in retrying until that changes.
+    /// Its stamp when decompression failed, and the problem; there is no point in retrying until the stamp changes.
     #[serde(skip)]
-    pub failed: Option<Stamp>,
+    pub failed: Option<(Stamp, String)>,
     /// Its indexes in a state file of version 1.
     #[serde(skip)]
     pub imported: Vec<usize>,
@@ -78,6 +88,11 @@ pub(super) struct Entry {
     /// Likewise, a container's partial line.
     #[serde(skip)]
     pub abandoned: PastSize,
+    /// When a scan first saw its stamp, and whether a last line has had time to be completed since.
+    #[serde(skip)]
+    pub unchanged_since: Option<Instant>,
+    #[serde(skip)]
+    pub is_quiet: bool,
     /// How many of its messages got the time of reading in this process.
     #[serde(skip)]
     pub undated: u64,
@@ -124,7 +139,10 @@ impl Entry {
     }
 
     pub fn has_unread(&self) -> bool {
-        if self.is_compressed { !self.is_complete } else { self.stamp.size > self.position.offset }
+        match self.is_compressed {
+            true => !self.is_complete,
+            false => self.stamp.size > self.position.offset && self.blank_rest != Some(self.stamp),
+        }
     }
 }
 

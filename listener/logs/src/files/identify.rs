@@ -5,6 +5,7 @@
 use super::content::{Position, Sample};
 use super::entry::{Entry, Role, Tracked};
 use super::listing::{Candidate, FileId, Log, Stamp, are_related, originals};
+use super::writers::BUFFER_BYTES;
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsStr;
 use std::io::{self, ErrorKind};
@@ -354,8 +355,12 @@ impl<'s> Identification<'s> {
 
 fn set_stamp(entry: &mut Entry, stamp: Option<Stamp>) {
     if let Some(stamp) = stamp.filter(|stamp| *stamp != entry.stamp) {
+        if stamp.size > entry.stamp.size {
+            entry.grew_by_buffers = (stamp.size - entry.stamp.size).is_multiple_of(BUFFER_BYTES);
+        }
         entry.stamp = stamp;
         entry.active_at = None;
+        entry.unchanged_since = None;
     }
 }
 

@@ -34,6 +34,33 @@ impl Input {
     }
 }
 
+/// What keeps logs from being read.
+#[derive(Debug, Default)]
+pub(super) struct Problems {
+    pub all: BTreeSet<String>,
+    /// Those that do not pass by themselves.
+    pub failures: BTreeSet<String>,
+}
+
+impl Problems {
+    pub fn note(&mut self, problem: String) {
+        self.all.insert(problem);
+    }
+
+    pub fn fail(&mut self, problem: String) {
+        self.failures.insert(problem.clone());
+        self.note(problem);
+    }
+
+    /// A file that is not found may not have been written yet, or be in the middle of a rotation.
+    fn add(&mut self, error: &io::Error) {
+        match error.kind() {
+            ErrorKind::NotFound => self.note(error.to_string()),
+            _ => self.fail(error.to_string()),
+        }
+    }
+}
+
 /// Why a log is read.
 #[derive(Debug, Clone)]
 pub(super) struct Reason {
@@ -60,7 +87,7 @@ impl Watched {
         excluded: &[PathBuf],
         entries: &[Entry],
         before: &Watched,
-        problems: &mut BTreeSet<String>,
+        problems: &mut Problems,
     ) -> Watched {
         let mut watched = Watched::default();
         let mut resolver = Resolver::default();
@@ -68,7 +95,7 @@ impl Watched {
             for path in &input.paths {
                 let pattern = as_pattern(path).map(resolve_pattern);
                 let paths = match as_pattern(path) {
-                    Some(text) => matches(text, |error| problems.extend([error.to_string()])),
+                    Some(text) => matches(text, |error| problems.add(&error)),
                     None => vec![path.clone()],
                 };
                 for path in paths {
@@ -76,7 +103,9 @@ impl Watched {
                     let is_excluded = excluded.iter().any(|excluded| log.target.starts_with(excluded))
                         || (pattern.is_some() && (input.excludes(&path) || input.excludes(&log.name)));
                     if !is_excluded {
-                        problems.extend(pattern.is_none().then(|| problem_of(&path)).flatten());
+                        if let Some(error) = pattern.is_none().then(|| problem_of(&path)).flatten() {
+                            problems.add(&error);
+                        }
                         watched.add(log, Reason { input: at, pattern: pattern.clone() });
                     }
                 }
@@ -171,21 +200,26 @@ fn matches(pattern: &str, mut problem: impl FnMut(io::Error)) -> Vec<PathBuf> {
         }
     }
     if paths.is_empty() && !has_failed {
-        let exists = split_pattern(pattern).0.exists();
-        report(&pattern, &if exists { "no such file matches the pattern" } else { "its directory does not exist" });
+        match split_pattern(pattern).0.metadata() {
+            Ok(_) => {
+                problem(io::Error::new(ErrorKind::NotFound, format!("{pattern}: no such file matches the pattern")))
+            }
+            Err(error) if error.kind() == ErrorKind::NotFound => report(&pattern, &"its directory does not exist"),
+            Err(error) => report(&pattern, &error),
+        }
     }
     paths
 }
 
 /// Why a path does not lead to a file.
-fn problem_of(path: &Path) -> Option<String> {
+fn problem_of(path: &Path) -> Option<io::Error> {
     let reason = match path.metadata() {
         Ok(metadata) if metadata.is_file() => return None,
         Ok(metadata) if metadata.is_dir() => "it is a directory".to_owned(),
         Ok(_) => "it is not a regular file".to_owned(),
         Err(error) if error.kind() != ErrorKind::NotFound => error.to_string(),
         Err(_) if !directory_of(&Log::resolve(path).name).exists() => "its directory does not exist".to_owned(),
-        Err(error) => error.to_string(),
+        Err(error) => return Some(io::Error::new(ErrorKind::NotFound, format!("{}: {error}", path.display()))),
     };
-    Some(format!("{}: {reason}", path.display()))
+    Some(io::Error::other(format!("{}: {reason}", path.display())))
 }

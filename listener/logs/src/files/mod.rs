@@ -14,6 +14,7 @@ mod read;
 #[cfg(test)]
 mod tests;
 mod unsettled;
+mod writers;
 
 pub use changes::{Change, Changes};
 pub(crate) use entry::FileV1;
@@ -24,7 +25,7 @@ pub use pods::{Container, ContainerName};
 use crate::parse::Parser;
 use entry::{Entry, Role};
 use identify::{Cache, Identification, Scope};
-use inputs::Watched;
+use inputs::{Problems, Watched};
 use listing::{Candidate, Log, directory_of};
 use pods::{Describe, Treatment};
 use read::Reading;
@@ -35,10 +36,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use unsettled::Unsettled;
+use writers::Writers;
 
 /// A record is complete once nothing has continued it for this long, and so is the last line of a rotated file.
 const QUIET: Duration = Duration::from_secs(1);
-/// A container's partial line is complete after this long: a runtime never ends output that lacks its last newline.
+/// A last line without a newline is complete after this long, and so is a container's partial line: a program may have
+/// died in the middle of it.
 const ABANDONED_AFTER: Duration = Duration::from_secs(5);
 /// A rotated file stays open for this long after its last write.
 const KEEP_OPEN: Duration = Duration::from_secs(5);
@@ -59,7 +62,7 @@ pub struct Options {
     pub inputs: Vec<Input>,
     /// Files and directories that are never read, even if they are named.
     pub excluded: Vec<PathBuf>,
-    /// More lines are expected, so an unterminated last line is not taken yet.
+    /// More lines are expected, so an unterminated last line is taken only once its file has been quiet.
     pub follow: bool,
     /// How many files stay open between scans, so that they can be read to their end if they are deleted.
     pub open_max: usize,
@@ -96,7 +99,8 @@ pub struct Follower {
     has_more: bool,
     scan_time: Duration,
     notices: Vec<String>,
-    problems: BTreeSet<String>,
+    problems: Problems,
+    writers: Writers,
 }
 
 impl Follower {
@@ -117,7 +121,8 @@ impl Follower {
             has_more: false,
             scan_time: Duration::ZERO,
             notices: Vec::new(),
-            problems: BTreeSet::new(),
+            problems: Problems::default(),
+            writers: Writers::default(),
         }
     }
 
@@ -149,7 +154,12 @@ impl Follower {
 
     /// The files that could not be read since the last scan, each with its reason.
     pub fn problems(&self) -> &BTreeSet<String> {
-        &self.problems
+        &self.problems.all
+    }
+
+    /// Those of the [`Follower::problems`] that need someone to act, unlike a file that is yet to be written.
+    pub fn failures(&self) -> &BTreeSet<String> {
+        &self.problems.failures
     }
 
     /// Each file that is being read.
@@ -192,6 +202,7 @@ impl Follower {
         self.has_more = true;
         self.touched = None;
         self.queue.clear();
+        self.writers.expire(now);
         let started = Instant::now();
         for attempt in 1..=SCAN_ATTEMPTS {
             let before = self.look()?;
@@ -206,7 +217,7 @@ impl Follower {
     /// Finds the logs, and lists their files.
     fn look(&mut self) -> io::Result<Vec<Candidate>> {
         let Options { inputs, excluded, .. } = &self.options;
-        self.problems.clear();
+        self.problems = Problems::default();
         self.watched = Watched::find(inputs, excluded, &self.tracked.files, &self.watched, &mut self.problems);
         self.list()
     }
@@ -231,8 +242,7 @@ impl Follower {
         // Naming each short-lived file would flood the log.
         for log in logs.iter().filter(|log| unsettled.has(&log.name)) {
             let directory = directory_of(&log.name).display();
-            self.problems
-                .insert(format!("{directory}: some files are renamed or removed during every scan: they wait"));
+            self.problems.note(format!("{directory}: some files are renamed or removed during every scan: they wait"));
         }
         self.tracked = identified.tracked;
         self.has_more = false;
@@ -305,11 +315,14 @@ impl Follower {
             entry.active_at = Some(active_at);
             entry.settled.advance(entry.stamp.size, now, QUIET);
             entry.abandoned.advance(entry.stamp.size, now, ABANDONED_AFTER);
+            entry.is_quiet = now.duration_since(*entry.unchanged_since.get_or_insert(now)) >= ABANDONED_AFTER;
             let idle = now.duration_since(active_at);
             if self.options.follow && !entry.is_compressed && (entry.has_unread() || idle < KEEP_OPEN) {
                 openable.push((entry.found.is_some() && !entry.is_unsettled, Reverse(entry.stamp.modified), at));
             }
-            if entry.has_unread() && !entry.is_unsettled && entry.failed != Some(entry.stamp) {
+            if let Some((_, problem)) = entry.failed.as_ref().filter(|(stamp, _)| *stamp == entry.stamp) {
+                self.problems.fail(problem.clone());
+            } else if entry.has_unread() && !entry.is_unsettled {
                 let is_final = !self.options.follow || idle >= QUIET;
                 queue.push((log, entry.is_current, entry.stamp.modified, at, is_final));
             }

@@ -1,10 +1,10 @@
 //! Applies what Kubernetes knows about a container to its log: more fields, a format, or exclusion.
 use super::inputs::Input;
+use super::listing::Log;
 use crate::parse::{Format, Parsed};
 use crate::record::Fields;
 use crate::relay::Relay;
 use regex::Regex;
-use std::path::Path;
 use std::sync::LazyLock;
 
 /// A container, as the path of its log names it.
@@ -15,7 +15,7 @@ pub struct ContainerName<'n> {
     pub namespace: &'n str,
     /// Its pod's name, which a later pod may have too.
     pub pod: &'n str,
-    /// Its pod's UID; the links in `/var/log/containers` have none.
+    /// Its pod's UID, if the path or its target has it.
     pub uid: Option<&'n str>,
     /// Its own name.
     pub container: &'n str,
@@ -31,17 +31,20 @@ pub struct Container {
     pub is_excluded: bool,
     /// That of its lines, inside the runtime's; by default each line's is detected.
     pub format: Option<Format>,
+    /// The rest is not known yet, so its lines wait for a later scan.
+    pub is_pending: bool,
 }
 
 pub(super) type Describe = Box<dyn Fn(ContainerName<'_>) -> Option<Container> + Send>;
 
 /// The container of a log, from its path and the fields that were found in that.
-pub(super) fn find(path: &Path, fields: &Fields, describe: &Describe) -> Option<Container> {
+pub(super) fn find(log: &Log, fields: &Fields, describe: &Describe) -> Option<Container> {
     let namespace = fields.get("namespace")?;
     let pod = fields.get("pod")?;
     let container = fields.get("container")?;
-    let directory = path.ancestors().nth(2).and_then(|directory| directory.file_name()?.to_str());
-    let uid = directory.and_then(|name| name.strip_prefix(&format!("{namespace}_{pod}_")));
+    // A link in `/var/log/containers` leads to the directory with the UID.
+    let mut directories = log.paths().into_iter().filter_map(|path| path.ancestors().nth(2)?.file_name()?.to_str());
+    let uid = directories.find_map(|name| name.strip_prefix(&format!("{namespace}_{pod}_")));
     describe(ContainerName { namespace, pod, uid, container })
 }
 

@@ -1,6 +1,6 @@
 //! Reads the files that a scan has queued, one line at a time, and moves their positions.
 use super::Follower;
-use super::content::{Changed, Position, Reader};
+use super::content::{Changed, Position, Reader, Unterminated};
 use super::entry::Entry;
 use super::pods::{self, Treatment};
 use crate::lines::LINE_BYTES_MAX;
@@ -22,6 +22,8 @@ pub(super) struct Reading {
     is_final: bool,
     /// The offset at which its turn ends.
     turn_end: u64,
+    /// The offset of the last line that was read.
+    last_start: u64,
 }
 
 impl Follower {
@@ -59,8 +61,20 @@ impl Follower {
     fn open(&mut self, at: usize, end: u64, is_final: bool) {
         let entry = &mut self.tracked.files[at];
         let (Some(input), Some(file)) = (entry.input, entry.open()) else { return };
+        let mut joiner = Joiner::new(&entry.log.name);
+        joiner.add_path(&entry.log.name);
+        if let Some(describe) = &self.describe {
+            let container = pods::find(&entry.log, &joiner.source.fields, describe).unwrap_or_default();
+            if container.is_pending {
+                return;
+            }
+            container.fields.iter().for_each(|(key, value)| joiner.source.fields.push(key, value));
+            self.treatment = Treatment::of(&container);
+            self.parsers[input].pattern = self.treatment.pattern(&self.options.inputs[input]);
+        }
         let opened = file.and_then(|file| {
-            let reader = Reader::open(&file, &entry.position, end, self.options.inputs[input].encoding)?;
+            let encoding = self.options.inputs[input].encoding;
+            let reader = Reader::open(&file, &entry.position, end, encoding, self.parsers[input].reads_json())?;
             entry.is_compressed = reader.is_compressed();
             entry.file = (entry.stays_open && !entry.is_compressed).then_some(file);
             Ok(reader)
@@ -71,15 +85,8 @@ impl Follower {
         let turn_end = if takes_turns { entry.position.offset + TURN_BYTES } else { u64::MAX };
         match opened {
             Ok(reader) => {
-                let mut joiner = Joiner::new(&entry.log.name);
-                joiner.add_path(&entry.log.name);
-                if let Some(describe) = &self.describe {
-                    let container = pods::find(&entry.log.name, &joiner.source.fields, describe).unwrap_or_default();
-                    container.fields.iter().for_each(|(key, value)| joiner.source.fields.push(key, value));
-                    self.treatment = Treatment::of(&container);
-                    self.parsers[input].pattern = self.treatment.pattern(&self.options.inputs[input]);
-                }
-                self.reading = Some(Reading { entry: at, input, reader, joiner, is_final, turn_end });
+                let last_start = reader.start;
+                self.reading = Some(Reading { entry: at, input, reader, joiner, is_final, turn_end, last_start });
             }
             Err(error) => self.fail(at, &error),
         }
@@ -87,7 +94,10 @@ impl Follower {
 
     /// Reads a line of the open file, which is closed if there is none.
     fn read(&mut self, now: i64, each: &mut dyn FnMut(Parsed<'_>)) {
-        let Some(Reading { entry: at, input, reader, joiner, is_final, turn_end }) = &mut self.reading else { return };
+        let Some(Reading { entry: at, input, reader, joiner, is_final, turn_end, last_start }) = &mut self.reading
+        else {
+            return;
+        };
         let at = *at;
         let start = reader.position;
         let parser = &mut self.parsers[*input];
@@ -95,8 +105,20 @@ impl Follower {
         let undated = parser.undated();
         // What was written after the scan waits for the next one, so that a file cannot keep the others waiting.
         let is_due = files[at].is_compressed || start.offset < files[at].stamp.size;
-        let has_line = match if is_due { reader.read(*is_final) } else { Ok(None) } {
+        let mut waits_because = None;
+        let takes = |line: Unterminated| {
+            let entry = &files[at];
+            let is_quiet = entry.is_quiet && line.end == entry.stamp.size;
+            if entry.is_compressed || !(*is_final || is_quiet) {
+                return entry.is_compressed;
+            }
+            let is_cut = line.is_inseparable && !*is_final;
+            waits_because = self.writers.reason_to_wait(entry).or(is_cut.then_some("it is cut off"));
+            waits_because.is_none()
+        };
+        let has_line = match if is_due { reader.read(takes) } else { Ok(None) } {
             Ok(Some(line)) => {
+                *last_start = start.offset;
                 joiner.push(
                     line,
                     start,
@@ -113,10 +135,11 @@ impl Follower {
                     };
                     let position = files[next].position;
                     let encoding = self.options.inputs[*input].encoding;
-                    let open = |file| Reader::open(&file, &position, position.offset + CONTINUATION_BYTES, encoding);
+                    let end = position.offset + CONTINUATION_BYTES;
+                    let open = |file| Reader::open(&file, &position, end, encoding, false);
                     // Reading that file in its own turn reports any error.
                     let Some(Ok(mut rest)) = files[next].open().map(|file| file.and_then(open)) else { continue };
-                    let line = || Some((rest.read(false).ok()??, rest.position.offset));
+                    let line = || Some((rest.read(|_| false).ok()??, rest.position.offset));
                     let end = joiner.finish(stream, line, &mut parser.output(&mut files[at].previous, now, each));
                     if let Some(end) = end {
                         files[next].previous.skip(stream, end);
@@ -125,12 +148,17 @@ impl Follower {
                 }
                 let entry = &mut files[at];
                 let may_go_on = self.options.follow && !entry.is_compressed && entry.found.is_some();
+                // A stack trace waits for as long as the line that may be its last.
+                let is_in_trace = joiner.held_from().is_some_and(|held| held.offset < *last_start);
+                let waited = if reader.has_left_a_line && is_in_trace { &entry.abandoned } else { &entry.settled };
                 let settled = Settled {
-                    records: if *is_final { u64::MAX } else { entry.settled.bytes },
+                    records: if *is_final { u64::MAX } else { waited.bytes },
                     partials: if *is_final && !may_go_on { u64::MAX } else { entry.abandoned.bytes },
                 };
                 joiner.flush(settled, &mut parser.output(&mut entry.previous, now, each));
                 entry.is_complete = entry.is_compressed;
+                let is_blank = joiner.held_from().is_none() && reader.is_blank_until(entry.stamp.size);
+                entry.blank_rest = is_blank.then_some(entry.stamp);
                 Ok(false)
             }
             Err(error) => Err(error),
@@ -138,6 +166,19 @@ impl Follower {
         let entry = &mut files[at];
         entry.undated += parser.undated() - undated;
         entry.position = joiner.held_from().unwrap_or(reader.position);
+        if reader.has_split_a_line && entry.position.offset > reader.start {
+            reader.has_split_a_line = false;
+            let notice = "a last line was read without its newline: what was appended to it is a message of its own";
+            self.notices.push(format!("{}: {notice}", entry.log.name.display()));
+        }
+        if let Some(reason) = waits_because {
+            let problem = format!("{}: the last line waits for its end, because {reason}", entry.path().display());
+            if self.options.follow {
+                self.problems.note(problem);
+            } else if !std::mem::replace(&mut entry.has_noted_last_line, true) {
+                self.notices.push(problem);
+            }
+        }
         let is_turn_over = entry.position.offset >= *turn_end;
         self.has_more |= is_turn_over;
         if is_turn_over || !matches!(has_line, Ok(true)) {
@@ -159,8 +200,9 @@ impl Follower {
             return;
         }
         let is_permanent = self.options.follow && entry.is_compressed && error.raw_os_error().is_none();
-        entry.failed = is_permanent.then_some(entry.stamp);
-        self.problems.insert(format!("{}: {error}", entry.path().display()));
+        let problem = format!("{}: {error}", entry.path().display());
+        entry.failed = is_permanent.then(|| (entry.stamp, problem.clone()));
+        self.problems.fail(problem);
     }
 }
 

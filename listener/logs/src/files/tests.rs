@@ -251,6 +251,105 @@ fn last_words_of_a_container_arrive_once_even_if_its_other_stream_goes_on() {
     assert!(journal.drain().is_empty());
 }
 
+impl Journal {
+    /// Like [`Journal::drain`], for as long as a last line waits for its newline.
+    fn drain_quiet(&mut self) -> Vec<String> {
+        self.run(0, usize::MAX);
+        self.run(1, usize::MAX);
+        self.run(ABANDONED_AFTER.as_secs(), usize::MAX);
+        self.drain()
+    }
+
+    fn lag_and_problems(&mut self) -> (u64, String) {
+        let follower = self.run(0, usize::MAX);
+        (follower.lags().iter().map(|lag| lag.lag_bytes).sum(), follower.problems().iter().cloned().collect())
+    }
+}
+
+#[test]
+fn last_words_without_a_newline_arrive_once_and_so_does_what_follows_them() {
+    let mut journal = Journal::new();
+    let trace = "Traceback (most recent call last):\n  File \"a.py\", line 1, in <module>\nKeyError: 'total'";
+    journal.append("app.log", trace);
+    assert!(journal.drain().is_empty(), "the rest of the line may still come");
+    assert_eq!(journal.drain_quiet(), [trace]);
+    journal.running = None;
+    journal.append("app.log", "\n");
+    assert!(journal.drain_quiet().is_empty());
+    assert_eq!(journal.lag_and_problems(), (0, String::new()));
+    journal.append("app.log", "one\nfatal");
+    assert_eq!(journal.drain(), ["one"]);
+    assert_eq!(journal.drain_quiet(), ["fatal"]);
+    assert!(journal.read(0).take_notices().is_empty());
+    journal.running = None;
+    journal.append("app.log", "restarted\n");
+    fs::rename(journal.path("app.log"), journal.path("app.log.1")).unwrap();
+    assert_eq!(journal.drain_quiet(), ["restarted"]);
+    assert!(journal.read(0).take_notices().concat().ends_with("is a message of its own"));
+}
+
+#[test]
+fn line_that_is_still_being_written_is_reported_and_not_torn() {
+    let mut journal = Journal::new();
+    let mut writer = fs::File::create(journal.path("open.log")).unwrap();
+    writer.write_all(b"half").unwrap();
+    journal.append("buffered.log", json("first"));
+    assert_eq!(journal.drain(), ["first"]);
+    let buffer = "x".repeat(8_192);
+    journal.append("buffered.log", &buffer);
+    assert!(journal.drain_quiet().is_empty());
+    let (_, problems) = journal.lag_and_problems();
+    assert!(problems.contains("still has the file open") && problems.contains("buffer"), "{problems}");
+    assert!(journal.read(0).failures().is_empty());
+    journal.running = None;
+    assert!(journal.drain_quiet().is_empty());
+    writer.write_all(b" and whole\n").unwrap();
+    journal.append("buffered.log", "y\n");
+    assert_eq!(journal.drain(), ["half and whole".to_owned(), buffer + "y"]);
+}
+
+#[test]
+fn carriage_returns_and_arrays_give_the_same_rows_however_they_are_written() {
+    let objects = [r#"{"msg":"a}"}"#, r#"{"msg":"b","in":[{"c":1}]}"#, r#"{"msg":"é"}"#];
+    let pretty = format!("[\r\n{}\r\n]\r\n", objects.join(",\r\n").replace("\"msg", "\r\n  \"msg"));
+    for text in [objects.join("\r") + "\r", format!("[{}]", objects.join(",")), pretty] {
+        let utf16 = Vec::from_iter(format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes));
+        for (bytes, size) in [text.as_bytes(), &utf16].into_iter().flat_map(|it| [(it, 1), (it, 7), (it, 999)]) {
+            let mut journal = Journal::new();
+            for piece in bytes.chunks(size) {
+                journal.append("app.log", piece);
+                journal.run(0, 2);
+                journal.running = None;
+            }
+            assert_eq!(journal.drain(), ["a}", "b", "é"], "{text:?} in pieces of {size}");
+            assert_eq!(journal.lag_and_problems(), (0, String::new()), "{text:?} in pieces of {size}");
+        }
+    }
+}
+
+#[test]
+fn array_that_is_rewritten_with_more_objects_repeats_none() {
+    let mut journal = Journal::new();
+    fs::write(journal.path("app.log"), "[{\"msg\":\"a\"}]\n").unwrap();
+    assert_eq!(journal.drain_quiet(), ["a"]);
+    fs::write(journal.path("app.log"), r#"[{"msg":"a"}, {"msg":"#).unwrap();
+    assert!(journal.drain_quiet().is_empty());
+    assert!(journal.lag_and_problems().1.ends_with("it is cut off"));
+    journal.append("app.log", r#""b"}, {"msg":"c"}]"#);
+    assert_eq!(journal.drain_quiet(), ["b", "c"]);
+}
+
+#[test]
+fn unreadable_file_stays_a_failure_and_a_missing_one_is_none() {
+    let mut journal = Journal::new();
+    let follower = journal.run(0, usize::MAX);
+    assert_eq!((follower.problems().len(), follower.failures().len()), (1, 0));
+    journal.append("cut.log", &crate::lines::tests::gzip(&[b'x'; 100_000])[..200]);
+    for _ in 0..3 {
+        assert_eq!(journal.run(1, usize::MAX).failures().len(), 1);
+    }
+}
+
 #[test]
 fn line_across_a_rotation_arrives_whole_and_once_whenever_the_reader_is_killed() {
     let after = ["stderr F other", "stdout P b", "stdout F c", "stdout F next"];
@@ -301,7 +400,7 @@ fn containers_get_their_fields_and_format_or_are_excluded() {
         let fields = vec![("node".to_owned(), "n1".to_owned())].into();
         let is_excluded = container == "excluded";
         let format = container.parse().ok();
-        (container != "unknown").then_some(Container { fields, is_excluded, format })
+        (container != "unknown").then_some(Container { fields, is_excluded, format, is_pending: false })
     });
     follower.scan(Instant::now()).unwrap();
     let mut rows = Vec::new();

@@ -1,8 +1,14 @@
-//! Tests the export format in pieces of any size, selection, and resuming.
+//! Tests the export format in pieces of any size, selection, resuming, and kills while lines are joined.
 use super::*;
 use crate::lines::LINE_BYTES_MAX;
+use crate::parse::Parsed;
+use crate::record::Record;
+use glob::Pattern;
+use metlog_model::wire::Severity;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 fn entry(number: u32, fields: &[(&str, &str)]) -> Vec<u8> {
     let mut bytes = format!("__CURSOR=s=1;i={number};b=2;m={number}\n__REALTIME_TIMESTAMP={number}\n").into_bytes();
@@ -114,4 +120,84 @@ fn damaged_output_gives_no_more_messages_than_it_had() {
         }
         assert!(feed(&mut Entries::new(Selection::default(), None), &bytes).len() <= 3);
     }
+}
+
+/// A journal file that has only its header, and what `journalctl` would write about its entries.
+struct Played {
+    directory: tempfile::TempDir,
+    entries: Vec<String>,
+    stored: BTreeMap<u64, String>,
+    payloads: Vec<String>,
+    now: Instant,
+}
+
+impl Played {
+    fn new() -> Played {
+        let directory = tempfile::tempdir().unwrap();
+        Played { directory, entries: Vec::new(), stored: BTreeMap::new(), payloads: Vec::new(), now: Instant::now() }
+    }
+
+    fn append(&mut self, pid: usize, line: &str) {
+        let number = self.entries.len() as u64 + 1;
+        let cursor = format!("s=0;i={number:x};b=1;m={number:x};t={number:x};x=0");
+        self.entries.push(format!("__CURSOR={cursor}\n_TRANSPORT=stdout\n_PID={pid}\nMESSAGE={line}\n\n"));
+        let counts = [number, number, 1].map(u64::to_le_bytes).concat();
+        let header = [&b"LPKSHHRH"[..], &[0; 144], &counts, &[0; 32]].concat();
+        std::fs::write(self.directory.path().join("system.journal"), header).unwrap();
+    }
+
+    fn start(&self) -> Journal {
+        let stored = self.stored.iter().map(|(key, value)| (*key, value.as_str()));
+        Journal::new(Some(self.directory.path().into()), Selection::default(), stored, None)
+    }
+
+    /// Lets time pass, and reads at most this many entries.
+    fn read(&mut self, journal: &mut Journal, seconds: u64, entries_max: usize) {
+        let mut each = |parsed: Parsed<'_>| {
+            let Parsed::Text(record) = parsed else { panic!("{parsed:?}") };
+            self.payloads.push(record.payload.clone());
+        };
+        self.now += Duration::from_secs(seconds);
+        journal.scan(self.now);
+        if let Some(unread) = journal.next_file() {
+            let first = usize::from_str_radix(unread.cursor.split_once(";i=").unwrap().1, 16).unwrap();
+            for entry in self.entries[first - 1..].iter().take(entries_max) {
+                journal.feed(entry.as_bytes(), 0, &mut each);
+            }
+            journal.close_file(Err(std::io::Error::other("it was killed")));
+        }
+        journal.conclude(&mut each);
+        self.stored.extend(journal.take_changes());
+    }
+}
+
+#[test]
+fn kill_at_any_entry_of_interleaved_stack_traces_loses_and_repeats_nothing() {
+    let lines = [(1, "a"), (2, "b"), (1, "\tat 1"), (2, ""), (2, "c"), (2, "{}"), (1, "\tat 2"), (1, "d")];
+    for (written, read) in (1..=lines.len()).flat_map(|written| (0..=written).map(move |read| (written, read))) {
+        let mut played = Played::new();
+        lines[..written].iter().for_each(|(pid, line)| played.append(*pid, line));
+        played.read(&mut played.start(), 0, read);
+        played.read(&mut played.start(), 0, 2);
+        lines[written..].iter().for_each(|(pid, line)| played.append(*pid, line));
+        for _ in 0..2 {
+            let mut journal = played.start();
+            played.read(&mut journal, 0, usize::MAX);
+            played.read(&mut journal, 1, usize::MAX);
+            assert_eq!([journal.failures(), journal.warnings()].concat(), [""; 0]);
+        }
+        played.payloads.sort();
+        assert_eq!(played.payloads, ["a\n\tat 1\n\tat 2", "b", "c", "d", "{}"], "{written} written, {read} read");
+    }
+}
+
+#[test]
+fn last_lines_of_many_processes_take_bounded_room() {
+    let mut played = Played::new();
+    (0..300).for_each(|pid| played.append(pid, &"x".repeat(50_000)));
+    let mut journal = played.start();
+    played.read(&mut journal, 0, usize::MAX);
+    assert!((90..300).contains(&played.payloads.len()), "{}", played.payloads.len());
+    played.read(&mut journal, 1, usize::MAX);
+    assert_eq!(played.payloads.len(), 300);
 }

@@ -50,7 +50,7 @@ impl Counts {
         let is = ("is", "are");
         let all = [
             (self.lossy, has, "bytes that are not UTF-8, sent as U+FFFD: see --encoding"),
-            (self.carriage_returns, has, "a carriage return inside: only LF and CRLF end a line"),
+            (self.carriage_returns, has, "a carriage return inside, which ends a line only in a file without LF"),
             (self.invalid_json, is, "not valid Metlog JSON: sent as plain text"),
             (self.unmatched, ("does", "do"), "not match --line-regex: sent whole"),
             (self.unparsed, is, "not in the given --format: sent as plain text"),

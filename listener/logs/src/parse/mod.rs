@@ -222,6 +222,11 @@ impl Parser {
         self.times.take_was_local()
     }
 
+    /// True if a file may be a JSON array of its messages.
+    pub(crate) fn reads_json(&self) -> bool {
+        self.format.allows(Format::Json)
+    }
+
     fn is_verbatim(&self) -> bool {
         self.format == Format::Lines && self.pattern.is_none()
     }

@@ -106,6 +106,11 @@ impl Relay {
     /// The message of a payload that is a line of a program's output. The `outer` message has what is known about the
     /// program, which wins unless the line is Metlog JSON.
     pub(crate) fn inside(&mut self, outer: &Record) -> Parsed<'_> {
+        self.inside_with(outer, false)
+    }
+
+    /// Like [`Relay::inside`]. If the outer severity `is_a_guess`, one that the line states wins.
+    pub(crate) fn inside_with(&mut self, outer: &Record, is_a_guess: bool) -> Parsed<'_> {
         let read = self.read_line(&outer.payload, outer.timestamp, true);
         let record = &mut self.record;
         if read.is_statistic {
@@ -116,7 +121,7 @@ impl Relay {
             record.logger.clone_from(&outer.logger);
             record.hostname = outer.hostname.clone().or(record.hostname.take());
             record.pid = outer.pid.or(record.pid);
-            if outer.severity != Severity::default().number() {
+            if outer.severity != Severity::default().number() && !(is_a_guess && read.has_severity) {
                 record.severity = outer.severity;
             }
         }

@@ -106,6 +106,18 @@ fn ships_only_rotations_made_after_the_first_run() {
 }
 
 #[test]
+fn single_run_takes_a_last_line_unless_its_writer_is_still_there() {
+    let mut harness = Harness::new(false);
+    let mut writer = fs::File::create(harness.path("app.log")).unwrap();
+    writer.write_all(b"1\nunfini").unwrap();
+    assert_eq!(harness.ship(), ["1"]);
+    assert!(matches!(&harness.notices[..], [notice] if notice.ends_with("still has the file open")));
+    writer.write_all(b"shed\nlast").unwrap();
+    drop(writer);
+    assert_eq!(harness.ship(), ["1", "unfinished", "last"]);
+}
+
+#[test]
 fn identical_files_are_different_logs() {
     let mut harness = Harness::new(false);
     harness.append("app.log", "ok\n");

@@ -1,0 +1,138 @@
+//! Finds where the lines of a text end: at newlines, at carriage returns, or with each object of a JSON array.
+//!
+//! The start of a text decides, and nothing is carried from one line to the next, so reading can resume after any line.
+
+/// How much of a first line is searched for its end.
+pub const START_BYTES_MAX: usize = 64 << 10;
+
+/// What ends the lines of a text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Framing {
+    /// LF or CRLF. A lone CR is text, as in a progress bar.
+    Newlines,
+    /// CR too.
+    CarriageReturns,
+    /// Each object is a line. So is any text between the objects, other than an array's punctuation.
+    Array,
+}
+
+impl Framing {
+    /// That of a text with this start.
+    pub fn detect(start: &str, takes_arrays: bool) -> Framing {
+        if takes_arrays && first_item(start).is_some_and(may_be_object) {
+            Framing::Array
+        } else if !start.contains('\n') && start.trim_end_matches('\r').contains('\r') {
+            Framing::CarriageReturns
+        } else {
+            Framing::Newlines
+        }
+    }
+
+    /// False if the lines after this start may still change its framing.
+    pub fn is_decided(start: &str) -> bool {
+        start.contains('\n') && !matches!(first_item(start).map(str::trim_ascii_end), Some("" | "{"))
+    }
+}
+
+/// What follows the bracket that opens a text.
+fn first_item(start: &str) -> Option<&str> {
+    Some(start.trim_start_matches('\u{feff}').trim_ascii_start().strip_prefix('[')?.trim_ascii_start())
+}
+
+/// Many text logs start with a bracket too.
+fn may_be_object(item: &str) -> bool {
+    match item.strip_prefix('{').map(str::trim_ascii_start) {
+        Some(members) => members.is_empty() || members.starts_with(['"', '}']),
+        None => matches!(item.trim_ascii_end(), "" | "]"),
+    }
+}
+
+/// What becomes of a byte, or of a unit of UTF-16.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Step {
+    Keep,
+    Skip,
+    /// What was kept so far is punctuation, and the line starts with this unit.
+    Restart,
+    /// It is punctuation, like what was kept so far.
+    Discard,
+    /// It is the last of the line.
+    Close,
+    /// It follows the line.
+    Terminate,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    Start,
+    Text,
+    Object,
+    /// After a line break in an object.
+    Indentation,
+    String,
+    Escape,
+}
+
+/// Finds the end of one line.
+#[derive(Debug)]
+pub struct Splitter {
+    framing: Framing,
+    state: State,
+    /// How many objects are open.
+    depth: usize,
+}
+
+impl Splitter {
+    pub fn new(framing: Framing) -> Splitter {
+        Splitter { framing, state: State::Start, depth: 0 }
+    }
+
+    /// True if all so far is an array's punctuation.
+    pub fn is_between_objects(&self) -> bool {
+        self.framing == Framing::Array && self.state == State::Start
+    }
+
+    pub fn step(&mut self, unit: u16) -> Step {
+        let character = char::from_u32(u32::from(unit)).unwrap_or(char::REPLACEMENT_CHARACTER);
+        let (state, step) = match (self.framing, self.state, character) {
+            (_, State::Start, '\0') => (State::Start, Step::Skip),
+            (Framing::Array, ..) => self.in_array(character),
+            // The second half of a CRLF.
+            (Framing::CarriageReturns, State::Start, '\n') => (State::Start, Step::Skip),
+            (Framing::CarriageReturns, _, '\r') | (_, _, '\n') => (State::Text, Step::Terminate),
+            _ => (State::Text, Step::Keep),
+        };
+        self.state = state;
+        step
+    }
+
+    fn in_array(&mut self, character: char) -> (State, Step) {
+        match (self.state, character) {
+            (State::Start, '\n') => (State::Start, Step::Discard),
+            // The last four are a byte order mark, in UTF-16 and in UTF-8.
+            (State::Start, ' ' | '\t' | '\r' | '[' | ']' | ',' | '\u{feff}' | '\u{ef}' | '\u{bb}' | '\u{bf}') => {
+                (State::Start, Step::Keep)
+            }
+            (State::Start, '{') => {
+                self.depth = 1;
+                (State::Object, Step::Restart)
+            }
+            // No string has a line break, so that object was cut off.
+            (State::Text | State::String | State::Escape, '\n') => (State::Text, Step::Terminate),
+            (State::Start | State::Text, _) => (State::Text, Step::Keep),
+            (State::String, '\\') => (State::Escape, Step::Keep),
+            (State::String, '"') => (State::Object, Step::Keep),
+            (State::String | State::Escape, _) | (_, '"') => (State::String, Step::Keep),
+            (_, '\r' | '\n') | (State::Indentation, ' ' | '\t') => (State::Indentation, Step::Skip),
+            (_, '{') => {
+                self.depth += 1;
+                (State::Object, Step::Keep)
+            }
+            (_, '}') => {
+                self.depth -= 1;
+                (State::Object, if self.depth == 0 { Step::Close } else { Step::Keep })
+            }
+            _ => (State::Object, Step::Keep),
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Makes messages of entries, and selects them. `journalctl` cannot: it expands a pattern of units only once, when it
+//! starts, and does not know the severity that a line states.
+use crate::parse::{Format, Parsed, short};
+use crate::record::{Fields, Record};
+use crate::relay::Relay;
+use glob::Pattern;
+use metlog_model::wire::Severity;
+
+/// The fields that name an entry's unit: that of its process, or the one that systemd writes about.
+const UNIT_FIELDS: [&str; 6] =
+    ["_SYSTEMD_UNIT", "_SYSTEMD_USER_UNIT", "UNIT", "USER_UNIT", "COREDUMP_UNIT", "OBJECT_SYSTEMD_UNIT"];
+/// The fields that can name its logger, best first.
+const LOGGER_FIELDS: [&str; 3] = ["SYSLOG_IDENTIFIER", "_COMM", "_SYSTEMD_UNIT"];
+/// The fields with which Docker and Podman name the container of a line.
+pub const CONTAINER_FIELDS: [&str; 3] = ["CONTAINER_ID", "CONTAINER_ID_FULL", "CONTAINER_NAME"];
+/// How the frames of Python, Java, .NET and Go begin.
+const FRAMES: [&str; 4] = ["\nTraceback (most recent call last)", "\n\tat ", "\n   at ", "\ngoroutine "];
+
+/// Which entries become messages; by default all.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Selection {
+    /// Unless this is empty, only those of these units. `.service` may be left out.
+    pub units: Vec<Pattern>,
+    /// None of these units.
+    pub exclude_units: Vec<Pattern>,
+    /// None that is less urgent.
+    pub priority: Option<Severity>,
+}
+
+/// Where an entry's text comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// A call of a logging function, which has chosen its priority.
+    Call,
+    /// A line that a service has printed. All of them have one priority, unless they have a prefix.
+    Output,
+    /// A line that a container has printed. Its priority only tells stdout from stderr.
+    Container,
+}
+
+impl Kind {
+    pub fn of(entry: &Fields) -> Kind {
+        if CONTAINER_FIELDS.iter().any(|name| entry.get(name).is_some()) {
+            Kind::Container
+        } else if entry.get("_TRANSPORT") == Some("stdout") {
+            Kind::Output
+        } else {
+            Kind::Call
+        }
+    }
+}
+
+/// Parses and selects.
+#[derive(Debug)]
+pub struct Messages {
+    selection: Selection,
+    relay: Relay,
+}
+
+impl Messages {
+    pub fn new(selection: Selection) -> Messages {
+        Messages { selection, relay: Relay::of_payloads(Format::Auto) }
+    }
+
+    pub fn has_unit_of(&self, entry: &Fields) -> bool {
+        let units = entry.iter().filter(|(name, _)| UNIT_FIELDS.contains(name));
+        let names = units.flat_map(|(_, unit)| [unit, unit.strip_suffix(".service").unwrap_or(unit)]);
+        let is_among = |patterns: &[Pattern]| patterns.iter().any(|it| names.clone().any(|name| it.matches(name)));
+        (self.selection.units.is_empty() || is_among(&self.selection.units)) && !is_among(&self.selection.exclude_units)
+    }
+
+    /// Passes on the message of a record from [`fill`]; false if it is not urgent enough.
+    pub fn pass(&mut self, record: &mut Record, kind: Kind, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
+        let is_default = record.severity == Severity::default().number();
+        let parsed = if kind == Kind::Call && !record.payload.starts_with('{') {
+            Parsed::Text(record)
+        } else {
+            // A stack trace may have been joined to a line that states no severity.
+            if is_default && FRAMES.iter().any(|start| record.payload.contains(start)) {
+                record.severity = Severity::ERROR.number();
+            }
+            self.relay.inside_with(record, is_default || kind == Kind::Container)
+        };
+        let is_urgent = match (parsed, self.selection.priority) {
+            (Parsed::Text(record), Some(least)) => record.severity <= least.number(),
+            _ => true,
+        };
+        if is_urgent {
+            each(parsed);
+        }
+        is_urgent
+    }
+}
+
+/// The same fields become columns as in a file of `journalctl --output=json`.
+pub fn fill(record: &mut Record, entry: &Fields, now: i64) {
+    let logger = LOGGER_FIELDS.iter().find_map(|name| entry.get(name).filter(|value| !value.is_empty()));
+    short(logger.unwrap_or("journal")).clone_into(&mut record.logger);
+    "line".clone_into(&mut record.r#type);
+    record.payload.clear();
+    record.fields.clear();
+    let mut time = None;
+    let mut severity = None;
+    let mut has_message = false;
+    record.hostname = None;
+    record.pid = None;
+    for (name, value) in entry.iter() {
+        match name {
+            "__REALTIME_TIMESTAMP" => time = value.parse().ok(),
+            // The others only say where the entry is in the journal.
+            _ if name.starts_with("__") => (),
+            "SYSLOG_IDENTIFIER" if value == record.logger => (),
+            "MESSAGE" if !has_message => {
+                record.payload.push_str(value);
+                has_message = true;
+            }
+            "PRIORITY" if severity.is_none() && Severity::find(value).is_some() => severity = Severity::find(value),
+            "_HOSTNAME" if record.hostname.is_none() => record.hostname = Some(short(value).to_owned()),
+            "_PID" if record.pid.is_none() && value.parse::<i64>().is_ok() => record.pid = value.parse().ok(),
+            _ => record.fields.push(name, value),
+        }
+    }
+    record.timestamp = time.unwrap_or(now);
+    record.severity = severity.unwrap_or_default().number();
+}

@@ -1,0 +1,340 @@
+//! Decides which files of the journal to read from where, takes their entries, and notices those that were lost.
+use super::directory::{self, Found, Header, VOLATILE};
+use super::export::Export;
+use super::messages::{Messages, Selection, fill};
+use super::position::{Cursor, Elsewhere, Position};
+use super::streams::Streams;
+use crate::files::Change;
+use crate::parse::Parsed;
+use crate::record::Record;
+use std::collections::{BTreeMap, HashMap};
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+/// The wait before a file is tried again. For an archived one, which may be damaged for good, it doubles.
+const RETRY: Duration = Duration::from_secs(3);
+const RETRY_MAX: Duration = Duration::from_secs(600);
+/// A position is forgotten this long after its file is gone. A volume may be remounted.
+const FORGET_AFTER: Duration = Duration::from_secs(3_600);
+
+#[derive(Debug, Default)]
+struct Tracked {
+    position: Position,
+    /// The position as it was last stored.
+    stored: String,
+    found: Option<Found>,
+    gone_since: Option<Instant>,
+    /// It was open when it was deleted, and all that it had was read.
+    was_read: bool,
+    failure: Option<Failure>,
+}
+
+#[derive(Debug)]
+struct Failure {
+    cause: String,
+    at: Instant,
+    wait: Duration,
+}
+
+impl Tracked {
+    fn has_unread(&self, header: &Header) -> bool {
+        self.position.count < header.entries || !self.position.held.is_empty()
+    }
+}
+
+/// A file with entries to read.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Unread {
+    /// It may have another name by now.
+    pub file: File,
+    /// Where `journalctl` is to start.
+    pub cursor: String,
+}
+
+/// The file whose entries are being fed.
+#[derive(Debug)]
+struct Reading {
+    key: u64,
+    header: Header,
+    export: Export,
+    elsewhere: Elsewhere,
+}
+
+/// Reads a directory of journal files. After each [`Journal::scan`], the caller passes what `journalctl --output=export`
+/// writes about each [`Journal::next_file`] to [`Journal::feed`].
+#[derive(Debug)]
+pub struct Journal {
+    directory: Option<PathBuf>,
+    messages: Messages,
+    streams: Streams,
+    files: BTreeMap<u64, Tracked>,
+    /// That of an earlier release, until the files have positions.
+    old_cursor: Option<String>,
+    scanned_at: Instant,
+    /// The keys of the files to read, the next one last.
+    queue: Vec<u64>,
+    reading: Option<Reading>,
+    unreadable: Vec<(PathBuf, io::Error)>,
+    /// The latest loss of each kind.
+    losses: BTreeMap<&'static str, String>,
+    forgotten: Vec<u64>,
+}
+
+impl Journal {
+    /// The keys of its [`Change`]s are at least this.
+    pub const FIRST_KEY: u64 = 1 << 63;
+
+    /// Resumes from the `stored` keys and values, or if there are none from the one cursor of an earlier release.
+    /// Without a directory, it reads this host's journal.
+    pub fn new<'s>(
+        directory: Option<PathBuf>,
+        selection: Selection,
+        stored: impl Iterator<Item = (u64, &'s str)>,
+        old_cursor: Option<&str>,
+    ) -> Journal {
+        let mut losses = BTreeMap::new();
+        let restore = |(key, value): (u64, &str)| {
+            let position = serde_json::from_str(value).unwrap_or_else(|error| {
+                losses.insert("position", format!("a position cannot be read, so its file is read again: {error}"));
+                Position::default()
+            });
+            (key, Tracked { position, stored: value.to_owned(), ..Tracked::default() })
+        };
+        let files: BTreeMap<_, _> = stored.map(restore).collect();
+        Journal {
+            directory,
+            messages: Messages::new(selection),
+            streams: Streams::new(),
+            old_cursor: old_cursor.filter(|_| files.is_empty()).map(str::to_owned),
+            files,
+            scanned_at: Instant::now(),
+            queue: Vec::new(),
+            reading: None,
+            unreadable: Vec::new(),
+            losses,
+            forgotten: Vec::new(),
+        }
+    }
+
+    /// Looks for new entries.
+    pub fn scan(&mut self, now: Instant) {
+        let (mut listed, unreadable) = directory::list(self.directory.as_deref());
+        self.unreadable = unreadable;
+        self.scanned_at = now;
+        let old_cursor = self.old_cursor.take_if(|_| !listed.is_empty());
+        if let Some(cursor) = old_cursor.as_deref().and_then(Cursor::parse)
+            && listed.iter().all(|found| found.header.first_time > cursor.time)
+        {
+            let loss = "the last entry that was read is gone: systemd may have deleted unread ones";
+            self.losses.insert("deleted", loss.to_owned());
+        }
+        // A listing can miss a file that is renamed meanwhile.
+        let mut moved = Vec::new();
+        for tracked in self.files.values_mut() {
+            let Some(Found { path, open: Some(file), .. }) = tracked.found.take() else { continue };
+            if file.metadata().is_ok_and(|metadata| metadata.nlink() > 0) {
+                moved.extend(Found::of(path, file).ok().flatten());
+            } else {
+                tracked.was_read = Header::read(&file).ok().flatten().is_some_and(|it| !tracked.has_unread(&it));
+            }
+        }
+        // Of the copies of a file, the longest comes last and wins.
+        listed.sort_by_key(|found| found.header.entries);
+        for found in moved.into_iter().chain(listed) {
+            let header = found.header;
+            let tracked = self.files.entry(Journal::FIRST_KEY | header.id).or_default();
+            if let Some(cursor) = &old_cursor {
+                tracked.position = Position::after(cursor, &header);
+            }
+            tracked.position.path = found.path.to_string_lossy().into_owned();
+            tracked.position.sequence = header.sequence;
+            tracked.gone_since = None;
+            tracked.was_read = false;
+            tracked.found = Some(found);
+        }
+        let mut queue = Vec::new();
+        for (key, tracked) in &self.files {
+            let is_due = tracked.failure.as_ref().is_none_or(|it| now.duration_since(it.at) >= it.wait);
+            if let Some(Found { path, header, .. }) = &tracked.found
+                && is_due
+                && tracked.has_unread(header)
+            {
+                // Originals come before their copies.
+                queue.push((!path.starts_with(VOLATILE), header.sequence, header.first_number, *key));
+            }
+        }
+        queue.sort_unstable();
+        self.queue = queue.into_iter().rev().map(|(.., key)| key).collect();
+    }
+
+    /// The next file that the scan found new entries in.
+    pub fn next_file(&mut self) -> Option<Unread> {
+        loop {
+            let key = self.queue.pop()?;
+            let Found { path, header, open } = self.files.get(&key)?.found.as_ref()?;
+            let header = *header;
+            // The next scan reports why it cannot be opened.
+            let Ok(file) = open.as_ref().map_or_else(|| File::open(path), File::try_clone) else { continue };
+            if Header::read(&file).ok().flatten().is_none_or(|now| now.id != header.id) {
+                continue;
+            }
+            let elsewhere = self.elsewhere(key);
+            // journald may have begun this file in the middle of a copy.
+            let positions = self.files.values().map(|tracked| &tracked.position);
+            let before = positions.filter(|it| it.sequence == header.sequence && it.next == header.first_number);
+            let copies = before.flat_map(|it| &it.runs).filter(|(_, run)| run.is_behind(&elsewhere));
+            let copies = copies.map(|(boot, run)| (*boot, run.clone())).collect();
+            let position = &mut self.files.get_mut(&key)?.position;
+            if position.count == 0 {
+                position.runs = copies;
+            }
+            let number = position.held.first().copied().unwrap_or(position.next).max(header.first_number);
+            self.reading = Some(Reading { key, header, export: Export::default(), elsewhere });
+            return Some(Unread { file, cursor: format!("s={:032x};i={number:x}", header.sequence) });
+        }
+    }
+
+    fn elsewhere(&self, key: u64) -> Elsewhere {
+        let mut elsewhere = Elsewhere::new();
+        let others = self.files.iter().filter(|(other, _)| **other != key);
+        for run in others.flat_map(|(_, tracked)| tracked.position.runs.values()) {
+            let furthest = elsewhere.entry(run.first.clone()).or_default();
+            *furthest = run.last.max(*furthest);
+        }
+        elsewhere
+    }
+
+    /// Passes on the messages that these bytes complete. False once all that the scan found in the file has been read.
+    /// `now` is in µs since 1970 UTC.
+    pub fn feed(&mut self, bytes: &[u8], now: i64, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
+        let Journal { messages, streams, files, scanned_at, reading, losses, .. } = self;
+        let Some(Reading { key, header, export, elsewhere }) = reading else { return false };
+        let Some(tracked) = files.get_mut(key) else { return false };
+        export.feed(bytes, |entry, is_truncated| {
+            let number = entry.get("__CURSOR").and_then(|cursor| tracked.position.advance(cursor, elsewhere));
+            let Some(number) = number.filter(|_| messages.has_unit_of(entry)) else { return };
+            if is_truncated {
+                losses.insert("cut", "entries with more than 2 MiB were cut".to_owned());
+            }
+            let mut record = Record::default();
+            fill(&mut record, entry, now);
+            streams.push(entry, record, (*key, number), *scanned_at, &mut |record, kind| {
+                messages.pass(record, kind, each);
+            });
+        });
+        tracked.has_unread(header)
+    }
+
+    /// Ends the reading of a file, with the outcome of `journalctl`.
+    pub fn close_file(&mut self, outcome: io::Result<()>) {
+        let Some(Reading { key, header, .. }) = self.reading.take() else { return };
+        let Some(tracked) = self.files.get_mut(&key) else { return };
+        let last_failure = tracked.failure.take();
+        if tracked.has_unread(&header) && outcome.is_ok() && tracked.position.next > header.last_number {
+            self.losses.insert("damaged", format!("{}: damaged entries were skipped", tracked.position.path));
+            tracked.position.count = header.entries;
+            tracked.position.held.clear();
+        }
+        if tracked.has_unread(&header) {
+            let cause = outcome.err().map_or_else(|| "the rest of the file is damaged".to_owned(), |it| it.to_string());
+            let wait = last_failure.filter(|_| header.is_archived).map_or(RETRY, |it| RETRY_MAX.min(2 * it.wait));
+            tracked.failure = Some(Failure { cause, at: self.scanned_at, wait });
+        } else {
+            tracked.position.covered_by = None;
+        }
+    }
+
+    /// After the last file of a scan: passes on the messages that no line has continued for a while, and notes which
+    /// files are gone.
+    pub fn conclude(&mut self, each: &mut dyn FnMut(Parsed<'_>)) {
+        let now = self.scanned_at;
+        self.streams.pass_quiet(now, &mut |record, kind| {
+            self.messages.pass(record, kind, each);
+        });
+        // While files cannot be listed, none is known to be gone.
+        let is_listed = self.unreadable.iter().all(|(_, error)| error.kind() == ErrorKind::InvalidData);
+        let is_missing = |tracked: &Tracked| is_listed && tracked.found.is_none() && !tracked.position.is_finished;
+        let lost = self.files.iter().find(|(key, tracked)| is_missing(tracked) && !self.is_continued(**key, tracked));
+        if let Some((_, Tracked { position, .. })) = lost {
+            let loss = format!("{} is gone with its last entries: systemd may have deleted unread ones", position.path);
+            self.losses.insert("deleted", loss);
+        }
+        let has_files = self.files.values().any(|tracked| tracked.found.is_some());
+        self.files.retain(|key, tracked| {
+            if let Some(Found { header, .. }) = &tracked.found {
+                tracked.position.is_finished = header.is_archived && !tracked.has_unread(header);
+                return true;
+            }
+            tracked.position.is_finished |= is_listed;
+            let is_kept =
+                !is_listed || !has_files || now.duration_since(*tracked.gone_since.get_or_insert(now)) < FORGET_AFTER;
+            self.forgotten.extend((!is_kept).then_some(*key));
+            is_kept
+        });
+    }
+
+    /// True if a file that is gone is known to have had nothing unread that another file lacks.
+    fn is_continued(&self, key: u64, gone: &Tracked) -> bool {
+        let Position { sequence, next, held, runs, .. } = &gone.position;
+        let mut headers = self.files.values().filter_map(|tracked| Some(tracked.found.as_ref()?.header));
+        let has_successor = headers.any(|header| header.sequence == *sequence && header.first_number == *next);
+        let has_copy = || {
+            let elsewhere = self.elsewhere(key);
+            !runs.is_empty() && runs.values().all(|run| run.is_within(&elsewhere))
+        };
+        gone.was_read || (held.is_empty() && (has_successor || has_copy()))
+    }
+
+    /// Passes on the messages that wait for more lines, since a volatile journal may not be there for the next run.
+    pub fn finish(&mut self, each: &mut dyn FnMut(Parsed<'_>)) {
+        self.streams.pass_all(&mut |record, kind| {
+            self.messages.pass(record, kind, each);
+        });
+    }
+
+    /// What has changed since the last call. It must be stored together with the messages that were passed on meanwhile.
+    pub fn take_changes(&mut self) -> Vec<Change> {
+        let mut held = HashMap::<u64, Vec<u64>>::new();
+        self.streams.origins().for_each(|(key, number)| held.entry(key).or_default().push(number));
+        let mut changes = Vec::from_iter(self.forgotten.drain(..).map(|key| (key, String::new())));
+        for (key, tracked) in &mut self.files {
+            let mut position = tracked.position.clone();
+            position.held.extend(held.remove(key).unwrap_or_default());
+            position.is_finished &= position.held.is_empty() || tracked.found.is_none();
+            if let Some(value) = serde_json::to_string(&position).ok().filter(|value| *value != tracked.stored) {
+                tracked.stored.clone_from(&value);
+                changes.push((*key, value));
+            }
+        }
+        changes
+    }
+
+    /// Why new entries cannot be read.
+    pub fn failures(&self) -> Vec<String> {
+        let describe = |(path, error): &(PathBuf, io::Error)| {
+            let is_denied = error.kind() == ErrorKind::PermissionDenied;
+            let advice = if is_denied { ": the user needs the file's group, such as systemd-journal" } else { "" };
+            format!("{}: {error}{advice}", path.display())
+        };
+        let unreadable = self.unreadable.iter().filter(|(_, error)| error.kind() != ErrorKind::InvalidData);
+        unreadable.map(describe).chain(self.failed_files(false)).collect()
+    }
+
+    /// What was lost since the start, and the old files that cannot be read.
+    pub fn warnings(&self) -> Vec<String> {
+        let damaged = self.unreadable.iter().filter(|(_, error)| error.kind() == ErrorKind::InvalidData);
+        let damaged = damaged.map(|(path, error)| format!("{}: {error}", path.display()));
+        self.losses.values().cloned().chain(damaged).chain(self.failed_files(true)).collect()
+    }
+
+    fn failed_files(&self, is_archived: bool) -> impl Iterator<Item = String> {
+        self.files.values().filter_map(move |tracked| {
+            tracked.found.as_ref().filter(|found| found.header.is_archived == is_archived)?;
+            Some(format!("{}: {}", tracked.position.path, tracked.failure.as_ref()?.cause))
+        })
+    }
+}

@@ -1,0 +1,192 @@
+//! Joins the lines that each process or container has printed: a message with its stack trace, and the parts of a long line.
+//!
+//! What is held back is never stored, since privacy rules have not seen it. A position lists its entries instead.
+use super::messages::{CONTAINER_FIELDS, Kind};
+use crate::lines::{LINE_BYTES_MAX, Line};
+use crate::parse::{Format, Joiner, Multiline, Options, Output, Parsed, Parser, Previous, Settled};
+use crate::record::{Fields, Record};
+use std::collections::{HashMap, VecDeque};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+/// A message is complete once nothing has continued it for this long.
+const QUIET: Duration = Duration::from_secs(1);
+/// Beyond this much in all, the streams that were continued longest ago are complete.
+const HELD_BYTES_MAX: usize = 8 << 20;
+/// What an entry takes besides its text, at the least.
+const ENTRY_BYTES: usize = 512;
+/// The fields that tell the streams of services apart.
+const PROCESS_FIELDS: [&str; 5] = ["_BOOT_ID", "_MACHINE_ID", "_STREAM_ID", "_PID", "SYSLOG_IDENTIFIER"];
+
+/// The key of an entry's file, and its number there.
+pub type Origin = (u64, u64);
+type Each<'e> = &'e mut dyn FnMut(&mut Record, Kind);
+
+/// A line that has not been passed on.
+#[derive(Debug)]
+struct Held {
+    record: Record,
+    origins: Vec<Origin>,
+    /// Its position for the joiner.
+    index: u64,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct Stream {
+    kind: Kind,
+    joiner: Joiner<u64>,
+    lines: VecDeque<Held>,
+    /// A line whose last part is still to come.
+    partial: Option<Held>,
+    /// The index of its last entry, and when that was read.
+    last: (u64, Instant),
+}
+
+/// The streams that hold something.
+#[derive(Debug)]
+pub struct Streams {
+    /// It leaves the joined lines as they are.
+    parser: Parser,
+    streams: HashMap<String, Stream>,
+    /// How many entries were taken, and their size since the last check of [`HELD_BYTES_MAX`].
+    count: u64,
+    new_bytes: usize,
+}
+
+impl Streams {
+    pub fn new() -> Streams {
+        let options = Options { format: Format::Lines, multiline: Some(Multiline::Auto), ..Options::default() };
+        Streams { parser: Parser::new(options), streams: HashMap::new(), count: 0, new_bytes: 0 }
+    }
+
+    /// Takes an entry and its record, and passes on what is complete then.
+    pub fn push(&mut self, entry: &Fields, mut record: Record, origin: Origin, now: Instant, each: Each<'_>) {
+        let kind = Kind::of(entry);
+        let names: &[&str] = match kind {
+            Kind::Call => return each(&mut record, kind),
+            Kind::Output => &PROCESS_FIELDS,
+            Kind::Container => &CONTAINER_FIELDS,
+        };
+        let is_stderr = kind == Kind::Container && entry.get("PRIORITY") == Some("3");
+        let values = names.iter().flat_map(|name| [entry.get(name).unwrap_or_default(), "\n"]);
+        let key: String = values.chain(is_stderr.then_some("stderr")).collect();
+        self.count += 1;
+        let last = (self.count, now);
+        let new = || Stream { kind, joiner: Joiner::new(Path::new("")), lines: VecDeque::new(), partial: None, last };
+        let stream = self.streams.entry(key).or_insert_with(new);
+        stream.last = last;
+        let bytes = record.bytes(0) + ENTRY_BYTES;
+        self.new_bytes += bytes;
+        let line = match stream.partial.take() {
+            None => Held { record, origins: vec![origin], index: self.count, bytes },
+            Some(mut line) => {
+                line.record.payload.push_str(&record.payload);
+                line.origins.push(origin);
+                line.bytes += bytes;
+                line
+            }
+        };
+        let is_partial =
+            entry.get("CONTAINER_PARTIAL_MESSAGE") == Some("true") || entry.get("_LINE_BREAK") == Some("line-max");
+        // The last part must fit too.
+        if is_partial && line.record.payload.len() < LINE_BYTES_MAX / 2 {
+            stream.partial = Some(line);
+        } else {
+            stream.push(line, &mut self.parser, each);
+        }
+        if self.new_bytes >= HELD_BYTES_MAX / 4 {
+            self.make_room(each);
+        }
+    }
+
+    /// Passes on the messages that nothing has continued for a while.
+    pub fn pass_quiet(&mut self, now: Instant, each: Each<'_>) {
+        self.pass(|stream| now.duration_since(stream.last.1) >= QUIET, each);
+    }
+
+    pub fn pass_all(&mut self, each: Each<'_>) {
+        self.pass(|_| true, each);
+    }
+
+    /// The entries that have not been passed on.
+    pub fn origins(&self) -> impl Iterator<Item = Origin> {
+        self.streams.values().flat_map(Stream::held).flat_map(|line| line.origins.iter().copied())
+    }
+
+    fn make_room(&mut self, each: Each<'_>) {
+        self.new_bytes = 0;
+        let size = |stream: &Stream| (stream.last.0, stream.held().map(|line| line.bytes).sum::<usize>() + ENTRY_BYTES);
+        let mut sizes = Vec::from_iter(self.streams.values().map(size));
+        sizes.sort_unstable();
+        let mut total = 0;
+        let overflowing = sizes.iter().rfind(|(_, bytes)| {
+            total += bytes;
+            total > HELD_BYTES_MAX
+        });
+        if let Some((last, _)) = overflowing {
+            self.pass(|stream| stream.last.0 <= *last, each);
+        }
+    }
+
+    fn pass(&mut self, is_complete: impl Fn(&Stream) -> bool, each: Each<'_>) {
+        let mut complete = Vec::from_iter(self.streams.extract_if(|_, it| is_complete(it)).map(|(_, stream)| stream));
+        complete.sort_unstable_by_key(|stream| stream.last.0);
+        for mut stream in complete {
+            if let Some(line) = stream.partial.take() {
+                stream.push(line, &mut self.parser, each);
+            }
+            stream.join(&mut self.parser, each, |joiner, output| joiner.flush(Settled::ALL, output));
+        }
+    }
+}
+
+impl Stream {
+    fn held(&self) -> impl Iterator<Item = &Held> {
+        self.lines.iter().chain(&self.partial)
+    }
+
+    fn push(&mut self, mut line: Held, parser: &mut Parser, each: Each<'_>) {
+        // Podman keeps the newline.
+        let payload = &mut line.record.payload;
+        payload.truncate(payload.trim_end_matches(['\r', '\n']).len());
+        let text = payload.clone();
+        let index = line.index;
+        let is_json = text.starts_with('{') && text.ends_with('}');
+        self.lines.push_back(line);
+        self.join(parser, each, |joiner, output| {
+            joiner.push(Line { text, ..Line::default() }, index, index, output);
+            // No stack trace follows JSON.
+            if is_json && joiner.held_from() == Some(index) {
+                joiner.flush(Settled::ALL, output);
+            }
+        });
+    }
+
+    /// Lets the joiner act, and passes on each text that it yields in the record of that text's first line.
+    fn join(&mut self, parser: &mut Parser, each: Each<'_>, act: impl FnOnce(&mut Joiner<u64>, &mut Output<'_>)) {
+        let Stream { kind, joiner, lines, .. } = self;
+        let mut pass = |parsed: Parsed<'_>| {
+            let text = match parsed {
+                Parsed::Text(record) => record.payload.as_str(),
+                Parsed::Json(_, text) | Parsed::Statistic(text) => text,
+            };
+            // The joiner drops the blank lines after a message.
+            let is_dropped = |line: &str| line.trim_ascii().is_empty() && line.lines().next() != text.lines().next();
+            let mut records = std::iter::from_fn(|| lines.pop_front()).map(|line| line.record);
+            let Some(mut first) = records.find(|record| !is_dropped(&record.payload)) else { return };
+            let mut length = first.payload.len();
+            while length < text.len()
+                && let Some(next) = records.next()
+            {
+                length += 1 + next.payload.len();
+                first.severity = first.severity.min(next.severity);
+            }
+            text.clone_into(&mut first.payload);
+            each(&mut first, *kind);
+        };
+        act(joiner, &mut parser.output(&mut Previous::default(), 0, &mut pass));
+        let held_from = joiner.held_from();
+        while lines.pop_front_if(|line| held_from.is_none_or(|index| line.index < index)).is_some() {}
+    }
+}

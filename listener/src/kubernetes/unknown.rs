@@ -1,0 +1,114 @@
+//! Decides how long the logs of a pod wait for the API to describe it, since it may be excluded.
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// A watch that has not reported a pod by then is checked with a list.
+const LIST_AFTER: Duration = Duration::from_secs(2);
+/// The wait for a pod that a list lacks: the kubelet starts a static pod before it tells the API.
+const WAIT_MIN: Duration = Duration::from_secs(10);
+/// The wait for an API that neither responds nor fails.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+/// Nothing waits once the API has failed for this long.
+const OUTAGE: Duration = Duration::from_secs(5);
+/// A pod is forgotten this long after its logs last had new lines.
+const FORGET_AFTER: Duration = Duration::from_secs(3_600);
+
+#[derive(Debug)]
+struct Asked {
+    first: Instant,
+    last: Instant,
+    is_given_up: bool,
+}
+
+/// The pods that have logs, and that the API has not described.
+#[derive(Debug, Default)]
+pub struct Unknown {
+    /// By `namespace/name` and UID.
+    pods: BTreeMap<(String, Option<String>), Asked>,
+    is_watching: bool,
+    failing_since: Option<Instant>,
+    /// When the last list was asked for that did not come from a cache.
+    pub listed_at: Option<Instant>,
+    /// Some log has belonged to a pod that the API described.
+    pub has_known_a_log: bool,
+}
+
+impl Unknown {
+    /// Notes that an unknown pod has new lines; true if they are to wait.
+    pub fn is_awaited(&mut self, name: &str, uid: Option<&str>, now: Instant) -> bool {
+        let key = (name.to_owned(), uid.map(str::to_owned));
+        let asked = self.pods.entry(key).or_insert(Asked { first: now, last: now, is_given_up: false });
+        let is_absent = self.listed_at.is_some_and(|at| at >= asked.first);
+        let is_outage = self.failing_since.is_some_and(|since| now.duration_since(since) >= OUTAGE);
+        asked.last = now;
+        asked.is_given_up |=
+            is_outage || now.duration_since(asked.first) >= if is_absent { WAIT_MIN } else { WAIT_MAX };
+        !asked.is_given_up
+    }
+
+    /// Notes that the API has described a pod; true if it was unknown.
+    pub fn found(&mut self, name: &str, uid: &str) -> bool {
+        let mut remove = |uid| self.pods.remove(&(name.to_owned(), uid)).is_some();
+        remove(Some(uid.to_owned())) | remove(None)
+    }
+
+    pub fn set_failing(&mut self, is_failing: bool, now: Instant) {
+        self.is_watching = !is_failing;
+        self.failing_since = is_failing.then(|| self.failing_since.unwrap_or(now));
+    }
+
+    /// True if the watch works, and a pod is overdue that no list has ruled out.
+    pub fn needs_list(&self, now: Instant) -> bool {
+        let is_overdue = |asked: &Asked| {
+            let waited = now.duration_since(asked.first);
+            (LIST_AFTER..WAIT_MAX).contains(&waited) && self.listed_at.is_none_or(|at| at < asked.first)
+        };
+        self.is_watching && self.pods.values().any(is_overdue)
+    }
+
+    /// The names of those whose logs were read, unless an outage explains that.
+    pub fn given_up(&mut self, now: Instant) -> Vec<String> {
+        self.pods.retain(|_, asked| now.duration_since(asked.last) < FORGET_AFTER);
+        let given_up = self.pods.iter().filter(|(_, asked)| self.is_watching && asked.is_given_up);
+        given_up.map(|((name, _), _)| name.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// For how many seconds a new pod's lines wait, if `each_second` happens meanwhile.
+    fn seconds_waited(each_second: impl Fn(&mut Unknown, Instant)) -> usize {
+        let mut unknown = Unknown::default();
+        let start = Instant::now();
+        let times = (0..100).map(|seconds| start + Duration::from_secs(seconds));
+        let waiting = times.take_while(|now| {
+            each_second(&mut unknown, *now);
+            unknown.is_awaited("shop/cart", Some("1"), *now)
+        });
+        waiting.count()
+    }
+
+    #[test]
+    fn every_wait_is_bounded() {
+        assert_eq!(seconds_waited(|_, _| ()), 30);
+        assert_eq!(seconds_waited(|unknown, now| unknown.set_failing(true, now)), 5);
+        let lists = |unknown: &mut Unknown, now| {
+            unknown.set_failing(false, now);
+            if unknown.needs_list(now) {
+                unknown.listed_at = Some(now);
+            }
+        };
+        assert_eq!(seconds_waited(lists), 10);
+    }
+
+    #[test]
+    fn list_from_before_a_log_appeared_does_not_rule_out_its_pod() {
+        let start = Instant::now();
+        let mut unknown = Unknown { listed_at: Some(start), ..Unknown::default() };
+        assert!(unknown.is_awaited("shop/cart", None, start + LIST_AFTER));
+        assert!(unknown.is_awaited("shop/cart", None, start + 2 * WAIT_MIN));
+        assert!(unknown.found("shop/cart", "1") && !unknown.found("shop/cart", "1"));
+    }
+}

@@ -1,0 +1,32 @@
+//! What health says about the inputs: those that have stopped working, and what the others have lost.
+use crate::problems::Level;
+use crate::{Listener, lock};
+use std::io::ErrorKind;
+use std::path::Path;
+
+/// How many are listed of each kind. A directory can have thousands of unreadable files.
+const LISTED_MAX: usize = 10;
+
+impl Listener {
+    pub(super) fn input_failures(&self) -> Vec<String> {
+        let files = lock(&self.inner.files).failures.clone();
+        let is_deleted = |path: &str| Path::new(path).metadata().is_err_and(|it| it.kind() == ErrorKind::NotFound);
+        let sockets = self.inner.addresses.iter().filter_map(|(key, address)| {
+            let path = address.strip_prefix("unix:").filter(|path| is_deleted(path))?;
+            Some(format!("listener.{key}: the socket {path} was deleted, so no program can connect: restart metlog"))
+        });
+        sockets.chain(listed(self.inner.problems.of(Level::Failure))).chain(listed(files)).collect()
+    }
+
+    pub(super) fn input_warnings(&self) -> Vec<String> {
+        let files = lock(&self.inner.files).warnings.clone();
+        listed(self.inner.problems.of(Level::Warning)).chain(listed(files)).collect()
+    }
+}
+
+fn listed(problems: Vec<String>) -> impl Iterator<Item = String> {
+    let more = problems.len().saturating_sub(LISTED_MAX);
+    let rest = (more > 0).then(|| format!("and {more} more: see /api/files"));
+    // Others choose the names of files, and these go to terminals.
+    problems.into_iter().take(LISTED_MAX).map(|problem| problem.replace(char::is_control, "\u{fffd}")).chain(rest)
+}
