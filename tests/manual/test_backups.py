@@ -59,12 +59,13 @@ def assert_each_once(metlog, stored):
 
 @contextlib.contextmanager
 def merging(binary, folder, url, options=""):
-    metlog = Metlog(binary, folder, roll="200ms", parquet=options, extra=MERGING, warehouse=folder / "data/warehouse")
+    metlog = Metlog(binary, folder, roll="200ms", extra=MERGING, warehouse=folder / "data/warehouse")
     try:
         metlog.url = url
         if options:
             metlog.stop()
-            metlog.config.write_text(metlog.config.read_text().replace(f"file://{folder}/data/warehouse", url))
+            local = f'url = "file://{folder}/data/warehouse"\n'
+            metlog.config.write_text(metlog.config.read_text().replace(local, f'url = "{url}"\n{options}'))
             metlog.start()
         yield metlog
     finally:

@@ -1,5 +1,5 @@
 //! The crate's error type.
-use crate::catalog::Loss;
+use crate::loss::Loss;
 use metlog_model::table::Table;
 
 /// Why an operation on the warehouse failed.

@@ -9,6 +9,7 @@ pub mod catalog;
 pub mod error;
 #[doc(hidden)]
 pub mod layout;
+mod loss;
 mod place;
 #[doc(hidden)]
 pub mod read;
@@ -17,8 +18,8 @@ pub mod search;
 #[doc(hidden)]
 pub mod storage;
 
-pub use catalog::{Defect, Loss};
 pub use error::{Error, Result};
 pub use layout::{Day, Side};
+pub use loss::{Defect, Loss};
 pub use place::Place;
 pub use read::{Catalog, DailyPart, Found, Hot, Object, Substitute, TableView, substitute_daily};

@@ -8,9 +8,10 @@ mod manifest;
 mod stand_ins;
 mod survey;
 
+pub use crate::loss::{Defect, Loss};
 pub use cover::{Cover, Fingerprint};
 pub use daily::{DailyKind, StoredDaily};
-pub use losses::{Defect, Loss, Losses};
+pub use losses::Losses;
 pub use manifest::{
     CLOCK_LEAD_MICROS, CLOSED_AFTER_MICROS, Checked, Expired, HourState, Manifest, Merged, State, StoredSide,
     TRUST_MICROS, fingerprint,

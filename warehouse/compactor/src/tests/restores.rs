@@ -244,12 +244,19 @@ async fn replacement_of_an_earlier_release_is_told_from_its_originals_by_its_row
     let mut writer = parquet::arrow::ArrowWriter::try_new(Vec::new(), rows.schema(), None).unwrap();
     writer.write(&rows).unwrap();
 
-    let restored = Warehouse::remote();
-    for (key, content) in backup.into_iter().chain([(key.clone(), writer.into_inner().unwrap().into())]) {
-        restored.write(&key, content).await;
+    let replacement = writer.into_inner().unwrap();
+    for is_entered_first in [false, true] {
+        let restored = Warehouse::remote();
+        restored.write(&key, replacement.clone()).await;
+        if is_entered_first {
+            restored.compact(Mode::Complete, &replacing()).await;
+        }
+        for (key, content) in backup.clone() {
+            restored.write(&key, content).await;
+        }
+        assert!(is_entered_first || restored.reported().await == [key.as_str()]);
+        restored.compact(Mode::Complete, &replacing()).await;
+        assert_eq!(restored.glob("messages", "payload").await, ["a", "b", "last"]);
+        assert_eq!(restored.verify(false, false).await, []);
     }
-    assert_eq!(restored.reported().await, [key]);
-    restored.compact(Mode::Complete, &replacing()).await;
-    assert_eq!(restored.glob("messages", "payload").await, ["a", "b", "last"]);
-    assert_eq!(restored.verify(false, false).await, []);
 }

@@ -35,9 +35,15 @@ impl Compactor {
             self.check_footers(state, listing, unreadable).await?;
         }
         let mut unknown = state.find_unknown(&self.storage, listing).await?;
-        for merged in unknown.iter_mut().filter(|merged| merged.cover.is_empty()) {
+        // A replacement of an earlier release has only its rows to tell its inputs by, whenever they return.
+        let is_new = |path| !state.unmerged.contains(path) && !state.merged.iter().any(|it| it.cover.contains(path));
+        let has_new = state.merged.iter().any(|merged| merged.cover.is_empty())
+            && listing.iter().any(|object| Kind::from(&object.path) == Kind::Original && is_new(&object.path));
+        let known = state.merged.iter_mut().filter(|_| has_new);
+        for merged in known.chain(&mut unknown).filter(|merged| merged.cover.is_empty()) {
             let Some(replacement) = merged.replacement_in(listing) else { continue };
             merged.cover = self.originals_within(replacement, listing).await?;
+            state.epoch += u64::from(!merged.cover.is_empty());
         }
         let has_copy = |it: &Merged| copies.get(&self.storage.path(&it.id.copy_key(table, hour))) == Some(&it.size);
         state.survey((table, hour), listing, unknown, has_copy);
