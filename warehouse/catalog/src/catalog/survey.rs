@@ -152,11 +152,11 @@ impl HourState {
     fn admit(&mut self, mut new: Merged, name: impl Fn(&Merged) -> Cover) {
         // What it replaces is about to be deleted, which invalidates the listings in progress.
         self.epoch += 1;
+        self.losses.doubled = self.losses.doubled.without(&name(&new));
         if self.hide(&new, &name(&new)) {
             return;
         }
-        let is_superseded =
-            |new: &Merged, old: &Merged| old.state == State::Replaced && new.supersedes(old, &name(old));
+        let is_superseded = |new: &Merged, old: &Merged| old.state != State::Copy && new.supersedes(old, &name(old));
         let is_rival =
             |old: &&mut Merged| old.state != State::Copy && !is_superseded(&new, old) && old.cover.overlaps(&new.cover);
         if let Some(rival) = self.merged.iter_mut().find(is_rival) {

@@ -149,7 +149,7 @@ async fn copy_outlives_its_lost_original_and_a_repair_puts_it_in_the_table() {
                 warehouse.ahead.set(hours * HOUR);
                 warehouse.compact(Mode::Complete, &Settings::default()).await;
             }
-            assert_eq!(warehouse.outcomes(false, false).await, [(key.clone(), Outcome::Repairable)]);
+            assert_eq!(warehouse.outcomes(false, true).await, [(key.clone(), Outcome::Repairable)], "not given up");
             assert_eq!(warehouse.outcomes(true, false).await, [(key, Outcome::Repaired)]);
             assert_eq!(warehouse.glob("messages", "payload").await, ["a", "b", "c"]);
             assert_eq!(warehouse.payloads().await, ["a", "b", "c"]);

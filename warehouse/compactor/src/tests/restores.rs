@@ -168,8 +168,11 @@ async fn simulation_of_backups_finds_each_planted_bug() {
 #[tokio::test]
 async fn segment_that_returns_with_other_rows_keeps_both() {
     for warehouse in Warehouse::both() {
-        warehouse.store(3, "app", &["a", "b", "c"]).await;
+        warehouse.store(3, "app", &["a", "b"]).await;
+        warehouse.store(3, "secret", &["password"]).await;
+        warehouse.store(3, "app", &["c"]).await;
         warehouse.compact(Mode::Complete, &replacing()).await;
+        warehouse.compactor(&replacing()).erase(Table::Messages, &Logger("secret")).await.unwrap();
         let at = warehouse.hours_ago(3);
         let mut path = metlog_model::object_path::ObjectPath::parse(&warehouse.keys("messages").await[1]).unwrap();
         // As a listener of an earlier release does after a restore: it goes on with one segment, and starts another.

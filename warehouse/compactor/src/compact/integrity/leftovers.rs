@@ -78,9 +78,8 @@ impl DayJob<'_> {
             // The next round records the damage, and then these are the last good copies.
             rows => compactor.skip_unreadable(&holder, rows, self.report)?.ok_or(Error::Conflict)?,
         };
-        // Rows that it lacks may have been erased from it, and must not return then.
-        let is_rewritten = holder.size != merged.size;
-        if is_rewritten && merged.is_intact(listing) {
+        // These are the very inputs, so the rows that it lacks were erased from it. In any other case they may be new.
+        if holder.size != merged.size && merged.is_intact(listing) {
             return Ok(());
         }
         // The name of a replacement is never used twice.
@@ -93,7 +92,6 @@ impl DayJob<'_> {
             let repeats = rows.repeats();
             let (rest, count) = match compactor.codec.erase(&input.path, bytes, &repeats) {
                 Ok((_, 0)) | Err(Error::Parquet(_)) => continue,
-                Ok(_) if is_rewritten && repeats.has_matched() && !is_doubled(input) => continue,
                 other => other?,
             };
             tracing::warn!(

@@ -120,8 +120,12 @@ impl Verifier<'_> {
     pub(super) async fn accept(&mut self, partition: Partition) -> Result<()> {
         let storage = self.compactor.storage.clone();
         let look = self.look(partition).await?;
-        for Problem { finding, fix } in &look.problems {
-            let kind = ObjectPath::parse(&finding.key).map(|path| Kind::from(&path));
+        let mut given_up = Vec::new();
+        // Rows that have another copy are given up only if a repair has been tried.
+        let hopeless = look.problems.iter().filter(|it| self.scope.repairs || matches!(it.fix, Fix::None));
+        for Problem { finding, fix } in hopeless {
+            let path = ObjectPath::parse(&finding.key);
+            let kind = path.as_ref().map(Kind::from);
             match (kind, finding.defect, fix) {
                 (Some(Kind::Guard(_)), _, Fix::None) => storage.delete(vec![storage.path(&finding.key)]).await?,
                 (Some(_), Defect::Damaged, _) => {
@@ -135,15 +139,16 @@ impl Verifier<'_> {
                 _ => continue,
             }
             self.accepted.insert(finding.key.clone());
+            given_up.extend(path);
         }
         let Some((hour, manifest)) = partition.hour().zip(look.manifest) else { return Ok(()) };
-        // They would tell of the loss again.
-        let spare = manifest.hour(hour).losses.merged.iter().map(|it| storage.path(&it.id.copy_key(self.table, hour)));
-        storage.delete(spare.collect()).await?;
-        // A loss that has come since the first look stays.
         let table = self.table;
-        let accepted: Vec<ObjectPath> = manifest.hour(hour).losses.iter(table, hour).map(|loss| loss.path).collect();
-        let accepted: Cover = accepted.iter().collect();
+        let accepted: Cover = given_up.iter().collect();
+        // These copies are damaged too, or a repair had used them. They would tell of the loss again.
+        let is_useless =
+            |merged: &&Merged| accepted.contains(&merged.id.path(table, hour)) || merged.cover.overlaps(&accepted);
+        let useless = manifest.hour(hour).losses.merged.iter().filter(is_useless);
+        storage.delete(useless.map(|it| storage.path(&it.id.copy_key(table, hour))).collect()).await?;
         let forget = |manifest: &mut Manifest| {
             let state = manifest.hour_mut(hour);
             state.unmerged = state.unmerged.without(&accepted);
