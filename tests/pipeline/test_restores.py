@@ -129,6 +129,20 @@ def test_a_moved_directory_with_its_warehouse_keeps_its_name(start, tmp_path):
     assert (json.loads((metlog.data / "owner.json").read_text())["name"], payloads(metlog)) == ("web", ["a", "b"])
 
 
+def test_a_restored_listener_warns_that_it_reads_logs_again(start, tmp_path):
+    metlog, log = start("web"), tmp_path / "app.log"
+    log.write_text("a\n")
+    restart(metlog, "[query]", f'[[listener.files]]\npaths = ["{log}"]\n[query]')
+    until("the line is read", lambda: payloads(metlog) == ["a"])
+    metlog.stop()
+    shutil.copytree(metlog.data, tmp_path / "backup")
+    metlog.start()
+    store(metlog, "b", "c")
+    assert not any("stored again" in warning for warning in metlog.health().get("warnings", []))
+    restore(metlog, tmp_path / "backup", is_image=True)
+    until("it warns", lambda: any("stored again" in warning for warning in metlog.health().get("warnings", [])))
+
+
 def test_two_running_clones_see_each_others_rows(start, tmp_path):
     first, clone = start("first"), start("clone", tmp_path / "unused")
     clone.config.write_text(clone.config.read_text().replace("unused", "warehouse"))

@@ -16,6 +16,7 @@ use metlog_model::window::Window;
 use metlog_sink::Batch;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
 
 /// The next delivery for a window sink.
@@ -38,6 +39,8 @@ pub struct Outbox {
     writer: Arc<Writer>,
     /// See [`Outbox::stored_name`].
     name: watch::Sender<Arc<str>>,
+    /// Set once the store has found the data directory to be restored, reverted or cloned.
+    pub is_restored: AtomicBool,
     pub(super) segments: Ranked<Segments>,
     pub quota: SetAsideQuota,
     acknowledging: Ranked<()>,
@@ -51,6 +54,7 @@ impl Outbox {
         Outbox {
             quota: SetAsideQuota::new(&config, writer.clone()),
             name: watch::Sender::new(config.name.as_str().into()),
+            is_restored: AtomicBool::new(false),
             config,
             writer,
             segments: Ranked::new(Rank::Segments, segments),
@@ -73,6 +77,7 @@ impl Outbox {
     /// Changes that name. Nothing may be stored under the new one yet, or queries would see its rows twice.
     pub fn rename(&self, name: &str) {
         self.name.send_replace(name.into());
+        self.is_restored.store(true, Ordering::Relaxed);
     }
 
     /// The number of the active segment.

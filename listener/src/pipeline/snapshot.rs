@@ -7,6 +7,7 @@ use arrow::array::RecordBatch;
 use metlog_model::hot::{ColdSegment, HotRows};
 use metlog_model::table::TableMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 impl Pipeline {
     /// A snapshot of all tables' rows that are not in the store, with their first segment and the segments whose rows
@@ -63,6 +64,16 @@ impl Pipeline {
         let failures = failures.into_iter().filter_map(Failure::problem);
         let others = [self.counters.kernel_problem(), self.memory.recent_refusals(), self.outbox.quota.problem()];
         failures.chain(others.into_iter().flatten()).collect()
+    }
+
+    /// The warning for a restored data directory that follows logs: no receipt says how far its twin has read them.
+    pub fn restore_warning(&self) -> Option<String> {
+        let is_restored = self.outbox.is_restored.load(Ordering::Relaxed);
+        (is_restored && self.active.with_ordered(|ordered| !ordered.senders.positions.is_empty())).then(|| {
+            "the data directory was restored, reverted or cloned: log lines that were read since its copy was made are \
+             stored again"
+                .to_owned()
+        })
     }
 
     /// True if messages were lost recently: refused by the disk or dropped by the kernel.

@@ -1,7 +1,8 @@
 //! Offers what was set aside to the sinks again, so that being set aside is never a dead end.
 //!
 //! A segment is stored under its own number, so any part already there is overwritten. Records that an older program
-//! could not read are stored under the listener's name plus `.recovered`.
+//! could not read are stored under the listener's name plus `.recovered`. So is the rest of a segment whose part is merged
+//! by now, or whose number a clone may have used.
 use super::lock;
 use crate::config::Config;
 use crate::journal::cold::Cold;
@@ -139,11 +140,10 @@ async fn segment(
     let is_for_store = note.as_ref().is_none_or(|note| receipts::is_same_store(&note.sink, store.name()));
     if is_for_store {
         let cold = Cold::in_folder(&folder, number, note.as_ref().map(|note| note.sealed));
-        let mut written = write(store, &batch, &cold, facts).await;
-        // A twin has stored another segment under that name and number.
+        let mut written = write(store, &batch, &cold, facts, History::SetAside).await;
         if matches!(written, Err(Unstored::Reused)) {
-            written =
-                write(store, &Batch { listener: config.name.as_str().into(), ..batch.clone() }, &cold, facts).await;
+            let renamed = Batch { listener: recovered_name(config).into(), ..batch.clone() };
+            written = write(store, &renamed, &cold, facts, History::Recovered).await;
         }
         if let Err(error) = written {
             return Ok(left(error));
@@ -183,15 +183,21 @@ async fn segment(
 }
 
 /// Gives the store a segment with this many messages, as rows or as its files.
-async fn write(store: &mut dyn Sink, batch: &Batch, cold: &Cold, messages: u64) -> Result<(), Unstored> {
+async fn write(
+    store: &mut dyn Sink,
+    batch: &Batch,
+    cold: &Cold,
+    messages: u64,
+    history: History,
+) -> Result<(), Unstored> {
     if let Some(forward) = store.as_forward() {
-        let envelope = envelope::pack(cold, &batch.listener, messages, History::SetAside).map_err(SinkError::retry)?;
+        let envelope = envelope::pack(cold, &batch.listener, messages, history).map_err(SinkError::retry)?;
         return forward.send(envelope.into(), messages).await.map_err(|refused| {
             if refused.kinds.contains(&Kind::Reused) { Unstored::Reused } else { SinkError::retry(refused).into() }
         });
     }
     match store.as_owned_store() {
-        Some(store) => store.store(batch, &cold.origin(messages, History::SetAside).map_err(SinkError::retry)?).await?,
+        Some(store) => store.store(batch, &cold.origin(messages, history).map_err(SinkError::retry)?).await?,
         None => store.write(batch).await?,
     };
     Ok(())
@@ -227,12 +233,13 @@ async fn newer(
         }
         Err(error) => return Ok(left(error)),
     };
-    let name = &config.name[..config.name.len().min(LISTENER_BYTES_MAX - RECOVERED.len())];
-    let listener = format!("{name}{RECOVERED}").into();
+    let listener = recovered_name(config).into();
     let batch = Batch { listener, segment: number, rows: found.rows, windows: found.windows };
     let next = &replayed.ordered.aggregator;
     let sealed = replay::Sealed { until: next.window_end(), serial: next.window_serial(), by_start: true };
-    if let Err(error) = write(store, &batch, &Cold::stateless(file, number, sealed)?, replayed.facts).await {
+    if let Err(error) =
+        write(store, &batch, &Cold::stateless(file, number, sealed)?, replayed.facts, History::Recovered).await
+    {
         return Ok(left(error));
     }
     let records = replayed.records;
@@ -247,5 +254,8 @@ async fn newer(
     Ok(Redelivered { file: PathBuf::new(), stored: replayed.facts, left: None })
 }
 
-/// Suffix of the listener's name in the names of such objects.
-const RECOVERED: &str = ".recovered";
+/// The listener's name in the objects of rows that cannot have their segment's usual keys.
+fn recovered_name(config: &Config) -> String {
+    const SUFFIX: &str = ".recovered";
+    format!("{}{SUFFIX}", &config.name[..config.name.len().min(LISTENER_BYTES_MAX - SUFFIX.len())])
+}

@@ -25,6 +25,7 @@ impl Listener {
         problems.extend(self.input_failures());
         let mut warnings = self.inner.left_out.clone();
         warnings.extend(self.input_warnings());
+        warnings.extend(self.inner.pipeline.restore_warning());
         warnings.extend(self.kernel_drops().into_iter().map(|(address, count)| {
             format!("datagrams dropped by the kernel at {address} since the server started: {count}")
         }));

@@ -103,6 +103,12 @@ impl Forward {
         self.owner.as_ref().map_or(History::Own, |owner| owner.history(segment))
     }
 
+    /// True if this process has found the data directory to be restored, reverted or cloned.
+    #[doc(hidden)]
+    pub fn is_restored(&self) -> bool {
+        self.owner.as_ref().is_some_and(Owner::is_restored)
+    }
+
     /// Leaves the name to a twin, and returns the new one. `last_segment` is the newest in the journal.
     ///
     /// # Errors

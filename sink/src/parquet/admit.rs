@@ -24,6 +24,8 @@ pub enum History {
     Inherited(String),
     /// It was set aside, so later segments are stored. So may be its readable part, which it replaces.
     SetAside,
+    /// It was set aside, and has a name of its own because its usual keys are not known to be free.
+    Recovered,
 }
 
 /// The journal segment that a batch was built from.
@@ -63,6 +65,8 @@ pub(super) enum Admitted {
     Whole,
     /// The rows that the warehouse lacks. An earlier attempt stays, since a twin may have left out its rows in turn.
     Rest(Box<Batch>),
+    /// The same, over an earlier attempt that has none but these rows.
+    Recovered(Box<Batch>),
 }
 
 /// See the module.
@@ -71,7 +75,16 @@ pub(super) async fn admit(writer: &ObjectWriter, batch: &Batch, origin: &Origin)
     let Some(entries) = register.around(batch.segment).await? else { return Ok(Admitted::Whole) };
     let own = Entry { segment: batch.segment, fingerprint: origin.fingerprint, is_elsewhere: false };
     if origin.history == History::SetAside {
-        return if is_other_file(&own, &entries) { Err(Unstored::Reused) } else { Ok(Admitted::Whole) };
+        return if may_replace(register, &own, &entries, batch).await? {
+            Ok(Admitted::Whole)
+        } else {
+            Err(Unstored::Reused)
+        };
+    }
+    if origin.history == History::Recovered {
+        let rest = stored_rows::rest(writer, batch, Match::Row).await?;
+        let has_others = at_keys(register, &rest, Match::Row).await?.has_others;
+        return if has_others { Err(Unstored::Reused) } else { Ok(Admitted::Recovered(rest.into())) };
     }
     let mut entries = reserve(register, &own, entries, batch).await?;
     let mut may_be_shared = copies(&own, &entries).any(|entry| entry.is_elsewhere);
@@ -128,17 +141,43 @@ async fn is_used_without_entry(register: Register<'_>, entries: &[Entry], batch:
             _ => (),
         }
     }
+    Ok(at_keys(register, batch, Match::Row).await?.has_others)
+}
+
+/// True if a segment that was set aside can take its usual keys without losing rows, or being hidden by a merged object.
+async fn may_replace(register: Register<'_>, own: &Entry, entries: &[Entry], batch: &Batch) -> Result<bool, SinkError> {
+    if is_other_file(own, entries) {
+        return Ok(false);
+    }
+    let is_entered = copies(own, entries).next().is_some();
+    let is_unused = !is_entered && highest(entries) <= Some(own.segment.saturating_add(KEPT));
+    // Windows of the readable part lack the values of the damaged one.
+    let found = at_keys(register, batch, if is_entered { Match::Series } else { Match::Row }).await?;
+    Ok(!found.has_others && (is_unused || !found.has_gaps))
+}
+
+/// What the keys of a batch hold.
+#[derive(Default)]
+struct AtKeys {
+    /// Some have rows that the batch does not.
+    has_others: bool,
+    /// Some have no object.
+    has_gaps: bool,
+}
+
+async fn at_keys(register: Register<'_>, batch: &Batch, by: Match) -> Result<AtKeys, SinkError> {
+    let mut found = AtKeys::default();
     for (table, rows) in batch.rows.iter() {
         let mut existing = Vec::new();
         for partition in stored_rows::likely_partitions(table, rows)? {
             let path = ObjectPath { table, partition, listener: register.name.to_owned(), segment: batch.segment };
-            existing.extend(register.writer.head(&path.key()).await?);
+            let object = register.writer.head(&path.key()).await?;
+            found.has_gaps |= object.is_none();
+            existing.extend(object);
         }
-        if !stored_rows::includes(register.writer, table, rows, &existing).await? {
-            return Ok(true);
-        }
+        found.has_others |= !stored_rows::includes(register.writer, table, rows, by, &existing).await?;
     }
-    Ok(false)
+    Ok(found)
 }
 
 /// The entries for copies of the same file.

@@ -106,6 +106,7 @@ impl Parquet {
             match admit::admit(&self.writer, batch, origin).await? {
                 Admitted::Whole => self.write_all(batch, Existing::Overwrite).await?,
                 Admitted::Rest(rest) => self.write_all(&rest, Existing::Keep).await?,
+                Admitted::Recovered(rest) => self.write_all(&rest, Existing::Overwrite).await?,
             }
             if let Some(owner) = &self.owner {
                 owner.note_stored().await;
@@ -118,6 +119,12 @@ impl Parquet {
     #[doc(hidden)]
     pub fn history(&self, segment: u64) -> History {
         self.owner.as_ref().map_or(History::Own, |owner| owner.history(segment))
+    }
+
+    /// True if this process has found the data directory to be restored, reverted or cloned.
+    #[doc(hidden)]
+    pub fn is_restored(&self) -> bool {
+        self.owner.as_ref().is_some_and(Owner::is_restored)
     }
 
     /// True if a twin has used this number or a higher one, which the owner has yet to store.

@@ -70,9 +70,10 @@ pub async fn includes(
     writer: &ObjectWriter,
     table: Table,
     rows: &[RecordBatch],
+    by: Match,
     objects: &[ObjectMeta],
 ) -> Result<bool, SinkError> {
-    Ok(objects.is_empty() || !compare(writer, table, rows, Match::Row, objects).await?.has_others)
+    Ok(objects.is_empty() || !compare(writer, table, rows, by, objects).await?.has_others)
 }
 
 /// The partitions that rows are stored in; only some of them if there are very many.

@@ -30,6 +30,8 @@ use std::path::{Path, PathBuf};
 /// Leaves room for the ID, and for the `.recovered` that the listener may append in turn.
 const STEM_BYTES_MAX: usize = LISTENER_BYTES_MAX - 1 - record::ID_DIGITS - ".recovered".len();
 
+const READ_AGAIN: &str = "If it follows logs, the lines that were read since the copy was made are stored again";
+
 /// A data directory's right to the name in its object keys.
 #[derive(Debug, Clone)]
 pub struct Owner {
@@ -39,6 +41,8 @@ pub struct Owner {
     wanted: String,
     /// True if the warehouse is inside the directory, and so in its copies.
     has_warehouse: bool,
+    /// How many former names it had before this process started.
+    former_names: usize,
     /// What the directory may have stored under its name before this process started.
     stored: Stored,
     /// False until this process has seen that the name is this directory's.
@@ -69,6 +73,7 @@ impl Owner {
         let found = Record::read(data)?;
         // A copy that brought its warehouse along shares nothing with the original.
         let has_warehouse = registry.folder().zip(data.canonicalize().ok()).is_some_and(|(w, d)| w.starts_with(d));
+        let former_names = found.as_ref().map_or(0, |(record, _)| record.former.len());
         let record = match found {
             Some((record, is_copy)) if !is_copy || has_warehouse => match last_segment {
                 Some(last) if registry.is_ahead(&record.name, last, is_copy).await => {
@@ -80,7 +85,10 @@ impl Owner {
                 _ => record,
             },
             Some((record, _)) => {
-                tracing::warn!("{} is a copy of another data directory, and gets an ID of its own", data.display());
+                tracing::warn!(
+                    "{} is a copy of another data directory, and gets an ID of its own. {READ_AGAIN}",
+                    data.display()
+                );
                 record.successor(last_segment)
             }
             None if last_segment.is_some() => {
@@ -99,8 +107,15 @@ impl Owner {
             (false, None) => Stored::Nothing,
         };
         let is_confirmed = record.name == own;
-        let mut owner =
-            Owner { data: data.to_owned(), record, wanted: wanted.clone(), has_warehouse, stored, is_confirmed };
+        let mut owner = Owner {
+            data: data.to_owned(),
+            record,
+            wanted: wanted.clone(),
+            has_warehouse,
+            former_names,
+            stored,
+            is_confirmed,
+        };
         if owner.is_confirmed || is_in_use && owner.record.warehouse.as_ref() == Some(&warehouse) {
             return Ok(owner);
         }
@@ -145,6 +160,11 @@ impl Owner {
         // All that have a copy of the segment know the name under which it began.
         let former = self.record.former.iter().find(|former| segment <= former.last_segment);
         former.map_or(History::Own, |former| History::Inherited(former.name.clone()))
+    }
+
+    /// True if this process has found the directory to be restored, reverted or cloned.
+    pub(crate) fn is_restored(&self) -> bool {
+        self.record.former.len() > self.former_names
     }
 
     /// Leaves the name to a twin, and takes a new ID. `last_segment` is the newest in the journal.
@@ -205,7 +225,7 @@ fn renamed(former: &Record, wanted: &str, last_segment: u64, data: &Path) -> io:
     record.name = unique_name(wanted, &record.id);
     tracing::warn!(
         "the warehouse has segments of `{}` that {} did not store: it was restored, reverted or cloned. Both sets of rows \
-         are kept, and objects are now stored as `{}`",
+         are kept, and objects are now stored as `{}`. {READ_AGAIN}",
         former.name,
         data.display(),
         record.name

@@ -118,3 +118,42 @@ async fn only_a_missing_permission_lets_a_segment_go_unchecked() {
         assert_eq!((is_stored, stored(&store).await), (!expected.is_empty(), expected));
     }
 }
+
+#[tokio::test]
+async fn a_segment_that_was_set_aside_replaces_only_its_own_unmerged_part() {
+    let hour = "w/messages/dt=1970-01-01/hour=00";
+    for (part, is_merged, is_pruned, is_replaced, expected) in [
+        (1, false, false, true, &[1, 2][..]),
+        (1, false, true, true, &[1, 2]),
+        (1, true, false, false, &[1, 2]),
+        (1, true, true, false, &[1, 2]),
+        // A twin's row.
+        (7, false, true, false, &[1, 2, 7]),
+    ] {
+        let store = Faulty::default();
+        sink(&store).store(&segment(3, &[part]), &origin(1, 1)).await.unwrap();
+        if is_merged {
+            let original = format!("{hour}/l-000000000003.parquet").into();
+            store
+                .objects
+                .rename(&original, &format!("{hour}/metlog.merged-000000000009.parquet").into())
+                .await
+                .unwrap();
+        }
+        if is_pruned {
+            sink(&store).store(&segment(4 + KEPT, &[HOUR]), &origin(2, 1)).await.unwrap();
+        }
+        let whole = segment(3, &[1, 2]);
+        assert_eq!(
+            is_refused(&store, &whole, &Origin { history: History::SetAside, ..origin(1, 2) }).await,
+            !is_replaced
+        );
+        if !is_replaced {
+            let renamed = Batch { listener: "l.recovered".into(), ..whole };
+            sink(&store).store(&renamed, &Origin { history: History::Recovered, ..origin(1, 2) }).await.unwrap();
+        }
+        let mut found = stored(&store).await;
+        found.retain(|time| *time < HOUR);
+        assert_eq!(found, expected, "{part} {is_merged} {is_pruned}");
+    }
+}
