@@ -333,8 +333,19 @@ impl Storage {
 
     /// Removes the local directories of a day if they are empty.
     pub fn remove_empty_directories(&self, table: Table, day: Day) {
+        self.remove_empty_derived_directories(table, day);
+        self.remove_empty([table.name().to_owned()], day);
+    }
+
+    /// The same without those of the table itself, where an empty one may be the only sign of a loss.
+    pub fn remove_empty_derived_directories(&self, table: Table, day: Day) {
+        let roots = layout::roots(table).flat_map(|root| [root.to_owned(), format!("{COPIES}/{root}")]);
+        self.remove_empty(roots.filter(|root| root != table.name()), day);
+    }
+
+    fn remove_empty(&self, roots: impl IntoIterator<Item = String>, day: Day) {
         let Some(warehouse) = &self.directory else { return };
-        for root in layout::roots(table).flat_map(|root| [root.to_owned(), format!("{COPIES}/{root}")]) {
+        for root in roots {
             for directory in day.hours().map(|hour| layout::directory(&root, hour)).chain([day.directory(&root)]) {
                 // Fails for those that are in use.
                 let _ = fs::remove_dir(warehouse.join(directory));

@@ -122,7 +122,7 @@ impl HourState {
         // The later of two comes first.
         arrivals.sort_by_key(|merged| std::cmp::Reverse(merged.cover.len()));
         for merged in arrivals {
-            self.admit(merged, name);
+            self.admit(merged, name, &listed);
         }
         lost.retain(|lost| lost.state == State::Copy || !self.hide(lost, &name(lost)));
 
@@ -149,7 +149,7 @@ impl HourState {
     }
 
     /// Enters a replacement that is in the table, so that the covers stay disjoint. `name` gives an entry's own path.
-    fn admit(&mut self, mut new: Merged, name: impl Fn(&Merged) -> Cover) {
+    fn admit(&mut self, mut new: Merged, name: impl Fn(&Merged) -> Cover, listed: &Cover) {
         // What it replaces is about to be deleted, which invalidates the listings in progress.
         self.epoch += 1;
         self.losses.doubled = self.losses.doubled.without(&name(&new));
@@ -159,10 +159,12 @@ impl HourState {
         let is_superseded = |new: &Merged, old: &Merged| old.state != State::Copy && new.supersedes(old, &name(old));
         let is_rival =
             |old: &&mut Merged| old.state != State::Copy && !is_superseded(&new, old) && old.cover.overlaps(&new.cover);
+        // Its own rows will be kept under another name, so their originals must not count if they return.
+        let own = self.merged.iter().fold(new.cover.without(listed), |own, old| own.without(&old.cover));
         if let Some(rival) = self.merged.iter_mut().find(is_rival) {
             // The inputs of one that is still replacing are deleted unread.
             if rival.state == State::Replaced {
-                rival.cover = rival.cover.union(&name(&new));
+                rival.cover = rival.cover.union(&name(&new)).union(&own);
             }
             self.losses.doubled = self.losses.doubled.union(&name(&new));
             return;

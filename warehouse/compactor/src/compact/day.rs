@@ -147,7 +147,10 @@ impl<'j> DayJob<'j> {
             }
         }
         if !actions.is_empty() {
-            self.compactor.storage.remove_empty_directories(self.table, self.day);
+            match self.compactor.outlines.get(&key).is_some_and(|outline| outline.expired.objects > 0) {
+                true => self.compactor.storage.remove_empty_directories(self.table, self.day),
+                false => self.compactor.storage.remove_empty_derived_directories(self.table, self.day),
+            }
         }
         Ok(())
     }
@@ -249,9 +252,11 @@ impl<'j> DayJob<'j> {
     ) -> Result<(Vec<Hour>, Vec<(Hour, Action)>)> {
         let storage = self.compactor.storage.clone();
         let existing = if queue.len() > 2 { Some(storage.hours(self.table.name(), self.day).await?) } else { None };
-        // Without merged objects, a day has copies only if its manifests were deleted.
-        let lists_copies =
-            manifest.merged().next().is_some() || manifest.has_losses() || self.task.mode != Mode::Background;
+        // Without merged objects, a day has copies only if its manifests were deleted, or for its losses.
+        let lists_copies = manifest.version == 0
+            || manifest.merged().next().is_some()
+            || manifest.has_losses()
+            || self.task.mode != Mode::Background;
         let copies = if lists_copies { storage.list_copies(self.table, self.day).await? } else { BTreeMap::new() };
         manifest.drop_lost_daily(self.table, self.day, |key| copies.get(&storage.path(key)).copied());
         let mut outcomes = Vec::new();

@@ -84,6 +84,10 @@ impl DayJob<'_> {
         let version = manifest.version;
         let state = manifest.hour_mut(hour);
         state.is_expired |= self.task.cutoffs.expires_all(hour);
+        // An erasure must delete the copies of a catalog that was lost, whatever they hold.
+        if state.listed_at == 0 && self.task.erase.is_none() {
+            self.compactor.add_unknown_copies((self.table, hour), state, copies, &listing.objects).await?;
+        }
         let unreadable = &self.report.unreadable;
         Box::pin(self.compactor.survey((self.table, hour), state, &mut listing.objects, copies, unreadable)).await?;
         self.check_guards(version, state, &listing.objects).await?;
@@ -151,12 +155,14 @@ impl DayJob<'_> {
         });
         let listed = catalog::fingerprint(objects);
         state.checked_rules = state.checked_rules.filter(|_| listed == state.listed);
+        // Nobody is deleting it any more. If a stalled compactor still does, that marks it again.
+        let is_spared = listed == state.listed && self.task.erase.is_none() && !self.task.cutoffs.expires_all(hour);
+        state.is_expired &= !objects.is_empty() && !is_spared;
         state.listed = listed;
         state.listed_at = listing.started_at;
         state.summary_bytes = listing.summaries.iter().map(|meta| meta.size).sum();
         state.modified_at = listing.modified_at;
         state.unmerged = objects.iter().map(|it| &it.path).filter(|it| Kind::from(*it) == Kind::Original).collect();
-        state.is_expired &= !objects.is_empty();
         state.pending_since = None;
         state.unseal();
     }

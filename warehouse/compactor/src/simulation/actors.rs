@@ -327,8 +327,8 @@ impl Run {
             };
             let partitions: Vec<_> = hours.into_iter().map(Partition::Hour).chain([Partition::Unknown]).collect();
             let Found { objects, losses, .. } = view.find(&partitions).await?;
-            // On a full volume, objects go before the commit that allows it.
-            let false_loss = losses.first().filter(|_| !self.client.world().runs_full);
+            // On a full volume, objects go before the commit that allows it. A slow clock takes an expiry back.
+            let false_loss = losses.first().filter(|_| !self.client.world().runs_full && !self.has_wrong_clocks);
             self.model.borrow_mut().violations.extend(false_loss.map(|loss| format!("a query took it that {loss}")));
             if self.builds_daily {
                 parts = view.daily_parts(&objects).await;

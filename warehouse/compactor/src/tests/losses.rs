@@ -288,3 +288,33 @@ async fn retention_waits_when_the_clock_of_a_directory_has_leapt() {
         assert_eq!(report.expired, expired);
     }
 }
+
+#[tokio::test]
+async fn copy_tells_of_its_lost_original_when_the_catalog_is_lost_too() {
+    let warehouse = Warehouse::remote();
+    warehouse.store(30, "app", &["a", "b"]).await;
+    warehouse.compact(Mode::Complete, &Settings::default()).await;
+    let lost = warehouse.keys("messages").await.remove(0);
+    for key in warehouse.keys("catalog").await.iter().chain([&lost]) {
+        warehouse.delete(key).await;
+    }
+    for mode in [Mode::Background, Mode::Complete] {
+        warehouse.compact(mode, &Settings::default()).await;
+    }
+    assert_eq!(warehouse.outcomes(true, false).await, [(lost, Outcome::Repaired)]);
+    assert_eq!(warehouse.payloads().await, ["a", "b"]);
+}
+
+#[tokio::test]
+async fn hour_whose_objects_vanished_during_a_copy_stays_lost_until_that_is_accepted() {
+    let warehouse = Warehouse::local();
+    let age = |hour| Hour::of(warehouse.started).of_day() + 48 - hour;
+    warehouse.store(age(1), "app", &["gone"]).await;
+    let key = warehouse.keys("messages").await.remove(0);
+    warehouse.delete(&key).await;
+    warehouse.store(age(2), "app", &["a", "b", "c"]).await;
+    warehouse.compact(Mode::Complete, &replacing()).await;
+    let directory = key.rsplit_once('/').unwrap().0.to_owned();
+    assert_eq!(warehouse.outcomes(true, false).await, [(directory.clone(), Outcome::Lost)]);
+    assert_eq!(warehouse.outcomes(false, true).await, [(directory, Outcome::Accepted)]);
+}

@@ -218,11 +218,13 @@ async fn originals_that_return_replace_a_damaged_replacement_and_revive_no_erase
 async fn replacements_of_two_histories_give_each_row_once() {
     let histories = [Warehouse::remote(), Warehouse::remote()];
     let at = histories[0].hours_ago(3);
+    let mut originals = Snapshot::new();
     for (warehouse, first) in histories.iter().zip([0, 1]) {
         warehouse.segment.set(first as u64);
         for payload in &["a", "b", "c"][first..first + 2] {
             warehouse.store_rows(Table::Messages, messages(&[(at, "app", payload)])).await;
         }
+        originals.extend(warehouse.snapshot().await);
         warehouse.store(0, "app", &["z"]).await;
         warehouse.compact(Mode::Complete, &replacing()).await;
     }
@@ -231,6 +233,10 @@ async fn replacements_of_two_histories_give_each_row_once() {
     warehouse.write(&key, other.content(&key).await).await;
     warehouse.catalog.invalidate();
     assert_eq!(warehouse.reported().await, [key]);
+    warehouse.compact(Mode::Complete, &replacing()).await;
+    // The other history's last original returns later.
+    let (key, content) = originals.pop_last().unwrap();
+    warehouse.write(&key, content).await;
     warehouse.compact(Mode::Complete, &replacing()).await;
     assert_eq!(warehouse.glob("messages", "payload").await, ["a", "b", "c", "z"]);
     assert_eq!(warehouse.reported().await, [""; 0]);

@@ -68,11 +68,7 @@ impl DayJob<'_> {
         let holder =
             merged.replacement_in(listing).map_or_else(|| resolver.copy(hour, merged).meta, |it| it.meta.clone());
         let is_doubled = |input: &Listed| manifest.hour(hour).losses.doubled.contains(&input.path);
-        let mut holders = vec![holder.clone()];
-        if inputs.iter().any(|input| is_doubled(input)) {
-            holders = resolver.resolve(manifest, hour, listing, |_| true)?.into_iter().map(|it| it.meta).collect();
-        }
-        let rows = match compactor.rows_of(self.table, holders).await {
+        let mut rows = match compactor.rows_of(self.table, vec![holder.clone()]).await {
             // The replacement finds that out itself.
             Err(Error::Parquet(_)) if merged.state == State::Replacing => return Ok(()),
             // The next round records the damage, and then these are the last good copies.
@@ -86,11 +82,19 @@ impl DayJob<'_> {
         let doubtful = inputs.into_iter().filter(|it| Kind::from(&it.path) == Kind::Original || is_doubled(it));
         let doubtful: Vec<&Listed> = doubtful.collect();
         let mut downloads = std::pin::pin!(download(&storage, doubtful.iter().map(|it| it.meta.clone()).collect()));
+        let mut has_whole_hour = false;
         for input in doubtful {
             let (meta, bytes) = downloads.try_next().await?.ok_or(Error::Conflict)?;
             let path = ObjectPath { listener: format!("{KEPT}{:08x}", crc32c::crc32c(&bytes)), ..input.path.clone() };
-            let repeats = rows.repeats();
-            let (rest, count) = match compactor.codec.erase(&input.path, bytes, &repeats) {
+            let mut rest = compactor.codec.erase(&input.path, bytes.clone(), &rows.repeats());
+            // They may have been kept before, or belong to another replacement.
+            if matches!(rest, Ok((_, 1..))) && !std::mem::replace(&mut has_whole_hour, true) {
+                let needs_copy = |it: &Merged| it.state == State::Replacing && it.replacement_in(listing).is_none();
+                let objects = resolver.resolve(manifest, hour, listing, needs_copy)?;
+                rows = compactor.rows_of(self.table, objects.into_iter().map(|it| it.meta).collect()).await?;
+                rest = compactor.codec.erase(&input.path, bytes, &rows.repeats());
+            }
+            let (rest, count) = match rest {
                 Ok((_, 0)) | Err(Error::Parquet(_)) => continue,
                 other => other?,
             };

@@ -2,11 +2,12 @@
 use crate::catalog::{Checked, HourState, Loss, Merged, State};
 use crate::compact::Compactor;
 use crate::error::Result;
-use crate::layout::Kind;
+use crate::layout::{Kind, MergedId};
 use crate::storage::{CONCURRENT_REQUESTS, Listed};
 use futures::{StreamExt, TryStreamExt, stream};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
+use object_store::ObjectMeta;
 use object_store::path::Path;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,6 +57,30 @@ impl Compactor {
             let lost = state.losses.iter(table, hour).map(|loss| loss.path.key());
             let keys: BTreeSet<String> = listing.iter().map(|object| object.path.key()).chain(lost).collect();
             state.checked.retain(|key, _| keys.contains(key));
+        }
+        Ok(())
+    }
+
+    /// A copy that the manifest does not know still says which originals there were. Enters those of an hour, so that the
+    /// next survey keeps the ones whose originals are lost.
+    pub(in crate::compact) async fn add_unknown_copies(
+        &self,
+        (table, hour): (Table, Hour),
+        state: &mut HourState,
+        copies: &BTreeMap<Path, u64>,
+        listing: &[Listed],
+    ) -> Result<()> {
+        for (path, size) in copies.iter().filter(|(_, size)| self.reads_footers && **size > 0) {
+            let id = path.filename().and_then(MergedId::parse);
+            let Some(id) = id.filter(|id| self.storage.key(path) == id.copy_key(table, hour)) else { continue };
+            let is_known = state.merged.iter().chain(&state.losses.merged).any(|merged| merged.id == id);
+            if is_known || listing.iter().any(|object| Kind::from(&object.path) == Kind::Replacement(id)) {
+                continue;
+            }
+            let last_modified = Default::default();
+            let meta = ObjectMeta { location: path.clone(), size: *size, last_modified, e_tag: None, version: None };
+            let footer = self.storage.footer(&meta).await?;
+            state.losses.merged.extend(footer.map(|footer| Merged::from_footer(id, State::Copy, &meta, &footer)));
         }
         Ok(())
     }

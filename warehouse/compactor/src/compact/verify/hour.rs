@@ -4,13 +4,12 @@ use super::remedy::{Fix, Source};
 use super::{ATTEMPTS_MAX, Problem, Verifier, directory};
 use crate::catalog::{self, DailyKind, Defect, HourState, Loss, Manifest, Merged, State, Versions};
 use crate::error::{Error, Result};
-use crate::layout::{self, COPIES, Day, Kind, MergedId, Side};
+use crate::layout::{self, COPIES, Day, Kind, Side};
 use crate::storage::Listed;
 use metlog_model::object_path::Partition;
 use metlog_model::time::{Hour, SECOND};
 use metlog_model::trace_index::UNKNOWN_HOUR;
 use metlog_model::trace_summary;
-use object_store::ObjectMeta;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -103,10 +102,10 @@ impl Verifier<'_> {
         }
         // The upload of a copy can outlast its hour.
         let has_expired = all.is_empty() && stored.expired.objects > 0;
-        if !has_expired {
-            self.add_unknown_copies(state, &copies, &all).await?;
-        }
         let sizes = copies.into_iter().map(|meta| (meta.location, meta.size)).collect();
+        if !has_expired {
+            self.compactor.add_unknown_copies((table, hour), state, &sizes, &all).await?;
+        }
         let mut listing = all.clone();
         self.compactor.survey((table, hour), state, &mut listing, &sizes, &BTreeSet::new()).await?;
 
@@ -125,20 +124,6 @@ impl Verifier<'_> {
         problems.extend(self.look_at_derived(derived, only(hour)).await?);
         problems.extend(self.look_at_traces(&listing).await?);
         Ok(Look { problems, manifest: Some(manifest), listing })
-    }
-
-    /// A copy that the manifest does not know still says which originals there were.
-    async fn add_unknown_copies(&self, state: &mut HourState, copies: &[ObjectMeta], listing: &[Listed]) -> Result<()> {
-        for meta in copies.iter().filter(|meta| meta.size > 0) {
-            let Some(id) = meta.location.filename().and_then(MergedId::parse) else { continue };
-            let is_known = state.merged.iter().chain(&state.losses.merged).any(|merged| merged.id == id);
-            if is_known || listing.iter().any(|object| Kind::from(&object.path) == Kind::Replacement(id)) {
-                continue;
-            }
-            let footer = self.compactor.storage.footer(meta).await?;
-            state.losses.merged.extend(footer.map(|footer| Merged::from_footer(id, State::Copy, meta, &footer)));
-        }
-        Ok(())
     }
 
     /// `all` includes the damaged objects.
