@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use std::cell::{Cell, LazyCell};
 use std::ops::Range;
 
-/// The type of messages whose payload may be the line that their fields were parsed from.
+/// The usual type of parsed lines. Their payload is searched even if the rule has found no value.
 const LINE_TYPE: &str = "line";
 /// A shorter value may be in a text by chance, so it is removed only if the text has another part of the message too.
 const DISTINCT_BYTES_MIN: usize = 6;
@@ -46,7 +46,9 @@ pub(super) fn redact(message: &mut Message, mut found: Found<'_>) -> Result<(), 
     if is_statistic || (found.values.is_empty() && !matches!(found.within, Within::Fields(_))) {
         return Ok(());
     }
-    let has_line = message.r#type == LINE_TYPE && !matches!(found.within, Within::Payload);
+    // The operator chooses the type of lines, so the payload of any message may be one.
+    let may_be_line = message.r#type == LINE_TYPE || !found.values.is_empty();
+    let has_line = may_be_line && !matches!(found.within, Within::Payload);
     let search = Search { found, message, searched: Cell::new(0) };
     let payload = if has_line { search.rewritten(&message.payload, 0)? } else { None };
     let mut fields = Vec::new();

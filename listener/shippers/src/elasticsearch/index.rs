@@ -2,9 +2,19 @@
 
 const SEPARATORS: [char; 3] = ['-', '_', '.'];
 /// Layouts of days, in the order in which they are tried. `-` stands for any separator.
-const DAYS: [&str; 6] = ["YYYY-MM-DD-hh", "YYYY-MM-DD", "YYYYMMDDhh", "YYYYMMDD", "DD-MM-YYYY", "MM-DD-YYYY"];
+const DAYS: [&str; 9] = [
+    "YYYY-MM-DD-hh",
+    "YYYY-MM-DD",
+    "YYYYMMDDhh",
+    "YYYYMMDD",
+    "DD-MM-YYYY",
+    "MM-DD-YYYY",
+    "YYYY-MM-D",
+    "YYYY-M-DD",
+    "YYYY-M-D",
+];
 /// Months, and logstash's weeks. Other numbers often look like them, so they count only at the end.
-const PERIODS: [&str; 3] = ["YYYY-MM", "YYYY.ww", "YYYYMM"];
+const PERIODS: [&str; 4] = ["YYYY-MM", "YYYY.ww", "YYYY.w", "YYYYMM"];
 /// The digits of the number that Elasticsearch appends when it rolls an index over.
 const GENERATION_DIGITS: usize = 6;
 
@@ -42,16 +52,16 @@ fn is_date(text: &str, layout: &str) -> bool {
         '.' => found == '.',
         _ => found.is_ascii_digit(),
     });
-    let part = |letters: &str| text.get(layout.find(letters)?..)?.get(..letters.len())?.parse::<u32>().ok();
-    let year = part("YYYY").unwrap_or_default();
-    let days = match part("MM").unwrap_or(1) {
+    let part = |letter: char| text.get(layout.find(letter)?..=layout.rfind(letter)?)?.parse::<u32>().ok();
+    let year = part('Y').unwrap_or_default();
+    let days = match part('M').unwrap_or(1) {
         2 => 28 + u32::from(year.is_multiple_of(4)),
         4 | 6 | 9 | 11 => 30,
         1..=12 => 31,
         _ => return false,
     };
-    let limits = [("YYYY", 2000..=2099), ("DD", 1..=days), ("ww", 1..=53), ("hh", 0..=23)];
-    fits && limits.iter().all(|(letters, range)| part(letters).is_none_or(|number| range.contains(&number)))
+    let limits = [('Y', 2000..=2099), ('D', 1..=days), ('w', 1..=53), ('h', 0..=23)];
+    fits && limits.iter().all(|(letter, range)| part(*letter).is_none_or(|number| range.contains(&number)))
 }
 
 /// Beats add their version: `filebeat-9.1.0`.

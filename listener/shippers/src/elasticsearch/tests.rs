@@ -124,13 +124,14 @@ fn logger_is_the_index_without_its_date_or_version() {
         assert_eq!(index::logger_of(index), logger);
     }
     let dated = "shop.2025.03.04 shop_2025_03_04 shop.20250304 shop2025.03.04 shop-2025.03.04.23 shop-2025030423 \
-        shop-2024-02-29-1 shop-04.03.2025 shop-03-31-2025 shop.2025.03 shop-2025-03-000002 shop-2025.53 2025.03.04-shop";
+        shop-2024-02-29-1 shop-04.03.2025 shop-03-31-2025 shop.2025.03 shop-2025-03-000002 shop-2025.53 2025.03.04-shop \
+        shop-2025.3.4 shop-2025.10.4 shop-2025-3-14 shop-2025.3";
     for index in dated.split(' ') {
         assert_eq!(index::logger_of(index), "shop", "{index}");
     }
     let others = " shop web-1 port-2049 2025.03.04 logs-generic-default é- 2é25-03-04 shop-201234 shop-209876 \
         shop-301212 shop-20251304 shop-20250229 shop-2025.04.31 shop-2025.13.45 shop-2025-34 shop-120250304 \
-        shop-000001 api-1.2 host-10.0.0.1 shop-202503-eu";
+        shop-000001 api-1.2 host-10.0.0.1 shop-202503-eu shop-2025.2.30 shop-2025.0.4";
     for index in others.split(' ') {
         assert_eq!(index::logger_of(index), index);
     }

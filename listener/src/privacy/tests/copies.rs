@@ -45,8 +45,10 @@ fn field_rule_covers_the_copy() {
             let found = masked(password(), line("login", &[("password", value), (key, copy)]));
             assert_eq!(found, line("login", &[("password", "*"), (key, expected)]));
         }
-        let found = masked(password(), line(copy, &[("password", value), ("action", "login")]));
-        assert_eq!(found.payload, expected);
+        for r#type in ["line", "auth"] {
+            let message = Message { r#type: r#type.into(), ..line(copy, &[("password", value), ("action", "login")]) };
+            assert_eq!(masked(password(), message).payload, expected);
+        }
     }
 }
 
@@ -76,9 +78,9 @@ fn other_text_stays() {
     let others = [("n", "25"), ("note", "old_password=a password b"), ("json", r#"{"25": 25, "a": "=\u0041"}"#)];
     let message = line("took 25 ms", &[&[("password", "25")], &others[..]].concat());
     assert_eq!(masked(password(), message), line("took 25 ms", &[&[("password", "*")], &others[..]].concat()));
-    // A program's own payload is no copy, and a statistic keeps its name.
-    let own = Message { r#type: "login".into(), ..line("password=s3cret", &[("password", "s3cret")]) };
-    assert_eq!(masked(password(), own).payload, "password=s3cret");
+    // So do the payload of a message that is no line and lacks the field, and a statistic's name.
+    let own = Message { r#type: "login".into(), ..line("try password=reset", &[]) };
+    assert_eq!(masked(password(), own).payload, "try password=reset");
     let counter = Message { r#type: "counter".into(), ..line("1", &[("name", "a.s3cret"), ("password", "s3cret")]) };
     assert_eq!(masked(password(), counter).fields[0].1, "a.s3cret");
 }
