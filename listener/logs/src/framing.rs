@@ -1,6 +1,7 @@
 //! Finds where the lines of a text end: at newlines, at carriage returns, or with each object of a JSON array.
 //!
 //! The start of a text decides, and nothing is carried from one line to the next, so reading can resume after any line.
+use serde::de::IgnoredAny;
 
 /// How much of a first line is searched for its end.
 pub const START_BYTES_MAX: usize = 64 << 10;
@@ -19,7 +20,7 @@ pub enum Framing {
 impl Framing {
     /// That of a text with this start.
     pub fn detect(start: &str, takes_arrays: bool) -> Framing {
-        if takes_arrays && first_item(start).is_some_and(may_be_object) {
+        if takes_arrays && first_item(start).is_some_and(may_be_object) && !has_text_after_array(start) {
             Framing::Array
         } else if !start.contains('\n') && start.trim_end_matches('\r').contains('\r') {
             Framing::CarriageReturns
@@ -45,6 +46,14 @@ fn may_be_object(item: &str) -> bool {
         Some(members) => members.is_empty() || members.starts_with(['"', '}']),
         None => matches!(item.trim_ascii_end(), "" | "]"),
     }
+}
+
+/// True for a text log whose lines start with an array, such as `[{"id":1}] done`.
+fn has_text_after_array(start: &str) -> bool {
+    let line = start.trim_start_matches('\u{feff}').trim_ascii_start().lines().next().unwrap_or_default();
+    let mut values = serde_json::Deserializer::from_str(line).into_iter::<IgnoredAny>();
+    let rest = values.next().and_then(Result::ok).map(|_| line[values.byte_offset()..].trim_ascii_start());
+    rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with(',') && !first_item(rest).is_some_and(may_be_object))
 }
 
 /// What becomes of a byte, or of a unit of UTF-16.

@@ -357,7 +357,7 @@ pub(crate) mod tests {
         assert_eq!(split("[\r\n  {\r\n    \"a\": 1\r\n  }\r\n]\r\n"), ["{\"a\": 1}"]);
         assert_eq!(split("[{\"a\":\"cut\n[main] died\n[{\"b\""), ["{\"a\":\"cut", "[main] died", "{\"b\""]);
         assert_eq!(split("[]\n"), [""; 0]);
-        for text in ["[2025-03-04] a, {b}", "[{main}] a", "[] a"] {
+        for text in ["[2025-03-04] a, {b}", "[{main}] a", "[] a", r#"[{"id":1}] done"#, r#"[{"id":1}] [main] a"#] {
             assert_eq!(split(text), [text]);
         }
     }

@@ -53,7 +53,11 @@ async fn follow(config: &KubernetesConfig, pods: &Arc<Pods>) {
         let earliest = tokio::time::Instant::now() + RETRY_MIN;
         if let Err(failure) = list_and_watch(config, pods, &mut wait).await {
             pods.set_failure(Some(with_causes(&*failure)));
-            tokio::time::sleep(wait).await;
+            let failed_at = Instant::now();
+            // The API may be back, and know that a new pod is excluded.
+            while failed_at.elapsed() < wait && !pods.has_awaited() {
+                tokio::time::sleep(CHECK_EVERY).await;
+            }
             wait = (2 * wait).min(RETRY_MAX);
         }
         tokio::time::sleep_until(earliest).await;

@@ -173,6 +173,11 @@ impl Pods {
         all.for_each(|metadata| self.update(metadata, node, false));
     }
 
+    /// True if logs wait for a pod.
+    pub(super) fn has_awaited(&self) -> bool {
+        lock(&self.unknown).has_awaited(Instant::now())
+    }
+
     /// True if logs wait for a pod that the watch should have reported by now.
     pub(super) fn needs_list(&self) -> bool {
         lock(&self.unknown).needs_list(Instant::now())

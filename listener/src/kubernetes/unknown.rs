@@ -8,7 +8,7 @@ const LIST_AFTER: Duration = Duration::from_secs(2);
 const WAIT_MIN: Duration = Duration::from_secs(10);
 /// The wait for an API that neither responds nor fails.
 const WAIT_MAX: Duration = Duration::from_secs(30);
-/// Nothing waits once the API has failed for this long.
+/// Once the API has failed for this long, a pod waits for only one more attempt.
 const OUTAGE: Duration = Duration::from_secs(5);
 /// A pod is forgotten this long after its logs last had new lines.
 const FORGET_AFTER: Duration = Duration::from_secs(3_600);
@@ -26,7 +26,8 @@ pub struct Unknown {
     /// By `namespace/name` and UID.
     pods: BTreeMap<(String, Option<String>), Asked>,
     is_watching: bool,
-    failing_since: Option<Instant>,
+    /// The first and the last failure of the current outage.
+    failures: Option<(Instant, Instant)>,
     /// When the last list was asked for that did not come from a cache.
     pub listed_at: Option<Instant>,
     /// Some log has belonged to a pod that the API described.
@@ -39,7 +40,7 @@ impl Unknown {
         let key = (name.to_owned(), uid.map(str::to_owned));
         let asked = self.pods.entry(key).or_insert(Asked { first: now, last: now, is_given_up: false });
         let is_absent = self.listed_at.is_some_and(|at| at >= asked.first);
-        let is_outage = self.failing_since.is_some_and(|since| now.duration_since(since) >= OUTAGE);
+        let is_outage = self.failures.is_some_and(|(first, last)| last - first >= OUTAGE && last >= asked.first);
         asked.last = now;
         asked.is_given_up |=
             is_outage || now.duration_since(asked.first) >= if is_absent { WAIT_MIN } else { WAIT_MAX };
@@ -54,7 +55,12 @@ impl Unknown {
 
     pub fn set_failing(&mut self, is_failing: bool, now: Instant) {
         self.is_watching = !is_failing;
-        self.failing_since = is_failing.then(|| self.failing_since.unwrap_or(now));
+        self.failures = is_failing.then(|| (self.failures.map_or(now, |(first, _)| first), now));
+    }
+
+    /// True if the logs of some pod wait.
+    pub fn has_awaited(&self, now: Instant) -> bool {
+        self.pods.values().any(|asked| !asked.is_given_up && now.duration_since(asked.first) < WAIT_MAX)
     }
 
     /// True if the watch works, and a pod is overdue that no list has ruled out.
@@ -101,6 +107,18 @@ mod tests {
             }
         };
         assert_eq!(seconds_waited(lists), 10);
+    }
+
+    #[test]
+    fn new_pod_waits_for_another_attempt_since_the_outage_may_be_over() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut unknown = Unknown::default();
+        unknown.set_failing(true, at(0));
+        unknown.set_failing(true, at(31));
+        assert!(unknown.is_awaited("shop/cart", None, at(37)) && unknown.has_awaited(at(37)));
+        unknown.set_failing(true, at(38));
+        assert!(!unknown.is_awaited("shop/cart", None, at(38)) && !unknown.has_awaited(at(38)));
     }
 
     #[test]

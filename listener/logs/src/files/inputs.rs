@@ -94,10 +94,15 @@ impl Watched {
         for (at, input) in inputs.iter().enumerate() {
             for path in &input.paths {
                 let pattern = as_pattern(path).map(resolve_pattern);
+                let mut errors = Vec::new();
                 let paths = match as_pattern(path) {
-                    Some(text) => matches(text, |error| problems.add(&error)),
+                    Some(text) => matches(text, |error| errors.push(error)),
                     None => vec![path.clone()],
                 };
+                // A wildcard also leads to directories that are not meant, such as `lost+found`.
+                for error in errors {
+                    if paths.is_empty() { problems.add(&error) } else { problems.note(error.to_string()) }
+                }
                 for path in paths {
                     let log = resolver.resolve(&path);
                     let is_excluded = excluded.iter().any(|excluded| log.target.starts_with(excluded))
