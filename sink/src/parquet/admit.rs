@@ -72,7 +72,11 @@ pub(super) enum Admitted {
 /// See the module.
 pub(super) async fn admit(writer: &ObjectWriter, batch: &Batch, origin: &Origin) -> Result<Admitted, Unstored> {
     let register = Register { writer, name: &batch.listener };
-    let Some(entries) = register.around(batch.segment).await? else { return Ok(Admitted::Whole) };
+    let Some(entries) = register.around(batch.segment).await? else {
+        // The start-up check reports the missing permission.
+        let has_others = at_keys(register, batch, Match::Row).await?.has_others;
+        return if has_others { Err(Unstored::Reused) } else { Ok(Admitted::Whole) };
+    };
     let own = Entry { segment: batch.segment, fingerprint: origin.fingerprint, is_elsewhere: false };
     if origin.history == History::SetAside {
         return if may_replace(register, &own, &entries, batch).await? {

@@ -11,21 +11,23 @@ use object_store::{ObjectStore, ObjectStoreExt};
 
 /// The folder for probe objects.
 const FOLDER: &str = "_probe";
+/// Credentials may be limited to some prefixes, and restores are only noticed with the use of this one.
+const OWNERS: &str = "_owners/.probe";
 /// The content of such an object, for anyone who finds one.
 const CONTENT: &[u8] = b"Written by metlog to test this store. It can be deleted.\n";
 
 /// One sink's check. It always uses the same key, so a store that permits no deletes keeps one object.
 #[derive(Debug)]
 pub struct Probe {
-    key: String,
-    /// The last check failed only to delete. Writing again would add a version in a versioned bucket.
-    is_left_over: bool,
+    name: String,
+    /// The folder in which the last check failed only to delete. Writing again would add a version in a versioned bucket.
+    left_over: Option<&'static str>,
 }
 
 impl Probe {
     /// No two sinks that run at the same time may have the same `name`.
     pub fn new(name: &str) -> Probe {
-        Probe { key: format!("{FOLDER}/{name}"), is_left_over: false }
+        Probe { name: name.to_owned(), left_over: None }
     }
 
     /// Puts an object, lists and reads it, and deletes it.
@@ -33,20 +35,34 @@ impl Probe {
     /// # Errors
     /// The operation that failed, with the store's message.
     pub async fn run(&mut self, writer: &ObjectWriter) -> Result<(), SinkError> {
+        self.run_in(FOLDER, writer).await?;
+        if writer.store().folder.is_some() {
+            return Ok(());
+        }
+        let unprotected = |error| {
+            SinkError::retry(format!(
+                "in _owners/, {error}; without that, a restored data directory can hide stored rows"
+            ))
+        };
+        self.run_in(OWNERS, writer).await.map_err(unprotected)
+    }
+
+    async fn run_in(&mut self, folder: &'static str, writer: &ObjectWriter) -> Result<(), SinkError> {
         let store = writer.store();
-        let path = store.path(&self.key);
+        let key = format!("{folder}/{}", self.name);
+        let path = store.path(&key);
         let mut found = Ok(());
-        if !self.is_left_over {
-            let written = writer.put(&self.key, Bytes::from_static(CONTENT)).await;
+        if self.left_over != Some(folder) {
+            let written = writer.put(&key, Bytes::from_static(CONTENT)).await;
             written.map_err(|error| refused("written", error.message))?;
-            found = find(&*store.objects, &store.path(FOLDER), &path).await;
+            found = find(&*store.objects, &store.path(folder), &path).await;
         }
         // Delete it even if it could not be read, so that nothing is left behind.
-        self.is_left_over = found.is_ok();
-        let deleted = writer.delete(&self.key).await.map_err(|error| refused("deleted", error));
-        self.is_left_over &= deleted.is_err();
+        self.left_over = found.is_ok().then_some(folder);
+        let deleted = writer.delete(&key).await.map_err(|error| refused("deleted", error));
+        self.left_over.take_if(|_| deleted.is_ok());
         if let Some(warehouse) = &store.folder {
-            let folder = warehouse.join(FOLDER);
+            let folder = warehouse.join(folder);
             // It stays if another listener has an object in it.
             let _ = tokio::task::spawn_blocking(move || std::fs::remove_dir(folder)).await;
         }

@@ -42,6 +42,8 @@ pub struct Faulty {
     random: Arc<Mutex<u64>>,
     /// How far its clock is ahead.
     skew: chrono::TimeDelta,
+    /// Nothing below this directory may be written.
+    read_only: Option<&'static str>,
 }
 
 impl Faulty {
@@ -52,6 +54,10 @@ impl Faulty {
 
     pub fn with_clock_ahead(hours: i64) -> Faulty {
         Faulty { skew: chrono::TimeDelta::hours(hours), ..Faulty::default() }
+    }
+
+    pub fn with_read_only(directory: &'static str) -> Faulty {
+        Faulty { read_only: Some(directory), ..Faulty::default() }
     }
 
     pub fn store(&self) -> Store {
@@ -107,6 +113,9 @@ impl std::fmt::Display for Faulty {
 impl ObjectStore for Faulty {
     async fn put_opts(&self, path: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
         self.admit(Request::Put).await?;
+        if self.read_only.is_some_and(|directory| path.prefix_matches(&self.store().path(directory))) {
+            return Err(Error::PermissionDenied { path: path.to_string(), source: "denied".into() });
+        }
         self.objects.put_opts(path, payload, PutOptions { mode: PutMode::Overwrite, ..options }).await
     }
 

@@ -157,3 +157,17 @@ async fn a_segment_that_was_set_aside_replaces_only_its_own_unmerged_part() {
         assert_eq!(found, expected, "{part} {is_merged} {is_pruned}");
     }
 }
+
+#[tokio::test]
+async fn credentials_without_the_register_are_reported_and_overwrite_nothing() {
+    for may_list in [true, false] {
+        let store = Faulty::with_read_only("_owners");
+        assert!(sink(&store).probe().await.unwrap_err().message.contains("in _owners/, objects cannot be written"));
+        if !may_list {
+            store.fail(Request::List, Fault::Denied);
+        }
+        assert!(!is_refused(&store, &segment(3, &[1]), &origin(1, 1)).await);
+        assert!(is_refused(&store, &segment(3, &[2]), &origin(2, 1)).await);
+        assert_eq!(stored(&store).await, [1]);
+    }
+}
