@@ -35,6 +35,9 @@ pub enum Error {
          backup, or delete it and its copy in `merged`"
     )]
     BadReplacement(String),
+    /// Removing rows would drop a copy that has the rows of an unreadable original.
+    #[error("{0} cannot be read, so its copy stays and no row of its hour is removed; run `metlog verify --repair`")]
+    OnlyInCopy(String),
     /// The system refused to start a thread.
     #[error("cannot start a thread for merging; raise `warehouse.memory`, or lower `warehouse.workers`")]
     Thread(#[source] std::io::Error),

@@ -52,7 +52,15 @@ impl DayJob<'_> {
         // Settled originals are kept apart from the others, which would hold back their replacement.
         let is_held = |original: &Listed| is_replace_due && !self.is_settled(original);
         let has_held = |merged: &Merged| merged.inputs_in(listing).any(is_held);
-        state.merged.retain(|it| it.state != State::Copy || !has_held(it) || !self.is_worth_splitting(it, listing));
+        let mut split = Vec::new();
+        for copy in state.merged.iter().filter(|it| it.state == State::Copy && has_held(it)) {
+            if self.is_worth_splitting(copy, listing)
+                && self.compactor.unreadable_input(self.table, copy.inputs_in(listing)).await?.is_none()
+            {
+                split.push(copy.id);
+            }
+        }
+        state.merged.retain(|merged| !split.contains(&merged.id));
         let mut settled = Candidates { is_worth_sealing: !state.merged.is_empty(), ..Candidates::default() };
         let mut held = Candidates::default();
         for at in (0..listing.len()).filter(|at| self.is_pending(state, &listing[*at])) {

@@ -208,6 +208,9 @@ impl DayJob<'_> {
                 state.checked_rules = rules.or(state.checked_rules);
                 return Ok(None);
             }
+            if Box::pin(self.must_keep_copies(manifest.hour(hour), objects)).await? {
+                return Ok(None);
+            }
             self.report.erased_rows += if self.task.mode == Mode::DryRun { rows } else { 0 };
             if self.task.erase.is_some() {
                 self.compactor.note_traces(self.table, hour.into(), visible, filter, self.report).await?;

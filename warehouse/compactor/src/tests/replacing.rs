@@ -275,3 +275,29 @@ async fn what_an_interrupted_erasure_deleted_from_a_full_volume_is_no_loss() {
     warehouse.assert_has(&["last"]).await;
     assert_eq!(warehouse.keys("catalog/freed").await, [""; 0]);
 }
+
+#[tokio::test]
+async fn copy_that_has_the_rows_of_a_damaged_original_is_never_given_up() {
+    for case in ["erasure", "retention of a logger", "full volume", "split"] {
+        let warehouse = Warehouse::local();
+        warehouse.store(72, "old", &["a"]).await;
+        warehouse.store(72, "app", &["b", "c"]).await;
+        warehouse.compact(Mode::Complete, &Settings::default()).await;
+        let damaged = warehouse.keys_hours_ago(72).await.remove(1);
+        warehouse.flip_bit(&damaged, 1).await;
+        let retention = Retention { default: None, owners: [("old".into(), Duration::from_secs(86_400))].into() };
+        let keeping = Settings { retention: [("messages".into(), retention)].into(), ..Settings::default() };
+        let mut compactor = warehouse.compactor(&if case == "split" { replacing() } else { keeping });
+        if case == "full volume" {
+            let fail = async |_: &mut Compactor| Err(volume_is_full());
+            assert!(compactor.with_room(None, fail).await.is_err());
+        }
+        let report = match case {
+            "erasure" => compactor.erase(Table::Messages, &Logger("old")).await.unwrap(),
+            _ => compactor.run(Mode::Complete).await.unwrap(),
+        };
+        let is_named = |(_, _, error): &(_, _, Error)| matches!(error, Error::OnlyInCopy(key) if *key == damaged);
+        assert_eq!(report.errors.iter().any(is_named), case != "split", "{case}: {report:?}");
+        assert_eq!(warehouse.payloads().await, ["a", "b", "c"], "{case}");
+    }
+}

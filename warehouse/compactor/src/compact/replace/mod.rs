@@ -7,17 +7,19 @@ mod join;
 
 use super::action::Action;
 use super::day::DayJob;
-use super::download;
 use super::plan::Outcome;
+use super::{Compactor, download};
 use crate::catalog::{HourState, Manifest, Merged, State};
 use crate::error::{Error, Result};
 use crate::layout::MergedId;
 use crate::read::Resolver;
 use crate::storage::Listed;
 use futures::{StreamExt, TryStreamExt, stream};
+use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use metlog_store::checksum::Integrity;
 use object_store::ObjectMeta;
+use parquet::errors::ParquetError;
 
 impl DayJob<'_> {
     /// Reads the copies that have just been marked `Replacing`, and takes the bad ones out of `state`.
@@ -137,13 +139,35 @@ impl DayJob<'_> {
         if !merged.is_intact(listing) || merged.inputs_in(listing).any(is_skipped) {
             return Ok(false);
         }
-        let inputs = merged.inputs_in(listing).map(|input| input.meta.clone()).collect();
-        let mut downloads = std::pin::pin!(download(&self.compactor.storage, inputs));
-        while let Some((_, bytes)) = downloads.try_next().await? {
-            if self.compactor.codec.count(self.table, bytes, &self.task.cutoffs).is_err() {
-                return Ok(false);
+        Ok(self.compactor.unreadable_input(self.table, merged.inputs_in(listing)).await?.is_none())
+    }
+
+    /// True if a copy may be the last object that has the rows of one of its inputs, which is then reported.
+    pub(super) async fn must_keep_copies(&mut self, state: &HourState, listing: &[Listed]) -> Result<bool> {
+        let copies = state.merged.iter().filter(|merged| merged.state == State::Copy);
+        let inputs = copies.flat_map(|copy| copy.inputs_in(listing));
+        let Some((key, reason)) = self.compactor.unreadable_input(self.table, inputs).await? else { return Ok(false) };
+        self.report.note_unreadable(&key, &reason);
+        self.report.errors.push((self.table, self.day, Error::OnlyInCopy(key)));
+        Ok(true)
+    }
+}
+
+impl Compactor {
+    /// The key of the first of these inputs that cannot be decoded, and why. Their sizes do not show all damage, so a
+    /// good copy is given up only after this.
+    pub(super) async fn unreadable_input<'l>(
+        &self,
+        table: Table,
+        inputs: impl Iterator<Item = &'l Listed>,
+    ) -> Result<Option<(String, ParquetError)>> {
+        let inputs = inputs.filter(|_| self.reads_footers).map(|input| input.meta.clone()).collect();
+        let mut downloads = std::pin::pin!(download(&self.storage, inputs));
+        while let Some((meta, bytes)) = downloads.try_next().await? {
+            if let Err(Error::Parquet(reason)) = self.codec.count(table, bytes, &self.cutoffs(table, 0)) {
+                return Ok(Some((self.storage.key(&meta.location).to_owned(), reason)));
             }
         }
-        Ok(true)
+        Ok(None)
     }
 }

@@ -181,6 +181,10 @@ impl Compactor {
             room.needs(objects.iter().map(|object| object.meta.size).max().unwrap_or_default());
             return Ok(());
         }
+        // Deleting an original ends its copy, which may have the rows of a damaged one.
+        if partition != Partition::Unknown && self.unreadable_input(table, objects.iter()).await?.is_some() {
+            return Ok(());
+        }
         for object in objects {
             let Some(bytes) = self.storage.get(&object.meta.location).await? else { continue };
             let Some(rest) = self.without(&object, bytes, filter, &mut room.report)? else { continue };
@@ -224,7 +228,7 @@ impl Compactor {
         Ok(())
     }
 
-    /// Deletes a day's side objects, its daily objects, and the copies whose originals are all there.
+    /// Deletes a day's side objects, its daily objects, and the copies whose originals are all readable.
     async fn delete_derived(&self, table: Table, day: Day, manifest: &Manifest) -> Result<()> {
         // A daily object may be the last that has the rows of a lost object.
         let daily = manifest.daily_files(table, day).filter(|_| !manifest.has_losses());
@@ -232,8 +236,11 @@ impl Compactor {
         let listing = self.storage.list_objects(&day.directory(table.name())).await?;
         for (hour, merged) in manifest.merged_by_hour(day) {
             keys.extend(merged.stored_sides(table).map(|(side, stored)| side.key(table, hour, stored.id)));
-            let inputs = merged.inputs_in(&listing).filter(|input| input.path.partition == hour.into());
-            if merged.state == State::Copy && catalog::fingerprint(inputs) == merged.inputs {
+            let inputs = || merged.inputs_in(&listing).filter(|input| input.path.partition == hour.into());
+            if merged.state == State::Copy
+                && catalog::fingerprint(inputs()) == merged.inputs
+                && self.unreadable_input(table, inputs()).await?.is_none()
+            {
                 keys.push(merged.id.copy_key(table, hour));
             }
         }
