@@ -199,7 +199,7 @@ async fn a_wrong_signature_is_an_error_to_retry() {
 async fn a_store_is_checked_and_left_as_it_was() {
     let server = Server::new();
     server.sink().probe().await.expect("all is granted");
-    assert_eq!(server.state.puts.load(Ordering::SeqCst), 1, "it was written to");
+    assert_eq!(server.state.puts.load(Ordering::SeqCst), 2, "it was written to, in _probe and in _owners");
     let everything: Vec<_> = server.store("secret").objects.list(None).try_collect().await.expect("a listing");
     assert!(everything.is_empty(), "{everything:?}");
 }
