@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use std::cell::{Cell, LazyCell};
 use std::ops::Range;
 
-/// The usual type of parsed lines. Their payload is searched even if the rule has found no value.
+/// The usual type of parsed lines.
 const LINE_TYPE: &str = "line";
 /// A shorter value may be in a text by chance, so it is removed only if the text has another part of the message too.
 const DISTINCT_BYTES_MIN: usize = 6;
@@ -46,11 +46,8 @@ pub(super) fn redact(message: &mut Message, mut found: Found<'_>) -> Result<(), 
     if is_statistic || (found.values.is_empty() && !matches!(found.within, Within::Fields(_))) {
         return Ok(());
     }
-    // The operator chooses the type of lines, so the payload of any message may be one.
-    let may_be_line = message.r#type == LINE_TYPE || !found.values.is_empty();
-    let has_line = may_be_line && !matches!(found.within, Within::Payload);
     let search = Search { found, message, searched: Cell::new(0) };
-    let payload = if has_line { search.rewritten(&message.payload, 0)? } else { None };
+    let payload = if search.is_payload_a_line() { search.rewritten(&message.payload, 0)? } else { None };
     let mut fields = Vec::new();
     for (at, (_, value)) in message.fields.iter().enumerate() {
         // A field that only has the same value is one that the rule does not name.
@@ -77,6 +74,19 @@ struct Search<'s> {
 type Place<'v> = (Range<usize>, Cow<'v, str>);
 
 impl Search<'_> {
+    /// True if the payload may be the line that the fields were parsed from, and not a program's own text. The operator
+    /// chooses the type of lines, so for other types the payload must show it.
+    fn is_payload_a_line(&self) -> bool {
+        let Message { r#type, payload, .. } = self.message;
+        match self.found.within {
+            Within::Payload => false,
+            _ if r#type == LINE_TYPE => true,
+            _ if self.found.values.is_empty() => false,
+            Within::Fields(key) if !pairs_in(payload, key).is_empty() => true,
+            _ => nested::may_nest(payload) || self.is_copy(payload, 0),
+        }
+    }
+
     /// `None` if nothing in the text is covered. `depth` counts the JSON strings around it.
     fn rewritten(&self, text: &str, depth: usize) -> Result<Option<String>, Unreadable> {
         if self.found.values.is_empty() && !text.contains('=') && !(nested::may_nest(text) && text.contains('\\')) {

@@ -45,10 +45,21 @@ fn field_rule_covers_the_copy() {
             let found = masked(password(), line("login", &[("password", value), (key, copy)]));
             assert_eq!(found, line("login", &[("password", "*"), (key, expected)]));
         }
-        for r#type in ["line", "auth"] {
-            let message = Message { r#type: r#type.into(), ..line(copy, &[("password", value), ("action", "login")]) };
-            assert_eq!(masked(password(), message).payload, expected);
-        }
+        let found = masked(password(), line(copy, &[("password", value), ("action", "login")]));
+        assert_eq!(found.payload, expected);
+    }
+}
+
+#[test]
+fn payload_of_another_type_is_covered_if_it_is_the_line() {
+    for (payload, expected) in [
+        ("in password=s3cret", "in password=*"),
+        ("login bob s3cret", "login bob *"),
+        (r#"{"pw":"s3cret"}"#, r#"{"pw":"*"}"#),
+        ("left to payload rules: s3cret", "left to payload rules: s3cret"),
+    ] {
+        let message = Message { r#type: "auth".into(), ..line(payload, &[("password", "s3cret"), ("user", "bob")]) };
+        assert_eq!(masked(password(), message).payload, expected);
     }
 }
 
