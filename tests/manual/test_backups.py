@@ -73,7 +73,8 @@ def merging(binary, folder, url, options=""):
 
 
 def test_directory(binary, tmp_path):
-    with merging(binary, tmp_path, f"file://{tmp_path}/data/warehouse") as metlog, Reader(binary, GUIDE, tmp_path) as reader:
+    url = f"file://{tmp_path}/data/warehouse"
+    with merging(binary, tmp_path, url) as metlog, Reader(binary, GUIDE, tmp_path) as reader:
         # Slow enough for passes to overtake it.
         (reader.own / "rsync").write_text(f'#!/bin/sh\nexec {shutil.which("rsync")} --bwlimit=100 "$@"\n')
         (reader.own / "rsync").chmod(0o755)
