@@ -18,6 +18,8 @@ struct Asked {
     first: Instant,
     last: Instant,
     is_given_up: bool,
+    /// Some of its lines were read although the API worked.
+    is_unexplained: bool,
 }
 
 /// The pods that have logs, and that the API has not described.
@@ -38,19 +40,23 @@ impl Unknown {
     /// Notes that an unknown pod has new lines; true if they are to wait.
     pub fn is_awaited(&mut self, name: &str, uid: Option<&str>, now: Instant) -> bool {
         let key = (name.to_owned(), uid.map(str::to_owned));
-        let asked = self.pods.entry(key).or_insert(Asked { first: now, last: now, is_given_up: false });
+        let asked =
+            self.pods.entry(key).or_insert(Asked { first: now, last: now, is_given_up: false, is_unexplained: false });
         let is_absent = self.listed_at.is_some_and(|at| at >= asked.first);
         let is_outage = self.failures.is_some_and(|(first, last)| last - first >= OUTAGE && last >= asked.first);
         asked.last = now;
         asked.is_given_up |=
             is_outage || now.duration_since(asked.first) >= if is_absent { WAIT_MIN } else { WAIT_MAX };
+        asked.is_unexplained |= asked.is_given_up && self.is_watching;
         !asked.is_given_up
     }
 
     /// Notes that the API has described a pod; true if it was unknown.
     pub fn found(&mut self, name: &str, uid: &str) -> bool {
         let mut remove = |uid| self.pods.remove(&(name.to_owned(), uid)).is_some();
-        remove(Some(uid.to_owned())) | remove(None)
+        let was_unknown = remove(Some(uid.to_owned())) | remove(None);
+        self.has_known_a_log |= was_unknown;
+        was_unknown
     }
 
     pub fn set_failing(&mut self, is_failing: bool, now: Instant) {
@@ -75,7 +81,7 @@ impl Unknown {
     /// The names of those whose logs were read, unless an outage explains that.
     pub fn given_up(&mut self, now: Instant) -> Vec<String> {
         self.pods.retain(|_, asked| now.duration_since(asked.last) < FORGET_AFTER);
-        let given_up = self.pods.iter().filter(|(_, asked)| self.is_watching && asked.is_given_up);
+        let given_up = self.pods.iter().filter(|(_, asked)| self.is_watching && asked.is_unexplained);
         given_up.map(|((name, _), _)| name.clone()).collect()
     }
 }
@@ -119,6 +125,10 @@ mod tests {
         assert!(unknown.is_awaited("shop/cart", None, at(37)) && unknown.has_awaited(at(37)));
         unknown.set_failing(true, at(38));
         assert!(!unknown.is_awaited("shop/cart", None, at(38)) && !unknown.has_awaited(at(38)));
+        unknown.set_failing(false, at(39));
+        assert!(unknown.given_up(at(39)).is_empty(), "it may have been deleted during the outage");
+        assert!(!unknown.is_awaited("shop/cart", None, at(40)));
+        assert_eq!(unknown.given_up(at(40)), ["shop/cart"]);
     }
 
     #[test]
