@@ -69,8 +69,12 @@ impl MetricSource for OfEngine {
     fn rows(&self, sql: String) -> BoxFuture<'_, Result<MaybePartial<Vec<RecordBatch>>, Error>> {
         async move {
             let time = self.deadline.saturating_duration_since(std::time::Instant::now());
-            let rows = self.engine.query_within(&sql, &self.permissions, time, true).await?;
-            Ok(MaybePartial::new(rows.collect().await?, None))
+            let mut rows = self.engine.query_within(&sql, &self.permissions, time, false).await?;
+            let mut batches = Vec::new();
+            while let Some(batch) = rows.next().await {
+                batches.push(batch?);
+            }
+            Ok(MaybePartial::new(batches, rows.partial()))
         }
         .boxed()
     }
