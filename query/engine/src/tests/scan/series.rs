@@ -50,7 +50,10 @@ async fn compare(engine: &Engine, reader: &Permissions) -> Vec<usize> {
         for (conditions, sql) in conditions() {
             let first = rfc3339(times.0);
             let last = rfc3339(times.1);
-            let sql = format!("select * from metrics where {sql} and timestamp between '{first}' and '{last}'");
+            // Sorting holds back all rows, so the query can start again if a cached listing names a replaced object.
+            let sql = format!(
+                "select * from metrics where {sql} and timestamp between '{first}' and '{last}' order by value"
+            );
             let table = Table::Metrics;
             let columns = COLUMNS.to_vec();
             let dictionary = Some("hostname");
