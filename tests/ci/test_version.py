@@ -39,7 +39,8 @@ def clone(tmp_path):
     (clone / "cli/src").mkdir(parents=True)
     for name in ["cli/build.rs", ".gitattributes", "rust-toolchain.toml"]:
         shutil.copy(ROOT / name, clone / name)
-    (clone / "cli/Cargo.toml").write_text('[package]\nname = "cli"\nedition = "2024"\n[workspace]\n[profile.checks]\ninherits = "release"\n')
+    manifest = '[package]\nname = "cli"\nedition = "2024"\n[workspace]\n[profile.checks]\ninherits = "release"\n'
+    (clone / "cli/Cargo.toml").write_text(manifest)
     (clone / "cli/src/main.rs").write_text('fn main() { print!(env!("METLOG_COMMIT")); }\n')
     run(clone, "git", "init")
     run(clone, "git", "add", ".")

@@ -12,7 +12,8 @@ from metlog_process import until
 
 README = (ROOT / "README.md").read_text()
 # Build scripts that watch these would run again. They are set because `cargo xtask` is itself run by Cargo.
-ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("CARGO_PKG_", "CARGO_MANIFEST_"))}
+CARGO_VARIABLES = ("CARGO_PKG_", "CARGO_MANIFEST_")
+ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(CARGO_VARIABLES)}
 
 
 def test_first_command_starts_a_demo_that_the_query_command_reads(tmp_path):
@@ -26,7 +27,8 @@ def test_first_command_starts_a_demo_that_the_query_command_reads(tmp_path):
         offset = reserve_offset(default_ports(), stack)
         moved = ["--listen-offset", str(offset), "--data", tmp_path / "data"]
         output = stack.enter_context(log.open("wb"))
-        demo = stack.enter_context(subprocess.Popen(up + moved, cwd=ROOT, env=ENVIRONMENT, stdout=output, stderr=output))
+        demo = subprocess.Popen(up + moved, cwd=ROOT, env=ENVIRONMENT, stdout=output, stderr=output)
+        stack.enter_context(demo)
         stack.callback(demo.terminate)
 
         def rows(sql):

@@ -23,7 +23,8 @@ def post(port, path, body, **headers):
 def test_request_that_can_never_fit_is_refused_for_good(binary):
     port, otlp = free_port(), free_port()
     ports = f'http = "127.0.0.1:{port}"\notlp_http = "127.0.0.1:{otlp}"\n'
-    loki = json.dumps({"streams": [{"stream": {"app": "a"}, "values": [["1700000000000000000", "x" * 900]] * 4_000}]}).encode()
+    entries = [["1700000000000000000", "x" * 900]] * 4_000
+    loki = json.dumps({"streams": [{"stream": {"app": "a"}, "values": entries}]}).encode()
     with running(binary, command="listen", listener=ports, extra=SMALL) as metlog:
         for to, path, body in [
             (port, "/api/messages", b'{"type":"a"}' + b" " * 6 * MIB),
