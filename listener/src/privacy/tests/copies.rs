@@ -64,6 +64,27 @@ fn payload_of_another_type_is_covered_if_it_is_the_line() {
 }
 
 #[test]
+fn otlp_log_record_loses_the_value_in_its_body_and_its_copy() {
+    use metlog_formats::otlp::{Signal, json::to_protobuf, messages::LOGS_REQUEST, redact};
+    let request = |line: &str, password: Option<&str>| {
+        let attribute = |key: &str, text: &str| serde_json::json!({"key": key, "value": {"stringValue": text}});
+        let mut attributes = Vec::from_iter(password.map(|text| attribute("password", text)));
+        attributes.extend([attribute("user", "bob"), attribute("log.record.original", line)]);
+        let record = serde_json::json!({"body": {"stringValue": line}, "attributes": attributes});
+        let request = serde_json::json!({"resourceLogs": [{"scopeLogs": [{"logRecords": [record]}]}]});
+        to_protobuf(&LOGS_REQUEST, request.to_string().as_bytes()).unwrap()
+    };
+    let sent = request("login bob hunter22 ok", Some("hunter22"));
+    for (action, expected) in [
+        (Action::Mask("*".into()), request("login bob * ok", Some("*"))),
+        (Action::Drop, request("login bob  ok", None)),
+    ] {
+        let left = redact(Signal::Logs, &sent, &Rules::new(vec![rule(password(), action)]));
+        assert_eq!(left.datagram, Some(expected));
+    }
+}
+
+#[test]
 fn copy_gets_the_hash_of_the_field() {
     let mut message = line("login", &[("password", "a \"b\" c"), ("log", r#"password="a \"b\" c""#)]);
     Rules::new(vec![rule(password(), Action::Hash(b"k".to_vec()))]).message(&mut message).unwrap();

@@ -16,9 +16,13 @@ use super::{Signal, count, count_in, count_in_scope, each, points, value};
 use crate::UNREADABLE;
 use metlog_model::privacy::{Redacted, Redactor};
 use metlog_wire::Message;
+use std::collections::HashMap;
+use std::rc::Rc;
 
 /// The type of a log record without an event name.
 const LOG: &str = "log";
+/// The name under which field rules see a log record's body.
+const BODY: &str = "body";
 
 /// Why something is refused as a whole.
 type Reason = &'static str;
@@ -41,6 +45,8 @@ struct Context {
     r#type: String,
     logger: String,
     is_resource: bool,
+    /// In a log record, what the rules have left of each field, by its key and its former text.
+    record: Option<Rc<HashMap<(String, String), String>>>,
 }
 
 struct Writer<'r> {
@@ -90,7 +96,13 @@ impl Writer<'_> {
         }
         let start = to.len();
         let refused = self.rejected.len();
-        let written = put_message(number, to, |to| self.message(of, bytes, &own_context(of, bytes, context)?, to));
+        let written = put_message(number, to, |to| {
+            let mut own = own_context(of, bytes, context)?;
+            if is(of, &LOG_RECORD) {
+                own.record = Some(Rc::new(self.record(bytes, &own)?));
+            }
+            self.message(of, bytes, &own, to)
+        });
         let Err(reason) = written else { return Ok(()) };
         // A container of items is refused as a whole; a failure inside an item refuses that item.
         let items = if field.is_item() {
@@ -117,9 +129,7 @@ impl Writer<'_> {
             put_bytes(number, pair, to);
             return Ok(());
         }
-        let mut text = Vec::new();
-        value.write(&mut text).ok_or(UNREADABLE)?;
-        let text = String::from_utf8(text).map_err(|_| UNREADABLE)?;
+        let text = text_of(value)?;
         let Some(left) = self.field(key, &text, context)? else { return Ok(()) };
         if left == text {
             put_bytes(number, pair, to);
@@ -148,11 +158,35 @@ impl Writer<'_> {
             }
             return Ok(tags.pop().map(|(_, text)| text));
         }
+        if let Some(record) = &context.record {
+            let left = record.get(&(key.to_owned(), text.to_owned()));
+            return left.map(|left| self.payload(left, context)).transpose();
+        }
         let mut message = context.message();
         message.fields.push((key.to_owned(), text.to_owned()));
         self.rules.message(&mut message)?;
         let Some((_, left)) = message.fields.pop() else { return Ok(None) };
         self.payload(&left, context).map(Some)
+    }
+
+    /// Applies the rules to a log record's body and attributes together, because one of them may be a copy of the line
+    /// that the others were parsed from.
+    fn record(&self, bytes: &[u8], context: &Context) -> Result<HashMap<(String, String), String>, Reason> {
+        let mut message = context.message();
+        let mut cursor = Cursor::new(bytes);
+        while let Some((number, field)) = cursor.next()? {
+            let (key, value) = match (number, field) {
+                (5, Value::Bytes(any)) => (BODY, value::value(any)?),
+                (6, Value::Bytes(pair)) => value::attribute(pair)?,
+                _ => continue,
+            };
+            message.fields.push((key.to_owned(), text_of(value)?));
+        }
+        let mut former = message.fields.clone().into_iter();
+        self.rules.message(&mut message)?;
+        // Rules keep the order, and remove all fields with a key or none.
+        let with_former = |(key, left): (String, String)| Some((former.find(|(known, _)| *known == key)?, left));
+        Ok(message.fields.into_iter().filter_map(with_former).collect())
     }
 
     /// Redacts free-form text.
@@ -163,10 +197,8 @@ impl Writer<'_> {
     }
 
     fn body(&self, number: u32, any: &[u8], context: &Context, to: &mut Vec<u8>) -> Result<(), Reason> {
-        let mut text = Vec::new();
-        value::value(any)?.write(&mut text).ok_or(UNREADABLE)?;
-        let text = String::from_utf8(text).map_err(|_| UNREADABLE)?;
-        match self.field("body", &text, context)? {
+        let text = text_of(value::value(any)?)?;
+        match self.field(BODY, &text, context)? {
             Some(left) if left == text => put_bytes(number, any, to),
             left => put_message(number, to, |to| {
                 put_bytes(1, left.unwrap_or_default().as_bytes(), to);
@@ -181,6 +213,12 @@ impl Context {
     fn message(&self) -> Message {
         Message { r#type: self.r#type.clone(), logger: self.logger.clone(), ..Message::default() }
     }
+}
+
+fn text_of(value: metlog_model::span::Value<'_>) -> Result<String, Reason> {
+    let mut text = Vec::new();
+    value.write(&mut text).ok_or(UNREADABLE)?;
+    String::from_utf8(text).map_err(|_| UNREADABLE)
 }
 
 /// True for free-form text, as opposed to identifiers.
