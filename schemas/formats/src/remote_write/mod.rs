@@ -5,6 +5,7 @@ use super::otlp::proto::Malformed;
 use super::prometheus::messages::{METADATA, Metadata, NAME, SERIES, Series};
 use super::prometheus::{CODE, OUT_OF_RANGE};
 use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
+use metlog_model::exposition::underscored;
 use metlog_model::table::{sample_metadata, samples};
 use metlog_wire::v1::SigningKey;
 use serde_json::{Map, Value, json};
@@ -110,7 +111,7 @@ fn decode(
     let named: Vec<_> = constants
         .iter()
         .filter(|(key, value)| !key.is_empty() && !value.is_empty())
-        .map(|(key, value)| (key, key.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_"), value))
+        .map(|(key, value)| (key, underscored(key), value))
         .collect();
     each_series(request, |series| {
         for (key, name, value) in &named {

@@ -1,4 +1,4 @@
-//! Writes metrics in Prometheus's text format, version 0.0.4.
+//! Writes metrics in Prometheus's text format, version 0.0.4, and turns keys into the names that it allows.
 use std::fmt::{Display, Write};
 
 /// A page of metrics. One whose name ends in `_total` is a counter, and any other a gauge.
@@ -38,6 +38,12 @@ impl Exposition {
     pub fn finish(self) -> String {
         self.text
     }
+}
+
+/// A key with `_` for each character that a label's name cannot have. What a name may start with is left to the caller:
+/// OTLP, statsd and alerts each have their own rule.
+pub fn underscored(key: &str) -> String {
+    key.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_")
 }
 
 fn escaped(label: &str) -> String {

@@ -3,6 +3,7 @@ use super::rule::Rule;
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Float64Type, Schema};
+use metlog_model::exposition::underscored;
 use std::collections::BTreeMap;
 
 /// An alert's labels: a row's strings, keyed by column.
@@ -110,6 +111,6 @@ pub(super) fn label_name(name: &str) -> String {
     if matches!(name, "alertname" | "rule") {
         return format!("exported_{name}");
     }
-    let name: String = name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
+    let name = underscored(name);
     if name.starts_with(|c: char| c.is_ascii_digit()) || name.is_empty() { format!("_{name}") } else { name }
 }

@@ -4,6 +4,7 @@ use crate::labels::{Labels, NAME};
 use crate::source::conditions;
 use crate::storage::Selection;
 use metlog_engine::{TextCondition, Values};
+use metlog_model::exposition::underscored;
 use metlog_model::sent::{Description, MetricType, Origin};
 use std::collections::BTreeMap;
 
@@ -172,8 +173,7 @@ fn words(text: &str) -> Vec<&str> {
 fn labels_of(attributes: &[(&str, &str)]) -> BTreeMap<String, String> {
     let mut labels = BTreeMap::new();
     for (key, value) in attributes.iter().filter(|(key, _)| !key.is_empty()) {
-        let word: String =
-            key.chars().map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '_' }).collect();
+        let word = underscored(key);
         let start = match word.as_bytes() {
             [b'0'..=b'9', ..] => "key_",
             [b'_', b'_', ..] => "",
@@ -189,8 +189,8 @@ fn labels_of(attributes: &[(&str, &str)]) -> BTreeMap<String, String> {
 fn statsd_word(text: &str) -> String {
     let mut letters: Vec<char> = text.chars().collect();
     letters.dedup_by(|a, b| (*a, *b) == ('-', '-'));
-    let word = letters.into_iter().map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '_' });
-    text.starts_with(|first: char| first.is_ascii_digit()).then_some('_').into_iter().chain(word).collect()
+    let word = underscored(&String::from_iter(letters));
+    if word.starts_with(|first: char| first.is_ascii_digit()) { format!("_{word}") } else { word }
 }
 
 /// The rows whose names may become one that the selection accepts. Renaming changes what is between a name's words, adds
