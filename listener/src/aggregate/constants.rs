@@ -11,11 +11,20 @@ type Tags = Vec<(String, String)>;
 /// The constants of the records that values come from.
 #[derive(Debug, Default)]
 pub(super) struct Constants {
-    /// Each list that has been seen: as it is configured, as tags that carbon accepts, and as a hash.
-    known: Vec<(Tags, Tags, u64)>,
+    /// Each list that has been seen.
+    known: Vec<List>,
     /// The index of the current record's, if it has any.
     pub current: Option<usize>,
     key: Vec<u8>,
+}
+
+/// One list of constant fields.
+#[derive(Debug)]
+struct List {
+    configured: Tags,
+    /// As carbon accepts them.
+    tags: Tags,
+    hash: u64,
 }
 
 /// State files keep it, so it must be the same in every build.
@@ -29,7 +38,7 @@ fn hash(fields: &[(&str, &str)]) -> u64 {
 impl Aggregator {
     /// Identifies the current record's constants; 0 if it has none.
     pub(crate) fn constants_hash(&self) -> u64 {
-        self.constants.current.map_or(0, |at| self.constants.known[at].2)
+        self.constants.current.map_or(0, |at| self.constants.known[at].hash)
     }
 
     /// Gives these tags to the series of later values, except for the keys that they have.
@@ -37,13 +46,13 @@ impl Aggregator {
         let Constants { known, current, .. } = &mut self.constants;
         *current = (!fields.is_empty()).then(|| {
             let is_same = |known: &Tags| known.iter().map(|(key, value)| (&**key, &**value)).eq(fields.iter().copied());
-            known.iter().position(|(known, ..)| is_same(known)).unwrap_or_else(|| {
+            known.iter().position(|list| is_same(&list.configured)).unwrap_or_else(|| {
                 let tag = |(key, value): &(&str, &str)| {
                     let name = format!("_;{}={}", key.replace([';', '='], "_"), value.replace(';', "_"));
                     canonical(name.as_bytes(), b"").ok()?.1.pop()
                 };
-                let owned = fields.iter().map(|&(key, value)| (key.to_owned(), value.to_owned()));
-                known.push((owned.collect(), fields.iter().filter_map(tag).collect(), hash(fields)));
+                let configured = fields.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
+                known.push(List { configured, tags: fields.iter().filter_map(tag).collect(), hash: hash(fields) });
                 known.len() - 1
             })
         });
@@ -64,7 +73,7 @@ impl Aggregator {
         let admitted = match tags.len() > self.config.tags_max {
             true => Err(Refused::TooManyTags),
             false => {
-                let tags = with_constants(&tags, &known[at].1).into_owned();
+                let tags = with_constants(&tags, &known[at].tags).into_owned();
                 self.index.admit(sample.kind, (sample.name, key), &name, tags)
             }
         };

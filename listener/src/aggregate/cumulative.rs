@@ -82,7 +82,7 @@ impl Totals {
         let increase = match self.writers.get(&writer) {
             Some(last) => {
                 let is_exact = |(then, now): (&f64, &f64)| now.is_nan() || then + (now - then) == *now;
-                adds_up = history.last_row == (last.time ^ constants);
+                adds_up = history.time == last.time && history.constants == constants;
                 adds_up &= last.numbers.iter().zip(&total.numbers).all(is_exact);
                 // Adding can only make a scale coarser.
                 adds_up &= total.scale <= last.scale;
@@ -103,7 +103,7 @@ impl Totals {
         // A sum that comes back needs its total, but one that is never sent does not.
         let lacks_number = total.numbers.iter().any(|number| number.is_nan());
         adds_up &= lacks_number || !history.lacked_number;
-        history = History { last_row: total.time ^ constants, lacked_number: lacks_number, ..history };
+        history = History { time: total.time, constants, lacked_number: lacks_number, ..history };
         Arc::make_mut(&mut self.histories).of_writers.insert(writer, history);
         Ok((self.record(writer, total, increase, received_at), adds_up))
     }

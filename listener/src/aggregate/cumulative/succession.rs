@@ -20,9 +20,10 @@ pub struct Histories {
 /// How a writer's total has grown.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct History {
-    /// Identifies the row of its last point: the time in ns, XOR the hash of the row's constant fields. It is behind if
-    /// an older program has written rows in the meantime.
-    pub(super) last_row: u64,
+    /// The time of its last point, in ns. It is behind if an older program has written rows in the meantime.
+    pub(super) time: u64,
+    /// The hash of the constant fields in that point's row.
+    pub(super) constants: u64,
     /// True if that point was without one of its numbers.
     pub(super) lacked_number: bool,
     /// The fastest growth between two of its points, per ns, with at least 1 in each interval. `None` after one point.
