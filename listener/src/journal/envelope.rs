@@ -40,10 +40,12 @@ impl Label {
     /// The origin of the rows in the segment that follows it, which is the same for each [`Form`].
     ///
     /// # Errors
-    /// If that is not a segment.
+    /// If the label has no fingerprint, and that is not a segment.
     pub fn origin(&self, segment: &[u8]) -> io::Result<Origin> {
-        let origin = super::origin::of(io::Cursor::new(segment), self.sealed, self.messages, self.history.clone())?;
-        Ok(Origin { fingerprint: self.fingerprint.unwrap_or(origin.fingerprint), ..origin })
+        match self.fingerprint {
+            Some(fingerprint) => Ok(super::origin::with(fingerprint, self.sealed, self.history.clone())),
+            None => super::origin::of(io::Cursor::new(segment), self.sealed, self.messages, self.history.clone()),
+        }
     }
 }
 

@@ -19,5 +19,10 @@ pub fn of(segment: impl Read + Seek, sealed: Option<Sealed>, messages: u64, hist
         fingerprint.checksum = crc32c::crc32c_append(fingerprint.checksum, piece);
         Ok(())
     })?;
-    Ok(Origin { fingerprint, is_cut: sealed.is_some_and(|sealed| sealed.by_start), history, checkpoint: None })
+    Ok(with(fingerprint, sealed, history))
+}
+
+/// The origin of the rows in a segment whose fingerprint is known.
+pub fn with(fingerprint: Fingerprint, sealed: Option<Sealed>, history: History) -> Origin {
+    Origin { fingerprint, is_cut: sealed.is_some_and(|sealed| sealed.by_start), history, checkpoint: None }
 }
