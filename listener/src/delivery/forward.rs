@@ -5,6 +5,7 @@ use super::{BACKOFF, SinkStates, blocking, note, pass_over, set_aside, set_aside
 use crate::journal::envelope::{self, Form};
 use crate::pipeline::{Outbox, Syncer};
 use bytes::Bytes;
+use metlog_model::backoff::Backoff;
 use metlog_model::budget::Use;
 use metlog_sink::forward::protocol::Kind;
 use metlog_sink::forward::{Forward, NAME};
@@ -50,59 +51,90 @@ async fn send(
     if outbox.has_no_rows(number) {
         return Ok(Ok(0));
     }
-    let mut messages = outbox.expected(number);
-    let mut is_recounted = false;
-    let mut is_renamed = false;
-    let mut backoff = BACKOFF;
-    'pack: loop {
+    let messages = outbox.expected(number);
+    let mut attempts = Attempts { number, messages, is_recounted: false, is_renamed: false, backoff: BACKOFF };
+    loop {
         let syncer = syncer.clone();
+        let messages = attempts.messages;
         let history = history(sink.owner(), number);
         let packed_form = *form;
         let packed = blocking(outbox, move |outbox| pack(outbox, &syncer, number, messages, history, packed_form));
         let envelope = Bytes::from(packed.await?);
-        let _charged = outbox.config().budget.charge(Use::Sinks, envelope.len() as u64);
-        loop {
-            let Err(refused) = sink.send(envelope.clone(), messages).await else {
-                note(states, NAME, &Ok(Receipt { written: messages, set_aside: 0 }));
-                if let Some(checkpoint) = blocking(outbox, move |outbox| Ok(outbox.checkpoints.of(number))).await? {
-                    sink.save_checkpoint(checkpoint).await;
-                }
-                return Ok(Ok(messages));
-            };
-            // The new name is random, so a second refusal has another cause.
-            if refused.kinds.contains(&Kind::Reused) && !is_renamed {
-                match sink.rename(outbox.active_segment()).await {
-                    Ok(name) => {
-                        outbox.rename(name);
-                        is_renamed = true;
-                        continue 'pack;
-                    }
-                    Err(error) => tracing::error!("{NAME}: cannot take a new name: {error}"),
-                }
-            }
-            // Either the file is damaged, or the gateway is too old for it. Only the first is a reason to go on
-            // without a part.
-            if refused.kinds.contains(&Kind::Undecodable) && !std::mem::replace(&mut is_recounted, true) {
-                let readable = blocking(outbox, move |outbox| outbox.recount(number)).await?;
-                if readable != messages {
-                    messages = readable;
-                    continue 'pack;
-                }
-            }
-            if refused.kinds.contains(&Kind::Undecodable) && *form == Form::Journaled {
-                *form = Form::Flat;
-                continue 'pack;
-            }
-            if refused.kinds.iter().all(|kind| *kind == Kind::Unstorable) {
-                let error = SinkError::set_aside(refused);
-                note(states, NAME, &Err(error.clone()));
-                return Ok(Err(error));
-            }
-            let error = SinkError::retry(refused);
-            note(states, NAME, &Err(error.clone()));
-            wait(&mut backoff, NAME, &error).await;
+        match offer(outbox, envelope, &mut attempts, sink, form, states).await? {
+            Offered::Stored => return Ok(Ok(messages)),
+            Offered::Unstorable(error) => return Ok(Err(error)),
+            Offered::Outdated => {}
         }
     }
+}
+
+/// What carries over from one envelope of a segment to the next.
+struct Attempts {
+    number: u64,
+    messages: u64,
+    is_recounted: bool,
+    is_renamed: bool,
+    backoff: Backoff,
+}
+
+/// What became of an envelope.
+enum Offered {
+    Stored,
+    /// Every gateway has refused it for good.
+    Unstorable(SinkError),
+    /// The name, the count or the form has changed, so the segment must be packed again.
+    Outdated,
+}
+
+/// Sends one envelope for as long as another attempt with it may succeed.
+async fn offer(
+    outbox: &Arc<Outbox>,
+    envelope: Bytes,
+    attempts: &mut Attempts,
+    sink: &mut Forward,
+    form: &mut Form,
+    states: &SinkStates,
+) -> io::Result<Offered> {
+    let Attempts { number, messages, .. } = *attempts;
+    let _charged = outbox.config().budget.charge(Use::Sinks, envelope.len() as u64);
+    while let Err(refused) = sink.send(envelope.clone(), messages).await {
+        // The new name is random, so a second refusal has another cause.
+        if refused.kinds.contains(&Kind::Reused) && !attempts.is_renamed {
+            match sink.rename(outbox.active_segment()).await {
+                Ok(name) => {
+                    outbox.rename(name);
+                    attempts.is_renamed = true;
+                    return Ok(Offered::Outdated);
+                }
+                Err(error) => tracing::error!("{NAME}: cannot take a new name: {error}"),
+            }
+        }
+        // Either the file is damaged, or the gateway is too old for it. Only the first is a reason to go on without a
+        // part.
+        if refused.kinds.contains(&Kind::Undecodable) && !std::mem::replace(&mut attempts.is_recounted, true) {
+            attempts.messages = blocking(outbox, move |outbox| outbox.recount(number)).await?;
+            if attempts.messages != messages {
+                return Ok(Offered::Outdated);
+            }
+        }
+        if refused.kinds.contains(&Kind::Undecodable) && *form == Form::Journaled {
+            *form = Form::Flat;
+            return Ok(Offered::Outdated);
+        }
+        if refused.kinds.iter().all(|kind| *kind == Kind::Unstorable) {
+            let error = SinkError::set_aside(refused);
+            note(states, NAME, &Err(error.clone()));
+            return Ok(Offered::Unstorable(error));
+        }
+        let error = SinkError::retry(refused);
+        note(states, NAME, &Err(error.clone()));
+        wait(&mut attempts.backoff, NAME, &error).await;
+    }
+    note(states, NAME, &Ok(Receipt { written: messages, set_aside: 0 }));
+    if let Some(checkpoint) = blocking(outbox, move |outbox| Ok(outbox.checkpoints.of(number))).await? {
+        sink.save_checkpoint(checkpoint).await;
+    }
+    Ok(Offered::Stored)
 }
 
 /// The envelope of a sealed segment.
