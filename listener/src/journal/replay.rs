@@ -57,7 +57,7 @@ pub trait Collector {
     fn window(&mut self, window: Arc<Window>, rows: RecordBatch);
 }
 
-/// Keeps everything in memory. Batches of messages may be [compact](metlog_model::streams).
+/// Keeps everything in memory. Batches of messages and spans may be [compact](metlog_model::streams).
 #[derive(Debug, Default)]
 pub struct Collected {
     /// Rows of every table; the `metrics` rows come from the windows.
@@ -72,7 +72,7 @@ impl Collected {
     /// # Errors
     /// If Arrow refuses the rows, which would be a bug.
     pub fn expand(&mut self) -> io::Result<()> {
-        expand_all(&mut self.rows[Table::Messages]).map_err(defect)
+        expand_all(&mut self.rows).map_err(defect)
     }
 }
 

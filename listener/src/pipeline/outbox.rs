@@ -144,7 +144,7 @@ impl Outbox {
     /// If it must be read back and cannot be.
     pub fn batch(&self, number: u64, in_order: bool) -> io::Result<Batch> {
         let mut batch = self.compact_batch(number, in_order)?;
-        expand_all(&mut batch.rows[Table::Messages]).map_err(io::Error::other)?;
+        expand_all(&mut batch.rows).map_err(io::Error::other)?;
         Ok(batch)
     }
 

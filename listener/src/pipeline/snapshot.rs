@@ -5,7 +5,7 @@ use crate::journal::cold::Cold;
 use crate::ledger::Ledger;
 use arrow::array::RecordBatch;
 use metlog_model::hot::{ColdSegment, HotRows};
-use metlog_model::table::{Table, TableMap};
+use metlog_model::table::TableMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -13,7 +13,7 @@ impl Pipeline {
     /// [`Pipeline::compact_hot`] with the tables' schemas.
     pub fn hot(&self) -> HotRows {
         let mut hot = self.compact_hot();
-        if let Err(error) = metlog_model::streams::expand_all(&mut hot.batches[Table::Messages]) {
+        if let Err(error) = metlog_model::streams::expand_all(&mut hot.batches) {
             tracing::error!("cannot build a batch from rows: {error}");
         }
         hot

@@ -7,6 +7,7 @@
 use super::{Value, text};
 use crate::column::list_of;
 use crate::packed::{KeySet, Packed, last, list, map, repeat_ends};
+use crate::streams::StreamColumn;
 use crate::wire::short::append;
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
@@ -184,6 +185,17 @@ impl Attributes {
         repeat_ends(&mut self.nested_ends, &other.nested_ends, times);
         self.keys.repeat(&other.keys, times);
         self.values.repeat(&other.values, times);
+        self.types.repeat(&other.types, times);
+        self.nested.repeat(&other.nested, times);
+    }
+
+    /// Like [`Attributes::repeat`] for one set, whose keys and values go to `streams` instead, once.
+    pub(super) fn share(&mut self, other: &Attributes, times: usize, streams: &mut StreamColumn) {
+        debug_assert!(self.keys.ends.is_empty() && other.len() == 1 && other.open_len() == 0);
+        let rows = self.len()..self.len() + times;
+        self.ends.resize(rows.end, 0);
+        streams.share_all(&other.keys, &other.values, rows);
+        repeat_ends(&mut self.nested_ends, &other.nested_ends, times);
         self.types.repeat(&other.types, times);
         self.nested.repeat(&other.nested, times);
     }

@@ -6,6 +6,7 @@ use super::row::SpanRow;
 use super::shared::{Set, Shared};
 use crate::column::timestamp_type;
 use crate::packed::{Packed, filled};
+use crate::streams::{StreamColumn, with_type_of};
 use arrow::array::{ArrayRef, Float64Array, Int32Array, Int64Array, RecordBatch, TimestampMicrosecondArray};
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DataType, SchemaRef};
@@ -70,7 +71,9 @@ pub struct SpanRows {
     pub(super) probability: Vec<Option<f64>>,
     pub(super) presence: Vec<i32>,
     pub(super) attributes: Attributes,
+    /// Only their types and nested values: the keys and texts are in `resources`.
     pub(super) resource_attributes: Attributes,
+    resources: StreamColumn,
     pub(super) scope_attributes: Attributes,
     pub(super) extras: Attributes,
     pub(super) events: Parts,
@@ -98,11 +101,12 @@ impl SpanRows {
         self.timestamp.is_empty()
     }
 
-    /// Bytes of text held, a measure of its size.
+    /// Bytes of text, a measure of its size. A resource counts for each of its rows.
     pub fn text_bytes(&self) -> usize {
         let sets = [&self.attributes, &self.resource_attributes, &self.scope_attributes, &self.extras];
         self.texts.iter().map(|column| column.bytes.len()).sum::<usize>()
             + sets.into_iter().map(Attributes::text_bytes).sum::<usize>()
+            + self.resources.text_bytes()
             + self.unshared_rows() * (self.resource.bytes() + self.scope.bytes() + self.source.len())
             + self.events.text_bytes()
             + self.links.text_bytes()
@@ -155,7 +159,7 @@ impl SpanRows {
         self.links.rollback(rows);
     }
 
-    /// Drains the committed rows into one batch with the table's schema.
+    /// Drains the committed rows into one batch, which is compact if a resource has attributes.
     pub(crate) fn drain(&mut self, schema: SchemaRef) -> Result<RecordBatch, ArrowError> {
         self.rollback();
         self.share();
@@ -165,7 +169,8 @@ impl SpanRows {
         };
         let ended = NullBuffer::from(filled(&mut self.has_end));
         let [attributes, attribute_types, attribute_nested] = self.attributes.finish()?;
-        let [resource_attributes, resource_types, resource_nested] = self.resource_attributes.finish()?;
+        let [empty_maps, resource_types, resource_nested] = self.resource_attributes.finish()?;
+        let resource_attributes = self.resources.drain(empty_maps)?;
         let [scope_attributes, scope_types, scope_nested] = self.scope_attributes.finish()?;
         let [extras, ..] = self.extras.finish()?;
         let events = self.finish_events(schema.field_with_name("events")?.data_type())?;
@@ -217,6 +222,9 @@ impl SpanRows {
             extras,
             Arc::new(Int32Array::from(filled(&mut self.presence))),
         ];
+        let at = schema.index_of("resource_attributes")?;
+        let is_compact = columns[at].data_type() != schema.field(at).data_type();
+        let schema = if is_compact { with_type_of(&schema, at, &columns[at]) } else { schema };
         RecordBatch::try_new(schema, columns)
     }
 
@@ -283,14 +291,14 @@ impl SpanRows {
         self.len() - self.resource_attributes.len()
     }
 
-    /// Copies the resource and the scope into all their rows at once.
+    /// Gives the resource and the scope to all their rows at once.
     fn share(&mut self) {
         let rows = self.len();
         let times = self.unshared_rows();
         if times == 0 {
             return;
         }
-        self.resource_attributes.repeat(&self.resource.attributes, times);
+        self.resource_attributes.share(&self.resource.attributes, times, &mut self.resources);
         self.scope_attributes.repeat(&self.scope.attributes, times);
         let texts = [
             (Text::ScopeName, self.scope.name.as_str()),

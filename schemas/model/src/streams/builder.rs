@@ -3,6 +3,7 @@ use crate::packed::{Packed, filled, map};
 use arrow::array::{Array, ArrayRef, DictionaryArray, StructArray, UInt32Array};
 use arrow::datatypes::Field;
 use arrow::error::ArrowError;
+use metlog_wire::short::equal;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -125,6 +126,26 @@ impl StreamColumn {
         true
     }
 
+    /// Gives these fields, whose keys differ, to rows that have none of their own.
+    pub fn share_all(&mut self, keys: &Packed, values: &Packed, rows: Range<usize>) {
+        if keys.ends.is_empty() {
+            return;
+        }
+        // Some formats repeat the resource in every span, and comparing is quicker than hashing.
+        let previous = self.of_rows.last().copied().filter(|index| {
+            let entries = self.streams[*index as usize - 1].entries.clone();
+            let is_same = |(nth, at): (usize, usize)| {
+                equal(keys.get(nth), self.keys.get(at)) && equal(values.get(nth), self.values.get(at))
+            };
+            entries.len() == keys.len() && entries.enumerate().all(is_same)
+        });
+        let field = |at: usize| (keys.text(at).unwrap_or_default(), values.text(at).unwrap_or_default());
+        let index = previous.unwrap_or_else(|| self.find((0..keys.len()).map(field)).index);
+        self.of_rows.resize(rows.start, 0);
+        self.of_rows.resize(rows.end, index);
+        self.text_bytes += rows.len() * self.streams[index as usize - 1].text_bytes;
+    }
+
     /// A stream's keys and values, and whether each is a constant.
     pub fn fields(&self, id: StreamId) -> impl Iterator<Item = (&str, &str, bool)> {
         let entries = self.streams[id.index as usize - 1].entries.clone();
@@ -134,7 +155,7 @@ impl StreamColumn {
         })
     }
 
-    /// Drains the streams into the column `fields`, of which `own` is the other part.
+    /// Drains the streams into a column, of which `own` is the other part.
     pub fn drain(&mut self, own: ArrayRef) -> Result<ArrayRef, ArrowError> {
         let column = if self.of_rows.is_empty() { Ok(own) } else { self.compact(own) };
         self.clear();

@@ -1,8 +1,10 @@
-//! Streams: fields that many messages share, such as the labels of a pod, held once for all rows of a batch.
+//! Streams: fields that many rows share, such as the labels of a pod, held once for all rows of a batch.
 //!
 //! A message's fields are its own, then its stream's, and no key is among both. In a *compact* batch, the column `fields`
 //! is a struct of the two, so that code which expects the table's map fails instead of losing fields. A batch in which no
 //! row has a stream has the table's schema.
+//!
+//! For spans that column is `resource_attributes`: a resource is a stream, and no row has attributes of its own there.
 mod builder;
 #[cfg(test)]
 mod tests;
@@ -11,6 +13,7 @@ pub(crate) use builder::StreamColumn;
 pub use builder::StreamId;
 
 use crate::packed::{Packed, map};
+use crate::table::TableMap;
 use arrow::array::{Array, ArrayRef, AsArray, MapArray, RecordBatch, StringArray};
 use arrow::datatypes::{Schema, SchemaRef, UInt32Type};
 use arrow::error::ArrowError;
@@ -18,7 +21,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The column `fields` of either kind of batch.
+/// A column of maps in either kind of batch.
 #[derive(Debug, Clone, Copy)]
 pub struct FieldsColumn<'a> {
     /// Each row's own fields.
@@ -49,7 +52,7 @@ impl<'a> FieldsColumn<'a> {
     }
 }
 
-/// The index and the parts of a compact batch's `fields`.
+/// The index and the parts of a compact batch's one column with streams.
 fn compact_column(batch: &RecordBatch) -> Option<(usize, &MapArray, SharedColumn<'_>)> {
     batch.columns().iter().enumerate().find_map(|(at, column)| {
         let FieldsColumn { own, shared } = FieldsColumn::of(column)?;
@@ -80,12 +83,13 @@ pub fn expand(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
     RecordBatch::try_new(with_type_of(batch.schema_ref(), at, &columns[at]), columns)
 }
 
-/// Like [`expand`], one batch after the other.
+/// Like [`expand`] for all tables, one batch after the other.
 ///
 /// # Errors
 /// The same.
-pub fn expand_all(batches: &mut [RecordBatch]) -> Result<(), ArrowError> {
-    batches.iter_mut().try_for_each(|batch| expand(batch).map(|expanded| *batch = expanded))
+pub fn expand_all(tables: &mut TableMap<Vec<RecordBatch>>) -> Result<(), ArrowError> {
+    let mut batches = tables.iter_mut().flat_map(|(_, batches)| batches);
+    batches.try_for_each(|batch| expand(batch).map(|expanded| *batch = expanded))
 }
 
 /// About how much memory [`expand`] adds to a batch.

@@ -1,6 +1,7 @@
 //! Rows that share fields equal rows that each have their own.
 use super::*;
 use crate::rows::MessageRows;
+use crate::span::{SpanRows, Value};
 use crate::table::{RowBuilder, Table};
 
 type Pairs<'p> = &'p [(&'p str, &'p str)];
@@ -50,6 +51,46 @@ fn a_stream_is_held_once() {
     (0..1_000).for_each(|_| add(&mut rows, &[("n", "1")], Some(&[("label", &label)])));
     let batch = rows.finish_compact().unwrap();
     assert!(batch["fields"].get_array_memory_size() < 30_000);
+    assert_eq!(shared_bytes(&batch), 1_000 * (5 + 1_000 + 8));
+}
+
+fn add_span(rows: &mut SpanRows, resource: Pairs<'_>) {
+    let mut set = rows.resource("otlp");
+    for (key, value) in resource {
+        set.attribute(key, Value::Str(value));
+    }
+    let mut row = rows.begin();
+    row.trace_id([1; 16]).span_id([1; 8]);
+    row.commit(1).unwrap();
+}
+
+#[test]
+fn spans_get_their_own_resources_back() {
+    let lists: [Pairs<'_>; 5] =
+        [&[], &[("pod", "a")], &[("pod", "ä")], &[("zone", "a")], &[("pod", "a"), ("zone", "")]];
+    let pairs = lists.iter().flat_map(|first| lists.iter().flat_map(move |second| [*first, *second]));
+    let resources = Vec::from_iter(pairs.chain([lists[0]]));
+    let mut rows = SpanRows::default();
+    for _ in 0..2 {
+        for resource in &resources {
+            add_span(&mut rows, resource);
+            assert!(rows.begin().commit(1).is_err());
+        }
+        let batch = rows.finish().unwrap();
+        assert_eq!(batch.schema(), Table::Spans.schema());
+        let entries = Entries::of(batch["resource_attributes"].as_map());
+        assert_eq!(Vec::from_iter((0..batch.num_rows()).map(|row| entries.pairs(row))), resources);
+    }
+}
+
+#[test]
+fn a_resource_is_held_once() {
+    let labels = ["x", "y"].map(|letter| letter.repeat(1_000));
+    let mut rows = SpanRows::default();
+    (0..1_000).for_each(|nth| add_span(&mut rows, &[("label", &labels[nth / 3 % 2])]));
+    assert!(rows.text_bytes() > 1_000_000);
+    let batch = rows.finish_compact().unwrap();
+    assert!(batch["resource_attributes"].get_array_memory_size() < 30_000);
     assert_eq!(shared_bytes(&batch), 1_000 * (5 + 1_000 + 8));
 }
 

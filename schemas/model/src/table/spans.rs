@@ -134,7 +134,7 @@ impl Rows {
     /// # Errors
     /// Only if Arrow refuses the columns, which would be a bug.
     pub fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
-        self.drain(Table::Spans.schema())
+        crate::streams::expand(&self.finish_compact()?)
     }
 }
 
@@ -153,6 +153,10 @@ impl RowBuilder for Rows {
 
     fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
         Rows::finish(self)
+    }
+
+    fn finish_compact(&mut self) -> Result<RecordBatch, ArrowError> {
+        self.drain(Table::Spans.schema())
     }
 }
 

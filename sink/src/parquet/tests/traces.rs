@@ -1,7 +1,7 @@
 //! The trace index: complete from the first object, compact after many, and unchanged by retries.
 use super::*;
-use metlog_model::span::SpanRows;
-use metlog_model::table::Table;
+use metlog_model::span::{SpanRows, Value};
+use metlog_model::table::{RowBuilder, Table};
 use metlog_model::trace_index::{self, IndexPath, MERGED_AT_ONCE};
 use std::collections::BTreeSet;
 
@@ -104,4 +104,35 @@ async fn what_a_kill_leaves_behind_is_deleted() {
     sink.write(&spans(MERGED_AT_ONCE as u64 + 1)).await.unwrap();
     let left: Vec<_> = objects.list(Some(&Path::from("w/trace_index"))).try_collect().await.unwrap();
     assert_eq!(left.len(), 2);
+}
+
+#[tokio::test]
+async fn spans_that_hold_their_resource_once_are_stored_like_any_others() {
+    // Too few for an index and summaries, and enough.
+    for count in [100_u64, 5_000] {
+        let mut rows = SpanRows::default();
+        for nth in 0..count {
+            let mut resource = rows.resource("otlp");
+            if nth % 50 > 0 {
+                resource.attribute("service.name", Value::Str(["web", "db"][nth as usize / 7 % 2]));
+                resource.attribute("process.pid", Value::Int(nth.cast_signed() % 3));
+            }
+            let mut row = rows.begin();
+            row.trace_id(u128::from(1 + nth / 10).to_be_bytes()).span_id((nth + 1).to_be_bytes()).start(nth * 1_000);
+            row.commit(1).unwrap();
+        }
+        let compact = rows.finish_compact().unwrap();
+        assert_ne!(compact.schema(), Table::Spans.schema());
+        let mut stored = Vec::new();
+        for spans in [metlog_model::streams::expand(&compact).unwrap(), compact] {
+            let mut rows = TableMap::default();
+            rows[Table::Spans] = vec![spans];
+            let (objects, store) = in_memory("w");
+            let mut sink = Parquet::new(Config::default(), store);
+            sink.write(&Batch { listener: "a".into(), segment: 1, rows, windows: Vec::new() }).await.unwrap();
+            let tables = objects_in(objects.as_ref()).await.into_iter().filter(|(key, _)| key.ends_with(".parquet"));
+            stored.push(Vec::from_iter(tables.map(|(key, bytes)| (key, read(bytes)))));
+        }
+        assert!(!stored[0].is_empty() && stored[0] == stored[1]);
+    }
 }

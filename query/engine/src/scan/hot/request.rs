@@ -100,8 +100,8 @@ impl Request {
         };
         // Copies of whole streams are not made only to be cut off again.
         match self.narrowing.keys {
-            Some(_) => search.finish(rows).map(within_reply),
-            None => search.finish(&within_reply(rows.clone())),
+            Some(_) if self.table == Table::Messages.name() => search.finish(rows).map(within_reply),
+            _ => search.finish(&within_reply(rows.clone())),
         }
     }
 }
