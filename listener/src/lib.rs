@@ -58,6 +58,8 @@ pub use intake::openapi::{OPENAPI, SHIPPERS_OPENAPI};
 pub use intake::server::{SERVERS, Server};
 pub use intake::submit::{Submit, Submitted, Unavailable};
 pub use intake::tls::{Renewal, Tls};
+#[doc(hidden)]
+pub use journal::cold::decode_compact_segment;
 pub use journal::cold::decode_segment;
 pub use journal::dump::decode;
 #[doc(hidden)]

@@ -87,7 +87,7 @@ fn launch(config: &Config) -> Result<Launch, Failure> {
 pub fn run() -> ExitCode {
     let evaluators: [(&str, Evaluator); 2] =
         [(DEFAULT_EVALUATOR, metlog_promql::evaluate), (metlog_graphite::EVALUATOR, metlog_graphite::evaluate)];
-    match run_worker_with(open, Arc::new(metlog_listener::decode_segment), &evaluators, allocator::release) {
+    match run_worker_with(open, Arc::new(metlog_listener::decode_compact_segment), &evaluators, allocator::release) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("query-worker: {error}");

@@ -7,6 +7,7 @@ use crate::journal::state_file;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use metlog_model::hot::ColdSegment;
+use metlog_model::streams::expand_all;
 use metlog_model::table::TableMap;
 use metlog_sink::parquet::{History, Origin};
 use serde::{Deserialize, Serialize};
@@ -147,6 +148,16 @@ impl ColdSegment for Cold {
 /// # Errors
 /// If it is not a segment, or is too corrupt to read.
 pub fn decode_segment(description: &str, bytes: &[u8]) -> Result<TableMap<Vec<RecordBatch>>, ArrowError> {
+    let mut rows = decode_compact_segment(description, bytes)?;
+    expand_all(&mut rows)?;
+    Ok(rows)
+}
+
+/// Like [`decode_segment`], in batches that may be [compact](metlog_model::streams).
+///
+/// # Errors
+/// The same.
+pub fn decode_compact_segment(description: &str, bytes: &[u8]) -> Result<TableMap<Vec<RecordBatch>>, ArrowError> {
     let in_arrow = |error: io::Error| ArrowError::IoError(error.to_string(), error);
     let Description { sealed, state_bytes } =
         serde_json::from_str(description).map_err(|error| ArrowError::JsonError(error.to_string()))?;
@@ -158,6 +169,5 @@ pub fn decode_segment(description: &str, bytes: &[u8]) -> Result<TableMap<Vec<Re
         .or_else(|| state_file::decode(state))
         .ok_or_else(|| in_arrow(io::Error::new(io::ErrorKind::InvalidData, "the state of a segment cannot be read")))?;
     replay::replay(io::Cursor::new(segment), state, sealed, &mut kept).map_err(in_arrow)?;
-    kept.expand().map_err(in_arrow)?;
     Ok(kept.rows)
 }

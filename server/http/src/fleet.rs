@@ -92,7 +92,7 @@ impl PeerPort {
     ) -> (Arc<Member>, Announcer) {
         let member = Member::new(name, self.address, Arc::new(HotListener(listener.clone())));
         let routes = |is_protected| {
-            let decoder = Arc::new(metlog_listener::decode_segment);
+            let decoder = Arc::new(metlog_listener::decode_compact_segment);
             metlog_fleet::router(Arc::clone(&member), &self.config, is_protected, decoder, budget.clone())
         };
         // With a token, peers always authenticate.

@@ -40,7 +40,7 @@ pub(crate) trait HotSnapshot: Send + Sync {
     fn cold(&self) -> usize;
     /// See [`Request::answer`].
     fn rows(&self, request: Request) -> BoxFuture<'_, Result<Found, ArrowError>>;
-    /// All rows of a cold segment.
+    /// All rows of a cold segment, in batches that may be compact.
     fn decode(&self, cold: usize) -> BoxFuture<'_, Result<TableRows, ArrowError>>;
 }
 

@@ -3,7 +3,8 @@
 use crate::error::HotError;
 use crate::scan::hot::{Found, HotSnapshot, Place, Request, narrowing};
 use arrow::array::{Array, ArrayRef, Int32Array, RecordBatch, RecordBatchOptions, StringArray};
-use arrow::array::{StringBuilder, TimestampMicrosecondArray};
+use arrow::array::{BooleanArray, StringBuilder, TimestampMicrosecondArray};
+use arrow::compute::filter_record_batch;
 use arrow::datatypes::SchemaRef;
 use datafusion::common::{internal_datafusion_err, internal_err};
 use datafusion::error::Result;
@@ -16,6 +17,8 @@ use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use futures::stream::{self, Stream, StreamExt, TryStreamExt};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
+use metlog_read::hot::Search;
+use metlog_read::hot::narrowing::Narrowing;
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -242,8 +245,9 @@ impl PartitionStream for Partition {
         let warm = warm(Arc::clone(&self.hot), request, self.part.from);
         let hot = Arc::clone(&self.hot);
         let columns = Arc::clone(&self.columns);
+        let narrowing = self.request.narrowing.clone();
         let cold = stream::iter(self.part.cold.clone())
-            .then(move |at| cold(Arc::clone(&hot), at, Arc::clone(&columns), Arc::clone(&context)))
+            .then(move |at| cold(Arc::clone(&hot), at, Arc::clone(&columns), narrowing.clone(), Arc::clone(&context)))
             .try_flatten();
         let columns = Arc::clone(&self.columns);
         let rows = stream::iter(self.part.found.clone().map(Ok))
@@ -268,17 +272,28 @@ fn warm(hot: Arc<HotView>, request: Request, first: Option<Place>) -> impl Strea
     replies.try_filter(|rows| std::future::ready(rows.num_rows() > 0))
 }
 
-/// Streams a cold segment's rows in slices.
+/// Streams a cold segment's rows in slices. Only those that may match get a copy of their shared fields.
 async fn cold(
     hot: Arc<HotView>,
     at: usize,
     columns: Arc<Columns>,
+    narrowing: Narrowing,
     context: Arc<TaskContext>,
 ) -> Result<impl Stream<Item = Result<RecordBatch>>> {
     let rows_max = context.session_config().batch_size().max(1);
     let Kept { batches, held } = hot.cold(at, columns.table, &context).await?;
     let slices = batches.into_iter().map(move |batch| slices(batch, rows_max, Arc::clone(&held)));
-    Ok(stream::iter(slices).flatten().map(move |batch| Ok(batch?.project(&columns.read)?)))
+    let search = Search::new(&narrowing);
+    let narrowed = move |batch: Result<RecordBatch>| -> Result<RecordBatch> {
+        let batch = batch?;
+        let rows = batch.project(&columns.read)?;
+        if batch.schema() == columns.table.schema() {
+            return Ok(rows);
+        }
+        let matches = BooleanArray::new(search.select(&batch), None);
+        Ok(search.finish(&filter_record_batch(&rows, &matches)?)?)
+    };
+    Ok(stream::iter(slices).flatten().map(narrowed))
 }
 
 /// Streams a decoded batch in slices. `held` is kept until the last slice is yielded.

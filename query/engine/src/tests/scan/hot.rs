@@ -14,6 +14,7 @@ use datafusion::datasource::empty::EmptyTable;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::prelude::{SessionConfig, SessionContext};
 use metlog_model::rows::{MessageRows, Text};
+use metlog_model::span::{SpanRows, Value};
 use metlog_model::streams::expand;
 use metlog_model::table::{RowBuilder, Table, TableMap};
 use metlog_model::wire::Severity;
@@ -125,10 +126,13 @@ async fn rows_in_memory_give_what_sql_gives_for_all_rows() {
     ];
     let all = Vec::from_iter(batches.iter().map(|batch| expand(batch).unwrap()));
     let all = arrow::compute::concat_batches(&Table::Messages.schema(), &all).unwrap();
-    // A segment in the journal is not searched: the query gets all its rows.
+    // A segment in the journal is not searched unless it is compact: the query gets all its rows.
     let cold = FakeHot::new(0, Vec::new());
     cold.cold.lock().unwrap().push(FakeCold::of(&[(Table::Messages, all)]));
     let store = Arc::new(InMemory::new());
+    let compact = FakeHot::new(0, Vec::new());
+    compact.cold.lock().unwrap().extend(batches.iter().map(|rows| FakeCold::of(&[(Table::Messages, rows.clone())])));
+    let compact = engine(&store, Some(compact));
     let searched = engine(&store, Some(FakeHot::new(0, batches)));
     let whole = engine(&store, Some(cold));
     for _ in 0..150 {
@@ -136,6 +140,31 @@ async fn rows_in_memory_give_what_sql_gives_for_all_rows() {
         let sql = format!("select {columns} from messages where {} order by pid", condition(&mut random, 2));
         let found = ask(&searched, &sql).await.map_err(|error| error.kind);
         assert_eq!(found, ask(&whole, &sql).await.map_err(|error| error.kind), "{sql}");
+        assert_eq!(found, ask(&compact, &sql).await.map_err(|error| error.kind), "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn spans_that_hold_their_resource_once_are_found_by_it() {
+    let mut rows = SpanRows::default();
+    for nth in 0..30_u64 {
+        rows.resource("otlp").attribute("pod", Value::Str(["a", "b", "c"][nth as usize % 3]));
+        let mut row = rows.begin();
+        row.trace_id([1; 16]).span_id([1; 8]).start(HOUR.start().unsigned_abs() * 1_000).duration(nth);
+        row.commit(1).unwrap();
+    }
+    let compact = rows.finish_compact().unwrap();
+    let store = Arc::new(InMemory::new());
+    let [plain, compact] = [expand(&compact).unwrap(), compact].map(|rows| {
+        let hot = FakeHot::new(0, Vec::new());
+        hot.cold.lock().unwrap().push(FakeCold::of(&[(Table::Spans, rows)]));
+        engine(&store, Some(hot))
+    });
+    for condition in ["true", "resource_attributes['pod'] = 'b'", "array_has(map_values(resource_attributes), 'c')"] {
+        for (columns, order) in [("count(*)", ""), ("duration_nanos, resource_attributes", "order by 1")] {
+            let sql = format!("select {columns} from spans where {condition} {order}");
+            assert_eq!(ask(&compact, &sql).await.unwrap(), ask(&plain, &sql).await.unwrap(), "{sql}");
+        }
     }
 }
 
