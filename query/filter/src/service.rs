@@ -96,6 +96,11 @@ impl Rules {
         field.filter(|service| !service.is_empty()).or_else(|| self.of_logger(logger)).unwrap_or(logger)
     }
 
+    /// The names and `prefix*` patterns of a service's rules for loggers.
+    pub fn logger_patterns<'a>(&'a self, service: &'a str) -> impl Iterator<Item = &'a str> {
+        self.loggers.iter().filter(move |(_, owner)| owner.as_str() == service).map(|(pattern, _)| pattern.as_str())
+    }
+
     /// The rule for the name itself, or else for its longest prefix.
     fn of_logger(&self, logger: &str) -> Option<&str> {
         let matches = |pattern: &str| pattern.strip_suffix('*').is_some_and(|prefix| logger.starts_with(prefix));

@@ -3,19 +3,22 @@
 //! Rows are filtered in a node of the plan that lets nothing through: no statistics (which would say how many rows
 //! others have, and between which values), no limit, and none of the user's conditions, which may fail or take long on a
 //! row of somebody else. Only comparisons of times, trace ids and the series of samples with constants choose below it
-//! what is read: they cannot fail.
+//! what is read: they cannot fail. The listener is also told whose rows are wanted, which depends on no query.
 use crate::permissions::{Permissions, columns_of};
 use crate::scan::forward::forward_scan;
 use crate::scan::pass_through::PassThrough;
 use crate::scan::time_range::compares_with_constants;
+use crate::service;
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::DFSchema;
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::functions::core::expr_fn::get_field;
+use datafusion::functions::string::expr_fn::starts_with;
 use datafusion::logical_expr::expr_rewriter::unnormalize_cols;
 use datafusion::logical_expr::utils::conjunction;
-use datafusion::logical_expr::{BinaryExpr, Expr, Operator, TableProviderFilterPushDown, TableType};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, TableProviderFilterPushDown, TableType, ident, lit};
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -122,6 +125,25 @@ fn filter(rows: SendableRecordBatchStream, table: Table, permissions: Arc<Permis
     let schema = rows.schema();
     let rows = rows.map(move |batch| Ok(permissions.filter(table, &batch?)?));
     Box::pin(RecordBatchStreamAdapter::new(schema, rows))
+}
+
+/// A condition that holds for at least the rows that a restricted reader may see, so that the others can stay in the
+/// listener. `None` for `metrics`, whose owners no simple condition describes.
+pub(crate) fn may_be_visible(table: Table, permissions: &Permissions) -> Option<Expr> {
+    let loggers = permissions.loggers()?;
+    let Owner::Column(owner) = table.definition().owner? else { return None };
+    let is_allowed = |name: Expr| name.in_list(loggers.iter().map(|logger| lit(logger.as_str())).collect(), false);
+    let by_owner = is_allowed(ident(owner));
+    if table != Table::Messages {
+        return Some(by_owner);
+    }
+    let by_field = is_allowed(get_field(ident("fields"), service::FIELD));
+    let patterns = loggers.iter().flat_map(|name| service::rules().logger_patterns(name));
+    let by_rules = patterns.map(|pattern| match pattern.strip_suffix('*') {
+        Some(prefix) => starts_with(ident(owner), lit(prefix)),
+        None => ident(owner).eq(lit(pattern)),
+    });
+    Some(by_rules.fold(by_owner.or(by_field), Expr::or))
 }
 
 /// True for a condition that may choose what is read. Without trace ids among them, opening a trace would read all spans.

@@ -109,6 +109,10 @@ impl Sources {
         Filtered::of(table, Arc::new(FactTable::new(table, Arc::clone(self))), &self.permissions)
     }
 
+    pub(crate) fn permissions(&self) -> &Permissions {
+        &self.permissions
+    }
+
     pub(crate) fn gaps(&self) -> &Gaps {
         &self.store.gaps
     }

@@ -6,7 +6,7 @@ use crate::scan::forward::forward_scan;
 use crate::scan::hot;
 use crate::scan::objects::{Object, Reading, summary_of};
 use crate::scan::partition::{Hours, Pruning};
-use crate::scan::restricted::is_of_times;
+use crate::scan::restricted::{is_of_times, may_be_visible};
 use crate::scan::snapshot::Sources;
 use crate::scan::time_range::{self, Times};
 use crate::scan::trace_index;
@@ -124,8 +124,10 @@ impl FactTable {
         let mut inputs: Vec<Arc<dyn ExecutionPlan>> = Vec::new();
         if let Some(hot) = hot.filter(|_| pruning.keeps_unpartitioned()) {
             let partitions = state.config().target_partitions();
+            let visible = may_be_visible(self.table, self.sources.permissions());
+            let filters: Vec<Expr> = filters.iter().cloned().chain(visible).collect();
             let rows =
-                hot::plan::scan(hot, self.table, &self.schema, columns.as_ref(), filters, limit_below, partitions);
+                hot::plan::scan(hot, self.table, &self.schema, columns.as_ref(), &filters, limit_below, partitions);
             inputs.extend(rows.await?);
         }
         if let Some(peers) = self.sources.peers().await?.filter(|_| pruning.keeps_unpartitioned()) {

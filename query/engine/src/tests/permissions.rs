@@ -1,6 +1,7 @@
 //! A user restricted to one logger can learn nothing about another logger's rows.
 use super::*;
 use crate::{ErrorKind, Permissions};
+use datafusion::physical_plan::displayable;
 use metlog_model::table::{Owner, map_type};
 use metlog_model::window::{Metric, MetricData};
 use metlog_model::wire::Severity;
@@ -166,6 +167,21 @@ async fn explaining_tells_nothing() {
     assert!(ask(&engine, &format!("explain analyze {sql}")).await.is_ok());
     let error = ask_as(&reader, &engine, "set datafusion.explain.logical_plan_only = false").await.unwrap_err();
     assert_eq!(error.kind, ErrorKind::ReadOnly);
+}
+
+/// Guarantees: a reader's permissions choose the rows that leave the listener, and the reader's conditions do not.
+#[tokio::test]
+async fn rows_of_other_loggers_stay_in_the_listener() {
+    for (logger, leaves) in [("browserid", false), ("sync", true)] {
+        let engine = engine(&Arc::default(), Some(FakeHot::new(0, vec![of_loggers(&[(logger, "x")])])));
+        for payload in ["x", "y"] {
+            let sql = format!("select payload from messages where payload = '{payload}'");
+            let rows = engine.query_within(&sql, &reader(), PATIENCE, true).await.unwrap();
+            // A search that finds nothing needs no part of the plan.
+            let plan = displayable(rows.plan().as_ref()).indent(false).to_string();
+            assert_eq!(plan.contains("StreamingTableExec"), leaves, "{logger}: {plan}");
+        }
+    }
 }
 
 /// Guarantees: each table identifies row owners by existing columns, or is hidden.
