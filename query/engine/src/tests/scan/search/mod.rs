@@ -202,14 +202,27 @@ impl RowFilter for Erased {
     }
 }
 
-/// Compares the store with a listener that holds these rows: its rows are scanned by DataFusion alone.
+/// No condition is pushed below a limit, so a query that starts with this has its rows filtered by DataFusion alone.
+const UNSEARCHED: &str = "with messages as (select * from public.messages limit 1000000)";
+
+#[tokio::test]
+async fn no_condition_reaches_a_plain_scan() {
+    let plain = engine(&Arc::default(), Some(FakeHot::new(0, vec![rows(0..10)])));
+    let sql = "select pid from messages where payload like '%error%' and timestamp > '2026-03-04T05:00:01Z'";
+    for (start, has_filters) in [("", true), (UNSEARCHED, false)] {
+        let plan = ask(&plain, &format!("explain {start} {sql}")).await.unwrap().to_string();
+        assert_eq!(plan.contains("_filters="), has_filters, "{plan}");
+    }
+}
+
+/// Compares the store with a plain scan of a listener that holds these rows.
 async fn compare(store: &Arc<FakeStore>, rows: RecordBatch, queries: &[String], stage: &str) {
     let plain = engine(&Arc::default(), Some(FakeHot::new(0, vec![rows])));
     let engine = store.engine(Config::default(), None);
     let users = [Permissions::reader("ann", Some(vec!["sync".into()])), Permissions::everything()];
     for (at, sql) in queries.iter().enumerate() {
         let user = &users[usize::from(at % 8 != 7 || at < FIXED.len())];
-        let expected = ask_as(user, &plain, sql).await.unwrap();
+        let expected = ask_as(user, &plain, &format!("{UNSEARCHED} {sql}")).await.unwrap();
         assert!(ask_as(user, &engine, sql).await.unwrap() == expected, "{stage}: {sql}");
     }
 }
