@@ -1,23 +1,25 @@
 //! Scans of series return the rows that SQL does, wherever those are kept.
 use super::daily::{daily_keys, filled};
 use super::fake_store::FakeStore;
-use super::merged::compact;
+use super::merged::{compact, store_segment};
 use super::rollups::window;
 use super::*;
 use crate::{Permissions, SeriesScan, TextCondition, Values};
+use arrow::array::{AsArray, Float64Array, TimestampMicrosecondArray};
 use arrow::util::display::array_value_to_string;
 use metlog_model::time::{HOUR as HOUR_MICROS, SECOND, rfc3339};
 use metlog_model::window::{Metric, MetricData};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
+use std::collections::BTreeSet;
 
 const COLUMNS: [&str; 6] = ["timestamp", "name", "hostname", "tags", "value", "sketch"];
 
-fn texts(batches: &[RecordBatch]) -> Vec<[String; 6]> {
-    let cell =
-        |batch: &RecordBatch, name, row| array_value_to_string(batch.column_by_name(name).unwrap(), row).unwrap();
-    let of =
-        |batch: &RecordBatch| Vec::from_iter((0..batch.num_rows()).map(|row| COLUMNS.map(|it| cell(batch, it, row))));
+fn texts(batches: &[RecordBatch], columns: &[&str]) -> Vec<Vec<String>> {
+    let cells = |batch: &RecordBatch, row: usize| -> Vec<String> {
+        columns.iter().map(|name| array_value_to_string(batch.column_by_name(name).unwrap(), row).unwrap()).collect()
+    };
+    let of = |batch: &RecordBatch| Vec::from_iter((0..batch.num_rows()).map(|row| cells(batch, row)));
     let mut rows: Vec<_> = batches.iter().flat_map(of).collect();
     rows.sort();
     rows
@@ -41,6 +43,23 @@ fn conditions() -> Vec<(Vec<TextCondition>, &'static str)> {
     ]
 }
 
+/// The rows of a scan, which must be those of the query.
+async fn checked_scan(engine: &Engine, reader: &Permissions, scan: SeriesScan, sql: &str) -> Vec<RecordBatch> {
+    let add = |all: &mut Vec<RecordBatch>, _, rows: &RecordBatch| {
+        all.push(rows.clone());
+        Ok(())
+    };
+    let deadline = std::time::Instant::now() + PATIENCE;
+    let found = engine.gather_series(std::slice::from_ref(&scan), reader, deadline, Vec::new, add).await.unwrap();
+    let expected = engine.query_within(sql, reader, PATIENCE, true).await.unwrap().collect().await.unwrap();
+    assert_eq!(texts(&found, &scan.columns), texts(&expected, &scan.columns), "{sql}");
+    found
+}
+
+fn row_count(batches: &[RecordBatch]) -> usize {
+    batches.iter().map(RecordBatch::num_rows).sum()
+}
+
 /// Asserts that they agree, and returns how many rows each scan found.
 async fn compare(engine: &Engine, reader: &Permissions) -> Vec<usize> {
     let mut counts = Vec::new();
@@ -57,16 +76,8 @@ async fn compare(engine: &Engine, reader: &Permissions) -> Vec<usize> {
             let table = Table::Metrics;
             let columns = COLUMNS.to_vec();
             let dictionary = Some("hostname");
-            let scans = [SeriesScan { table, columns, dictionary, times, conditions, needs_all_rows: true }];
-            let add = |all: &mut Vec<_>, _, rows: &RecordBatch| {
-                all.push(rows.clone());
-                Ok(())
-            };
-            let deadline = std::time::Instant::now() + PATIENCE;
-            let found = texts(&engine.gather_series(&scans, reader, deadline, Vec::new, add).await.unwrap());
-            let expected = engine.query_within(&sql, reader, PATIENCE, true).await.unwrap().collect().await.unwrap();
-            assert_eq!(found, texts(&expected), "{sql}");
-            counts.push(found.len());
+            let scan = SeriesScan { table, columns, dictionary, times, conditions, needs_all_rows: true };
+            counts.push(row_count(&checked_scan(engine, reader, scan, &sql).await));
         }
     }
     counts
@@ -104,6 +115,54 @@ async fn scans_agree_with_sql_on_hot_stored_merged_and_daily_rows() {
     for replace_after in [None, Some(Duration::ZERO)] {
         compact(&store, 8, replace_after).await;
         assert_eq!((compare(&engine, &everyone).await, compare(&engine, &reader).await), (all.clone(), few.clone()));
+    }
+}
+
+fn labels(instance: &str) -> String {
+    format!(r#"{{"instance":"{instance}","job":"node"}}"#)
+}
+
+#[tokio::test]
+async fn merged_samples_are_read_through_the_directory_of_their_series() {
+    let store = FakeStore::new(Arc::default());
+    for segment in 0..2_u32 {
+        let seconds = (segment..3_000).step_by(2);
+        let rows = Vec::from_iter(seconds.flat_map(|second| ["a", "b", "c", "d"].map(|instance| (second, instance))));
+        let text = |of: fn(&str) -> String| -> ArrayRef {
+            Arc::new(StringArray::from_iter_values(rows.iter().map(|row| of(row.1))))
+        };
+        let times = rows.iter().map(|row| HOUR.start() + i64::from(row.0) * SECOND);
+        let columns: Vec<ArrayRef> = vec![
+            Arc::new(TimestampMicrosecondArray::from_iter_values(times).with_timezone("UTC")),
+            text(|_| "load".into()),
+            text(|_| "node".into()),
+            text(str::to_owned),
+            text(labels),
+            Arc::new(Float64Array::from_iter_values(rows.iter().map(|row| f64::from(row.0)))),
+        ];
+        let rows = RecordBatch::try_new(Table::Samples.schema(), columns).unwrap();
+        store_segment(&store, "b", segment.into(), vec![(Table::Samples, rows)]).await;
+    }
+    let wanted = ["a", "d"];
+    let scan = SeriesScan {
+        table: Table::Samples,
+        columns: vec!["timestamp", "labels", "value"],
+        dictionary: Some("labels"),
+        times: (HOUR.start(), HOUR.start() + 1_999 * SECOND),
+        conditions: vec![TextCondition::new("instance", wanted.map(|it| Values::Exactly(it.into())).into())],
+        needs_all_rows: true,
+    };
+    let sql = "select * from samples where instance in ('a', 'd') and value < 2000 order by value";
+    let everyone = Permissions::everything();
+    let originals = checked_scan(&store.engine(Config::default(), None), &everyone, scan.clone(), sql).await;
+    compact(&store, 0, None).await;
+    let merged = checked_scan(&store.engine(Config::default(), None), &everyone, scan, sql).await;
+    assert_eq!((row_count(&originals), row_count(&merged)), (4_000, 4_000));
+    // The wanted series are in two row groups, and only the directory names both and no other. Arrow's reader gives the
+    // texts of one row group.
+    for rows in &merged {
+        let named = rows["labels"].as_any_dictionary().values().as_string::<i32>();
+        assert_eq!(BTreeSet::from_iter(named.iter().flatten().map(str::to_owned)), BTreeSet::from(wanted.map(labels)));
     }
 }
 
