@@ -36,9 +36,9 @@ pub(super) struct Shared {
     pub hostname: String,
     /// The resource's attributes, and the scope's name.
     tags: Vec<Sourced>,
-    /// The scope's version and attributes.
+    /// The scope's version and attributes, sorted.
     scope_tags: Vec<Sourced>,
-    /// What tells series apart although no tag shows it: schema URLs, and each attribute's origin and type.
+    /// What tells series apart although no tag shows it: schema URLs, and each attribute's origin and type. Sorted.
     details: Vec<Vec<u8>>,
     /// The size of the tags, of which each point gets a copy.
     pub bytes: usize,
@@ -62,6 +62,7 @@ impl Shared {
             })
         })?;
         shared.add_schema_url(Level::Resource, resource_metrics);
+        shared.details.sort_unstable();
         Ok(shared)
     }
 
@@ -92,7 +93,10 @@ impl Shared {
                 self.scope_tags.push(sourced(tag, Origin::Scope));
                 Ok(())
             })
-        })
+        })?;
+        self.scope_tags.sort();
+        self.details.sort();
+        Ok(())
     }
 
     fn scope_tag(&mut self, key: &str, value: &[u8]) -> Result<Option<Sourced>, Malformed> {
@@ -160,15 +164,13 @@ impl Series {
         point.bounds.iter().for_each(|bound| put_bytes(6, &bound.to_le_bytes(), &mut identity));
         let first_revision_bytes = identity.len();
         if !shared.scope_tags.is_empty() {
-            let mut scope_tags = shared.scope_tags.clone();
-            scope_tags.sort();
-            put_tags(7, &scope_tags, &mut identity);
-            tags.extend(scope_tags);
+            put_tags(7, &shared.scope_tags, &mut identity);
+            tags.extend_from_slice(&shared.scope_tags);
             number_and_sort(&mut tags);
         }
-        let mut details: Vec<&Vec<u8>> = own_details.iter().chain(&shared.details).collect();
-        details.sort_unstable();
-        details.into_iter().for_each(|detail| put_bytes(9, detail, &mut identity));
+        // A detail starts with its level, so the point's own sort last.
+        own_details.sort_unstable();
+        shared.details.iter().chain(&own_details).for_each(|detail| put_bytes(9, detail, &mut identity));
         let (tags, sources) = tags.into_iter().unzip();
         Ok(Series { tags, sources, identity, first_revision_bytes })
     }
