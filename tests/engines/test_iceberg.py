@@ -8,7 +8,7 @@ import duckdb
 import pyarrow
 import pytest
 from pyiceberg.table import StaticTable
-from sample_warehouse import RECENT_DAY, TABLES, UNKNOWN
+from sample_warehouse import INDEXED_ROWS, NEW_DAY, RECENT_DAY, TABLES, UNKNOWN, has_index, page_views
 
 
 def load(warehouse, table):
@@ -51,6 +51,19 @@ def test_pyiceberg_reads_every_value_from_merged_objects(exported):
     assert sum(it["record_count"] for it in entries) == exported.originals("messages").num_rows
     unknown = messages.scan("dt is null and hour is null").to_arrow()
     assert unknown.num_rows == exported.originals("messages", UNKNOWN).num_rows > 0
+
+
+def test_pyiceberg_reads_objects_with_an_index(warehouse):
+    # Half of the views are in each of two hours.
+    warehouse.store(page_views(NEW_DAY, 2 * INDEXED_ROWS))
+    warehouse.run("compact")
+    for table, day, count in (("messages", NEW_DAY, 2 * INDEXED_ROWS), ("spans", RECENT_DAY, INDEXED_ROWS)):
+        scan = load(warehouse, table).scan(f"dt = '{day}'")
+        assert {has_index(task.file.file_path.removeprefix("file://")) for task in scan.plan_files()} == {True}
+        assert scan.to_arrow().num_rows == count
+    rows = load(warehouse, "messages").scan(f"dt = '{NEW_DAY}'").to_arrow().to_pylist()
+    views = map(json.loads, page_views(NEW_DAY, 2 * INDEXED_ROWS))
+    assert {it["payload"]: dict(it["fields"]) for it in rows} == {it["payload"]: it["fields"] for it in views}
 
 
 def test_pyiceberg_follows_snapshots(exported):

@@ -19,6 +19,8 @@ TABLES = ("messages", "metrics", "spans", "pings", "probes", "samples", "sample_
 UNKNOWN = "dt=__HIVE_DEFAULT_PARTITION__/hour=__HIVE_DEFAULT_PARTITION__"
 TODAY = datetime.datetime.now(datetime.UTC).date()
 NEW_DAY, RECENT_DAY, OLD_DAY = (TODAY - datetime.timedelta(days) for days in (2, 3, 40))
+# An object with this many messages or spans has an index between its row groups and its footer.
+INDEXED_ROWS = 2048
 # Identifiers are in backticks, and `{0}` is the index of a list's first element. No result is 0.
 QUERIES = [
     *(f"select count(*) from {table}" for table in TABLES),
@@ -63,6 +65,10 @@ def timer_lines(seed):
         yield "hits:1|c|#env:prod"
 
 
+def has_index(path):
+    return any(json.loads(pyarrow.parquet.read_metadata(path).metadata.get(b"metlog.index", "[]")))
+
+
 def split_statements(script):
     lines = (line for line in script.splitlines() if not line.startswith("--"))
     return "\n".join(lines).strip().rstrip(";").split(";\n")
@@ -81,20 +87,26 @@ class SampleWarehouse:
         start = int(datetime.datetime.fromisoformat(f"{RECENT_DAY}T03:00Z").timestamp()) * 10**9
         spans = [
             (n.to_bytes(16), n.to_bytes(8), bytes(8), "GET /cart", start + n, 1000, {"n": n}, [(5, "retry", {"n": n})])
-            for n in range(1, 11)
+            for n in range(1, INDEXED_ROWS + 1)
         ]
         pings = bytes.fromhex((REPOSITORY / "schemas/examples/wire.v1.pings.pass.hex").read_text())
         views = page_views(RECENT_DAY, 300)
         # Each call stores objects of its own, so there is something to merge.
         self.store(views[:150] + page_views(OLD_DAY, 50) + strays, list(timer_lines(1)))
-        spans = wire_datagram(77, 0, start // 1000, 1, "h", "shop", [], spans)
+        spans = [
+            wire_datagram(77, n // 128, start // 1000, 1, "h", "shop", [], spans[n : n + 128])
+            for n in range(0, INDEXED_ROWS, 128)
+        ]
         samples = series("load", [(start / 1e9, 7), (start / 1e9 + 15, None)], instance="a", path="/é")
-        self.store(
-            [*views[150:], spans, pings], list(timer_lines(2)), samples=samples + message(3, message(2, b"load"))
-        )
+        samples += message(3, message(2, b"load"))
+        datagrams = [*views[150:], *spans, pings]
+        self.store(datagrams, list(timer_lines(2)), samples=samples, more_rows=INDEXED_ROWS - len(spans))
+        (of_spans,) = self.root.glob(f"spans/dt={RECENT_DAY}/*/*.parquet")
+        assert has_index(of_spans)
         self.add_object_of_older_release()
 
-    def store(self, datagrams, statsd_lines=(), parquet="", samples=b""):
+    def store(self, datagrams, statsd_lines=(), parquet="", samples=b"", more_rows=0):
+        """`more_rows` counts those after the first of each datagram."""
         port = free_port()
         options = {"roll": "1h", "parquet": parquet, "listener": f'http = "127.0.0.1:{port}"\n'}
         # So that engines are tested on copies beside their originals, and then on replacements.
@@ -103,10 +115,10 @@ class SampleWarehouse:
         try:
             if samples:
                 write(port, samples)
-            before = metlog.ledger()["received"]
+            expected = metlog.ledger()["received"] + len(datagrams) + more_rows + len(statsd_lines)
             metlog.send(metlog.metlog, datagrams)
             metlog.send(metlog.statsd, statsd_lines)
-            until("all is received", lambda: metlog.ledger()["received"] >= before + len(datagrams) + len(statsd_lines))
+            until("all is received", lambda: metlog.ledger()["received"] >= expected)
             metlog.stop()
         finally:
             metlog.kill()
