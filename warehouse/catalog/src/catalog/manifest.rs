@@ -35,6 +35,9 @@ pub struct Manifest {
     pub stored_as: Option<u32>,
     /// Background passes leave the day alone until then, because rows are being erased. This only saves work.
     pub held_until: i64,
+    /// A time that the store's clock had reached before the hours were listed, in µs. Earlier releases drop it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub store_reached: i64,
     /// What retention has deleted.
     pub expired: Expired,
     pub(super) hours: [HourState; 24],
@@ -77,6 +80,8 @@ impl Manifest {
     /// Takes back what a compactor with a fast clock has claimed, given the store's time of this manifest in µs. Writers
     /// do not announce what they add to an hour that is still open.
     pub(super) fn correct_times(&mut self, day: Day, stored_at: i64) {
+        // A copy may give the file an earlier time than it was written at.
+        let stored_at = stored_at.max(self.store_reached);
         for hour in day.hours() {
             let state = self.hour_mut(hour);
             if state.listed_at > stored_at + CLOCK_LEAD_MICROS {

@@ -210,6 +210,7 @@ impl<'j> DayJob<'j> {
         let erases = actions.iter().any(|(_, action)| matches!(action, Action::Erase(_)));
         manifest.held_until = if erases { self.compactor.now() + HOLD_MICROS } else { 0 };
         self.ignores_hold |= erases;
+        manifest.store_reached = self.compactor.clock_check.reached;
         manifest.expired.objects += self.expired.objects;
         manifest.expired.bytes += self.expired.bytes;
         let versions = catalog::commit(&storage, self.table, self.day, &mut manifest).await?;

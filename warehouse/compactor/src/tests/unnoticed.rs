@@ -1,6 +1,8 @@
 //! Losses that no manifest of an hour would tell of, and a clock that no store contradicts.
 use super::losses::{HARMS, flipped, replacing};
 use super::*;
+use crate::catalog::{self, Versions};
+use crate::storage::Storage;
 use crate::{Outcome, Retention, merge_status};
 use metlog_model::object_path::ObjectPath;
 use metlog_model::time::HOUR;
@@ -160,4 +162,28 @@ async fn retention_in_a_directory_goes_by_the_time_that_has_provably_passed() {
     compactor().trusting_clock().run(Mode::Complete).await.unwrap();
     assert_eq!(warehouse.payloads().await, [""; 0]);
     assert_eq!(compactor().run(Mode::Complete).await.unwrap().status.error, None);
+}
+
+#[tokio::test]
+async fn seal_outlasts_an_old_file_time_only_if_the_store_confirmed_the_clock() {
+    for is_confirmed in [true, false] {
+        let warehouse = Warehouse::local();
+        warehouse.store(3, "app", &["a", "b"]).await;
+        let mut compactor = match is_confirmed {
+            true => Compactor::new(warehouse.store.clone(), Settings::default()),
+            false => warehouse.compactor(&Settings::default()),
+        };
+        Box::pin(compactor.run(Mode::Complete)).await.unwrap();
+        let storage = Storage::from(warehouse.store.clone());
+        for key in warehouse.keys("catalog/messages").await {
+            let file = std::fs::File::open(storage.directory.as_ref().unwrap().join(key)).unwrap();
+            file.set_modified(std::time::UNIX_EPOCH + Duration::from_secs(1)).unwrap();
+        }
+        let hour = Hour::of(warehouse.hours_ago(3));
+        let versions = Versions::list(&storage, Table::Messages).await.unwrap();
+        let manifest = catalog::load(&storage, versions.newest(hour.into())).await.unwrap();
+        let state = manifest.hour(hour);
+        assert_eq!(state.is_sealed || state.is_sealed_in_table(), is_confirmed);
+        assert_eq!(state.listed_at > warehouse.started - HOUR, is_confirmed);
+    }
 }

@@ -32,7 +32,7 @@ pub(crate) struct ClockCheck {
     /// True while merging goes by it all the same.
     merges_ahead: bool,
     /// A time that the store's clock has reached.
-    reached: i64,
+    pub(in crate::compact) reached: i64,
     /// In a directory: how far the clock has leapt, and the time that is proven.
     leap: i64,
     proven: Option<i64>,
