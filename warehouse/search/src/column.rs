@@ -57,13 +57,16 @@ impl Column {
         if rows == 0 || planes.len() != rows * code_bytes(count) {
             return None;
         }
-        let mut codes = vec![0; rows];
-        for (at, plane) in planes.chunks_exact(rows).enumerate() {
+        let (lowest, higher) = planes.split_at(rows);
+        let mut codes: Vec<u32> = lowest.iter().map(|byte| u32::from(*byte)).collect();
+        for (at, plane) in (1..).zip(higher.chunks_exact(rows)) {
             codes.iter_mut().zip(plane).for_each(|(code, byte)| *code |= u32::from(*byte) << (8 * at));
         }
+        // Not `any`, whose early exit would keep the compiler from testing several codes at once.
+        let is_damaged = codes.iter().fold(false, |found, code| found | (*code > count as u32));
         let offsets = OffsetBuffer::from_lengths([0].into_iter().chain(lengths()));
         let nulls = NullBuffer::from_iter((0..=count).map(|at| at > 0));
         let values = Arc::new(StringArray::try_new(offsets, texts.into(), Some(nulls)).ok()?);
-        (codes.iter().copied().fold(0, u32::max) as usize <= count).then_some(Column { values, codes })
+        (!is_damaged).then_some(Column { values, codes })
     }
 }

@@ -275,7 +275,12 @@ struct Reader {
     needs_page_index: bool,
 }
 
+/// Work that has to wait goes on in a task of its own, since a scan does not poll it while it decodes.
 pub(super) async fn spawned<T: Send + 'static>(work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
+    let mut work = Box::pin(work);
+    if let Some(result) = work.as_mut().now_or_never() {
+        return result;
+    }
     SpawnedTask::spawn(work).join_unwind().await.map_err(|error| ParquetError::External(Box::new(error)))?
 }
 

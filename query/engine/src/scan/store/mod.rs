@@ -4,6 +4,7 @@ mod bounded;
 pub(crate) mod cache;
 mod gaps;
 pub(crate) mod listings;
+mod page_cache;
 mod ranges;
 mod sides;
 
@@ -19,6 +20,7 @@ use listings::Listings;
 use metlog_catalog::Catalog;
 use object_store::path::Path;
 use object_store::{Error, ObjectMeta, ObjectStore, Result};
+use page_cache::PageCache;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -48,16 +50,19 @@ pub(crate) struct SharedStore {
     pub(crate) ranges: Option<Arc<dyn RangeCache>>,
     /// True for a directory: the kernel caches its files, and a read costs no round trip.
     pub(crate) is_local: bool,
+    page_cache: Option<Arc<PageCache>>,
 }
 
 impl SharedStore {
     pub(crate) fn new(inner: Arc<dyn ObjectStore>, prefix: Path, footers: Arc<FileMetadataCache>) -> SharedStore {
         let catalog = Arc::new(Catalog::new(prefix.clone(), None));
-        SharedStore { inner, prefix, catalog, listings: Arc::default(), footers, ranges: None, is_local: false }
+        let listings = Arc::default();
+        SharedStore { inner, prefix, catalog, listings, footers, ranges: None, is_local: false, page_cache: None }
     }
 
     /// Declares that the warehouse is this local directory.
     pub(crate) fn set_directory(&mut self, directory: PathBuf) {
+        self.page_cache = Some(Arc::new(PageCache::new(directory.clone())));
         self.catalog = Arc::new(Catalog::new(self.prefix.clone(), Some(directory)));
         self.ranges = None;
         self.is_local = true;

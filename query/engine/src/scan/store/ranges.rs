@@ -61,9 +61,16 @@ impl QueryStore {
     }
 
     async fn read_file(&self, object: &ObjectMeta, spans: &[Range<u64>], checksums: &Checksums) -> Result<Vec<Bytes>> {
-        let bytes = spans.iter().map(|span| span.end - span.start).sum();
-        let request = self.shared.inner.get_ranges(&object.location, spans);
-        let fetched = self.bounded(Verb::Read, bytes, request).await.map_err(external)?;
+        // A scan that never waits must still let its deadline be checked.
+        tokio::task::coop::consume_budget().await;
+        let fetched = match self.shared.page_cache.as_ref().and_then(|cache| cache.read(self.key(object), spans)) {
+            Some(cached) => cached,
+            None => {
+                let bytes = spans.iter().map(|span| span.end - span.start).sum();
+                let request = self.shared.inner.get_ranges(&object.location, spans);
+                self.bounded(Verb::Read, bytes, request).await.map_err(external)?
+            }
+        };
         for (span, bytes) in spans.iter().zip(&fetched) {
             if bytes.len() as u64 != span.end - span.start {
                 return Err(external(replaced(object)));
@@ -151,9 +158,12 @@ impl QueryStore {
 
     /// Names the object by its key, since the reason of a partial result is cut short.
     pub(crate) fn damaged(&self, object: &ObjectMeta, damage: &dyn Display) -> ParquetError {
+        ParquetError::General(format!("{} is damaged: {damage}", self.key(object)))
+    }
+
+    fn key<'o>(&self, object: &'o ObjectMeta) -> &'o str {
         let path: &str = object.location.as_ref();
-        let key = path.strip_prefix(self.shared.prefix.as_ref()).unwrap_or(path).trim_start_matches('/');
-        ParquetError::General(format!("{key} is damaged: {damage}"))
+        path.strip_prefix(self.shared.prefix.as_ref()).unwrap_or(path).trim_start_matches('/')
     }
 }
 

@@ -212,11 +212,20 @@ impl Leaf {
         }
         let of_word = |(codes, selected): (&[u32], u64)| match selected {
             0 => 0,
-            _ => selected & codes.iter().rev().fold(0, |word, code| word << 1 | u64::from(outcomes[*code as usize])),
+            _ => selected & outcome_bits(codes, &outcomes),
         };
         let words: Vec<u64> = codes.chunks(64).zip(selected.bit_chunks().iter_padded()).map(of_word).collect();
         Some(BooleanBuffer::new(Buffer::from_iter(words.into_iter().map(u64::to_le)), 0, selected.len()))
     }
+}
+
+/// The outcomes of up to 64 codes, from the lowest bit.
+fn outcome_bits(codes: &[u32], outcomes: &[bool]) -> u64 {
+    let mut bytes = [0; 64];
+    bytes.iter_mut().zip(codes).for_each(|(byte, code)| *byte = u8::from(outcomes[*code as usize]));
+    // The product has the lowest bit of each of eight bytes in its top byte. Shifting them in one by one takes longer.
+    let pack = |eight: &[u8; 8]| u64::from_le_bytes(*eight).wrapping_mul(0x0102_0408_1020_4080) >> 56;
+    bytes.as_chunks().0.iter().rev().fold(0, |word, eight| word << 8 | pack(eight))
 }
 
 /// The expression with its column in place of that column's casts to `double`; `None` if it has the column otherwise.
