@@ -81,9 +81,9 @@ def main() -> None:
             with tempfile.TemporaryDirectory() as directory:
                 runs[name].append(run(options.binary, Path(directory), messages, name == "UDP"))
     rates = {name: options.messages / statistics.median(turn[0] for turn in turns) for name, turns in runs.items()}
-    print("| input | messages per CPU second, median | against UDP | peak MiB |\n|---|---|---|---|")
+    print("| input | messages per CPU second, median | cost | peak MiB |\n|---|---|---|---|")
     for name, rate in rates.items():
-        print(f"| {name} | {rate:,.0f} | {rate / rates['UDP']:.2f} | {max(turn[1] for turn in runs[name])} |")
+        print(f"| {name} | {rate:,.0f} | {rates['UDP'] / rate:.2f} | {max(turn[1] for turn in runs[name])} |")
 
 
 if __name__ == "__main__":

@@ -53,12 +53,12 @@ def main() -> None:
     count = 300 * BATCH
     bodies = requests(count)
     turns = [[cpu_seconds(options.binary, *it) for it in bodies.items()] for _ in range(5)]
-    print("| path | µs per line, median | ratio |\n|---|---|---|")
+    print("| path | messages per CPU second, median | cost |\n|---|---|---|")
     for at, path in enumerate(bodies):
         seconds, ratio = (
             statistics.median(turn[at] / (turn[0] if by else 1) for turn in turns) for by in (False, True)
         )
-        print(f"| `{path}` | {seconds / count * 1e6:.1f} | {ratio:.2f} |")
+        print(f"| `{path}` | {count / seconds:,.0f} | {ratio:.2f} |")
 
 
 if __name__ == "__main__":

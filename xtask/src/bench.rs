@@ -4,10 +4,12 @@ use crate::arguments::Arguments;
 use crate::command::run;
 use crate::stages::{NOTEBOOK, script};
 use crate::tools::{self, PYTHON, Tool};
-use crate::workspace::{cargo, release_binary};
+use crate::workspace::{cargo, release_binary, release_binary_and_agent};
 
 /// Options that are passed on to a script as they are.
 const SETTINGS: [&str; 6] = ["--million", "--batch", "--hosts", "--hours", "--minutes", "--rate"];
+/// The same for those without a value.
+const SWITCHES: [&str; 2] = ["--lz4", "--split"];
 /// Options that name a peer's program or other input. Scripts run in the workspace, so they get absolute paths.
 const FILES: [&str; 6] = ["--victoria-logs", "--victoria-metrics", "--prometheus", "--fluent-bit", "--rotel", "--logs"];
 /// Lets `live` see what remains of its data after a week.
@@ -36,7 +38,7 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
 
 /// The options that `cargo xtask bench` accepts.
 pub fn options() -> Vec<&'static str> {
-    [&["--binary", "--against", "--turns", "--lz4"][..], &SETTINGS, &FILES].concat()
+    [&["--binary", "--against", "--turns"][..], &SWITCHES, &SETTINGS, &FILES].concat()
 }
 
 pub fn measure(arguments: &Arguments) -> Outcome {
@@ -48,9 +50,10 @@ pub fn measure(arguments: &Arguments) -> Outcome {
             tools::install(&[FAKETIME])?;
         }
         let mut script = script(*python, file);
-        script.args(*before).arg(arguments.binary_or(release_binary)?);
+        let build = if *name == "host" { release_binary_and_agent } else { release_binary };
+        script.args(*before).arg(arguments.binary_or(build)?);
         script.args(SETTINGS.iter().flat_map(|setting| arguments.forward(setting)));
-        script.args(arguments.has("--lz4").then_some("--lz4"));
+        script.args(SWITCHES.into_iter().filter(|switch| arguments.has(switch)));
         for option in FILES.into_iter().chain(["--against"]) {
             if let Some(path) = arguments.file(option)? {
                 script.arg(option).arg(path);

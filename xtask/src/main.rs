@@ -69,7 +69,8 @@ cargo xtask bench [--binary FILE] [--million N] rules
                                              each input with five rules, and with constant fields, beside none
 cargo xtask bench [--binary FILE] shippers   log lines through Loki's and Elasticsearch's APIs, beside /api/messages
 cargo xtask bench [--binary FILE] syslog     syslog over TCP into Parquet, beside rsyslog writing a file; needs Debian's rsyslog
-cargo xtask bench [--binary FILE] traces     reading traces among 10 million spans
+cargo xtask bench [--binary FILE] [--split] traces
+                                             reading traces among 10 million spans
 cargo xtask bench [--binary FILE] lookup     a trace by its id among 100 million spans in 10,000 objects
 cargo xtask fuzz [--binary FILE] [--seconds N] [TARGET…]
                                              the decoders under libFuzzer, a minute each; needs a C++ compiler
