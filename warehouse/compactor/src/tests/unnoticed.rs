@@ -104,7 +104,9 @@ async fn noted_objects_that_are_replaced_or_expire_are_not_missed() {
         warehouse.is_whole().await;
     }
     assert_eq!(warehouse.payloads().await, ["a", "b"]);
-    assert_eq!(warehouse.keys("history/messages").await.len(), 2, "of one hour, and of the unknown partition");
+    // At some times of the day, the current hour has the empty object that keeps a table from vanishing.
+    let empty = warehouse.keys("messages").await.iter().filter(|key| key.contains("/metlog.empty-")).count();
+    assert_eq!(warehouse.keys("history/messages").await.len(), 2 + empty, "of one hour, and of the unknown partition");
 }
 
 #[tokio::test]
