@@ -10,6 +10,7 @@ use metlog_model::table::Table;
 use metlog_read::hot::Search;
 use metlog_read::hot::narrowing::Narrowing;
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -60,7 +61,11 @@ impl Request {
         let mut place = self.from;
         while let Some(batch) = batches.get(place.batch) {
             let left = batch.num_rows().checked_sub(place.row).ok_or_else(|| missing("row"))?;
-            let slice = batch.slice(place.row, left.min(SLICE_ROWS));
+            // Slicing all columns of a small batch takes longer than searching one of them.
+            let slice = match place.row == 0 && left <= SLICE_ROWS {
+                true => Cow::Borrowed(batch),
+                false => Cow::Owned(batch.slice(place.row, left.min(SLICE_ROWS))),
+            };
             let matches = search.select(&slice);
             let count = matches.count_set_bits();
             let mut searched = slice.num_rows();

@@ -23,7 +23,8 @@ pub(crate) use traces::rows_of_traces;
 
 use super::ObjectScan;
 use super::metrics::{
-    BYTES_SCANNED, GROUPS_PRUNED, GROUPS_SEARCHED, INDEXES, ROWS_PRUNED_INDEX, ROWS_PRUNED_VALUES, Rows,
+    BYTES_SCANNED, GROUPS_PRUNED, GROUPS_SEARCHED, INDEXES, ROWS_PRUNED_INDEX, ROWS_PRUNED_VALUES, Rows, ScanMetrics,
+    Tracked,
 };
 use super::piece::{Partition, Piece};
 use arrow::datatypes::{Schema, SchemaRef};
@@ -33,7 +34,7 @@ use datafusion::physical_expr::split_conjunction;
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr_common::physical_expr::{is_volatile, snapshot_generation};
 use datafusion::physical_plan::metrics::{Count, ExecutionPlanMetricsSet, MetricBuilder};
-use futures::{TryStreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use metlog_model::table::Table;
 use rows::Reader;
 use std::sync::Arc;
@@ -109,8 +110,10 @@ pub(super) struct Search {
     /// The schemas that expressions refer to, and of the output.
     table: SchemaRef,
     schema: SchemaRef,
+    counters: Counters,
 }
 
+/// For all pieces that a search reads.
 struct Counters {
     output_rows: Count,
     bytes_scanned: Count,
@@ -119,6 +122,24 @@ struct Counters {
     indexes: Count,
     rows_pruned_index: Count,
     rows_pruned_values: Count,
+    _tracked: Tracked,
+}
+
+impl Counters {
+    fn new(scan: &Arc<ScanMetrics>) -> Counters {
+        let metrics = ExecutionPlanMetricsSet::new();
+        let counter = |name: &'static str| MetricBuilder::new(&metrics).counter(name, 0);
+        Counters {
+            output_rows: MetricBuilder::new(&metrics).output_rows(0),
+            bytes_scanned: counter(BYTES_SCANNED),
+            groups_pruned: counter(GROUPS_PRUNED),
+            groups_searched: counter(GROUPS_SEARCHED),
+            indexes: counter(INDEXES),
+            rows_pruned_index: counter(ROWS_PRUNED_INDEX),
+            rows_pruned_values: counter(ROWS_PRUNED_VALUES),
+            _tracked: scan.track(metrics),
+        }
+    }
 }
 
 impl Search {
@@ -154,7 +175,7 @@ impl Search {
         let is_needed =
             is_searched || conditions.iter().any(|it| it.test.is_some() || it.is_of_time || !it.is_of_decoder);
         let schema = scan.config.projected_schema()?;
-        Ok((is_needed && scan.reading.rows.is_empty()).then_some(Search {
+        Ok((is_needed && scan.reading.rows.is_empty()).then(|| Search {
             conditions,
             projection,
             fields,
@@ -162,6 +183,7 @@ impl Search {
             time,
             table,
             schema,
+            counters: Counters::new(&scan.metrics),
         }))
     }
 
@@ -179,19 +201,8 @@ impl Search {
 
     /// The matching rows of a piece.
     pub(super) fn read(self: &Arc<Self>, partition: &Arc<Partition>, piece: Piece) -> Rows {
-        let metrics = ExecutionPlanMetricsSet::new();
-        let counter = |name: &'static str| MetricBuilder::new(&metrics).counter(name, 0);
-        let counters = Counters {
-            output_rows: MetricBuilder::new(&metrics).output_rows(0),
-            bytes_scanned: counter(BYTES_SCANNED),
-            groups_pruned: counter(GROUPS_PRUNED),
-            groups_searched: counter(GROUPS_SEARCHED),
-            indexes: counter(INDEXES),
-            rows_pruned_index: counter(ROWS_PRUNED_INDEX),
-            rows_pruned_values: counter(ROWS_PRUNED_VALUES),
-        };
-        let output_rows = counters.output_rows.clone();
-        let reader = Arc::new(Reader::new(Arc::clone(self), Arc::clone(partition), piece, counters));
+        let output_rows = self.counters.output_rows.clone();
+        let reader = Arc::new(Reader::new(Arc::clone(self), Arc::clone(partition), piece));
         let stretches = stream::once(Arc::clone(&reader).stretches());
         let stretches = stretches.map_ok(|all| stream::iter(all.into_iter().map(Result::Ok))).try_flatten();
         let batches = stretches.and_then(move |stretch| Arc::clone(&reader).read(stretch)).try_flatten();
@@ -199,6 +210,6 @@ impl Search {
             output_rows.add(batch.num_rows());
             std::future::ready(batch.num_rows() > 0)
         });
-        partition.scan.metrics.track(metrics).during(batches)
+        batches.boxed()
     }
 }

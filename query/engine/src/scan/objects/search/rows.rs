@@ -4,7 +4,7 @@ use super::index::Index;
 use super::output::Output;
 use super::selection::{Selection, groups};
 use super::times::Overlap;
-use super::{Counters, Search, decode};
+use super::{Search, decode};
 use crate::scan::objects::metrics::Rows;
 use crate::scan::objects::piece::{Partition, Piece, Request};
 use crate::scan::{footers, map_values};
@@ -55,22 +55,21 @@ pub(super) struct Reader {
     partition: Arc<Partition>,
     piece: Piece,
     pub(super) index: Option<Index>,
-    counters: Counters,
 }
 
 impl Reader {
-    pub(super) fn new(search: Arc<Search>, partition: Arc<Partition>, piece: Piece, counters: Counters) -> Reader {
+    pub(super) fn new(search: Arc<Search>, partition: Arc<Partition>, piece: Piece) -> Reader {
         let index = search.uses_index.then(|| Index {
             store: Arc::clone(&partition.scan.store),
             object: Arc::clone(&piece.object),
             open: Arc::clone(&piece.open),
-            bytes_scanned: counters.bytes_scanned.clone(),
+            bytes_scanned: search.counters.bytes_scanned.clone(),
         });
-        Reader { search, partition, piece, index, counters }
+        Reader { search, partition, piece, index }
     }
 
     pub(super) fn file(&self) -> Box<dyn AsyncFileReader> {
-        self.partition.readers(&self.piece, false).reader(self.counters.bytes_scanned.clone())
+        self.partition.readers(&self.piece, false).reader(self.search.counters.bytes_scanned.clone())
     }
 
     /// The footer for reading some rows of a stretch, or for choosing them. Only skipping pages needs the page index.
@@ -154,12 +153,12 @@ impl Reader {
         let first = stretch.rows.start;
         let rows = stretch.rows.len();
         if let Some((index, (directory, at))) = self.index.as_ref().zip(stretch.section.as_ref()) {
-            self.counters.indexes.add(1);
+            self.search.counters.indexes.add(1);
             let clauses = self.key_sets(wanted, &directory.indexed, stretch).await?;
             let found = index.candidates(&directory.sections[*at], &clauses).await;
             let found = found.unwrap_or_else(|| Selection { first, bits: BooleanBuffer::new_set(rows) });
-            self.counters.rows_pruned_index.add(rows - found.count());
-            self.counters.groups_pruned.add(usize::from(found.bits.is_empty()));
+            self.search.counters.rows_pruned_index.add(rows - found.count());
+            self.search.counters.groups_pruned.add(usize::from(found.bits.is_empty()));
             return Ok(found);
         }
         let footer = self.footer(None).await?;
@@ -173,7 +172,7 @@ impl Reader {
                 Some(_) => map_values::rows_with(wanted, &footer, at, &mut file).await?,
                 None => BooleanBuffer::new_unset(of_group.len()),
             };
-            self.counters.groups_pruned.add(usize::from(may_match.count_set_bits() == 0));
+            self.search.counters.groups_pruned.add(usize::from(may_match.count_set_bits() == 0));
             found.append_buffer(&may_match);
         }
         Ok(Selection { first, bits: found.finish() })
@@ -184,7 +183,7 @@ impl Reader {
         let window = self.window();
         let overlap = self.overlap(&stretch, window).await?;
         if overlap == Overlap::None {
-            self.counters.groups_pruned.add(1);
+            self.search.counters.groups_pruned.add(1);
             return Ok(stream::empty().boxed());
         }
         if let Some((index, place)) = self.index.as_ref().zip(stretch.place.as_ref()) {
@@ -197,8 +196,8 @@ impl Reader {
             && let Some(timed) = self.timed(&stretch, &selection).await?
         {
             let before = std::mem::replace(&mut selection, timed.within(window)).count();
-            self.counters.rows_pruned_values.add(before - selection.count());
-            self.counters.groups_searched.add(usize::from(!selection.bits.has_true()));
+            self.search.counters.rows_pruned_values.add(before - selection.count());
+            self.search.counters.groups_searched.add(usize::from(!selection.bits.has_true()));
             stretch.is_chosen_by_time = true;
         }
         let mut count = selection.count();
@@ -222,9 +221,9 @@ impl Reader {
                 None => others.push(&condition.expr),
             }
             columns.retain(|input, _| self.search.needs(input, at + 1));
-            self.counters.rows_pruned_values.add(std::mem::replace(&mut count, selection.count()) - count);
+            self.search.counters.rows_pruned_values.add(std::mem::replace(&mut count, selection.count()) - count);
             if count == 0 {
-                self.counters.groups_searched.add(1);
+                self.search.counters.groups_searched.add(1);
                 return Ok(stream::empty().boxed());
             }
         }
@@ -271,7 +270,7 @@ impl Reader {
         let mut left = selection.bits.clone();
         let batch_rows = self.partition.batch_rows;
         if conditions.is_empty() && columns.is_empty() {
-            self.counters.groups_searched.add(1);
+            self.search.counters.groups_searched.add(1);
             let count = selection.count();
             let batch = move |start: usize| output.of_next(&[], batch_rows.min(count - start), &mut left);
             return Ok(stream::iter((0..count).step_by(batch_rows).map(batch)).boxed());
@@ -280,7 +279,7 @@ impl Reader {
         if conditions.is_empty()
             && let Some(rows) = decode::rows(self.file(), Arc::clone(&footer), &columns, &selection, batch_rows)
         {
-            self.counters.groups_searched.add(1);
+            self.search.counters.groups_searched.add(1);
             let rows =
                 rows.map(move |rows| rows.and_then(|rows| output.of_next(rows.columns(), rows.num_rows(), &mut left)));
             return Ok(rows.boxed());
