@@ -7,7 +7,6 @@ use crate::journal::state_file;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use metlog_model::hot::ColdSegment;
-use metlog_model::streams::expand_all;
 use metlog_model::table::TableMap;
 use metlog_sink::parquet::{History, Origin};
 use serde::{Deserialize, Serialize};
@@ -149,7 +148,7 @@ impl ColdSegment for Cold {
 /// If it is not a segment, or is too corrupt to read.
 pub fn decode_segment(description: &str, bytes: &[u8]) -> Result<TableMap<Vec<RecordBatch>>, ArrowError> {
     let mut rows = decode_compact_segment(description, bytes)?;
-    expand_all(&mut rows)?;
+    rows.expand()?;
     Ok(rows)
 }
 

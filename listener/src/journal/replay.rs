@@ -11,7 +11,6 @@ use crate::retries::Digest;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use metlog_formats::{Decoded, Revision, Scratch};
-use metlog_model::streams::expand_all;
 use metlog_model::table::{Table, TableMap, metrics_rows};
 use metlog_model::window::Window;
 use serde::{Deserialize, Serialize};
@@ -72,7 +71,7 @@ impl Collected {
     /// # Errors
     /// If Arrow refuses the rows, which would be a bug.
     pub fn expand(&mut self) -> io::Result<()> {
-        expand_all(&mut self.rows).map_err(defect)
+        self.rows.expand().map_err(defect)
     }
 }
 

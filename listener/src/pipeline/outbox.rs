@@ -12,7 +12,6 @@ use crate::journal::segment::{Content, Segments};
 use crate::ledger::Receipts;
 use arrow::array::RecordBatch;
 use metlog_formats::statsd::timestamped;
-use metlog_model::streams::expand_all;
 use metlog_model::table::Table;
 use metlog_model::window::Window;
 use metlog_sink::Batch;
@@ -144,7 +143,7 @@ impl Outbox {
     /// If it must be read back and cannot be.
     pub fn batch(&self, number: u64, in_order: bool) -> io::Result<Batch> {
         let mut batch = self.compact_batch(number, in_order)?;
-        expand_all(&mut batch.rows).map_err(io::Error::other)?;
+        batch.rows.expand().map_err(io::Error::other)?;
         Ok(batch)
     }
 

@@ -13,7 +13,7 @@ impl Pipeline {
     /// [`Pipeline::compact_hot`] with the tables' schemas.
     pub fn hot(&self) -> HotRows {
         let mut hot = self.compact_hot();
-        if let Err(error) = metlog_model::streams::expand_all(&mut hot.batches) {
+        if let Err(error) = hot.batches.expand() {
             tracing::error!("cannot build a batch from rows: {error}");
         }
         hot

@@ -13,7 +13,6 @@ pub(crate) use builder::StreamColumn;
 pub use builder::StreamId;
 
 use crate::packed::{Packed, map};
-use crate::table::TableMap;
 use arrow::array::{Array, ArrayRef, AsArray, MapArray, RecordBatch, StringArray};
 use arrow::datatypes::{Schema, SchemaRef, UInt32Type};
 use arrow::error::ArrowError;
@@ -81,15 +80,6 @@ pub fn expand(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
     let mut columns = batch.columns().to_vec();
     columns[at] = map(&mut ends, &mut keys, &mut values)?;
     RecordBatch::try_new(with_type_of(batch.schema_ref(), at, &columns[at]), columns)
-}
-
-/// Like [`expand`] for all tables, one batch after the other.
-///
-/// # Errors
-/// The same.
-pub fn expand_all(tables: &mut TableMap<Vec<RecordBatch>>) -> Result<(), ArrowError> {
-    let mut batches = tables.iter_mut().flat_map(|(_, batches)| batches);
-    batches.try_for_each(|batch| expand(batch).map(|expanded| *batch = expanded))
 }
 
 /// About how much memory [`expand`] adds to a batch.

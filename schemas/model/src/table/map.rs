@@ -1,5 +1,8 @@
 //! One value for each table.
 use super::Table;
+use crate::streams::expand;
+use arrow::array::RecordBatch;
+use arrow::error::ArrowError;
 use std::ops::{Index, IndexMut};
 
 /// One value for each table, in an array.
@@ -37,6 +40,17 @@ impl<T> TableMap<T> {
         let mut tables = Table::ALL.into_iter();
         // There are as many tables as values, so the fallback is never used.
         TableMap(self.0.map(|value| make(tables.next().unwrap_or(Table::ALL[0]), value)))
+    }
+}
+
+impl TableMap<Vec<RecordBatch>> {
+    /// Applies [`expand`] to all batches, one after the other.
+    ///
+    /// # Errors
+    /// The same.
+    #[doc(hidden)]
+    pub fn expand(&mut self) -> Result<(), ArrowError> {
+        self.0.iter_mut().flatten().try_for_each(|batch| expand(batch).map(|expanded| *batch = expanded))
     }
 }
 
