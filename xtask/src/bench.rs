@@ -4,7 +4,7 @@ use crate::arguments::Arguments;
 use crate::command::run;
 use crate::stages::{NOTEBOOK, script};
 use crate::tools::{self, PYTHON, Tool};
-use crate::workspace::{cargo, release_binary, release_binary_and_agent};
+use crate::workspace::{cargo, packaged_binaries, release_binary};
 
 /// Options that are passed on to a script as they are.
 const SETTINGS: [&str; 6] = ["--million", "--batch", "--hosts", "--hours", "--minutes", "--rate"];
@@ -50,7 +50,7 @@ pub fn measure(arguments: &Arguments) -> Outcome {
             tools::install(&[FAKETIME])?;
         }
         let mut script = script(*python, file);
-        let build = if *name == "host" { release_binary_and_agent } else { release_binary };
+        let build = if *name == "host" { packaged_binaries } else { release_binary };
         script.args(*before).arg(arguments.binary_or(build)?);
         script.args(SETTINGS.iter().flat_map(|setting| arguments.forward(setting)));
         script.args(SWITCHES.into_iter().filter(|switch| arguments.has(switch)));

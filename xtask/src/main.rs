@@ -16,14 +16,14 @@ use arguments::Arguments;
 use paths::root;
 use stages::Context;
 use std::process::ExitCode;
-use workspace::{release_binary, release_binary_and_agent};
+use workspace::{packaged_binaries, release_binary};
 
 /// An error is only ever printed.
 type Outcome = Result<(), String>;
 
 const HELP: &str = "\
 cargo xtask test [--binary FILE] [STAGE…]    the stages of CI, or those named; each installs what it needs
-cargo xtask test --full [--binary FILE]      also the stages that need root, a quiet machine or minutes, on the release binary
+cargo xtask test --full [--binary FILE]      also the stages that need root, a quiet machine or minutes, as packaged
 cargo xtask setup [--full] [STAGE…]          install only
 cargo xtask pytest [--binary FILE] [-- …]    the system tests named test_*.py, with arguments for pytest
 cargo xtask clients [--binary FILE] [NAME…]  the clients in other languages: all, or python, js
@@ -76,7 +76,8 @@ cargo xtask fuzz [--binary FILE] [--seconds N] [TARGET…]
                                              the decoders under libFuzzer, a minute each; needs a C++ compiler
 cargo xtask instructions                     what the decoders cost, in instructions; needs valgrind
 
-Where no binary is named, the stages of CI use the development build, and everything else the release build.
+Where no binary is named, the stages of CI use the development build. Packages, what tests them, and `bench host` use the
+profile `dist`, and everything else the release build.
 metlog-agent is taken from the directory of the binary.";
 
 fn main() -> ExitCode {
@@ -117,8 +118,7 @@ fn dispatch(command: &str, words: impl Iterator<Item = String>) -> Outcome {
         }
         "package" => {
             let arguments = parse(&["--binary"])?;
-            let build = if arguments.selects("deb") { release_binary_and_agent } else { release_binary };
-            let binary = arguments.binary_or(build)?;
+            let binary = arguments.binary_or(packaged_binaries)?;
             stages::deploy::package(&binary, &root().join("dist"), &arguments.names)
         }
         "release" => release::build(&parse(&["--binary", "--tag"])?),

@@ -3,7 +3,7 @@ use crate::Outcome;
 use crate::arguments::Arguments;
 use crate::paths::{read, root};
 use crate::stages::deploy;
-use crate::workspace::release_binary_and_agent;
+use crate::workspace::packaged_binaries;
 
 /// The workspace's version.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -20,7 +20,7 @@ pub fn build(arguments: &Arguments) -> Outcome {
     }
     // First, since compiling takes an hour.
     check_versions(VERSION, arguments.option("--tag"))?;
-    deploy::release(&arguments.binary_or(release_binary_and_agent)?, &root().join("dist").join(VERSION))
+    deploy::release(&arguments.binary_or(packaged_binaries)?, &root().join("dist").join(VERSION))
 }
 
 fn check_versions(version: &str, tag: Option<&str>) -> Outcome {

@@ -2,7 +2,7 @@
 use crate::arguments::Arguments;
 use crate::command::run;
 use crate::stages::{Context, Lane, STAGES, Stage, Tier};
-use crate::workspace::{cargo_test, development_binary, release_binary, release_binary_and_agent};
+use crate::workspace::{cargo_test, development_binary, packaged_binaries, release_binary};
 use crate::{Outcome, tools};
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
@@ -76,7 +76,7 @@ fn binary_for(stages: &[&Stage], arguments: &Arguments) -> Result<PathBuf, Strin
     arguments.binary_or(match (is_full, runs_agent) {
         (false, _) => development_binary,
         (true, false) => release_binary,
-        (true, true) => release_binary_and_agent,
+        (true, true) => packaged_binaries,
     })
 }
 

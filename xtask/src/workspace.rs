@@ -27,21 +27,19 @@ pub fn development_binary() -> Result<PathBuf, String> {
     Ok(target().join("debug/metlog"))
 }
 
-/// Builds the binary that users get.
+/// Builds the binary that `cargo install` gives.
 pub fn release_binary() -> Result<PathBuf, String> {
     run(&mut cargo(&["build", "--release", "--locked", "--package", "metlog-cli"]))?;
     Ok(target().join("release/metlog"))
 }
 
-/// The same, with the `metlog-agent` that users get beside it.
-pub fn release_binary_and_agent() -> Result<PathBuf, String> {
-    let binary = release_binary()?;
-    run(&mut cargo(&["build", "--profile", "agent", "--locked", "--package", "metlog-agent"]))?;
-    let beside = binary.with_file_name("metlog-agent");
-    // It may be a hard link to one of Cargo's own files.
-    _ = std::fs::remove_file(&beside);
-    let copied = std::fs::copy(target().join("agent/metlog-agent"), &beside);
-    copied.map(|_| binary).map_err(|error| format!("{}: {error}", beside.display()))
+/// Builds `metlog` as packages have it, with `metlog-agent` beside it.
+pub fn packaged_binaries() -> Result<PathBuf, String> {
+    // One after the other, so that the agent gets none of the features that only the other needs.
+    for package in ["metlog-cli", "metlog-agent"] {
+        run(&mut cargo(&["build", "--profile", "dist", "--locked", "--package", package]))?;
+    }
+    Ok(target().join("dist/metlog"))
 }
 
 /// Files that git tracks, plus new ones that it does not ignore, so that checks see them before they are committed.
