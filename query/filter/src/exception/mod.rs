@@ -15,6 +15,7 @@ pub use stack::{Frame, Raised};
 use crate::service::entries;
 use arrow::array::{Array, ArrayRef, AsArray, StringArray, UInt32Array};
 use arrow::error::ArrowError;
+use metlog_search::fields::is_exception_key;
 use serde_json::Value;
 
 /// The fields of OpenTelemetry, pino, the Elastic Common Schema and OpenTracing.
@@ -76,6 +77,14 @@ fn short_kind(kind: &str) -> &str {
 
 fn is_about_exception(key: &str) -> bool {
     STACK_FIELDS.contains(&key) || TYPE_FIELDS.contains(&key) || MESSAGE_FIELDS.contains(&key)
+}
+
+/// An SQL condition that every message with an exception meets. A search index answers it without reading any row,
+/// whereas [`read`] needs a message's text and all of its fields.
+pub fn may_have_one_sql() -> String {
+    let unindexed = STACK_FIELDS.into_iter().filter(|key| !is_exception_key(key.as_bytes()));
+    let others: String = unindexed.map(|key| format!(" or fields['{key}'] is not null")).collect();
+    format!("(contains(payload, chr(10)) or exception_text(fields) != ''{others})")
 }
 
 /// Passes a message's exception to `with`; `None` if it has none.

@@ -3,6 +3,7 @@ use crate::range::{Micros, timestamp};
 use crate::version;
 use metlog_model::sql::string;
 use metlog_model::time::HOUR;
+use metlog_read::exception::may_have_one_sql;
 use metlog_read::service::OF_MESSAGE;
 use std::ops::Range;
 
@@ -49,9 +50,11 @@ pub(super) fn select(source: Source, condition: &str) -> String {
     match source {
         Source::Messages => format!(
             "select timestamp, {OF_MESSAGE} as service, {} as version, hostname as host, {} as trace, \
-             {IS_ERROR} as is_error, payload, fields from messages where severity <= 4 and {condition}",
+             {IS_ERROR} as is_error, payload, fields from messages \
+             where severity <= 4 and {} and {condition}",
             version::of_message(),
-            trace_of_message()
+            trace_of_message(),
+            may_have_one_sql()
         ),
         Source::Spans => format!(
             "select timestamp, service, {} as version, coalesce(resource_attributes['host.name'], '') as host, \
