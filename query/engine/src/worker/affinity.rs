@@ -1,34 +1,141 @@
-//! Which queries a worker has run lately. Each worker has its own caches, so a repeated query should go to the same one.
-use std::collections::VecDeque;
-use std::hash::{DefaultHasher, Hasher};
+//! Which worker a query should go to. Each worker has its own caches, so a repeated query goes to the one that ran it
+//! before. If that one is busy, the query waits for it, but no longer than it took when nothing was cached.
+use regex::Regex;
+use std::collections::{HashMap, VecDeque};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
 
-const REMEMBERED: usize = 64;
+/// How many templates a worker remembers.
+const REMEMBERED: usize = 128;
+/// The longest wait for a busy worker.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+/// How long a query waits for a worker that has sent its whole result, before it starts another.
+const RETURN_WAIT: Duration = Duration::from_millis(20);
 
-/// A query without its digits, so that it stays the same while its time range moves.
+/// A date with its time, or a number that is long enough to count the seconds since 1970.
+static TIMES: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9:.]+|[0-9]{10,}(\.[0-9]+)?").expect("the expression is valid")
+});
+
+/// A query without its times, so that it stays the same while its time range moves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Template(u64);
 
 impl Template {
     pub(crate) fn of(sql: &str) -> Template {
         let mut hasher = DefaultHasher::new();
-        sql.split(|c: char| c.is_ascii_digit()).for_each(|part| hasher.write(part.as_bytes()));
+        TIMES.split(sql).for_each(|part| part.hash(&mut hasher));
         Template(hasher.finish())
     }
 }
 
+#[derive(Debug, Clone, Copy)]
+struct Known {
+    template: Template,
+    /// Its longest run, which is usually the first.
+    cost: Duration,
+}
+
 /// The templates of a worker's latest queries, newest first.
-#[derive(Debug, Default)]
-pub(crate) struct Recent(VecDeque<Template>);
+#[derive(Debug, Default, Clone)]
+pub(crate) struct Recent(VecDeque<Known>);
 
 impl Recent {
     pub(crate) fn contains(&self, template: Template) -> bool {
-        self.0.contains(&template)
+        self.cost(template).is_some()
     }
 
-    pub(crate) fn note(&mut self, template: Template) {
-        self.0.retain(|known| *known != template);
-        self.0.push_front(template);
+    fn cost(&self, template: Template) -> Option<Duration> {
+        self.0.iter().find(|known| known.template == template).map(|known| known.cost)
+    }
+
+    fn note(&mut self, template: Template, time: Duration) {
+        let cost = time.max(self.cost(template).unwrap_or_default());
+        self.0.retain(|known| known.template != template);
+        self.0.push_front(Known { template, cost });
         self.0.truncate(REMEMBERED);
+    }
+}
+
+#[derive(Debug)]
+struct BusyWorker {
+    recent: Recent,
+    /// True once it has sent its whole result.
+    is_returning: bool,
+}
+
+/// The workers that are running a query, by the numbers of their leases.
+#[derive(Debug, Default, Clone)]
+pub(crate) struct Busy(watch::Sender<HashMap<u64, BusyWorker>>);
+
+impl Busy {
+    /// Lists a worker until the lease is dropped.
+    pub(crate) fn lease(&self, recent: &Recent, template: Template) -> Lease {
+        static LEASES: AtomicU64 = AtomicU64::new(0);
+        let number = LEASES.fetch_add(1, Ordering::Relaxed);
+        let worker = BusyWorker { recent: recent.clone(), is_returning: false };
+        self.0.send_modify(|busy| drop(busy.insert(number, worker)));
+        Lease { busy: self.clone(), number, template, start: Instant::now() }
+    }
+
+    /// Waits until `idle` has a worker that knows the template, or no busy worker is worth waiting for.
+    pub(crate) async fn wait(&self, template: Template, idle: impl Fn() -> Idle) {
+        let start = Instant::now();
+        let mut changes = self.0.subscribe();
+        loop {
+            changes.mark_unchanged();
+            let idle = idle();
+            // A client's next query often arrives just before its worker is back. Another would double the memory.
+            let wait_for = |worker: &BusyWorker| {
+                let for_any = (worker.is_returning && idle == Idle::None).then_some(RETURN_WAIT);
+                worker.recent.cost(template).max(for_any)
+            };
+            let wait = changes.borrow().values().filter_map(wait_for).max();
+            let Some(wait) = wait.filter(|_| idle != Idle::Knowing) else { return };
+            if !matches!(timeout_at(start + wait.min(WAIT_MAX), changes.changed()).await, Ok(Ok(()))) {
+                return;
+            }
+        }
+    }
+}
+
+/// The best that the idle workers offer a query.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Idle {
+    None,
+    Other,
+    /// One has run its template before.
+    Knowing,
+}
+
+/// One query's use of a worker. It must be dropped only after the worker is idle again, or has ended.
+#[derive(Debug)]
+pub(crate) struct Lease {
+    busy: Busy,
+    number: u64,
+    template: Template,
+    start: Instant,
+}
+
+impl Lease {
+    /// Says that the worker is about to be idle.
+    pub(crate) fn expect_return(&self) {
+        self.busy.0.send_modify(|busy| busy.get_mut(&self.number).into_iter().for_each(|it| it.is_returning = true));
+    }
+
+    /// Adds the query to those that its worker has run.
+    pub(crate) fn note_in(&self, recent: &mut Recent) {
+        recent.note(self.template, self.start.elapsed());
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.busy.0.send_modify(|busy| drop(busy.remove(&self.number)));
     }
 }
 
@@ -38,11 +145,41 @@ mod tests {
 
     #[test]
     fn a_query_is_recognised_with_other_times_until_it_is_displaced() {
+        let of = |time: &str, nanos: u64, app: u8| Template::of(&format!("t > '{time}' and n > {nanos} and a = {app}"));
         let mut recent = Recent::default();
-        recent.note(Template::of("select a where t > '10:00'"));
-        let later = Template::of("select a where t > '10:05'");
-        assert!(recent.contains(later) && !recent.contains(Template::of("select b where t > '10:00'")));
-        (0..REMEMBERED).for_each(|n| recent.note(Template::of(&"x".repeat(n))));
+        recent.note(of("2026-03-04T10:00:00Z", 1_772_618_400_000, 1), Duration::ZERO);
+        let later = of("2026-03-04T10:05:00.25Z", 1_772_618_700_250, 1);
+        assert!(recent.contains(later) && !recent.contains(of("2026-03-04T10:00:00Z", 1_772_618_400_000, 2)));
+        (0..REMEMBERED).for_each(|n| recent.note(Template::of(&"x".repeat(n)), Duration::ZERO));
         assert!(!recent.contains(later));
+    }
+
+    /// The clock is paused, so these are exact.
+    #[tokio::test(start_paused = true)]
+    async fn a_query_waits_for_its_worker_no_longer_than_it_took_there() {
+        let millis = Duration::from_millis;
+        let mut recent = Recent::default();
+        for (sql, time) in [("slow", 60_000), ("medium", 300), ("medium", 5)] {
+            recent.note(Template::of(sql), millis(time));
+        }
+        let busy = Busy::default();
+        let waited = async |sql: &str, idle: Idle| {
+            let start = Instant::now();
+            busy.wait(Template::of(sql), || idle).await;
+            start.elapsed()
+        };
+        let lease = busy.lease(&recent, Template::of("other"));
+        assert_eq!(waited("slow", Idle::Other).await, WAIT_MAX);
+        assert_eq!(waited("medium", Idle::Other).await, millis(300));
+        assert_eq!(waited("medium", Idle::Knowing).await, Duration::ZERO);
+        assert_eq!(waited("new", Idle::None).await, Duration::ZERO);
+        lease.expect_return();
+        assert_eq!(waited("new", Idle::None).await, RETURN_WAIT);
+        assert_eq!(waited("new", Idle::Other).await, Duration::ZERO);
+        let finish = async {
+            tokio::time::sleep(millis(40)).await;
+            drop(lease);
+        };
+        assert_eq!(tokio::join!(waited("slow", Idle::Other), finish).0, millis(40));
     }
 }

@@ -1,4 +1,5 @@
 //! Runs one query on one worker: serves its requests for hot rows, and forwards its result as fast as it is read.
+use super::affinity::Lease;
 use super::frame::{Frame, FrameKind};
 use super::messages::{Begin, BytesOf, Cold, Done, Failed, Taken, to_ipc, write_hot_reply};
 use super::peers::PeerSession;
@@ -18,7 +19,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::sync::{OwnedRwLockReadGuard, mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// Grace period for a query to notice its own timeout.
@@ -54,6 +55,7 @@ impl Reply {
 pub(crate) async fn start(
     pool: Arc<Pool>,
     worker: Worker,
+    lease: Lease,
     permit: Permit,
     until: Instant,
     permissions: Permissions,
@@ -67,6 +69,7 @@ pub(crate) async fn start(
         peers: pool.peers().map(|peers| PeerSession::new(Arc::clone(peers), permissions)),
         pool,
         worker,
+        lease,
         permit,
         until: until + GRACE,
         head: Some(head),
@@ -75,7 +78,6 @@ pub(crate) async fn start(
         failure: Arc::clone(&failure),
         progress,
         left: None,
-        returning: None,
         hot: None,
     };
     tokio::spawn(exchange.run());
@@ -89,6 +91,7 @@ pub(crate) async fn start(
 struct Exchange {
     pool: Arc<Pool>,
     worker: Worker,
+    lease: Lease,
     permit: Permit,
     /// The deadline for killing the worker. Each part of the result postpones it.
     until: Instant,
@@ -99,8 +102,6 @@ struct Exchange {
     progress: watch::Sender<Scanned>,
     /// Result bytes still to forward, if the length is known. The client stops reading after the last one.
     left: Option<u64>,
-    /// Held from the last of those bytes on.
-    returning: Option<OwnedRwLockReadGuard<()>>,
     /// The rows that the query sees.
     hot: Option<Arc<HotRows>>,
     peers: Option<PeerSession>,
@@ -169,6 +170,7 @@ impl Exchange {
             fail(self.head, &self.failure, error);
         }
         if is_clean {
+            self.lease.note_in(&mut self.worker.recent);
             return self.pool.give_back(self.worker);
         }
         if is_broken {
@@ -244,7 +246,7 @@ impl Exchange {
         let Ok(permit) = permit else { return Some(ExchangeEnd::Left) };
         self.left = self.left.map(|left| left.saturating_sub(chunk.len() as u64));
         if self.left == Some(0) {
-            self.returning = self.pool.expect_return();
+            self.lease.expect_return();
         }
         permit.send(chunk);
         // The worker decides whether this is enough progress. Here, only one that has fallen silent is caught.

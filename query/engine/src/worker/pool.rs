@@ -1,5 +1,5 @@
 //! A server's workers: started on demand and kept while needed, with one always ready.
-use super::affinity::Template;
+use super::affinity::{Busy, Idle, Template};
 use super::exchange::{self, Reply};
 use super::frame::{Frame, FrameKind};
 use super::messages::{Failed, Query, Setup};
@@ -22,17 +22,15 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::sync::{OwnedRwLockReadGuard, RwLock, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// Worker start-up timeout.
 const START_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// A worker idle for this long is stopped, unless it is the last.
-const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
-
-/// How long a query waits for a worker that has sent its result, before it starts another.
-const RETURN_WAIT: Duration = Duration::from_millis(20);
+/// A worker idle for this long is stopped, unless it is the last. Alerts and dashboards that run every minute or two
+/// keep theirs, and with it their cached aggregates.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(150);
 
 /// How often a waiting query checks for available memory.
 const MEMORY_AGAIN: Duration = Duration::from_millis(50);
@@ -118,8 +116,7 @@ pub struct Pool {
     pub(crate) options: StoreOptions,
     pub(crate) hot: Option<Arc<dyn Hot>>,
     idle: Mutex<Vec<Worker>>,
-    /// Read-locked for each worker that has sent its result, and is about to be given back.
-    returning: Arc<RwLock<()>>,
+    busy: Busy,
     scheduler: Arc<Scheduler>,
     results: ResultBudget,
     pub(crate) counts: Counts,
@@ -148,7 +145,7 @@ impl Pool {
             options,
             hot,
             idle: Mutex::default(),
-            returning: Arc::default(),
+            busy: Busy::default(),
             scheduler,
             counts: Counts::default(),
         });
@@ -210,7 +207,7 @@ impl Pool {
         permit.held = Some(self.memory(until).await.ok_or_else(|| no_memory(&self.config.budget))?);
         let template = Template::of(&query.sql);
         let mut worker = timeout_at(until, self.worker(template)).await.map_err(|_| too_late(time_max))??;
-        worker.recent.note(template);
+        let lease = self.busy.lease(&worker.recent, template);
         worker.spare = None;
         query.time = until.saturating_duration_since(Instant::now());
         let sent = match Frame::json(FrameKind::Query, 0, &query) {
@@ -218,7 +215,7 @@ impl Pool {
             Err(error) => Err(error),
         };
         sent.map_err(|error| internal(&format!("a query worker is not responding: {error}")))?;
-        exchange::start(Arc::clone(self), worker, permit, until, query.permissions, progress).await
+        exchange::start(Arc::clone(self), worker, lease, permit, until, query.permissions, progress).await
     }
 
     /// Waits for memory; `None` on timeout.
@@ -234,10 +231,12 @@ impl Pool {
 
     /// An idle worker, or a new one.
     async fn worker(&self, template: Template) -> Result<Worker, Error> {
-        // A client's next query often arrives first. A second worker would double the memory, and have cold caches.
-        if self.idle.lock().unwrap_or_else(PoisonError::into_inner).is_empty() {
-            drop(timeout(RETURN_WAIT, self.returning.write()).await);
-        }
+        let idle = || match &self.idle.lock().unwrap_or_else(PoisonError::into_inner)[..] {
+            [] => Idle::None,
+            workers if workers.iter().any(|worker| worker.recent.contains(template)) => Idle::Knowing,
+            _ => Idle::Other,
+        };
+        self.busy.wait(template, idle).await;
         while let Some(worker) = self.pop(template) {
             if !worker.has_ended() {
                 return Ok(worker);
@@ -268,11 +267,6 @@ impl Pool {
             Some(at) => Some(idle.remove(at)),
             None => idle.pop(),
         }
-    }
-
-    /// Makes new queries wait for a worker until the guard is dropped.
-    pub(crate) fn expect_return(&self) -> Option<OwnedRwLockReadGuard<()>> {
-        Arc::clone(&self.returning).try_read_owned().ok()
     }
 
     /// Returns a worker to the pool once its query has left nothing behind.
