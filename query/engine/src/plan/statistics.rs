@@ -37,7 +37,7 @@ pub(crate) fn scanned(plan: &Arc<dyn ExecutionPlan>) -> Scanned {
 
 fn add(plan: &Arc<dyn ExecutionPlan>, sum: &mut Scanned) {
     if let Some(scan) = ObjectScan::of(plan) {
-        sum.objects += scan.objects().len() as u64;
+        sum.objects += scan.count_objects() as u64;
         let metrics = plan.metrics().unwrap_or_default();
         for metric in metrics.iter() {
             match metric.value() {

@@ -1,13 +1,11 @@
-//! Cuts the objects of a scan into chunks, the unit of both caching and parallelism.
+//! Cuts the [parts](super::part) of a scan into chunks, the unit of both caching and parallelism.
 //!
 //! A chunk never spans two days, and each day is cut from its oldest object on. New objects therefore change only the
 //! last chunk, and a sliding time range only the chunks of its first day. Daily objects are cut by longer periods.
 //!
 //! The last chunk, and one in which the time range begins or ends, are cut further into [`blocks`].
+use super::part::Part;
 use super::window::Overlap;
-use crate::scan::objects::Object;
-use crate::scan::store::cache::digest_version;
-use sha2::{Digest, Sha256};
 use std::ops::Range;
 
 /// A scan with fewer objects and fewer bytes than these costs too little to be worth an entry.
@@ -26,53 +24,47 @@ const CHUNK_BYTES_MIN: u64 = 2 << 20;
 /// Opening an object costs about as much as reading this many bytes.
 const OPEN_BYTES: u64 = 64 << 10;
 
-/// Identifies objects and their versions.
-pub(super) fn digest(objects: &[Object]) -> [u8; 32] {
-    let mut digest = Sha256::new();
-    objects.iter().for_each(|object| digest_version(&mut digest, &object.meta));
-    digest.finalize().into()
-}
-
-/// The chunks of a scan's objects, small enough to keep `threads` busy; `None` if the scan is too small or too large to
+/// The chunks of a scan's parts, small enough to keep `threads` busy; `None` if the scan is too small or too large to
 /// cache.
-pub(super) fn split(objects: &[Object], threads: usize) -> Option<Vec<Range<usize>>> {
-    let count: usize = objects.iter().map(|object| if object.is_daily() { DAILY_WEIGHT } else { 1 }).sum();
-    if count < SCAN_OBJECTS_MIN && objects.iter().map(|object| object.meta.size).sum::<u64>() < SCAN_BYTES_MIN {
+pub(super) fn split(parts: &[Part], threads: usize) -> Option<Vec<Range<usize>>> {
+    let size = |part: &Part| part.bytes().end - part.bytes().start;
+    let count: usize = parts.iter().map(|part| if part.object.is_daily() { DAILY_WEIGHT } else { 1 }).sum();
+    if count < SCAN_OBJECTS_MIN && parts.iter().map(size).sum::<u64>() < SCAN_BYTES_MIN {
         return None;
     }
-    let bytes = |object: &Object| object.meta.size + OPEN_BYTES;
-    let period = |object: &Object| {
+    let bytes = |part: &Part| size(part) + OPEN_BYTES;
+    let period = |Part { object, .. }: &Part| {
         let days = if object.is_daily() { DAILY_DAYS } else { 1 };
         object.path.partition.hour().map(|hour| (days, hour.days().div_euclid(days)))
     };
-    let share = objects.iter().map(bytes).sum::<u64>() / (4 * threads as u64);
+    let share = parts.iter().map(bytes).sum::<u64>() / (4 * threads as u64);
     // A power of two, so that it rarely changes as the scan grows.
     let bytes_max = share.next_power_of_two().clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
     let mut chunks = Vec::<Range<usize>>::new();
     let mut chunk_bytes = 0;
-    for (at, object) in objects.iter().enumerate() {
+    for (at, part) in parts.iter().enumerate() {
         match chunks.last_mut() {
-            Some(chunk) if chunk_bytes < bytes_max && period(&objects[chunk.start]) == period(object) => chunk.end += 1,
+            Some(chunk) if chunk_bytes < bytes_max && period(&parts[chunk.start]) == period(part) => chunk.end += 1,
             _ => {
                 chunks.push(at..at + 1);
                 chunk_bytes = 0;
             }
         }
-        chunk_bytes += bytes(object);
+        chunk_bytes += bytes(part);
     }
     (chunks.len() <= CHUNKS_MAX).then_some(chunks)
 }
 
-/// Neighbouring objects that a time range treats alike.
+/// Neighbouring parts that a time range treats alike.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Block {
-    pub(super) objects: Range<usize>,
+    pub(super) parts: Range<usize>,
     pub(super) overlap: Overlap,
 }
 
-/// The parts of a chunk that are cached separately. `overlaps` are those of all objects of the scan.
+/// The blocks of a chunk, which are cached separately. `overlaps` are those of all parts of the scan.
 ///
-/// Where a chunk gains or loses objects from one query to the next, its blocks have 1, 2, 4… objects, and begin at
+/// Where a chunk gains or loses parts from one query to the next, its blocks have 1, 2, 4… parts, and begin at
 /// multiples of their lengths. Most of them then outlast a change, and there are still only a few. Daily objects
 /// change too rarely for that, and are better fetched together.
 pub(super) fn blocks(chunk: Range<usize>, overlaps: &[Overlap], is_daily: bool) -> Vec<Block> {
@@ -87,7 +79,7 @@ pub(super) fn blocks(chunk: Range<usize>, overlaps: &[Overlap], is_daily: bool) 
                 true => 1 << (start - chunk.start).trailing_zeros().min((end - start).ilog2()),
                 false => end - start,
             };
-            blocks.push(Block { objects: start..start + length, overlap });
+            blocks.push(Block { parts: start..start + length, overlap });
             start += length;
         }
     }
@@ -103,7 +95,7 @@ mod tests {
         let mut overlaps = [Overlap::All; 41];
         overlaps[..2].fill(Overlap::Nothing);
         overlaps[2] = Overlap::Unknown;
-        let cut = |chunk| Vec::from_iter(blocks(chunk, &overlaps, false).into_iter().map(|block| block.objects));
+        let cut = |chunk| Vec::from_iter(blocks(chunk, &overlaps, false).into_iter().map(|block| block.parts));
         assert_eq!(cut(0..17), [0..2, 2..3, 3..4, 4..8, 8..16, 16..17]);
         assert_eq!(cut(17..34).len(), 1);
         assert_eq!(cut(34..41), [34..38, 38..40, 40..41]);

@@ -12,7 +12,7 @@ const ENTRIES_MAX: usize = 4_096;
 const FIRST_USE_QUERIES_MAX: u64 = 512;
 /// One entry may take this fraction of the cache.
 const ENTRY_FRACTION: usize = 4;
-/// The times of at most this many objects are kept, in under 2 MiB. Then all are forgotten, and learned again.
+/// The times of at most this many parts are kept, in under 2 MiB. Then all are forgotten, and learned again.
 const TIMES_MAX: usize = 28_000;
 
 /// What was computed, and over which objects.
@@ -39,7 +39,7 @@ struct Entry {
 struct Entries {
     list: Vec<Entry>,
     queries: u64,
-    /// The times of objects' rows, by the digest of each object.
+    /// The times of parts' rows, by the digest of each part.
     times: HashMap<[u8; 32], Window>,
 }
 
@@ -100,17 +100,17 @@ impl Session {
         Some(entry.states.clone())
     }
 
-    /// The times of an object's rows, if a query has read its footer.
-    pub(super) fn times(&self, object: &[u8; 32]) -> Option<Window> {
-        self.cache.entries().times.get(object).copied()
+    /// The times of a part's rows, if a query has read its footer.
+    pub(super) fn times(&self, part: &[u8; 32]) -> Option<Window> {
+        self.cache.entries().times.get(part).copied()
     }
 
-    pub(super) fn put_times(&self, object: [u8; 32], times: Window) {
+    pub(super) fn put_times(&self, part: [u8; 32], times: Window) {
         let known = &mut self.cache.entries().times;
         if known.len() >= TIMES_MAX {
             known.clear();
         }
-        known.insert(object, times);
+        known.insert(part, times);
     }
 
     /// The size of the largest entry that [`Session::put`] accepts, in bytes.

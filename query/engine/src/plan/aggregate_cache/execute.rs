@@ -6,6 +6,7 @@ use crate::output::batch_bytes;
 use crate::scan::store::Gaps;
 use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
+use arrow::datatypes::SchemaRef;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -27,8 +28,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 pub(super) enum Task {
     /// The cache has the partial aggregate of this many objects.
     Hit { states: RecordBatch, objects: usize },
-    /// `plan` computes it for these objects of the source, in a single partition.
-    Miss { source: Arc<Source>, objects: Range<usize>, plan: Plan },
+    /// `plan` computes it for these parts of the source, in a single partition.
+    Miss { source: Arc<Source>, parts: Range<usize>, plan: Plan },
 }
 
 /// Each partition first aggregates its share of the input that cannot be cached, then takes tasks until none are left.
@@ -63,21 +64,29 @@ impl CachedAggregateExec {
                     .map(move |at| Ok(states.slice(at, step.min(rows - at))))
                     .boxed())
             }
-            Task::Miss { source, objects, plan } => plan.execute(0, Arc::clone(context)).map(|input| {
+            Task::Miss { source, parts, plan } => plan.execute(0, Arc::clone(context)).map(|input| {
+                let input = with_schema(input, self.schema());
                 let session = self.session.clone();
                 let gaps = self.gaps.clone();
-                let recorder = Recorder { input, source, objects, session, gaps, batches: Vec::new(), bytes: 0 };
+                let recorder = Recorder { input, source, parts, session, gaps, batches: Vec::new(), bytes: 0 };
                 stream::try_unfold(recorder, Recorder::advance).boxed()
             }),
         })
     }
 }
 
+/// The states of a rewritten aggregate have the original's types, but say less about their nulls.
+fn with_schema(states: SendableRecordBatchStream, schema: SchemaRef) -> SendableRecordBatchStream {
+    let wanted = Arc::clone(&schema);
+    let states = states.map(move |batch| Ok(RecordBatch::try_new(Arc::clone(&wanted), batch?.columns().to_vec())?));
+    Box::pin(RecordBatchStreamAdapter::new(schema, states))
+}
+
 /// Passes a chunk's partial aggregate on, and caches it if it turns out to be complete and small.
 struct Recorder {
     input: SendableRecordBatchStream,
     source: Arc<Source>,
-    objects: Range<usize>,
+    parts: Range<usize>,
     session: Session,
     gaps: Gaps,
     batches: Vec<RecordBatch>,
@@ -90,7 +99,7 @@ impl Recorder {
         let Some(batch) = self.input.try_next().await? else {
             // Unless the query is strict, a scan skips objects that it cannot read.
             if !self.gaps.has_skipped_objects()
-                && let Some(key) = self.source.key_after_reading(self.objects)
+                && let Some(key) = self.source.key_after_reading(self.parts)
                 && self.bytes <= bytes_max
                 && let Ok(states) = concat_batches(&self.input.schema(), &self.batches)
             {

@@ -2,17 +2,20 @@
 //!
 //! DataFusion aggregates in two steps: partial aggregates over parts of the input, then a merge. Where the input is a
 //! scan of stored objects, this module cuts the scan into [chunks](chunk) and keeps each chunk's partial aggregate.
-//! A time range that slides changes the computation only for the objects at its ends: see [`source`].
+//! A time range that slides changes the computation only for the [parts](part) at its ends: see [`source`]. A chunk
+//! that is not cached yet is computed from [`weighted`] rows where that is possible.
 //!
 //! **Invariant.** Results are never stale. Every query lists the store and reads the hot rows as usual; an entry is
 //! used only for the same [computation](recipe) over the same versions of the same objects.
 mod chunk;
 mod entries;
 mod execute;
+mod part;
 mod recipe;
 mod source;
 #[cfg(test)]
 mod tests;
+mod weighted;
 mod window;
 
 pub(crate) use entries::AggregateCache;
@@ -23,6 +26,7 @@ use crate::scan::store::Gaps;
 use arrow::array::RecordBatch;
 use chunk::Block;
 use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::datasource::source::DataSourceExec;
 use datafusion::error::Result;
 use datafusion::physical_plan::analyze::AnalyzeExec;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
@@ -33,6 +37,7 @@ use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, Partitioning, ReplaceChildrenOptions};
 use entries::Session;
 use execute::Task;
+use part::Part;
 use recipe::Recipe;
 use source::Source;
 use std::sync::Arc;
@@ -86,15 +91,15 @@ impl Split<'_> {
             return self.below(plan, &recipe);
         }
         if let Some(scan) = ObjectScan::of(plan)
-            && let Some(chunks) = chunk::split(scan.objects(), self.threads)
             && let Some(recipe) = recipe.with_scan(scan)
+            && let source = Arc::new(Source::new(self.session, scan, &recipe))
+            && let Some(chunks) = chunk::split(&source.parts, self.threads)
         {
-            let source = Arc::new(Source::new(self.session, scan, &recipe));
             let overlaps = source.overlaps();
             // A few large objects must still keep all threads busy.
             let partitions_max = self.threads.div_ceil(chunks.len());
             for chunk in chunks {
-                let is_daily = scan.objects()[chunk.start].is_daily();
+                let is_daily = source.parts[chunk.start].object.is_daily();
                 for block in chunk::blocks(chunk, &overlaps, is_daily) {
                     self.tasks.push(self.task(&source, block, partitions_max)?);
                 }
@@ -123,17 +128,21 @@ impl Split<'_> {
     fn task(&self, source: &Arc<Source>, block: Block, partitions_max: usize) -> Result<Task> {
         let states = match block.overlap {
             Overlap::Nothing => Some(RecordBatch::new_empty(self.operators[0].schema())),
-            _ => self.session.get(&source.key(block.objects.clone())),
+            _ => self.session.get(&source.key(block.parts.clone())),
         };
+        let parts = &source.parts[block.parts.clone()];
         if let Some(states) = states {
-            return Ok(Task::Hit { states, objects: block.objects.len() });
+            return Ok(Task::Hit { states, objects: Part::count_objects(parts) });
         }
-        let scan = source.scan.of_objects(block.objects.clone(), partitions_max);
-        let mut plan = self.operators.iter().rev().try_fold(scan, with_input)?;
+        let scan = Part::scan(parts, &source.scan, partitions_max);
+        let mut plan = match weighted::plan(&self.operators, &scan) {
+            Some(plan) => plan,
+            None => self.operators.iter().rev().try_fold(DataSourceExec::from_data_source(scan) as Plan, with_input)?,
+        };
         if plan.output_partitioning().partition_count() > 1 {
             plan = Arc::new(CoalescePartitionsExec::new(plan));
         }
-        Ok(Task::Miss { source: Arc::clone(source), objects: block.objects, plan })
+        Ok(Task::Miss { source: Arc::clone(source), parts: block.parts, plan })
     }
 }
 

@@ -12,6 +12,7 @@ use object_store::ObjectStoreExt;
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use parquet::arrow::ArrowWriter;
+use parquet::file::properties::WriterProperties;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -48,7 +49,8 @@ impl Fixture {
             rows.push_message(&message, timestamp + 100 * SECOND);
         }
         let batch = rows.finish().unwrap();
-        let mut writer = ArrowWriter::try_new(Vec::new(), batch.schema(), None).unwrap();
+        let layout = WriterProperties::builder().set_max_row_group_row_count(Some(100)).build();
+        let mut writer = ArrowWriter::try_new(Vec::new(), batch.schema(), Some(layout)).unwrap();
         writer.write(&batch).unwrap();
         let segment = seconds.start.unsigned_abs();
         let path = ObjectPath { table: Table::Messages, partition: HOUR.into(), listener: "a".into(), segment };
@@ -105,6 +107,21 @@ async fn a_single_large_object_is_read_once() {
     assert_eq!(fixture.ask(BY_LOGGER, 5..3_000).await.rows, 1_000);
     assert_eq!(fixture.ask(BY_LOGGER, 10..3_005).await.rows, 0);
     assert!(fixture.ask(BY_LOGGER, 1_001..3_010).await.rows >= 999);
+}
+
+/// The object has six pieces of 4 MiB, with six or seven row groups of 100 rows each.
+#[tokio::test]
+async fn a_range_that_begins_within_a_large_object_reads_only_that_piece_again() {
+    let fixture = Fixture::new();
+    fixture.put(0..3_500, 6_400).await;
+    let first = fixture.ask(BY_LOGGER, 850..3_590).await;
+    assert!(first.objects == 1 && first.rows >= 2_650, "{first:?}");
+    fixture.ask(BY_LOGGER, 851..3_591).await;
+    for start in [852, 1_500, 2_750] {
+        let read = fixture.ask(BY_LOGGER, start..3_595).await;
+        assert!(read.objects == 1 && (1..=700).contains(&read.rows), "from {start}: {read:?}");
+    }
+    fixture.ask(BY_LOGGER, 10..1_999).await;
 }
 
 #[tokio::test]

@@ -9,6 +9,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, Column, Literal};
 use parquet::basic::ConvertedType;
 use parquet::file::metadata::ParquetMetaData;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The first and the last µs since 1970.
@@ -47,18 +48,23 @@ impl Window {
         }
     }
 
-    /// The times of an object's rows, if its footer has them. Another program may have stored nulls, or another unit.
-    pub(super) fn of_footer(footer: &ParquetMetaData, time: &str) -> Option<Window> {
+    /// The times of the row groups that start in some bytes of an object, if its footer has them. Another program may
+    /// have stored nulls, or another unit.
+    pub(super) fn of_footer(footer: &ParquetMetaData, bytes: &Range<u64>, time: &str) -> Option<Window> {
         let leaves = footer.file_metadata().schema_descr().columns();
         let leaf = leaves.iter().find(|leaf| leaf.path().parts() == [time])?;
         if leaf.converted_type() != ConvertedType::TIMESTAMP_MICROS || leaf.max_def_level() != 0 {
             return None;
         }
-        let bounds: Vec<(i64, i64)> =
-            footer.row_groups().iter().map(|group| footers::bounds(group, time)).collect::<Option<_>>()?;
-        let first = bounds.iter().map(|(first, _)| *first).min()?;
-        let last = bounds.iter().map(|(_, last)| *last).max()?;
-        Some(Window { first, last })
+        // Without any row group, this stays empty, and so is within every window.
+        let mut all = Window { first: i64::MAX, last: i64::MIN };
+        for group in footer.row_groups() {
+            if bytes.contains(&group.columns().first()?.byte_range().0) {
+                let (first, last) = footers::bounds(group, time)?;
+                all = Window { first: all.first.min(first), last: all.last.max(last) };
+            }
+        }
+        Some(all)
     }
 
     /// The times that are in both.

@@ -17,6 +17,7 @@ use datafusion::execution::memory_pool::MemoryLimit;
 use datafusion::execution::{RecordBatchStream, TaskContext};
 use futures::stream::{FuturesUnordered, StreamFuture};
 use futures::{Stream, StreamExt, ready};
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -36,8 +37,13 @@ const LIMITED_WIDTH: usize = 2;
 const LOCAL_SHARE_FRACTION: usize = 4;
 const LOCAL_WIDTH_MIN: usize = 2;
 
-pub(super) fn count_pieces(objects: &[Object]) -> usize {
-    objects.iter().map(|object| object.meta.size.div_ceil(PIECE_BYTES) as usize).sum()
+pub(crate) fn count_pieces(object: &Object) -> usize {
+    object.meta.size.div_ceil(PIECE_BYTES) as usize
+}
+
+/// The bytes of some of an object's pieces.
+pub(crate) fn piece_bytes(object: &Object, pieces: &Range<usize>) -> Range<u64> {
+    pieces.start as u64 * PIECE_BYTES..object.meta.size.min(pieces.end as u64 * PIECE_BYTES)
 }
 
 /// The pieces that no partition of a scan has taken yet.
@@ -48,19 +54,23 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) fn new(scan: &ObjectScan) -> Queue {
-        let count = AtomicUsize::new(count_pieces(scan.objects()));
+        let count = AtomicUsize::new(scan.pieces.len());
+        let wanted = scan.pieces.clone();
         let is_reversed = scan.reading.newest_first_by.is_some();
         let scan = scan.clone();
+        let last = scan.objects().len().saturating_sub(1);
+        let before_last: usize = scan.objects()[..last].iter().map(count_pieces).sum();
         let pieces = (0..scan.objects().len()).flat_map(move |at| {
             let object = Arc::clone(&scan.objects()[at]);
             let index = Arc::default();
-            let size = object.meta.size;
             let open = OpenObject::for_scan(Arc::clone(&scan.store), &object);
-            (0..size.div_ceil(PIECE_BYTES)).map(move |piece| Piece {
+            let start = if at == 0 { wanted.start } else { 0 };
+            let end = if at == last { wanted.end - before_last } else { count_pieces(&object) };
+            (start..end).map(move |piece| Piece {
                 object: Arc::clone(&object),
                 open: Arc::clone(&open),
                 index: Arc::clone(&index),
-                bytes: piece * PIECE_BYTES..size.min((piece + 1) * PIECE_BYTES),
+                bytes: piece_bytes(&object, &(piece..piece + 1)),
             })
         });
         Queue { pieces: Mutex::new(if is_reversed { Box::new(pieces.rev()) } else { Box::new(pieces) }), count }
@@ -113,7 +123,7 @@ impl ObjectBatches {
             MemoryLimit::Infinite | MemoryLimit::Unknown => u64::MAX,
         };
         // The first partition to start must leave pieces for the others to decode.
-        let width_max = REQUESTS_MAX.div_ceil(threads).min(count_pieces(scan.objects()).div_ceil(scan.partitions));
+        let width_max = REQUESTS_MAX.div_ceil(threads).min(scan.pieces.len().div_ceil(scan.partitions));
         Ok(ObjectBatches {
             schema: scan.config.projected_schema()?,
             queue,

@@ -21,6 +21,8 @@ pub(super) const INDEXES: &str = "search_indexes";
 /// The counters of rows that a search ruled out by the blocks of an index, and by the values of columns or pages.
 pub(super) const ROWS_PRUNED_INDEX: &str = "rows_pruned_search_index";
 pub(super) const ROWS_PRUNED_VALUES: &str = "rows_pruned_search_values";
+/// The counter of the rows that a tally has put in place of many.
+pub(super) const TALLIED_GROUPS: &str = "tallied_groups";
 
 /// Metrics of finished objects that wait to be added up.
 const UNSUMMED_MAX: usize = 2_048;

@@ -13,6 +13,8 @@ pub(crate) mod reader;
 pub(crate) mod search;
 pub(crate) mod series;
 
+pub(crate) use batches::{count_pieces, piece_bytes};
+
 use crate::functions::short_circuit::fallible::can_fail_physical;
 use crate::functions::short_circuit::lenient;
 use crate::memory::batches::measured;
@@ -40,8 +42,10 @@ use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
 use datafusion::physical_plan::{DisplayFormatType, ExecutionPlan};
 use futures::TryStreamExt;
 use metlog_model::object_path::ObjectPath;
+use metlog_model::table::Table;
 use metrics::ScanMetrics;
 use object_store::{ObjectMeta, ObjectStore};
+use search::tally::Totals;
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -94,6 +98,8 @@ pub(crate) struct Reading {
     pub(crate) newest_first_by: Option<&'static str>,
     /// True if the query has a join, whose keys may narrow the scan.
     pub(crate) has_join: bool,
+    /// Set if one row may stand for several: see [`search::tally`].
+    pub(crate) totals: Option<Totals>,
     /// The only rows to return, in a scan that is not part of a query.
     pub(crate) series: Option<Arc<series::SeriesFilter>>,
 }
@@ -111,6 +117,8 @@ pub(crate) struct ObjectScan {
     listed: Arc<[Object]>,
     /// Those of `listed` that this scan reads.
     share: Range<usize>,
+    /// Which of their pieces it reads, counted from the first object's first.
+    pieces: Range<usize>,
     partitions: usize,
     metrics: Arc<ScanMetrics>,
 }
@@ -135,7 +143,8 @@ impl ObjectScan {
             .with_projection_indices(reading.projection.clone())?
             .with_limit(reading.limit)
             .build();
-        let partitions = batches::count_pieces(&objects).clamp(1, options.execution.target_partitions);
+        let pieces = 0..objects.iter().map(count_pieces).sum();
+        let partitions = pieces.len().clamp(1, options.execution.target_partitions);
         let share = 0..objects.len();
         let listed = objects.into();
         let metrics = Arc::default();
@@ -147,6 +156,7 @@ impl ObjectScan {
             store,
             listed,
             share,
+            pieces,
             partitions,
             metrics,
         }))
@@ -177,11 +187,40 @@ impl ObjectScan {
         reader::OpenObject::new(Arc::clone(&self.store), object.meta.clone()).cached_footer()
     }
 
-    /// A copy of this scan that reads only some of its objects, in at most so many partitions.
-    pub(crate) fn of_objects(&self, objects: Range<usize>, partitions_max: usize) -> Arc<dyn ExecutionPlan> {
-        let partitions = batches::count_pieces(&self.objects()[objects.clone()]).clamp(1, partitions_max);
+    /// The number of objects whose first piece it reads. Scans that share an object then count it once.
+    pub(crate) fn count_objects(&self) -> usize {
+        self.share.len() - usize::from(self.pieces.start > 0)
+    }
+
+    /// A copy of this scan that reads only some pieces of some of its objects, in at most so many partitions.
+    pub(crate) fn of_pieces(&self, objects: Range<usize>, pieces: Range<usize>, partitions_max: usize) -> ObjectScan {
+        let partitions = pieces.len().clamp(1, partitions_max);
         let share = self.share.start + objects.start..self.share.start + objects.end;
-        DataSourceExec::from_data_source(ObjectScan { share, partitions, metrics: Arc::default(), ..self.clone() })
+        ObjectScan { share, pieces, partitions, metrics: Arc::default(), ..self.clone() }
+    }
+
+    /// This scan with other `columns` and further `conditions`, both on its present output, in which one row may stand
+    /// for several. `None` if rows differ in what these need, or if there is nothing to tally them by.
+    pub(crate) fn tallied(
+        &self,
+        columns: &ProjectionExprs,
+        conditions: &[Arc<dyn PhysicalExpr>],
+        totals: Totals,
+    ) -> Option<Arc<dyn ExecutionPlan>> {
+        let is_by_time = matches!(self.objects().first()?.path.table, Table::Messages | Table::Spans);
+        (is_by_time && self.reading.rows.is_empty()).then_some(())?;
+        let source = &self.config.file_source;
+        let table = source.table_schema().table_schema();
+        let on_table =
+            |condition| reassign_expr_columns(source.projection()?.unproject_expr(condition).ok()?, table).ok();
+        let conditions: Vec<_> = conditions.iter().map(on_table).collect::<Option<_>>()?;
+        let mut scan = self.clone();
+        scan.config.file_source = source.try_pushdown_projection(columns).ok()??;
+        let columns = Vec::from_iter(scan.config.file_source.projection()?.expr_iter());
+        totals.can_describe(&columns, &conditions, table).then_some(())?;
+        scan.conditions.extend(conditions);
+        scan.reading.totals = Some(totals);
+        Some(DataSourceExec::from_data_source(scan))
     }
 
     /// A copy of this scan with a configuration that DataFusion has changed.

@@ -54,7 +54,7 @@ impl Input {
         column
     }
 
-    fn of_label(column: &ColumnExpr, schema: &Schema, labels: &[&str]) -> Option<Input> {
+    pub(super) fn of_label(column: &ColumnExpr, schema: &Schema, labels: &[&str]) -> Option<Input> {
         let is_text = match schema.field(column.index()).data_type() {
             DataType::Utf8 => true,
             DataType::Int32 => false,

@@ -104,7 +104,7 @@ impl Reader {
             columns.insert(input.clone(), column);
         } else if let Some(possible) = self.with_possible_shapes(input, row_range, selection).await {
             self.read_possible(input, row_range, &possible, columns).await?;
-        } else {
+        } else if !self.add_absent_fields(input, selection, columns).await? {
             self.read_pages(input, row_range, selection, columns).await?;
         }
         // A row without an exception has an empty text, not a null.
@@ -186,14 +186,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Adds an input and, since they are in the same pages, the other fields of its map that the search needs.
-    async fn read_pages(
-        &self,
-        input: &Input,
-        row_range: &RowRange,
-        selection: &Selection,
-        columns: &mut Columns,
-    ) -> Result<()> {
+    /// An input and, if it is a field, the other fields of its map that the search needs and lacks.
+    fn with_missing_fields<'i>(&'i self, input: &'i Input, columns: &Columns) -> Vec<&'i Input> {
         let is_field_of_map = |it: &Input| matches!(it, Input::Field { column, .. } if column == input.column());
         let mut inputs = vec![input];
         let tested = self.search.conditions.iter().flat_map(Condition::leaves);
@@ -206,6 +200,34 @@ impl Reader {
                 inputs.push(other);
             }
         }
+        inputs
+    }
+
+    /// Adds the fields of an input's map that no row has, and returns true if the input is one of them. Queries try many
+    /// keys for a version or a service, and the dictionary of keys rules most of them out without reading any row.
+    async fn add_absent_fields(&self, input: &Input, selection: &Selection, columns: &mut Columns) -> Result<bool> {
+        if !matches!(input, Input::Field { .. }) || selection.blocks() <= FEW_BLOCKS {
+            return Ok(false);
+        }
+        let Some(keys) = self.map_keys(input.column(), selection).await? else { return Ok(false) };
+        for field in self.with_missing_fields(input, columns) {
+            if matches!(field, Input::Field { key, .. } if !keys.contains(key)) {
+                let nulls = Column { values: Arc::new(StringArray::new_null(1)), codes: vec![0; selection.bits.len()] };
+                columns.insert(field.clone(), nulls);
+            }
+        }
+        Ok(columns.contains_key(input))
+    }
+
+    /// Adds an input and, since they are in the same pages, the other fields of its map that the search needs.
+    async fn read_pages(
+        &self,
+        input: &Input,
+        row_range: &RowRange,
+        selection: &Selection,
+        columns: &mut Columns,
+    ) -> Result<()> {
+        let inputs = self.with_missing_fields(input, columns);
         let Some(request) = pages::Request::of(&inputs).filter(|_| self.may_read_pages(row_range.is_chosen_by_time))
         else {
             return Ok(());

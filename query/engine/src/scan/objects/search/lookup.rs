@@ -77,7 +77,8 @@ impl Reader {
         Ok(keys.is_some_and(|keys| !keys.iter().any(|key| is_exception_key(key.as_bytes()))))
     }
 
-    async fn map_keys(&self, column: &str, selection: &Selection) -> Result<Option<BTreeSet<String>>> {
+    /// The keys that the selected rows may have in a map; `None` if its dictionaries do not tell.
+    pub(super) async fn map_keys(&self, column: &str, selection: &Selection) -> Result<Option<BTreeSet<String>>> {
         let footer = self.footer(None).await?;
         Ok(pages::keys(&mut self.file(), &footer, column, selection).await?)
     }

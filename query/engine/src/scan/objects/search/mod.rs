@@ -4,7 +4,7 @@
 //!    are then chosen by their [`times`].
 //! 2. Each [`condition`] that can be is tested on a dictionary, from the index's columns or from the object's [`pages`].
 //! 3. The remaining rows are decoded, unless the [`output`] needs nothing more: by DataFusion if it has conditions left to
-//!    apply, or else [directly](decode).
+//!    apply, or else [directly](decode). Below an aggregate, a [`tally`] of their codes may take the place of that.
 //!
 //! **Invariant.** Steps 1 and 2 are optional: whatever they cannot do is left to step 3, with the same result.
 mod condition;
@@ -16,6 +16,7 @@ mod output;
 pub(super) mod pages;
 mod rows;
 mod selection;
+pub(crate) mod tally;
 mod times;
 mod traces;
 
@@ -24,10 +25,11 @@ pub(crate) use traces::rows_of_traces;
 use super::ObjectScan;
 use super::metrics::{
     BYTES_SCANNED, GROUPS_PRUNED, GROUPS_SEARCHED, INDEXES, ROWS_PRUNED_INDEX, ROWS_PRUNED_VALUES, Rows, ScanMetrics,
-    Tracked,
+    TALLIED_GROUPS, Tracked,
 };
 use super::piece::{Partition, Piece};
-use arrow::datatypes::{Schema, SchemaRef};
+use arrow::array::AsArray;
+use arrow::datatypes::{Int64Type, Schema, SchemaRef};
 use condition::{Expression, Input, Leaf, Test, relocate};
 use datafusion::error::Result;
 use datafusion::physical_expr::split_conjunction;
@@ -38,6 +40,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use metlog_model::table::Table;
 use rows::Reader;
 use std::sync::Arc;
+use tally::Totals;
 
 /// The columns of `messages` that are tested on their dictionaries. In other tables such columns give the rows their order,
 /// and DataFusion skips more by their bounds.
@@ -103,6 +106,8 @@ pub(super) struct ObjectSearch {
     projection: Vec<Expression>,
     /// The fields that the projection needs.
     fields: Vec<Input>,
+    /// Set if one row of the output may stand for several.
+    totals: Option<Totals>,
     /// False if an index would only cost requests.
     uses_index: bool,
     /// The time column, in a table whose rows are chosen by it first.
@@ -122,6 +127,7 @@ struct Counters {
     indexes: Count,
     rows_pruned_index: Count,
     rows_pruned_values: Count,
+    tallied_groups: Count,
     _tracked: Tracked,
 }
 
@@ -137,6 +143,7 @@ impl Counters {
             indexes: counter(INDEXES),
             rows_pruned_index: counter(ROWS_PRUNED_INDEX),
             rows_pruned_values: counter(ROWS_PRUNED_VALUES),
+            tallied_groups: counter(TALLIED_GROUPS),
             _tracked: scan.track(metrics),
         }
     }
@@ -172,13 +179,16 @@ impl ObjectSearch {
         let is_by_name = stored == Some(Table::Metrics)
             && filter.iter().flat_map(collect_columns).any(|column| column.name() == "name");
         let uses_index = is_searched && !is_by_name;
-        let is_needed =
-            is_searched || conditions.iter().any(|it| it.test.is_some() || it.uses_time || !it.is_pushed_to_parquet);
+        let totals = scan.reading.totals;
+        let is_needed = is_searched
+            || totals.is_some()
+            || conditions.iter().any(|it| it.test.is_some() || it.uses_time || !it.is_pushed_to_parquet);
         let schema = scan.config.projected_schema()?;
         Ok((is_needed && scan.reading.rows.is_empty()).then(|| ObjectSearch {
             conditions,
             projection,
             fields,
+            totals,
             uses_index,
             time,
             table,
@@ -202,12 +212,14 @@ impl ObjectSearch {
     /// The matching rows of a piece.
     pub(super) fn read(self: &Arc<Self>, partition: &Arc<Partition>, piece: Piece) -> Rows {
         let output_rows = self.counters.output_rows.clone();
+        let totals = self.totals;
         let reader = Arc::new(Reader::new(Arc::clone(self), Arc::clone(partition), piece));
         let row_ranges = stream::once(Arc::clone(&reader).row_ranges());
         let row_ranges = row_ranges.map_ok(|all| stream::iter(all.into_iter().map(Result::Ok))).try_flatten();
         let batches = row_ranges.and_then(move |row_range| Arc::clone(&reader).read(row_range)).try_flatten();
         let batches = batches.try_filter(move |batch| {
-            output_rows.add(batch.num_rows());
+            let counts = totals.map(|totals| batch.column(totals.count).as_primitive::<Int64Type>().values());
+            output_rows.add(counts.map_or(batch.num_rows(), |counts| counts.iter().sum::<i64>() as usize));
             std::future::ready(batch.num_rows() > 0)
         });
         batches.boxed()

@@ -2,7 +2,7 @@
 use super::condition::{Columns, Expression, Input, relocate};
 use crate::functions::short_circuit::guards_first;
 use crate::scan::objects::piece::ROW_NUMBER;
-use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, UInt32Array};
+use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, UInt32Array, new_null_array};
 use arrow::buffer::BooleanBuffer;
 use arrow::compute::{filter_record_batch, take};
 use arrow::datatypes::{DataType, Field, Int64Type, Schema, SchemaRef};
@@ -35,6 +35,14 @@ pub(super) struct Output {
 
 fn batch(schema: SchemaRef, columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
     Ok(RecordBatch::try_new_with_options(schema, columns, &RecordBatchOptions::new().with_row_count(Some(rows)))?)
+}
+
+/// The values of some rows of a column.
+pub(super) fn values_of(Column { values, codes }: &Column, rows: &[usize]) -> Result<ArrayRef> {
+    if values.null_count() == values.len() {
+        return Ok(new_null_array(values.data_type(), rows.len()));
+    }
+    Ok(take(values, &UInt32Array::from_iter_values(rows.iter().map(|row| codes[*row])), None)?)
 }
 
 impl Output {
@@ -83,7 +91,7 @@ impl Output {
     pub(super) fn of_numbered(&self, decoded: &RecordBatch) -> Result<RecordBatch> {
         let numbers = decoded.column_by_name(ROW_NUMBER).and_then(|numbers| numbers.as_primitive_opt::<Int64Type>());
         let rows = numbers.into_iter().flat_map(|numbers| numbers.values()).map(|row| *row as usize - self.first_row);
-        self.combine(decoded.columns(), &rows.collect::<Vec<_>>(), decoded.num_rows())
+        self.combine(decoded.columns(), &rows.collect::<Vec<_>>(), decoded.num_rows(), &[])
     }
 
     /// The output for the next `count` of the `selected` rows, given their [`Output::decoded`] columns. Takes those rows
@@ -95,30 +103,38 @@ impl Output {
         selected: &mut BooleanBuffer,
     ) -> Result<RecordBatch> {
         let Some(length) = self.columns.values().next().map(|column| column.codes.len()) else {
-            return self.combine(decoded, &[], count);
+            return self.combine(decoded, &[], count, &[]);
         };
         let first = length - selected.len();
         let rows: Vec<usize> = selected.set_indices().take(count).map(|at| first + at).collect();
         let end = rows.last().map_or(first, |last| last + 1);
         *selected = selected.slice(end - first, length - end);
-        self.combine(decoded, &rows, count)
+        self.combine(decoded, &rows, count, &[])
     }
 
-    fn combine(&self, decoded: &[ArrayRef], rows: &[usize], count: usize) -> Result<RecordBatch> {
+    /// The output for `count` rows, given their [`Output::decoded`] columns and their places in the columns at hand.
+    /// `given` are columns of the output, by their indices, that replace what the projection would compute.
+    pub(super) fn combine(
+        &self,
+        decoded: &[ArrayRef],
+        rows: &[usize],
+        count: usize,
+        given: &[(usize, ArrayRef)],
+    ) -> Result<RecordBatch> {
         let mut decoded = decoded.iter();
         let mut arrays = Vec::new();
         let mut fields = Vec::new();
         for (at, source) in self.sources.iter().enumerate() {
             let (data_type, array) = match source {
                 Source::Decoded(column) => (self.table.field(*column).data_type().clone(), decoded.next().cloned()),
-                Source::Field(input) => {
-                    let Column { values, codes } = &self.columns[input];
-                    let codes = UInt32Array::from_iter_values(rows.iter().map(|row| codes[*row]));
-                    (DataType::Utf8, Some(take(values, &codes, None)?))
-                }
+                Source::Field(input) => (DataType::Utf8, Some(values_of(&self.columns[input], rows)?)),
             };
             fields.push(Field::new(at.to_string(), data_type, true));
             arrays.extend(array);
+        }
+        for (_, array) in given {
+            fields.push(Field::new(fields.len().to_string(), array.data_type().clone(), true));
+            arrays.push(Arc::clone(array));
         }
         let mut input = batch(Arc::new(Schema::new(fields)), arrays, count)?;
         for condition in &self.conditions {
@@ -127,7 +143,11 @@ impl Output {
                 input = filter_record_batch(&input, as_boolean_array(&outcomes)?)?;
             }
         }
-        let evaluate = |expr: &Expression| expr.evaluate(&input)?.into_array(input.num_rows());
-        batch(Arc::clone(&self.schema), self.projection.iter().map(evaluate).collect::<Result<_>>()?, input.num_rows())
+        let evaluate = |(at, expr): (usize, &Expression)| match given.iter().position(|(column, _)| *column == at) {
+            Some(nth) => Ok(Arc::clone(input.column(self.sources.len() + nth))),
+            None => expr.evaluate(&input)?.into_array(input.num_rows()),
+        };
+        let columns = self.projection.iter().enumerate().map(evaluate).collect::<Result<_>>()?;
+        batch(Arc::clone(&self.schema), columns, input.num_rows())
     }
 }

@@ -11,6 +11,7 @@ use crate::scan::objects::piece::{Partition, Piece, Request};
 use crate::scan::{footers, map_values};
 use arrow::array::BooleanBufferBuilder;
 use arrow::buffer::BooleanBuffer;
+use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::datasource::physical_plan::parquet::{ParquetAccessPlan, RowGroupAccess};
 use datafusion::error::Result;
@@ -71,6 +72,10 @@ impl Reader {
 
     pub(super) fn file(&self) -> Box<dyn AsyncFileReader> {
         self.partition.readers(&self.piece, false).reader(self.search.counters.bytes_scanned.clone())
+    }
+
+    pub(super) fn batch_rows(&self) -> usize {
+        self.partition.batch_rows
     }
 
     /// The footer for reading some rows of a range, or for choosing them. Only skipping pages needs the page index.
@@ -231,10 +236,14 @@ impl Reader {
                 return Ok(stream::empty().boxed());
             }
         }
-        // The other conditions need the maps anyway.
-        if others.is_empty() {
+        // A condition on a map that is still left needs that map decoded anyway.
+        if !others.iter().any(|condition| self.reads_map(condition)) {
             for field in &self.search.fields {
                 self.load(field, &row_range, &selection, &mut columns).await?;
+            }
+            let left = Vec::from_iter(parquet_filters.iter().chain(others.iter().copied()));
+            if let Some(tallied) = self.tally(&row_range, &selection, &left, &mut columns).await? {
+                return Ok(tallied);
             }
         }
         if count <= UNFILTERED_ROWS_MAX {
@@ -260,6 +269,11 @@ impl Reader {
             }
         };
         Ok(rounds.then(decode).try_flatten().boxed())
+    }
+
+    fn reads_map(&self, condition: &Expression) -> bool {
+        let is_map = |at: usize| matches!(self.search.table.field(at).data_type(), DataType::Map(..));
+        collect_columns(condition).iter().any(|column| is_map(column.index()))
     }
 
     /// The output for the selected rows that pass the conditions.

@@ -74,6 +74,11 @@ impl Window {
         Window { first: self.first.max(other.first), last: self.last.min(other.last), is_exact }
     }
 
+    /// The times at which the condition's outcome changes; `None` if they are unknown.
+    pub(super) fn cuts(self) -> Option<impl Iterator<Item = i64>> {
+        self.is_exact.then(|| [Some(self.first), self.last.checked_add(1)].into_iter().flatten())
+    }
+
     fn contains(self, time: i64) -> bool {
         (self.first..=self.last).contains(&time)
     }
@@ -172,6 +177,18 @@ impl Reader {
         if !groups(&footer).filter(|(_, rows)| selection.has_any(rows)).all(|(group, _)| is_out_of_order(group)) {
             return Ok(None);
         }
+        let times = self.times(row_range, selection, time).await?;
+        Ok(times.map(|times| Timed { rows: selection.clone(), times }))
+    }
+
+    /// The column `time` of the selected rows; `None` if it is stored with another type.
+    pub(super) async fn times(
+        &self,
+        row_range: &RowRange,
+        selection: &Selection,
+        time: &str,
+    ) -> Result<Option<Vec<i64>>> {
+        let footer = self.footer(Some((row_range, selection))).await?;
         let column = &self.search.table.fields()[self.search.table.index_of(time)?];
         let count = selection.count();
         let Some(mut batches) = decode::rows(self.file(), footer, &[column], selection, count) else { return Ok(None) };
@@ -179,7 +196,7 @@ impl Reader {
         while let Some(batch) = batches.try_next().await? {
             times.extend_from_slice(batch.column(0).as_primitive::<TimestampMicrosecondType>().values());
         }
-        Ok(Some(Timed { rows: selection.clone(), times }))
+        Ok(Some(times))
     }
 
     /// The selected rows with their times, if a sort wants the newest of many rows.

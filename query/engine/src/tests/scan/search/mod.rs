@@ -2,6 +2,7 @@
 mod released;
 mod skipping;
 mod streams;
+mod tallies;
 mod typed;
 
 use super::fake_store::FakeStore;

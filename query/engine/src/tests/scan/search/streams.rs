@@ -7,7 +7,7 @@ const ROWS: usize = 12_000;
 const STEP: i64 = 1_000;
 
 /// Pods take turns at random. Labels come first or last, and some rows contradict them or have none.
-fn cluster(seed: u8) -> Vec<Message> {
+pub(super) fn cluster(seed: u8) -> Vec<Message> {
     let mut random = Queries(TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32]));
     let of_row = |row: usize| {
         let pod = random.below(24);
@@ -33,7 +33,7 @@ fn cluster(seed: u8) -> Vec<Message> {
 }
 
 /// Two originals, each with two row groups.
-async fn store_of(messages: &[Message]) -> Arc<FakeStore> {
+pub(super) async fn store_of(messages: &[Message]) -> Arc<FakeStore> {
     let store = FakeStore::new(Arc::default());
     let config = metlog_sink::parquet::Config { row_group_rows: 4_000, ..Default::default() };
     let mut sink = metlog_sink::parquet::Parquet::new(config, warehouse(&store));
@@ -46,7 +46,7 @@ async fn store_of(messages: &[Message]) -> Arc<FakeStore> {
     store
 }
 
-fn time_of(row: usize) -> String {
+pub(super) fn time_of(row: usize) -> String {
     let time = chrono::DateTime::from_timestamp_micros(HOUR.start() + row as i64 * STEP).unwrap();
     format!("timestamp '{}'", time.to_rfc3339())
 }

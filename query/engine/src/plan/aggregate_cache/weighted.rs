@@ -1,0 +1,193 @@
+//! Rewrites a partial aggregate over a scan so that it takes [tallied](crate::scan::objects::search::tally) rows, each
+//! of which stands for several.
+//!
+//! The filters and projections between the two move into the scan. Each function is replaced by one that gives the same
+//! state from the number of rows: `count(*)` becomes `sum(count)`, and `sum(x)` becomes `sum(x * count)`.
+use super::Plan;
+use crate::functions::short_circuit::fallible::can_fail_physical;
+use crate::scan::objects::ObjectScan;
+use crate::scan::objects::search::tally::{Totals, is_time};
+use arrow::datatypes::{DataType, Schema, SchemaRef};
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::functions_aggregate::sum::sum_udaf;
+use datafusion::logical_expr::{AggregateUDF, Operator};
+use datafusion::physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
+use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr, CastExpr, Column, IsNotNullExpr, lit};
+use datafusion::physical_expr::projection::{ProjectionExpr, ProjectionExprs};
+use datafusion::physical_expr::{PhysicalExpr, split_conjunction};
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::projection::ProjectionExec;
+use std::sync::Arc;
+
+type Expression = Arc<dyn PhysicalExpr>;
+
+/// The nodes that an expression may have once projections are inlined. Nested ones could otherwise multiply them.
+const INLINED_NODES_MAX: usize = 1_000;
+
+/// The plan that gives the states of `operators`, which lead from a partial aggregate down to a scan. `None` if the
+/// aggregate tells more rows apart than a tally does, or has another function.
+pub(super) fn plan(operators: &[Plan], scan: &ObjectScan) -> Option<Plan> {
+    let (original, between) = operators.split_first()?;
+    let aggregate = original.downcast_ref::<AggregateExec>()?;
+    let mut rewrite = Rewrite::new(scan.config().projected_schema().ok()?);
+    between.iter().rev().try_for_each(|operator| rewrite.add_operator(operator))?;
+    let mut keys = Vec::new();
+    for (key, name) in aggregate.group_expr().expr() {
+        keys.push((rewrite.column(rewrite.inline(key)?), name.clone()));
+    }
+    for (function, filter) in aggregate.aggr_expr().iter().zip(aggregate.filter_expr()) {
+        rewrite.add_function(function, filter.as_ref())?;
+    }
+    let input = scan.tallied(&ProjectionExprs::new(rewrite.columns), &rewrite.conditions, rewrite.totals)?;
+    let schema = input.schema();
+    let build = |(at, state): (usize, &State)| {
+        let builder = AggregateExprBuilder::new(Arc::clone(&state.function), vec![Arc::clone(&state.argument)]);
+        builder.schema(Arc::clone(&schema)).alias(format!("state {at}")).build().ok().map(Arc::new)
+    };
+    let functions = rewrite.states.iter().enumerate().map(build).collect::<Option<_>>()?;
+    let filters = rewrite.states.iter().map(|state| state.filter.clone()).collect();
+    let key_count = keys.len();
+    let groups = PhysicalGroupBy::new_single(keys);
+    let partial = AggregateExec::try_new(AggregateMode::Partial, groups, functions, filters, input, schema).ok()?;
+    as_states(Arc::new(partial), key_count, &rewrite.states, &original.schema())
+}
+
+/// The columns of an aggregate in the types of the `original`'s states. A count is never null, although a sum is.
+fn as_states(partial: Plan, key_count: usize, states: &[State], original: &Schema) -> Option<Plan> {
+    let schema = partial.schema();
+    (schema.fields().len() == key_count + states.len() && schema.fields().len() == original.fields().len())
+        .then_some(())?;
+    let mut columns = Vec::new();
+    for (at, (field, wanted)) in schema.fields().iter().zip(original.fields()).enumerate() {
+        let mut column: Expression = Arc::new(Column::new(field.name(), at));
+        if at.checked_sub(key_count).is_some_and(|state| states[state].is_count) {
+            let has_value: Expression = Arc::new(IsNotNullExpr::new(Arc::clone(&column)));
+            column = Arc::new(CaseExpr::try_new(None, vec![(has_value, column)], Some(lit(0_i64))).ok()?);
+        }
+        (field.data_type() == wanted.data_type()).then_some(())?;
+        columns.push(ProjectionExpr::new(column, wanted.name()));
+    }
+    Some(Arc::new(ProjectionExec::try_new(columns, partial).ok()?))
+}
+
+/// A function over the tallied rows that gives one column of the original's state.
+struct State {
+    function: Arc<AggregateUDF>,
+    argument: Expression,
+    filter: Option<Expression>,
+    is_count: bool,
+}
+
+/// The expressions of `input`, `conditions` and `columns` refer to the scan's output, which has the `schema`.
+struct Rewrite {
+    schema: SchemaRef,
+    /// The columns of the operator that was added last.
+    input: ProjectionExprs,
+    conditions: Vec<Expression>,
+    /// What the tallied scan returns.
+    columns: Vec<ProjectionExpr>,
+    totals: Totals,
+    states: Vec<State>,
+}
+
+impl Rewrite {
+    fn new(schema: SchemaRef) -> Rewrite {
+        Rewrite {
+            input: ProjectionExprs::from_indices(&Vec::from_iter(0..schema.fields().len()), &schema),
+            schema,
+            conditions: Vec::new(),
+            columns: vec![ProjectionExpr::new(lit(1_i64), "0")],
+            totals: Totals { count: 0, earliest: None, latest: None },
+            states: Vec::new(),
+        }
+    }
+
+    fn inline(&self, expr: &Expression) -> Option<Expression> {
+        let inlined = self.input.unproject_expr(expr).ok()?;
+        let mut nodes = 0;
+        let count = |_: &Expression| {
+            nodes += 1;
+            Ok(if nodes > INLINED_NODES_MAX { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+        };
+        (inlined.apply(count).ok()? != TreeNodeRecursion::Stop).then_some(inlined)
+    }
+
+    fn add_operator(&mut self, operator: &Plan) -> Option<()> {
+        if let Some(projection) = operator.downcast_ref::<ProjectionExec>() {
+            let inline = |it: &ProjectionExpr| Some(ProjectionExpr::new(self.inline(&it.expr)?, &it.alias));
+            self.input = ProjectionExprs::new(projection.expr().iter().map(inline).collect::<Option<Vec<_>>>()?);
+            return Some(());
+        }
+        let filter = operator.downcast_ref::<FilterExec>()?;
+        for condition in split_conjunction(filter.predicate()) {
+            // The scan chooses the order of its conditions, so one that can fail could overtake its guard.
+            let condition = self.inline(condition).filter(|it| !can_fail_physical(it, &self.schema))?;
+            self.conditions.push(condition);
+        }
+        if let Some(kept) = filter.projection().as_ref() {
+            let all = Vec::from_iter(self.input.iter().cloned());
+            self.input = ProjectionExprs::new(kept.iter().map(|at| all[*at].clone()));
+        }
+        Some(())
+    }
+
+    /// Adds a column to the scan, and returns the reference to it.
+    fn column(&mut self, expr: Expression) -> Expression {
+        let at = self.columns.len();
+        self.columns.push(ProjectionExpr::new(expr, at.to_string()));
+        reference(at)
+    }
+
+    fn add_function(&mut self, function: &AggregateFunctionExpr, filter: Option<&Expression>) -> Option<()> {
+        let [argument] = &function.expressions()[..] else { return None };
+        let argument = self.inline(argument).filter(|_| !function.is_distinct())?;
+        let filter = match filter {
+            // The scan would compute the argument for the rows that the filter guards it from.
+            Some(_) if can_fail_physical(&argument, &self.schema) => return None,
+            Some(filter) => Some(self.column(self.inline(filter)?)),
+            None => None,
+        };
+        let is_float = argument.data_type(&self.schema).ok()? == DataType::Float64;
+        let count = reference(self.totals.count);
+        let cast = |to: DataType| Arc::new(CastExpr::new(Arc::clone(&count), to, None)) as Expression;
+        let sum = |argument, filter| State { function: sum_udaf(), argument, filter, is_count: false };
+        match function.fun().name() {
+            "count" => {
+                let has_value = self.column(Arc::new(IsNotNullExpr::new(argument)));
+                self.states.push(State { is_count: true, ..sum(Arc::clone(&count), Some(and(has_value, filter))) });
+            }
+            name @ ("sum" | "avg") if is_float => {
+                let value = self.column(argument);
+                if name == "avg" {
+                    let has_value = Arc::new(IsNotNullExpr::new(Arc::clone(&value)));
+                    self.states.push(sum(cast(DataType::UInt64), Some(and(has_value, filter.clone()))));
+                }
+                let product = BinaryExpr::new(value, Operator::Multiply, cast(DataType::Float64));
+                self.states.push(sum(Arc::new(product), filter));
+            }
+            name @ ("min" | "max") => {
+                let total = if name == "min" { &mut self.totals.earliest } else { &mut self.totals.latest };
+                let argument = match *total {
+                    Some(known) if is_time(&argument) => reference(known),
+                    None if is_time(&argument) => {
+                        *total = Some(self.columns.len());
+                        self.column(argument)
+                    }
+                    _ => self.column(argument),
+                };
+                self.states.push(State { function: Arc::new(function.fun().clone()), ..sum(argument, filter) });
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+}
+
+fn reference(column: usize) -> Expression {
+    Arc::new(Column::new(&column.to_string(), column))
+}
+
+fn and(condition: Expression, other: Option<Expression>) -> Expression {
+    other.into_iter().fold(condition, |one, other| Arc::new(BinaryExpr::new(one, Operator::And, other)))
+}
