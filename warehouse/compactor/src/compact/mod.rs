@@ -18,9 +18,11 @@
 //! | `garbage` | `GarbageCollector` | deletes the copies and manifests that no query needs |
 //! | `daily` | `DailyBuilder` | builds daily objects |
 //! | `export` | `Exporter` | writes the Iceberg metadata |
+//! | `erase` | `Eraser` | erases the rows of the unknown partition, which no pass over the days reaches |
+//! | `verify` | `Inspector` | reads objects whole and names their problems, without changing anything |
 //! | `integrity` | several | notices losses, restores and damage |
 //!
-//! `erase`, `verify` and `room` run passes themselves, so they direct the parts as `pass` does.
+//! `erase`, `verify` and `room` run passes themselves, so they also direct the parts as `pass` does.
 mod action;
 mod backlog;
 mod clock;

@@ -67,6 +67,13 @@ pub(crate) struct Transaction {
     unwritten: Vec<(String, Bytes)>,
 }
 
+/// A file of the export that cannot be read.
+pub(crate) struct DamagedFile {
+    pub(crate) key: String,
+    /// The next export does without a damaged version or list, but reuses a manifest for as long as that exists.
+    pub(crate) is_manifest: bool,
+}
+
 impl Transaction {
     pub(crate) async fn begin(storage: Storage, url: &str, table: Table) -> Result<Transaction> {
         let mut transaction = Transaction {
@@ -99,27 +106,27 @@ impl Transaction {
         self.manifests().iter().find(|manifest| manifest.day() == day && self.files.contains_key(&manifest.name))
     }
 
-    /// The keys of the newest version's files that cannot be read, each with whether it is a manifest. The next export
-    /// does without a damaged version or list, but reuses a manifest for as long as that exists.
-    pub(crate) async fn damaged_files(&self) -> Result<Vec<(String, bool)>> {
+    /// The newest version's files that cannot be read.
+    pub(crate) async fn damaged_files(&self) -> Result<Vec<DamagedFile>> {
         let has_moved = self.base.metadata["location"].as_str().is_some_and(|location| location != self.location());
         if self.base.number == 0 || has_moved {
             return Ok(Vec::new());
         }
         let Some(manifests) = &self.base.manifests else {
             let version = metadata_name(self.base.number);
-            return Ok(vec![(self.key(metadata::list_name(&self.base.metadata).unwrap_or(&version)), false)]);
+            let key = self.key(metadata::list_name(&self.base.metadata).unwrap_or(&version));
+            return Ok(vec![DamagedFile { key, is_manifest: false }]);
         };
         let mut damaged = Vec::new();
         for manifest in manifests {
             let content = self.get(&manifest.name).await?.filter(|bytes| bytes.len() == manifest.size);
             if content.and_then(|bytes| avro::source::<Vec<DataFile>>(&bytes)).is_none() {
-                damaged.push((self.key(&manifest.name), true));
+                damaged.push(DamagedFile { key: self.key(&manifest.name), is_manifest: true });
             }
         }
         let current = self.get(ICEBERG_CURRENT_METADATA).await?;
         if current.is_some_and(|bytes| check_json(&bytes).is_err()) {
-            damaged.push((self.key(ICEBERG_CURRENT_METADATA), false));
+            damaged.push(DamagedFile { key: self.key(ICEBERG_CURRENT_METADATA), is_manifest: false });
         }
         Ok(damaged)
     }

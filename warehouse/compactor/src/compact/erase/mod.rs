@@ -1,5 +1,9 @@
 //! Erases the rows that match a condition from every place where a table has them, or only counts them.
+//!
+//! An erasure is a pass over the table whose task has a filter, so the hours are rewritten by the same parts that
+//! expire rows. This module puts the steps in order, and its [`Eraser`] sees to the rows without an hour.
 use super::Compactor;
+use super::context::Context;
 use super::expire::rewrite::rewrite_objects;
 use super::export::Refresh;
 use super::integrity::notes::read_notes;
@@ -8,12 +12,14 @@ use super::moves::{Extent, delete_staged};
 use super::report::{Progress, Report};
 use super::settings::{Cutoffs, Mode, Task};
 use super::traces::{forget_traces, note_traces};
-use crate::catalog::Cover;
+use crate::catalog::{Cover, Manifest};
 use crate::codec::RowFilter;
 use crate::error::{Error, Result};
 use crate::layout;
 use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
+use object_store::path::Path;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// An erasure is given up after it has started this often because rows were being moved.
@@ -45,66 +51,79 @@ impl Compactor {
     /// # Errors
     /// If the store or the filter fails, or the store lacks conditional writes.
     pub async fn erase(&mut self, table: Table, filter: &dyn RowFilter) -> Result<Report> {
-        let pass = async |compactor: &mut Compactor| Eraser { compactor, table, filter }.run().await.map(Some);
+        let pass = async |compactor: &mut Compactor| compactor.run_erasure(table, filter).await.map(Some);
         self.with_room(Some((table, filter)), pass).await.map(Option::unwrap_or_default)
     }
-}
 
-/// One erasure. It runs a pass of its own over the table, so it borrows the whole compactor.
-struct Eraser<'a> {
-    compactor: &'a mut Compactor,
-    table: Table,
-    filter: &'a dyn RowFilter,
-}
-
-impl Eraser<'_> {
     /// Erases the rows, and then what the trace index and the export still say about them.
-    async fn run(&mut self) -> Result<Report> {
-        let table = self.table;
-        self.compactor.context.check_conditional_writes().await?;
-        self.compactor.context.check_clock(Mode::Complete).await?;
+    async fn run_erasure(&mut self, table: Table, filter: &dyn RowFilter) -> Result<Report> {
+        self.context.check_conditional_writes().await?;
+        self.context.check_clock(Mode::Complete).await?;
         let mut report = Report::default();
-        let task = Task { mode: Mode::Complete, cutoffs: Cutoffs::none(table), erase: Some(self.filter) };
+        let task = Task { mode: Mode::Complete, cutoffs: Cutoffs::none(table), erase: Some(filter) };
         for attempt in 1..=ATTEMPTS_MAX {
-            match Box::pin(self.erase_objects(&task, &mut report)).await {
+            match Box::pin(self.erase_objects(&task, table, filter, &mut report)).await {
                 Err(Error::Conflict | Error::Moved(_)) if attempt < ATTEMPTS_MAX => report.errors.clear(),
                 Err(error) => return Err(error),
                 Ok(()) => break,
             }
         }
         if layout::has_traces(table) && report.errors.is_empty() {
-            forget_traces(&self.compactor.context, &mut report).await?;
+            forget_traces(&self.context, &mut report).await?;
         }
-        if !self.compactor.freed.is_empty() {
-            self.compactor.unpartitioned().update(table, &Cover::default(), |_| ()).await?;
-            let notes = read_notes(&self.compactor.context.storage).await?;
-            Box::pin(self.compactor.note_checker().enter_notes(notes, true, &mut report)).await;
+        if !self.freed.is_empty() {
+            self.unpartitioned().update(table, &Cover::default(), |_| ()).await?;
+            let notes = read_notes(&self.context.storage).await?;
+            Box::pin(self.note_checker().enter_notes(notes, true, &mut report)).await;
         }
-        self.compactor.exporter().export(table, &task.cutoffs, Refresh::All, &mut report).await;
-        self.compactor.context.storage.remove_temporary_files(Duration::ZERO);
+        self.exporter().export(table, &task.cutoffs, Refresh::All, &mut report).await;
+        self.context.storage.remove_temporary_files(Duration::ZERO);
         Ok(report)
     }
 
-    /// Fails if a move may have taken rows from where it had yet to look to where it had looked already.
-    async fn erase_objects(&mut self, task: &Task<'_>, report: &mut Report) -> Result<()> {
-        let table = self.table;
-        let filter = self.filter;
-        self.compactor.mover().move_rows(table, Extent::Unfinished, report).await?;
-        let before = load_unpartitioned(&self.compactor.context.storage, table).await?.moves;
-        self.compactor.run_table(task, table, report).await?;
-        let unpartitioned = self.compactor.context.list_unpartitioned(table).await?;
-        let metas = unpartitioned.iter().map(|object| object.meta.clone()).collect();
-        note_traces(&self.compactor.context, table, Partition::Unknown, metas, filter, report).await?;
-        rewrite_objects(&self.compactor.context, &unpartitioned, filter, false, task.mode, report).await?;
+    /// Erases the rows from the hours, and then from the unknown partition. Fails if a move may have taken rows from
+    /// where it had yet to look to where it had looked already.
+    async fn erase_objects(
+        &mut self,
+        task: &Task<'_>,
+        table: Table,
+        filter: &dyn RowFilter,
+        report: &mut Report,
+    ) -> Result<()> {
+        self.mover().move_rows(table, Extent::Unfinished, report).await?;
+        let before = load_unpartitioned(&self.context.storage, table).await?;
+        self.run_table(task, table, report).await?;
+        let eraser = Eraser { context: &self.context, freed: &self.freed, table, filter };
+        eraser.erase_unpartitioned(&before, report).await
+    }
+}
 
-        let mut after = load_unpartitioned(&self.compactor.context.storage, table).await?;
-        if before.current.is_some() || after.moves.epoch != before.epoch {
+/// Erases rows where no pass over the days reaches them.
+struct Eraser<'a> {
+    context: &'a Context,
+    freed: &'a BTreeSet<Path>,
+    table: Table,
+    filter: &'a dyn RowFilter,
+}
+
+impl Eraser<'_> {
+    /// `before` is the unknown partition's manifest from before the hours were erased. Fails if rows were being moved
+    /// then, or have been since.
+    async fn erase_unpartitioned(&self, before: &Manifest, report: &mut Report) -> Result<()> {
+        let Eraser { context, freed, table, filter } = *self;
+        let unpartitioned = context.list_unpartitioned(table).await?;
+        let metas = unpartitioned.iter().map(|object| object.meta.clone()).collect();
+        note_traces(context, table, Partition::Unknown, metas, filter, report).await?;
+        rewrite_objects(context, &unpartitioned, filter, false, Mode::Complete, report).await?;
+
+        let mut after = load_unpartitioned(&context.storage, table).await?;
+        if before.moves.current.is_some() || after.moves.epoch != before.moves.epoch {
             return Err(Error::Moved(table));
         }
         // A compactor that has read these objects as they were can then no longer begin to move them.
-        if !unpartitioned.is_empty() || !self.compactor.freed.is_empty() {
-            commit_unpartitioned(&self.compactor.context.storage, table, &mut after).await?;
+        if !unpartitioned.is_empty() || !freed.is_empty() {
+            commit_unpartitioned(&context.storage, table, &mut after).await?;
         }
-        delete_staged(&self.compactor.context.storage, table).await
+        delete_staged(&context.storage, table).await
     }
 }

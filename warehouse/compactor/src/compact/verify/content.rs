@@ -1,6 +1,6 @@
 //! Reads objects whole, and tells whether they are as they were written.
 use super::remedy::Fix;
-use super::{Problem, Verifier};
+use super::{Inspector, Problem};
 use crate::catalog::{Defect, StoredSide};
 use crate::codec::Remains;
 use crate::compact::context::download;
@@ -48,19 +48,19 @@ impl Content {
     }
 }
 
-impl Verifier<'_> {
-    /// What [`Verifier::read`] has found.
+impl Inspector<'_> {
+    /// What [`Inspector::read`] has found.
     pub(super) fn content(&self, meta: &ObjectMeta) -> Option<&Content> {
-        self.contents.get(&self.version(meta))
+        self.state.contents.get(&self.version(meta))
     }
 
     fn version(&self, meta: &ObjectMeta) -> (String, u32) {
-        (self.compactor.context.storage.key(&meta.location).to_owned(), StoredSide::version_of(meta))
+        (self.context.storage.key(&meta.location).to_owned(), StoredSide::version_of(meta))
     }
 
     /// Reads those of these objects that it does not know yet.
     pub(super) async fn read(&mut self, mut objects: Vec<ObjectMeta>, format: Format) -> Result<()> {
-        let storage = self.compactor.context.storage.clone();
+        let storage = self.context.storage.clone();
         objects.retain(|meta| self.content(meta).is_none());
         let mut downloads = std::pin::pin!(download(&storage, objects));
         while let Some((meta, bytes)) = downloads.try_next().await? {
@@ -70,22 +70,22 @@ impl Verifier<'_> {
             let mut content = Content { damage, has_whole_rows, rows: rows(&bytes), unindexed: Vec::new() };
             if let (Format::Spans(hour), Ok(_)) = (format, &integrity) {
                 // A newer release may have added a column.
-                let traces = traces_in(&self.compactor.context, bytes).unwrap_or_default();
+                let traces = traces_in(self.context, bytes).unwrap_or_default();
                 content.unindexed = self.unindexed(hour, traces.into_iter().collect()).await?;
             }
-            if !self.is_rereading {
+            if !self.state.is_rereading {
                 self.totals.objects += 1;
                 self.totals.bytes += meta.size;
                 self.totals.without_checksums += u64::from(matches!(integrity, Ok(Integrity::NoChecksum)));
             }
-            self.contents.insert(self.version(&meta), content);
+            self.state.contents.insert(self.version(&meta), content);
         }
         Ok(())
     }
 
     /// An object and its content; `None` if there is none.
     pub(super) async fn read_key(&mut self, key: &str, format: Format) -> Result<Option<(ObjectMeta, Content)>> {
-        let Some(meta) = self.compactor.context.storage.head(key).await? else { return Ok(None) };
+        let Some(meta) = self.context.storage.head(key).await? else { return Ok(None) };
         self.read(vec![meta.clone()], format).await?;
         Ok(self.content(&meta).cloned().map(|content| (meta, content)))
     }

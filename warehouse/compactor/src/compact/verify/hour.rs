@@ -1,7 +1,7 @@
 //! Looks at one partition: reads its objects, and compares them with its manifest as a pass would. Changes nothing.
 use super::content::{Content, Format};
 use super::remedy::{Fix, Source};
-use super::{ATTEMPTS_MAX, Problem, Verifier, directory};
+use super::{ATTEMPTS_MAX, Inspector, Problem, directory};
 use crate::catalog::{self, DailyKind, Defect, HourState, Loss, Manifest, Merged, State, Versions};
 use crate::compact::context::is_guard;
 use crate::compact::integrity::history::read_inventory;
@@ -38,12 +38,12 @@ pub(super) fn only(hour: Hour) -> Range<Hour> {
     hour..Hour(hour.0 + 1)
 }
 
-impl Verifier<'_> {
+impl Inspector<'_> {
     /// A day's newest manifest that is whole.
     pub(super) async fn manifest(&self, day: Day) -> Result<Arc<Manifest>> {
-        let storage = &self.compactor.context.storage;
+        let storage = &self.context.storage;
         let versions = Versions::list(storage, self.table).await?;
-        match self.manifests.load(storage, versions.newest(day)).await {
+        match self.state.manifests.load(storage, versions.newest(day)).await {
             Err(Error::DamagedManifest(_)) => Ok(Arc::new(catalog::salvage(storage, &versions, day).await?.0)),
             other => other,
         }
@@ -76,7 +76,7 @@ impl Verifier<'_> {
 
     /// Lists and reads the objects of a partition.
     async fn read_partition(&mut self, partition: Partition) -> Result<Vec<Listed>> {
-        let listing = self.compactor.context.storage.list_with_empty(&directory(self.table, partition)).await?;
+        let listing = self.context.storage.list_with_empty(&directory(self.table, partition)).await?;
         let hour = partition.hour().map_or(UNKNOWN_HOUR, |hour| hour.0);
         let format = if layout::has_traces(self.table) { Format::Spans(hour) } else { Format::Parquet };
         let objects = listing.iter().filter(|object| !matches!(Kind::from(&object.path), Kind::Guard(_)));
@@ -86,8 +86,8 @@ impl Verifier<'_> {
 
     async fn look_at_unpartitioned(&mut self) -> Result<Inspection> {
         let mut manifest = Manifest::clone(&*self.manifest(Day::UNPARTITIONED).await?);
-        let noted = self.noted.get(&Partition::Unknown).cloned().unwrap_or_default();
-        self.compactor.surveyor().survey_unpartitioned(self.table, &mut manifest, &noted).await?;
+        let noted = self.state.noted.get(&Partition::Unknown).cloned().unwrap_or_default();
+        self.surveyor.survey_unpartitioned(self.table, &mut manifest, &noted).await?;
         let mut listing = self.read_partition(Partition::Unknown).await?;
         let mut problems = self.look_at_moves(&manifest, &listing).await?;
         listing.retain(|object| manifest.moves.counts(&object.path));
@@ -112,19 +112,19 @@ impl Verifier<'_> {
     }
 
     async fn look_at_hour(&mut self, hour: Hour) -> Result<Inspection> {
-        let storage = self.compactor.context.storage.clone();
+        let storage = self.context.storage.clone();
         let table = self.table;
         let stored = self.manifest(hour.into()).await?;
         // A copy is written after its inputs, so the later listing must have those.
         let copies = storage.list(&layout::directory(&format!("{COPIES}/{}", table.name()), hour)).await?;
-        let mut expected = self.noted.get(&Partition::Hour(hour)).cloned().unwrap_or_default();
+        let mut expected = self.state.noted.get(&Partition::Hour(hour)).cloned().unwrap_or_default();
         if stored.hour(hour).listed_at == 0 {
-            expected = expected.union(&read_inventory(&self.compactor.context.storage, table, hour.into()).await?);
+            expected = expected.union(&read_inventory(&self.context.storage, table, hour.into()).await?);
         }
         let all = self.read_partition(hour.into()).await?;
         let mut manifest = Manifest::clone(&stored);
         let state = manifest.hour_mut(hour);
-        if !may_have_expired(&self.compactor.context, &stored, table, hour) {
+        if !may_have_expired(self.context, &stored, table, hour) {
             state.unmerged = state.unmerged.union(&expected);
         }
         let mut problems = self.update_marks(state, &all);
@@ -132,10 +132,10 @@ impl Verifier<'_> {
         let has_expired = all.is_empty() && stored.expired.objects > 0;
         let sizes = copies.into_iter().map(|meta| (meta.location, meta.size)).collect();
         if !has_expired {
-            self.compactor.surveyor().add_unknown_copies((table, hour), state, &sizes, &all).await?;
+            self.surveyor.add_unknown_copies((table, hour), state, &sizes, &all).await?;
         }
         let mut listing = all.clone();
-        self.compactor.surveyor().survey((table, hour), state, &mut listing, &sizes, &BTreeSet::new()).await?;
+        self.surveyor.survey((table, hour), state, &mut listing, &sizes, &BTreeSet::new()).await?;
 
         for loss in manifest.hour(hour).losses.iter(table, hour) {
             // Reading its footer may have met damage outside its rows.
@@ -185,10 +185,10 @@ impl Verifier<'_> {
         if listing.is_empty() {
             return Ok(Vec::new());
         }
-        let begun = recorded_sources(&self.compactor.context.storage, self.table, MoveRecord::Begun)
+        let begun = recorded_sources(&self.context.storage, self.table, MoveRecord::Begun)
             .await?
             .union(&manifest.moves.finished);
-        let now = self.compactor.context.now();
+        let now = self.context.now();
         let is_young = |object: &Listed| now - object.meta.last_modified.timestamp_micros() < REPLACING_MICROS_MAX;
         let is_running = manifest.moves.current.is_some() && listing.iter().any(|it| is_guard(it) && is_young(it));
         let problem = |object: &Listed| {
@@ -267,7 +267,7 @@ impl Verifier<'_> {
             let entry = |id| state.merged.iter().chain(&state.losses.merged).find(|merged| merged.id == id);
             problems.extend(match (Kind::from(&object.path), holder) {
                 (Kind::Guard(id), _) => {
-                    let age = self.compactor.context.now() - object.meta.last_modified.timestamp_micros();
+                    let age = self.context.now() - object.meta.last_modified.timestamp_micros();
                     let fix = match entry(id) {
                         Some(merged) if merged.state == State::Replacing && age < REPLACING_MICROS_MAX => continue,
                         Some(merged) if state.merged.contains(merged) && merged.state != State::Copy => Fix::Pass,
@@ -296,7 +296,7 @@ impl Verifier<'_> {
 
     /// The copies, side objects and trace summaries that queries may read.
     async fn derived_files(&self, state: &HourState, hour: Hour) -> Result<Vec<(String, Format)>> {
-        let storage = &self.compactor.context.storage;
+        let storage = &self.context.storage;
         let mut files = Vec::new();
         for merged in &state.merged {
             if merged.state != State::Replaced {

@@ -9,14 +9,16 @@ mod remedy;
 mod trace_index;
 
 use super::Compactor;
+use super::context::Context;
 use super::day::DayJob;
 use super::export::Refresh;
+use super::integrity::losses::Surveyor;
 use super::integrity::notes::read_notes;
 use super::report::{Report, read_status};
 use super::settings::{Cutoffs, Mode, Task};
 use crate::catalog::{self, Cover, DailyKind, Defect, ManifestCache, Versions};
 use crate::error::{Error, Result};
-use crate::iceberg::Transaction;
+use crate::iceberg::{DamagedFile, Transaction};
 use crate::layout::{self, COPIES, Day};
 use content::{Content, Format};
 use metlog_model::object_path::Partition;
@@ -122,21 +124,40 @@ impl Problem {
     }
 }
 
-/// The verification of one table. A repair runs passes, so it borrows the whole compactor.
+/// Directs the verification of one table, as `DayJob` directs the work on a day: it has an [`Inspector`] look, applies
+/// the remedies, and runs a pass. That pass may need any part of the compactor.
 struct Verifier<'v> {
     compactor: &'v mut Compactor,
     scope: &'v Scope,
     table: Table,
     on_event: &'v mut dyn FnMut(Event),
     totals: &'v mut Totals,
+    state: InspectorState,
+    /// The entries for the trace index that are not stored yet, each a trace and an hour.
+    new_entries: Vec<(String, i64)>,
+    /// The keys of what has been given up.
+    accepted: BTreeSet<String>,
+}
+
+/// Reads a table's objects and names their problems. It changes neither the warehouse nor the compactor.
+struct Inspector<'i> {
+    context: &'i Context,
+    surveyor: Surveyor<'i>,
+    export_url: Option<&'i str>,
+    table: Table,
+    totals: &'i mut Totals,
+    state: &'i mut InspectorState,
+}
+
+/// What an [`Inspector`] remembers from one look to the next.
+#[derive(Default)]
+struct InspectorState {
     manifests: ManifestCache,
     /// What has been read for the current hour, by key and version.
     contents: HashMap<(String, u32), Content>,
     /// True while objects are read for the second time.
     is_rereading: bool,
     index: TraceIndex,
-    /// The keys of what has been given up.
-    accepted: BTreeSet<String>,
     /// What listeners have stored, as far as the catalog may not know yet.
     noted: BTreeMap<Partition, Cover>,
 }
@@ -169,12 +190,9 @@ impl Compactor {
                 table,
                 on_event,
                 totals: &mut totals,
-                manifests: ManifestCache::default(),
-                contents: HashMap::new(),
-                is_rereading: false,
-                index: TraceIndex::default(),
+                state: InspectorState { noted: notes.of_table(table), ..InspectorState::default() },
+                new_entries: Vec::new(),
                 accepted: BTreeSet::new(),
-                noted: notes.of_table(table),
             };
             Box::pin(verifier.run()).await?;
         }
@@ -192,6 +210,17 @@ impl Compactor {
 }
 
 impl Verifier<'_> {
+    fn inspector(&mut self) -> Inspector<'_> {
+        Inspector {
+            context: &self.compactor.context,
+            surveyor: self.compactor.surveyor(),
+            export_url: self.compactor.export_url.as_deref(),
+            table: self.table,
+            totals: self.totals,
+            state: &mut self.state,
+        }
+    }
+
     fn writes(&self) -> bool {
         self.scope.repairs || self.scope.accepts_losses
     }
@@ -203,12 +232,12 @@ impl Verifier<'_> {
         days.extend(storage.days(table.name()).await?);
         days.extend(storage.days(&format!("{COPIES}/{}", table.name())).await?);
         days.extend(storage.days(&layout::history(table)).await?);
-        days.extend(self.noted.keys().filter_map(|partition| partition.hour()).map(Day::from));
+        days.extend(self.state.noted.keys().filter_map(|partition| partition.hour()).map(Day::from));
         days.retain(|day| day.hours().any(|hour| self.scope.hours.contains(&hour)));
 
-        let index = self.look_at_index().await?;
+        let index = self.inspector().look_at_index().await?;
         self.mend(&index).await?;
-        let left = if self.scope.repairs { Vec::new() } else { self.look_at_index().await? };
+        let left = if self.scope.repairs { Vec::new() } else { self.inspector().look_at_index().await? };
         self.tell(index, left);
         // Only a repair of all hours adds every trace that the index has lost.
         let has_all_hours = self.scope.hours.start <= Hour(0) && self.scope.hours.end >= Hour::of(TIMESTAMP_END);
@@ -219,12 +248,12 @@ impl Verifier<'_> {
         for (days_done, day) in days.iter().enumerate() {
             Box::pin(self.verify_day(*day, 24 * days_done..24 * days.len())).await?;
         }
-        let mut unpartitioned = self.look_at_manifests(Day::UNPARTITIONED).await?;
+        let mut unpartitioned = self.inspector().look_at_manifests(Day::UNPARTITIONED).await?;
         if self.writes() && !unpartitioned.is_empty() {
             catalog::rebuild(&storage, table, Day::UNPARTITIONED).await?;
         }
         unpartitioned.extend(self.verify_partition(Partition::Unknown).await?);
-        let export = self.look_at_export().await?;
+        let export = self.inspector().look_at_export().await?;
         self.mend(&export).await?;
         let found: Vec<Problem> = unpartitioned.into_iter().chain(export).collect();
         if !self.writes() {
@@ -242,9 +271,9 @@ impl Verifier<'_> {
         self.compactor.outlines.observe(&self.compactor.context.storage, table).await?;
         Box::pin(self.compactor.exporter().export(table, &Cutoffs::none(table), Refresh::Changed, &mut report)).await;
         warn_of(&report);
-        self.is_rereading = true;
-        let mut left = self.look(Partition::Unknown).await?.problems;
-        left.extend(self.look_at_export().await?);
+        self.state.is_rereading = true;
+        let mut left = self.inspector().look(Partition::Unknown).await?.problems;
+        left.extend(self.inspector().look_at_export().await?);
         self.tell(found, left);
         Ok(())
     }
@@ -252,16 +281,16 @@ impl Verifier<'_> {
     /// `progress` runs from the table's hours that are finished to their number.
     async fn verify_day(&mut self, day: Day, progress: Range<usize>) -> Result<()> {
         let storage = self.compactor.context.storage.clone();
-        let mut found = self.look_at_manifests(day).await?;
+        let mut found = self.inspector().look_at_manifests(day).await?;
         if self.writes() && !found.is_empty() {
             catalog::rebuild(&storage, self.table, day).await?;
         }
-        let manifest = self.manifest(day).await?;
+        let manifest = self.inspector().manifest(day).await?;
         let mut used: BTreeSet<Hour> = day.hours().filter(|hour| manifest.hour(*hour).expects_objects()).collect();
         used.extend(storage.hours(self.table.name(), day).await?);
         used.extend(storage.hours(&format!("{COPIES}/{}", self.table.name()), day).await?);
         used.extend(storage.hours(&layout::history(self.table), day).await?);
-        used.extend(day.hours().filter(|hour| self.noted.contains_key(&Partition::Hour(*hour))));
+        used.extend(day.hours().filter(|hour| self.state.noted.contains_key(&Partition::Hour(*hour))));
         let mut troubled = Vec::new();
         for hour in used.into_iter().filter(|hour| self.scope.hours.contains(hour)) {
             let hours_done = progress.start + hour.of_day() as usize;
@@ -270,7 +299,7 @@ impl Verifier<'_> {
             troubled.extend((!problems.is_empty()).then_some(hour));
             found.extend(problems);
         }
-        let daily = self.look_at_daily(day).await?;
+        let daily = self.inspector().look_at_daily(day).await?;
         self.mend(&daily).await?;
         found.extend(daily);
         if !self.writes() {
@@ -280,14 +309,14 @@ impl Verifier<'_> {
         self.store_index().await?;
         self.run_pass(day).await?;
         if !found.is_empty() {
-            self.is_rereading = true;
-            let mut left = self.look_at_manifests(day).await?;
+            self.state.is_rereading = true;
+            let mut left = self.inspector().look_at_manifests(day).await?;
             for hour in troubled {
-                self.contents.clear();
-                left.extend(self.look(hour.into()).await?.problems);
+                self.state.contents.clear();
+                left.extend(self.inspector().look(hour.into()).await?.problems);
             }
-            left.extend(self.look_at_daily(day).await?);
-            self.is_rereading = false;
+            left.extend(self.inspector().look_at_daily(day).await?);
+            self.state.is_rereading = false;
             self.tell(found, left);
         }
         Ok(())
@@ -295,8 +324,8 @@ impl Verifier<'_> {
 
     /// Returns what was wrong before any remedy.
     async fn verify_partition(&mut self, partition: Partition) -> Result<Vec<Problem>> {
-        self.contents.clear();
-        let problems = self.look(partition).await?.problems;
+        self.state.contents.clear();
+        let problems = self.inspector().look(partition).await?.problems;
         if self.scope.repairs && !problems.is_empty() {
             // What is put back changes what the rest needs.
             if Box::pin(self.repair(partition)).await? {
@@ -339,9 +368,11 @@ impl Verifier<'_> {
         }
         self.tell_as_found(left);
     }
+}
 
+impl Inspector<'_> {
     async fn look_at_manifests(&self, day: Day) -> Result<Vec<Problem>> {
-        let storage = &self.compactor.context.storage;
+        let storage = &self.context.storage;
         let (_, damaged) = catalog::salvage(storage, &Versions::list(storage, self.table).await?, day).await?;
         let reason = "it is cut short, or does not match its checksum";
         let hours = (day != Day::UNPARTITIONED).then(|| hours_of(day));
@@ -350,7 +381,7 @@ impl Verifier<'_> {
     }
 
     async fn look_at_daily(&mut self, day: Day) -> Result<Vec<Problem>> {
-        self.contents.clear();
+        self.state.contents.clear();
         for _ in 0..ATTEMPTS_MAX {
             let manifest = self.manifest(day).await?;
             let mut files = Vec::new();
@@ -372,10 +403,10 @@ impl Verifier<'_> {
     }
 
     async fn look_at_export(&self) -> Result<Vec<Problem>> {
-        let Some(url) = &self.compactor.export_url else { return Ok(Vec::new()) };
-        let transaction = Transaction::begin(self.compactor.context.storage.clone(), url, self.table).await?;
-        let problem = |(key, is_deletable): (String, bool)| {
-            let fix = if is_deletable { Fix::Delete } else { Fix::Pass };
+        let Some(url) = self.export_url else { return Ok(Vec::new()) };
+        let transaction = Transaction::begin(self.context.storage.clone(), url, self.table).await?;
+        let problem = |DamagedFile { key, is_manifest }| {
+            let fix = if is_manifest { Fix::Delete } else { Fix::Pass };
             Problem::new(&key, Defect::Damaged, "the Iceberg export cannot be read", None, fix)
         };
         Ok(transaction.damaged_files().await?.into_iter().map(problem).collect())

@@ -1,6 +1,6 @@
 //! Checks what the warehouse holds besides rows: what users have saved, listeners' names, and the history of partitions.
 use super::remedy::{Fix, move_aside};
-use super::{Event, Finding, FindingOutcome, Problem, Scope, Verifier};
+use super::{Event, Finding, FindingOutcome, Inspector, Problem, Scope};
 use crate::catalog::Defect;
 use crate::compact::integrity::history;
 use crate::error::Result;
@@ -48,9 +48,9 @@ async fn twin_of(storage: &Storage, key: &str) -> Result<Option<Bytes>> {
     Ok(storage.get(&twin.location).await?.filter(|content| check_json(content).is_ok()))
 }
 
-impl Verifier<'_> {
+impl Inspector<'_> {
     pub(super) async fn look_at_history(&self, partition: Partition) -> Result<Vec<Problem>> {
-        let storage = &self.compactor.context.storage;
+        let storage = &self.context.storage;
         let mut problems = Vec::new();
         for meta in storage.list(&history::directory(self.table, partition)).await? {
             let Some(content) = storage.get(&meta.location).await? else { continue };

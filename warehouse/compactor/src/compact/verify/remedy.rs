@@ -104,7 +104,7 @@ impl Verifier<'_> {
         let has_rewritten = look.problems.iter().any(|problem| matches!(problem.fix, Fix::Rewrite(_)));
         if has_rewritten {
             // What was read of them need not differ in size or ETag from what is stored now.
-            self.contents.retain(|_, content| !content.has_whole_rows);
+            self.state.contents.retain(|_, content| !content.has_whole_rows);
         }
         let Some((hour, manifest)) = partition.hour().zip(look.manifest) else {
             // Its inventory is written again, in case that has just been deleted.
@@ -180,7 +180,7 @@ impl Verifier<'_> {
     /// Gives up what is missing or damaged in the table. Queries are whole without it from then on.
     pub(super) async fn accept(&mut self, partition: Partition) -> Result<()> {
         let storage = self.compactor.context.storage.clone();
-        let look = self.look(partition).await?;
+        let look = self.inspector().look(partition).await?;
         let mut given_up = Vec::new();
         let accepted_before = self.accepted.len();
         // Rows that have another copy are given up only if a repair has been tried.
@@ -244,7 +244,7 @@ impl Verifier<'_> {
         let content = storage.get(&meta.location).await?.ok_or(Error::Conflict)?;
         // It may have been healed since it was read.
         if check_parquet(&content) == Ok(Integrity::Verified) {
-            self.contents.clear();
+            self.state.contents.clear();
             return Ok(true);
         }
         let Some(remains) = Remains::of(&content).filter(|remains| remains.whole_rows > 0) else { return Ok(false) };
@@ -260,7 +260,7 @@ impl Verifier<'_> {
     /// Commits what a look shows, after `change`, so that queries and passes know of the damage too.
     async fn record(&mut self, partition: Partition, change: impl Fn(&mut Manifest)) -> Result<Inspection> {
         for _ in 0..ATTEMPTS_MAX {
-            let mut look = self.look(partition).await?;
+            let mut look = self.inspector().look(partition).await?;
             let Some((hour, manifest)) = partition.hour().zip(look.manifest.as_mut()) else {
                 let note = |state: &mut HourState| {
                     for object in &look.listing {

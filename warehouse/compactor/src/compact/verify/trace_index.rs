@@ -3,7 +3,7 @@
 //! The index is sorted by trace rather than by time, so it is read again for each run of hours that fits in memory.
 use super::content::Format;
 use super::remedy::Fix;
-use super::{ATTEMPTS_MAX, Problem, Verifier};
+use super::{ATTEMPTS_MAX, Inspector, Problem, Verifier};
 use crate::catalog::{Cover, Defect};
 use crate::codec::read_index;
 use crate::compact::context::download;
@@ -29,27 +29,31 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct TraceIndex {
-    /// The objects that lookups use, each with its number of entries for each hour. A damaged one has none.
-    objects: Vec<(ObjectMeta, BTreeMap<i64, u64>)>,
+    /// The objects that lookups use.
+    objects: Vec<IndexObject>,
     loaded: Range<i64>,
     /// Of the entries of those hours, sorted.
     hashes: Vec<u64>,
-    /// Not stored yet.
-    added: Vec<(String, i64)>,
+}
+
+struct IndexObject {
+    meta: ObjectMeta,
+    /// The number of its entries for each hour. A damaged object has none.
+    counts: BTreeMap<i64, u64>,
 }
 
 fn hash(trace: &str, hour: i64) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one((trace, hour))
 }
 
-impl Verifier<'_> {
+impl Inspector<'_> {
     /// The damaged objects of the index.
     pub(super) async fn look_at_index(&mut self) -> Result<Vec<Problem>> {
         if !layout::has_traces(self.table) {
             return Ok(Vec::new());
         }
         for _ in 0..ATTEMPTS_MAX {
-            let objects = self.compactor.context.index_objects(self.table).await?;
+            let objects = self.context.index_objects(self.table).await?;
             match self.read(objects.clone(), Format::Parquet).await {
                 Err(Error::Conflict) => continue,
                 other => other?,
@@ -57,7 +61,7 @@ impl Verifier<'_> {
             self.list_index().await?;
             let problem = |meta: &ObjectMeta| {
                 let content = self.content(meta)?;
-                let key = self.compactor.context.storage.key(&meta.location);
+                let key = self.context.storage.key(&meta.location);
                 let problem = Problem::new(key, Defect::Damaged, content.damage.as_ref()?, None, Fix::Delete);
                 Some(problem.with_rows(content.rows))
             };
@@ -68,14 +72,14 @@ impl Verifier<'_> {
 
     /// Reads the objects that are new since the last call.
     async fn list_index(&mut self) -> Result<()> {
-        let storage = &self.compactor.context.storage;
-        let listed = self.compactor.context.index_objects(self.table).await?.into_iter().filter(|meta| meta.size > 0);
+        let storage = &self.context.storage;
+        let listed = self.context.index_objects(self.table).await?.into_iter().filter(|meta| meta.size > 0);
         let named = listed.filter_map(|meta| Some((IndexPath::parse(storage.key(&meta.location))?, meta)));
         let (used, _) = current(named.collect(), |(path, _): &(IndexPath, ObjectMeta)| path);
-        let index = &mut self.index;
-        index.objects.retain(|(known, _)| used.iter().any(|(_, meta)| meta == known));
+        let index = &mut self.state.index;
+        index.objects.retain(|known| used.iter().any(|(_, meta)| *meta == known.meta));
         for (_, meta) in used {
-            if index.objects.iter().any(|(known, _)| *known == meta) {
+            if index.objects.iter().any(|known| known.meta == meta) {
                 continue;
             }
             // If it has been merged, the next listing has its entries.
@@ -87,16 +91,16 @@ impl Verifier<'_> {
             if counts.keys().any(|hour| index.loaded.contains(hour)) {
                 index.loaded = Range::default();
             }
-            index.objects.push((meta, counts));
+            index.objects.push(IndexObject { meta, counts });
         }
         Ok(())
     }
 
     /// Loads the entries of this hour, and of as many later ones as fit.
     async fn load_index(&mut self, first: i64) -> Result<()> {
-        let index = &mut self.index;
+        let index = &mut self.state.index;
         let mut counts = BTreeMap::<i64, u64>::new();
-        for (hour, count) in index.objects.iter().flat_map(|(_, counts)| counts.range(first..)) {
+        for (hour, count) in index.objects.iter().flat_map(|object| object.counts.range(first..)) {
             *counts.entry(*hour).or_default() += count;
         }
         let mut total = 0;
@@ -105,11 +109,11 @@ impl Verifier<'_> {
             total > LOADED_ENTRIES_MAX && *hour > first
         });
         let hours = first..too_much.map_or(i64::MAX, |(hour, _)| hour);
-        let needed = index.objects.iter().filter(|(_, counts)| counts.range(hours.clone()).next().is_some());
-        let needed = needed.map(|(meta, _)| meta.clone()).collect();
+        let needed = index.objects.iter().filter(|object| object.counts.range(hours.clone()).next().is_some());
+        let needed = needed.map(|object| object.meta.clone()).collect();
         index.loaded = Range::default();
         index.hashes.clear();
-        let mut downloads = std::pin::pin!(download(&self.compactor.context.storage, needed));
+        let mut downloads = std::pin::pin!(download(&self.context.storage, needed));
         while let Some((_, bytes)) = downloads.try_next().await? {
             read_index(bytes, |trace, hour| index.hashes.extend(hours.contains(&hour).then(|| hash(trace, hour))))?;
         }
@@ -120,14 +124,14 @@ impl Verifier<'_> {
 
     /// Those of these traces that the index lacks for this hour.
     pub(super) async fn unindexed(&mut self, hour: i64, mut traces: Vec<String>) -> Result<Vec<String>> {
-        if !self.index.loaded.contains(&hour)
+        if !self.state.index.loaded.contains(&hour)
             && let Err(error) = self.load_index(hour).await
         {
             // A listener may have merged some of its objects.
             self.list_index().await?;
             return Err(error);
         }
-        traces.retain(|trace| self.index.hashes.binary_search(&hash(trace, hour)).is_err());
+        traces.retain(|trace| self.state.index.hashes.binary_search(&hash(trace, hour)).is_err());
         Ok(traces)
     }
 
@@ -138,7 +142,7 @@ impl Verifier<'_> {
         if lacking.is_empty() {
             return Ok(Vec::new());
         }
-        let fresh_since = self.compactor.context.now() - FRESH_MICROS;
+        let fresh_since = self.context.now() - FRESH_MICROS;
         let is_fresh = |object: &Listed| object.meta.last_modified.timestamp_micros() > fresh_since;
         if lacking
             .iter()
@@ -162,7 +166,9 @@ impl Verifier<'_> {
         }
         Ok(problems)
     }
+}
 
+impl Verifier<'_> {
     /// Adds the traces that are in several objects of a partition whose entries may be among these `gaps`. One entry
     /// that is left makes such a trace look indexed, but leads a lookup to only one of its objects.
     pub(super) async fn add_split_traces(&mut self, gaps: &Cover) -> Result<()> {
@@ -185,11 +191,11 @@ impl Verifier<'_> {
     }
 
     pub(super) async fn add_to_index(&mut self, traces: &[String], hour: i64) -> Result<()> {
-        self.index.added.extend(traces.iter().map(|trace| (trace.clone(), hour)));
-        if self.index.added.len() >= ADDED_ENTRIES_MAX { self.store_index().await } else { Ok(()) }
+        self.new_entries.extend(traces.iter().map(|trace| (trace.clone(), hour)));
+        if self.new_entries.len() >= ADDED_ENTRIES_MAX { self.store_index().await } else { Ok(()) }
     }
 
     pub(super) async fn store_index(&mut self) -> Result<()> {
-        self.compactor.index_keeper().index_traces(std::mem::take(&mut self.index.added)).await
+        self.compactor.index_keeper().index_traces(std::mem::take(&mut self.new_entries)).await
     }
 }
