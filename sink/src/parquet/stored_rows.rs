@@ -232,7 +232,11 @@ async fn get(
 }
 
 /// A row's time, and a hash of its values.
-type Key = (i64, u64);
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct Key {
+    time: i64,
+    hash: u64,
+}
 
 /// The rows of a batch that no stored row has matched yet.
 #[derive(Default)]
@@ -281,7 +285,7 @@ impl Tally {
             hasher.finish()
         };
         let times = times(rows, self.time)?.iter().enumerate();
-        Ok(times.map(|(row, time)| self.times.contains(time).then(|| (*time, hash(row)))).collect())
+        Ok(times.map(|(row, time)| self.times.contains(time).then(|| Key { time: *time, hash: hash(row) })).collect())
     }
 
     /// Takes one row out, if there is such a row.

@@ -46,17 +46,25 @@ const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many undeleted objects are remembered. The next listing finds the others.
 const OBSOLETE_MAX: usize = 10_000;
 
-/// A trace, and the segment and hour of one object with its spans.
-type Entry = (Id, i64, i64);
+/// A trace, and the segment and hour of one object with its spans. An index is sorted by these fields, in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Entry {
+    id: Id,
+    segment: i64,
+    hour: i64,
+}
 
 /// The 32 characters of a trace ID as big-endian numbers, which sort like the text without following a pointer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Id(u128, u128);
+struct Id {
+    high: u128,
+    low: u128,
+}
 
 impl Id {
     fn of(text: &str) -> Id {
         let half = |characters: Option<&[u8; 16]>| u128::from_be_bytes(*characters.unwrap_or(&[b'0'; 16]));
-        Id(half(text.as_bytes().first_chunk()), half(text.as_bytes().last_chunk()))
+        Id { high: half(text.as_bytes().first_chunk()), low: half(text.as_bytes().last_chunk()) }
     }
 }
 
@@ -81,7 +89,7 @@ pub(super) fn of_batch(
         })?;
         found.sort_unstable();
         found.dedup();
-        object(found.into_iter().map(|(id, hour)| Ok((id, segment, hour))), 0, Vec::new(), config)
+        object(found.into_iter().map(|(id, hour)| Ok(Entry { id, segment, hour })), 0, Vec::new(), config)
     };
     Ok(Some((path, written().map_err(SinkError::set_aside)?)))
 }
@@ -104,12 +112,12 @@ fn object(
 }
 
 fn batch_of(entries: &[Entry]) -> Result<RecordBatch, ArrowError> {
-    let digits: Vec<_> = entries.iter().map(|(id, ..)| [id.0.to_be_bytes(), id.1.to_be_bytes()]).collect();
+    let digits: Vec<_> = entries.iter().map(|Entry { id, .. }| [id.high.to_be_bytes(), id.low.to_be_bytes()]).collect();
     let offsets = OffsetBuffer::from_repeated_length(size_of::<Id>(), entries.len());
     let columns: Vec<ArrayRef> = vec![
         Arc::new(StringArray::try_new(offsets, digits.into_flattened().into_flattened().into(), None)?),
-        Arc::new(Int64Array::from_iter_values(entries.iter().map(|(_, segment, _)| *segment))),
-        Arc::new(Int64Array::from_iter_values(entries.iter().map(|(.., hour)| *hour))),
+        Arc::new(Int64Array::from_iter_values(entries.iter().map(|entry| entry.segment))),
+        Arc::new(Int64Array::from_iter_values(entries.iter().map(|entry| entry.hour))),
     ];
     RecordBatch::try_new(schema().clone(), columns)
 }
@@ -252,7 +260,8 @@ fn entries_of(rows: &RecordBatch) -> Option<Vec<Entry>> {
     let ids = rows.columns().first()?.as_string_opt::<i32>()?;
     let segments = numbers(1)?;
     let hours = numbers(2)?;
-    Some((0..rows.num_rows()).map(|row| (Id::of(ids.value(row)), segments.value(row), hours.value(row))).collect())
+    let entry = |row: usize| Entry { id: Id::of(ids.value(row)), segment: segments.value(row), hour: hours.value(row) };
+    Some((0..rows.num_rows()).map(entry).collect())
 }
 
 /// Merges objects, which are given with their keys, by trace, holding one page of each in memory.

@@ -103,9 +103,14 @@ struct Numbering<'a> {
     keys: Vec<Key<'a>>,
     fields: Vec<Field<'a>>,
     by_name: HashMap<&'a str, u32>,
-    /// Each field with its hash, so that growing reads no text.
-    by_value: HashTable<(u32, u32)>,
+    by_value: HashTable<HashedField>,
     hasher: DefaultHashBuilder,
+}
+
+/// A field's number with its hash, so that growing the table reads no text.
+struct HashedField {
+    field: u32,
+    hash: u32,
 }
 
 impl<'a> Numbering<'a> {
@@ -131,14 +136,14 @@ impl<'a> Numbering<'a> {
         let widened = |hash: u32| u64::from(hash) << 32 | u64::from(hash);
         let hash = self.hasher.hash_one((key, value)) as u32;
         let is_same = |field: &Field<'_>| field.key == key && equal(field.value.as_bytes(), value.as_bytes());
-        let known = self.by_value.find(widened(hash), |it| it.1 == hash && is_same(&self.fields[it.0 as usize]));
-        if let Some((field, _)) = known {
-            return *field;
+        let known = self.by_value.find(widened(hash), |it| it.hash == hash && is_same(&self.fields[it.field as usize]));
+        if let Some(known) = known {
+            return known.field;
         }
         let field = self.fields.len() as u32;
         self.fields.push(Field { value, key, count: 0 });
         self.keys[key as usize].fields.push(field);
-        self.by_value.insert_unique(widened(hash), (field, hash), |it| widened(it.1));
+        self.by_value.insert_unique(widened(hash), HashedField { field, hash }, |it| widened(it.hash));
         field
     }
 }

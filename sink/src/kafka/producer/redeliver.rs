@@ -6,13 +6,20 @@ use crate::SinkError;
 use crate::set_aside::{Redelivery, to_redeliver};
 use std::path::Path;
 
+/// A record that was set aside, with the topic and the ID under which it is sent again.
+struct SetAsideRecord {
+    topic: String,
+    id: String,
+    record: Record,
+}
+
 impl Worker {
     pub(super) fn redeliver(&mut self, listener: &str) -> Result<Vec<Redelivery>, SinkError> {
         let mut outcomes = Vec::new();
         // After a failure of the cluster, no further row waits for a timeout.
         let mut failure = None;
         for file in to_redeliver(&self.config.set_aside)? {
-            let result = self.read(&file).and_then(|(topic, id, record)| {
+            let result = self.read(&file).and_then(|SetAsideRecord { topic, id, record }| {
                 failure.clone().map_or(Ok(()), Err)?;
                 self.send(listener, &topic, &id, &record).inspect_err(|error| failure = Some(error.clone()))
             });
@@ -22,7 +29,7 @@ impl Worker {
     }
 
     /// The topic, the ID and the record in `<topic>/<id>.<extension>`.
-    fn read(&self, file: &Path) -> Result<(String, String, Record), SinkError> {
+    fn read(&self, file: &Path) -> Result<SetAsideRecord, SinkError> {
         let directory = file.parent().and_then(Path::file_name).unwrap_or_default();
         let topic = self.config.topics.iter().find(|topic| *topic.name == *directory);
         let topic = topic.ok_or_else(|| SinkError::set_aside("its topic is no longer configured"))?;
@@ -34,7 +41,7 @@ impl Worker {
         let listener = id.split('-').next().unwrap_or_default();
         let record = Record::restore(topic, listener, value).map_err(SinkError::set_aside)?;
         check_size(&self.config, &record)?;
-        Ok((topic.name.clone(), id, record))
+        Ok(SetAsideRecord { topic: topic.name.clone(), id, record })
     }
 
     fn send(&mut self, listener: &str, topic: &str, id: &str, record: &Record) -> Result<u64, SinkError> {

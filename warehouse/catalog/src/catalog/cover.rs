@@ -86,10 +86,10 @@ impl Cover {
             let ranges = union.0.entry(listener.clone()).or_default();
             ranges.extend(more);
             ranges.sort_unstable();
-            ranges.dedup_by(|next, range| {
-                let is_joined = next.0 <= range.1.saturating_add(1);
+            ranges.dedup_by(|(next_first, next_last), (_, last)| {
+                let is_joined = *next_first <= last.saturating_add(1);
                 if is_joined {
-                    range.1 = range.1.max(next.1);
+                    *last = (*last).max(*next_last);
                 }
                 is_joined
             });
@@ -112,10 +112,10 @@ impl Cover {
             let mut left = Vec::new();
             for (first, last) in ranges.iter().copied() {
                 let mut next = Some(first);
-                let reached = &holes[holes.partition_point(|hole| hole.1 < first)..];
-                for hole in reached.iter().take_while(|hole| hole.0 <= last) {
-                    left.extend(next.filter(|next| *next < hole.0).map(|next| (next, hole.0 - 1)));
-                    next = hole.1.checked_add(1);
+                let reached = &holes[holes.partition_point(|(_, hole_last)| *hole_last < first)..];
+                for &(hole_first, hole_last) in reached.iter().take_while(|(hole_first, _)| *hole_first <= last) {
+                    left.extend(next.filter(|next| *next < hole_first).map(|next| (next, hole_first - 1)));
+                    next = hole_last.checked_add(1);
                 }
                 left.extend(next.filter(|next| *next <= last).map(|next| (next, last)));
             }

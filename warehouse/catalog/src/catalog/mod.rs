@@ -110,10 +110,10 @@ pub async fn load(storage: &Storage, listed: Option<(u64, &ObjectMeta)>) -> Resu
 pub async fn salvage(storage: &Storage, versions: &Versions, day: Day) -> Result<(Manifest, Vec<Path>)> {
     let mut whole = None;
     let mut damaged = Vec::new();
-    for listed in versions.all(day).rev() {
-        match load(storage, Some(listed)).await {
+    for (version, meta) in versions.all(day).rev() {
+        match load(storage, Some((version, meta))).await {
             Ok(manifest) => whole = whole.or(Some(manifest)),
-            Err(Error::DamagedManifest(_)) => damaged.push(listed.1.location.clone()),
+            Err(Error::DamagedManifest(_)) => damaged.push(meta.location.clone()),
             // An old version has been pruned.
             Err(Error::Conflict) if whole.is_some() => (),
             Err(error) => return Err(error),
@@ -165,9 +165,20 @@ pub async fn commit(storage: &Storage, table: Table, day: Day, manifest: &mut Ma
 
 /// Parsed manifests.
 #[derive(Debug, Default)]
-pub struct ManifestCache(Mutex<(HashMap<Path, CachedManifest>, u64)>);
+pub struct ManifestCache(Mutex<CachedManifests>);
 
-type CachedManifest = (ObjectMeta, Arc<Manifest>);
+#[derive(Debug, Default)]
+struct CachedManifests {
+    by_path: HashMap<Path, CachedManifest>,
+    /// The stored size of all that was added since the cache was last emptied.
+    bytes: u64,
+}
+
+#[derive(Debug)]
+struct CachedManifest {
+    meta: ObjectMeta,
+    manifest: Arc<Manifest>,
+}
 
 impl ManifestCache {
     /// The manifest that a listing names, which is read only if the cache lacks it.
@@ -175,16 +186,17 @@ impl ManifestCache {
         let Some((_, meta)) = listed else { return Ok(Arc::default()) };
         let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // A catalog that was deleted and rebuilt uses the same names again.
-        if let Some((_, manifest)) = lock().0.get(&meta.location).filter(|(cached, _)| cached == meta) {
-            return Ok(Arc::clone(manifest));
+        if let Some(cached) = lock().by_path.get(&meta.location).filter(|cached| cached.meta == *meta) {
+            return Ok(Arc::clone(&cached.manifest));
         }
         let manifest = Arc::new(load(storage, listed).await?);
         let mut cache = lock();
-        if cache.1 + meta.size > CACHE_BYTES_MAX {
-            *cache = Default::default();
+        if cache.bytes + meta.size > CACHE_BYTES_MAX {
+            *cache = CachedManifests::default();
         }
-        cache.1 += meta.size;
-        cache.0.insert(meta.location.clone(), (meta.clone(), Arc::clone(&manifest)));
+        cache.bytes += meta.size;
+        let cached = CachedManifest { meta: meta.clone(), manifest: Arc::clone(&manifest) };
+        cache.by_path.insert(meta.location.clone(), cached);
         Ok(manifest)
     }
 }

@@ -47,5 +47,5 @@ fn time_range(footer: &ParquetMetaData, column: &str) -> Option<(i64, i64)> {
         Some((*statistics.min_opt()?, *statistics.max_opt()?))
     };
     let ranges: Vec<_> = footer.row_groups().iter().map(of_group).collect::<Option<_>>()?;
-    ranges.into_iter().reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
+    ranges.into_iter().reduce(|(first, last), (min, max)| (first.min(min), last.max(max)))
 }

@@ -26,16 +26,23 @@ fn entries(map: &MapArray, row: usize) -> Range<usize> {
     map.value_offsets()[row] as usize..map.value_offsets()[row + 1] as usize
 }
 
+/// A column of maps, with the keys and the values of all its rows.
+struct MapColumn<'b, V> {
+    map: &'b MapArray,
+    keys: &'b StringArray,
+    values: &'b V,
+}
+
 /// The columns of a batch of `metrics`.
 pub(super) struct Columns<'b> {
     pub(super) names: &'b StringArray,
     pub(super) times: &'b TimestampMicrosecondArray,
     kinds: &'b StringArray,
     hosts: &'b StringArray,
-    tags: (&'b MapArray, &'b StringArray, &'b StringArray),
+    tags: MapColumn<'b, StringArray>,
     samples: &'b Int64Array,
     sketches: &'b BinaryArray,
-    percentiles: (&'b MapArray, &'b StringArray, &'b Float64Array),
+    percentiles: MapColumn<'b, Float64Array>,
     numbers: Vec<&'b Float64Array>,
 }
 
@@ -50,18 +57,22 @@ impl<'b> Columns<'b> {
             times: column("timestamp")?.as_primitive_opt()?,
             kinds: column("kind")?.as_string_opt()?,
             hosts: column("hostname")?.as_string_opt()?,
-            tags: (tags, tags.keys().as_string_opt()?, tags.values().as_string_opt()?),
+            tags: MapColumn { map: tags, keys: tags.keys().as_string_opt()?, values: tags.values().as_string_opt()? },
             samples: column("samples")?.as_primitive_opt()?,
             sketches: column("sketch")?.as_binary_opt()?,
-            percentiles: (percentiles, percentiles.keys().as_string_opt()?, percentiles.values().as_primitive_opt()?),
+            percentiles: MapColumn {
+                map: percentiles,
+                keys: percentiles.keys().as_string_opt()?,
+                values: percentiles.values().as_primitive_opt()?,
+            },
             numbers: MEASURES.iter().map(|it| column(it.source)?.as_primitive_opt()).collect::<Option<_>>()?,
         })
     }
 
     /// Writes what tells a row's series from others of its name: its kind, host and tags.
     pub(super) fn write_key(&self, row: usize, key: &mut Vec<u8>) {
-        let (tags, keys, values) = self.tags;
-        let tags = entries(tags, row).flat_map(|at| [(keys, at), (values, at)]);
+        let MapColumn { map, keys, values } = self.tags;
+        let tags = entries(map, row).flat_map(|at| [(keys, at), (values, at)]);
         key.clear();
         key.extend_from_slice(self.kinds.value(row).as_bytes());
         for (texts, at) in [(self.hosts, row)].into_iter().chain(tags) {
@@ -90,7 +101,7 @@ impl Group {
         for ((so_far, numbers), measure) in self.numbers.iter_mut().zip(&columns.numbers).zip(&MEASURES) {
             *so_far = measure.combine.apply(*so_far, get(*numbers, row, |at| numbers.value(at)));
         }
-        let (map, keys, values) = columns.percentiles;
+        let MapColumn { map, keys, values } = columns.percentiles;
         let entries = entries(map, row);
         for at in entries.clone() {
             let key = keys.value(at);

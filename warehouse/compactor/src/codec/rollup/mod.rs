@@ -30,10 +30,19 @@ pub(super) struct RollupWriter {
     rows_written: usize,
     /// The name and interval of `groups`.
     name: String,
-    interval: (i64, bool),
+    interval: Interval,
     groups: BTreeMap<Vec<u8>, Group>,
     groups_bytes: usize,
     batch: RollupRows,
+}
+
+/// The times whose rows are combined.
+#[derive(Default, PartialEq)]
+struct Interval {
+    /// Counts the minutes or hours since 1970.
+    number: i64,
+    /// An hourly rollup keeps the rows at exactly the start of an hour apart from the rest of it.
+    is_on_the_hour: bool,
 }
 
 impl RollupWriter {
@@ -44,7 +53,7 @@ impl RollupWriter {
             rows_read: 0,
             rows_written: 0,
             name: String::new(),
-            interval: (0, false),
+            interval: Interval::default(),
             groups: BTreeMap::new(),
             groups_bytes: 0,
             batch: RollupRows::new(),
@@ -88,7 +97,7 @@ impl SideWriter for RollupWriter {
             }
             let name = columns.names.value(row);
             let time = columns.times.value(row);
-            let interval = (time.div_euclid(step), is_hourly && time % step == 0);
+            let interval = Interval { number: time.div_euclid(step), is_on_the_hour: is_hourly && time % step == 0 };
             if interval != self.interval || name != self.name || self.groups_bytes > GROUPS_BYTES_MAX {
                 self.flush_groups()?;
                 name.clone_into(&mut self.name);
