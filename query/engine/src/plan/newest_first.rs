@@ -119,7 +119,8 @@ impl NewestRows {
         let table = Table::from_name(scan.table_name.table())?;
         let filters = unnormalize_cols(scan.filters.iter().cloned());
         // The trace index finds fewer objects than any window.
-        if name != table.definition().time || scan.fetch.is_some() || trace_index::wanted(&filters).is_some() {
+        let names_traces = || trace_index::wanted(&Predicate::of_filters(&filters)).is_some();
+        if name != table.definition().time || scan.fetch.is_some() || names_traces() {
             return None;
         }
         let time = sort.input.schema().maybe_index_of_column(column)?;

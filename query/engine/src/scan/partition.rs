@@ -1,6 +1,6 @@
 //! Partition pruning: checks filters against paths to find the days and hours that can hold matching rows.
 use crate::scan::time_range::{Times, is_exact};
-use arrow::array::{ArrayRef, BooleanArray, Int32Array, StringArray, TimestampMicrosecondArray};
+use arrow::array::{ArrayRef, BooleanArray, Int32Array, StringArray, StringBuilder, TimestampMicrosecondArray};
 use arrow::datatypes::SchemaRef;
 use datafusion::common::pruning::PruningStatistics;
 use datafusion::common::{Column, DFSchema, ScalarValue};
@@ -163,6 +163,23 @@ fn may_match(predicate: &PruningPredicate, ranges: &[Hours]) -> Vec<bool> {
 fn may_prune(filter: &Expr) -> bool {
     let columns = filter.column_refs();
     columns.is_empty() || columns.iter().any(|column| matches!(column.name.as_str(), TIME | "dt" | "hour"))
+}
+
+/// The partition column `dt` for rows with these times, in µs, if no path gives it. Neighbouring rows are mostly of one
+/// day, whose date is then formatted only once.
+pub(crate) fn dates(times: &[i64]) -> ArrayRef {
+    let mut dates = StringBuilder::new();
+    let mut day = i64::MIN;
+    let mut date = String::new();
+    for time in times {
+        let hour = Hour::of(*time);
+        if hour.days() != day {
+            day = hour.days();
+            date = hour.date();
+        }
+        dates.append_value(&date);
+    }
+    Arc::new(dates.finish())
 }
 
 struct Statistics(Vec<Hours>);

@@ -7,7 +7,8 @@
 use crate::permissions::{Permissions, columns_of};
 use crate::scan::forward::forward_scan;
 use crate::scan::pass_through::PassThrough;
-use crate::scan::time_range::compares_with_constants;
+use crate::scan::predicate::Predicate;
+use crate::scan::trace_index;
 use crate::service;
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
@@ -18,7 +19,7 @@ use datafusion::functions::core::expr_fn::get_field;
 use datafusion::functions::string::expr_fn::starts_with;
 use datafusion::logical_expr::expr_rewriter::unnormalize_cols;
 use datafusion::logical_expr::utils::conjunction;
-use datafusion::logical_expr::{BinaryExpr, Expr, Operator, TableProviderFilterPushDown, TableType, ident, lit};
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType, ident, lit};
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -148,34 +149,20 @@ pub(crate) fn may_be_visible(table: Table, permissions: &Permissions) -> Option<
 
 /// True for a condition that may choose what is read. Without trace ids among them, opening a trace would read all spans.
 fn is_harmless(table: Table, filter: &Expr) -> bool {
-    is_of_times(table, filter) || crate::scan::trace_index::is_only_ids(filter) || is_of_series(table, filter)
+    let predicate = Predicate::of(filter);
+    is_of_times(table, &predicate) || trace_index::is_only_ids(&predicate) || is_of_series(table, &predicate)
 }
 
 /// True for a comparison of constants with the sort columns of a table of series. Without those, each PromQL selector
 /// would read all samples.
-fn is_of_series(table: Table, filter: &Expr) -> bool {
+fn is_of_series(table: Table, predicate: &Predicate) -> bool {
     let definition = table.definition();
-    let is_sorted = |expr: &Expr| expr.try_as_col().is_some_and(|it| definition.order.contains(&it.name.as_str()));
-    match filter {
-        Expr::BinaryExpr(BinaryExpr { left, op: Operator::And | Operator::Or, right }) => {
-            is_of_series(table, left) && is_of_series(table, right)
-        }
-        comparison => definition.series().is_some() && compares_with_constants(comparison, is_sorted),
-    }
+    definition.series().is_some() && predicate.only_compares(&|column| definition.order.contains(&column))
 }
 
 /// True for a comparison of a row's time or partition with constants: it reveals nothing about a row but its time, and
 /// never fails.
-pub(crate) fn is_of_times(table: Table, filter: &Expr) -> bool {
-    let is_time = |expr: &Expr| {
-        let Expr::Column(column) = expr else { return false };
-        let partition = PARTITION_COLUMNS.iter().any(|(name, _)| *name == column.name);
-        partition || column.name == table.definition().time
-    };
-    match filter {
-        Expr::BinaryExpr(BinaryExpr { left, op: Operator::And | Operator::Or, right }) => {
-            is_of_times(table, left) && is_of_times(table, right)
-        }
-        comparison => compares_with_constants(comparison, is_time),
-    }
+pub(crate) fn is_of_times(table: Table, predicate: &Predicate) -> bool {
+    let is_partition = |column: &str| PARTITION_COLUMNS.iter().any(|(name, _)| *name == column);
+    predicate.only_compares(&|column| column == table.definition().time || is_partition(column))
 }

@@ -5,6 +5,7 @@
 use crate::scan::forward::forward_scan;
 use crate::scan::objects::{Object, Reading, summary_of};
 use crate::scan::partition::Pruning;
+use crate::scan::predicate::Predicate;
 use crate::scan::restricted::is_of_times;
 use crate::scan::snapshot::Sources;
 use crate::scan::table::FactTable;
@@ -81,7 +82,7 @@ impl Rollups {
         let names: Vec<&str> = columns.iter().map(|at| schema.field(*at).name().as_str()).collect();
         let mut plans = vec![unrolled(state, &rest, &names, filters).await?];
         if !stored.is_empty() {
-            let filters_first = !filters.iter().all(|filter| is_of_times(Table::Metrics, filter));
+            let filters_first = !filters.iter().all(|filter| is_of_times(Table::Metrics, &Predicate::of(filter)));
             let reading = Reading { projection: Some(columns), filters_first, ..Reading::default() };
             plans.push(warehouse.read(state, self.schema.clone(), stored, reading)?);
         }

@@ -61,7 +61,8 @@ impl SeriesScan {
     ) -> Result<BoxStream<'static, Result<RecordBatch>>> {
         let table = self.table;
         let definition = self.table.definition();
-        if !permissions.sees_table(table) || self.times.0 > self.times.1 {
+        let (first, last) = self.times;
+        if !permissions.sees_table(table) || first > last {
             return Ok(futures::stream::empty().boxed());
         }
         let plain = table.schema();

@@ -95,11 +95,13 @@ impl FactTable {
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let (hot, warehouse) = self.sources.get().await?;
         let pruning = Pruning::new(state, &self.schema, filters);
-        let indexed = match trace_index::wanted(filters).filter(|_| self.table == Table::Spans) {
-            Some(ids) => warehouse.with_traces(state, &ids).await?,
+        let predicates = Predicate::of_filters(filters);
+        let traces = trace_index::wanted(&predicates).filter(|_| self.table == Table::Spans);
+        let indexed = match &traces {
+            Some(ids) => warehouse.with_traces(state, ids).await?,
             None => None,
         };
-        let is_lookup = indexed.is_some() && filters.iter().all(trace_index::is_only_ids);
+        let is_lookup = indexed.is_some() && predicates.iter().all(trace_index::is_only_ids);
         let mut objects = match indexed {
             Some(objects) => pruning.keep(objects, |object| Hours::of_partition(object.path.partition))?,
             None => warehouse.list(self.table, &pruning).await?,
@@ -107,11 +109,10 @@ impl FactTable {
         objects.retain(|object| !self.left_out.contains(&object.path));
         let time = self.table.definition().time;
         let times = Times::of(time, filters);
-        let predicates = Predicate::of_filters(filters);
         let reading = Reading {
             // Most rows in the remaining objects fall within the requested time range. But a filter above the scan would
             // hold the newest messages back, and the sort would learn too late that it needs no others.
-            filters_first: !filters.iter().all(|filter| is_of_times(self.table, filter))
+            filters_first: !predicates.iter().all(|predicate| is_of_times(self.table, predicate))
                 || (self.table == Table::Messages && pruning.has_window()),
             is_selective: (self.table == Table::Spans || self.table.definition().series().is_some())
                 && !filters.is_empty(),
@@ -160,7 +161,7 @@ impl FactTable {
         }
         if !within.is_empty() {
             let reading = Reading { projection: projection.cloned(), limit, ..reading };
-            inputs.push(match trace_index::wanted(filters).filter(|_| is_lookup) {
+            inputs.push(match traces.filter(|_| is_lookup) {
                 Some(ids) => warehouse.scan_traces(state, within, ids, reading).await?,
                 None => warehouse.scan(state, self.table, within, reading)?,
             });

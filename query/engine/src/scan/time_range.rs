@@ -31,9 +31,8 @@ pub(crate) fn is_exact(time: &str, filter: &Expr) -> bool {
 pub(crate) fn range(time: &str, predicate: &Predicate) -> Option<Range> {
     match predicate {
         Predicate::And(sides) => {
-            let (a, b) = range(time, &sides[0])?;
-            let (c, d) = range(time, &sides[1])?;
-            Some((a.max(c), b.min(d)))
+            let [left, right] = &**sides;
+            Some(intersection(range(time, left)?, range(time, right)?))
         }
         Predicate::Test(Subject::Column(column), op) if column == time => match op {
             Op::Compare(operator, constant) => compared(*operator, micros(constant)?),
@@ -42,6 +41,10 @@ pub(crate) fn range(time: &str, predicate: &Predicate) -> Option<Range> {
         },
         _ => None,
     }
+}
+
+fn intersection((first, last): Range, (other_first, other_last): Range) -> Range {
+    (first.max(other_first), last.min(other_last))
 }
 
 fn compared(op: Operator, micros: i64) -> Option<Range> {
@@ -53,10 +56,6 @@ fn compared(op: Operator, micros: i64) -> Option<Range> {
         Operator::Lt => Some((i64::MIN, micros.checked_sub(1)?)),
         _ => None,
     }
-}
-
-fn is_time(time: &str, expr: &Expr) -> bool {
-    matches!(expr, Expr::Column(column) if column.name == time)
 }
 
 fn micros(constant: &ScalarValue) -> Option<i64> {
@@ -71,22 +70,7 @@ fn is_of_time(time: &str, filter: &Expr) -> bool {
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::And | Operator::Or, right }) => {
             is_of_time(time, left) && is_of_time(time, right)
         }
-        comparison => compares_with_constants(comparison, |expr| is_time(time, expr)),
-    }
-}
-
-/// True for a single comparison of the target expression with constants.
-pub(crate) fn compares_with_constants(filter: &Expr, is_meant: impl Fn(&Expr) -> bool) -> bool {
-    let is_constant = |expr: &Expr| matches!(expr, Expr::Literal(..));
-    match filter {
-        Expr::BinaryExpr(BinaryExpr {
-            left,
-            op: Operator::Eq | Operator::NotEq | Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq,
-            right,
-        }) => (is_meant(left) && is_constant(right)) || (is_constant(left) && is_meant(right)),
-        Expr::Between(between) => is_meant(&between.expr) && is_constant(&between.low) && is_constant(&between.high),
-        Expr::InList(list) => is_meant(&list.expr) && list.list.iter().all(is_constant),
-        _ => false,
+        comparison => Predicate::of(comparison).only_compares(&|column| column == time),
     }
 }
 
@@ -103,8 +87,7 @@ impl Times {
     pub(crate) fn of(time: &str, filters: &[Expr]) -> Times {
         let filters: Vec<Expr> = filters.iter().filter(|filter| is_of_time(time, filter)).cloned().collect();
         let ranges = filters.iter().map(|filter| range(time, &Predicate::of(filter))).collect::<Option<Vec<Range>>>();
-        let both = |all: Range, one: Range| (all.0.max(one.0), all.1.min(one.1));
-        let range = ranges.map(|ranges| ranges.into_iter().fold((i64::MIN, i64::MAX), both));
+        let range = ranges.map(|ranges| ranges.into_iter().fold((i64::MIN, i64::MAX), intersection));
         Times { filter: conjunction(filters), range }
     }
 

@@ -7,6 +7,7 @@ use crate::scan::forward::forward_scan;
 use crate::scan::objects::{Object, Reading, summary_of};
 use crate::scan::partition::Pruning;
 use crate::scan::pass_through::PassThrough;
+use crate::scan::predicate::Predicate;
 use crate::scan::snapshot::Sources;
 use crate::scan::store::REQUESTS_MAX;
 use crate::scan::table::FactTable;
@@ -83,7 +84,9 @@ impl Summaries {
         _limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let columns = projection.cloned().unwrap_or_else(|| (0..self.schema().fields().len()).collect());
-        let Some(sources) = self.stored.as_ref().filter(|_| trace_index::wanted(filters).is_none()) else {
+        let Some(sources) =
+            self.stored.as_ref().filter(|_| trace_index::wanted(&Predicate::of_filters(filters)).is_none())
+        else {
             return computed(state, Arc::clone(&self.spans), filters, columns).await;
         };
         let (_, warehouse) = sources.get().await?;
@@ -131,7 +134,9 @@ impl Warehouse {
     async fn is_within(&self, object: &Object, times: &Times) -> bool {
         let Ok(footer) = self.open(object.meta.clone()).reader().get_metadata(None).await else { return false };
         let mut bounds = footer.row_groups().iter().map(|group| footers::bounds(group, TIME));
-        bounds.all(|bounds| bounds.zip(times.range()).is_some_and(|(is, wanted)| wanted.0 <= is.0 && is.1 <= wanted.1))
+        bounds.all(|bounds| {
+            bounds.zip(times.range()).is_some_and(|((min, max), (first, last))| first <= min && max <= last)
+        })
     }
 }
 

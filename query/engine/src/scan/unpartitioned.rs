@@ -1,6 +1,7 @@
 //! Objects with rows from many hours (`Partition::Unknown`), whose `dt` and `hour` come from `timestamp` rather than
 //! the path. Partition filters never prune these objects, but their pages are pruned by time.
-use arrow::array::{Array, ArrayRef, Int32Array, RecordBatch, StringBuilder, TimestampMicrosecondArray};
+use crate::scan::partition::dates;
+use arrow::array::{Array, Int32Array, RecordBatch, TimestampMicrosecondArray};
 use arrow::datatypes::{DataType, Field, Schema};
 use datafusion::common::{internal_datafusion_err, internal_err};
 use datafusion::datasource::table_schema::TableSchema;
@@ -122,17 +123,4 @@ impl PhysicalExpr for PartOf {
     fn fmt_sql(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
-}
-
-fn dates(times: &[i64]) -> ArrayRef {
-    let mut dates = StringBuilder::new();
-    let mut last = (i64::MIN, String::new());
-    for time in times {
-        let hour = Hour::of(*time);
-        if hour.days() != last.0 {
-            last = (hour.days(), hour.date());
-        }
-        dates.append_value(&last.1);
-    }
-    Arc::new(dates.finish())
 }

@@ -3,9 +3,10 @@
 use crate::error::HotError;
 use crate::memory::batches::measured;
 use crate::scan::hot::{HotReply, HotSnapshot, Place, Request};
+use crate::scan::partition::dates;
 use crate::scan::predicate::{self, Predicate};
-use arrow::array::{Array, ArrayRef, Int32Array, RecordBatch, RecordBatchOptions, StringArray};
-use arrow::array::{BooleanArray, StringBuilder, TimestampMicrosecondArray};
+use arrow::array::{Array, ArrayRef, Int32Array, RecordBatch, RecordBatchOptions};
+use arrow::array::{BooleanArray, TimestampMicrosecondArray};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::SchemaRef;
 use datafusion::common::{internal_datafusion_err, internal_err};
@@ -208,7 +209,7 @@ impl Columns {
                 Ok(place) if place < batch.num_columns() => Ok(Arc::clone(batch.column(place))),
                 _ => internal_err!("no column {at}"),
             },
-            Some(0) => dates(self.times(batch)?),
+            Some(0) => Ok(dates(self.times(batch)?.values())),
             Some(1) => hours(self.times(batch)?),
             Some(_) => internal_err!("no column {at}"),
         });
@@ -319,20 +320,6 @@ async fn cold(
 fn slices(batch: RecordBatch, rows_max: usize) -> impl Stream<Item = Result<RecordBatch>> {
     let starts = (0..batch.num_rows()).step_by(rows_max);
     stream::iter(starts).map(move |start| Ok(batch.slice(start, rows_max.min(batch.num_rows() - start))))
-}
-
-fn dates(times: &TimestampMicrosecondArray) -> Result<ArrayRef> {
-    let mut dates = StringBuilder::new();
-    let mut last = (i64::MIN, String::new());
-    for time in times.values() {
-        let hour = Hour::of(*time);
-        if hour.days() != last.0 {
-            last = (hour.days(), hour.date());
-        }
-        dates.append_value(&last.1);
-    }
-    let dates: StringArray = dates.finish();
-    Ok(Arc::new(dates))
 }
 
 fn hours(times: &TimestampMicrosecondArray) -> Result<ArrayRef> {

@@ -9,7 +9,8 @@
 //! | [`terms`] | the terms that a row must contain | search indexes, and the pages of objects without one |
 //!
 //! The filters that DataFusion pushes into Parquet come later, as physical expressions; [`physical`] reads those.
-//! Time ranges, trace IDs and a restricted reader's loggers choose objects rather than rows, and have their own code.
+//! Predicates also choose objects: `time_range` finds the times that they allow, `trace_index` the traces that they
+//! name, and `restricted` those that are safe to apply to rows that the reader may not see.
 //!
 //! **Invariant.** Apart from its [`Predicate::Unknown`] parts, a predicate means exactly what its expression means,
 //! also for nulls. Only its users approximate, and each keeps at least the rows for which it is true.
@@ -115,6 +116,22 @@ impl Predicate {
         }
     }
 
+    /// True if it only compares columns with constants, and `is_meant` accepts the name of each. Such a predicate cannot
+    /// fail, whatever a row holds. `dt = '2026-01-02' or hour in (3, 4)` is one, but `cast(dt as int) = 1` is not.
+    pub(crate) fn only_compares(&self, is_meant: &impl Fn(&str) -> bool) -> bool {
+        match self {
+            Predicate::And(sides) | Predicate::Or(sides) => sides.iter().all(|side| side.only_compares(is_meant)),
+            // `not between` and `not in`. The planner rewrites the other negations of comparisons.
+            Predicate::Not(inner) => {
+                matches!(**inner, Predicate::Test(_, Op::Between { .. } | Op::In(_))) && inner.only_compares(is_meant)
+            }
+            Predicate::Test(Subject::Column(column), Op::Compare(..) | Op::Between { .. } | Op::In(_)) => {
+                is_meant(column)
+            }
+            _ => false,
+        }
+    }
+
     /// Recognises a single operator. This is where a new one is added.
     fn of_test(filter: &Expr) -> Option<Predicate> {
         let constant = |expr: &Expr| expr.as_literal().cloned();
@@ -193,7 +210,7 @@ impl Subject {
 }
 
 /// `None` unless the constant is a text, and not null.
-fn as_text(constant: &ScalarValue) -> Option<&str> {
+pub(crate) fn as_text(constant: &ScalarValue) -> Option<&str> {
     constant.try_as_str().flatten()
 }
 
@@ -217,6 +234,25 @@ mod tests {
     use datafusion::functions::core::expr_fn::get_field;
     use datafusion::logical_expr::{ident, lit};
     use metlog_model::table::Table;
+
+    #[test]
+    fn only_plain_comparisons_of_the_meant_column_count() {
+        let hour = || ident("hour");
+        for (filter, expected) in [
+            (hour().not_eq(lit(3)), true),
+            (lit(3).lt(hour()).and(hour().not_between(lit(5), lit(7))), true),
+            (hour().eq(lit(3)).or(hour().in_list(vec![lit(5), lit(7)], true)), true),
+            (hour().eq(lit(3)).or(ident("pid").eq(lit(3))), false),
+            (hour().in_list(vec![lit(5), ident("pid")], false), false),
+            (datafusion::logical_expr::cast(hour(), DataType::Int8).eq(lit(3)), false),
+            ((lit(1) / hour()).eq(lit(3)), false),
+            (hour().not_like(lit("3%")), false),
+            (hour().is_null(), false),
+            (lit(true), false),
+        ] {
+            assert_eq!(Predicate::of(&filter).only_compares(&|column| column == "hour"), expected, "{filter}");
+        }
+    }
 
     #[test]
     fn each_source_takes_only_what_cannot_lose_a_row() {

@@ -141,15 +141,22 @@ struct Disk {
 /// Positions count all bytes since the start; an entry is in the file at its position modulo the file's size.
 #[derive(Default)]
 struct Index {
-    entries: HashMap<Key, (u64, usize)>,
+    entries: HashMap<Key, Slot>,
     oldest_first: VecDeque<(u64, Key)>,
     end: u64,
+}
+
+/// Where an entry's bytes are.
+#[derive(Clone, Copy)]
+struct Slot {
+    position: u64,
+    length: usize,
 }
 
 impl Disk {
     fn get(&self, key: &Key) -> Option<Bytes> {
         let index = lock(&self.index);
-        let (position, length) = *index.entries.get(key)?;
+        let Slot { position, length } = *index.entries.get(key)?;
         let mut bytes = vec![0; length];
         self.file.read_exact_at(&mut bytes, position % self.bytes_max).ok()?;
         Some(bytes.into())
@@ -172,7 +179,7 @@ impl Disk {
         }
         self.file.write_all_at(bytes, position % self.bytes_max)?;
         index.oldest_first.push_back((position, key));
-        index.entries.insert(key, (position, bytes.len()));
+        index.entries.insert(key, Slot { position, length: bytes.len() });
         Ok(())
     }
 }

@@ -4,7 +4,7 @@ mod digest;
 mod rows;
 
 use crate::scan::objects::Object;
-use crate::scan::time_range::compares_with_constants;
+use crate::scan::predicate::{Op, Predicate, Subject, as_text};
 use crate::scan::warehouse::Warehouse;
 use arrow::array::AsArray;
 use arrow::datatypes::Int64Type;
@@ -12,7 +12,7 @@ use datafusion::catalog::Session;
 use datafusion::common::runtime::SpawnedTask;
 use datafusion::common::{ScalarValue, exec_datafusion_err};
 use datafusion::error::{DataFusionError, Result};
-use datafusion::logical_expr::{Expr, Operator};
+use datafusion::logical_expr::Operator;
 use digest::Digest;
 use futures::{StreamExt, TryStreamExt};
 use metlog_catalog::catalog::covered_segments;
@@ -41,52 +41,45 @@ const TRACES_MAX: usize = 1_000;
 /// Maximum number of concurrent object requests.
 const REQUESTS_AT_ONCE: usize = 32;
 
-/// The traces that the filters restrict rows to, if any: `trace_id = '…'` or `trace_id in (…)`.
-pub(crate) fn wanted(filters: &[Expr]) -> Option<BTreeSet<String>> {
-    filters.iter().find_map(of_filter).filter(|ids| ids.len() <= TRACES_MAX)
+/// The traces that the predicates restrict rows to, if any: `trace_id = '…'` or `trace_id in (…)`.
+pub(crate) fn wanted(predicates: &[Predicate]) -> Option<BTreeSet<String>> {
+    predicates.iter().find_map(named_ids).filter(|ids| ids.len() <= TRACES_MAX)
 }
 
-/// True for a filter that does nothing but name traces, and so cannot fail.
-pub(crate) fn is_only_ids(filter: &Expr) -> bool {
-    match filter {
-        Expr::BinaryExpr(both) if both.op == Operator::Or => is_only_ids(&both.left) && is_only_ids(&both.right),
-        other => of_filter(other).is_some() && compares_with_constants(other, |of| matches!(of, Expr::Column(_))),
-    }
-}
-
-fn of_filter(filter: &Expr) -> Option<BTreeSet<String>> {
-    match filter {
-        Expr::BinaryExpr(both) => match both.op {
-            Operator::Eq if is_column(&both.left) => Some(BTreeSet::from([text(&both.right)?])),
-            Operator::Eq if is_column(&both.right) => Some(BTreeSet::from([text(&both.left)?])),
-            Operator::Or => {
-                let mut ids = of_filter(&both.left)?;
-                ids.append(&mut of_filter(&both.right)?);
-                Some(ids)
-            }
-            Operator::And => of_filter(&both.left).or_else(|| of_filter(&both.right)),
-            _ => None,
-        },
-        Expr::InList(list) if !list.negated && is_column(&list.expr) => list.list.iter().map(text).collect(),
-        _ => None,
-    }
-}
-
-fn is_column(of: &Expr) -> bool {
-    match of {
-        Expr::Column(column) => column.name == COLUMN,
-        Expr::Cast(cast) => is_column(&cast.expr),
+/// True for a predicate that does nothing but name traces, and so cannot fail.
+pub(crate) fn is_only_ids(predicate: &Predicate) -> bool {
+    match predicate {
+        Predicate::Or(sides) => sides.iter().all(is_only_ids),
+        Predicate::Test(Subject::Column(_), _) => named_ids(predicate).is_some(),
         _ => false,
     }
 }
 
-fn text(of: &Expr) -> Option<String> {
-    match of {
-        Expr::Literal(
-            ScalarValue::Utf8(Some(text)) | ScalarValue::Utf8View(Some(text)) | ScalarValue::LargeUtf8(Some(text)),
-            _,
-        ) => Some(text.clone()),
+/// The IDs of which a row must have one to satisfy the predicate; `None` if it may have any.
+fn named_ids(predicate: &Predicate) -> Option<BTreeSet<String>> {
+    let id = |constant: &ScalarValue| as_text(constant).map(str::to_owned);
+    match predicate {
+        Predicate::And(sides) => sides.iter().find_map(named_ids),
+        Predicate::Or(sides) => {
+            let [left, right] = &**sides;
+            let mut ids = named_ids(left)?;
+            ids.append(&mut named_ids(right)?);
+            Some(ids)
+        }
+        Predicate::Test(subject, op) if is_trace_id(subject) => match op {
+            Op::Compare(Operator::Eq, constant) => Some(BTreeSet::from([id(constant)?])),
+            Op::In(constants) => constants.iter().map(id).collect(),
+            _ => None,
+        },
         _ => None,
+    }
+}
+
+fn is_trace_id(subject: &Subject) -> bool {
+    match subject {
+        Subject::Column(column) => column == COLUMN,
+        Subject::Cast { of, can_fail: true, .. } => is_trace_id(of),
+        _ => false,
     }
 }
 
@@ -267,7 +260,7 @@ mod tests {
             (vec![col(COLUMN).eq(col("name"))], None),
             (vec![], None),
         ] {
-            assert_eq!(wanted(&filters), expected, "{filters:?}");
+            assert_eq!(wanted(&Predicate::of_filters(&filters)), expected, "{filters:?}");
         }
     }
 }

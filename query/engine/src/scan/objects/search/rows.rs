@@ -31,10 +31,17 @@ use std::sync::Arc;
 /// So few rows are not worth preparing DataFusion's reader for a sort's filter that may tighten in the meantime.
 const UNFILTERED_ROWS_MAX: usize = 256;
 
+/// One section of a search index.
+struct IndexSection {
+    directory: Arc<Directory>,
+    /// Its position among the directory's sections.
+    at: usize,
+}
+
 /// Consecutive rows of an object: a section of its index, or else some row groups.
 pub(super) struct RowRange {
     pub(super) rows: Range<usize>,
-    section: Option<(Arc<Directory>, usize)>,
+    section: Option<IndexSection>,
     /// Where an embedded section is. It is read only if the times of the rows do not rule them out.
     place: Option<Place>,
     /// True once the conditions on times have been applied.
@@ -47,7 +54,7 @@ impl RowRange {
     }
 
     pub(super) fn section(&self) -> Option<&Section> {
-        self.section.as_ref().map(|(directory, at)| &directory.sections[*at])
+        self.section.as_ref().map(|IndexSection { directory, at }| &directory.sections[*at])
     }
 }
 
@@ -76,7 +83,7 @@ impl Reader {
     /// The footer for reading some rows of a range, or for choosing them. Only skipping pages needs the page index.
     pub(super) async fn footer(&self, wanted: Option<(&RowRange, &Selection)>) -> Result<Arc<ParquetMetaData>> {
         let beside = wanted.and_then(|(row_range, _)| row_range.section.as_ref().filter(|_| row_range.place.is_none()));
-        let directory = beside.map(|(directory, _)| directory);
+        let directory = beside.map(|section| &section.directory);
         let skips_pages = wanted.is_some_and(|(row_range, selection)| selection.has_gaps_in(&row_range.rows))
             || directory.is_some_and(|directory| directory.sections.len() != 1);
         let without_page_index = (!skips_pages).then(ArrowReaderOptions::new);
@@ -99,7 +106,7 @@ impl Reader {
             for (at, section) in directory.sections.iter().enumerate() {
                 if bytes.contains(&(at as u64 * object.meta.size / directory.sections.len() as u64)) {
                     row_ranges.push(RowRange {
-                        section: Some((Arc::clone(directory), at)),
+                        section: Some(IndexSection { directory: Arc::clone(directory), at }),
                         ..RowRange::new(section.rows.clone())
                     });
                 }
@@ -156,7 +163,7 @@ impl Reader {
         let required = &self.partition.scan.reading.required;
         let first = row_range.rows.start;
         let rows = row_range.rows.len();
-        if let Some((index, (directory, at))) = self.index.as_ref().zip(row_range.section.as_ref()) {
+        if let Some((index, IndexSection { directory, at })) = self.index.as_ref().zip(row_range.section.as_ref()) {
             self.search.counters.indexes.add(1);
             let clauses = self.key_sets(required, &directory.indexed, row_range).await?;
             let found = index.candidates(&directory.sections[*at], &clauses).await;
@@ -191,7 +198,8 @@ impl Reader {
             return Ok(stream::empty().boxed());
         }
         if let Some((index, place)) = self.index.as_ref().zip(row_range.place.as_ref()) {
-            row_range.section = index.embedded(place, row_range.rows.clone()).await.map(|directory| (directory, 0));
+            row_range.section =
+                index.embedded(place, row_range.rows.clone()).await.map(|directory| IndexSection { directory, at: 0 });
         }
         let mut selection = self.candidates(&row_range).await?;
         row_range.is_chosen_by_time = overlap == Overlap::Whole;

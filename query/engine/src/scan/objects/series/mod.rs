@@ -102,7 +102,8 @@ impl SeriesFilter {
         let chunks = footer.row_group(group).columns();
         let rows = footer.row_group(group).num_rows().max(0) as usize;
         let leaf = |name: &str| chunks.iter().position(|chunk| chunk.column_path().parts() == [name]);
-        if self.times_of(footer, group).is_some_and(|(min, max)| max < self.times.0 || min > self.times.1) {
+        let (first, last) = self.times;
+        if self.times_of(footer, group).is_some_and(|(min, max)| max < first || min > last) {
             return None;
         }
         let mut selection = RowSelection::from(vec![RowSelector::select(rows)]);
@@ -156,7 +157,8 @@ impl SeriesFilter {
             if !selection.selects_any() {
                 return Ok(stream::empty().boxed());
             }
-            let is_inside = |(min, max): (i64, i64)| filter.times.0 <= min && max <= filter.times.1;
+            let (first, last) = filter.times;
+            let is_inside = |(min, max): (i64, i64)| first <= min && max <= last;
             let is_in_time = groups.iter().all(|group| filter.times_of(&footer, *group).is_some_and(is_inside));
             let text_bytes = groups.iter().map(|group| text_bytes(footer.row_group(*group))).fold(1, usize::max);
             let batch_rows = batch_rows.min(COLUMN_BYTES_MAX.div_ceil(text_bytes));
