@@ -59,6 +59,8 @@ fn is_untimed(span: &Span) -> bool {
 }
 
 /// The times of the piece that knows best. Those of two hosts are never mixed, because their clocks differ.
+///
+/// Searches rank traces without loading them, so `joined_summaries` in `find/sql.rs` has this rule in SQL.
 fn times(one: &Span, other: &Span) -> Range<u64> {
     let rank = |span: &Span| (span.duration() > 0, span.kind == SpanKind::Client, span.kind == SpanKind::Server);
     match rank(one).cmp(&rank(other)) {

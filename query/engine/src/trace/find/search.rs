@@ -163,6 +163,20 @@ impl Search {
         self.trace_min.is_some() || self.trace_max.is_some()
     }
 
+    fn needs_durations(&self) -> bool {
+        self.has_trace_duration() || matches!(self.order, Order::Longest | Order::Shortest)
+    }
+
+    /// The query for the summaries of the traces that it may find. Stored ones mix the clocks of a span's halves, so
+    /// they are made afresh if the range has halves, and durations decide the result.
+    fn summaries_around(&self, has_halves: bool) -> String {
+        let around = sql::near(self.from.saturating_sub(MARGIN_NANOS), self.until.saturating_add(MARGIN_NANOS));
+        match has_halves && self.needs_durations() {
+            true => sql::joined_summaries(&around),
+            false => format!("select * from trace_summaries where {around}"),
+        }
+    }
+
     /// How many traces there are up to the end of the page.
     fn end(&self) -> usize {
         self.offset.saturating_add(self.limit).min(isize::MAX.unsigned_abs())
@@ -213,7 +227,8 @@ impl Traces {
         };
         let mut condition = search.condition();
         if search.has_trace_duration() {
-            let traces = search.whole_traces(&self.summaries_around(search).await?, "true");
+            let summaries = search.summaries_around(self.has_halves(search).await?);
+            let traces = search.whole_traces(&summaries, "true");
             condition = format!("{condition} and trace_id in (select trace_id {traces})");
         }
         self.spans_by(&condition, order, search.limit, search.offset).await
@@ -231,8 +246,10 @@ impl Traces {
             let (found, column, sign) = match self.few_matches(&window).await? {
                 Some(spans) => (spans, "start_unix_nanos", if search.order == Order::Newest { -1 } else { 1 }),
                 None => {
-                    let summaries = self.summaries_around(&window).await?;
-                    let window = self.across_halves(window).await?;
+                    let halves_matter = window.needs_durations() || !window.tags.is_empty();
+                    let has_halves = halves_matter && self.has_halves(&window).await?;
+                    let summaries = window.summaries_around(has_halves);
+                    let window = if has_halves { tags::across_halves(window) } else { window };
                     (self.in_passes(1, |of_pass| window.sql(&summaries, of_pass)).await?, "rank", 1)
                 }
             };
@@ -253,17 +270,6 @@ impl Traces {
         let mut ranked: Vec<(i64, TraceId)> = ranks.into_iter().map(|(id, rank)| (rank, id)).collect();
         ranked.sort_unstable();
         Ok((ranked.into_iter().skip(search.offset).take(search.limit).map(|(_, id)| id).collect(), partial))
-    }
-
-    /// The query for the summaries of the traces that a search may find. Stored ones mix the clocks of a span's halves,
-    /// so they are made afresh where those would decide the result.
-    async fn summaries_around(&self, search: &Search) -> Result<String, Error> {
-        let around = sql::near(search.from.saturating_sub(MARGIN_NANOS), search.until.saturating_add(MARGIN_NANOS));
-        let needs_durations = search.has_trace_duration() || matches!(search.order, Order::Longest | Order::Shortest);
-        Ok(match needs_durations && self.has_halves(search).await? {
-            true => sql::joined_summaries(&around),
-            false => format!("select * from trace_summaries where {around}"),
-        })
     }
 
     /// All spans that a plain search for tags matches, by time; `None` if it takes a query to rank their traces.

@@ -35,6 +35,8 @@ pub(super) fn of_traces(ids: &[TraceId]) -> String {
 
 /// Rows like those of `trace_summaries` for the spans that meet a condition, with the times that their halves have once
 /// they are joined: the client's if it has any. One without a kind or a duration has only its time of arrival, so none.
+///
+/// `times` in `trace/halves.rs` has this rule for the spans of a loaded trace. Change both together.
 pub(super) fn joined_summaries(condition: &str) -> String {
     let is_half = format!("source = '{IN_HALVES}'");
     let time = |extreme: &str, column: &str| {

@@ -111,6 +111,9 @@ impl Traces {
                 summary.services.push(ServiceCount { name: service, spans, errors });
             }
         }
+        // A trace has a row for each of its services.
+        with_halves.sort_unstable();
+        with_halves.dedup();
         if with_halves.is_empty() { Ok(()) } else { self.join_times(&with_halves, to).await }
     }
 

@@ -77,29 +77,26 @@ impl Traces {
         let probe = SpanScan { columns: Some(vec!["source".to_owned()]), conditions: vec![halves(search)], limit: 1 };
         Ok(self.scan(probe).await?.rows() > 0)
     }
+}
 
-    /// The search, extended to tags on the other half of a span if there are such spans. That takes a second scan, which
-    /// other searches are spared.
-    pub(super) async fn across_halves(&self, search: Search) -> Result<Search, Error> {
-        if search.tags.is_empty() || !self.has_halves(&search).await? {
-            return Ok(search);
+/// The search, extended to tags on the other half of a span. That takes a second scan, so it is only for ranges that
+/// have halves.
+pub(super) fn across_halves(search: Search) -> Search {
+    let is_half = format!("source = '{IN_HALVES}'");
+    let around = sql::near(search.from.saturating_sub(HALVES_NANOS), search.until.saturating_add(HALVES_NANOS));
+    let on_either_half = |(key, value): &(String, String)| {
+        let own = condition(key, value);
+        // A joined span has an error if either half has one.
+        if key == "error" && value == "false" {
+            return own;
         }
-        let is_half = format!("source = '{IN_HALVES}'");
-        let around = sql::near(search.from.saturating_sub(HALVES_NANOS), search.until.saturating_add(HALVES_NANOS));
-        let on_either_half = |(key, value): &(String, String)| {
-            let own = condition(key, value);
-            // A joined span has an error if either half has one.
-            if key == "error" && value == "false" {
-                return own;
-            }
-            let client = format!("(kind = 'client' and service = {})", literal(value));
-            let other = if key == CLIENT { format!("({client} or {own})") } else { own.clone() };
-            format!(
-                "({own} or ({is_half} and concat(trace_id, span_id) in \
-                 (select concat(trace_id, span_id) from spans where {around} and {is_half} and {other})))"
-            )
-        };
-        let more = search.tags.iter().map(on_either_half).chain(search.more.iter().cloned()).collect();
-        Ok(Search { tags: Vec::new(), more, ..search })
-    }
+        let client = format!("(kind = 'client' and service = {})", literal(value));
+        let other = if key == CLIENT { format!("({client} or {own})") } else { own.clone() };
+        format!(
+            "({own} or ({is_half} and concat(trace_id, span_id) in \
+             (select concat(trace_id, span_id) from spans where {around} and {is_half} and {other})))"
+        )
+    };
+    let more = search.tags.iter().map(on_either_half).chain(search.more.iter().cloned()).collect();
+    Search { tags: Vec::new(), more, ..search }
 }
