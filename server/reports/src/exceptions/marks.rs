@@ -90,26 +90,49 @@ pub async fn add_marks(library: &Library, all: &mut [Exception]) -> Result<(), M
     let mut copies = Vec::new();
     let newest = all.iter().map(|exception| exception.last).max();
     for exception in all {
-        let file = |key: &String| files.get(&name_of(&exception.service, key));
-        let own = file(&exception.id);
-        let found = || exception.names.iter().filter_map(file).chain(own);
-        // A new decision under a name replaces a damaged copy, as one under the ID does.
-        let is_replaced = own.is_some_and(Result::is_err) && found().flatten().any(|saved| saved.closed.is_none());
-        if !is_replaced && let Some(Err(why)) = own.or_else(|| found().find(|file| file.is_err())) {
-            outcome = Err(MarkError::Damaged(format!("`{}`", exception.name), why.to_string()));
-            continue;
-        }
-        let applies = |saved: &&Saved| saved.closed.is_none_or(|closed| exception.first <= closed);
-        let Some(latest) = found().flatten().filter(applies).max_by_key(|saved| saved.at) else { continue };
-        if latest.exception != exception.id {
-            copies.push(Saved { exception: exception.id.clone(), closed: None, ..latest.clone() });
-            if latest.closed.is_none() && !copies.iter().any(|copy| is_same_file(copy, latest)) {
-                copies.push(Saved { closed: newest, ..latest.clone() });
+        match latest_mark(exception, &files) {
+            Ok(Some(latest)) => {
+                plan_copies(latest, &exception.id, newest, &mut copies);
+                exception.mark =
+                    latest.decision.map(|decision| Mark { decision, at: latest.at, author: latest.author.clone() });
             }
+            Ok(None) => (),
+            Err(error) => outcome = Err(error),
         }
-        exception.mark =
-            latest.decision.map(|decision| Mark { decision, at: latest.at, author: latest.author.clone() });
     }
+    write_copies(library, &copies).await;
+    outcome
+}
+
+/// The mark that counts for an exception, among those under its ID and its names. `files` has them by file name.
+fn latest_mark<'f>(
+    exception: &Exception,
+    files: &'f BTreeMap<String, Result<Saved, Unreadable>>,
+) -> Result<Option<&'f Saved>, MarkError> {
+    let file = |key: &String| files.get(&name_of(&exception.service, key));
+    let own = file(&exception.id);
+    let found = || exception.names.iter().filter_map(file).chain(own);
+    // A new decision under a name replaces a damaged copy, as one under the ID does.
+    let is_replaced = own.is_some_and(Result::is_err) && found().flatten().any(|saved| saved.closed.is_none());
+    if !is_replaced && let Some(Err(why)) = own.or_else(|| found().find(|file| file.is_err())) {
+        return Err(MarkError::Damaged(format!("`{}`", exception.name), why.to_string()));
+    }
+    let applies = |saved: &&Saved| saved.closed.is_none_or(|closed| exception.first <= closed);
+    Ok(found().flatten().filter(applies).max_by_key(|saved| saved.at))
+}
+
+/// If a mark is under a name, adds the files that copy it to this ID, and close it to what begins after `newest`.
+fn plan_copies(mark: &Saved, id: &str, newest: Option<Micros>, copies: &mut Vec<Saved>) {
+    if mark.exception == id {
+        return;
+    }
+    copies.push(Saved { exception: id.to_owned(), closed: None, ..mark.clone() });
+    if mark.closed.is_none() && !copies.iter().any(|copy| is_same_file(copy, mark)) {
+        copies.push(Saved { closed: newest, ..mark.clone() });
+    }
+}
+
+async fn write_copies(library: &Library, copies: &[Saved]) {
     for copy in copies.iter().take(COPIES_MAX) {
         // The mark applies without its copy too, and a server may have no right to write.
         if let Err(error) = write(library, copy, &Permissions::everything()).await {
@@ -117,7 +140,6 @@ pub async fn add_marks(library: &Library, all: &mut [Exception]) -> Result<(), M
             break;
         }
     }
-    outcome
 }
 
 fn is_same_file(one: &Saved, other: &Saved) -> bool {

@@ -24,6 +24,8 @@ struct Standard {
     query: &'static str,
     /// Its names, the preferred one first. Each may be followed by a space and more matchers.
     metrics: &'static [&'static str],
+    /// True if it describes the host rather than the process.
+    is_of_host: bool,
 }
 
 /// The labels by which series name their host: an exporter's address, the listener that scrapes it, or OTLP's resource.
@@ -36,7 +38,11 @@ const RATE: &str = "sum by (instance) (rate(#[5m]))";
 const MAX: &str = "max by (instance) (#)";
 
 const fn standard(title: &'static str, unit: &'static str, query: &'static str, metrics: &'static [&str]) -> Standard {
-    Standard { title, unit, query, metrics }
+    Standard { title, unit, query, metrics, is_of_host: false }
+}
+
+const fn of_host(title: &'static str, unit: &'static str, query: &'static str, metrics: &'static [&str]) -> Standard {
+    Standard { title, unit, query, metrics, is_of_host: true }
 }
 
 const STANDARDS: [Standard; 17] = [
@@ -92,7 +98,7 @@ const STANDARDS: [Standard; 17] = [
         &["go_memory_used_bytes", "go_memstats_heap_inuse_bytes", "process_runtime_go_mem_heap_inuse_bytes"],
     ),
     standard("Open files", "", SUM, &["process_open_fds", "process_open_file_descriptor_count"]),
-    standard(
+    of_host(
         "Host CPU, in cores",
         "",
         RATE,
@@ -101,14 +107,14 @@ const STANDARDS: [Standard; 17] = [
             "node_cpu_seconds_total mode!=\"idle\"",
         ],
     ),
-    standard(
+    of_host(
         "Host memory in use",
         "bytes",
         SUM,
         &["system_memory_usage_bytes state=~\"used|\", system_memory_state=~\"used|\""],
     ),
-    standard("Host memory available", "bytes", SUM, &["node_memory_MemAvailable_bytes"]),
-    standard("Host load", "", MAX, &["system_cpu_load_average_1m", "node_load1"]),
+    of_host("Host memory available", "bytes", SUM, &["node_memory_MemAvailable_bytes"]),
+    of_host("Host load", "", MAX, &["system_cpu_load_average_1m", "node_load1"]),
 ];
 
 /// A metric's name, and its further matchers.
@@ -135,6 +141,12 @@ struct Selection {
     by: &'static str,
 }
 
+/// The chart of a [`Standard`].
+struct Drawn {
+    chart: Markup,
+    is_of_host: bool,
+}
+
 /// A pattern for exactly this text. A `$` would begin a parameter.
 fn exactly(text: &str) -> String {
     regex::escape(text).replace("\\$", "\\x24")
@@ -148,8 +160,8 @@ async fn charts(service: &Service) -> Result<Markup, ViewError> {
     // OTLP's `job` has the service's namespace before its name.
     let own = Selection { matcher: matching("job", format!("(.*/)?{}", exactly(&service.name))), by: "instance" };
     let mut drawn = charts_of(service, &Vec::from_iter(&STANDARDS), &own).await?;
-    let of_hosts = Vec::from_iter(STANDARDS.iter().filter(|standard| standard.title.starts_with("Host")));
-    let has_hosts = |drawn: &[(&str, Markup)]| drawn.iter().any(|(title, _)| title.starts_with("Host"));
+    let of_hosts = Vec::from_iter(STANDARDS.iter().filter(|standard| standard.is_of_host));
+    let has_hosts = |drawn: &[Drawn]| drawn.iter().any(|drawn| drawn.is_of_host);
     let hosts = if has_hosts(&drawn) { Vec::new() } else { hosts(service).await? };
     // A listener's name has `_` in place of the other signs in its host's.
     let names = Vec::from_iter(hosts.iter().map(|host| host.replace(|c: char| !c.is_ascii_alphanumeric(), "[-._]")));
@@ -159,7 +171,7 @@ async fn charts(service: &Service) -> Result<Markup, ViewError> {
             drawn.extend(charts_of(service, &of_hosts, &Selection { matcher, by }).await?);
         }
     }
-    Ok(html! { @if !drawn.is_empty() { div.grid.three { @for (_, chart) in drawn { (chart) } } } })
+    Ok(html! { @if !drawn.is_empty() { div.grid.three { @for one in drawn { (one.chart) } } } })
 }
 
 /// The hosts that the service's messages and spans come from.
@@ -177,12 +189,8 @@ async fn hosts(service: &Service) -> Result<Vec<String>, ViewError> {
     Ok(service.request.query(&sql).await?.rows().map(|row| row["host"].text()).collect())
 }
 
-/// The title and the chart of each of these standards that the selected series have.
-async fn charts_of(
-    service: &Service,
-    standards: &[&Standard],
-    selection: &Selection,
-) -> Result<Vec<(&'static str, Markup)>, ViewError> {
+/// The chart of each of these standards that the selected series have.
+async fn charts_of(service: &Service, standards: &[&Standard], selection: &Selection) -> Result<Vec<Drawn>, ViewError> {
     let request = &service.request;
     let Selection { matcher, by } = selection;
     let names = Vec::from_iter(standards.iter().flat_map(|it| it.metrics).map(|metric| parts(metric).0)).join("|");
@@ -195,8 +203,8 @@ async fn charts_of(
             standard.metrics.iter().map(|metric| parts(metric)).find(|(name, _)| sent.contains(*name))?;
         let comma = if more.is_empty() { "" } else { ", " };
         let query = standard.query.replace("instance", by).replace('#', &format!("{name}{{{matcher}{comma}{more}}}"));
-        let title = standard.title;
-        Some(chart(service, standard, query, by).map_ok(move |chart| (title, chart)))
+        let is_of_host = standard.is_of_host;
+        Some(chart(service, standard, query, by).map_ok(move |chart| Drawn { chart, is_of_host }))
     });
     try_join_all(Vec::from_iter(drawn)).await
 }
