@@ -20,11 +20,11 @@ impl Backlog {
     pub fn ensure(&mut self) {
         if !std::mem::replace(&mut self.is_done, true) {
             match raise(Path::new(LIMIT_FILE)) {
-                Outcome::Enough => (),
-                Outcome::Raised(before) => tracing::info!(
+                LimitOutcome::Enough => (),
+                LimitOutcome::Raised(before) => tracing::info!(
                     "net.unix.max_dgram_qlen raised from {before} to {WANTED_DATAGRAMS}: this is the queue length of Unix datagram sockets"
                 ),
-                Outcome::Small(limit) => tracing::warn!(
+                LimitOutcome::Small(limit) => tracing::warn!(
                     "Unix datagram sockets queue only {limit} datagrams (net.unix.max_dgram_qlen): larger bursts \
                      fail at the sender and are not counted here; set it to {WANTED_DATAGRAMS}, or use a stream \
                      socket"
@@ -35,7 +35,7 @@ impl Backlog {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Outcome {
+enum LimitOutcome {
     /// The limit is high enough, or unreadable and so unknown.
     Enough,
     /// Raised from this value.
@@ -44,7 +44,7 @@ enum Outcome {
     Small(u64),
 }
 
-fn raise(file: &Path) -> Outcome {
+fn raise(file: &Path) -> LimitOutcome {
     let read = || std::fs::read_to_string(file).ok()?.trim().parse::<u64>().ok();
     match read() {
         Some(limit) if limit < WANTED_DATAGRAMS => {
@@ -52,9 +52,9 @@ fn raise(file: &Path) -> Outcome {
             let written = std::fs::OpenOptions::new().write(true).truncate(true).open(file);
             let _ = written
                 .and_then(|mut file| std::io::Write::write_all(&mut file, WANTED_DATAGRAMS.to_string().as_bytes()));
-            if read() >= Some(WANTED_DATAGRAMS) { Outcome::Raised(limit) } else { Outcome::Small(limit) }
+            if read() >= Some(WANTED_DATAGRAMS) { LimitOutcome::Raised(limit) } else { LimitOutcome::Small(limit) }
         }
-        _ => Outcome::Enough,
+        _ => LimitOutcome::Enough,
     }
 }
 
@@ -66,19 +66,19 @@ mod tests {
     fn a_small_limit_is_raised_where_that_is_permitted() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("max_dgram_qlen");
-        assert_eq!(raise(&file), Outcome::Enough, "where there is none, nothing is known");
+        assert_eq!(raise(&file), LimitOutcome::Enough, "where there is none, nothing is known");
         assert!(!file.exists());
         std::fs::write(&file, "10\n").unwrap();
-        assert_eq!(raise(&file), Outcome::Raised(10));
+        assert_eq!(raise(&file), LimitOutcome::Raised(10));
         assert_eq!(std::fs::read_to_string(&file).unwrap(), "512");
-        assert_eq!(raise(&file), Outcome::Enough);
+        assert_eq!(raise(&file), LimitOutcome::Enough);
         std::fs::write(&file, "4096\n").unwrap();
-        assert_eq!(raise(&file), Outcome::Enough, "what is higher stays");
+        assert_eq!(raise(&file), LimitOutcome::Enough, "what is higher stays");
     }
 
     #[test]
     fn what_may_not_be_raised_is_told() {
         // A kernel setting with a small value that not even root can write.
-        assert!(matches!(raise(Path::new("/proc/sys/kernel/cap_last_cap")), Outcome::Small(1..WANTED_DATAGRAMS)));
+        assert!(matches!(raise(Path::new("/proc/sys/kernel/cap_last_cap")), LimitOutcome::Small(1..WANTED_DATAGRAMS)));
     }
 }

@@ -4,7 +4,7 @@ use super::arrivals::Arrivals;
 use super::connections::{Limits, TurnedAway};
 use super::submit::TOO_LONG;
 use super::tls::Tls;
-use crate::pipeline::{Ingest, Inlet, Outcome, Source, Trust};
+use crate::pipeline::{Ingest, IngestOutcome, Inlet, Source, Trust};
 use metlog_formats::syslog::{Flow, Frame, Framer};
 use metlog_runtime::budget::Use;
 use socket2::Socket;
@@ -258,7 +258,7 @@ impl Lines<'_> {
 
     /// Retries datagrams until they are accepted; at shutdown they are either accepted or dropped, and counted.
     fn take<'d>(&self, datagrams: impl Iterator<Item = (&'d [u8], Source)> + Clone) {
-        while self.ingest.offer(self.inlet, self.code, datagrams.clone(), Trust::Signature) == Outcome::TryAgain {
+        while self.ingest.offer(self.inlet, self.code, datagrams.clone(), Trust::Signature) == IngestOutcome::TryAgain {
             if self.end.load(Ordering::Relaxed) {
                 self.ingest.take(self.inlet, self.code, datagrams);
                 return;

@@ -29,7 +29,7 @@ const FILES_LEAVE_NTH: u64 = 4;
 
 /// What became of a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outcome {
+pub enum IngestOutcome {
     /// At least a part of it is in the journal, and all of it is counted.
     Journaled {
         /// Where it ends: see [`Syncer::synced`].
@@ -132,24 +132,30 @@ impl Ingest {
         inlet: impl Into<Inlet<'i>>,
         code: u8,
         datagrams: impl Iterator<Item = (&'d [u8], Source)>,
-    ) -> Outcome {
+    ) -> IngestOutcome {
         self.ingest(inlet.into(), code, datagrams, Trust::Signature, Retry::Never, None)
     }
 
-    /// Like [`Ingest::take`], for a source that can wait if the outcome is [`Outcome::TryAgain`].
+    /// Like [`Ingest::take`], for a source that can wait if the outcome is [`IngestOutcome::TryAgain`].
     pub fn offer<'d, 'i>(
         &self,
         inlet: impl Into<Inlet<'i>>,
         code: u8,
         datagrams: impl Iterator<Item = (&'d [u8], Source)>,
         trust: Trust,
-    ) -> Outcome {
+    ) -> IngestOutcome {
         self.ingest(inlet.into(), code, datagrams, trust, Retry::Unrecognised, None)
     }
 
     /// Like [`Ingest::offer`], for a request that differs from all others by its ids or times. If a recent one was
     /// identical, its items are counted as [`DUPLICATE`], and the position is that of the first.
-    pub fn offer_unique<'i>(&self, inlet: impl Into<Inlet<'i>>, code: u8, request: &[u8], source: Source) -> Outcome {
+    pub fn offer_unique<'i>(
+        &self,
+        inlet: impl Into<Inlet<'i>>,
+        code: u8,
+        request: &[u8],
+        source: Source,
+    ) -> IngestOutcome {
         let retry = Retry::Recognised { request: Digest::of_request(code, request) };
         self.ingest(inlet.into(), code, std::iter::once((request, source)), Trust::Signature, retry, None)
     }
@@ -161,7 +167,7 @@ impl Ingest {
         code: u8,
         items: impl Iterator<Item = (&'d [u8], Source)>,
         trust: Trust,
-    ) -> Outcome {
+    ) -> IngestOutcome {
         self.ingest(inlet.into(), code, items, trust, Retry::Unrecognised, Some(Items::default()))
     }
 
@@ -177,7 +183,7 @@ impl Ingest {
         let all = std::iter::once(positions).chain(datagrams.iter().map(Vec::as_slice));
         self.has_room_for_files(all.clone().map(<[u8]>::len).sum())
             && self.offer(inlet, code::LOGS, all.map(|datagram| (datagram, None)), Trust::Authorised)
-                != Outcome::TryAgain
+                != IngestOutcome::TryAgain
     }
 
     /// Forgets fragments whose datagram was never completed.
@@ -208,13 +214,13 @@ impl Ingest {
         trust: Trust,
         retry: Retry,
         items: Option<Items>,
-    ) -> Outcome {
+    ) -> IngestOutcome {
         if retry != Retry::Never && (self.writer.is_full() || (self.writer.is_failing() && !self.probe())) {
-            return Outcome::TryAgain;
+            return IngestOutcome::TryAgain;
         }
         self.memory.wait_for_seal();
         self.active.close_window_if_due();
-        let Some(slot) = self.active.slots.get(inlet.worker) else { return Outcome::TryAgain };
+        let Some(slot) = self.active.slots.get(inlet.worker) else { return IngestOutcome::TryAgain };
         let checks = self.admission.current();
         let constants = inlet.exact.map_or_else(|| checks.rules.constants(inlet.input, inlet.fields), Cow::Borrowed);
         let context = BatchContext { checks: &checks, constants: &constants, input: inlet.input, trust, retry };
@@ -232,7 +238,7 @@ impl Ingest {
         let rejected = slot.items.take().map(Items::rejected).unwrap_or_default();
         if matches!(appended, Appended::Refused) && retry != Retry::Never {
             // What was rejected will be rejected again on retry; once is enough.
-            return Outcome::TryAgain;
+            return IngestOutcome::TryAgain;
         }
         let mut counts = Totals::default();
         counts.count(&std::mem::take(&mut slot.decoded.counts));
@@ -242,10 +248,10 @@ impl Ingest {
         let contents = Contents { counts, rejected };
         match appended {
             // Its sender must not be told that all of it is on disk.
-            Appended::UpTo(_) if unrecorded.dropped > 0 && retry != Retry::Never => Outcome::Dropped,
-            Appended::UpTo(position) => Outcome::Journaled { position, contents },
-            Appended::Nothing => Outcome::NothingToJournal(contents),
-            Appended::Refused => Outcome::Dropped,
+            Appended::UpTo(_) if unrecorded.dropped > 0 && retry != Retry::Never => IngestOutcome::Dropped,
+            Appended::UpTo(position) => IngestOutcome::Journaled { position, contents },
+            Appended::Nothing => IngestOutcome::NothingToJournal(contents),
+            Appended::Refused => IngestOutcome::Dropped,
         }
     }
 

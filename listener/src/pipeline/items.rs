@@ -3,7 +3,7 @@ use metlog_formats::Decoded;
 
 /// What became of an item so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Outcome {
+enum ItemOutcome {
     /// Neither accepted nor rejected, like a heartbeat.
     Undecided,
     Accepted,
@@ -13,7 +13,7 @@ enum Outcome {
 /// The items of one request. The counts of the [`Decoded`] that it observes must start at zero.
 #[derive(Debug, Default)]
 pub(super) struct Items {
-    outcomes: Vec<Outcome>,
+    outcomes: Vec<ItemOutcome>,
     /// For each datagram of the record, its index in `outcomes`.
     in_record: Vec<usize>,
     /// The counts at the last observation.
@@ -25,18 +25,18 @@ impl Items {
     /// The next item became a datagram of the record.
     pub fn journaled(&mut self) {
         self.in_record.push(self.outcomes.len());
-        self.outcomes.push(Outcome::Undecided);
+        self.outcomes.push(ItemOutcome::Undecided);
     }
 
     /// The next item became this many datagrams of the record. `is_accepted`: a part of it went elsewhere.
     pub fn rewritten(&mut self, datagrams: usize, is_accepted: bool) {
         self.in_record.extend(std::iter::repeat_n(self.outcomes.len(), datagrams));
-        self.outcomes.push(if is_accepted { Outcome::Accepted } else { Outcome::Undecided });
+        self.outcomes.push(if is_accepted { ItemOutcome::Accepted } else { ItemOutcome::Undecided });
     }
 
     /// The next item was not admitted.
     pub fn refused(&mut self, reasons: &[(&'static str, u64)]) {
-        self.outcomes.push(Outcome::Rejected(reasons.first().map_or("empty", |(reason, _)| reason)));
+        self.outcomes.push(ItemOutcome::Rejected(reasons.first().map_or("empty", |(reason, _)| reason)));
     }
 
     /// Attributes what changed since the last call to the datagram at `index`. An item is rejected only if no part of
@@ -45,11 +45,11 @@ impl Items {
         let Some(outcome) = self.in_record.get(index).map(|item| &mut self.outcomes[*item]) else { return };
         let accepted = decoded.counts.facts + decoded.samples.len() as u64;
         if std::mem::replace(&mut self.accepted, accepted) < accepted {
-            *outcome = Outcome::Accepted;
+            *outcome = ItemOutcome::Accepted;
         }
         if let Some((reason, _)) = decoded.counts.rejected.iter().find(|count| !self.rejected.contains(count)) {
-            if *outcome == Outcome::Undecided {
-                *outcome = Outcome::Rejected(reason);
+            if *outcome == ItemOutcome::Undecided {
+                *outcome = ItemOutcome::Rejected(reason);
             }
             self.rejected.clone_from(&decoded.counts.rejected);
         }
@@ -63,7 +63,7 @@ impl Items {
     /// The index and reason of each rejected item.
     pub fn rejected(self) -> Vec<(usize, &'static str)> {
         let rejected = |(index, outcome)| match outcome {
-            Outcome::Rejected(reason) => Some((index, reason)),
+            ItemOutcome::Rejected(reason) => Some((index, reason)),
             _ => None,
         };
         self.outcomes.into_iter().enumerate().filter_map(rejected).collect()

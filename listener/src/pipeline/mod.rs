@@ -39,7 +39,7 @@ mod windows;
 mod writer;
 
 pub use admission::{Inlet, Trust};
-pub use ingest::{Contents, Ingest, Outcome};
+pub use ingest::{Contents, Ingest, IngestOutcome};
 pub use outbox::{ClosedWindows, Outbox};
 pub use rejects::{Rejected, Source};
 pub use sync::Syncer;

@@ -59,8 +59,8 @@ fn pipeline_with(config: Config) -> Pipeline {
 }
 
 /// Where a batch ends in the journal, and how many facts it added.
-fn journaled(outcome: Outcome) -> (u64, u64) {
-    let Outcome::Journaled { position, contents } = outcome else { panic!("{outcome:?}") };
+fn journaled(outcome: IngestOutcome) -> (u64, u64) {
+    let IngestOutcome::Journaled { position, contents } = outcome else { panic!("{outcome:?}") };
     (position, contents.counts.facts)
 }
 
@@ -167,10 +167,10 @@ fn messages_are_dropped_and_counted_while_unsealed_rows_take_too_much_memory() {
     let pipeline = pipeline(folder.path());
     assert!(pipeline.memory.measure(rows_of(1 << 40)), "a seal is due");
     let batch = || std::iter::once((&br#"{"type":"t"}"#[..], None));
-    assert_eq!(pipeline.ingest.offer(0, 2, batch(), Trust::Signature), Outcome::TryAgain);
+    assert_eq!(pipeline.ingest.offer(0, 2, batch(), Trust::Signature), IngestOutcome::TryAgain);
     assert_eq!(pipeline.counters.totals().dropped, 0);
-    assert!(matches!(pipeline.ingest.take(0, 2, std::iter::empty()), Outcome::NothingToJournal(_)));
-    assert_eq!(pipeline.ingest.take(0, 2, batch()), Outcome::Dropped);
+    assert!(matches!(pipeline.ingest.take(0, 2, std::iter::empty()), IngestOutcome::NothingToJournal(_)));
+    assert_eq!(pipeline.ingest.take(0, 2, batch()), IngestOutcome::Dropped);
     assert_eq!(pipeline.counters.totals().dropped, 1);
     assert!(!pipeline.problems().is_empty());
     assert!(!pipeline.memory.measure(rows_of(0)));

@@ -6,6 +6,7 @@ use super::members::{self, Place, unescaped};
 use super::pattern::Key;
 use super::{Action, JSON_IN_STRINGS_MAX, is_json};
 use metlog_formats::metlog_json::nested::{self, Unreadable};
+use metlog_model::privacy::DISTINCT_BYTES_MIN;
 use metlog_model::wire::Message;
 use std::borrow::Cow;
 use std::cell::{Cell, LazyCell};
@@ -13,15 +14,14 @@ use std::ops::Range;
 
 /// The usual type of parsed lines.
 pub(crate) const LINE_TYPE: &str = "line";
-/// A shorter value may be in a text by chance, so it is removed only if the text has another part of the message too.
-const DISTINCT_BYTES_MIN: usize = 6;
-/// How many fields are tried as that other part.
+/// A value below [`DISTINCT_BYTES_MIN`] is removed only if the text has another part of the message too. This many
+/// fields are tried as that part.
 const PARTS_MAX: usize = 100;
 /// The most text that is searched for one rule and message. Each value needs a search of its own.
 const SEARCHED_BYTES_MAX: usize = 256 << 20;
 
 /// What a rule has found in a message.
-pub(super) struct Found<'r> {
+pub(super) struct CoveredValues<'r> {
     pub values: Vec<String>,
     pub within: Within<'r>,
     pub action: &'r Action,
@@ -37,7 +37,7 @@ pub(super) enum Within<'r> {
 }
 
 /// Rewrites the message's copies of its line. For a payload rule, the payload must still be as it came.
-pub(super) fn redact(message: &mut Message, mut found: Found<'_>) -> Result<(), Unreadable> {
+pub(super) fn redact(message: &mut Message, mut found: CoveredValues<'_>) -> Result<(), Unreadable> {
     let is_telling = |value: &str| value.contains(char::is_alphanumeric) && !matches!(value, "true" | "false" | "null");
     found.values.retain(|value| is_telling(value));
     found.values.sort_unstable();
@@ -50,7 +50,7 @@ pub(super) fn redact(message: &mut Message, mut found: Found<'_>) -> Result<(), 
     if found.values.is_empty() && !matches!(found.within, Within::Fields(_)) {
         return Ok(());
     }
-    let search = Search { found, message, searched: Cell::new(0) };
+    let search = CopySearch { found, message, searched: Cell::new(0) };
     let payload = if search.is_payload_a_line()? { search.rewritten("", &message.payload, 0)? } else { None };
     let mut fields = Vec::new();
     for (at, (key, value)) in message.fields.iter().enumerate() {
@@ -71,13 +71,13 @@ pub(super) fn redact(message: &mut Message, mut found: Found<'_>) -> Result<(), 
     Ok(())
 }
 
-struct Search<'s> {
-    found: Found<'s>,
+struct CopySearch<'s> {
+    found: CoveredValues<'s>,
     message: &'s Message,
     searched: Cell<usize>,
 }
 
-impl Search<'_> {
+impl CopySearch<'_> {
     /// True if the payload may be the line that the fields were parsed from, and not a program's own text. The operator
     /// chooses the type of lines, so for other types the payload must show it.
     fn is_payload_a_line(&self) -> Result<bool, Unreadable> {

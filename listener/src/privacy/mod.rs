@@ -12,7 +12,7 @@ mod written;
 pub(crate) use copies::LINE_TYPE;
 pub(crate) use written::{Scope, Written};
 
-use copies::{Found, Within};
+use copies::{CoveredValues, Within};
 use hmac::{Hmac, KeyInit, Mac};
 use metlog_formats::metlog_json::nested;
 use metlog_formats::{DROPPED, Redactor, UNREADABLE};
@@ -178,7 +178,7 @@ impl CompiledRule {
     fn apply(&self, message: &mut Message) -> Result<(), &'static str> {
         let CompiledRule { rule, matcher } = self;
         let redact_copies = |message: &mut Message, values: Vec<String>, within: Within<'_>| {
-            copies::redact(message, Found { values, within, action: &rule.action }).map_err(|_| UNREADABLE)
+            copies::redact(message, CoveredValues { values, within, action: &rule.action }).map_err(|_| UNREADABLE)
         };
         match matcher {
             Matcher::Message => {
@@ -228,7 +228,7 @@ fn redact_fields(message: &mut Message, key: &Key, action: &Action) -> Result<()
             }
         }
     }
-    copies::redact(message, Found { values, within: Within::Fields(key), action }).map_err(|_| UNREADABLE)
+    copies::redact(message, CoveredValues { values, within: Within::Fields(key), action }).map_err(|_| UNREADABLE)
 }
 
 /// The tokens that match, if the payload is Metlog JSON that is broken.

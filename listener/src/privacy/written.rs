@@ -2,7 +2,7 @@
 //!
 //! A written value is a slice of the text that it was taken from. So the place in memory shows which other texts hold it,
 //! or a part of it, through any chain of extractions and new names.
-use super::copies::{self, Found, Within};
+use super::copies::{self, CoveredValues, Within};
 use super::pattern::Key;
 use super::{Action, Matcher, Rules, redact_fields};
 use metlog_filter::row::Row;
@@ -94,7 +94,7 @@ impl Rules {
         let r#type = std::mem::replace(&mut message.r#type, copies::LINE_TYPE.to_owned());
         for (value, put) in secrets {
             let action = put.map_or(Action::Drop, Action::Mask);
-            let found = Found { values: vec![value.to_owned()], within: Within::Tokens, action: &action };
+            let found = CoveredValues { values: vec![value.to_owned()], within: Within::Tokens, action: &action };
             copies::redact(&mut message, found).map_err(|_| UNREADABLE)?;
         }
         for (text, (_, left)) in others.iter_mut().zip(message.fields.drain(own_fields..)) {

@@ -145,8 +145,8 @@ impl Rules {
             fields: Fields::new(),
             input_fields: BTreeMap::new(),
         };
-        rules.fields = rules.before_own(&settings.fields);
-        let of_input = |(input, fields): (&String, &Fields)| (input.clone(), rules.before_own(fields));
+        rules.fields = rules.with_listener_fields(&settings.fields);
+        let of_input = |(input, fields): (&String, &Fields)| (input.clone(), rules.with_listener_fields(fields));
         rules.input_fields = settings.input_fields.iter().map(of_input).collect();
         for rule in settings.rules.iter().cloned() {
             if let Some(filter) = RowFilter::new(&rule.filter) {
@@ -171,12 +171,12 @@ impl Rules {
             [] => {
                 Cow::Borrowed(input.and_then(|input| self.input_fields.get(input)).unwrap_or(&self.fields).as_slice())
             }
-            more => Cow::Owned(self.before_own(more)),
+            more => Cow::Owned(self.with_listener_fields(more)),
         }
     }
 
-    /// These fields, and the listener's with other keys.
-    fn before_own(&self, fields: &[(String, String)]) -> Fields {
+    /// These constant fields after the privacy rules, followed by those of the listener that have other keys.
+    fn with_listener_fields(&self, fields: &[(String, String)]) -> Fields {
         let mut all = fields.to_vec();
         self.privacy.tags(&mut all);
         all.extend(self.fields.iter().filter(|(key, _)| fields.iter().all(|(known, _)| known != key)).cloned());

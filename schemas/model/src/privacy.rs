@@ -6,6 +6,8 @@ use crate::wire::Message;
 pub const DROPPED: &str = "privacy";
 /// The refusal reason for a message that may hide data covered by a rule where no rule can inspect it.
 pub const UNREADABLE: &str = "privacy_unreadable";
+/// A covered value with fewer bytes may be in another text by chance, so finding it there does not prove a copy.
+pub const DISTINCT_BYTES_MIN: usize = 6;
 
 /// Rules that strip from a message whatever must not reach disk.
 pub trait Redactor {

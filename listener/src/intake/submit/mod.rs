@@ -13,7 +13,7 @@ use super::former::FormerFields;
 use crate::config::scale::{is_small, scaled};
 use crate::journal::record::code;
 use crate::ledger::Totals;
-use crate::pipeline::{Contents, Ingest, Inlet, Outcome, Pipeline, Source, Syncer, Trust};
+use crate::pipeline::{Contents, Ingest, IngestOutcome, Inlet, Pipeline, Source, Syncer, Trust};
 use crate::positions::Positions;
 use crate::retries::DUPLICATE;
 use crate::sampling::Sampling;
@@ -64,13 +64,13 @@ pub(super) struct Unsynced<T> {
 }
 
 impl<T> Unsynced<T> {
-    fn of(outcome: Outcome, report: impl FnOnce(Contents) -> T) -> Result<Unsynced<T>, Unavailable> {
+    fn of(outcome: IngestOutcome, report: impl FnOnce(Contents) -> T) -> Result<Unsynced<T>, Unavailable> {
         match outcome {
-            Outcome::Journaled { position, contents } => {
+            IngestOutcome::Journaled { position, contents } => {
                 Ok(Unsynced { outcome: report(contents), position: Some(position) })
             }
-            Outcome::NothingToJournal(contents) => Ok(Unsynced { outcome: report(contents), position: None }),
-            Outcome::Dropped | Outcome::TryAgain => Err(FULL),
+            IngestOutcome::NothingToJournal(contents) => Ok(Unsynced { outcome: report(contents), position: None }),
+            IngestOutcome::Dropped | IngestOutcome::TryAgain => Err(FULL),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Tests the history of clients' losses: by logger and window, the same after a replay, and outside the ledger.
 use super::{SimulatedClock, open};
-use crate::pipeline::{Outcome, Pipeline};
+use crate::pipeline::{IngestOutcome, Pipeline};
 use metlog_formats::metlog_json::RECORD_CODE;
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;
@@ -25,7 +25,7 @@ fn datagram([sender, sequence, dropped]: [u64; 3], logger: &str, more: &[u64]) -
 
 fn take(pipeline: &Pipeline, datagrams: &[Vec<u8>]) {
     let outcome = pipeline.ingest.take(0, RECORD_CODE, datagrams.iter().map(|bytes| (bytes.as_slice(), None)));
-    assert!(matches!(outcome, Outcome::Journaled { .. }), "{outcome:?}");
+    assert!(matches!(outcome, IngestOutcome::Journaled { .. }), "{outcome:?}");
 }
 
 fn work(pipeline: &Pipeline) {

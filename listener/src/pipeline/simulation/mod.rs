@@ -149,7 +149,7 @@ impl World {
         self.sent += payloads.len() as u64;
         let lines: Vec<String> = payloads.iter().map(|p| format!(r#"{{"type":"t","payload":"{p}"}}"#)).collect();
         let taken = self.pipeline.ingest.take(worker, 2, lines.iter().map(|line| (line.as_bytes(), None)));
-        if let Outcome::Journaled { position, .. } = taken {
+        if let IngestOutcome::Journaled { position, .. } = taken {
             match self.fault {
                 Fault::EarlyAcknowledgement => self.acknowledged.extend(payloads),
                 _ => self.waiting.extend(payloads.into_iter().map(|payload| (position, payload))),
@@ -162,7 +162,7 @@ impl World {
         let worker = self.random.random_range(0..WORKERS);
         let n = self.random.random_range(1..5);
         let line = format!("hits:{n}|c\nt:{n}|ms\ndepth:+1|g");
-        if self.pipeline.ingest.take(worker, 3, std::iter::once((line.as_bytes(), None))) != Outcome::Dropped {
+        if self.pipeline.ingest.take(worker, 3, std::iter::once((line.as_bytes(), None))) != IngestOutcome::Dropped {
             self.values += f64::from(n);
         }
         "lines"

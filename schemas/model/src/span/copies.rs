@@ -2,12 +2,9 @@
 //!
 //! Libraries repeat attributes there: the status message of a failed span is usually its `exception.message`, and a name
 //! may have an ID. With `email` masked, the status `no user ann@example.org` must become `no user ***`.
-use crate::privacy::UNREADABLE;
+use crate::privacy::{DISTINCT_BYTES_MIN, UNREADABLE};
 use aho_corasick::{AhoCorasick, AhoCorasickKind, MatchKind};
 use std::borrow::Cow;
-
-/// A shorter value may be in a text by chance.
-const DISTINCT_BYTES_MIN: usize = 6;
 
 /// The values that rules have changed, and what became of them.
 #[derive(Debug, Default)]

@@ -25,7 +25,7 @@ pub use login::{LoginForm, LoginPage};
 use axum::http::HeaderMap;
 use credentials::Authorization;
 use metlog_read::Permissions;
-use password::{Outcome, Passwords};
+use password::{PasswordCheck, Passwords};
 use policy::Policy;
 use sessions::Sessions;
 use std::net::IpAddr;
@@ -159,8 +159,8 @@ impl Access {
     /// Authenticates a user by name and password.
     async fn by_password(&self, policy: &Policy, user: &str, password: &str) -> Result<Permissions, AuthError> {
         match (self.passwords.compare(user, policy.password(user), password).await, policy.user(user)) {
-            (Outcome::Right, Some(known)) => Ok(known.permissions.clone()),
-            (Outcome::TooMany, _) => Err(AuthError::TooMany),
+            (PasswordCheck::Right, Some(known)) => Ok(known.permissions.clone()),
+            (PasswordCheck::TooMany, _) => Err(AuthError::TooMany),
             _ => {
                 tracing::warn!(?user, "login failed");
                 Err(AuthError::Wrong)

@@ -58,7 +58,7 @@ fn is_right(hash: &str, password: &str) -> bool {
 
 /// The result of a password check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum PasswordCheck {
     /// The password is correct.
     Right,
     /// The password is wrong, or there is no such user.
@@ -99,16 +99,16 @@ impl Passwords {
 
     /// Verifies a password against the named user's hash, if there is one. Takes equally long either endpoint; a previously
     /// verified pair succeeds immediately.
-    pub async fn compare(self: &Arc<Passwords>, user: &str, hash: Option<&str>, password: &str) -> Outcome {
+    pub async fn compare(self: &Arc<Passwords>, user: &str, hash: Option<&str>, password: &str) -> PasswordCheck {
         if password.len() > PASSWORD_BYTES_MAX {
-            return Outcome::Wrong;
+            return PasswordCheck::Wrong;
         }
         let digest = hash.map(|hash| self.digest(user, hash, password));
         if digest.is_some_and(|digest| self.is_known(&digest)) {
-            return Outcome::Right;
+            return PasswordCheck::Right;
         }
-        let Ok(_slot) = self.queue.try_acquire() else { return Outcome::TooMany };
-        let Ok(_permit) = self.running.acquire().await else { return Outcome::TooMany };
+        let Ok(_slot) = self.queue.try_acquire() else { return PasswordCheck::TooMany };
+        let Ok(_permit) = self.running.acquire().await else { return PasswordCheck::TooMany };
         let expected = hash.map(str::to_owned);
         let password = password.to_owned();
         let compared = tokio::task::spawn_blocking(move || match (&expected, &*DUMMY_HASH) {
@@ -122,9 +122,9 @@ impl Passwords {
         match (compared.await, digest) {
             (Ok(true), Some(digest)) => {
                 self.remember(digest);
-                Outcome::Right
+                PasswordCheck::Right
             }
-            _ => Outcome::Wrong,
+            _ => PasswordCheck::Wrong,
         }
     }
 
@@ -151,12 +151,12 @@ mod tests {
         let hash = hash("horse:battery").unwrap();
         assert!(hash.starts_with("$argon2id$v=19$m=19456,t=2,p=1$"), "{hash}");
         check_hash(&hash).unwrap();
-        assert_eq!(passwords.compare("ann", Some(&hash), "horse").await, Outcome::Wrong);
-        assert_eq!(passwords.compare("ann", Some(&hash), "horse:battery").await, Outcome::Right);
+        assert_eq!(passwords.compare("ann", Some(&hash), "horse").await, PasswordCheck::Wrong);
+        assert_eq!(passwords.compare("ann", Some(&hash), "horse:battery").await, PasswordCheck::Right);
         assert_eq!(passwords.known.lock().unwrap().len(), 1);
-        assert_eq!(passwords.compare("ann", Some(&hash), "horse:battery").await, Outcome::Right);
-        assert_eq!(passwords.compare("nobody", None, "nobody's").await, Outcome::Wrong);
-        assert_eq!(passwords.compare("ann", Some(&hash), &"x".repeat(2_000)).await, Outcome::Wrong);
+        assert_eq!(passwords.compare("ann", Some(&hash), "horse:battery").await, PasswordCheck::Right);
+        assert_eq!(passwords.compare("nobody", None, "nobody's").await, PasswordCheck::Wrong);
+        assert_eq!(passwords.compare("ann", Some(&hash), &"x".repeat(2_000)).await, PasswordCheck::Wrong);
         assert_eq!(passwords.known.lock().unwrap().len(), 1, "what is wrong is not remembered");
     }
 
@@ -166,7 +166,7 @@ mod tests {
         let passwords = Arc::new(Passwords::new());
         let _running = passwords.running.acquire_many(AT_ONCE as u32).await.unwrap();
         let _queue = passwords.queue.acquire_many(WAITING_MAX as u32).await.unwrap();
-        assert_eq!(passwords.compare("ann", None, "x").await, Outcome::TooMany);
+        assert_eq!(passwords.compare("ann", None, "x").await, PasswordCheck::TooMany);
     }
 
     #[test]

@@ -31,12 +31,12 @@ pub(crate) struct Searched {
 }
 
 /// Some rows, and the first and last of their times.
-struct Found {
+struct MatchingRows {
     count: u64,
     times: [Micros; 2],
 }
 
-impl Found {
+impl MatchingRows {
     fn words(&self, table: Table) -> String {
         // A row of metrics is not a metric, but one of its windows.
         let noun = if table == Table::Metrics { "row" } else { table.name().trim_end_matches('s') };
@@ -90,7 +90,7 @@ impl Searched {
     }
 
     /// `None` if no row matches.
-    async fn count(&self, table: Table, filter: &str, condition: &str) -> Option<Found> {
+    async fn count(&self, table: Table, filter: &str, condition: &str) -> Option<MatchingRows> {
         let filter = Filter::parse(table, filter).ok()?.to_sql();
         let sql = format!(
             "select count(*) as n, min(timestamp) as earliest, max(timestamp) as latest \
@@ -101,7 +101,10 @@ impl Searched {
         let rows = self.request.query(&sql).await.ok()?;
         let row = rows.iter().next()?;
         let cell = |name: &str| row.get(rows.column(name)?);
-        Some(Found { count: cell("n")?.number()? as u64, times: [cell("earliest")?.time()?, cell("latest")?.time()?] })
+        Some(MatchingRows {
+            count: cell("n")?.number()? as u64,
+            times: [cell("earliest")?.time()?, cell("latest")?.time()?],
+        })
     }
 
     async fn with_other_filters(&self, items: &mut Vec<Markup>) {
