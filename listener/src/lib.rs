@@ -319,7 +319,8 @@ impl Listener {
         self.inner.pipeline.hot()
     }
 
-    /// The same in batches that may be [compact](metlog_model::streams). Blocks for a few ms at most.
+    /// The rows that are not in the store, in batches that may be [compact](metlog_model::streams). Blocks for a few ms
+    /// at most.
     #[doc(hidden)]
     pub fn compact_hot(&self) -> HotRows {
         self.inner.pipeline.compact_hot()

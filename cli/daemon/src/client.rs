@@ -95,7 +95,7 @@ impl ApiClient {
         self.send(self.client.post(self.url(path)).header("accept", accept).json(body)).await
     }
 
-    /// The same with a form.
+    /// Sends a POST request with a form as its body.
     ///
     /// # Errors
     /// As for [`ApiClient::get`].
@@ -125,7 +125,7 @@ impl ApiClient {
         self.error_at(response, TextOffset::default()).await
     }
 
-    /// The same, for a query that starts at `place` in its file.
+    /// Like [`ApiClient::error`], for a query that starts at `place` in its file.
     pub async fn error_at(&self, response: Response, place: TextOffset) -> Failure {
         let status = response.status();
         let body = response.text().await.unwrap_or_default();

@@ -28,7 +28,7 @@ const SEGMENTS_MAX: usize = 16;
 /// Each kind of refusal is logged at most this often.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// Stores the segments that forwarding hosts send, under those hosts' names.
 #[derive(Debug)]
 pub struct Gateway {
     relay: Relay,

@@ -55,7 +55,7 @@ impl Body {
         Ok(body)
     }
 
-    /// The same, as UTF-8.
+    /// Decompresses it, reserves the memory to journal it, and converts it to UTF-8.
     pub(super) fn into_text(self, room: &mut Room) -> Result<Vec<u8>, Failure> {
         self.into_bytes(room).map(split::to_utf8)
     }

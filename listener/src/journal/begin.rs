@@ -65,7 +65,7 @@ impl Context {
     }
 }
 
-/// See the module documentation.
+/// The first record of a segment, which lets it be read without the segments before it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Begin {
     /// How the segment is read.

@@ -155,7 +155,7 @@ pub fn decode_segment(description: &str, bytes: &[u8]) -> Result<TableMap<Vec<Re
 /// Like [`decode_segment`], in batches that may be [compact](metlog_model::streams).
 ///
 /// # Errors
-/// The same.
+/// As for [`decode_segment`].
 pub fn decode_compact_segment(description: &str, bytes: &[u8]) -> Result<TableMap<Vec<RecordBatch>>, ArrowError> {
     let in_arrow = |error: io::Error| ArrowError::IoError(error.to_string(), error);
     let Description { sealed, state_bytes } =

@@ -12,7 +12,7 @@ use metlog_model::span::SpanRows;
 use metlog_model::table::metrics::MetricRows;
 use metlog_model::wire::v1::{Header, Heartbeat};
 
-/// See the module documentation.
+/// The state to which records must be applied in journal order, both live and in a replay.
 #[derive(Debug)]
 pub struct Ordered {
     /// The senders.

@@ -25,7 +25,7 @@ pub mod code {
     pub const WINDOW: u8 = 7;
     /// Datagrams made from logs, which have no sender. The first holds the positions after the others, if there are any.
     pub const FILES: u8 = 8;
-    /// The same, with datagrams that may have streams.
+    /// Like [`FILES`], with datagrams that may have streams.
     pub const LOGS: u8 = 9;
     /// A record of datagrams whose rows all get some fields. The first datagram holds that record's code and the fields.
     pub const CONSTANTS: u8 = 10;

@@ -115,7 +115,7 @@ impl Pod {
     }
 }
 
-/// See the module documentation.
+/// The pods that the listener knows, in which it looks up the owner of a log.
 #[derive(Debug)]
 pub struct Pods {
     /// By name; of those with one name, the latest comes last.

@@ -20,7 +20,7 @@ use std::sync::Arc;
 /// Rows stay in their slot until there are this many, or until they are requested. Few enough that they are still in
 /// the cache when they become a batch, and that intake hardly waits for it.
 const SLOT_ROWS_MAX: usize = 8 * 1024;
-/// The same limit in bytes of text.
+/// Rows also leave their slot once they have this many bytes of text.
 const SLOT_BYTES_MAX: usize = 2 << 20;
 /// With this much text in its slot, a worker waits until it can hand the rows over.
 const OVERFULL_BYTES: usize = 16 << 20;
@@ -30,7 +30,8 @@ const OVERFULL_BYTES: usize = 16 << 20;
 pub(super) struct RowBytes {
     /// The memory that they take.
     pub held: u64,
-    /// The same if each had a copy of its stream, as some sinks and readers need for a whole segment.
+    /// The memory that they would take if each had a copy of its stream, as some sinks and readers need for a
+    /// whole segment.
     pub expanded: u64,
 }
 
@@ -90,7 +91,7 @@ pub(super) struct Fill {
     pub has_content: bool,
 }
 
-/// See the module documentation. Finished rows go to `outbox`, and closed windows to `background`.
+/// The part of the active segment that still changes. Finished rows go to `outbox`, and closed windows to `background`.
 #[derive(Debug)]
 pub struct Active {
     pub(super) gate: Gate,

@@ -158,10 +158,10 @@ impl Outbox {
         Ok(batch)
     }
 
-    /// The same, in batches that may be [compact](metlog_model::streams). Only the warehouse takes those.
+    /// A segment's rows, in batches that may be [compact](metlog_model::streams). Only the warehouse takes those.
     ///
     /// # Errors
-    /// The same.
+    /// If it must be read back and cannot be.
     pub fn compact_batch(&self, number: u64, in_order: bool) -> io::Result<Batch> {
         let Collected { rows, windows } = self.content_of(number, in_order)?;
         Ok(Batch { listener: self.config.name.as_str().into(), segment: number, rows, windows })

@@ -81,7 +81,7 @@ impl PeerPort {
         self.join_following(listener, name, warehouse, watch::channel(is_protected).1, budget).await
     }
 
-    /// The same for a listener whose readers can come to need authentication while it runs.
+    /// Joins the fleet with a listener whose readers can come to need authentication while it runs.
     pub async fn join_following(
         self,
         listener: &Listener,

@@ -29,7 +29,7 @@ pub struct WarehouseConfig {
     pub interval: Duration,
     /// The memory limit of the process that merges. It also decides which originals are too large to copy.
     pub memory_bytes: u64,
-    /// The same for a process that shares its cgroup with a server.
+    /// The memory limit of the process that merges, if it shares its cgroup with a server.
     pub shared_memory_bytes: u64,
     /// The number of threads that merge.
     pub workers: usize,
@@ -40,7 +40,7 @@ pub struct WarehouseConfig {
 }
 
 impl WarehouseConfig {
-    /// The same for a compactor that runs beside a server.
+    /// This configuration, adjusted for a compactor that runs beside a server.
     #[must_use]
     pub fn beside_server(&self) -> WarehouseConfig {
         let memory_bytes = self.shared_memory_bytes;

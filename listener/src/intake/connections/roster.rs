@@ -63,7 +63,7 @@ pub enum Entry {
     Refused,
 }
 
-/// See the module.
+/// The open connections of one port. It decides whether a new one is admitted, and in whose place.
 #[derive(Debug)]
 pub struct Roster {
     open: Vec<Weak<Peer>>,

@@ -106,7 +106,7 @@ impl Room {
         })
     }
 
-    /// The same, and tells the two causes apart.
+    /// Like [`Room::reach`], but its error tells a request that can never fit from one that must wait.
     pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Failure> {
         let budget = self.submit.ingest.budget();
         let all = self.submit.bytes_max();
@@ -186,13 +186,13 @@ impl Submit {
         }
     }
 
-    /// The same for the input with this key in `[listener]`, whose rows get its constant fields.
+    /// A handle for the input with this key in `[listener]`, whose rows get its constant fields.
     pub(crate) fn for_input(&self, key: &'static str) -> Submit {
         Submit { input: Some(key), ..self.clone() }
     }
 
-    /// The same with the constant fields that are configured now, which it keeps across reloads; `None` if it has
-    /// those.
+    /// A handle with the constant fields that are configured now, which it keeps across reloads; `None` if this one
+    /// has those already.
     pub(super) fn with_new_constants(&self) -> Option<Submit> {
         let checks = self.ingest.admission.current();
         let current = checks.rules.constants(self.input, &[]);
@@ -225,7 +225,7 @@ impl Submit {
         self.journaled(code, items, source, room, Trust::Signature).await
     }
 
-    /// The same, for senders that are already authorised and need no signature.
+    /// Like [`Submit::submit`], for senders that are already authorised and need no signature.
     ///
     /// # Errors
     /// Same as [`Submit::submit`].

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 pub static SCRIBE: Server =
     Server { key: "scribe", name: "listener.scribe", default_port: 1463, service: |submit| service(submit) };
 
-/// The same server on Milo's collector port.
+/// The registry entry for a second Scribe server, on Milo's collector port.
 pub static MILO: Server =
     Server { key: "milo", name: "listener.milo", default_port: 2100, service: |submit| service(submit) };
 

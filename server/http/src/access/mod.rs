@@ -122,7 +122,7 @@ impl Access {
         self.identify(policy, caller)
     }
 
-    /// The same for a request whose password, if it has one, is known to be right.
+    /// The permissions of a caller whose password, if it has sent one, is known to be right.
     fn identify(&self, policy: &Policy, Caller { headers, peer, is_tls }: &Caller) -> Result<Permissions, AuthError> {
         if !policy.is_required() {
             return Ok(Permissions::everything());

@@ -17,7 +17,7 @@ pub enum ValueError {
     /// It has the wrong type or form. `found` describes it, as in "the number 3".
     #[error("must be {expected}, not {found}")]
     Unexpected { expected: Cow<'static, str>, found: String },
-    /// The same without repeating the value, which may be a secret.
+    /// It has the wrong type or form, and is not repeated, because it may be a secret.
     #[error("must be {expected}")]
     Malformed { expected: &'static str },
     /// A duration or a size is out of bounds. All three are written with their units.

@@ -59,7 +59,7 @@ impl Settings {
     }
 }
 
-/// The same for all spellings of a value, and wherever it is in the file.
+/// A text for comparing values. It does not depend on how a value is spelt, or on where it is in the file.
 fn text_of(value: &DeValue<'_>) -> String {
     match value {
         DeValue::String(text) => format!("{text:?}"),

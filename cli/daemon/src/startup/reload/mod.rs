@@ -47,7 +47,7 @@ impl Change<'_> {
     }
 }
 
-/// See the module.
+/// Compares the configuration file with what is in force, and has each part of the process apply its changes.
 pub struct Reloader {
     started: Config,
     /// Locked for a whole reload.

@@ -116,8 +116,8 @@ impl Predicate {
         }
     }
 
-    /// True if it only compares columns with constants, and `is_meant` accepts the name of each. Such a predicate cannot
-    /// fail, whatever a row holds. `dt = '2026-01-02' or hour in (3, 4)` is one, but `cast(dt as int) = 1` is not.
+    /// True if it only compares columns with constants, and `is_meant` accepts the name of each. Such a predicate
+    /// cannot fail on any row. `dt = '2026-01-02' or hour in (3, 4)` is one, but `cast(dt as int) = 1` is not.
     pub(crate) fn only_compares(&self, is_meant: &impl Fn(&str) -> bool) -> bool {
         match self {
             Predicate::And(sides) | Predicate::Or(sides) => sides.iter().all(|side| side.only_compares(is_meant)),
