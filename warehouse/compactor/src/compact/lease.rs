@@ -93,7 +93,7 @@ impl Lease {
     }
 
     async fn leaves_all_to_server(&mut self, storage: &Storage, now: i64) -> Result<bool> {
-        let Announcement { until, removal_digest: digest } = announcement(storage, now).await?;
+        let (until, digest) = announcement(storage, now).await?;
         let is_covered = [0, digest].contains(&self.removal_digest);
         if until > now && !is_covered && !std::mem::replace(&mut self.has_warned, true) {
             tracing::warn!(
@@ -161,7 +161,7 @@ impl Lease {
         let life = self.interval.saturating_mul(3).clamp(ALIVE_MICROS.0, ALIVE_MICROS.1);
         if self.role == Role::Server && !self.is_failing && now >= self.announced_at + life / 6 {
             // Looking first keeps many servers within the rate at which stores let one object be rewritten.
-            if announcement(storage, now).await?.until < now + life * 3 / 4 {
+            if announcement(storage, now).await?.0 < now + life * 3 / 4 {
                 storage.put(SERVER_KEY, encode_json(&(now + life, self.removal_digest))).await?;
             }
             self.announced_at = now;
@@ -188,18 +188,9 @@ impl Lease {
     }
 }
 
-/// What a server that merges has told the other compactors. It is stored as a JSON array of these two numbers.
-#[derive(Default)]
-struct Announcement {
-    /// Until when it counts as alive, in µs.
-    until: i64,
-    removal_digest: u32,
-}
-
-/// Zeros if no server has announced itself, or its clock is far ahead.
-async fn announcement(storage: &Storage, now: i64) -> Result<Announcement> {
+/// Until when a server counts as alive, and its `removal_digest`; zeros if there is none, or its clock is far ahead.
+async fn announcement(storage: &Storage, now: i64) -> Result<(i64, u32)> {
     let content = storage.get(&storage.path(SERVER_KEY)).await?;
     let announced: Option<(i64, u32)> = content.and_then(|text| decode_json(&text).ok());
-    let announced = announced.map(|(until, removal_digest)| Announcement { until, removal_digest });
-    Ok(announced.filter(|announced| announced.until <= now + ALIVE_MICROS.1 + HOUR).unwrap_or_default())
+    Ok(announced.filter(|(until, _)| *until <= now + ALIVE_MICROS.1 + HOUR).unwrap_or_default())
 }
