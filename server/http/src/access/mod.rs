@@ -25,7 +25,7 @@ pub use login::{LoginForm, LoginPage};
 use axum::http::HeaderMap;
 use credentials::Authorization;
 use metlog_read::Permissions;
-use password::{Outcome, Passwords};
+use password::{PasswordCheck, Passwords};
 use policy::Policy;
 use sessions::Sessions;
 use std::net::IpAddr;
@@ -122,7 +122,7 @@ impl Access {
         self.identify(policy, caller)
     }
 
-    /// The same for a request whose password, if it has one, is known to be right.
+    /// The permissions of a caller whose password, if it has sent one, is known to be right.
     fn identify(&self, policy: &Policy, Caller { headers, peer, is_tls }: &Caller) -> Result<Permissions, AuthError> {
         if !policy.is_required() {
             return Ok(Permissions::everything());
@@ -159,8 +159,8 @@ impl Access {
     /// Authenticates a user by name and password.
     async fn by_password(&self, policy: &Policy, user: &str, password: &str) -> Result<Permissions, AuthError> {
         match (self.passwords.compare(user, policy.password(user), password).await, policy.user(user)) {
-            (Outcome::Right, Some(known)) => Ok(known.permissions.clone()),
-            (Outcome::TooMany, _) => Err(AuthError::TooMany),
+            (PasswordCheck::Right, Some(known)) => Ok(known.permissions.clone()),
+            (PasswordCheck::TooMany, _) => Err(AuthError::TooMany),
             _ => {
                 tracing::warn!(?user, "login failed");
                 Err(AuthError::Wrong)
