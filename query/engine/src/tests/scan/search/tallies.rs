@@ -49,10 +49,11 @@ fn aggregates(seed: u8, count: usize) -> Vec<String> {
         let keys = Vec::from_iter((0..random.below(4)).map(|at| format!("{} as k{at}, ", random.pick(&KEYS))));
         let functions = Vec::from_iter((0..3).map(|at| format!("{} as f{at}", random.pick(&FUNCTIONS))));
         let mut sql = format!(
-            "select {}{} from messages where {} group by all order by all",
+            "select {}{} from messages where {} group by all order by {}f0",
             keys.concat(),
             functions.join(", "),
-            random.pick(&CONDITIONS)
+            random.pick(&CONDITIONS),
+            String::from_iter((0..keys.len()).map(|at| format!("k{at}, ")))
         );
         while sql.contains("TIME") {
             sql = sql.replacen("TIME", &time_of(random.below(4_000) * 3), 1);
