@@ -52,6 +52,7 @@ const MICROSECOND_DIGITS = new Map([
 
 /**
  * Flattens a JSON object. Unlike `JSON.parse`, it keeps each value of a repeated key, and all digits of a number.
+ * A null gives no field.
  * @param {string} line
  * @returns {Field[] | undefined} `undefined` if the line is anything else
  */
@@ -69,7 +70,7 @@ function flatten(line) {
       const token = tokens[at++]
       const end = token === '{' ? '}' : token === '[' ? ']' : undefined
       if (end === undefined) {
-        fields.push([key, text(token)])
+        if (token !== 'null') fields.push([key, text(token)])
         return
       }
       if (tokens[at] === end) fields.push([key, token + end])

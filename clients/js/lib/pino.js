@@ -24,6 +24,17 @@ const OTHER_KEYS = ['loggerKey', 'levels', 'dedupe', '$context', 'pinoWillSendCo
 
 /** pino's lowest level, `trace`. */
 const LEVEL_MIN = 10
+/** Its highest, `fatal`. */
+const LEVEL_MAX = 60
+
+/**
+ * True if one of pino's lines has a level above `fatal`. pino does not tell a transport of a child logger's custom
+ * levels. Other loggers count in hundreds, so such a number is believed only in a line that also has pino's `pid`.
+ */
+function isAboveFatal(fields) {
+  const level = /^\d+$/.test(fields[0][1]) ? Number(fields[0][1]) : 0
+  return level > LEVEL_MAX && (level < 100 || fields.some(([key]) => key === 'pid'))
+}
 
 /** A level's severity: by its name, else by pino's scale if the other levels follow that, else by its neighbours. */
 function rankOf(label, number, levels) {
@@ -64,7 +75,11 @@ class Reader {
     return level?.severity
   }
 
-  takeSeverity(fields, keys) {
+  takeSeverity(fields, keys, isOfPino) {
+    if (isOfPino && !this.levels.has(fields[0][1]) && isAboveFatal(fields)) {
+      fields.shift()
+      return severityOfLevel(LEVEL_MAX)
+    }
     const severity = take(fields, keys, (text, key) => {
       const hasOwnScale = key === 'levelno' || OPENTELEMETRY_KEYS.includes(key)
       const level = hasOwnScale ? undefined : this.levels.get(text.toLowerCase())
@@ -81,7 +96,7 @@ class Reader {
     const fields = flatten(line)
     if (fields === undefined) return { payload: withoutColours(line), fields: new Map() }
     const { isOfPino, severityKeys, timeKeys } = layoutOf(fields)
-    const severity = this.takeSeverity(fields, severityKeys)
+    const severity = this.takeSeverity(fields, severityKeys, isOfPino)
     const timestamp = take(fields, timeKeys, readTime)
     // An empty `msg` says nothing, so another key or the whole line is the message.
     const readMessage = (text, key) => (key === 'msg' && text === '' ? undefined : text)

@@ -86,13 +86,13 @@ function severityOfField(text, key) {
 }
 
 /**
- * Reads Datadog's key for the severity. Any other status is an outcome, such as `fail` or `ok`.
+ * Reads Datadog's key for the severity. Any other status is an outcome, such as `fail`, `ok` or `fine`.
  * @param {string} status
  * @returns {number | undefined}
  */
 function severityOfStatus(status) {
   const severity = WORDS.findIndex((words) => words.split(' ').includes(status.toLowerCase()))
-  return severity < 0 ? undefined : severity
+  return severity < 0 || status.toLowerCase() === 'fine' ? undefined : severity
 }
 
 /**

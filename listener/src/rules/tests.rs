@@ -262,6 +262,8 @@ fn rules_set_the_payload_the_time_and_the_logger_and_remove_fields() {
     // What cannot be read as a time stays a field.
     let found = stored(&rules, message("soon db: ready", &[]));
     assert_eq!((found.timestamp, found.fields), (0, pairs(&[("at", "soon")])));
+    let found = stored(&rules, message("ready", &[("at", "03/04/25 05:06:07")]));
+    assert_eq!((found.timestamp, found.fields), (0, pairs(&[("at", "03/04/25 05:06:07")])));
     assert_eq!(stored(&rules, message("ready", &[])).logger, "other");
 }
 

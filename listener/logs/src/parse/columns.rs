@@ -28,19 +28,36 @@ const SEVERITY_NUMBERS: [&str; 3] = ["severity_number", "severityNumber", "Sever
 /// When a line can have been written, from the time at which another program passed it on. Anything else is the time of
 /// a booking, or a duration. A day allows for any time zone.
 const PLAUSIBLE: RangeInclusive<i64> = -20 * 365 * 24 * HOUR..=24 * HOUR;
+/// The columns that have a severity in some tables, and something else in others.
+const SEVERITY_OR_OTHER: [&str; 6] = ["status", "type", "entrytype", "eventtype", "logtype", "messagetype"];
 
-/// The column that a key may stand for, and its rank: the lowest with a readable value wins, and then the first.
-pub fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
-    let (column, rank) = usual_column_of(key, fields)?;
-    if !matches!(column, Column::Time | Column::Severity) || !is_of_pino(fields) {
-        return Some((column, rank));
-    }
-    // pino writes its level and its time before the application's fields, which may have any name.
-    match leading_keys(fields) {
-        [first, second, _] if key == first || key == second => Some((column, 0)),
-        // The logger is set to write no time.
-        [_, "pid", "hostname"] if column == Column::Time && key != "time" => None,
-        _ => Some((column, rank)),
+/// What is known about a structured line as a whole.
+#[derive(Debug, Clone, Copy)]
+pub struct Line {
+    /// Nothing has named the logger better than the line itself can.
+    pub takes_logger: bool,
+    /// The time that a shipper or runtime gives it. A doubtful time of its own then stays a field.
+    pub passed_at: Option<i64>,
+    /// It is a row of a table.
+    pub is_row: bool,
+    /// What [`is_of_pino`] says of its fields.
+    pub is_of_pino: bool,
+}
+
+impl Line {
+    /// Like the function [`column_of`], but also by the key's place in the line.
+    pub fn column_of(self, key: &str, fields: &Fields) -> Option<(Column, u8)> {
+        let (column, rank) = column_of(key, fields)?;
+        if !self.is_of_pino || !matches!(column, Column::Time | Column::Severity) {
+            return Some((column, rank));
+        }
+        // pino writes its level and its time before the application's fields, which may have any name.
+        match leading_keys(fields) {
+            [first, second, _] if key == first || key == second => Some((column, 0)),
+            // The logger is set to write no time.
+            [_, "pid", "hostname"] if column == Column::Time && key != "time" => None,
+            _ => Some((column, rank)),
+        }
     }
 }
 
@@ -51,7 +68,7 @@ fn leading_keys(fields: &Fields) -> [&str; 3] {
 }
 
 /// True for a line that begins as pino's do. Many loggers begin with a level's name, so that needs more evidence.
-fn is_of_pino(fields: &Fields) -> bool {
+pub fn is_of_pino(fields: &Fields) -> bool {
     let is_number = |(_, level): (&str, &str)| level.parse::<u32>().is_ok();
     match leading_keys(fields) {
         ["level", "time", "pid"] => true,
@@ -60,8 +77,8 @@ fn is_of_pino(fields: &Fields) -> bool {
     }
 }
 
-/// Like [`column_of`], wherever in the line the key is.
-fn usual_column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
+/// The column that a key may stand for, and its rank: the lowest with a readable value wins, and then the first.
+pub fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
     let has = |key: &str| fields.get(key).is_some();
     // zap's settings for development have keys of one letter.
     let is_zap = || ["L", "T", "M"].into_iter().all(has);
@@ -171,16 +188,16 @@ pub struct Found {
     pub has_message: bool,
 }
 
-/// Moves fields of the record into its columns. A value that cannot be read stays a field. So does a doubtful time, if
-/// a shipper or runtime has dated the line at `passed_at`. `column_of` is like the function [`column_of`].
+/// Moves fields of the record into its columns. A value that cannot be read stays a field.
+/// `column_of` is like [`Line::column_of`].
 pub fn extract(
     record: &mut Record,
-    takes_logger: bool,
-    passed_at: Option<i64>,
+    line: Line,
     column_of: impl Fn(&str, &Fields) -> Option<(Column, u8)>,
     read_time: impl Fn(&str) -> Option<Time>,
     counts: &mut Counts,
 ) -> Found {
+    let Line { takes_logger, passed_at, .. } = line;
     let mut found = Found::default();
     let mut ids = [None, None];
     let mut ranks = [u8::MAX; COLUMNS];
@@ -189,9 +206,8 @@ pub fn extract(
     for (at, (key, value)) in record.fields.iter().enumerate() {
         let Some((column, rank)) = column_of(key, &record.fields) else { continue };
         // pino writes its text last, after any field of the application that has the same key.
-        let is_later_text = || {
-            column == Column::Message && record.fields.at(taken[column as usize]).0 == key && is_of_pino(&record.fields)
-        };
+        let is_later_text =
+            || line.is_of_pino && column == Column::Message && record.fields.at(taken[column as usize]).0 == key;
         if rank >= ranks[column as usize] && !is_later_text() {
             continue;
         }
@@ -212,6 +228,7 @@ pub fn extract(
                     "levelno" => severity::of_python(value),
                     _ if SEVERITY_NUMBERS.contains(&key) => severity::of_opentelemetry(value),
                     _ if is_nextcloud => severity::of_nextcloud(value),
+                    _ if line.is_of_pino && at == 0 => severity::of_pino(value, record.fields.get("pid").is_some()),
                     _ => severity::of_field(value),
                 };
                 severity.map(|severity| found.severity = Some(severity.number()))
@@ -236,7 +253,7 @@ pub fn extract(
     }
     counts.without_time += u64::from(is_expected[Column::Time as usize] && found.time.is_none());
     counts.without_severity += u64::from(is_expected[Column::Severity as usize] && found.severity.is_none());
-    found.severity = found.severity.or_else(|| implied_severity(&record.fields).map(Severity::number));
+    found.severity = found.severity.or_else(|| implied_severity(&record.fields, line.is_row).map(Severity::number));
     found.has_message = ranks[Column::Message as usize] < AMBIGUOUS || {
         let is_rendered = render_template(record);
         if is_rendered {
@@ -259,15 +276,23 @@ fn with_date<'v>(time: &'v str, fields: &Fields) -> Cow<'v, str> {
 }
 
 /// The severity of a line that has no key for one. The keys that show it mean more than that, so they stay fields.
-fn implied_severity(fields: &Fields) -> Option<Severity> {
+fn implied_severity(fields: &Fields, is_row: bool) -> Option<Severity> {
     let has = |key: &str| fields.get(key).is_some();
     // Kubernetes gives every line a verbosity, except an error.
     if has("caller") && has("ts") && has("err") && !has("v") {
         return Some(Severity::ERROR);
     }
-    // Datadog's name for the severity. Any other status is an outcome, such as `failed` or `ok`.
-    let status = fields.get("status").filter(|status| status.parse::<u8>().is_err())?;
-    Severity::find(status)
+    // Any other value is an outcome, such as `failed` or `ok`. So are a number and `fine`, which elsewhere are severities.
+    let named = |value: &str| {
+        let is_word = value.starts_with(char::is_alphabetic) && !value.eq_ignore_ascii_case("fine");
+        is_word.then(|| Severity::find(value))?
+    };
+    if !is_row {
+        // This is Datadog's key for the severity.
+        return named(fields.get("status")?);
+    }
+    let may_have_one = |name: &str| SEVERITY_OR_OTHER.contains(&name.replace([' ', '_'], "").to_lowercase().as_str());
+    fields.iter().find_map(|(name, value)| named(value).filter(|_| may_have_one(name)))
 }
 
 /// The µs of a time that log4j2 splits into two keys.

@@ -46,6 +46,8 @@ pub(crate) struct MoreCounts {
     pub inherited: u64,
     /// … or an invalid one.
     pub misdated: u64,
+    /// Messages whose time would be another if the number after it were taken for its offset.
+    pub doubtful_offsets: u64,
     /// Structured lines that lack a key which the user has named.
     pub keyless: u64,
     /// Lines of a table that are no rows.
@@ -100,6 +102,7 @@ impl MoreCounts {
     pub fn warnings(&self) -> Vec<Remark> {
         remarks([
             (self.misdated, HAS, "an invalid time: that of the line before was used: see --time-format"),
+            (self.doubtful_offsets, HAS, "a number like +07 after the time, not taken for its zone: see --time-zone"),
             (self.keyless, DOES, "not have a key that is named: see --time-key, --severity-key and --message-key"),
             (self.misfits, DOES, "not fit the columns of the header: sent without them"),
             (self.titles, IS, "above the header: left out"),
@@ -130,7 +133,7 @@ impl Tally {
         }
     }
 
-    fn numbers(&mut self) -> [&mut u64; 16] {
+    fn numbers(&mut self) -> [&mut u64; 17] {
         let Counts {
             json,
             texts,
@@ -143,7 +146,7 @@ impl Tally {
             without_severity,
             truncated,
         } = &mut self.counts;
-        let MoreCounts { undated, inherited, misdated, keyless, misfits, titles } = &mut self.more;
+        let MoreCounts { undated, inherited, misdated, doubtful_offsets, keyless, misfits, titles } = &mut self.more;
         [
             json,
             texts,
@@ -158,6 +161,7 @@ impl Tally {
             undated,
             inherited,
             misdated,
+            doubtful_offsets,
             keyless,
             misfits,
             titles,

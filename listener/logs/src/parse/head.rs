@@ -1,7 +1,7 @@
 //! Finds the time and severity at the start of a line of text, by the table of layouts.
 mod time_shapes;
 
-use super::layout::{LAYOUTS, Layout, Part, SLOW_QUERY_TIME, SLOW_QUERY_USER};
+use super::layout::{LAYOUTS, Layout, Part, SLOW_QUERY_TIME, SLOW_QUERY_USER, SPARK_TIME};
 use super::severity;
 use super::time::TimeReader;
 pub use metlog_model::colours::without_colours;
@@ -112,6 +112,10 @@ impl Head {
         if lines.starts_with(['{', '\t']) || ["time=", "ts=", "level="].iter().any(|key| lines.starts_with(key)) {
             return None;
         }
+        // Access logs are the largest files, and their lines would be tried with every layout in vain.
+        if is_usual_request(lines) {
+            return None;
+        }
         let text = examined(lines);
         let first_time = time_at(&text, times);
         LAYOUTS.iter().find_map(|layout| {
@@ -154,7 +158,22 @@ impl Head {
     /// Applies `read` to the date and time in the lines of which this is the head.
     pub fn read_time<T>(&self, lines: &str, read: impl FnOnce(&str) -> T) -> Option<T> {
         let (start, end) = self.time.filter(|_| self.has_date)?;
-        examined(lines).get(start..end).map(read)
+        let text = examined(lines);
+        let time = text.get(start..end)?;
+        // Only the layout tells that `25/03/04` begins with the year, so the century is added here.
+        let is_sparks = matches!(self.layout.parts, [Part::TimeLike(SPARK_TIME), ..]);
+        Some(if is_sparks { read(&format!("20{time}")) } else { read(time) })
+    }
+
+    /// The time together with a number after it that may be its offset, as in `05:06:07 +07 app started`. It may also
+    /// begin the message, as in `05:06:07 +07 degrees`.
+    pub fn time_with_doubtful_offset(&self, lines: &str) -> Option<String> {
+        let (start, end) = self.time?;
+        let text = examined(lines);
+        let rest = text.get(end..).filter(|rest| is_like(rest, " +99") || is_like(rest, " -99"))?;
+        let is_word = rest[4..].chars().next().is_none_or(char::is_whitespace);
+        let is_offset = is_word && rest[2..4].parse().is_ok_and(|hours: u8| hours <= OFFSET_HOURS_MAX);
+        is_offset.then(|| text[start..end + 4].to_owned())
     }
 
     /// True if its line goes on with the message that `first` starts, although it has a time of its own: the details
@@ -302,6 +321,13 @@ fn level_after_namesake<'t>(column: &str, rest: &'t str) -> Option<(Severity, &'
     }
     let next = skip(rest, is_separator);
     in_capitals(next).filter(|(_, after)| COMMON.contains(&&next[..next.len() - after.len()]))
+}
+
+/// True for a line that begins like `10.0.0.1 - - [04/Mar/2025:05:06:07 +0000] "`.
+fn is_usual_request(line: &str) -> bool {
+    let Some(space) = memchr::memchr(b' ', line.as_bytes()) else { return false };
+    let Some(time) = line[space..].strip_prefix(" - - [") else { return false };
+    line.starts_with(|c: char| c.is_ascii_digit()) && is_like(time, "99/") && time.get(26..29) == Some("] \"")
 }
 
 /// The start of a message, without padding and colours.

@@ -52,6 +52,8 @@ impl Reading<'_, '_> {
         let opens = depth > 0 && self.path.len() <= PATH_BYTES_MAX;
         match peek {
             Peek::String => self.fields.push(self.path, self.jiter.known_str().ok()?),
+            // Like an empty cell of a table, it gives no field, so that SQL sees null and not the text `null`.
+            Peek::Null => self.jiter.known_null().ok()?,
             Peek::Object if opens => match self.jiter.known_object().ok()? {
                 None => self.fields.push(self.path, "{}"),
                 Some(key) => {

@@ -82,6 +82,9 @@ const PHP: Part = OneOf(&[
     ("Deprecated:", NOTICE),
 ]);
 
+/// The shape of Spark's times, in which a year of two digits comes first.
+pub const SPARK_TIME: &str = "99/99/99 99:99:99";
+
 const fn layout(name: &'static str, sequel: Sequel, parts: &'static [Part]) -> Layout {
     Layout { name, parts, sequel }
 }
@@ -109,7 +112,7 @@ pub static LAYOUTS: [Layout; 28] = [
     layout("Ruby",              Sequel::Joined,  &[LETTER, Text(", "), Time]),
     layout("Redis",             Sequel::Joined,  &[Number, Text(":"), Word, Space, Time, Space, REDIS]),
     layout("Redis on a signal", Sequel::Joined,  &[Number, Text(":signal-handler ("), TimeLike("9999999999")]),
-    layout("Spark",             Sequel::Unknown, &[TimeLike("99/99/99 99:99:99"), Space, Capitals, Space, ClassName]),
+    layout("Spark",             Sequel::Unknown, &[TimeLike(SPARK_TIME), Space, Capitals, Space, ClassName]),
     layout("severity and time", Sequel::Unknown, &[Level, Gap, Time]),
     layout("Python",            Sequel::Unknown, &[Capitals, Text(":"), NameBefore(':')]),
     layout(".NET",              Sequel::Unknown, &[Level, Text(": "), NameBefore('['), Number, Text("]")]),

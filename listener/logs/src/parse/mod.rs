@@ -211,6 +211,9 @@ pub struct Parser {
     more: MoreCounts,
     /// What users call the format of the last message.
     format_name: &'static str,
+    /// Colour codes are still to be removed from the record. Rows and logfmt lose them earlier, before their columns are
+    /// read. JSON is data, not a terminal's output, and keeps them.
+    needs_colours_removed: bool,
     /// A reader of several files swaps in that of each.
     pub(crate) seen: Seen,
     /// The time that comes with a line is its shipper's, and not just that of reading.
@@ -241,6 +244,7 @@ impl Parser {
             scratch: String::new(),
             more: MoreCounts::default(),
             format_name: "",
+            needs_colours_removed: false,
             seen: Seen::default(),
             is_dated: false,
             counts: Counts::default(),

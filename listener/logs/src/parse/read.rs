@@ -2,7 +2,7 @@
 use super::access::{self, combined, patterns};
 use super::head::{Head, Shown, without_colours};
 use super::options::{Format, Multiline};
-use super::table::{self, Table};
+use super::table::Table;
 use super::time::Time;
 use super::{Context, Dated, Parser, Previous, Source, Stated, Text, has_names, short, split_first};
 use super::{columns, container, json, logfmt, severity, syslog, trace};
@@ -10,8 +10,6 @@ use crate::record::Fields;
 use metlog_model::wire::Severity;
 use std::borrow::Cow;
 
-/// What users call the format of a line of JSON.
-const JSON: &str = "json";
 /// How many of the first lines are examined for [`Parser::suggestion`].
 const EXAMINED_LINES: u64 = 10;
 /// A line that is read this much later than the last one with a time was written since, so now is nearer.
@@ -31,6 +29,7 @@ impl Parser {
         if self.is_verbatim() && self.counts.texts <= EXAMINED_LINES && self.suggestion.is_none() {
             self.suggestion = self.suggest(&text.lines, context);
         }
+        self.needs_colours_removed = !self.is_verbatim();
         // The message before may be another container's.
         previous.severity.take_if(|_| text.prefix.is_some());
         let record = &mut self.record;
@@ -66,8 +65,8 @@ impl Parser {
         self.is_local = time.is_some_and(|time| time.is_local);
         self.record.timestamp = timestamp.or(inherited.map(|dated| dated.time)).unwrap_or(now);
         self.record.severity = severity.unwrap_or(Severity::default().number());
-        // The codes would split the words that people search for. JSON is data, not a terminal's output, and stays.
-        if !self.is_verbatim() && self.format_name != JSON {
+        // The codes would split the words that people search for.
+        if self.needs_colours_removed {
             self.record.fields.remove_colours();
             if let Cow::Owned(payload) = without_colours(&self.record.payload) {
                 self.record.payload = payload;
@@ -128,6 +127,8 @@ impl Parser {
         };
         let counts = self.counts;
         let of_row = table.and_then(|table| self.read_row(table, lines, context));
+        // The groups are taken from the line as it was written.
+        self.needs_colours_removed = true;
         let takes_json = format.allows(Format::Json) && has_names(pattern);
         let structured = of_row.or_else(|| takes_json.then(|| self.read_json(lines, context))?);
         if structured.is_some() {
@@ -152,11 +153,11 @@ impl Parser {
             match name {
                 "payload" => (),
                 "time" => {
-                    // Spark's is the only layout with such a date.
-                    let is_sparks = || Head::of(lines, &self.times)?.read_time(lines, |own| own == value);
-                    if !self.times.has_short_date(value) || is_sparks() == Some(true) {
-                        time = self.times.read(value, context.now, context.before).or(time);
-                    }
+                    let read = |text: &str| self.times.read(text, context.now, context.before);
+                    // Spark's dates can be read only with the century that its layout adds.
+                    let with_century = |own: &str| read(own).filter(|_| own.strip_prefix("20") == Some(value));
+                    let by_layout = || Head::of(lines, &self.times)?.read_time(lines, with_century)?;
+                    time = read(value).or_else(by_layout).or(time);
                     self.counts.without_time = counts.without_time + u64::from(time.is_none());
                 }
                 "severity" => {
@@ -179,19 +180,22 @@ impl Parser {
         let Parser { record, times, counts, keys, more, .. } = self;
         // A runtime's time is better than one without a zone.
         let runtime = context.is_in_container.then_some(context.now);
-        let read = |text: &str| {
-            times.read_or(text, context.now, context.before, runtime).filter(|_| !times.has_short_date(text))
-        };
+        let read = |text: &str| times.read_or(text, context.now, context.before, runtime);
         // The times of a W3C log are in UTC wherever it was written.
         let in_utc = |text: &str| table.filter(|table| table.is_w3c).and_then(|_| read(&format!("{text}Z")));
-        let passed_at = context.is_dated.then_some(context.now);
         let read_time = |text: &str| in_utc(text).or_else(|| read(text));
+        let line = columns::Line {
+            takes_logger: context.takes_logger,
+            passed_at: context.is_dated.then_some(context.now),
+            is_row: table.is_some(),
+            is_of_pino: columns::is_of_pino(&record.fields),
+        };
         let column_of = |key: &str, fields: &Fields| {
-            let usual = table.and_then(|table| table.column_of(key)).or_else(|| columns::column_of(key, fields));
+            let usual = table.and_then(|table| table.column_of(key)).or_else(|| line.column_of(key, fields));
             keys.choose(key, fields, usual)
         };
         more.keyless += u64::from(keys.named().any(|(key, _)| record.fields.get(key).is_none()));
-        let found = columns::extract(record, context.takes_logger, passed_at, column_of, read_time, counts);
+        let found = columns::extract(record, line, column_of, read_time, counts);
         access::complete(&mut record.fields);
         found
     }
@@ -203,6 +207,7 @@ impl Parser {
         }
         self.format_name = table.format();
         self.record.fields.remove_colours();
+        self.needs_colours_removed = false;
         let found = self.extract(Some(table), context);
         let record = &mut self.record;
         let request = table.is_w3c.then(|| access::complete_w3c(&mut record.fields)).flatten();
@@ -210,7 +215,7 @@ impl Parser {
             // Unlike the line, JSON is the same for any separator, and privacy rules for fields reach into it.
             record.payload = request.unwrap_or_else(|| json::object(&record.fields));
         }
-        Some((found.time, found.severity.or_else(|| table::implied_severity(&record.fields).map(Severity::number))))
+        Some((found.time, found.severity))
     }
 
     fn read_json(&mut self, lines: &str, context: Context) -> Option<Stated> {
@@ -224,7 +229,8 @@ impl Parser {
             true => self.record.payload.push_str(rest),
             false => lines.clone_into(&mut self.record.payload),
         }
-        self.format_name = JSON;
+        self.format_name = "json";
+        self.needs_colours_removed = false;
         Some((found.time, found.severity))
     }
 
@@ -268,8 +274,9 @@ impl Parser {
         if format.allows(Format::Combined)
             && let Some(matched) = patterns::read(&without_colours(lines), &mut record.fields)
         {
-            let zone = if matched.is_utc { "Z" } else { "" };
-            let stated = matched.time.and_then(|time| read_time(&[time, zone].concat()));
+            let read_stated =
+                |time: &str| if matched.is_utc { read_time(&format!("{time}Z")) } else { read_time(time) };
+            let stated = matched.time.and_then(read_stated);
             let time = stated.filter(|time| !time.is_local).or_else(|| read_time(matched.epoch?)).or(stated);
             counts.without_time += u64::from(matched.time.is_some() && time.is_none());
             lines.clone_into(&mut record.payload);
@@ -286,8 +293,9 @@ impl Parser {
         record.payload.clear();
         *format_name = "logfmt";
         record.fields.remove_colours();
+        self.needs_colours_removed = false;
         let found = self.extract(None, context);
-        self.record.payload.push_str(rest);
+        self.record.payload.push_str(&without_colours(rest));
         Some((Format::Logfmt, (found.time, found.severity)))
     }
 
@@ -317,6 +325,10 @@ impl Parser {
         let time = head.filter(|_| !context.is_in_container).and_then(|head| head.read_time(&text.lines, read_time));
         self.counts.without_time += u64::from(matches!(time, Some(None)));
         let time = time.flatten();
+        if let Some((head, local)) = head.zip(time.filter(|time| time.is_local)) {
+            let with_offset = head.time_with_doubtful_offset(&text.lines).and_then(|time| read_time(&time));
+            self.more.doubtful_offsets += u64::from(with_offset.is_some_and(|other| other.micros != local.micros));
+        }
         let inherited = previous.timestamp.map(|micros| Time { micros, is_local: false });
         let inherited = inherited.filter(|_| !is_message && !context.is_in_container);
         if is_message {

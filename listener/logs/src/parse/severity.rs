@@ -50,6 +50,13 @@ pub fn of_field(text: &str) -> Option<Severity> {
     })
 }
 
+/// Like [`of_field`], for pino, whose custom levels may lie above its `fatal`, 60. Other loggers count in hundreds, so
+/// such a number is believed only in a line that also has pino's `pid`.
+pub fn of_pino(text: &str, has_pid: bool) -> Option<Severity> {
+    let is_above_fatal = text.parse::<u32>().is_ok_and(|level| level > 60 && (level < 100 || has_pid));
+    if is_above_fatal { Some(Severity::CRITICAL) } else { of_field(text) }
+}
+
 /// syslog's priority: the name of a severity, or the facility times eight plus its number.
 pub fn of_priority(text: &str) -> Option<Severity> {
     text.trim().parse::<u8>().map_or_else(|_| read(text), |number| Severity::new(number % 8))

@@ -6,7 +6,6 @@ use super::head::has_clock;
 use super::keys::Keys;
 use crate::record::Fields;
 use metlog_formats::metlog_json::FIELDS_MAX;
-use metlog_model::wire::Severity;
 use std::borrow::Cow;
 
 const SEPARATORS: [char; 4] = ['|', ',', ';', '\t'];
@@ -18,8 +17,6 @@ const NAME_WORDS_MAX: usize = 6;
 const TITLE_CELLS_MAX: usize = 2;
 /// The end of the header of Windows' Event Viewer, which does not name the message that follows in each row.
 const EVENT_VIEWER: [&str; 2] = ["Event ID", "Task Category"];
-/// The columns that have a severity in some tables, and something else in others.
-const SEVERITY_OR_OTHER: [&str; 6] = ["status", "type", "entrytype", "eventtype", "logtype", "messagetype"];
 
 /// The columns of a file.
 #[derive(Debug)]
@@ -181,16 +178,6 @@ impl Table {
         let has_all = self.names[count..].iter().all(String::is_empty) || is_short_row();
         (has_all && cells.all(|more| more.is_empty()) && !text.starts_with("{\"")).then_some(())
     }
-}
-
-/// The severity of a row that has no column for one, if a column such as `Status` has the name of a severity.
-pub fn implied_severity(fields: &Fields) -> Option<Severity> {
-    fields.iter().find_map(|(name, value)| {
-        // A number is no severity here, and neither is the status `fine`.
-        let is_word = value.starts_with(char::is_alphabetic) && !value.eq_ignore_ascii_case("fine");
-        let severity = is_word.then(|| Severity::find(value))??;
-        SEVERITY_OR_OTHER.contains(&name.replace([' ', '_'], "").to_ascii_lowercase().as_str()).then_some(severity)
-    })
 }
 
 /// True for a header that says that it is one.

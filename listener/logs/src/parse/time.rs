@@ -1,14 +1,16 @@
 //! Parses timestamps in the formats that programs write.
 use chrono::format::{Fixed, Item, Numeric, Parsed, StrftimeItems, parse_and_remainder};
-use chrono::{DateTime, Datelike, FixedOffset, MappedLocalTime, NaiveDateTime, Offset, TimeZone, Utc};
+use chrono::{
+    DateTime, Datelike, FixedOffset, MappedLocalTime, Month, NaiveDate, NaiveDateTime, Offset, TimeZone, Utc,
+};
 use chrono_tz::Tz;
 use metlog_formats::syslog::{self, zones};
 use regex::Regex;
 use std::str::FromStr;
 use std::sync::LazyLock;
 
-/// Formats tried if none is given. Each may be followed by a zone.
-const USUAL: [&str; 32] = [
+/// Formats tried if none is given. Each may be followed by a zone. None reads `03/04/25`, whose order is anyone's guess.
+const USUAL: [&str; 31] = [
     "%Y-%m-%dT%H:%M:%S%.f",
     "%Y-%m-%d %H:%M:%S%.f",
     "%Y-%m-%dt%H:%M:%S%.f",
@@ -22,8 +24,6 @@ const USUAL: [&str; 32] = [
     "%b %d %H:%M:%S%.f",
     // Hadoop.
     "%y%m%d %H%M%S",
-    // Spark. See `has_short_date`.
-    "%y/%m/%d %H:%M:%S",
     "%d.%m.%Y %H:%M:%S%.f",
     // Tomcat.
     "%d-%b-%Y %H:%M:%S%.f",
@@ -145,16 +145,11 @@ impl TimeReader {
         })
     }
 
-    /// True if a time begins like `03/04/25`, and no format says in which order. It is read with the year first, which
-    /// is right only for a line that is known to be Spark's.
-    pub(super) fn has_short_date(&self, text: &str) -> bool {
-        self.is_usual && text.trim_start().bytes().take(3).any(|byte| byte == b'/')
-    }
-
     fn in_any_format(&self, text: &str, now: i64, previous: Option<i64>, better: Option<i64>) -> Option<Time> {
         let rfc_3339 = || DateTime::parse_from_rfc3339(text).ok().map(|time| time.timestamp_micros());
-        // These two are the most common, and much quicker to read than a format.
-        let common = if self.is_usual { since_1970(text).or_else(rfc_3339) } else { None };
+        // These three are the most common, and much quicker to read than a format.
+        let common =
+            self.is_usual.then(|| of_access_log(text).or_else(|| since_1970(text)).or_else(rfc_3339)).flatten();
         // As a number, `202503040506` is in 1976 and `2025030405` is in 2034.
         let is_unlikely = |time: i64| time < TEN_DIGITS_SINCE || time > now.saturating_add(AHEAD_MICROSECONDS);
         if common.is_some_and(is_unlikely) && is_like_calendar(text) {
@@ -245,6 +240,19 @@ impl TimeReader {
         };
         in_zone(local, zone, previous)
     }
+}
+
+/// Reads exactly the layout `04/Mar/2025:05:06:07 +0100`, as µs since 1970.
+fn of_access_log(text: &str) -> Option<i64> {
+    const SEPARATORS: [(usize, u8); 6] = [(2, b'/'), (6, b'/'), (11, b':'), (14, b':'), (17, b':'), (20, b' ')];
+    if text.len() != 26 || SEPARATORS.iter().any(|(at, separator)| text.as_bytes()[*at] != *separator) {
+        return None;
+    }
+    let two_digits = |at: usize| text.get(at..at + 2)?.parse::<u32>().ok();
+    let month = text.get(3..6)?.parse::<Month>().ok()?.number_from_month();
+    let date = NaiveDate::from_ymd_opt(text.get(7..11)?.parse().ok()?, month, two_digits(0)?)?;
+    let local = date.and_hms_opt(two_digits(12)?, two_digits(15)?, two_digits(18)?)?;
+    in_zone(local, Zone::Fixed(text.get(21..)?.parse().ok()?), None)
 }
 
 /// True for digits that could be a year, a month, a day, an hour and perhaps more, without separators.
@@ -393,7 +401,7 @@ mod tests {
             ("04.03.2025 12:06 p.m.", "2025-03-04T12:06:00Z"),
             ("2025-03-04 05:06:07:123 +0200", "2025-03-04T03:06:07.123Z"),
             ("Mar  4 05:06:07 2023", "2023-03-04T05:06:07Z"),
-            ("17/06/09 20:10:40", "2017-06-09T20:10:40Z"),
+            ("31/Dec/2024:23:59:59 +0530", "2024-12-31T18:29:59Z"),
             ("081109 203615", "2008-11-09T20:36:15Z"),
             ("1741064767", "2025-03-04T05:06:07Z"),
             ("1.7410647671234e+09", "2025-03-04T05:06:07.1234Z"),
@@ -410,6 +418,13 @@ mod tests {
         {
             check(None, "utc", text, None);
         }
+        check(None, "utc", "30/Feb/2025:06:07:08 -0700", None);
+    }
+
+    #[test]
+    fn a_short_date_needs_a_format() {
+        check(None, "utc", "17/06/09 20:10:40", None);
+        check(Some("%y/%m/%d %T"), "utc", "17/06/09 20:10:40", Some("2017-06-09T20:10:40Z"));
     }
 
     #[test]

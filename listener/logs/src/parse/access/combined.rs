@@ -52,7 +52,9 @@ pub fn read<'l>(line: &'l str, value: &mut String, record: &mut Record) -> Optio
     }
     // nginx's packages add an empty `X-Forwarded-For`.
     add("extra", if rest == "\"-\"" { "" } else { rest });
-    add_duration(duration(rest), &mut record.fields);
+    if !rest.is_empty() {
+        add_duration(duration(rest), &mut record.fields);
+    }
     Some(time)
 }
 

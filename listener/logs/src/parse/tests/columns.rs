@@ -122,3 +122,25 @@ fn colours_are_removed_from_text_unless_lines_are_kept_as_they_are() {
     assert_eq!(auto_at("app.log", serde_json::json!({ "msg": line }).to_string())[0].payload, line);
     assert_eq!(read(Options::default(), "app.log", line).0[0].payload, line);
 }
+
+#[test]
+fn the_time_of_an_access_log_is_read_from_a_key_and_from_a_group() {
+    assert_eq!(auto_at("app.log", r#"{"time_local":"04/Mar/2025:06:06:07 +0100","msg":"a"}"#)[0].timestamp, TIME);
+    assert_eq!(parse(Some("^at (?<time>.*)"), "at 04/Mar/2025:06:06:07 +0100").0[0].timestamp, TIME);
+}
+
+#[test]
+fn a_number_that_may_be_an_offset_is_reported_unless_the_zone_agrees() {
+    let found = |zone: &str, rest: &str| {
+        let options = Options { format: Format::Auto, zone: zone.parse().unwrap(), ..Options::default() };
+        let (records, parser) = read(options, "app.log", format!("2025-03-04 12:06:07 {rest}"));
+        let hours_late = (records[0].timestamp - TIME) / 3_600_000_000;
+        (hours_late, String::from_iter(parser.warnings().iter().map(Remark::to_string)))
+    };
+    let warning = "1 line has a number like +07 after the time, not taken for its zone: see --time-zone";
+    assert_eq!(found("utc", "+07 app started"), (7, warning.to_owned()));
+    assert_eq!(found("+07:00", "+07 app started"), (0, String::new()));
+    for rest in ["+70 rows", "+07% load", "+00 app started"] {
+        assert_eq!(found("utc", rest), (7, String::new()), "{rest}");
+    }
+}

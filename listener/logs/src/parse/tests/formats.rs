@@ -27,7 +27,7 @@ fn structured_loggers_get_their_columns() {
 {"level":40,"time":1741064767000,"pid":2,"hostname":"vm","name":"jo","trace_id":"ID","msg":"disk low"} -> app.log name=jo trace_id=ID
 {"name":"shop","hostname":"vm","pid":2,"level":40,"user":7,"msg":"disk low","time":"2025-03-04T05:06:07.000Z","v":0} -> shop user=7 v=0
 {"level":"warn","ts":1741064767.0000001,"logger":"shop","msg":"disk low","time":"12ms","traceID":"ID"} -> shop time=12ms trace_id=ID
-{"level":"warn","list":[1,{"a":null}],"time":"2025-03-04T07:06:07+02:00","message":"disk low"} -> app.log list[0]=1 list[1].a=null
+{"level":"warn","list":[1,{"a":null,"b":"null"}],"time":"2025-03-04T07:06:07+02:00","message":"disk low"} -> app.log list[0]=1 list[1].b=null
 {"time":"2025-03-04T05:06:07Z","level":"WARN+2","msg":"disk low","type":"t","payload":{"a":"b"}} -> app.log type=t payload.a=b
 {"event":"login","level":"warning","msg":"disk low","time":"2025-03-04T05:06:07Z"} -> app.log event=login
 {"user": 7, "event": "disk low", "level": "warning", "timestamp": 1741064767.0} -> app.log user=7
@@ -154,6 +154,8 @@ fn fields_lose_their_colours_except_in_json() {
     let line = r#"{"level":"\u001b[31merror\u001b[39m","msg":"no","user":"\u001b[1mann\u001b[0m"}"#;
     let record = auto(line).remove(0);
     assert_eq!((record.severity, fields(&record).as_str()), (3, "user=\x1b[1mann\x1b[0m"));
+    let record = auto("level=error msg=\"\x1b[1mno\x1b[0m\" user=\x1b[1mann\x1b[0m\n  at \x1b[1mpay\x1b[0m").remove(0);
+    assert_eq!((record.payload.as_str(), fields(&record).as_str()), ("no\n  at pay", "user=ann"));
     let options = Options { pattern: Regex::new("by (?<user>.*)").ok(), ..Options::default() };
     assert_eq!(fields(&read(options, "app", "by \x1b[1mann\x1b[0m").0[0]), "user=ann");
 }
