@@ -106,6 +106,19 @@ fn text_ignores_case_and_includes_exceptions() {
     assert_eq!(read("text=5%").to_sql(), r"payload ilike '%5\%%' or exception_text(fields) ilike '%5\%%'");
 }
 
+#[test]
+fn a_phrase_with_colour_codes_inside_is_found_by_an_alternative() {
+    let coloured = "\x1b[2mshop::cart\x1b[0m\x1b[2m:\x1b[0m Refused";
+    let mut rows = MessageRows::default();
+    for (pid, payload) in (0..).zip([coloured, "\x1b[2mcart\x1b[0m: not refused", "cart:\x1b[2J refused"]) {
+        rows.push_message(&Message { pid, payload: payload.into(), ..Message::default() }, 0);
+    }
+    let rows = rows.finish().unwrap();
+    let others = crate::typed::alternatives(Table::Messages, "text=\"cart: refused\"");
+    let found = Vec::from_iter(others.iter().flat_map(|other| pids(&read(&other.filter), &rows)));
+    assert_eq!(found, [0]);
+}
+
 /// A search box reads all of these differently, but saved filters and URLs rely on them.
 #[test]
 fn released_filters_keep_their_meaning() {

@@ -1,7 +1,7 @@
 //! Other filters that someone may have meant: by how theirs is written, or because it found nothing.
 use super::terms::{Comparison, Term, rewrite};
 use super::{fields_named, groups, in_fields, is_severity_name, loki, reversed, units, without_parent, write_out};
-use crate::anywhere::{ANY_FIELD, TEXT};
+use crate::anywhere::{ANY_FIELD, Anywhere, Kind, TEXT};
 use crate::expression::{Expression, Literal, Test};
 use crate::has_case;
 use crate::parse::{parse, resolved};
@@ -10,6 +10,11 @@ use crate::{FILTER_BYTES_MAX, Filter};
 use metlog_model::table::Table;
 use metlog_search::fields::is_id;
 use regex::Regex;
+
+/// How each of a terminal's colour codes begins.
+const COLOUR_START: &str = "\u{1b}[";
+/// A regular expression for any number of the codes that [`metlog_model::colours`] describes.
+const COLOURS: &str = r"(\x1b\[[0-9;:]*[mK])*";
 
 /// Why a filter probably does not mean what was intended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,7 +43,7 @@ pub enum Difference {
     Case,
     /// It is what a search box makes of the same text.
     Typed,
-    /// It searches the text in place of fields.
+    /// It searches the text in place of fields, or across the colour codes in it.
     InText,
     /// It searches fields in place of the text or a trace's ID.
     InField,
@@ -153,6 +158,7 @@ pub fn alternatives(table: Table, text: &str) -> Vec<Alternative> {
         (Difference::Case, with_terms(table, text, &in_any_case)),
         (Difference::Typed, (written != text).then(|| written.clone())),
         (Difference::InText, moved(&in_text)),
+        (Difference::InText, with_terms(table, &written, &|own| across_colours(table, own))),
         (Difference::InField, moved(&in_field)),
     ];
     let all = all.into_iter().filter_map(|(difference, filter)| Some(Alternative { difference, filter: filter? }));
@@ -183,6 +189,22 @@ fn in_any_case(own: &Expression) -> Option<Expression> {
     };
     let regex = pattern.chars().any(has_case).then(|| Regex::new(&format!("(?i){pattern}")))?.ok()?;
     Some(Expression::Is(column.clone(), Test::Matches(regex)))
+}
+
+/// The search for a phrase in payloads that have colour codes between its words, which the web UI does not show.
+///
+/// `text` itself does not allow for them, because the search index cannot answer such a regular expression. Here a
+/// plain term comes first, by which the index rules out the payloads without any code.
+fn across_colours(table: Table, own: &Expression) -> Option<Expression> {
+    let Expression::Anywhere(Anywhere { kind: Kind::Contains(_), value, .. }) = own else { return None };
+    let letters = Vec::from_iter(value.chars());
+    let words = letters.chunk_by(|one, next| one.is_alphanumeric() && next.is_alphanumeric());
+    let pieces = Vec::from_iter(words.map(|word| regex::escape(&String::from_iter(word))));
+    if table != Table::Messages || pieces.len() < 2 || is_id(value) {
+        return None;
+    }
+    let phrase = term("payload", "~", &format!("(?i){}", pieces.join(COLOURS)));
+    parse(table, &format!("{} and {phrase}", text::quoted(COLOUR_START))).ok()?
 }
 
 /// The first ID that a filter searches for, which other tables may have.
