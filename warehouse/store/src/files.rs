@@ -5,13 +5,26 @@
 use bytes::Bytes;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 /// Where files are written before they get their names.
 pub const TEMPORARY: &str = "catalog/tmp";
 
+/// The warehouse that ends with this process, if it has one.
+static DISPOSABLE: OnceLock<PathBuf> = OnceLock::new();
+
 /// Gives a file its final name: by renaming, which overwrites, or by linking, which does not.
 type Link = fn(&Path, &Path) -> io::Result<()>;
+
+/// Spares the syncs in a warehouse that is removed when this process ends. Only the first call has an effect.
+pub fn mark_disposable(root: &Path) {
+    DISPOSABLE.get_or_init(|| root.to_owned());
+}
+
+fn sync(root: &Path, file: &File) -> io::Result<()> {
+    if DISPOSABLE.get().is_some_and(|disposable| disposable == root) { Ok(()) } else { file.sync_all() }
+}
 
 /// Stores a file unless its key exists. Returns true if it did.
 ///
@@ -54,7 +67,7 @@ async fn write(root: &Path, key: &str, bytes: Bytes, link: Link) -> io::Result<(
         create_directory(&root.join(TEMPORARY))?;
         let temporary = root.join(TEMPORARY).join(format!("{:016x}", rand::random::<u64>()));
         let written =
-            File::create(&temporary).and_then(|mut file| file.write_all(&bytes).and_then(|()| file.sync_all()));
+            File::create(&temporary).and_then(|mut file| file.write_all(&bytes).and_then(|()| sync(&root, &file)));
         let result = written.and_then(|()| publish(&root, &temporary, &target, link));
         let _ = fs::remove_file(&temporary);
         result
@@ -75,5 +88,5 @@ fn publish(root: &Path, from: &Path, to: &Path, link: Link) -> io::Result<()> {
     create_directory(to.parent().unwrap_or(root))?;
     let linked = link(from, to);
     let mut directories = to.ancestors().skip(1).take_while(|directory| directory.starts_with(root));
-    directories.try_for_each(|directory| File::open(directory)?.sync_all()).and(linked)
+    directories.try_for_each(|directory| sync(root, &File::open(directory)?)).and(linked)
 }
