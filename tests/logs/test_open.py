@@ -65,6 +65,23 @@ def test_query_takes_stdin_and_named_keys(binary, here):
     assert said.startswith("stdin: json, 1 line, 2025-03-04 05:06:07")
 
 
+def test_null_in_json_is_null_in_sql_and_an_empty_file_is_named(binary, here, tmp_path):
+    (tmp_path / "a.log").write_text('{"msg":"a","ms":null}\n{"msg":"b","ms":1.5}\n')
+    (tmp_path / "b.log").touch()
+    rows, said = query(binary, here, "*.log", "select count(fields['ms']::double) as n from messages")
+    assert rows == [{"n": 1}] and "b.log: empty\n" in said
+
+
+def test_terminal_is_told_that_a_pipe_must_end_first(binary, here):
+    screen, terminal = os.openpty()
+    command = [binary, "query", "--format", "ndjson", "--from-files", "-", COUNT]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=terminal, **here) as process:
+        os.close(terminal)
+        with open(screen) as shown:
+            assert "stdin: waiting for its end" in shown.readline()
+            assert json.loads(process.communicate("a line\n", timeout=300)[0]) == {"n": 1}
+
+
 def test_second_run_with_a_directory_reads_only_what_is_new(binary, here, tmp_path):
     (tmp_path / "deep").mkdir()
     (tmp_path / "wtmp").write_bytes(b"\x07\0\0\0\x01\0\0\0" * 20)
@@ -119,4 +136,5 @@ def test_import_recognises_formats_and_is_confirmed(binary, here, start_metlog, 
     command = [binary, "import", "--server", f"127.0.0.1:{metlog.http}", "--to", f"127.0.0.1:{metlog.metlog}", "a.csv"]
     done = subprocess.run(command, capture_output=True, timeout=300, check=True, **here)
     assert "a.csv: CSV, 2,000 messages in 2,001 lines" in done.stderr and "received everything" in done.stdout
+    assert done.stdout.startswith("2,000 messages (0 Metlog JSON, 2,000 lines in other formats)")
     assert metlog.one("select count(*) from messages where severity = 3 and timestamp < '2025-03-05'") == 2000

@@ -15,10 +15,11 @@ pub fn files(sources: &Sources, summaries: &[Summary]) {
     let mut by_path: HashMap<_, _> = summaries.iter().map(|summary| (resolved(&summary.path), summary)).collect();
     for file in &sources.files {
         let name = sources.name_of(file).display();
+        let is_empty = file.metadata().is_ok_and(|metadata| metadata.len() == 0);
         match by_path.remove(&resolved(file)) {
-            Some(summary) => say(&name, summary),
-            None if file.metadata().is_ok_and(|metadata| metadata.len() == 0) => logs::say(&format!("{name}: empty")),
-            None => logs::say(&format!("{name}: skipped: it is taken for a copy of another file")),
+            Some(summary) if summary.lines > 0 || !is_empty => say(&name, summary),
+            _ if is_empty => logs::say(&format!("{name}: empty")),
+            _ => logs::say(&format!("{name}: skipped: it is taken for a copy of another file")),
         }
     }
     // The rest of a file that was rotated since the last run has another name now.

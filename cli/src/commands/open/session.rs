@@ -78,6 +78,9 @@ impl Session {
     /// If the data directory cannot be used.
     pub fn start(mut config: Config, runtime: &Runtime) -> Result<Session, Failure> {
         let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
+        if let Some(folder) = warehouse.folder.as_deref().filter(|_| config.intake.is_temporary) {
+            metlog_store::files::mark_disposable(folder);
+        }
         let sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse.clone()))?;
         let listener = Listener::start_with(config.listener.clone(), config.intake.clone(), sinks, runtime.handle());
         let listener = listener.map_err(|error| Failure::failed(with_causes(&error)))?;

@@ -6,7 +6,7 @@ use crate::output::logs;
 use metlog_logs::files::{Pattern, expand};
 use metlog_logs::lines::is_binary;
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{self, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
 /// How much of a file in a directory is examined to tell whether it is text.
@@ -77,6 +77,10 @@ impl Sources {
         let directory = scratch.path().join(self.files.len().to_string());
         fs::create_dir(&directory)?;
         let copy = directory.join(name.file_name().unwrap_or_default());
+        // Otherwise `tail -f app.log | metlog open -` would seem to hang.
+        if io::stderr().is_terminal() {
+            logs::say(&format!("{}: waiting for its end", name.display()));
+        }
         io::copy(&mut pipe, &mut File::create(&copy)?)?;
         self.files.push(copy.clone());
         self.copies.push(copy);

@@ -99,7 +99,7 @@ pub fn ship(options: &ReplayOptions, state: &Path) -> Result<Shipped, Failure> {
     }
     bar.finish_and_clear();
     let parser = &shipper.follower.parsers()[0];
-    let summary = report::summary(&totals, &parser.counts, started.elapsed().as_secs_f64());
+    let summary = report::summary(options, &totals, &parser.counts, started.elapsed().as_secs_f64());
     print(&format!("{summary}; {address} received everything\n"))?;
     Ok(Shipped { follower: shipper.follower, unnumbered: totals.unnumbered })
 }

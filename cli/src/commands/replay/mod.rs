@@ -74,7 +74,7 @@ pub fn run(options: &ReplayOptions) -> Result<(), Failure> {
     })?;
     replay.end()?;
     bar.finish_and_clear();
-    print(&format!("{}\n", report::summary(&replay.totals, &parser.counts, started.elapsed().as_secs_f64())))?;
+    print(&format!("{}\n", report::summary(options, &replay.totals, &parser.counts, started.elapsed().as_secs_f64())))?;
     report::finish(options, &parser, 0).and(compare(arrival.as_ref(), before.as_ref(), &replay))
 }
 

@@ -3,7 +3,7 @@ use crate::arguments::ReplayOptions;
 use crate::failure::Failure;
 use crate::output::logs;
 use crate::output::plural::{counted, verb};
-use metlog_logs::parse::{Counts, Parser, Remark};
+use metlog_logs::parse::{Counts, Format, Parser, Remark};
 
 /// What was sent.
 #[derive(Debug, Clone, Copy, Default)]
@@ -17,11 +17,13 @@ pub struct Totals {
 }
 
 /// A one-line summary of what was sent.
-pub fn summary(totals: &Totals, counts: &Counts, seconds: f64) -> String {
+pub fn summary(options: &ReplayOptions, totals: &Totals, counts: &Counts, seconds: f64) -> String {
     let all = counted(totals.messages, "message");
     let texts = counted(counts.texts, "line");
+    let is_plain = options.template.input_format.is_none_or(|format| format == Format::Lines);
+    let how = if is_plain { "as plain text" } else { "in other formats" };
     let datagrams = counted(totals.datagrams, "datagram");
-    format!("{all} ({} Metlog JSON, {texts} as plain text) in {datagrams}, {seconds:.1} s", counts.json)
+    format!("{all} ({} Metlog JSON, {texts} {how}) in {datagrams}, {seconds:.1} s", counts.json)
 }
 
 /// What could not be sent unchanged, one line per reason. `statistics` is a number of counters and timers.
