@@ -7,13 +7,15 @@ use crate::tools::{self, PYTHON, Tool};
 use crate::workspace::{cargo, packaged_binaries, release_binary};
 
 /// Options that are passed on to a script as they are.
-const SETTINGS: [&str; 6] = ["--million", "--batch", "--hosts", "--hours", "--minutes", "--rate"];
+const SETTINGS: [&str; 7] = ["--million", "--megabytes", "--batch", "--hosts", "--hours", "--minutes", "--rate"];
 /// The same for those without a value.
 const SWITCHES: [&str; 2] = ["--lz4", "--split"];
 /// Options that name a peer's program or other input. Scripts run in the workspace, so they get absolute paths.
 const FILES: [&str; 6] = ["--victoria-logs", "--victoria-metrics", "--prometheus", "--fluent-bit", "--rotel", "--logs"];
 /// Lets `live` see what remains of its data after a week.
 const FAKETIME: Tool = Tool::System("faketime", "faketime");
+/// What `files` is compared with.
+const LNAV: Tool = Tool::System("lnav", "lnav");
 
 /// Name, environment, script, and what precedes the binary among its arguments. Any other name is a shape of the flood.
 const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
@@ -25,6 +27,7 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("host", NOTEBOOK, "benches/pipeline/bench_host.py", &[]),
     ("traces", NOTEBOOK, "benches/query/bench_traces.py", &["--binary"]),
     ("logs", PYTHON, "benches/pipeline/bench_logs.py", &[]),
+    ("files", PYTHON, "benches/pipeline/bench_files.py", &[]),
     ("search", Tool::Python("search"), "benches/query/bench_search.py", &["--binary"]),
     ("patterns", PYTHON, "benches/query/bench_patterns.py", &["--binary"]),
     ("otlp", PYTHON, "benches/pipeline/otlp_bench.py", &["--binary"]),
@@ -49,6 +52,9 @@ pub fn measure(arguments: &Arguments) -> Outcome {
         tools::install(&[*python])?;
         if *name == "live" {
             tools::install(&[FAKETIME])?;
+        }
+        if *name == "files" {
+            tools::install(&[LNAV])?;
         }
         let mut script = script(*python, file);
         let build = if *name == "host" { packaged_binaries } else { release_binary };
