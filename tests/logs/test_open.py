@@ -79,7 +79,12 @@ def test_terminal_is_told_that_a_pipe_must_end_first(binary, here):
         os.close(terminal)
         with open(screen) as shown:
             assert "stdin: waiting for its end" in shown.readline()
-            assert json.loads(process.communicate("a line\n", timeout=300)[0]) == {"n": 1}
+            process.stdin.write("a line\n")
+            process.stdin.close()
+            # The progress bar must not fill the terminal. Reading it fails once the process has ended.
+            with contextlib.suppress(OSError):
+                shown.read()
+        assert json.load(process.stdout) == {"n": 1}
 
 
 def test_second_run_with_a_directory_reads_only_what_is_new(binary, here, tmp_path):

@@ -282,7 +282,7 @@ fn implied_severity(fields: &Fields, is_row: bool) -> Option<Severity> {
     if has("caller") && has("ts") && has("err") && !has("v") {
         return Some(Severity::ERROR);
     }
-    // Any other value is an outcome, such as `failed` or `ok`. So are a number and `fine`, which elsewhere are severities.
+    // Any other value is an outcome, such as `failed` or `ok`. Here that includes a number, and `fine`.
     let named = |value: &str| {
         let is_word = value.starts_with(char::is_alphabetic) && !value.eq_ignore_ascii_case("fine");
         is_word.then(|| Severity::find(value))?

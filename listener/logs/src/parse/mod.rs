@@ -211,8 +211,8 @@ pub struct Parser {
     more: MoreCounts,
     /// What users call the format of the last message.
     format_name: &'static str,
-    /// Colour codes are still to be removed from the record. Rows and logfmt lose them earlier, before their columns are
-    /// read. JSON is data, not a terminal's output, and keeps them.
+    /// Colour codes are still to be removed from the record. Rows and logfmt lose them earlier, before their columns
+    /// are read. JSON is data, not a terminal's output, and keeps them.
     needs_colours_removed: bool,
     /// A reader of several files swaps in that of each.
     pub(crate) seen: Seen,

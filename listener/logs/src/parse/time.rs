@@ -9,7 +9,7 @@ use regex::Regex;
 use std::str::FromStr;
 use std::sync::LazyLock;
 
-/// Formats tried if none is given. Each may be followed by a zone. None reads `03/04/25`, whose order is anyone's guess.
+/// Formats tried if none is given. Each may be followed by a zone. None reads `03/04/25`, whose order is unknown.
 const USUAL: [&str; 31] = [
     "%Y-%m-%dT%H:%M:%S%.f",
     "%Y-%m-%d %H:%M:%S%.f",
