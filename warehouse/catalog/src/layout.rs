@@ -219,7 +219,8 @@ impl From<&ObjectPath> for Kind {
     }
 }
 
-pub(crate) fn manifest_directory(table: Table) -> String {
+/// The directory with a table's manifests.
+pub fn manifest_directory(table: Table) -> String {
     format!("catalog/{}", table.name())
 }
 

@@ -7,6 +7,7 @@ use crate::scan::objects::reader::OpenObject;
 use crate::scan::objects::{Object, ObjectScan, Reading};
 use crate::scan::partition::{Hours, Pruning};
 use crate::scan::store::listings::{Listing, Of, Progress};
+use crate::scan::store::survey::first_surveyed_hour;
 use crate::scan::store::{Bounded, Gaps, QueryStore};
 use crate::scan::unpartitioned::{self, file_schema};
 use datafusion::catalog::Session;
@@ -16,7 +17,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::union::UnionExec;
 use futures::future::{join, try_join_all};
 use futures::{StreamExt, TryStreamExt, stream};
-use metlog_catalog::{Day, Loss, Substitute, TableView, substitute_daily};
+use metlog_catalog::{Day, IndexDemands, Loss, Substitute, TableView, substitute_daily};
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::{Table, TableMap};
 use metlog_model::time::Hour;
@@ -55,7 +56,7 @@ impl Warehouse {
     }
 
     fn bounded(&self) -> Arc<dyn ObjectStore> {
-        Arc::new(Bounded(Arc::clone(&self.store)))
+        Arc::new(Bounded::new(Arc::clone(&self.store)))
     }
 
     /// A table's objects that may hold matching rows, oldest hour first, without those whose rows are hot.
@@ -75,7 +76,7 @@ impl Warehouse {
         let partitions: Vec<Partition> = hours.into_iter().map(Partition::Hour).chain(unknown).collect();
         let is_missing = |partition: &Partition| self.known(&Of::Partition(table, *partition)).is_none();
         let missing: Vec<Partition> = partitions.iter().copied().filter(is_missing).collect();
-        if !missing.is_empty() {
+        if !missing.is_empty() && Box::pin(self.resolve_from_survey(table, &missing)).await.is_none() {
             self.resolve_or_skip(table, &missing).await?;
         }
         let seen = self.seen();
@@ -155,6 +156,21 @@ impl Warehouse {
         self.tables[table].get_or_try_init(view).await
     }
 
+    /// Finds the objects of these partitions in the survey that the server's queries share. `None` if they are not all
+    /// recent, or anything fails: they must then be listed.
+    async fn resolve_from_survey(&self, table: Table, partitions: &[Partition]) -> Option<()> {
+        let first = first_surveyed_hour();
+        let hours: Vec<Hour> = partitions.iter().filter_map(|partition| partition.hour()).collect();
+        if hours.len() > FEW_HOURS || hours.iter().any(|hour| *hour < first) {
+            return None;
+        }
+        let (survey, made) = self.store.survey(table, self.progress.digest?).await?;
+        let store: Arc<dyn ObjectStore> = Arc::new(Bounded::surveyed(Arc::clone(&self.store), survey));
+        // A survey lacks the markers of late objects, so its view is of a time at which no seal is trusted.
+        let view = self.store.shared.catalog.table(store, table, Some(self.progress.hot.clone()), i64::MAX).await;
+        self.resolve_in(&view.ok()?, made, table, partitions).await.ok()
+    }
+
     /// Finds the objects of these partitions. A day whose manifest cannot be read costs only its own rows.
     async fn resolve_or_skip(&self, table: Table, partitions: &[Partition]) -> Result<()> {
         let Err(error) = self.resolve(table, partitions).await else { return Ok(()) };
@@ -179,8 +195,18 @@ impl Warehouse {
 
     async fn resolve(&self, table: Table, partitions: &[Partition]) -> Result<(), metlog_catalog::Error> {
         let made = Instant::now();
+        self.resolve_in(self.view(table).await?, made, table, partitions).await
+    }
+
+    /// Finds the objects of these partitions in a view, and keeps them as listings that were started at `made`.
+    async fn resolve_in(
+        &self,
+        view: &TableView,
+        made: Instant,
+        table: Table,
+        partitions: &[Partition],
+    ) -> Result<(), metlog_catalog::Error> {
         let mut found: HashMap<Partition, Listing> = partitions.iter().map(|at| (*at, Listing::default())).collect();
-        let view = self.view(table).await?;
         let metlog_catalog::FoundObjects { objects, losses, .. } = view.find(partitions).await?;
         for loss in losses {
             found.entry(loss.path.partition).or_default().losses.push(loss);
@@ -205,8 +231,19 @@ impl Warehouse {
         Ok(found.objects.into_iter().map(Arc::new).collect())
     }
 
-    /// What a listing of the trace index must have to be of use.
-    pub(crate) async fn index_demands(&self) -> Result<metlog_catalog::IndexDemands> {
+    /// What a listing of the trace index must have to be of use. This is reused like that listing.
+    pub(crate) async fn index_demands(&self) -> Result<Arc<IndexDemands>> {
+        if let Some(demands) = self.known(&Of::IndexDemands).and_then(|listing| listing.index_demands.clone()) {
+            return Ok(demands);
+        }
+        let made = Instant::now();
+        let demands = Arc::new(self.current_index_demands().await?);
+        self.keep(Of::IndexDemands, made, Listing { index_demands: Some(Arc::clone(&demands)), ..Listing::default() });
+        Ok(demands)
+    }
+
+    /// The same, as the store has it now.
+    pub(crate) async fn current_index_demands(&self) -> Result<IndexDemands> {
         Ok(self.store.shared.catalog.index_demands(self.bounded()).await.map_err(store_error)?)
     }
 
@@ -223,9 +260,11 @@ impl Warehouse {
         Ok(files)
     }
 
-    /// Makes the next call of [`Warehouse::files`] list this directory again.
+    /// Makes the next call of [`Warehouse::files`] list this directory again, and that of
+    /// [`Warehouse::index_demands`] ask the store.
     pub(crate) fn forget_files(&self, directory: &str) {
         self.seen().remove(&Of::Files(self.path(directory)));
+        self.seen().remove(&Of::IndexDemands);
         self.store.shared.listings.clear();
     }
 
@@ -249,7 +288,9 @@ impl Warehouse {
                 store.list_with_delimiter(Some(path)).await.map(|found| listing.directories = found.common_prefixes)
             }
             Of::Files(path) => store.list(Some(path)).try_collect().await.map(|files| listing.files = files),
-            Of::Partition(..) => return datafusion::common::internal_err!("partitions are listed by the catalog"),
+            Of::Partition(..) | Of::IndexDemands => {
+                return datafusion::common::internal_err!("this is listed by the catalog");
+            }
         };
         self.store.check_listed()?;
         match listed {

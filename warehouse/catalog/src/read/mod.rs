@@ -68,6 +68,12 @@ impl Catalog {
         *self.invalidated_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
+    /// True for a while after [`Catalog::invalidate`].
+    pub fn is_distrustful(&self) -> bool {
+        let invalidated_at = *self.invalidated_at.lock().unwrap_or_else(PoisonError::into_inner);
+        invalidated_at.is_some_and(|at| at.elapsed() < DISTRUST_TIME)
+    }
+
     /// A table as of `now`, in µs. The hot rows must have been taken earlier.
     ///
     /// # Errors
@@ -98,8 +104,7 @@ impl Catalog {
                 epochs()[table] = known_epoch;
                 continue;
             }
-            let invalidated_at = *self.invalidated_at.lock().unwrap_or_else(PoisonError::into_inner);
-            let is_distrustful = invalidated_at.is_some_and(|at| at.elapsed() < DISTRUST_TIME);
+            let is_distrustful = self.is_distrustful();
             let manifests = Arc::clone(&self.manifests);
             return Ok(TableView {
                 manifests,

@@ -1,5 +1,6 @@
 //! A query's store as an [`ObjectStore`], through which the catalog lists objects and reads manifests.
 use super::gaps::Verb;
+use super::survey::Survey;
 use super::{QueryStore, failure};
 use async_trait::async_trait;
 use futures::stream::{self, BoxStream};
@@ -18,11 +19,41 @@ const OBJECTS_A_STEP: usize = 1_000;
 
 /// A read-only store that applies the query's timeouts and records failures.
 #[derive(Debug)]
-pub(crate) struct Bounded(pub(crate) Arc<QueryStore>);
+pub(crate) struct Bounded {
+    store: Arc<QueryStore>,
+    /// If set, listings come from this alone, and those that it does not cover fail. A listing of the store would be of
+    /// another time than the survey's, and so break the order on which the catalog's reader relies.
+    survey: Option<Arc<Survey>>,
+}
+
+impl Bounded {
+    pub(crate) fn new(store: Arc<QueryStore>) -> Bounded {
+        Bounded { store, survey: None }
+    }
+
+    /// The store as this survey has listed it. Objects are still read from the store.
+    pub(crate) fn surveyed(store: Arc<QueryStore>, survey: Arc<Survey>) -> Bounded {
+        Bounded { store, survey: Some(survey) }
+    }
+
+    /// The timeout applies per step, since there may be many.
+    fn in_steps(&self, listing: BoxStream<'static, Result<ObjectMeta>>) -> BoxStream<'static, Result<ObjectMeta>> {
+        let steps = listing.ready_chunks(OBJECTS_A_STEP);
+        let steps = stream::try_unfold((steps, Arc::clone(&self.store)), |(mut steps, store)| async move {
+            let step =
+                async { steps.next().await.map(|step| step.into_iter().collect::<Result<Vec<_>>>()).transpose() };
+            let step = store.bounded(Verb::List, 0, step).await?;
+            store.listed.fetch_add(step.as_ref().map_or(0, Vec::len), Ordering::Relaxed);
+            store.check_listed().map_err(|error| failure(error.message))?;
+            Result::<_>::Ok(step.map(|objects| (stream::iter(objects).map(Result::<_>::Ok), (steps, store))))
+        });
+        steps.try_flatten().boxed()
+    }
+}
 
 impl fmt::Display for Bounded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.0, f)
+        fmt::Debug::fmt(&self.store, f)
     }
 }
 
@@ -30,12 +61,16 @@ fn read_only<T>() -> Result<T> {
     Err(failure("queries are read-only".into()))
 }
 
+fn not_surveyed<T>() -> Result<T> {
+    Err(failure("a survey has no such listing".into()))
+}
+
 #[async_trait]
 impl ObjectStore for Bounded {
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
         let request = async {
             let is_head = options.head;
-            let response = self.0.shared.inner.get_opts(location, options).await?;
+            let response = self.store.shared.inner.get_opts(location, options).await?;
             if is_head {
                 return Ok(response);
             }
@@ -46,25 +81,29 @@ impl ObjectStore for Bounded {
             let payload = GetResultPayload::Stream(stream::iter([Ok(response.bytes().await?)]).boxed());
             Ok(GetResult { payload, meta, range, attributes })
         };
-        self.0.bounded(Verb::Read, 0, request).await
+        self.store.bounded(Verb::Read, 0, request).await
     }
 
-    /// The timeout applies per step, since there may be many.
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        let steps = self.0.shared.inner.list(prefix).ready_chunks(OBJECTS_A_STEP);
-        let steps = stream::try_unfold((steps, Arc::clone(&self.0)), |(mut steps, store)| async move {
-            let step =
-                async { steps.next().await.map(|step| step.into_iter().collect::<Result<Vec<_>>>()).transpose() };
-            let step = store.bounded(Verb::List, 0, step).await?;
-            store.listed.fetch_add(step.as_ref().map_or(0, Vec::len), Ordering::Relaxed);
-            store.check_listed().map_err(|error| failure(error.message))?;
-            Result::<_>::Ok(step.map(|objects| (stream::iter(objects).map(Result::<_>::Ok), (steps, store))))
-        });
-        steps.try_flatten().boxed()
+        match self.survey.as_ref().map(|survey| survey.list(prefix)) {
+            None => self.in_steps(self.store.shared.inner.list(prefix)),
+            Some(Some(objects)) => stream::iter(objects).map(Ok).boxed(),
+            Some(None) => stream::iter([not_surveyed()]).boxed(),
+        }
+    }
+
+    fn list_with_offset(&self, prefix: Option<&Path>, offset: &Path) -> BoxStream<'static, Result<ObjectMeta>> {
+        if self.survey.is_some() {
+            return stream::iter([not_surveyed()]).boxed();
+        }
+        self.in_steps(self.store.shared.inner.list_with_offset(prefix, offset))
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        self.0.bounded(Verb::List, 0, self.0.shared.inner.list_with_delimiter(prefix)).await
+        if self.survey.is_some() {
+            return not_surveyed();
+        }
+        self.store.bounded(Verb::List, 0, self.store.shared.inner.list_with_delimiter(prefix)).await
     }
 
     async fn put_opts(&self, _: &Path, _: PutPayload, _: PutOptions) -> Result<PutResult> {

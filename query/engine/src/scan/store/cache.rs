@@ -1,19 +1,21 @@
 //! Bytes of stored objects, kept from one query to the next in memory and optionally on disk.
 //!
 //! **Invariant.** Nothing here is ever stale: a key names one range of one version of an object, and queries learn of
-//! versions from listings and manifests, never from this cache.
+//! versions from listings and manifests, never from this cache. It also passes on the requests for
+//! [shared surveys](super::shared_surveys), which have their own keys and rules.
+use super::shared_surveys::{SharedSurveys, SurveyKey};
 use async_trait::async_trait;
 use bytes::Bytes;
 use datafusion::execution::cache::lru_queue::LruQueue;
 use metlog_runtime::budget::{Budget, Reservation, Use};
-use object_store::ObjectMeta;
-use sha2::{Digest, Sha256};
 use std::collections::{HashMap, VecDeque};
 use std::fs::File;
 use std::io;
-use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+pub(super) use super::key::key;
+pub(crate) use super::key::{Key, digest_version};
 
 /// The longest range that is cached.
 pub(crate) const ENTRY_BYTES_MAX: usize = 4 << 20;
@@ -23,27 +25,6 @@ const ENTRY_OVERHEAD_BYTES: u64 = 256;
 
 /// An entry takes at least this much of the file, which keeps the index in memory below 1 % of the file's size.
 const SLOT_BYTES: u64 = 16 << 10;
-
-/// Identifies a range of a version of an object.
-pub(crate) type Key = [u8; 32];
-
-/// Adds what identifies a version of an object: a retried or recovered segment overwrites its objects.
-pub(crate) fn digest_version(digest: &mut Sha256, object: &ObjectMeta) {
-    for text in [object.location.as_ref(), object.e_tag.as_deref().unwrap_or_default()] {
-        digest.update(text.len().to_le_bytes());
-        digest.update(text);
-    }
-    digest.update(object.size.to_le_bytes());
-    digest.update(object.last_modified.timestamp_micros().to_le_bytes());
-}
-
-pub(super) fn key(object: &ObjectMeta, range: &Range<u64>) -> Key {
-    let mut digest = Sha256::new();
-    digest_version(&mut digest, object);
-    digest.update(range.start.to_le_bytes());
-    digest.update(range.end.to_le_bytes());
-    digest.finalize().into()
-}
 
 /// An [`ObjectCache`], in this process or in the server. A cache that fails only misses.
 #[async_trait]
@@ -58,6 +39,7 @@ pub struct ObjectCache {
     memory_bytes_max: u64,
     budget: Budget,
     disk: Option<Arc<Disk>>,
+    surveys: Mutex<SharedSurveys>,
 }
 
 struct Memory {
@@ -73,7 +55,7 @@ impl ObjectCache {
     /// Keeps the most recently used `bytes_max` in memory, and charges them to `budget`.
     pub fn in_memory(bytes_max: u64, budget: Budget) -> ObjectCache {
         let memory = Mutex::new(Memory { entries: LruQueue::new(), bytes: 0 });
-        ObjectCache { memory, memory_bytes_max: bytes_max, budget, disk: None }
+        ObjectCache { memory, memory_bytes_max: bytes_max, budget, disk: None, surveys: Mutex::default() }
     }
 
     /// Also keeps the last `bytes_max` that were fetched in a file of this directory. The file has no name, so no copy
@@ -110,6 +92,9 @@ impl ObjectCache {
 #[async_trait]
 impl RangeCache for ObjectCache {
     async fn get(&self, key: Key) -> Option<Bytes> {
+        if let Some(key) = SurveyKey::parse(&key) {
+            return lock(&self.surveys).answer(key);
+        }
         let in_memory = lock(&self.memory).entries.get(&key).map(|(bytes, _)| bytes.clone());
         if in_memory.is_some() {
             return in_memory;
@@ -121,6 +106,9 @@ impl RangeCache for ObjectCache {
     }
 
     async fn put(&self, key: Key, bytes: Bytes) {
+        if let Some(key) = SurveyKey::parse(&key) {
+            return lock(&self.surveys).deliver(key, &bytes);
+        }
         self.keep_in_memory(key, bytes.clone());
         if let Some(disk) = self.disk.clone()
             && let Ok(Err(error)) = tokio::task::spawn_blocking(move || disk.put(key, &bytes)).await

@@ -6,7 +6,7 @@
 //! segment, the listing is refreshed. Other listeners' objects can appear at any time, and become visible within
 //! [`LISTING_REUSE_TIME`]. Without a listener in this process nothing is reused unless the store fails: then a stale
 //! listing is better than none, and the result says so.
-use metlog_catalog::{DailyPart, Hot, Loss, Object};
+use metlog_catalog::{DailyPart, Hot, IndexDemands, Loss, Object};
 use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
 use metlog_store::LISTING_REUSE_TIME;
@@ -29,6 +29,8 @@ pub(crate) enum Of {
     Files(Path),
     /// The objects that the catalog chooses for a partition.
     Partition(Table, Partition),
+    /// What the trace index must cover.
+    IndexDemands,
 }
 
 /// The entries found; which kind depends on [`Of`].
@@ -41,6 +43,7 @@ pub(crate) struct Listing {
     pub(crate) daily: Vec<DailyPart>,
     /// What should be among `objects`.
     pub(crate) losses: Vec<Loss>,
+    pub(crate) index_demands: Option<Arc<IndexDemands>>,
     /// For a listing of a table, the `TableView::epoch` that it was made in.
     pub(crate) epoch: Option<(Table, u64)>,
 }
@@ -58,7 +61,7 @@ pub(crate) struct Progress {
     /// The rows that it takes from listeners instead of the store.
     pub(crate) hot: Hot,
     /// Equal for queries that may share listings; `None` if this one shares none.
-    digest: Option<u64>,
+    pub(crate) digest: Option<u64>,
 }
 
 impl Progress {

@@ -3,10 +3,14 @@
 mod bounded;
 pub(crate) mod cache;
 mod gaps;
+mod key;
 pub(crate) mod listings;
 mod page_cache;
 mod ranges;
+mod shared_surveys;
 mod sides;
+pub(crate) mod survey;
+mod survey_client;
 
 pub(crate) use bounded::Bounded;
 pub(crate) use gaps::Gaps;

@@ -132,7 +132,7 @@ impl Warehouse {
     async fn locate_within(&self, epoch: u64, originals: BTreeSet<ObjectPath>) -> Result<Vec<Object>> {
         let may_move = originals.iter().any(|path| path.partition == Partition::Unknown);
         let objects = self.locate(originals).await?;
-        if may_move && self.index_demands().await?.epoch != epoch {
+        if may_move && self.current_index_demands().await?.epoch != epoch {
             return Err(exec_datafusion_err!("{}", metlog_catalog::Error::Moved(Table::Spans)));
         }
         Ok(objects)

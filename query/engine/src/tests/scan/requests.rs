@@ -1,6 +1,9 @@
 //! The number of store requests per query, which must not depend on the size of the warehouse.
 use super::fake_store::FakeStore;
+use super::merged::{compact, store_segment};
 use super::*;
+use crate::ObjectCache;
+use metlog_store::LISTING_REUSE_TIME;
 use serde_json::json;
 
 /// The folder for objects with rows from many hours.
@@ -115,4 +118,93 @@ async fn a_listing_with_an_object_that_is_gone_is_forgotten() {
     check(ask(&engine, sql).await, json!([{"n": 8}]));
     store.inner.delete(&Path::from(key(Table::Messages, HOUR, "a", 1))).await.unwrap();
     check(ask(&engine, sql).await, json!([{"n": 7}]));
+}
+
+/// Workers of one server, over a warehouse that has a message in each of the last two hours, and an old one.
+struct Workers {
+    store: Arc<FakeStore>,
+    hot: Arc<FakeHot>,
+    cache: Arc<ObjectCache>,
+    now: Hour,
+}
+
+impl Workers {
+    async fn new() -> Workers {
+        let now = Hour::of(chrono::Utc::now().timestamp_micros());
+        let store = FakeStore::new(Arc::default());
+        for (segment, hour) in [(1, Hour(now.0 - 30)), (2, Hour(now.0 - 1)), (3, now)] {
+            put(&*store.inner, &key(Table::Messages, hour, "a", segment), &messages(hour, &["x"])).await;
+        }
+        let cache = Arc::new(ObjectCache::in_memory(1 << 20, Default::default()));
+        Workers { store, hot: FakeHot::new(4, Vec::new()), cache, now }
+    }
+
+    /// Has a new worker count the messages of the current hour and this many before it.
+    async fn count(&self, past_hours: i64) -> Value {
+        let [from, to] =
+            [self.now.0 - past_hours, self.now.0 + 1].map(|it| metlog_model::time::rfc3339(Hour(it).start()));
+        let sql =
+            format!("select count(payload) as n from messages where timestamp >= '{from}' and timestamp < '{to}'");
+        let engine = self.store.engine(Config::default(), Some(self.hot.clone())).with_cache(self.cache.clone());
+        ask(&engine, &sql).await.unwrap()[0]["n"].clone()
+    }
+
+    fn listed(&self) -> Vec<String> {
+        self.store.requests().0
+    }
+}
+
+/// Scenario: the queries of a page run at once in several workers, over different ranges, and the page is reloaded.
+/// Guarantees: together they make two listings, and see at once what the listener has stored.
+#[tokio::test(start_paused = true)]
+async fn the_queries_of_a_page_share_two_listings() {
+    let workers = Workers::new().await;
+    *workers.store.listing.lock().unwrap() = super::fake_store::Behavior::Slow;
+    let page = || futures::future::join_all([0, 1, 0].map(|past_hours| workers.count(past_hours)));
+    assert_eq!(page().await, [1, 2, 1]);
+    assert_eq!(workers.listed(), ["catalog/messages", "messages", "catalog/messages"]);
+    assert_eq!(page().await, [1, 2, 1]);
+    assert_eq!(workers.listed(), [""; 0]);
+
+    put(&*workers.store.inner, &key(Table::Messages, workers.now, "a", 4), &messages(workers.now, &["y"])).await;
+    *workers.hot.first_segment.lock().unwrap() = 5;
+    assert_eq!(page().await, [2, 3, 2]);
+    assert_eq!(workers.listed(), ["messages", "catalog/messages"]);
+    assert_eq!(workers.count(30).await, 4, "older hours are listed as usual");
+}
+
+/// Guarantees: a worker that takes over another's listings does not use them for longer than that one would.
+#[tokio::test(start_paused = true)]
+async fn shared_listings_expire_from_when_they_were_made() {
+    let workers = Workers::new().await;
+    assert_eq!(workers.count(0).await, 1);
+    put(&*workers.store.inner, &key(Table::Messages, workers.now, "b", 1), &messages(workers.now, &["y"])).await;
+    let engine = workers.store.engine(Config::default(), Some(workers.hot.clone())).with_cache(workers.cache.clone());
+    let [from, to] = [workers.now.0, workers.now.0 + 1].map(|hour| metlog_model::time::rfc3339(Hour(hour).start()));
+    let sql = format!("select count(payload) as n from messages where timestamp >= '{from}' and timestamp < '{to}'");
+    for expected in [1, 2] {
+        tokio::time::sleep(LISTING_REUSE_TIME * 3 / 5).await;
+        check(ask(&engine, &sql).await, json!([{"n": expected}]));
+    }
+}
+
+/// Scenario: between reloads, recent hours are merged, sealed and replaced, and get a late object.
+/// Guarantees: each row is counted once.
+#[tokio::test(start_paused = true)]
+async fn shared_listings_follow_merging_and_late_rows() {
+    let workers = Workers::new().await;
+    let earlier = Hour(workers.now.0 - 1);
+    put(&*workers.store.inner, &key(Table::Messages, earlier, "b", 1), &messages(earlier, &["y"])).await;
+    assert_eq!(workers.count(1).await, 3);
+    for (days, replace_after) in [(1, None), (9, Some(Duration::from_secs(60)))] {
+        compact(&workers.store, days, replace_after).await;
+        tokio::time::sleep(LISTING_REUSE_TIME).await;
+        workers.listed();
+        assert_eq!(workers.count(1).await, 3);
+        // The manifests have changed, so the objects are listed again.
+        assert_eq!(workers.listed(), ["messages", "catalog/messages", "messages", "catalog/messages"]);
+    }
+    store_segment(&workers.store, "c", 1, vec![(Table::Messages, messages(earlier, &["late"]))]).await;
+    tokio::time::sleep(LISTING_REUSE_TIME).await;
+    assert_eq!(workers.count(1).await, 4);
 }

@@ -119,6 +119,18 @@ async fn an_index_that_is_merged_meanwhile_is_read_again() {
     check(ask(&engine, &query(&id(TRACE))).await, json!([{"n": 3, "hours": 3}]));
 }
 
+#[tokio::test(start_paused = true)] // so that listings do not expire
+async fn a_second_lookup_lists_nothing_until_another_segment_is_stored() {
+    let store = FakeStore::new(filled(4).await);
+    let hot = FakeHot::new(9, Vec::new());
+    let engine = store.engine(Config::default(), Some(hot.clone()));
+    for (first_segment, listed) in [(9, &LISTED_BY_A_LOOKUP[..]), (9, &[]), (10, &LISTED_BY_A_LOOKUP[..])] {
+        *hot.first_segment.lock().unwrap() = first_segment;
+        check(ask(&engine, &query(&id(TRACE))).await, json!([{"n": 3, "hours": 3}]));
+        assert_eq!(store.requests().0, listed);
+    }
+}
+
 #[tokio::test]
 async fn a_restricted_reader_uses_the_index_too() {
     let store = FakeStore::new(filled(9).await);
