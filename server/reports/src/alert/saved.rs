@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 /// How long another server's change to a remote store may go unnoticed. Each listing is a paid request.
 pub(super) const REMOTE_INTERVAL: Duration = Duration::from_secs(30);
+/// The same while no saved report is a rule. The server that saves the first one evaluates it at once.
+const REMOTE_INTERVAL_WITHOUT_RULES: Duration = Duration::from_secs(5 * 60);
 
 /// A user's current permissions; `None` if the user no longer has access.
 type Users = Box<dyn Fn(&str) -> Option<Permissions> + Send + Sync>;
@@ -25,9 +27,18 @@ struct Loaded {
     listed: Option<(Instant, u64)>,
     /// The last successful listing, which outlasts an outage.
     items: Option<Vec<Item>>,
+    /// Why the last listing failed; empty if it did not.
     error: String,
     /// The saved rules in use, by name.
     grants: BTreeMap<String, Grant>,
+}
+
+impl Loaded {
+    /// How long the last listing of a remote store is used.
+    fn remote_interval(&self) -> Duration {
+        let has_no_rules = self.error.is_empty() && self.items.is_some() && self.grants.is_empty();
+        if has_no_rules { REMOTE_INTERVAL_WITHOUT_RULES } else { REMOTE_INTERVAL }
+    }
 }
 
 struct Grant {
@@ -90,7 +101,8 @@ impl SavedRules {
 
     async fn refresh(&self) {
         let changes = self.library.changes();
-        let is_fresh = |(at, seen): (Instant, u64)| seen == changes && at.elapsed() < REMOTE_INTERVAL;
+        let interval = self.loaded().remote_interval();
+        let is_fresh = |(at, seen): (Instant, u64)| seen == changes && at.elapsed() < interval;
         if self.library.is_remote() && self.loaded().listed.is_some_and(is_fresh) {
             return;
         }
@@ -100,7 +112,10 @@ impl SavedRules {
         // Most reports have no threshold, and need not be parsed for every round.
         let may_be_rule = |item: &Item| item.text.as_ref().map_or(true, |text| text.contains("alert"));
         match listed {
-            Ok(items) => loaded.items = Some(items.into_iter().filter(may_be_rule).collect()),
+            Ok(items) => {
+                loaded.items = Some(items.into_iter().filter(may_be_rule).collect());
+                loaded.error.clear();
+            }
             Err(error) => loaded.error = error.to_string(),
         }
     }
@@ -136,5 +151,42 @@ impl SavedRules {
     /// True if the user may read all data that the rule's alerts can show.
     pub(super) fn is_visible(&self, rule: &str, user: &Permissions) -> bool {
         user.covers(self.loaded().grants.get(rule).and_then(|grant| grant.loggers.as_ref()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use object_store::memory::InMemory;
+    use std::sync::Arc;
+
+    const RULE: &str = "title = \"Errors\"\nsql = \"select :from\"\n[alert]\nthreshold = 5\n";
+
+    /// How many rules there are once the last listing is older by this much.
+    async fn count_after(saved: &SavedRules, time: Duration) -> usize {
+        if let Some((listed_at, _)) = &mut saved.loaded().listed {
+            *listed_at -= time;
+        }
+        let mut rules = Rules::default();
+        saved.add_to(&mut rules, &[]).await;
+        rules.valid.len()
+    }
+
+    #[tokio::test]
+    async fn remote_store_is_listed_less_often_while_it_has_no_rule() {
+        let store = Arc::new(InMemory::new());
+        let library = || Library::new(store.clone(), "warehouse".into(), None);
+        let ann = Permissions::editor("ann", None);
+        let saved = SavedRules::new(library(), |_| Some(Permissions::everything()));
+        let other_server = library();
+        assert_eq!(count_after(&saved, Duration::ZERO).await, 0);
+
+        other_server.create(Kind::Report, "first", RULE, &ann).await.unwrap();
+        assert_eq!(count_after(&saved, REMOTE_INTERVAL).await, 0);
+        assert_eq!(count_after(&saved, REMOTE_INTERVAL_WITHOUT_RULES).await, 1);
+
+        other_server.create(Kind::Report, "second", RULE, &ann).await.unwrap();
+        assert_eq!(count_after(&saved, Duration::ZERO).await, 1);
+        assert_eq!(count_after(&saved, REMOTE_INTERVAL).await, 2);
     }
 }

@@ -16,6 +16,8 @@ use std::time::Duration;
 const DIRECTORY: &str = "catalog/leases";
 /// A pass that is still running this many µs before the end of an interval claims the next one.
 const RENEW_AHEAD_MICROS: i64 = 60 * SECOND;
+/// In a remote store, where a listing is paid for, the leases that are over are deleted in one of this many passes.
+const PASSES_A_CLEANUP: u64 = 12;
 /// Says until when a server counts as alive: for three of its intervals, within these bounds in µs.
 const SERVER_KEY: &str = "catalog/server.json";
 const ALIVE_MICROS: (i64, i64) = (5 * SECOND, 3 * HOUR);
@@ -46,6 +48,8 @@ pub(super) struct Lease {
     is_guest: bool,
     /// The table that it works on under a lease.
     table: Option<Table>,
+    /// How many passes it has had.
+    passes: u64,
     /// When it last made sure that a server counts as alive.
     announced_at: i64,
     has_warned: bool,
@@ -83,12 +87,10 @@ impl Lease {
             }
             return Ok(false);
         }
-        let is_over = |name: &str| name.parse::<i64>().is_ok_and(|end| end <= now);
-        let leases = storage.list(DIRECTORY).await?.into_iter().map(|meta| meta.location);
-        // The interval is taken, so nobody else would do its work.
-        if let Err(error) = storage.delete(leases.filter(|path| path.filename().is_some_and(is_over)).collect()).await {
-            tracing::warn!("warehouse: cannot delete the old leases in {DIRECTORY}: {error}");
+        if storage.directory.is_some() || self.passes.is_multiple_of(PASSES_A_CLEANUP) {
+            delete_old_leases(storage, now).await?;
         }
+        self.passes += 1;
         Ok(true)
     }
 
@@ -122,6 +124,11 @@ impl Lease {
         }
         self.table = (self.claim(storage, Some(table), now).await? == Holder::This).then_some(table);
         Ok(self.table.is_some())
+    }
+
+    /// Does without the lease of a table that needs no work. Whoever had it last is then no sign of a busy peer.
+    pub(super) fn skip_table(&mut self, table: Table) {
+        self.last.remove(&Some(table));
     }
 
     /// True if it renewed the lease of its table too late.
@@ -186,6 +193,16 @@ impl Lease {
         self.last.insert(table, (start, holder));
         Ok(holder)
     }
+}
+
+async fn delete_old_leases(storage: &Storage, now: i64) -> Result<()> {
+    let is_over = |name: &str| name.parse::<i64>().is_ok_and(|end| end <= now);
+    let leases = storage.list(DIRECTORY).await?.into_iter().map(|meta| meta.location);
+    // The interval is taken, so nobody else would do its work.
+    if let Err(error) = storage.delete(leases.filter(|path| path.filename().is_some_and(is_over)).collect()).await {
+        tracing::warn!("warehouse: cannot delete the old leases in {DIRECTORY}: {error}");
+    }
+    Ok(())
 }
 
 /// Until when a server counts as alive, and its `removal_digest`; zeros if there is none, or its clock is far ahead.

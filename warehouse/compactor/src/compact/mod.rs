@@ -96,6 +96,8 @@ pub struct Compactor {
     on_progress: Box<dyn FnMut(Progress)>,
 
     // What it has learnt. Each part borrows only the fields that it uses.
+    /// True once the store has shown that it has conditional writes.
+    has_checked_store: bool,
     outlines: Outlines,
     lease: Lease,
     crashes: Crashes,
@@ -125,6 +127,7 @@ impl Compactor {
             begins_moves: true,
             daily_parts_min: daily::PARTS_MIN,
             on_progress: Box::new(drop),
+            has_checked_store: false,
             outlines: Outlines::default(),
             lease: Lease::default(),
             crashes: Crashes::none(),

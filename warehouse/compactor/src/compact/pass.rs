@@ -23,6 +23,7 @@ use crate::layout::{self, Day};
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, rfc3339};
 use metlog_store::checksum::encode_json;
+use metlog_store::late::COMPACTOR_KEY;
 use object_store::ObjectMeta;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -44,7 +45,7 @@ impl Compactor {
     /// One whole pass over `tables`.
     pub(crate) async fn run_tables(&mut self, mode: Mode, tables: &[Table]) -> Result<Report> {
         if mode != Mode::DryRun {
-            self.context.check_conditional_writes().await?;
+            self.check_store(mode).await?;
         }
         self.context.check_clock(mode).await?;
         let mut report = Report::default();
@@ -58,17 +59,18 @@ impl Compactor {
         let mut finished = Vec::new();
         let mut empty = Vec::new();
         for table in tables.iter().copied() {
-            if self.lease.acquire_table(&self.context.storage, table, self.context.clock.unchecked()).await? {
-                if !sweeps && self.outlines.is_still_empty(&self.context.storage, table).await? {
-                    empty.push(table);
-                } else {
-                    self.outlines.finished_tables.remove(&table);
-                    self.context.check_clock(mode).await?;
-                    let task = Task { mode, cutoffs: self.context.cutoffs(table, 0), erase: None };
-                    Box::pin(self.run_and_export(&task, table, &mut report)).await?;
-                    if mode != Mode::DryRun {
-                        self.tend_unpartitioned(table, mode, &mut report).await?;
-                    }
+            // A table without rows needs no work, and so no lease, which would cost as much as this look at it.
+            if !sweeps && self.outlines.is_still_empty(&self.context.storage, table).await? {
+                self.lease.skip_table(table);
+                empty.push(table);
+                finished.push(table);
+            } else if self.lease.acquire_table(&self.context.storage, table, self.context.clock.unchecked()).await? {
+                self.outlines.finished_tables.remove(&table);
+                self.context.check_clock(mode).await?;
+                let task = Task { mode, cutoffs: self.context.cutoffs(table, 0), erase: None };
+                Box::pin(self.run_and_export(&task, table, &mut report)).await?;
+                if mode != Mode::DryRun {
+                    self.tend_unpartitioned(table, mode, &mut report).await?;
                 }
                 let has_failed = report.errors.iter().any(|(of, ..)| *of == table);
                 if self.lease.release_table() && !has_failed {
@@ -143,6 +145,17 @@ impl Compactor {
             report.status = status;
         }
         Ok(report)
+    }
+
+    /// Checks that the store has conditional writes. Once it has passed, a background pass only looks for the object
+    /// that the check leaves and listeners rely on, since looking costs a twelfth of a write.
+    async fn check_store(&mut self, mode: Mode) -> Result<()> {
+        let is_known = mode == Mode::Background && self.has_checked_store;
+        if !is_known || self.context.storage.head(COMPACTOR_KEY).await?.is_none() {
+            self.context.check_conditional_writes().await?;
+            self.has_checked_store = true;
+        }
+        Ok(())
     }
 
     /// Moves, merges and exports the rows of a table. Expired hours leave the export before they are deleted, so that

@@ -136,6 +136,48 @@ async fn new_warehouse_keeps_its_originals_where_nothing_can_be_deleted() {
     assert_eq!(warehouse.glob("messages", "payload").await, ["a", "b", "c"]);
 }
 
+/// Guarantees: an idle server's pass takes no lease for a table, and repeats the check of conditional writes only if
+/// the object that it leaves is gone.
+#[tokio::test(start_paused = true)] // so that the time that passes counts the requests
+async fn idle_turn_makes_few_writes_and_listings() {
+    use metlog_store::late::COMPACTOR_KEY;
+    use object_store::throttle::{ThrottleConfig, ThrottledStore};
+    let warehouse = Warehouse::remote();
+    let request = Duration::from_secs(1);
+    let delays = ThrottleConfig {
+        wait_list_per_call: request,
+        wait_list_with_delimiter_per_call: request,
+        wait_put_per_call: request,
+        ..Default::default()
+    };
+    let objects = Arc::new(ThrottledStore::new(Arc::clone(&warehouse.store.objects), delays));
+    let now = std::rc::Rc::new(Cell::new(warehouse.now()));
+    let clock = std::rc::Rc::clone(&now);
+    let compactor = warehouse.compactor_through(objects, &Settings::default());
+    let mut server = compactor.with_role(crate::Role::Server).with_clock(move || clock.get());
+    let mut turn = async || {
+        now.set(now.get() + 300 * SECOND);
+        let started = tokio::time::Instant::now();
+        server.run_in_turn(Duration::from_secs(300)).await.unwrap().unwrap();
+        started.elapsed().as_secs()
+    };
+    turn().await;
+    // Writes of the server's announcement, the pass's lease and the status; two listings each of the listeners' notes
+    // and the trace index; and one of each table.
+    assert_eq!(turn().await, 3 + 4 + Table::ALL.len() as u64);
+
+    let check = warehouse.store.path(COMPACTOR_KEY);
+    warehouse.store.objects.delete(&check).await.unwrap();
+    turn().await;
+    assert!(warehouse.store.objects.head(&check).await.is_ok());
+
+    // The thirteenth pass deletes the leases of the earlier ones.
+    for _ in 3..13 {
+        turn().await;
+    }
+    assert_eq!(warehouse.keys("catalog/leases").await.len(), 1);
+}
+
 #[tokio::test(start_paused = true)] // so that the time that passes counts the listings
 async fn idle_pass_lists_an_empty_table_once_and_notices_its_first_rows() {
     use object_store::throttle::{ThrottleConfig, ThrottledStore};
