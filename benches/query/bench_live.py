@@ -2,8 +2,9 @@
 """A cluster's logs, searched while they arrive, beside VictoriaLogs if it is given. Both have their default settings.
 
 200 pods with 12 labels each send lines through Loki's push API at a steady rate. Every 10 s, each system gets four
-searches of the last 15 minutes, and every count must equal what was sent. CPU time and memory include child processes
-and the searches; CPU time also includes the merging that is left at the end.
+searches of the last 15 minutes, and every count must equal what was sent. metlog also has a viewer, whose overview and
+dashboard reload every 30 s. CPU time and memory include child processes, the searches and the pages; CPU time also
+includes the merging that is left at the end.
 """
 
 import argparse
@@ -25,6 +26,7 @@ from typing import Any, NamedTuple
 from log_search import Query, line_sources, logsql, post, size, victoria_logs
 from metlog_process import Metlog, all_stored, free_port, running, until
 from process_cost import cpu_seconds, mebibytes
+from viewer import DASHBOARD, Tab, save_dashboard
 
 PODS = 200
 REPLICAS = 5
@@ -34,6 +36,7 @@ FAILURES = ["404", "429", "500", "502", "503"]
 WORD = "error"
 SEARCH_EVERY_SECONDS = 10
 SEARCHED_SECONDS = 900
+RELOAD_SECONDS = 30
 
 RECENT = "from messages where timestamp >= '{since}' and "
 RECENT_LOGSQL = "_time:[{since}, {until}) "
@@ -254,8 +257,11 @@ def main() -> None:
                 flush=lambda: post(f"{peer.url}/internal/force_flush", b""),
             )
             systems.append(theirs)
-        behind = send_and_search(systems, pods, options.rate, seconds)
+        save_dashboard(ours.data)
+        with Tab(metlog, "/", RELOAD_SECONDS) as overview, Tab(metlog, DASHBOARD, RELOAD_SECONDS) as dashboard:
+            behind = send_and_search(systems, pods, options.rate, seconds)
         print(f"{messages:,} lines in {seconds} s; the sender ended {behind:.1f} s behind", flush=True)
+        print(f"metlog served {overview.loads} overviews and {dashboard.loads} dashboards", flush=True)
 
         def is_stored() -> bool:
             time.sleep(1)

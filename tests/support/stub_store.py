@@ -57,7 +57,8 @@ class StubStore(Stub):
             # It has no bulk delete.
             return 501, {}, b"NotImplemented"
         if not key:
-            return 200, {}, self.list(request.query.get("prefix", ""), "delimiter" in request.query).encode()
+            prefix, after = request.query.get("prefix", ""), request.query.get("start-after", "")
+            return 200, {}, self.list(prefix, after, "delimiter" in request.query).encode()
         if request.method == "PUT":
             return self.write(request, key)
         if key not in self.objects:
@@ -87,9 +88,11 @@ class StubStore(Stub):
         modified = email.utils.formatdate(found.written, usegmt=True)
         return {"ETag": f'"{found.version}"', "x-goog-generation": str(found.version), "Last-Modified": modified}
 
-    def list(self, prefix: str, is_shallow: bool) -> str:
+    def list(self, prefix: str, after: str, is_shallow: bool) -> str:
         entries = {}
         for key in self.keys(prefix):
+            if key <= after:
+                continue
             name, slash, _ = key.removeprefix(prefix).partition("/")
             is_directory = is_shallow and slash
             entries[prefix + name + "/" if is_directory else key] = None if is_directory else self.objects[key]

@@ -19,6 +19,7 @@ const FAKETIME: Tool = Tool::System("faketime", "faketime");
 const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("live", PYTHON, "benches/query/bench_live.py", &["--binary"]),
     ("aged", NOTEBOOK, "benches/warehouse/bench_aged.py", &["--binary"]),
+    ("bucket", PYTHON, "benches/warehouse/bench_bucket.py", &["--binary"]),
     ("reports", NOTEBOOK, "benches/query/bench_reports.py", &[]),
     ("fresh", PYTHON, "benches/pipeline/bench_fresh.py", &[]),
     ("fleet", PYTHON, "benches/fleet/bench_fleet.py", &[]),
