@@ -21,6 +21,7 @@ const LNAV: Tool = Tool::System("lnav", "lnav");
 const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("live", PYTHON, "benches/query/bench_live.py", &["--binary"]),
     ("aged", NOTEBOOK, "benches/warehouse/bench_aged.py", &["--binary"]),
+    ("bucket", PYTHON, "benches/warehouse/bench_bucket.py", &["--binary"]),
     ("reports", NOTEBOOK, "benches/query/bench_reports.py", &[]),
     ("fresh", PYTHON, "benches/pipeline/bench_fresh.py", &[]),
     ("fleet", PYTHON, "benches/fleet/bench_fleet.py", &[]),
