@@ -12,6 +12,7 @@ use crate::permissions::Permissions;
 use crate::plan::aggregate_cache::AggregateCache;
 use crate::plan::corrections::Corrections;
 use crate::plan::fields::PushDownFields;
+use crate::plan::plan_cache::PlanCache;
 use crate::plan::{guards, orderings};
 use crate::scan::hot::{Hot, LocalSource, Source};
 use crate::scan::objects::OnlyStore;
@@ -39,6 +40,9 @@ use tokio::time::Instant;
 
 /// Memory for object footers, which are cached across queries.
 const FOOTERS_BYTES_MAX: usize = 32 << 20;
+
+/// Besides the memory for partial aggregates, plans are kept in this fraction of it.
+const PLANS_FRACTION: usize = 4;
 
 /// How often a query starts again because an object that it had listed is gone, or a rollup or summary is unreadable.
 const RESTARTS_MAX: usize = 2;
@@ -87,6 +91,7 @@ pub struct Engine {
     state: Arc<SessionState>,
     store: SharedStore,
     aggregates: Arc<AggregateCache>,
+    pub(crate) plans: Arc<PlanCache>,
     source: Option<Arc<dyn Source>>,
     peers: Option<Arc<dyn Peers>>,
     spill: Option<Spill>,
@@ -121,12 +126,14 @@ impl Engine {
             .with_metadata_cache_limit(FOOTERS_BYTES_MAX)
             .build_arc()?;
         let aggregates = AggregateCache::new(config.cache_bytes);
+        let plans = PlanCache::new(config.cache_bytes / PLANS_FRACTION);
         let store = SharedStore::new(store, prefix, runtime.cache_manager.get_file_metadata_cache());
         Ok(Engine {
             state: Arc::new(state(runtime, config.memory_bytes).build()),
             config,
             store,
             aggregates,
+            plans,
             source,
             peers: None,
             spill: None,

@@ -130,7 +130,11 @@ impl Run {
         let logical = iox::plan(&mut state, sql, engine.is_for_influxdb).await?;
         explain::check(&logical, permissions)?;
         corrections::before_optimizing(&logical, state.config_mut().options_mut());
-        let optimized = state.optimize(&logical)?;
+        // A restricted reader's tables take other filters, and the plan that spills has other rules.
+        let optimized = match permissions.is_restricted() || self.prefers_spilling {
+            true => state.optimize(&logical)?,
+            false => engine.plans.optimize(&logical, &state)?,
+        };
         sources.narrow_to(&optimized, &state)?;
         let optimized = rollups::apply(optimized, &state, &sources, permissions)?;
         let optimized = guards::apply(optimized, &mut state)?;

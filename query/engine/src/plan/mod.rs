@@ -13,6 +13,7 @@ pub(crate) mod iox;
 pub(crate) mod meaning;
 pub(crate) mod newest_first;
 pub(crate) mod orderings;
+pub(crate) mod plan_cache;
 pub(crate) mod prepare;
 pub(crate) mod rollups;
 pub(crate) mod single_stage;

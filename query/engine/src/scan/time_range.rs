@@ -22,9 +22,19 @@ use std::sync::Arc;
 /// First and last µs since 1970.
 type Range = (i64, i64);
 
-/// True if a scan applies this filter exactly.
+/// True if a scan applies this filter exactly. A placeholder stands for a time that is put in before the scan is planned.
 pub(crate) fn is_exact(time: &str, filter: &Expr) -> bool {
+    if let Expr::BinaryExpr(BinaryExpr { left, op, right }) = filter
+        && let (Expr::Column(column), Expr::Placeholder(_)) = (&**left, &**right)
+    {
+        return column.name == time && is_bound(*op);
+    }
     range(time, &Predicate::of(filter)).is_some()
+}
+
+/// True for the operators of a range's ends.
+pub(crate) fn is_bound(operator: Operator) -> bool {
+    matches!(operator, Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq)
 }
 
 /// The times that satisfy a predicate, if it is nothing but a range of the column `time`.

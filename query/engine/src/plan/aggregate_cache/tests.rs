@@ -1,8 +1,9 @@
 //! Time ranges that slide: results equal those of an engine without the cache, and few rows are read.
 use crate::plan::statistics::{Scanned, scanned};
 use crate::{Config, Engine};
-use arrow::array::RecordBatch;
+use arrow::array::{AsArray, RecordBatch};
 use arrow::compute::concat_batches;
+use arrow::datatypes::Int64Type;
 use metlog_model::object_path::ObjectPath;
 use metlog_model::rows::MessageRows;
 use metlog_model::table::Table;
@@ -142,4 +143,25 @@ async fn results_are_exact_wherever_the_range_cuts() {
             fixture.ask(sql, range).await;
         }
     }
+}
+
+#[tokio::test]
+async fn a_plan_is_optimised_once_for_all_ranges_and_sees_new_objects() {
+    let fixture = small_objects().await;
+    let time = |second: i64| chrono::DateTime::from_timestamp_micros(HOUR.start() + second * SECOND).unwrap();
+    let count = async |sql: &str, seconds: Range<i64>| {
+        let [start, end] = [seconds.start, seconds.end].map(|second| time(second).format("%FT%TZ"));
+        let sql = sql.replace("RANGE", &format!("timestamp >= timestamp '{start}' and timestamp < '{end}'"));
+        let rows = fixture.cached.query(&sql).await.unwrap().collect().await.unwrap();
+        rows[0].column(0).as_primitive::<Int64Type>().value(0)
+    };
+    let plain = "select count(*) from messages where RANGE";
+    let nested = "select count(*) from messages where logger in (select logger from messages where RANGE)";
+    assert_eq!([count(plain, 5..25).await, count(plain, 390..999).await, count(plain, 9..3).await], [20, 10, 0]);
+    assert_eq!([count(nested, 0..1).await, count(nested, 1..3).await], [134, 266]);
+    fixture.put(500..507, 1).await;
+    assert_eq!(count(plain, 390..999).await, 17);
+    assert_eq!(fixture.cached.plans.count(), 2);
+    assert_eq!(count("select count(*) from messages where RANGE and now() > timestamp '2001-01-01'", 0..4).await, 4);
+    assert_eq!(fixture.cached.plans.count(), 2, "the time of a query is not kept");
 }

@@ -1,0 +1,229 @@
+//! A cache of optimised logical plans. Once a page's aggregates are cached, optimising its queries is most of its cost.
+//!
+//! The ends of a time range differ from one reload to the next, so they are replaced by placeholders before the plan is
+//! optimised, and put back afterwards. The optimiser never sees their values, so its result is right for any of them.
+//!
+//! **Invariant.** A cached plan holds no rows and no snapshot: its tables are those of the query that uses it.
+use crate::plan::corrections::any_node;
+use crate::scan::time_range::is_bound;
+use arrow::datatypes::{DataType, Field, TimeUnit};
+use chrono::DateTime;
+use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::error::Result;
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::expr::Placeholder;
+use datafusion::logical_expr::{
+    BinaryExpr, Expr, ExprSchemable, LogicalPlan, LogicalTableSource, Operator, TableSource, Volatility,
+};
+use metlog_model::table::Table;
+use metlog_model::trace_summary;
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The estimated memory of a node of a plan or an expression, without the value of a literal.
+const NODE_BYTES: usize = 256;
+
+/// The plans that an engine keeps from one query to the next, the most recently used first.
+#[derive(Debug)]
+pub(crate) struct PlanCache {
+    bytes_max: usize,
+    entries: Mutex<VecDeque<Arc<Entry>>>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    template: LogicalPlan,
+    optimized: LogicalPlan,
+    bytes: usize,
+}
+
+impl PlanCache {
+    /// An empty cache of about `bytes_max` at most; 0 disables it.
+    pub(crate) fn new(bytes_max: usize) -> Arc<PlanCache> {
+        Arc::new(PlanCache { bytes_max, entries: Mutex::default() })
+    }
+
+    /// Optimises a plan. All callers must have the same rules, and tables that take the same filters.
+    ///
+    /// # Errors
+    /// Those of the optimiser.
+    pub(crate) fn optimize(&self, plan: &LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
+        if self.bytes_max == 0 || any_node(plan, is_uncacheable) {
+            return state.optimize(plan);
+        }
+        let mut arguments = Arguments::default();
+        let template = plan.clone().transform_up_with_subqueries(|node| arguments.take(node))?.data;
+        if let Some(entry) = self.get(&template) {
+            return arguments.bind(entry.optimized.clone());
+        }
+        // An error, or a column that is named after a placeholder, must not show one to the user.
+        let optimized = match state.optimize(&template) {
+            Ok(optimized) if !any_node(&optimized, has_named_placeholder) => optimized,
+            _ => return state.optimize(plan),
+        };
+        let bytes = estimate_bytes(&template)? + estimate_bytes(&optimized)?;
+        self.put(Entry { template: without_tables(template)?, optimized: without_tables(optimized.clone())?, bytes });
+        arguments.bind(optimized)
+    }
+
+    fn get(&self, template: &LogicalPlan) -> Option<Arc<Entry>> {
+        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let place = entries.iter().position(|entry| entry.template == *template)?;
+        let entry = entries.remove(place)?;
+        entries.push_front(Arc::clone(&entry));
+        Some(entry)
+    }
+
+    fn put(&self, entry: Entry) {
+        if entry.bytes > self.bytes_max {
+            return;
+        }
+        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        entries.push_front(Arc::new(entry));
+        let mut bytes = 0;
+        entries.retain(|entry| {
+            bytes += entry.bytes;
+            bytes <= self.bytes_max
+        });
+    }
+}
+
+/// True for a node whose optimised form may hold more than its text says, such as the value of `now()`, and for one
+/// that reads something other than a stored table.
+fn is_uncacheable(node: &LogicalPlan) -> bool {
+    match node {
+        LogicalPlan::TableScan(scan) => {
+            let name = scan.table_name.table();
+            Table::from_name(name).is_none() && name != trace_summary::NAME
+        }
+        LogicalPlan::Explain(_) | LogicalPlan::Analyze(_) | LogicalPlan::RecursiveQuery(_) => true,
+        _ => any_expression(node, |expr| match expr {
+            Expr::ScalarFunction(call) => call.func.signature().volatility != Volatility::Immutable,
+            Expr::Placeholder(_) | Expr::ScalarVariable(..) => true,
+            _ => false,
+        }),
+    }
+}
+
+fn has_named_placeholder(node: &LogicalPlan) -> bool {
+    let has_only_conditions = matches!(node, LogicalPlan::Filter(_) | LogicalPlan::TableScan(_) | LogicalPlan::Join(_));
+    !has_only_conditions && any_expression(node, |expr| matches!(expr, Expr::Placeholder(_)))
+}
+
+fn any_expression(node: &LogicalPlan, is_wanted: impl Fn(&Expr) -> bool) -> bool {
+    let search = |expr: &Expr| {
+        Ok(if expr.exists(|part| Ok(is_wanted(part)))? { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    };
+    !matches!(node.apply_expressions(search), Ok(TreeNodeRecursion::Continue))
+}
+
+fn estimate_bytes(plan: &LogicalPlan) -> Result<usize> {
+    let mut bytes = 0;
+    plan.apply_with_subqueries(|node| {
+        bytes += NODE_BYTES;
+        node.apply_expressions(|expr| {
+            expr.apply(|part| {
+                bytes += NODE_BYTES + part.as_literal().map_or(0, ScalarValue::size);
+                Ok(TreeNodeRecursion::Continue)
+            })
+        })
+    })?;
+    Ok(bytes)
+}
+
+fn without_tables(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let emptied = plan.transform_up_with_subqueries(|mut node| {
+        if let LogicalPlan::TableScan(scan) = &mut node {
+            scan.source = Arc::new(LogicalTableSource::new(scan.source.schema()));
+        }
+        Ok(Transformed::yes(node))
+    });
+    Ok(emptied?.data)
+}
+
+/// What one query has that its template lacks.
+#[derive(Default)]
+struct Arguments {
+    /// By the IDs of their placeholders.
+    times: HashMap<String, ScalarValue>,
+    tables: HashMap<String, Arc<dyn TableSource>>,
+}
+
+impl Arguments {
+    /// Notes a node's table, or replaces the times with which its condition compares a column.
+    fn take(&mut self, mut node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+        match &mut node {
+            LogicalPlan::TableScan(scan) => {
+                self.tables.insert(scan.table_name.table().to_owned(), Arc::clone(&scan.source));
+            }
+            LogicalPlan::Filter(filter) => {
+                let schema = filter.input.schema();
+                self.take_times(&mut filter.predicate, &|column| column.get_type(schema).ok());
+            }
+            _ => (),
+        }
+        Ok(Transformed::yes(node))
+    }
+
+    /// Only the terms of a conjunction are taken. They are what scans apply exactly, whatever their values.
+    fn take_times(&mut self, condition: &mut Expr, type_of: &impl Fn(&Expr) -> Option<DataType>) {
+        let Expr::BinaryExpr(BinaryExpr { left, op, right }) = condition else { return };
+        if *op == Operator::And {
+            self.take_times(left, type_of);
+            self.take_times(right, type_of);
+        } else if is_bound(*op)
+            && let Expr::Column(_) = **left
+            && let Some(DataType::Timestamp(TimeUnit::Microsecond, zone)) = type_of(left)
+            && zone.as_deref() == Some("UTC")
+            && let Some(micros) = micros(right)
+        {
+            let id = format!("${}", self.times.len() + 1);
+            let time = ScalarValue::TimestampMicrosecond(Some(micros), zone);
+            let field = Arc::new(Field::new("", time.data_type(), false));
+            **right = Expr::Placeholder(Placeholder::new_with_field(id.clone(), Some(field)));
+            self.times.insert(id, time);
+        }
+    }
+
+    fn bind(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        let bind_time = |expr: Expr| {
+            Ok(match if let Expr::Placeholder(it) = &expr { self.times.get(&it.id) } else { None } {
+                Some(time) => Transformed::yes(Expr::Literal(time.clone(), None)),
+                None => Transformed::no(expr),
+            })
+        };
+        let bound = plan.transform_up_with_subqueries(|mut node| {
+            if let LogicalPlan::TableScan(scan) = &mut node
+                && let Some(table) = self.tables.get(scan.table_name.table())
+            {
+                scan.source = Arc::clone(table);
+            }
+            if matches!(node, LogicalPlan::Filter(_) | LogicalPlan::TableScan(_) | LogicalPlan::Join(_)) {
+                node = node.map_expressions(|expr| expr.transform_up(bind_time))?.data;
+            }
+            Ok(Transformed::yes(node))
+        });
+        Ok(bound?.data)
+    }
+}
+
+/// The value of `'2026-03-04T05:06:07Z'`, also after `timestamp`. Any other way to write a time is left to DataFusion.
+fn micros(constant: &Expr) -> Option<i64> {
+    let is_exact =
+        |to: &DataType| matches!(to, DataType::Timestamp(TimeUnit::Microsecond | TimeUnit::Nanosecond, None));
+    let literal = match constant {
+        Expr::Cast(cast) if is_exact(cast.field.data_type()) => return micros(&cast.expr),
+        other => other.as_literal()?,
+    };
+    let text = literal.try_as_str().flatten().filter(|text| text.ends_with('Z'))?;
+    let nanos = DateTime::parse_from_rfc3339(text).ok()?.timestamp_nanos_opt()?;
+    (nanos % 1_000 == 0).then_some(nanos / 1_000)
+}
+
+#[cfg(test)]
+impl PlanCache {
+    pub(crate) fn count(&self) -> usize {
+        self.entries.lock().unwrap().len()
+    }
+}
