@@ -31,6 +31,9 @@ const SHOWN_MAX: usize = 1_000;
 /// Maximum rows charted.
 const DRAWN_MAX: usize = 20_000;
 
+/// The most bytes of rows that are shown, and that are kept for the chart. The server holds both.
+const BYTES_MAX: usize = 4 << 20;
+
 /// How often progress is reported.
 const TELL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -103,13 +106,15 @@ async fn try_run(
     let mut streamed = begun.report(|reason| partial = Some(reason.to_owned()));
     let mut kept = ResultSet { schema: streamed.schema.clone(), batches: Vec::new(), partial };
     let mut count = 0;
+    let mut kept_bytes = 0;
+    let mut shown = Shown::default();
     say_text(pieces, head(&streamed.schema)).await;
     loop {
         let batch = tokio::select! {
             next = streamed.next() => match next {
                 Ok(batch) => batch,
                 Err(error) => {
-                    if count < SHOWN_MAX {
+                    if shown.has_room() {
                         say_text(pieces, FOOT.to_owned()).await;
                     }
                     return Err(error.into());
@@ -119,29 +124,27 @@ async fn try_run(
                 let scanned = *progress.borrow();
                 let so_far = running(began, scanned, count);
                 // Until the last displayed row is sent, progress goes between the rows.
-                let is_open = count < SHOWN_MAX;
                 let row = html! { tr.progress { td colspan=(kept.schema.fields().len().max(1)) { (so_far) } } };
-                say(pieces, if is_open { row } else { so_far }).await;
+                say(pieces, if shown.has_room() { row } else { so_far }).await;
                 continue;
             }
         };
         let Some(batch) = batch else { break };
-        if count < SHOWN_MAX {
-            say(pieces, body(&batch.slice(0, batch.num_rows().min(SHOWN_MAX - count)))).await;
-            if count + batch.num_rows() >= SHOWN_MAX {
-                say_text(pieces, FOOT.to_owned()).await;
-            }
+        if shown.has_room() {
+            say_text(pieces, shown.add(&batch)).await;
         }
-        if count < DRAWN_MAX {
+        if count < DRAWN_MAX && kept_bytes < BYTES_MAX {
+            kept_bytes +=
+                batch.columns().iter().filter_map(|it| it.to_data().get_slice_memory_size().ok()).sum::<usize>();
             kept.batches.push(batch.clone());
         }
         count += batch.num_rows();
     }
-    if count < SHOWN_MAX {
+    if shown.has_room() {
         say_text(pieces, FOOT.to_owned()).await;
     }
     let scanned = *progress.borrow();
-    say(pieces, done(request, statement, &kept, count, began.elapsed(), scanned)).await;
+    say(pieces, done(request, statement, &kept, count, shown.rows, began.elapsed(), scanned)).await;
     Ok(())
 }
 
@@ -169,15 +172,43 @@ fn head(schema: &SchemaRef) -> String {
 
 const FOOT: &str = "</tbody></table></div>";
 
-fn body(batch: &RecordBatch) -> Markup {
-    html! { @for row in 0..batch.num_rows() { tr {
+/// How much of the table has been sent.
+#[derive(Default)]
+struct Shown {
+    rows: usize,
+    bytes: usize,
+}
+
+impl Shown {
+    fn has_room(&self) -> bool {
+        self.rows < SHOWN_MAX && self.bytes < BYTES_MAX
+    }
+
+    /// The HTML of as many rows as there is room for, and the table's end once it is full.
+    fn add(&mut self, batch: &RecordBatch) -> String {
+        let mut html = String::new();
+        for at in 0..batch.num_rows() {
+            let row = table_row(batch, at).into_string();
+            self.rows += 1;
+            self.bytes += row.len();
+            html += &row;
+            if !self.has_room() {
+                return html + FOOT;
+            }
+        }
+        html
+    }
+}
+
+fn table_row(batch: &RecordBatch, row: usize) -> Markup {
+    html! { tr {
         @for (field, column) in batch.schema_ref().fields().iter().zip(batch.columns()) {
             @let cell = Cell::of(column, row);
             td class=[match cell { _ if column.data_type().is_numeric() => Some("n"), Cell::Time(_) => Some("t"), _ => None }] {
                 @match trace_link(field.name(), &cell) { Some(link) => a href=(link) { (cell.show()) }, None => (cell.show()) }
             }
         }
-    } } }
+    } }
 }
 
 fn done(
@@ -185,6 +216,7 @@ fn done(
     statement: &Statement,
     kept: &ResultSet,
     count: usize,
+    shown: usize,
     took: Duration,
     scanned: Scanned,
 ) -> Markup {
@@ -203,7 +235,7 @@ fn done(
         }
         (block::partial(kept.partial.as_deref()))
         (block::notes(kept))
-        @if count > SHOWN_MAX { p.banner.warn.cut { "Showing the first " (grouped(SHOWN_MAX as u64)) " of " (grouped(count as u64)) " rows. Downloads include all of them." } }
+        @if count > shown { p.banner.warn.cut { "Showing the first " (grouped(shown as u64)) " of " (grouped(count as u64)) " rows. Downloads include all of them." } }
         @if count == 0 { (block::empty("The query returned no rows.", "Check the time range and the conditions.")) }
         @if let Some(chart) = suggest_for(kept, &origin) { div.suggested {
             @if kept.len() < count { p.note { "The chart shows only the first " (grouped(kept.len() as u64)) " rows." } }
