@@ -21,12 +21,21 @@ pub(crate) fn before_coercion(expr: Expr, schema: &DFSchema) -> Result<Transform
         let has_changed = match &mut node {
             Expr::BinaryExpr(BinaryExpr { left, op, right }) => match op.swap().filter(|_| is_comparison(*op)) {
                 Some(swapped) => {
-                    correct(left, *op, vec![right], schema)? || correct(right, swapped, vec![left], schema)?
+                    let has_default = with_default(left, schema) | with_default(right, schema);
+                    correct(left, *op, vec![right], schema)?
+                        || correct(right, swapped, vec![left], schema)?
+                        || has_default
                 }
                 None => false,
             },
             Expr::Between(test) => {
-                correct(&mut test.expr, Operator::GtEq, vec![&mut test.low, &mut test.high], schema)?
+                // The lower bound is the worse severity, and the other way round nothing would be between them.
+                let is_reversed = severity_named(&test.low)
+                    .zip(severity_named(&test.high))
+                    .is_some_and(|(low, high)| low.number() > high.number());
+                let operator = if is_reversed { Operator::GtEq } else { Operator::LtEq };
+                with_default(&mut test.expr, schema)
+                    | correct(&mut test.expr, operator, vec![&mut test.low, &mut test.high], schema)?
             }
             Expr::InList(test) => correct(&mut test.expr, Operator::Eq, test.list.iter_mut().collect(), schema)?,
             Expr::Case(Case { expr: Some(value), when_then_expr: arms, .. }) => {
@@ -63,6 +72,15 @@ fn correct(value: &mut Expr, operator: Operator, others: Vec<&mut Expr>, schema:
     Ok(read_as_number(value, kind, schema))
 }
 
+/// Corrects `coalesce(fields['took'], 0)` and its like, and returns whether that has changed anything.
+fn with_default(value: &mut Expr, schema: &DFSchema) -> bool {
+    let Expr::ScalarFunction(call) = value else { return false };
+    let is_integer = |expr: &Expr| expr.get_type(schema).is_ok_and(|kind| kind.is_integer());
+    matches!(call.name(), "coalesce" | "nvl" | "nullif")
+        && call.args.iter().any(is_integer)
+        && call.args.iter_mut().map(|argument| usize::from(read_as_number(argument, EXACT, schema))).sum::<usize>() > 0
+}
+
 /// Casts a value if it is a text. A literal is left alone: `pid = '7'` must stay a comparison of integers.
 fn read_as_number(value: &mut Expr, kind: DataType, schema: &DFSchema) -> bool {
     let is_text = value.as_literal().is_none() && value.get_type(schema).is_ok_and(|from| from.is_string());
@@ -80,11 +98,14 @@ fn fits_double(integer: &Expr, schema: &DFSchema) -> bool {
     }
 }
 
+fn severity_named(expr: &Expr) -> Option<Severity> {
+    let text = expr.as_literal()?.try_as_str().flatten()?;
+    text.starts_with(char::is_alphabetic).then(|| Severity::find(text))?
+}
+
 /// Replaces the name of a severity with its number, and returns whether it was one.
 fn number_severity(operator: Operator, other: &mut Expr) -> Result<bool> {
-    let text = other.as_literal().and_then(|literal| literal.try_as_str().flatten());
-    let name = text.filter(|text| text.starts_with(char::is_alphabetic));
-    let Some(severity) = name.and_then(Severity::find) else { return Ok(false) };
+    let Some(severity) = severity_named(other) else { return Ok(false) };
     if matches!(operator, Operator::Gt | Operator::GtEq) {
         let name = severity.name();
         let number = severity.number();

@@ -25,6 +25,15 @@ enum Place {
 
 /// Corrects the subqueries of a filter, which is the only node that can have them.
 pub(super) fn correct(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let is_test = |expr: &Expr| Ok(matches!(expr, Expr::InSubquery(_) | Expr::Exists(_)));
+    let computes = matches!(node, LogicalPlan::Projection(_) | LogicalPlan::Aggregate(_) | LogicalPlan::Window(_));
+    if computes && node.expressions().iter().any(|expr| expr.exists(is_test).unwrap_or(false)) {
+        return Err(refused(
+            "IN or EXISTS with a subquery outside WHERE and HAVING",
+            "move it there, or use a LEFT JOIN",
+        )
+        .into());
+    }
     let LogicalPlan::Filter(filter) = &node else { return Ok(Transformed::no(node)) };
     let schema = Arc::clone(filter.input.schema());
     node.map_expressions(|predicate| visit(predicate, Place::Positive, &schema))
