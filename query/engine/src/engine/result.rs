@@ -3,6 +3,7 @@ use super::Config;
 use crate::error::{Error, ErrorKind, too_late};
 use crate::memory::pool::QueryMemory;
 use crate::output::{MaybePartial, batch_bytes};
+use crate::plan::statistics::export_work;
 use crate::scan::store::Gaps;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
@@ -15,7 +16,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// An export gets its time anew whenever it has returned this many bytes.
+/// An export gets its time anew whenever it has returned this many bytes, or has read and spilled as many in that time.
 const PROGRESS_BYTES: usize = 1 << 20;
 
 /// The plan that a query runs, which changes when it starts again.
@@ -56,6 +57,8 @@ struct Export {
     bytes: usize,
     /// When its reader got the last batch.
     returned_at: Instant,
+    /// Its [`export_work`] when its time last ran out.
+    work: u64,
 }
 
 impl ResultRows {
@@ -94,10 +97,11 @@ impl ResultRows {
     }
 
     /// Lets it take any time as long as it makes progress: [`Config::time_max`] then applies to each MiB of rows, and
-    /// the time between calls of [`ResultRows::next`] does not count.
+    /// the time between calls of [`ResultRows::next`] does not count. Without an aggregate or a limit, a MiB that is
+    /// read or spilled is progress too, since a filter or a sort may return nothing for long.
     #[must_use]
     pub fn into_export(self) -> ResultRows {
-        ResultRows { export: Some(Export { bytes: 0, returned_at: Instant::now() }), ..self }
+        ResultRows { export: Some(Export { bytes: 0, returned_at: Instant::now(), work: 0 }), ..self }
     }
 
     /// Its columns.
@@ -113,7 +117,11 @@ impl ResultRows {
         if let Some(export) = &self.export {
             self.bounds.until += export.returned_at.elapsed();
         }
-        let next = timeout_at(self.bounds.until, self.stream.next()).await;
+        let mut next = timeout_at(self.bounds.until, self.stream.next()).await;
+        while next.is_err() && self.has_worked() {
+            self.bounds.until = Instant::now() + self.bounds.time_max;
+            next = timeout_at(self.bounds.until, self.stream.next()).await;
+        }
         let batch = match next {
             Err(_) => return Some(Err(self.stop(too_late(self.bounds.time_max)))),
             Ok(None) => return None,
@@ -137,6 +145,14 @@ impl ResultRows {
             }
         }
         Some(Ok(batch))
+    }
+
+    /// True for an export that has read or spilled enough since this was last called.
+    fn has_worked(&mut self) -> bool {
+        let work = self.plan.get().as_ref().and_then(export_work);
+        let Some((export, work)) = self.export.as_mut().zip(work) else { return false };
+        // A query that starts again counts from zero.
+        work.abs_diff(std::mem::replace(&mut export.work, work)) >= PROGRESS_BYTES as u64
     }
 
     /// Collects all rows. They count towards the query's memory.

@@ -10,6 +10,7 @@ use crate::error::{Error, too_late};
 use crate::memory::batches::BatchSize;
 use crate::memory::pool::QueryMemory;
 use crate::memory::spill::SpillSpace;
+use crate::output::batch_bytes;
 use crate::permissions::Permissions;
 use crate::plan::failed_cast::RowSearch;
 use crate::plan::{aggregate_cache, corrections, explain, guards, iox};
@@ -27,7 +28,7 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
-use futures::{TryStreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -39,6 +40,9 @@ const LAST_BATCH_ROWS: usize = 16;
 /// How often, and how many times, an attempt checks whether the tasks of the one before have released their memory.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(2);
 const RELEASE_CHECKS_MAX: usize = 1_000;
+
+/// See [`held_back`].
+const HELD_BYTES: usize = 1 << 20;
 
 /// One query, with all that it takes to start it again.
 pub(super) struct Run {
@@ -152,6 +156,7 @@ impl Run {
         let plan = aggregate_cache::apply(plan, &engine.aggregates, gaps, state.config().target_partitions())?;
         let context = self.context(&state)?;
         let rows = self.execute(plan, Arc::clone(&context))?;
+        let rows = if spilling::may_fail_late(&optimized) { held_back(rows) } else { rows };
         Ok(RowSearch { state, plan: logical, context, until: *until }.watch(rows))
     }
 
@@ -244,4 +249,20 @@ impl Run {
             tokio::time::sleep(RELEASE_INTERVAL).await;
         }
     }
+}
+
+/// Delays the first rows until there are [`HELD_BYTES`] of them, so that the query can still start again until then.
+fn held_back(mut rows: SendableRecordBatchStream) -> SendableRecordBatchStream {
+    let schema = rows.schema();
+    let all = async move {
+        let mut held = Vec::new();
+        let mut bytes = 0;
+        while bytes < HELD_BYTES {
+            let Some(batch) = rows.try_next().await? else { return Ok(stream::iter(held).boxed()) };
+            bytes += batch_bytes(&batch);
+            held.push(Ok(batch));
+        }
+        Ok::<_, DataFusionError>(stream::iter(held).chain(rows).boxed())
+    };
+    Box::pin(RecordBatchStreamAdapter::new(schema, stream::once(all).try_flatten()))
 }

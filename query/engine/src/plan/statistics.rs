@@ -5,7 +5,9 @@ use crate::plan::newest_first::NewestFirstExec;
 use crate::scan::objects::ObjectScan;
 use crate::scan::objects::metrics::{BYTES_SCANNED, GROUPS_PRUNED, GROUPS_SEARCHED};
 use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::metrics::MetricValue;
+use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -33,6 +35,16 @@ pub(crate) fn scanned(plan: &Arc<dyn ExecutionPlan>) -> Scanned {
     let mut sum = Scanned::default();
     add(plan, &mut sum);
     sum
+}
+
+/// The bytes that a plan has read from objects and spilled; `None` if it does more than list rows.
+pub(crate) fn export_work(plan: &Arc<dyn ExecutionPlan>) -> Option<u64> {
+    fn spilled(plan: &Arc<dyn ExecutionPlan>) -> Option<usize> {
+        let is_listing = plan.fetch().is_none() && !plan.is::<AggregateExec>() && !plan.is::<RecursiveQueryExec>();
+        let own = plan.metrics().and_then(|metrics| metrics.spilled_bytes()).unwrap_or(0);
+        is_listing.then(|| plan.children().into_iter().map(spilled).chain([Some(own)]).sum())?
+    }
+    Some(spilled(plan)? as u64 + scanned(plan).bytes)
 }
 
 fn add(plan: &Arc<dyn ExecutionPlan>, sum: &mut Scanned) {

@@ -25,6 +25,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 /// Grace period for a query to notice its own timeout.
 const GRACE: Duration = Duration::from_millis(500);
 
+/// How long a worker that reports progress may fall silent, once its query's time has run out.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
 /// Result chunks that the server buffers, besides the one it is about to forward.
 const CHUNKS_MAX: usize = 2;
 
@@ -93,7 +96,7 @@ struct Exchange {
     worker: Worker,
     lease: Lease,
     permit: Permit,
-    /// The deadline for killing the worker. Each part of the result postpones it.
+    /// The deadline for killing the worker. Each part of the result, and each report of progress, postpones it.
     until: Instant,
     head: Option<oneshot::Sender<Result<Begin, Error>>>,
     body: mpsc::Sender<Vec<u8>>,
@@ -205,6 +208,8 @@ impl Exchange {
                 }),
                 FrameKind::Progress => frame.value().map(|scanned: Scanned| {
                     self.progress.send_replace(scanned);
+                    // The task that reports also watches the query's time, so the worker is not stuck.
+                    self.until = self.until.max(Instant::now() + SILENCE_MAX);
                     None
                 }),
                 FrameKind::Body => Ok(self.pass_on(frame.payload).await),

@@ -5,8 +5,8 @@ use super::messages::{Done, Failed, Query, Setup};
 use super::peers::RemotePeers;
 use super::remote::{Channel, Remote};
 use super::{confine, text};
-use crate::engine::result::ResultRows;
-use crate::engine::{Engine, Statement};
+use crate::engine::result::{CurrentPlan, ResultRows};
+use crate::engine::{Config, Engine, Statement};
 use crate::error::{Error, ErrorKind};
 use crate::plan::statistics::scanned;
 use crate::scan::hot::Source;
@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::MissedTickBehavior;
+use tokio::time::{Instant, MissedTickBehavior};
 
 /// Maximum number of frames waiting to be written.
 const FRAMES_MAX: usize = 4;
@@ -201,9 +201,9 @@ async fn run(
         match rows {
             Ok(mut rows) if query.is_only_planned => {
                 rows.leave_out_rows();
-                (write(rows, &query, engine.config().memory_bytes, &line).await, true)
+                (write(rows, &query, engine.config(), &line).await, true)
             }
-            Ok(rows) => (write(rows, &query, engine.config().memory_bytes, &line).await, true),
+            Ok(rows) => (write(rows, &query, engine.config(), &line).await, true),
             Err(error) => {
                 let has_run = query.evaluator.is_some() || error.kind == ErrorKind::Timeout;
                 (Err(error), has_run)
@@ -218,15 +218,18 @@ async fn run(
     }
 }
 
-/// Writes a query's rows and, if requested, its scan progress.
-async fn write(rows: ResultRows, query: &Query, bytes_max: usize, line: &Channel) -> Result<(), Error> {
-    // Pruning depends on rows that a user restricted to some loggers cannot see.
-    if !query.is_live || query.permissions.is_restricted() {
+/// Writes a query's rows, and reports its scan progress if that was requested. Any export reports at times, so that the
+/// server does not take one that is still sorting for one that hangs.
+async fn write(rows: ResultRows, query: &Query, config: &Config, line: &Channel) -> Result<(), Error> {
+    let bytes_max = config.memory_bytes;
+    if query.is_whole {
         return text::write(rows, query, bytes_max, line).await;
     }
-    let plan = rows.current_plan();
+    // Pruning depends on rows that a user restricted to some loggers cannot see.
+    let plan = (query.is_live && !query.permissions.is_restricted()).then(|| rows.current_plan());
     let tell = async || {
-        let frame = Frame::json(FrameKind::Progress, 0, &plan.get().as_ref().map(scanned).unwrap_or_default());
+        let so_far = plan.as_ref().and_then(CurrentPlan::get).as_ref().map(scanned);
+        let frame = Frame::json(FrameKind::Progress, 0, &so_far.unwrap_or_default());
         let sent = match frame {
             Ok(frame) => line.send(frame).await,
             Err(error) => Err(error),
@@ -234,12 +237,16 @@ async fn write(rows: ResultRows, query: &Query, bytes_max: usize, line: &Channel
         sent.map_err(|error| Error::new(ErrorKind::Internal, format!("the server is gone: {error}")))
     };
     let mut writing = std::pin::pin!(text::write(rows, query, bytes_max, line));
-    let mut ticks = tokio::time::interval(PROGRESS_INTERVAL);
+    // The first report of a query that nobody watches would only delay a short one.
+    let first = Instant::now() + if plan.is_some() { Duration::ZERO } else { PROGRESS_INTERVAL };
+    let mut ticks = tokio::time::interval_at(first, PROGRESS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             written = &mut writing => {
-                tell().await?;
+                if plan.is_some() {
+                    tell().await?;
+                }
                 return written;
             }
             _ = ticks.tick() => tell().await?,

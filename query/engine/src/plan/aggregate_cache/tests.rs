@@ -157,7 +157,7 @@ async fn a_plan_is_optimised_once_for_all_ranges_and_sees_new_objects() {
     };
     let plain = "select count(*) from messages where RANGE";
     let nested = "select count(*) from messages where logger in (select logger from messages where RANGE)";
-    assert_eq!([count(plain, 5..25).await, count(plain, 390..999).await, count(plain, 9..3).await], [20, 10, 0]);
+    assert_eq!([count(plain, 5..25).await, count(plain, 390..999).await, count(plain, 9..9).await], [20, 10, 0]);
     assert_eq!([count(nested, 0..1).await, count(nested, 1..3).await], [134, 266]);
     fixture.put(500..507, 1).await;
     assert_eq!(count(plain, 390..999).await, 17);

@@ -4,11 +4,11 @@
 use crate::plan::corrections::any_node;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{Column, DFSchemaRef, NullEquality};
+use datafusion::common::{Column, DFSchema, DFSchemaRef, NullEquality};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{AggregateFunction, WindowFunctionDefinition};
 use datafusion::logical_expr::{Aggregate, Expr, Join, JoinConstraint, JoinType, LogicalPlan, LogicalPlanBuilder};
-use datafusion::logical_expr::{Distinct, Window, ident, when};
+use datafusion::logical_expr::{Distinct, ExprSchemable, Window, ident, when};
 use datafusion::optimizer::AnalyzerRule;
 use std::sync::Arc;
 
@@ -22,8 +22,12 @@ impl AnalyzerRule for JoinGroups {
             // A join below it may have made columns nullable.
             let node = if names.0 > 0 { node.recompute_schema()? } else { node };
             let joined = match &node {
-                LogicalPlan::Aggregate(aggregate) if is_repeatable(&node) => distinct(aggregate, &mut names)?,
-                LogicalPlan::Window(window) if is_repeatable(&node) => whole_partitions(window, &mut names)?,
+                LogicalPlan::Aggregate(aggregate) if is_repeatable(&node, &aggregate.input) => {
+                    distinct(aggregate, &mut names)?
+                }
+                LogicalPlan::Window(window) if is_repeatable(&node, rows_of(window)) => {
+                    whole_partitions(window, &mut names)?
+                }
                 _ => None,
             };
             Ok(Transformed::yes(joined.unwrap_or(node)))
@@ -47,8 +51,9 @@ impl Names {
     }
 }
 
-/// False if chance, or the order in which rows arrive, may decide what a node gets, or if it depends on an outer query.
-fn is_repeatable(node: &LogicalPlan) -> bool {
+/// False if chance, or the order in which rows arrive, may decide what a node gets from an `input`, or if it depends on
+/// an outer query.
+fn is_repeatable(node: &LogicalPlan, input: &LogicalPlan) -> bool {
     let varies = |node: &LogicalPlan| node.expressions().iter().any(Expr::is_volatile);
     // Its own subqueries may refer to its rows, so they are not searched.
     let is_correlated = node.exists(|node| Ok(node.contains_outer_reference())).unwrap_or(true);
@@ -56,14 +61,33 @@ fn is_repeatable(node: &LogicalPlan) -> bool {
         LogicalPlan::Limit(_) | LogicalPlan::Window(_) | LogicalPlan::RecursiveQuery(_) => true,
         LogicalPlan::Distinct(distinct) => matches!(distinct, Distinct::On(_)),
         // Even a sum of floating-point numbers depends on their order.
-        LogicalPlan::Aggregate(aggregate) => !aggregate.aggr_expr.iter().all(is_exact),
+        LogicalPlan::Aggregate(aggregate) => {
+            !aggregate.aggr_expr.iter().all(|it| is_exact(it, aggregate.input.schema()))
+        }
         _ => false,
     };
-    !is_correlated && !any_node(node, varies) && !node.inputs().into_iter().any(|input| any_node(input, chooses))
+    !is_correlated && !any_node(node, varies) && !any_node(input, chooses)
 }
 
-fn is_exact(function: &Expr) -> bool {
-    matches!(function.clone().unalias(), Expr::AggregateFunction(call) if matches!(call.func.name(), "count" | "min" | "max"))
+fn is_exact(function: &Expr, input: &DFSchema) -> bool {
+    let Expr::AggregateFunction(call) = function.clone().unalias() else { return false };
+    let is_whole = |term: &Expr| term.get_type(input).is_ok_and(|kind| kind.is_integer() || kind.is_decimal());
+    match call.func.name() {
+        "count" | "min" | "max" => true,
+        "sum" => call.params.args.iter().all(is_whole),
+        _ => false,
+    }
+}
+
+/// The input of a window, without the windows below it whose columns it does not use. They keep every row.
+fn rows_of(window: &Window) -> &Arc<LogicalPlan> {
+    let mut input = &window.input;
+    while let LogicalPlan::Window(below) = &**input
+        && window.window_expr.iter().flat_map(Expr::column_refs).all(|column| below.input.schema().has_column(column))
+    {
+        input = &below.input;
+    }
+    input
 }
 
 /// The groups of an input, with the names of their columns.
@@ -180,7 +204,8 @@ fn whole_partitions(window: &Window, names: &mut Names) -> Result<Option<Logical
             Vec::new(),
             params.null_treatment,
         );
-        let groups = Groups::new(&window.input, &params.partition_by, vec![Expr::AggregateFunction(function)], names)?;
+        let groups =
+            Groups::new(rows_of(window), &params.partition_by, vec![Expr::AggregateFunction(function)], names)?;
         plan = groups.join_to(plan, &params.partition_by)?;
         values.extend(groups.values);
     }

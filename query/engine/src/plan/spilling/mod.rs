@@ -44,6 +44,12 @@ pub(crate) fn has_sets(plan: &LogicalPlan) -> bool {
     any_node(plan, |node| matches!(node, LogicalPlan::Aggregate(aggregate) if has_distinct(&aggregate.aggr_expr)))
 }
 
+/// True if one side of a union may return rows before the other runs out of memory and needs this plan.
+pub(crate) fn may_fail_late(plan: &LogicalPlan) -> bool {
+    let has_window = || any_node(plan, |node| matches!(node, LogicalPlan::Window(_)));
+    any_node(plan, |node| matches!(node, LogicalPlan::Union(_))) && (has_join(plan) || has_sets(plan) || has_window())
+}
+
 /// Takes the limits out of sorts.
 #[derive(Debug)]
 struct WholeSorts;

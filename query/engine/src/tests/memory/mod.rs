@@ -126,9 +126,26 @@ async fn windows_stream_or_spill() {
                 {"peers": 13_334, "total": ROWS, "n": 13_334, "last": 39_999},
             ]),
         ),
+        (
+            format!("select {N} as n, peers from ({last}, count(*) over (partition by fields['group']) as peers from messages) where r = 1 order by 1"),
+            json!([{"n": 39_997, "peers": 13_333}, {"n": 39_998, "peers": 13_333}, {"n": 39_999, "peers": 13_334}]),
+        ),
+        (
+            format!("select min(total) as n, count(payload) as texts from (select payload, sum(s) over () as total from (select payload, sum({N}) as s from messages group by 1))"),
+            json!([{"n": ROWS * (ROWS - 1) / 2, "texts": ROWS}]),
+        ),
         (format!("select count(*) as n from ({running}) where so_far = {N} + 1"), json!([{"n": ROWS}])),
     ])
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_join_spills_although_the_other_side_of_its_union_is_ready_first() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = small(&store(ROWS, 300).await, spill(&folder));
+    let sql = "select 1 as n union all select count(*) from messages a join messages b on a.payload = b.payload";
+    let rows = ask(&engine, sql).await.unwrap();
+    assert!(rows == json!([{"n": 1}, {"n": ROWS}]) || rows == json!([{"n": ROWS}, {"n": 1}]), "{rows}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -180,4 +197,18 @@ async fn an_export_has_time_for_as_long_as_it_makes_progress() {
     let endless = "with recursive r as (select 1 as n union all select n + 1 from r) select * from r where n < 0";
     let error = async { engine.query(endless).await?.into_export().collect().await }.await.unwrap_err();
     assert!(error.kind == ErrorKind::Timeout && error.message.contains("100ms (`query.time_max`)"), "{error}");
+}
+
+/// Each request takes 20 ms, and the small memory lets few of the ten objects be read at once.
+#[tokio::test(start_paused = true)]
+async fn an_export_has_time_for_as_long_as_it_reads() {
+    use super::fake_store::{Behavior, FakeStore};
+    let store = FakeStore::new(store(ROWS, 300).await);
+    *store.reading.lock().unwrap() = Behavior::Slow;
+    let config = Config { memory_bytes: MEMORY_BYTES, time_max: Duration::from_millis(90), ..Config::default() };
+    let export = async |sql: &str| store.engine(config.clone(), None).query(sql).await?.into_export().collect().await;
+    let rare = "from messages where reverse(payload) like '%770000'";
+    let rows = export(&format!("select payload {rare}")).await.unwrap();
+    assert_eq!(rows.iter().map(RecordBatch::num_rows).sum::<usize>(), 1);
+    assert_eq!(export(&format!("select count(*) {rare}")).await.unwrap_err().kind, ErrorKind::Timeout);
 }

@@ -39,7 +39,7 @@ const PIPELINE: &str = "/overview/pipeline";
 const REJECTED: &str = "/overview/rejected";
 
 /// The refresh intervals of the overview, whose queries read more, and of the pipeline's page.
-const REFRESH_SECONDS: u32 = 10;
+const REFRESH_SECONDS: u32 = 30;
 const PIPELINE_REFRESH_SECONDS: u32 = 5;
 
 pub(crate) fn routes() -> Vec<Route> {
