@@ -9,7 +9,7 @@ use crate::memory::results::ResultMemory;
 use crate::output::{Batches, MaybePartial};
 use crate::permissions::Permissions;
 use crate::plan::statistics::Scanned;
-use crate::trace::find::{SpanScan, SpanSource};
+use crate::trace::find::{KnownCalls, SpanScan, SpanSource};
 use arrow::array::RecordBatch;
 use arrow::buffer::Buffer;
 use arrow::datatypes::SchemaRef;
@@ -174,6 +174,10 @@ impl SpanSource for Arc<Pool> {
 
     fn memory(&self) -> ResultMemory {
         self.results().result()
+    }
+
+    fn known_calls(&self) -> Option<&KnownCalls> {
+        (self.config.query.cache_bytes > 0).then_some(&self.known_calls)
     }
 
     fn scan(&self, scan: SpanScan, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>> {

@@ -14,6 +14,7 @@ use crate::plan::statistics::Scanned;
 use crate::scan::hot::Hot;
 use crate::scan::peers::Peers;
 use crate::scan::store::cache::ObjectCache;
+use crate::trace::find::KnownCalls;
 use metlog_runtime::budget::{Budget, Reservation, Use};
 use metlog_runtime::exposition::Exposition;
 use serde_json::Value;
@@ -120,6 +121,7 @@ pub struct Pool {
     scheduler: Arc<Scheduler>,
     results: ResultBudget,
     pub(crate) counts: Counts,
+    pub(crate) known_calls: KnownCalls,
 }
 
 impl Pool {
@@ -148,6 +150,7 @@ impl Pool {
             busy: Busy::default(),
             scheduler,
             counts: Counts::default(),
+            known_calls: KnownCalls::default(),
         });
         pool.keep_one_ready();
         tokio::spawn(stop_idle_workers(Arc::downgrade(&pool)));

@@ -3,6 +3,7 @@
 //! Everything runs in the pool's processes, with the caller's permissions. Results are bounded: spans are read in
 //! pages of [`SPANS_A_PAGE`], up to [`SPANS_MAX`] spans in total. What a caller makes of them is reserved in the
 //! server's memory budget for as long as it keeps the [`Found`].
+mod known_calls;
 mod load;
 mod outline;
 mod passes;
@@ -13,6 +14,7 @@ mod sql;
 mod summary;
 mod tags;
 
+pub use known_calls::KnownCalls;
 pub use load::Found;
 pub use outline::{OUTLINE_MAX, Outline};
 pub use red::{Point, Red, RedQuery, Series, span_weight};
@@ -54,6 +56,11 @@ pub trait SpanSource: Send + Sync {
     /// The memory in which its rows become a response. By default, that has no limit.
     fn memory(&self) -> ResultMemory {
         ResultMemory::default()
+    }
+
+    /// Where the calls between its services are remembered. By default, they are counted each time.
+    fn known_calls(&self) -> Option<&KnownCalls> {
+        None
     }
 }
 

@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::filter::Filter;
 use crate::output::Batches;
 use crate::trace::TraceId;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 /// How far before or after the search range a span still counts when comparing traces by duration or size, in
 /// nanoseconds.
@@ -19,6 +19,10 @@ const WINDOW_NANOS: [u64; 3] = [HOUR_NANOS / 12, 2 * HOUR_NANOS, 24 * HOUR_NANOS
 const FEW_SPANS_MAX: usize = 2_000;
 /// More tags need the checks of a query.
 const FEW_TAGS_MAX: usize = 8;
+
+/// A search for the newest traces first reads this many of the newest spans for each, up to a limit.
+const SPANS_A_TRACE: usize = 40;
+const NEWEST_SPANS_MAX: usize = 20_000;
 
 /// The duration of a trace, from its summaries.
 const DURATION: &str = "coalesce(max(end_unix_nanos) - min(start_unix_nanos), 0)";
@@ -250,7 +254,10 @@ impl Traces {
                     let has_halves = halves_matter && self.has_halves(&window).await?;
                     let summaries = window.summaries_around(has_halves);
                     let window = if has_halves { tags::across_halves(window) } else { window };
-                    (self.in_passes(1, |of_pass| window.sql(&summaries, of_pass)).await?, "rank", 1)
+                    match self.newest_matches(&window).await? {
+                        Some(spans) => (spans, "start_unix_nanos", -1),
+                        None => (self.in_passes(1, |of_pass| window.sql(&summaries, of_pass)).await?, "rank", 1),
+                    }
                 }
             };
             for batch in &found.batches {
@@ -270,6 +277,29 @@ impl Traces {
         let mut ranked: Vec<(i64, TraceId)> = ranks.into_iter().map(|(id, rank)| (rank, id)).collect();
         ranked.sort_unstable();
         Ok((ranked.into_iter().skip(search.offset).take(search.limit).map(|(_, id)| id).collect(), partial))
+    }
+
+    /// The newest spans that a search matches, if they settle which traces come first. Only the end of the time range is
+    /// read for them, whereas ranking all traces reads all of it.
+    async fn newest_matches(&self, search: &Search) -> Result<Option<Batches>, Error> {
+        let limit = search.end().saturating_mul(SPANS_A_TRACE);
+        if search.order != Order::Newest || search.has_trace_duration() || limit > NEWEST_SPANS_MAX {
+            return Ok(None);
+        }
+        let condition = search.condition();
+        let newest = format!("select trace_id, start_unix_nanos from spans where {condition} order by timestamp desc");
+        let found = self.sql(format!("{newest} limit {limit}")).await?;
+        let mut spans = Vec::new();
+        for batch in &found.batches {
+            let ids = Columns(batch).texts("trace_id")?;
+            let starts = Columns(batch).numbers("start_unix_nanos")?.into_iter().enumerate();
+            spans.extend(starts.map(|(row, start)| (start.div_euclid(1_000), TraceId::parse(text(&ids, row)))));
+        }
+        // The limit may have cut off spans of the same microsecond as the oldest.
+        let oldest = spans.iter().map(|(micros, _)| *micros).min();
+        let settled: HashSet<_> =
+            spans.iter().filter(|(micros, _)| Some(*micros) > oldest).flat_map(|(_, id)| id).collect();
+        Ok((spans.len() < limit || settled.len() >= search.end()).then_some(found))
     }
 
     /// All spans that a plain search for tags matches, by time; `None` if it takes a query to rank their traces.

@@ -1,4 +1,5 @@
 //! Services, their operations and their dependencies, computed on the fly from spans.
+use super::known_calls::SpanSet;
 use super::{Columns, Traces, sql, text};
 use crate::error::Error;
 use std::collections::{BTreeMap, BTreeSet};
@@ -92,11 +93,38 @@ impl Traces {
     /// Those of the query.
     pub async fn dependencies(&self, from: u64, until: u64) -> Result<(Vec<Dependency>, Option<String>), Error> {
         let within = sql::near(from, until);
-        let found = self.sql(format!("select count(*) as n from spans where {within}")).await?;
-        let spans: i64 = match found.batches.first() {
-            Some(batch) => Columns(batch).numbers("n")?.iter().sum(),
-            None => 0,
+        let times = "min(timestamp) as first, max(timestamp) as last, bit_xor(start_unix_nanos) as mixed";
+        let found = self.sql(format!("select count(*) as n, {times} from spans where {within}")).await?;
+        let number = |name: &str| match found.batches.iter().find(|batch| batch.num_rows() > 0) {
+            Some(batch) => Columns(batch).numbers(name).map(|numbers| numbers[0]),
+            None => Ok(0),
         };
+        let spans = SpanSet {
+            permissions: self.permissions.clone(),
+            count: number("n")?,
+            first: number("first")?,
+            last: number("last")?,
+            mixed_starts: number("mixed")?,
+        };
+        if spans.count == 0 {
+            return Ok((Vec::new(), found.partial));
+        }
+        let known = self.rows.known_calls().filter(|_| found.partial.is_none());
+        if let Some(calls) = known.and_then(|known| known.get(&spans)) {
+            return Ok((calls, None));
+        }
+        let (calls, partial) = self.count_calls(&spans).await?;
+        if let Some(known) = known.filter(|_| partial.is_none()) {
+            known.put(spans, &calls);
+        }
+        Ok((calls, partial.or(found.partial)))
+    }
+
+    /// The calls among some spans. One that has arrived since they were counted is read only if it lies between them, and
+    /// then that set of spans never occurs again.
+    async fn count_calls(&self, spans: &SpanSet) -> Result<(Vec<Dependency>, Option<String>), Error> {
+        let [from, until] = [spans.first, spans.last].map(|micros| micros.unsigned_abs().saturating_mul(1_000));
+        let within = sql::near(from, until);
         let query = |of_pass: &str| {
             format!(
                 "select c['parent'] as parent, c['child'] as child, c['calls'] as calls, c['errors'] as errors from \
@@ -104,7 +132,7 @@ impl Traces {
                  where {within} and {of_pass})"
             )
         };
-        let found = self.in_passes(usize::try_from(spans).unwrap_or(0).div_ceil(SPANS_A_PASS), query).await?;
+        let found = self.in_passes(usize::try_from(spans.count).unwrap_or(0).div_ceil(SPANS_A_PASS), query).await?;
         let mut calls: BTreeMap<(String, String), (u64, u64)> = BTreeMap::new();
         for batch in &found.batches {
             let columns = Columns(batch);

@@ -1,9 +1,13 @@
 //! Loading traces from a store, whole and in chunks, and their tree in SQL.
 use super::rows::engine;
 use super::*;
-use crate::Permissions;
-use crate::trace::find::{SPANS_A_PAGE, Search, Traces};
+use crate::output::Batches;
+use crate::trace::find::{KnownCalls, SPANS_A_PAGE, Search, SpanSource, Traces};
+use crate::{Error, Permissions};
+use futures::future::BoxFuture;
 use serde_json::json;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// 2026-03-04T05:00:00Z in nanoseconds.
 const T: u64 = 1_772_600_400_000_000_000;
@@ -161,4 +165,53 @@ async fn a_search_for_tags_ranks_traces_as_a_query_does() {
             assert_eq!((found.0.len(), found), (count, traces.search(&as_query).await.unwrap()), "{key} {order:?}");
         }
     }
+}
+
+/// Trace 1 has far more of the newest spans than a search reads at first, and traces 2 to 61 one each.
+#[tokio::test]
+async fn the_newest_traces_are_found_whether_or_not_the_newest_spans_are_enough() {
+    let of_trace =
+        |trace: u64, id: u64, start: u64| Span { trace_id: TraceId(trace.into()), ..at(id, 0, start, start) };
+    let mut spans: Vec<Span> = (2..=61).map(|trace| of_trace(trace, 1, trace * 1_000)).collect();
+    spans.extend((1..=200).map(|id| of_trace(1, id, 100_000 + id * 1_000)));
+    let traces = Traces::complete(engine(&spans).await, Permissions::everything());
+    for (until, limit, expected) in [(900_000, 3, &[1, 61, 60][..]), (99_000, 1, &[61]), (4_000, 9, &[4, 3, 2])] {
+        let search = Search { from: T, until: T + until, limit, ..Search::default() };
+        let found = traces.search(&search).await.unwrap().0;
+        assert_eq!(Vec::from_iter(found.iter().map(|id| id.0)), expected, "until {until}");
+    }
+}
+
+#[tokio::test]
+async fn calls_are_counted_again_only_for_other_spans() {
+    struct Counting {
+        engine: Mutex<Arc<dyn SpanSource>>,
+        known: KnownCalls,
+        queries: AtomicUsize,
+    }
+    impl SpanSource for Counting {
+        fn rows(&self, sql: String, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>> {
+            self.queries.fetch_add(1, Ordering::Relaxed);
+            let engine = self.engine.lock().unwrap().clone();
+            Box::pin(async move { engine.rows(sql, permissions).await })
+        }
+
+        fn known_calls(&self) -> Option<&KnownCalls> {
+            Some(&self.known)
+        }
+    }
+    let mut spans = vec![at(1, 0, 10_000, 90_000), at(2, 1, 20_000, 30_000), at(3, 1, 40_000, 50_000)];
+    spans[1..].iter_mut().for_each(|span| span.service = "callee".into());
+    let first = Mutex::new(engine(&spans[..2]).await);
+    let source = Arc::new(Counting { engine: first, known: KnownCalls::default(), queries: AtomicUsize::new(0) });
+    let traces = Traces::complete(source.clone(), Permissions::everything());
+    let calls_and_queries = async |from: u64| {
+        let calls: u64 = traces.dependencies(T + from, T + 99_000).await.unwrap().0.iter().map(|it| it.calls).sum();
+        (calls, source.queries.swap(0, Ordering::Relaxed))
+    };
+    assert_eq!([calls_and_queries(0).await, calls_and_queries(5_000).await], [(1, 2), (1, 1)]);
+    assert_eq!(calls_and_queries(15_000).await, (0, 2), "without the caller's span");
+    let all = engine(&spans).await;
+    *source.engine.lock().unwrap() = all;
+    assert_eq!(calls_and_queries(0).await, (2, 2), "with a late span");
 }
