@@ -24,7 +24,7 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// The same client, to pass it on. While a clone of it exists, dropping the guard does not close it, but
+    /// The process's client, to pass it on. While a clone of it exists, dropping the guard does not close it, but
     /// flushes.
     pub fn client(&self) -> &Client {
         &self.client

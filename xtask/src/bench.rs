@@ -8,7 +8,7 @@ use crate::workspace::{cargo, packaged_binaries, release_binary};
 
 /// Options that are passed on to a script as they are.
 const SETTINGS: [&str; 7] = ["--million", "--megabytes", "--batch", "--hosts", "--hours", "--minutes", "--rate"];
-/// The same for those without a value.
+/// Options without a value that are passed on to a script as they are.
 const SWITCHES: [&str; 2] = ["--lz4", "--split"];
 /// Options that name a peer's program or other input. Scripts run in the workspace, so they get absolute paths.
 const FILES: [&str; 6] = ["--victoria-logs", "--victoria-metrics", "--prometheus", "--fluent-bit", "--rotel", "--logs"];

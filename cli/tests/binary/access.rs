@@ -24,7 +24,7 @@ pub fn send(address: &str, method: &str, path: &str, headers: &[(&str, &str)], b
     send_bytes(address, method, path, headers, body.as_bytes())
 }
 
-/// The same with bytes; invalid UTF-8 in the response is replaced.
+/// Sends a request whose body is any bytes. Invalid UTF-8 in the response is replaced.
 pub fn send_bytes(address: &str, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Response {
     let mut stream = TcpStream::connect(address).unwrap();
     let mut request = format!("{method} {path} HTTP/1.0\r\ncontent-length: {}\r\n", body.len());

@@ -19,7 +19,8 @@ pub enum Framing {
     CarriageReturns,
     /// Each object is a line. So is any text between the objects, other than an array's punctuation.
     Array,
-    /// The same for an array that is the only member of an object, as CloudTrail and Azure write their events.
+    /// Like [`Framing::Array`], for an array that is the only member of an object, as CloudTrail and Azure write their
+    /// events.
     Records,
 }
 

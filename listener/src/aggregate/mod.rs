@@ -438,7 +438,7 @@ pub struct Windows {
 }
 
 impl Windows {
-    /// Same as [`Aggregator::new`].
+    /// Takes the same arguments as [`Aggregator::new`].
     pub fn new(config: WindowConfig, hostname: Arc<str>, state: State, now: i64) -> Windows {
         let (aggregator, closer) = Aggregator::new(config, hostname, state, now);
         Windows { aggregator, closer }

@@ -52,7 +52,7 @@ impl Samples {
     #[inline(never)]
     fn settle(&mut self) {
         match self.pending.iter().all(|value| value.is_sign_positive()) {
-            // The same order, with fewer instructions.
+            // Positive floats sort like their bits, which take fewer instructions to compare.
             true => self.pending.sort_unstable_by_key(|value| value.to_bits()),
             false => self.pending.sort_unstable_by(f64::total_cmp),
         }

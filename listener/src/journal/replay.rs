@@ -217,7 +217,7 @@ pub enum MissingState {
     StartEmpty,
 }
 
-/// Same as [`segment`].
+/// Reads a whole segment like [`segment`]; `missing` says what to do if its start state is missing.
 ///
 /// # Errors
 /// Same as [`segment`].

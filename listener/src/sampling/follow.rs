@@ -142,7 +142,7 @@ mod tests {
         for _ in 0..20 {
             let mut step = Step::default();
             step.count(&spans(10, Some(0.1)));
-            // The same number again were missed.
+            // As many spans were missed as were counted.
             step.missed = 20;
             sampling.step(step);
         }

@@ -47,7 +47,7 @@ impl Dns<SystemResolver> {
 }
 
 impl<R: Resolve> Dns<R> {
-    /// The same, with a caller-supplied resolver.
+    /// Like [`Dns::new`], with the caller's own resolver.
     ///
     /// # Errors
     /// Same as [`Dns::new`].

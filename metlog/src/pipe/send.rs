@@ -18,7 +18,8 @@ const LOOK_UP_AGAIN_AFTER: Duration = Duration::from_secs(60);
 const REOPEN_UNIX_AFTER: Duration = Duration::from_millis(100);
 /// How long a name may take to be looked up while datagrams wait; afterwards they are refused until it is known.
 const LOOK_UP_WAIT: Duration = Duration::from_millis(50);
-/// Likewise the first time: what a process sends at its start, or before it ends soon, is worth a wait.
+/// How long datagrams wait for the first lookup of a name. It is longer, because what a process sends at its start, or
+/// before it ends soon, is worth a wait.
 const FIRST_LOOK_UP_WAIT: Duration = Duration::from_secs(1);
 /// How long a full socket is waited for, once, until it has room again.
 const CONGESTION_WAIT: Duration = Duration::from_millis(20);

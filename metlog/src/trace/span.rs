@@ -80,7 +80,7 @@ impl Span {
         Span::start_with(to, parent, Vec::new(), name)
     }
 
-    /// Likewise; a root carries this baggage, a child its parent's.
+    /// Starts a span like [`Span::start`]. A root carries this baggage, and a child its parent's.
     pub(crate) fn start_with(to: To, parent: Option<&Context>, baggage: Vec<Item>, name: &str) -> Span {
         let sampling = to.with(|emitter| emitter.settings.sampling);
         let context = match parent {

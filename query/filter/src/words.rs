@@ -43,7 +43,7 @@ pub(super) fn cut(text: &str) -> Result<Vec<(usize, Piece)>, FilterError> {
     cut_before_groups(text, &["not", "and", "or"])
 }
 
-/// The same, given the words that a group may follow without a space, as in `not(…)`.
+/// Cuts a text into pieces like [`cut`], given the words that a group may follow without a space, as in `not(…)`.
 pub(super) fn cut_before_groups(
     text: &str,
     keywords: &'static [&'static str],

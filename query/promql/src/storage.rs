@@ -88,7 +88,7 @@ pub(crate) trait Storage {
         Ok(distinct(series.iter().flat_map(Labels::iter).map(|(name, _)| name)))
     }
 
-    /// The values of one of their labels, likewise.
+    /// The values that one label has in the selected series, in any order and possibly repeated.
     fn label_values(&self, name: &str, selection: &Selection<'_>) -> Result<Vec<String>, Error> {
         let series = self.series(selection)?;
         Ok(distinct(series.iter().map(|labels| labels.get(name)).filter(|value| !value.is_empty())))

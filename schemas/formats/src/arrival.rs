@@ -6,7 +6,7 @@ use metlog_wire::limits::NAME_BYTES_MAX;
 /// It begins no UTF-8 text and no datagram of another format.
 const MARKER: u8 = 0xF6;
 
-/// See the module.
+/// When and from which host a message arrived, and the time zone in which to read its times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Arrival<'a> {
     /// µs since 1970 UTC.

@@ -276,7 +276,7 @@ impl Decoded {
         self.settle_typed(TimerTypes::MILLISECONDS, state, at);
     }
 
-    /// Likewise, for a record whose timers have this type.
+    /// Like `settle`, for a record whose timers have this type.
     #[doc(hidden)]
     pub fn settle_typed(&mut self, types: TimerTypes, state: &mut impl InOrder, at: Entry) {
         let mut samples = std::mem::take(&mut self.samples);

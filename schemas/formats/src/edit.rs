@@ -52,7 +52,7 @@ pub fn kind(code: u8, datagram: &[u8]) -> Kind {
     }
 }
 
-/// The same rows in datagrams of other kinds.
+/// Converts a datagram into datagrams of other kinds that give the same rows.
 pub fn convert(code: u8, datagram: &[u8]) -> Redacted {
     struct NoRules;
     impl Redactor for NoRules {

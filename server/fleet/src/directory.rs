@@ -15,9 +15,9 @@ use tokio::time::{Instant, timeout};
 
 /// How long a listing of a remote store is used, and so the longest that a new listener goes unnoticed.
 pub(crate) const USABLE_TIME: Duration = Duration::from_secs(1);
-/// The same for a listener without peers, whose queries reuse their other listings for as long.
+/// How long a listener without peers uses a listing. Its queries reuse their other listings for as long.
 pub(crate) const USABLE_TIME_ALONE: Duration = Duration::from_secs(5);
-/// The same for a large fleet, whose listing is slow. From half this age on it is refreshed in the background.
+/// How long a large fleet, whose listing is slow, uses one. From half this age on it is refreshed in the background.
 const USABLE_TIME_LARGE: Duration = Duration::from_secs(10);
 /// A fleet with more peers is large. A local directory with up to this many is listed for every request.
 const CHEAP_LISTING_MAX: usize = 100;

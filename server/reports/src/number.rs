@@ -30,8 +30,8 @@ pub fn short(value: f64) -> String {
     plain(value, 3)
 }
 
-/// The same with a unit, which may be empty. A thousand of a unit of time become the next: `1.04 s`, not `1.04k ms`.
-/// `bytes` are counted in KiB and so on, and a `ratio` in per cent.
+/// Formats a number compactly with a unit, which may be empty. A thousand of a unit of time become the next: `1.04 s`,
+/// not `1.04k ms`. `bytes` are counted in KiB and so on, and a `ratio` in per cent.
 pub fn with_unit(value: f64, unit: &str) -> String {
     let is_large = value.abs() >= 1e3;
     match unit {

@@ -144,7 +144,7 @@ pub fn fill(sql: &str, values: &[(String, Value)]) -> Filled {
     fill_with(sql, |name| Some(value_of(values, name)?.literal()))
 }
 
-/// The same, where `write` gives the SQL for a name.
+/// Substitutes parameters like [`fill`]; `write` gives the SQL for a parameter's name.
 pub(crate) fn fill_with(sql: &str, write: impl Fn(&str) -> Option<String>) -> Filled {
     substitute(sql, found(sql), |name, _| write(name))
 }
@@ -175,7 +175,7 @@ pub(crate) fn sql_list(values: &[Value]) -> String {
     if values.is_empty() { "null".to_owned() } else { values.iter().map(Value::literal).collect::<Vec<_>>().join(", ") }
 }
 
-/// The same as what `=~` takes in PromQL.
+/// Several values as the regular expression that `=~` takes in PromQL.
 pub(crate) fn promql_list(values: &[Value]) -> Value {
     let escaped = values.iter().map(|value| match value {
         Value::Text(text) => regex::escape(text),

@@ -69,7 +69,7 @@ impl Statement {
         Statement { language: self.language, text: self.fill(values).sql }
     }
 
-    /// The same for parameters that have several values each.
+    /// This query, with those parameters filled in that have a list of values.
     pub fn with_lists(&self, lists: &[(String, Vec<Value>)]) -> Statement {
         if self.language == Language::Promql {
             return self
@@ -94,7 +94,7 @@ impl Statement {
         self.prepare(range, Timing::range(end - (end - range.start / 1_000) / step * step, end, step))
     }
 
-    /// The same, but PromQL is evaluated only at the end.
+    /// The query for a time range, with PromQL evaluated only at the end of the range.
     pub fn at_end_of(&self, range: &Range) -> Prepared {
         self.prepare(range, Timing::instant(range.end / 1_000))
     }

@@ -97,7 +97,7 @@ impl RequestContext {
         address(path, kept.chain(more.iter().copied()))
     }
 
-    /// The same link, but with an explicit range even if this URL has none, since the other view's default may differ.
+    /// Like `link`, but with an explicit range even if this URL has none, since the other view's default may differ.
     pub fn link_with_range(&self, path: &str, more: &[(&str, &str)]) -> String {
         let range =
             [("from", self.range.from.as_str()), ("to", if self.range.to == "now" { "" } else { &self.range.to })];
@@ -130,7 +130,7 @@ impl RequestContext {
         Ok(self.rows(Query::batches(sql, &self.rights)).await?)
     }
 
-    /// The same for a query in either language.
+    /// Runs a query in SQL or PromQL, and returns its rows.
     pub(crate) async fn run(&self, prepared: &Prepared) -> Result<ResultSet, ViewError> {
         Ok(self.rows(self.query_of(prepared, Query::batches).await?).await?)
     }

@@ -45,12 +45,12 @@ pub fn visible(text: &str) -> Markup {
     }
 }
 
-/// The same for text whose line breaks and tabs are layout, such as SQL.
+/// Makes display control characters visible, in text whose line breaks and tabs are layout, such as SQL.
 pub(crate) fn visible_lines(text: &str) -> Markup {
     html! { @for line in text.lines() { (visible(&line.replace('\t', "    "))) "\n" } }
 }
 
-/// The same without elements, for attributes and titles.
+/// Makes display control characters visible without HTML elements, for attributes and titles.
 pub fn visible_plain(text: &str) -> String {
     text.chars().fold(String::with_capacity(text.len()), |mut out, c| {
         if steers(c) {

@@ -57,7 +57,7 @@ impl Checked {
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{message}")]
 pub struct Refused {
-    /// The reason of each.
+    /// The kind of each gateway's refusal.
     pub kinds: Vec<Kind>,
     /// What each said, without credentials.
     pub message: String,
@@ -221,7 +221,8 @@ impl Gateways {
             }
         };
         let stored = self.in_turn(attempt).await;
-        // Only now: as long as another gateway takes over, it is not the link that is slow.
+        // The wait grows only when all have failed: as long as another gateway takes over, it is not the link that is
+        // slow.
         if stored.is_err() && has_stalled.load(Ordering::Relaxed) {
             self.patience.grow(body.len());
         }

@@ -25,9 +25,9 @@ use tokio::sync::watch;
 pub const NAME: &str = "forward";
 /// How long one gateway may take to write a report.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
-/// A host is down after it has missed this many reports …
+/// A host counts as down after it has missed this many reports, and [`LISTING_SECONDS`] more.
 const REPORTS_MISSED_MAX: u32 = 3;
-/// … and this long, since servers do not list the announcements for every query.
+/// How much longer a host may be silent, since servers do not list the announcements for every query.
 const LISTING_SECONDS: u32 = 15;
 const NOT_SETTLED: &str = "the listener's name is not settled";
 
@@ -115,7 +115,8 @@ impl Forward {
         self.owner.as_ref()
     }
 
-    /// Has the checkpoint of a stored segment kept. Only a restore needs it, so a failure holds nothing up.
+    /// Asks a gateway to keep the checkpoint of a stored segment. Only a restore needs it, so a failure holds nothing
+    /// up.
     #[doc(hidden)]
     pub async fn save_checkpoint(&mut self, checkpoint: String) {
         let is_taken = self.saves_checkpoints && checkpoint.len() <= checkpoint::BYTES_MAX;
@@ -146,7 +147,8 @@ impl Forward {
     pub async fn rename(&mut self, last_segment: u64) -> Result<&str, SinkError> {
         let owner = self.owner.as_mut().ok_or_else(|| SinkError::retry(NOT_SETTLED))?;
         owner.rename(last_segment).await?;
-        // It would look like a host that is down. A twin that is still running announces itself again.
+        // The former name's announcement is withdrawn, or it would look like a host that is down. A twin that is still
+        // running announces itself again.
         if let Some(former) = self.reported.send_replace(Some(owner.clone())) {
             self.gateways.withdraw(former.name(), former.id()).await;
         }
@@ -214,7 +216,7 @@ impl Sink for Forward {
     }
 }
 
-/// Has a host announced by its gateways.
+/// Sends a host's reports to its gateways, which announce the host to the fleet.
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct Reporter {

@@ -35,7 +35,8 @@ impl Checkpoint {
     pub const BYTES_MAX: usize = crate::parquet::checkpoint::BYTES_MAX + 64;
 }
 
-/// A success. Its field is required, so that a 200 from anything but a gateway acknowledges nothing.
+/// The response to a request that has succeeded. `stored` is required, so that a 200 from anything but a gateway
+/// acknowledges nothing.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Done {
     /// The messages that this request put into the store.
@@ -62,9 +63,9 @@ pub enum Kind {
     Damaged,
     /// It would not fit into the gateway's memory at any time.
     TooLarge,
-    /// It does not fit now.
+    /// The request does not fit into the gateway's memory at the moment.
     Busy,
-    /// The segment is not read as the host counted it.
+    /// The gateway finds other counts in the segment than the host did.
     Undecodable,
     /// The store is unavailable.
     Store,

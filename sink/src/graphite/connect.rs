@@ -116,8 +116,8 @@ impl Connection {
     }
 }
 
-/// Asks the kernel directly, since the runtime may not know yet. Carbon never sends anything, so readable means closed;
-/// data from any other server is left unread.
+/// True if the connection is still open. It asks the kernel directly, since the runtime may not know yet. Carbon never
+/// sends anything, so readable means closed; data from any other server is left unread.
 fn is_open(stream: &TcpStream) -> bool {
     let mut byte = [MaybeUninit::uninit()];
     match SockRef::from(stream).peek(&mut byte) {

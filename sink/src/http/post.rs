@@ -88,7 +88,7 @@ impl Poster {
             .user_agent(concat!("metlog/", env!("CARGO_PKG_VERSION")))
             .default_headers(headers)
             .timeout(config.timeout)
-            // Following one would turn the POST into a GET.
+            // Following a redirect would turn the POST into a GET.
             .redirect(redirect::Policy::none())
             .build()
             .map_err(PosterError::Client)?;
@@ -146,7 +146,7 @@ async fn judge(url: &str, response: Response) -> Result<Answer, SinkError> {
         | StatusCode::URI_TOO_LONG
         | StatusCode::UNPROCESSABLE_ENTITY
         | StatusCode::UNAVAILABLE_FOR_LEGAL_REASONS => {
-            // Before it is cut, which could leave a part of a credential.
+            // The text is redacted before it is cut, since cutting could leave a part of a credential.
             let said = redact(&response.text().await.unwrap_or_default());
             let said: String = said.chars().take(REFUSAL_CHARS_MAX).collect();
             Ok(Answer::Refused(format!("{}: {status}: {said}", redact(url))))

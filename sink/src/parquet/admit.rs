@@ -47,12 +47,13 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum History {
-    /// Nothing that its data directory knows of.
+    /// Nothing has happened that its data directory knows of.
     #[default]
     Own,
     /// It began when the directory had this name, which a twin has too.
     Inherited(String),
-    /// It was set aside, so later segments are stored. So may be its readable part, which it replaces.
+    /// It was set aside, so later segments are stored already. Its readable part may be stored too, and is then
+    /// replaced.
     SetAside,
     /// It was set aside, and has a name of its own because its usual keys are not known to be free.
     Recovered,
@@ -72,7 +73,7 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// For rows whose file is lost, so that no other attempt can have them.
+    /// An origin that equals no other, for rows whose journal file is lost, so that no other attempt can have them.
     pub fn unique() -> Origin {
         let fingerprint = Fingerprint { salt: rand::random(), bytes: 0, checksum: 0 };
         Origin { fingerprint, is_cut: false, history: History::Own, checkpoint: None }
@@ -141,7 +142,7 @@ pub(super) async fn admit(writer: &ObjectWriter, batch: &Batch, origin: &Origin)
     Ok(Admitted::Rest(stored_rows::rest(writer, batch, by).await?.into()))
 }
 
-/// Makes the number this content's, and returns the entries around it.
+/// Reserves the segment's number for this content in the register, and returns the entries around it.
 async fn reserve(
     register: Register<'_>,
     own: &Entry,
@@ -152,7 +153,7 @@ async fn reserve(
         entries.iter().any(|entry| entry.segment == own.segment && !entry.is_elsewhere && entry != own)
     };
     let is_used = |entries: &[Entry]| has_rival(entries) || highest(entries) > Some(own.segment);
-    // Further back, a rival's entry may be deleted.
+    // An entry far below the highest proves no retry, since a rival's entry for that number may have been deleted.
     let is_retry = entries.contains(own) && highest(&entries) <= Some(own.segment.saturating_add(KEPT));
     if is_retry {
         return if has_rival(&entries) { Err(Unstored::Reused) } else { Ok(entries) };
@@ -196,9 +197,9 @@ async fn may_replace(register: Register<'_>, own: &Entry, entries: &[Entry], bat
 /// What the keys of a batch hold.
 #[derive(Default)]
 struct AtKeys {
-    /// Some have rows that the batch does not.
+    /// True if some of the objects have rows that the batch does not.
     has_others: bool,
-    /// Some have no object.
+    /// True if some of the keys have no object.
     has_gaps: bool,
 }
 

@@ -17,11 +17,11 @@ const DIRECTORY: &str = "_owners/.checkpoints";
 const FOOTER_KEY: &str = "metlog.checkpoint";
 /// Every query reads an object's footer, so a larger checkpoint is not put there.
 const FOOTER_BYTES_MAX: usize = 64 << 10;
-/// Enough for such a footer.
+/// How much of an object's end is read, which is enough for a footer with the largest checkpoint.
 const TAIL_BYTES: u64 = 1 << 20;
 /// Of how many data directories with one name the checkpoints are read. Each restore adds one.
 pub const DIRECTORIES_MAX: usize = 4;
-/// A larger checkpoint is not kept. It takes about 20,000 files.
+/// A larger checkpoint is not kept. It takes about 20,000 followed files to reach this size.
 pub const BYTES_MAX: usize = 2 << 20;
 
 #[derive(Serialize, Deserialize)]

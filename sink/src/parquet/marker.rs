@@ -58,7 +58,8 @@ pub(super) async fn announce(writer: &ObjectWriter, path: &ObjectPath) -> Result
     let Some(marker) = marker else { return Ok(()) };
     match tokio::time::timeout(writer.timeout(), store.objects.head(&store.path(COMPACTOR_KEY))).await {
         Ok(Err(object_store::Error::NotFound { .. })) => Ok(()),
-        // Also if the store does not tell: a needless marker costs only a listing.
+        // The marker is also written if the store does not say whether a compactor exists: a needless one costs only a
+        // listing.
         _ => writer.put(&marker, Bytes::new()).await,
     }
 }

@@ -188,7 +188,8 @@ impl Parquet {
         }
     }
 
-    /// Returns the paths of the objects with its rows. Those of `messages` get the checkpoint.
+    /// Stores a batch, and returns the paths of the objects with its rows. The objects of `messages` get the
+    /// checkpoint.
     async fn write_all(
         &mut self,
         batch: &Batch,

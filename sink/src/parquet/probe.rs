@@ -11,7 +11,8 @@ use object_store::{ObjectStore, ObjectStoreExt};
 
 /// The folder for probe objects.
 const FOLDER: &str = "_probe";
-/// Credentials may be limited to some prefixes, and restores are only noticed with the use of this one.
+/// A second folder that is probed. Credentials may be limited to some prefixes, and restores are only noticed if
+/// `_owners` can be used.
 const OWNERS: &str = "_owners/.probe";
 /// The content of such an object, for anyone who finds one.
 const CONTENT: &[u8] = b"Written by metlog to test this store. It can be deleted.\n";

@@ -41,7 +41,8 @@ impl ObjectWriter {
         ObjectWriter { store, timeout, writing: Arc::default(), number: ONLY_WRITER }
     }
 
-    /// For keys that another writer may put at the same time. Sharing an unfinished file would mix their bytes.
+    /// A writer for keys that another writer may put at the same time. It has unfinished files of its own, since
+    /// sharing one would mix their bytes.
     pub fn among_others(store: Store, timeout: Duration) -> ObjectWriter {
         ObjectWriter { number: rand::random_range(ONLY_WRITER + 1..=u32::MAX), ..ObjectWriter::new(store, timeout) }
     }
@@ -192,9 +193,9 @@ fn sink_error(error: Error) -> SinkError {
     }
 }
 
-/// The temporary name starts with a dot, which Spark and Hive skip, and lacks the extension that readers expect;
-/// `object_store` does not list names ending in `#` and a number. A key's only writer always uses the same name, so a
-/// killed process's leftovers are reused by the next.
+/// Writes a file under a temporary name, and then renames it. That name starts with a dot, which Spark and Hive skip,
+/// and lacks the extension that readers expect; `object_store` does not list names ending in `#` and a number. A key's
+/// only writer always uses the same name, so a killed process's leftovers are reused by the next.
 fn put_file(path: &std::path::Path, number: u32, bytes: &[u8]) -> io::Result<()> {
     let (Some(folder), Some(name)) = (path.parent(), path.file_name()) else {
         return Err(io::ErrorKind::InvalidInput.into());

@@ -13,13 +13,13 @@ use object_store::{Error, ObjectStore};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// No listener's name begins with a dot.
+/// The directory of the registers. It cannot clash with a listener's claim, since no listener's name begins with a dot.
 const DIRECTORY: &str = "_owners/.segments";
 /// Ends an entry for a segment that a copy of the data directory stores under another name.
 const ELSEWHERE: &str = ".elsewhere";
 /// Entries are kept for this many numbers below the highest.
 pub const KEPT: u64 = 64;
-/// Deletes after one segment: more than one, so that a backlog shrinks.
+/// The most entries that are deleted after one segment. It is more than one, so that a backlog shrinks.
 const DELETES_MAX: usize = 4;
 /// How long whole tables are searched for a name's objects. A large warehouse is searched only in part.
 const SEARCH_TIME: Duration = Duration::from_millis(1_500);
@@ -31,7 +31,7 @@ pub struct Fingerprint {
     pub salt: u64,
     /// The file's length.
     pub bytes: u64,
-    /// Of all that determines its rows.
+    /// The checksum of all that determines its rows.
     pub checksum: u32,
 }
 

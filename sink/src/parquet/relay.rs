@@ -115,7 +115,7 @@ impl Relay {
     pub async fn claim(&self, host: &Host, stored: Stored) -> Result<(), ClaimError> {
         let claim = Claim { writer: &self.writer(), name: &host.wanted, id: &host.id };
         match claim.acquire(stored, self.config.put_timeout).await {
-            // Its rival may have been its own earlier request.
+            // The claim may have lost against an earlier request of the same host.
             Err(ClaimError::Taken) => claim.verify().await,
             claimed => claimed,
         }

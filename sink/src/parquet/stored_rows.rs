@@ -244,9 +244,9 @@ struct Tally {
     time: &'static str,
     columns: Vec<String>,
     times: BTreeSet<i64>,
-    /// How many there are of each.
+    /// How many unmatched rows have each key.
     rows: HashMap<Key, usize>,
-    /// True once a stored row has matched none.
+    /// True once a stored row has matched no row of the batch.
     has_others: bool,
 }
 

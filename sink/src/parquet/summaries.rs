@@ -40,7 +40,7 @@ pub(super) fn of_batch(batch: &Batch, config: &Config) -> Result<Vec<(String, By
     Ok(objects)
 }
 
-/// Estimated from a sixteenth of the traces.
+/// True if the traces have too few spans to be worth summaries, as estimated from a sixteenth of them.
 fn has_short_traces(spans: &[RecordBatch]) -> bool {
     let columns = spans.iter().filter_map(|rows| rows.column_by_name("trace_id")?.as_string_opt::<i32>());
     let sample: Vec<&str> = columns.flatten().flatten().filter(|id| id.ends_with('0')).collect();

@@ -39,7 +39,7 @@ const PAGE_ROWS: usize = 2 * 1024;
 const YOUNG_PAGE_ROWS: [usize; 2] = [512, 1024];
 /// Rows written at a time.
 const WRITTEN_ROWS: usize = 8 * 1024;
-/// Deletes after one batch: more than merging needs, so that a backlog shrinks.
+/// The most objects that are deleted after one batch. It is more than merging needs, so that a backlog shrinks.
 const DELETES_MAX: usize = 64;
 /// The time limit for one delete.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -213,7 +213,8 @@ impl Merger {
         Ok(())
     }
 
-    /// Stops at the first failure. That object goes last, so that it cannot hold up the others.
+    /// Deletes obsolete objects until one fails. That one goes to the end of the queue, so that it cannot hold up the
+    /// others.
     async fn delete_obsolete(&mut self, destination: &ObjectWriter) {
         for _ in 0..DELETES_MAX {
             let Some(path) = self.obsolete.pop_front() else { return };

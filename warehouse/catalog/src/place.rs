@@ -10,7 +10,7 @@ use metlog_store::{ONE_COPY_KEY, Store};
 
 /// Listeners claim their names here before they store any row.
 const OWNERS: &str = "_owners";
-/// What a warehouse can hold before that.
+/// What a warehouse can hold before any listener has claimed a name.
 const EARLY: [&str; 8] =
     [ONE_COPY_KEY, "catalog", ICEBERG_DIRECTORY, "listeners", "saved", "alerts", "_probe", "lost+found"];
 
@@ -19,7 +19,7 @@ const EARLY: [&str; 8] =
 pub enum Place {
     /// Objects of a table, or signs of a listener that has not stored any yet.
     Warehouse,
-    /// Nothing that tells: a new warehouse, or a mistyped name.
+    /// Nothing shows what it is: it may be a new warehouse, or a mistyped name.
     Empty,
     /// Something else, such as the directory above a warehouse, or one within it.
     Other,

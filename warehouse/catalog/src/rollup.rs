@@ -68,7 +68,7 @@ pub struct Measure {
     pub name: &'static str,
     /// The column of `metrics` that it is made from.
     pub source: &'static str,
-    /// How.
+    /// How the values of `source` are combined.
     pub combine: Combine,
 }
 
@@ -79,7 +79,7 @@ const fn measure(name: &'static str, source: &'static str, combine: Combine) -> 
 /// The number of rows that were combined.
 pub const ROWS: Measure = measure("rows", "window_seconds", Combine::Count);
 
-/// Stored rollups have exactly these, so a change needs a new kind of side object.
+/// The measures of a rollup. Stored rollups have exactly these, so a change needs a new kind of side object.
 pub const MEASURES: [Measure; 12] = [
     ROWS,
     measure("window_seconds", "window_seconds", Combine::Max),

@@ -355,7 +355,7 @@ impl Storage {
         let Some(warehouse) = &self.directory else { return };
         for root in roots {
             for directory in day.hours().map(|hour| layout::directory(&root, hour)).chain([day.directory(&root)]) {
-                // Fails for those that are in use.
+                // This removes only the directories that are empty.
                 let _ = fs::remove_dir(warehouse.join(directory));
             }
         }

@@ -12,7 +12,7 @@ const ZSTD_LEVEL: i32 = 1;
 /// Values of consecutive rows.
 #[derive(Debug)]
 pub struct Column {
-    /// Texts begin with a null.
+    /// The distinct values. If they are texts, the first is null.
     pub values: ArrayRef,
     /// For each row, a place in `values`.
     pub codes: Vec<u32>,
@@ -23,7 +23,7 @@ fn code_bytes(values: usize) -> usize {
     (values.max(1).ilog2() / 8 + 1) as usize
 }
 
-/// Content as it is stored.
+/// Compresses a column's content, to be stored.
 pub(super) fn compress(content: &[u8]) -> std::io::Result<Vec<u8>> {
     let frame = zstd::bulk::compress(content, ZSTD_LEVEL)?;
     Ok([&(content.len() as u32).to_le_bytes()[..], &frame].concat())

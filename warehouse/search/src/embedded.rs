@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 use std::io::Result;
 use std::ops::Range;
 
-/// Its value is a JSON array with an item for each row group: null, or where its section starts, where the directory in
-/// that starts, and where the section ends.
+/// The footer's key for the index. Its value is a JSON array with an item for each row group: null, or where its
+/// section starts, where the directory in that starts, and where the section ends.
 pub const KEY: &str = "metlog.index";
 /// The rows of a block, and of a page of messages.
 pub const BLOCK_ROWS: usize = 2_048;
@@ -24,14 +24,14 @@ const MAGIC: &[u8; 4] = b"MLS3";
 /// Where a section is in its object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
-    /// All of it.
+    /// The bytes of the whole section.
     pub section: Range<u64>,
-    /// Its end, which [`Place::decode`] takes.
+    /// The bytes at the end of the section that [`Place::decode`] takes.
     pub directory: Range<u64>,
 }
 
 impl Place {
-    /// Of a section that is stored at `start`; `None` if it is not one.
+    /// The place of a section that is stored at `start`; `None` if the bytes are no section.
     pub fn of(section: &[u8], start: u64) -> Option<Place> {
         let end = start + section.len() as u64;
         let directory = Directory::locate_before(MAGIC, section, section.len() as u64)?;
@@ -77,9 +77,9 @@ pub fn is_intact(section: &[u8], rows: usize) -> bool {
 /// What the codes of a column stand for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CodesOf {
-    /// There is one for each row.
+    /// The column has a code for each row.
     Rows,
-    /// There is one for each stream of the column's map.
+    /// The column has a code for each stream of its map.
     Streams,
 }
 
@@ -91,7 +91,7 @@ pub struct Builder {
 }
 
 impl Builder {
-    /// For this many rows.
+    /// Begins a section for this many rows.
     pub fn new(rows: usize) -> Builder {
         let section = Section {
             rows: 0..rows,

@@ -41,7 +41,7 @@ impl Keys {
         self.under(name).item(value)
     }
 
-    /// Its [`Keys::item`] gives the keys of the entries with this name.
+    /// The maker of keys for a map's entries with this name: its [`Keys::item`] gives the key for a value.
     #[doc(hidden)]
     pub fn under(&self, name: &str) -> Keys {
         Keys::with_seed(self.item(name.split_once('#').map_or(name, |(name, _)| name)))
@@ -71,7 +71,7 @@ impl Keys {
         self.hashes.extend(self.folded.array_windows().map(hash));
         let hashes = &mut self.hashes[..];
         let Some(windows @ 1..) = hashes.len().checked_sub(WINDOW_GRAMS - 1) else { return };
-        // The least of a window is the least of its thirds, which neighbouring windows share.
+        // The least hash of a window is the least of its three thirds, which neighbouring windows share.
         const THIRD: usize = WINDOW_GRAMS / 3;
         for at in 0..hashes.len() - (THIRD - 1) {
             hashes[at] = hashes[at].min(hashes[at + 1]).min(hashes[at + 2]);

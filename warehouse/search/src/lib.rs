@@ -99,7 +99,7 @@ struct StoredColumn {
     /// `None` for the shapes of a text, and for the exception texts of a map.
     key: Option<String>,
     bytes: Range<u64>,
-    /// If all values are numbers.
+    /// The least and the greatest value, if all values are numbers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     bounds: Option<numbers::Bounds>,
     /// True if it has a code for each stream instead of each row.
@@ -112,7 +112,7 @@ fn find<'c>(columns: &'c [StoredColumn], name: &str, key: Option<&str>) -> Optio
 }
 
 impl Directory {
-    /// Where it is in an index of this size, given the last bytes of that.
+    /// Where the directory is in an index of this size, given the index's last bytes.
     pub fn locate(tail: &[u8], size: u64) -> Option<Range<u64>> {
         Directory::locate_before(MAGIC, tail, size)
     }
@@ -191,7 +191,7 @@ impl Section {
         Some(self.placed(self.map(name)?.streams.as_ref()?))
     }
 
-    /// `None` in the indexes of earlier releases.
+    /// The summary of a column of maps; `None` in the indexes of earlier releases.
     pub fn map(&self, name: &str) -> Option<&MapSummary> {
         self.maps.iter().find(|map| map.name == name)
     }
@@ -238,7 +238,7 @@ fn part<'i>(index: &'i [u8], range: &Range<u64>) -> Option<&'i [u8]> {
     index.get(range.start as usize..range.end as usize)
 }
 
-/// Covers a part's place too, so that bytes from another place do not pass.
+/// The checksum of a part. It covers the part's place too, so that bytes from another place do not pass.
 fn checksum(content: &[u8], start: u64) -> [u8; 4] {
     crc32c::crc32c_append(crc32c::crc32c(&start.to_le_bytes()), content).to_le_bytes()
 }

@@ -30,7 +30,7 @@ impl Default for Postings {
 }
 
 impl Postings {
-    /// A section has fewer than 65,536 blocks.
+    /// Notes that a block has a key. A section has fewer than 65,536 blocks.
     #[inline]
     pub fn add(&mut self, key: u64, block: usize) {
         let posting = posting(key, block);

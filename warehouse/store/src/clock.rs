@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 use std::sync::LazyLock;
 use std::time::Instant;
 
-/// The first listener of a directory starts the record, and compactors advance it.
+/// The key of the [`Record`]. The first listener of a directory starts it, and compactors advance it.
 pub const KEY: &str = "catalog/clock.json";
 /// A clock that is up to this many µs ahead of the record has not leapt.
 pub const SLACK_MICROS: i64 = 10 * 60 * SECOND;
-/// How long a clock must keep a leap.
+/// How long a clock must keep a leap before the new time counts, in µs.
 const WAIT_MICROS: i64 = 7 * 24 * HOUR;
 /// A new start counts as this much waiting at most, so that machines which each run only one pass get there too.
 const START_MICROS_MAX: i64 = 24 * HOUR;
@@ -23,12 +23,12 @@ const STARTS_MAX: usize = 16;
 pub struct Uptime {
     /// Differs for each start of each machine.
     pub start: String,
-    /// Includes sleep.
+    /// The time since the start, in µs, including sleep.
     pub micros: i64,
 }
 
 impl Uptime {
-    /// That of this machine; without `/proc`, of this process.
+    /// The uptime of this machine; without `/proc`, that of this process.
     pub fn now() -> Uptime {
         static PROCESS: LazyLock<(u64, Instant)> = LazyLock::new(|| (rand::random(), Instant::now()));
         let of_machine = || {
@@ -59,12 +59,12 @@ struct Leap {
 }
 
 impl Record {
-    /// One that takes this time for granted.
+    /// A record that takes this time to be right.
     pub fn trusting(time: i64, uptime: &Uptime) -> Record {
         Record { starts: vec![(uptime.start.clone(), time - uptime.micros)], ..Record::since(time) }
     }
 
-    /// One that knows only that this time has been.
+    /// A record that knows only that this time has been reached.
     pub fn since(time: i64) -> Record {
         Record { reached: time, shown: time, starts: Vec::new(), leap: None }
     }

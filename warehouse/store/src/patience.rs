@@ -40,8 +40,8 @@ impl Patience {
         Patience { configured, current: watch::Sender::new(configured), allows_for_buffers: false }
     }
 
-    /// Waits that long again for each MiB of a body that buffers may hide. That suits a sender that has no other peer
-    /// to turn to, and so gains nothing by giving up early.
+    /// Adds the configured wait once more for each MiB of a body that buffers may hide. That suits a sender that has no
+    /// other peer to turn to, and so gains nothing by giving up early.
     #[must_use]
     pub fn allowing_for_buffers(self) -> Patience {
         Patience { allows_for_buffers: true, ..self }
@@ -79,7 +79,7 @@ impl Patience {
             };
             longest = longest.max(started.elapsed());
             if let Some(outcome) = outcome {
-                // It shrinks only by half, since the next segment may be larger again.
+                // After a success the wait shrinks only by half, since the next segment may be larger again.
                 if outcome.is_ok() {
                     self.current.send_replace(self.configured.max(limit / 2).max(limit.min(2 * longest)));
                 }

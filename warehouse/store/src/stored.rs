@@ -6,9 +6,9 @@ use metlog_model::object_path::{ObjectPath, Partition, is_listener_name};
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, TIMESTAMP_END};
 
-/// No listener's name begins with a dot.
+/// The directory of the notes. It cannot clash with a listener's claim, since no listener's name begins with a dot.
 pub const DIRECTORY: &str = "_owners/.stored";
-/// Keeps a name within what file systems allow.
+/// A note's name lists at most this many places, which keeps it within what file systems allow.
 const PLACES_MAX: usize = 6;
 const UNKNOWN: &str = "unknown";
 

@@ -32,7 +32,7 @@ pub struct Writer {
     schema: SchemaRef,
     compressor: Compressor,
     arrangement: Arrangement,
-    /// One for each row group.
+    /// For each row group, the place of its section of the index, if it has one.
     sections: Vec<Option<Place>>,
 }
 

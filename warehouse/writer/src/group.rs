@@ -41,7 +41,7 @@ pub struct Input<'b> {
 }
 
 impl<'b> Input<'b> {
-    /// There must be a row.
+    /// Takes the rows of these runs. There must be at least one row.
     pub fn new(schema: &'b Schema, batches: &'b [RecordBatch], runs: Vec<Run>) -> Input<'b> {
         let (sources, runs) = used(batches.len(), &runs);
         let column = |(at, field)| {
@@ -171,7 +171,7 @@ struct Column<'b> {
     arrays: Vec<&'b dyn Array>,
     /// By leaf and batch, if [`encode::strings`] can encode it.
     strings: Option<Vec<Vec<Leaf<'b>>>>,
-    /// Its longest array, if all rows are equal, as in most columns of a span. Then any rows will do.
+    /// If all rows are equal, as in most columns of a span, its longest array. Any rows of that can then be written.
     constant: Option<&'b dyn Array>,
 }
 

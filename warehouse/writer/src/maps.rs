@@ -28,7 +28,7 @@ pub struct Field<'a> {
 /// Lists of numbers, one after the other.
 pub struct Lists<T> {
     items: Vec<T>,
-    /// One more than there are lists.
+    /// Where each list starts, and where the last one ends.
     starts: Vec<usize>,
 }
 

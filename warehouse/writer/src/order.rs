@@ -105,7 +105,7 @@ pub(crate) fn split(runs: &[Run], rows_max: usize) -> Vec<Vec<Run>> {
 ///
 /// Keys such as service and operation repeat, so only the few distinct ones are compared; rows are sorted as numbers.
 pub struct Ranks {
-    /// By batch and row.
+    /// The ranks, by batch and row.
     ranks: Vec<Vec<u32>>,
     /// The order ends with the time column. It is left out of the key, since [`by_time`] has sorted by it already.
     ends_with_time: bool,

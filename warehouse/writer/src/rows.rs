@@ -64,7 +64,7 @@ impl Rows {
         self.order.iter().map(|number| values[*number as usize]).collect()
     }
 
-    /// That order.
+    /// The order in which the rows are written, as runs.
     pub fn runs(&self) -> Vec<Run> {
         let run = |(batch, row)| Run { batch, rows: row..row + 1 };
         self.order.iter().map(|number| run(self.place(*number))).collect()

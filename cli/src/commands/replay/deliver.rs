@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 const ROUND_BYTES: usize = 96 << 10;
 /// Datagrams in flight are considered lost once the server's response has not changed for this long.
 const QUIET: Duration = Duration::from_millis(50);
-/// The same timeout, for when a late datagram could be mistaken for another.
+/// Takes the place of [`QUIET`] when a late datagram could be mistaken for another.
 const QUIET_LONG: Duration = Duration::from_millis(300);
 /// Rounds without progress after which an older server's count is taken to have started over.
 const ROUNDS_IDLE_MAX: usize = 5;

@@ -88,7 +88,7 @@ pub(super) struct Entry {
     /// A record that ends within this size has had time to be continued.
     #[serde(skip)]
     pub settled: PastSize,
-    /// Likewise, a container's partial line.
+    /// A container's partial line that ends within this size has had time to be continued.
     #[serde(skip)]
     pub abandoned: PastSize,
     /// When a scan first saw its stamp, and whether a last line has had time to be completed since.

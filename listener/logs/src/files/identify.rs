@@ -54,9 +54,9 @@ pub struct Identification<'s> {
     tracked: Tracked,
     /// The files that have no entry yet.
     unclaimed: HashMap<(u64, u64), Candidate>,
-    /// Of those that are left after matching inodes: the files at a path, and its rotations.
+    /// The files that no inode has matched, by path: the file at that path, and its rotations.
     by_path: HashMap<PathBuf, Vec<(u64, u64)>>,
-    /// Likewise, all rotations and compressed files.
+    /// All rotations and compressed files that no inode has matched.
     archives: Vec<(u64, u64)>,
     /// The files that were copies at the last scan.
     copies: HashSet<(u64, u64)>,

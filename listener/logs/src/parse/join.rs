@@ -61,7 +61,7 @@ struct Held<P> {
     end: u64,
     /// Where in the text a traceback follows a harmless message, and its envelope: it may turn out to be uncaught.
     traceback: Option<Cut>,
-    /// The same for each line that is a message of its own unless frames follow.
+    /// Where in the text each line begins that is a message of its own unless stack frames follow it.
     doubtful: Vec<Cut>,
 }
 

@@ -49,7 +49,8 @@ pub enum Part {
     OneOf(&'static [(&'static str, Severity)]),
     /// A severity that looks like one (`WARN`, `[warn]`, `warn:`), after nothing but groups in brackets.
     Level,
-    /// The same after any columns, such as a thread or a logger. This many of them may look like words of a sentence.
+    /// A severity that follows other columns, such as a thread or a logger. This many of those columns may look like
+    /// words of a sentence.
     LevelAfterColumns(u8),
     /// A severity that may also be the first word of a sentence, such as `error`.
     LevelAsWord,

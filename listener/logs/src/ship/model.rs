@@ -16,7 +16,7 @@ const STEPS: usize = 100;
 enum Style {
     /// `app.log.1` is the newest, and the others move up.
     Numbered,
-    /// `app.1.log`, likewise.
+    /// `app.1.log` is the newest, and the others move up.
     NumberedInside,
     /// `app-2025-03-04.log`.
     Dated,

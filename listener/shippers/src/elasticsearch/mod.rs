@@ -90,7 +90,7 @@ fn info() -> Value {
     })
 }
 
-/// Likewise.
+/// The cluster's health. The Java client throws an exception if any of these keys is missing.
 fn health() -> Value {
     json!({
         "cluster_name": "metlog", "status": "green", "timed_out": false, "number_of_nodes": 1,

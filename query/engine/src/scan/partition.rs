@@ -89,7 +89,7 @@ impl HourWindow {
 pub(crate) struct Pruning {
     predicate: Option<PruningPredicate>,
     window: Option<HourWindow>,
-    /// Nothing outside of them is kept.
+    /// No hour outside this range is kept.
     range: Option<Hours>,
 }
 
@@ -185,7 +185,7 @@ pub(crate) fn dates(times: &[i64]) -> ArrayRef {
 struct Statistics(Vec<Hours>);
 
 impl Statistics {
-    /// `whole` is the bound for `hour` if the range crosses midnight.
+    /// One end of each range's values in a column. `whole` is the bound for `hour` if the range crosses midnight.
     fn bound(&self, column: &Column, end: impl Fn(&Hours) -> Hour, extra: i64, whole: i32) -> Option<ArrayRef> {
         let hours = self.0.iter().map(&end);
         let of_day = |hours: &Hours| match hours.first.days() == hours.last.days() {

@@ -12,7 +12,8 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Pla
 use std::fmt;
 use std::sync::Arc;
 
-/// Called once for each partition that is executed. It keeps schema and order, unless the node is reshaping.
+/// The function that a node applies to its input, once for each partition that is executed. It keeps schema and order,
+/// unless the node is reshaping.
 pub(crate) type Through =
     Arc<dyn Fn(SendableRecordBatchStream, &TaskContext) -> SendableRecordBatchStream + Send + Sync>;
 
@@ -20,7 +21,7 @@ pub(crate) struct PassThrough {
     name: &'static str,
     input: Arc<dyn ExecutionPlan>,
     through: Through,
-    /// Those of its output, if that is not like its input.
+    /// The properties of its output, if they differ from those of its input.
     reshaped: Option<Arc<PlanProperties>>,
     /// The rows of all its partitions, for its statistics.
     rows: Precision<usize>,

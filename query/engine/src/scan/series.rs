@@ -30,11 +30,11 @@ pub struct SeriesScan {
     pub table: Table,
     /// The rows have these columns and their time, and may have others.
     pub columns: Vec<&'static str>,
-    /// The one of them, if any, that comes as a dictionary with 32-bit keys.
+    /// The one of `columns`, if any, that comes as a dictionary with 32-bit keys.
     pub dictionary: Option<&'static str>,
     /// The first and last µs.
     pub times: (i64, i64),
-    /// Each row meets all of them.
+    /// The conditions that every row must meet.
     pub conditions: Vec<TextCondition>,
     /// False if one row for each series and hour is enough.
     pub needs_all_rows: bool,

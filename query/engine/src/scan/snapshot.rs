@@ -35,7 +35,7 @@ pub(crate) const CATALOG: &str = "metlog";
 pub(crate) const SCHEMA: &str = "public";
 /// What Graphite's names are looked up in: see [`FactTable::of_series`]. It is not listed among the tables.
 pub const SERIES: &str = "metric_series";
-/// Such unlisted names, each with its table.
+/// The names of such tables of series, which are not listed either, each with the table that it reads.
 const SERIES_OF: [(&str, &str); 2] = [(SERIES, "metrics"), ("sample_series", "samples")];
 
 /// Where all tables of a query get their rows, at the point in time at which the first of them is scanned.
@@ -93,7 +93,8 @@ impl Sources {
         let _ = self.latest.set(latest);
     }
 
-    /// The hot rows, and the warehouse without them and those of peers. It cannot be listed before they are taken.
+    /// The hot rows, and the warehouse without them and those of peers. The warehouse must not be listed before the hot
+    /// rows are taken.
     pub(crate) async fn get(&self) -> Result<(Option<&Arc<HotView>>, &Warehouse)> {
         let taken = self.taken.get_or_try_init(|| self.take()).await?;
         Ok((taken.hot.as_ref(), &taken.warehouse))

@@ -58,7 +58,7 @@ impl LazyPattern {
 }
 
 impl TextCondition {
-    /// It rules out pages if the table is sorted by the column.
+    /// A condition that the column has one of these values. It rules out pages if the table is sorted by the column.
     pub fn new(column: &'static str, values: Vec<Values>) -> TextCondition {
         TextCondition { column, values, pattern: None }
     }

@@ -72,8 +72,7 @@ fn micros(constant: &ScalarValue) -> Option<i64> {
     if let ScalarValue::TimestampMicrosecond(micros, _) = constant { *micros } else { None }
 }
 
-/// True for the forms such a condition can take after plan simplification: comparisons of the time column with
-/// constants.
+/// True if a filter compares the time column with constants, in any of the forms that plan simplification leaves.
 fn is_of_time(time: &str, filter: &Expr) -> bool {
     match filter {
         Expr::Literal(..) => true,

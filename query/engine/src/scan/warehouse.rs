@@ -242,7 +242,7 @@ impl Warehouse {
         Ok(demands)
     }
 
-    /// The same, as the store has it now.
+    /// What a listing of the trace index must have to be of use, read from the store now instead of reused.
     pub(crate) async fn current_index_demands(&self) -> Result<IndexDemands> {
         Ok(self.store.shared.catalog.index_demands(self.bounded()).await.map_err(store_error)?)
     }
@@ -279,7 +279,7 @@ impl Warehouse {
         })
     }
 
-    /// `None` if the store fails, and the query may go on.
+    /// Lists the store; `None` if that fails, and the query may go on.
     async fn fetch(&self, of: &Of) -> Result<Option<Listing>> {
         let store = self.bounded();
         let mut listing = Listing::default();

@@ -24,7 +24,7 @@ static DATA: LazyLock<Regex> =
 /// What one occurrence says about the bug behind it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
-    /// The same for all occurrences of a bug: 16 hexadecimal digits.
+    /// Identifies the bug: 16 hexadecimal digits that all its occurrences share.
     pub id: String,
     /// Its type and place, which changes when the line moves.
     pub name: String,

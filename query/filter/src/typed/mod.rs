@@ -43,7 +43,7 @@ pub fn write_out(table: Table, typed: &str) -> String {
     write_out_among(table, typed, &[])
 }
 
-/// The same, where a field may also be named by the end of one of the `known` ones, such as `version` for
+/// Like [`write_out`], but a field may also be named by the end of one of the `known` ones, such as `version` for
 /// `fields.resource.service.version`.
 pub fn write_out_among(table: Table, typed: &str, known: &[String]) -> String {
     if typed.len() > FILTER_BYTES_MAX || loki::is_used_in(typed) {

@@ -86,7 +86,7 @@ impl Comparison {
         matches!(self.operator, "=" | "!=") && self.value.0.iter().any(is_wildcard)
     }
 
-    /// The same comparison of a column of texts.
+    /// This comparison as a term of the filter language, applied to a column of texts.
     pub(super) fn of(&self, column: &str) -> String {
         match self.has_wildcard() {
             true => term(column, &self.operator.replace('=', "~"), &self.value.pattern()),

@@ -280,7 +280,7 @@ impl<'e> Evaluator<'e> {
         Ok(all.sorted())
     }
 
-    /// Likewise, without its histograms.
+    /// All series of a vector, sorted by their labels, without its histograms.
     fn collect_floats(&self, vector: &Vector, timing: Timing) -> Result<Grid<'e, f64>, Error> {
         let mut all = self.collect(vector, timing)?;
         all.rows.iter_mut().for_each(|(_, values)| self.remove_histograms(values));

@@ -59,7 +59,7 @@ impl<'l> Natives<'l> {
         Some(histogram)
     }
 
-    /// Likewise, but leaves it there.
+    /// A copy of the histogram of a handle, which stays valid; `None` for a float.
     #[inline]
     pub(super) fn copy(&self, value: f64) -> Option<Native> {
         let place = place(value)?;

@@ -49,7 +49,7 @@ pub fn router(pool: Arc<Pool>) -> Router {
     over(Arc::new(pool))
 }
 
-/// The same routes over any row source.
+/// The routes of Jaeger's HTTP APIs, over any source of spans.
 pub(crate) fn over(rows: Arc<dyn SpanSource>) -> Router {
     let service = Service { rows };
     let below = paths(service.clone()).fallback(v1::no_such_path);

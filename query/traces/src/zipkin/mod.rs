@@ -18,7 +18,7 @@ pub fn router(pool: Arc<Pool>) -> Router {
     over(Arc::new(pool))
 }
 
-/// The same routes over any row source.
+/// The routes of Zipkin's read API, over any source of spans.
 pub(crate) fn over(rows: Arc<dyn SpanSource>) -> Router {
     let routes = [
         ("/api/v2/services", get(read::services)),

@@ -158,7 +158,7 @@ pub fn objects(datagram: &[u8]) -> impl Iterator<Item = &[u8]> {
                 rest = after;
                 return Some(before);
             }
-            // The same holds for every line break in this run.
+            // The other line breaks in this run of white space have the same neighbours, so they are skipped too.
             from = rest.len() - after.len();
         }
         let last = std::mem::take(&mut rest);

@@ -22,7 +22,7 @@ use metlog_wire::v1::SigningKey;
 use reading::Reading;
 use serde_json::{Value, json};
 
-/// See the module.
+/// The format of OpenStack's oslo.metrics.
 #[derive(Debug)]
 pub struct OsloMetrics;
 

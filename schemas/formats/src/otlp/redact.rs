@@ -210,7 +210,8 @@ impl Writer<'_> {
         self.together(&fields, context)
     }
 
-    /// Likewise for the attributes of a span, its events and its links.
+    /// Applies the rules to the attributes of a span, its events and its links together, because one of them may be a
+    /// copy of the text that the others were parsed from.
     fn span(&self, bytes: &[u8], context: &Context) -> Result<Left, Reason> {
         let mut fields = Vec::new();
         let mut add = |pair| value::attribute(pair).map(|field| fields.push((pair, field)));

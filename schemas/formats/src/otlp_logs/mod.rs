@@ -16,7 +16,7 @@ use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
-/// See the module.
+/// The format of OTLP's log requests, whose records become rows of `messages`.
 #[derive(Debug)]
 pub struct OtlpLogs;
 

@@ -21,7 +21,7 @@ use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
-/// See the module.
+/// The format of OTLP's metric requests, whose data points become rows of `metrics`.
 #[derive(Debug)]
 pub struct OtlpMetrics;
 

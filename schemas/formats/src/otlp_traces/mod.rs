@@ -8,7 +8,7 @@ use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
-/// See the module.
+/// The format of OTLP's trace requests, whose spans become rows of `spans`.
 #[derive(Debug)]
 pub struct OtlpTraces;
 

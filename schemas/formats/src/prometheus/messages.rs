@@ -215,7 +215,8 @@ impl<'a> Metadata<'a> {
         Ok(Some(Metadata { name: "", kind, help, unit }).filter(|metadata| *metadata != Metadata::default()))
     }
 
-    /// The same for the metric that a series with this name belongs to.
+    /// This metadata under the name of the metric that a series belongs to: `latency` for a histogram's
+    /// `latency_bucket`.
     pub fn for_series(self, name: &'a str) -> Metadata<'a> {
         let suffixes: &[&str] = match self.kind() {
             "histogram" | "summary" => &["_bucket", "_sum", "_count"],

@@ -66,7 +66,8 @@ pub trait Receiver {
     /// The rejection reason.
     fn admit(&mut self, labels: &[(&str, &str)], ends: bool) -> Result<(), &'static str>;
 
-    /// The same for a series that brings its own times, as in remote write. Its newest sample is of `newest`, in µs.
+    /// Like `admit`, for a series that brings its own times, as in remote write. `newest` is the time of its newest
+    /// sample, in µs.
     ///
     /// # Errors
     /// The rejection reason.

@@ -14,7 +14,7 @@ use std::collections::HashMap;
 /// The rejection reason for a record that `prepare` cannot have written.
 const MALFORMED: &str = "remote_write_unreadable";
 
-/// See the module.
+/// The format of Prometheus's remote write requests.
 #[derive(Debug)]
 pub struct RemoteWrite;
 

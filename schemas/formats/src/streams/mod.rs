@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 /// The code under which the registry has it.
 pub const CODE: u8 = 30;
 
-/// See the module.
+/// The format of the datagrams that a listener makes of logs, which hold the fields that messages share only once.
 #[derive(Debug)]
 pub struct Streams;
 

@@ -30,7 +30,7 @@ use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 use std::borrow::Cow;
 
-/// See the module.
+/// The format of syslog messages, which become rows of `messages`.
 #[derive(Debug)]
 pub struct Syslog;
 

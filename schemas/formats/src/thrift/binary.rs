@@ -1,7 +1,7 @@
 //! Thrift's binary protocol. Source: thrift/doc/specs/thrift-binary-protocol.md.
 use super::{Call, Error, FieldType, Protocol, Result, array, take};
 
-/// See the module.
+/// A reader of Thrift's binary protocol.
 #[derive(Debug, Clone)]
 pub struct Binary<'a> {
     rest: &'a [u8],

@@ -5,7 +5,7 @@ use super::{Call, Error, FieldType, Protocol, Result, array, take};
 pub(super) const PROTOCOL_ID: u8 = 0x82;
 const VERSION: u8 = 1;
 
-/// See the module.
+/// A reader of Thrift's compact protocol.
 #[derive(Debug, Clone)]
 pub struct Compact<'a> {
     rest: &'a [u8],

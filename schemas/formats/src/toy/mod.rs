@@ -5,7 +5,7 @@ use metlog_model::table::toy::{Rows, Toy};
 use metlog_wire::v1::SigningKey;
 use serde_json::{Value, json};
 
-/// See the module.
+/// The format for tests whose lines are `name=value`.
 #[derive(Debug)]
 pub struct ToyLines;
 

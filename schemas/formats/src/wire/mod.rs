@@ -16,7 +16,7 @@ use metlog_wire::limits::PORT_METLOG;
 use metlog_wire::v1::{Datagram, Frame, MAGIC, SigningKey};
 use serde_json::{Value, json};
 
-/// See the module.
+/// The wire format, in which metlog's clients send their datagrams.
 #[derive(Debug)]
 pub struct Wire;
 

@@ -44,7 +44,7 @@ impl Endpoint<'_> {
     }
 }
 
-/// See the module. One value is reused across spans.
+/// A Zipkin v2 span, borrowed from the input. One value is reused across spans.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Span<'a> {
     pub trace_id: [u8; 16],

@@ -108,7 +108,7 @@ impl Alerts {
         lock(&self.state).forget_resolved(|name| self.receiver(name).is_none());
     }
 
-    /// The same as [`Alerts::tell`] for one receiver.
+    /// Like [`Alerts::tell`], for one receiver.
     pub(super) async fn tell_one(&self, receiver: &Receiver, now: Micros) -> bool {
         let repeat = receiver.repeat_interval();
         let expires = receiver.is_alertmanager();

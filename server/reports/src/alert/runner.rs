@@ -30,7 +30,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_sec
 
 /// Runs SQL, and returns either all of its rows or why it cannot.
 pub type RunQuery = Arc<dyn Fn(String) -> Rows + Send + Sync>;
-/// The same with a rule's permissions.
+/// Runs a query with a rule's permissions, and returns either all of its rows or why it cannot.
 pub(super) type RunQueryAs = Box<dyn Fn(Prepared, Permissions) -> Rows + Send + Sync>;
 type Rows = BoxFuture<'static, Result<Vec<RecordBatch>, String>>;
 
@@ -138,7 +138,7 @@ impl Alerts {
         Alerts::start_with(config, pool, SavedRules::default())
     }
 
-    /// The same, with saved rules besides the files.
+    /// Like [`Alerts::start`], with saved rules besides the files.
     ///
     /// # Errors
     /// Same as [`Alerts::new`].
@@ -146,7 +146,7 @@ impl Alerts {
         Alerts::start_with_receivers(config, pool, saved_rules, &[])
     }
 
-    /// The same, with more receivers than the webhook.
+    /// Like [`Alerts::start_with`], with more receivers than the webhook.
     ///
     /// # Errors
     /// Same as [`Alerts::new`].
@@ -183,7 +183,7 @@ impl Alerts {
         self.seen_with(true)
     }
 
-    /// The same, without the alerts that a silence covered when silences were last read.
+    /// The state of each rule, without the alerts that a silence covered when silences were last read.
     pub fn unsilenced(&self) -> Vec<Seen> {
         self.seen_with(false)
     }
@@ -209,7 +209,7 @@ impl Alerts {
         states.into_iter().map(|(name, state)| (name.clone(), state, rule(&name))).collect()
     }
 
-    /// The same for the rules whose data this user may read.
+    /// Like [`Alerts::snapshot`], but only of the rules whose data this user may read.
     pub fn snapshot_for(&self, user: &Permissions) -> Vec<(String, RuleState, Option<Rule>)> {
         let mut rules = self.snapshot();
         rules.retain(|(name, state, _)| {

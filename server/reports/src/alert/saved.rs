@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 /// How long another server's change to a remote store may go unnoticed. Each listing is a paid request.
 pub(super) const REMOTE_INTERVAL: Duration = Duration::from_secs(30);
-/// The same while no saved report is a rule. The server that saves the first one evaluates it at once.
+/// Takes the place of [`REMOTE_INTERVAL`] while no saved report is a rule. The server that saves the first one
+/// evaluates it at once.
 const REMOTE_INTERVAL_WITHOUT_RULES: Duration = Duration::from_secs(5 * 60);
 
 /// A user's current permissions; `None` if the user no longer has access.

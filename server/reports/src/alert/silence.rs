@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 const DAYS_MAX: i64 = 366;
 /// Maximum length of a reason, in characters.
 pub const REASON_MAX: usize = 500;
-/// The same for a name that is typed in.
+/// Maximum length of an author's name that is typed in, in characters.
 pub const AUTHOR_MAX: usize = 100;
 /// The longest that a notification waits for the store.
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);

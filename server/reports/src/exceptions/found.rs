@@ -33,7 +33,7 @@ pub struct Exception {
     pub id: String,
     /// Its type, and the place where it was last raised if it has a stack trace.
     pub name: String,
-    /// The same at its first occurrence, which a deploy does not change.
+    /// Its name at its first occurrence, which a deploy does not change.
     pub first_name: String,
     /// Every name that it was read under, also those of earlier releases.
     pub names: BTreeSet<String>,
@@ -43,7 +43,7 @@ pub struct Exception {
     pub text: String,
     /// Its occurrences in the time range.
     pub count: i64,
-    /// The same by the start of each bucket.
+    /// The number of its occurrences in each bucket, by the start of the bucket.
     pub trend: BTreeMap<Micros, i64>,
     /// Its first occurrence that was read.
     pub first: Micros,
@@ -121,7 +121,7 @@ impl Groups {
         self.0.get(&key(exception))
     }
 
-    /// The same group, and those that may be it with more of its stack trace.
+    /// The exception's own group, and the groups that may be the same bug with more of its stack trace.
     fn extending<'g>(&'g self, exception: &'g Exception) -> impl Iterator<Item = &'g Exception> {
         let following = self.0.range(key(exception)..).map(|(_, other)| other);
         following.take_while(|other| other.service == exception.service && other.parts.starts_with(&exception.parts))

@@ -29,7 +29,7 @@ use versions::Versions;
 
 /// Maximum number of reports, and of dashboards.
 pub const ITEMS_MAX: usize = 500;
-/// The same for the items of [`Library::set`], and the days for which each is kept at least.
+/// Maximum number of the items of [`Library::set`], and the days for which each is kept at least.
 const NAMED_MAX: usize = 5_000;
 const NAMED_DAYS: i64 = 90;
 /// How often that is tried while others write the same version.
@@ -108,7 +108,7 @@ impl Library {
         Ok(self.select(kind, &[name.to_owned()].into()).await?.pop())
     }
 
-    /// The same for several names. No other item is read.
+    /// The current versions of the items with these names, except those that were deleted. No other item is read.
     pub(crate) async fn select(&self, kind: Kind, names: &BTreeSet<String>) -> Result<Vec<Item>, Error> {
         let Some(versions) = &self.0 else { return Ok(Vec::new()) };
         versions.current(kind, Some(names)).await

@@ -53,7 +53,7 @@ pub(crate) fn runbook(url: Option<&str>) -> Markup {
     } }
 }
 
-/// The same for one alert.
+/// A link to the runbook of one alert.
 pub(crate) fn runbook_of(tracked: &Tracked) -> Markup {
     runbook(tracked.context.as_ref().and_then(|context| context.runbook.as_deref()))
 }

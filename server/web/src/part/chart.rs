@@ -79,7 +79,8 @@ impl Chart {
         self.show_compared(self.series.len())
     }
 
-    /// The same, where the series after the first `current` repeat those for an earlier period, and are drawn dashed.
+    /// The chart and its table. The series after the first `current` repeat those for an earlier period, and are drawn
+    /// dashed.
     pub(crate) fn show_compared(&self, current: usize) -> Markup {
         self.show_all(current, &Links::default())
     }
@@ -101,7 +102,7 @@ impl Chart {
         self.show_marked(current, links, None, &[])
     }
 
-    /// The same with the marks of an alert, and thresholds of its own.
+    /// Like [`Chart::show_all`], with the marks of an alert, and thresholds of its own.
     pub(crate) fn show_marked(&self, current: usize, links: &Links, marks: Option<&Marks>, levels: &[Level]) -> Markup {
         let shown = &self.series[..self.series.len().min(SERIES_MAX)];
         if self.times.is_empty() || shown.is_empty() {

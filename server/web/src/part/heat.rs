@@ -12,7 +12,7 @@ pub fn heat(caption: &str, columns: &[String], rows: &[(Markup, Vec<Option<f64>>
     linked(caption, columns, rows, &|_, _| None)
 }
 
-/// The same, where `link` gives the URL for the indices of a row and a column.
+/// Renders a grid like [`heat`], with links: `link` gives the URL for the indices of a row and a column.
 pub(crate) fn linked(
     caption: &str,
     columns: &[String],

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 /// The form for a new report. No file's report can have this path.
 pub(crate) const NEW_REPORT: &str = "/reports/-/new";
-/// The same for a report that must have a threshold.
+/// The form for a new report that must have a threshold.
 pub(crate) const NEW_ALERT: &str = "/alerts/new";
 /// The URL parameter that makes the form lead on to the choice of a dashboard.
 pub(crate) const FOR_DASHBOARD: &str = "for-dashboard";
@@ -28,7 +28,8 @@ pub(crate) fn links(request: &RequestContext, fields: &[(&str, &str)]) -> Markup
     } }
 }
 
-/// The same for the number of a table's rows that meet a condition, over time. An alert fires on the first.
+/// The ways to keep a query that counts, over time, the rows of a table that meet a condition. An alert fires on the
+/// first such row.
 pub(crate) fn links_for_count(request: &RequestContext, title: &str, table: &str, condition: &str) -> Markup {
     let sql = format!(
         "select time, sum(n) as {table}, sum(sum(n)) over () as total\n\

@@ -43,7 +43,7 @@ pub fn suggest(rows: &ResultSet, range: &Range) -> Option<Markup> {
     suggested(rows, range, None).map(|drawn| drawn.markup)
 }
 
-/// The same, with links to the rows behind it.
+/// The chart that suits a result, if any, with links to the rows behind it.
 pub(crate) fn suggest_for(rows: &ResultSet, origin: &Origin<'_>) -> Option<Drawn> {
     let range = &origin.request.range;
     let Some(step) = origin.step() else { return suggested(rows, range, Some(origin)) };

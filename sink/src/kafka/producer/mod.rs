@@ -82,7 +82,7 @@ impl Sink for Kafka {
 struct Worker {
     config: Config,
     connection: Option<Connection>,
-    /// By topic. Without transactions, this is the only copy.
+    /// The progress of each topic. Without transactions, this is the only copy of it.
     progress: HashMap<String, Progress>,
 }
 

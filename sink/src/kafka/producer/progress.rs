@@ -4,7 +4,7 @@
 //! and its rows must not be taken for delivered.
 use std::fmt;
 
-/// Brokers accept 4,096 bytes of metadata by default.
+/// Progress is kept for this many segments, because brokers accept 4,096 bytes of metadata by default.
 const SEGMENTS_MAX: usize = 32;
 
 /// How far one segment is delivered.
@@ -19,7 +19,8 @@ pub struct Position {
     pub total: usize,
 }
 
-/// Newest first. As text: `segment:rows:set_aside:total`, separated by spaces.
+/// How far the latest segments are delivered, newest first. As text: `segment:rows:set_aside:total`, separated by
+/// spaces.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Progress(Vec<Position>);
 
@@ -35,7 +36,8 @@ impl Progress {
         Progress(text.split(' ').filter_map(position).collect())
     }
 
-    /// If damage to the journal has changed `total`, rows have moved: the segment starts over rather than skip any.
+    /// How far a segment with `total` rows is delivered. If damage to the journal has changed `total`, rows have moved,
+    /// so the segment starts over rather than skip any.
     pub fn of(&self, segment: u64, total: usize) -> Position {
         let known = self.0.iter().find(|position| (position.segment, position.total) == (segment, total));
         known.copied().unwrap_or(Position { segment, rows: 0, set_aside: 0, total })

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Beside the tables, where no reader looks.
+/// The directory of the claims. It lies beside the tables, where no reader looks.
 const DIRECTORY: &str = "_owners";
 
 /// What the data directory has stored under the name so far.
@@ -36,7 +36,7 @@ pub enum ClaimError {
     /// A permission is missing.
     #[error("{0}")]
     Denied(String),
-    /// It cannot be told now.
+    /// The store cannot tell at the moment whose name it is.
     #[error("{0}")]
     Unavailable(String),
 }

@@ -30,7 +30,7 @@ use record::Record;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Leaves room for the ID, and for the suffix that the listener may append in turn.
+/// The longest name that leaves room for the ID, and for the suffix that the listener may append in turn.
 const STEM_BYTES_MAX: usize = LISTENER_BYTES_MAX - 1 - record::ID_DIGITS - RECOVERED.len();
 
 /// A data directory's right to the name in its object keys.
@@ -172,7 +172,7 @@ impl Owner {
         self.left_name().is_some()
     }
 
-    /// The name that it has then left to its twin.
+    /// The name that it has left to its twin, if this process has found the directory to be a copy.
     pub(crate) fn left_name(&self) -> Option<&str> {
         self.record.former.get(self.former_names).map(|former| former.name.as_str())
     }
@@ -273,7 +273,7 @@ pub(super) fn unique_name(wanted: &str, id: &str) -> String {
     format!("{}.{id}", &wanted[..wanted.floor_char_boundary(STEM_BYTES_MAX)])
 }
 
-/// Hive, Spark and Trino skip files whose names start with `_` or `.`.
+/// The name in a form that Hive, Spark and Trino do not skip, as they do files whose names start with `_` or `.`.
 pub(super) fn visible_to_hive(name: &str) -> String {
     let prefix = if name.starts_with(['_', '.']) { "listener" } else { "" };
     prefix.chars().chain(name.chars()).take(LISTENER_BYTES_MAX).collect()

@@ -24,7 +24,8 @@ pub struct Record {
     pub name: String,
     /// The warehouse that granted the name. `None` for a name that ends in the ID, or that is not claimed yet.
     pub warehouse: Option<String>,
-    /// Oldest first: one for each time that the directory has turned out to be a copy, or older than the warehouse.
+    /// Its former names, oldest first: one for each time that the directory has turned out to be a copy, or older than
+    /// the warehouse.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<Former>,
 }
@@ -56,7 +57,8 @@ impl FileIdentity {
         FileIdentity { inode: metadata.ino(), created: metadata.created().ok() }
     }
 
-    /// Some file systems renumber inodes at each mount and some have no creation time, so one alone is not trusted.
+    /// True if this is another file. Some file systems renumber inodes at each mount and some have no creation time, so
+    /// neither is trusted alone.
     fn differs_from(&self, other: &FileIdentity) -> bool {
         self.inode != other.inode && self.created.zip(other.created).is_some_and(|(this, other)| this != other)
     }

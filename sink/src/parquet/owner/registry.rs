@@ -11,7 +11,8 @@ use std::time::Duration;
 pub const REMOTE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest delay for a data directory that already has its name, and only looks for signs of a restore.
 const REMOTE_LOOK_TIMEOUT: Duration = Duration::from_secs(1);
-/// A local directory is only ever slow to sync, which is no reason to give up a name.
+/// The longest that a local directory can delay a start. It is only ever slow to sync, which is no reason to give up a
+/// name.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What grants names.

@@ -10,7 +10,7 @@ use std::ops::RangeInclusive;
 pub struct Cover(BTreeMap<String, Vec<(u64, u64)>>);
 
 impl Cover {
-    /// From ranges of listeners' segments, in any order.
+    /// The cover of these ranges of listeners' segments, which may be in any order.
     pub fn from_ranges<'l>(ranges: impl IntoIterator<Item = (&'l str, RangeInclusive<u64>)>) -> Cover {
         let mut unsorted = Cover::default();
         for (listener, range) in ranges {
@@ -42,7 +42,7 @@ impl Cover {
     }
 }
 
-/// As a set of the objects of one hour.
+/// Within one hour, a listener and a segment name one object, so these methods treat a cover as a set of objects.
 impl Cover {
     /// True if it has no segment.
     pub fn is_empty(&self) -> bool {
@@ -63,7 +63,7 @@ impl Cover {
         })
     }
 
-    /// With all lower segments of its listeners.
+    /// This cover, extended by all lower segments of its listeners.
     pub(super) fn filled(&self) -> Cover {
         Cover(self.listeners().map(|(listener, last)| (listener.to_owned(), vec![(0, last)])).collect())
     }

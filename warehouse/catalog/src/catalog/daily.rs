@@ -89,14 +89,15 @@ impl Manifest {
         });
     }
 
-    /// Forgets those that are not stored, given the size of what is stored under a key.
+    /// Forgets the daily objects that are not stored. `size_of` gives the size of what is stored under a key.
     pub fn drop_lost_daily(&mut self, table: Table, day: Day, size_of: impl Fn(&str) -> Option<u64>) {
         self.retain_daily(table, |_, kind, daily| {
             daily.files(table, day, kind).all(|(key, size)| size_of(&key) == Some(size))
         });
     }
 
-    /// Kinds that only a newer release knows go too, because their objects are collected as garbage.
+    /// Keeps only the daily objects that `keep` accepts. Kinds that only a newer release knows are dropped too, because
+    /// their objects are collected as garbage.
     fn retain_daily(&mut self, table: Table, keep: impl Fn(&Manifest, DailyKind, &StoredDaily) -> bool) {
         let kept = self.daily_objects(table).filter(|(kind, daily)| keep(self, *kind, daily));
         self.daily = kept.map(|(kind, daily)| (kind.name(), *daily)).collect();

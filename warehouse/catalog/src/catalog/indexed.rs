@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 #[serde(default)]
 pub struct IndexedSegments {
     expected: Cover,
-    /// Those that a pass has missed. A listener may since have merged their neighbours into an object whose name spans
-    /// them, so only a repair ends this.
+    /// The segments whose entries a pass has found missing. A listener may since have merged their neighbours into an
+    /// object whose name spans them, so only a repair takes them out of this.
     lost: Cover,
-    /// Those whose objects were deleted on purpose, or have been rebuilt under other names.
+    /// The segments whose index objects were deleted on purpose, or have been rebuilt under other names.
     retired: Cover,
     /// True once a pass has compared `expected` with the stored spans. Until then it may be from an incomplete index.
     pub is_compared: bool,

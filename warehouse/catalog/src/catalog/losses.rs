@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 pub struct Losses {
     /// The objects that should exist and do not.
     pub missing: Cover,
-    /// By key, each with the [version](StoredSide::version_of) that is damaged.
+    /// The damaged objects by key, each with the [version](StoredSide::version_of) that is damaged.
     pub damaged: BTreeMap<String, u32>,
     /// Replacements that share only some of their originals with another. They are hidden, and hold rows of their own.
     pub doubled: Cover,
@@ -43,7 +43,7 @@ impl Losses {
         self.damaged.keys().filter_map(|key| ObjectPath::parse(key)).collect()
     }
 
-    /// Stops missing these objects, and lets go of the merged objects that were kept only for them.
+    /// Stops counting these objects as missing, and drops the merged objects that were kept only for them.
     pub fn forget(&mut self, gone: &Cover, table: Table, hour: Hour) {
         self.missing = self.missing.without(gone);
         let left = self.missing.union(&self.damaged_paths().iter().collect());

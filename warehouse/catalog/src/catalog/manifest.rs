@@ -46,13 +46,13 @@ pub struct Manifest {
     pub expired: Expired,
     /// Boxed, because futures hold many manifests by value, and would otherwise overflow a thread's stack.
     pub(super) hours: Box<[HourState; 24]>,
-    /// By [`super::DailyKind::name`]. Earlier releases drop them when they commit.
+    /// The day's daily objects, by [`super::DailyKind::name`]. Earlier releases drop them when they commit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub daily: BTreeMap<String, StoredDaily>,
-    /// Only for the unknown partition.
+    /// The state of the moves. Only the manifest of the unknown partition has it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub moves: Moves,
-    /// Only for the unknown partition of `spans`.
+    /// What the trace index must cover. Only the manifest of the unknown partition of `spans` has it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub indexed: IndexedSegments,
 }
@@ -83,7 +83,8 @@ impl Manifest {
         self
     }
 
-    /// Only the state of its hours tells that an earlier release was about to delete them.
+    /// Marks as expired the hours that an earlier release was about to delete. It set no mark, so only their state
+    /// tells.
     pub(super) fn note_unmarked_expiry(&mut self) {
         for hour in self.hours.iter_mut() {
             let is_stripped = hour.merged.iter().all(|it| it.state == State::Replaced && it.sides.is_empty());
@@ -139,7 +140,7 @@ pub struct Expired {
 pub struct HourState {
     /// When the last listing started, in µs.
     pub listed_at: i64,
-    /// What it found.
+    /// The fingerprint of the objects that the last listing found.
     #[serde(default, skip_serializing_if = "is_default")]
     pub listed: Fingerprint,
     /// The size of the originals' trace summaries.
@@ -148,11 +149,12 @@ pub struct HourState {
     /// True if the hour was closed and copies covered all that was listed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_sealed: bool,
-    /// If it is sealed but for having replacements, their versions. Earlier releases list such hours.
+    /// The versions of the replacements, if only these keep the hour from being `is_sealed`. Readers trust it like a
+    /// seal; earlier releases list such hours.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sealed_replacements: Vec<SealedReplacement>,
-    /// If it is sealed but for originals that stay unmerged, their versions and those of its replacements. Earlier
-    /// releases list such hours too.
+    /// The versions of the originals that stay unmerged and of the replacements, if only these keep the hour from being
+    /// `is_sealed`. Earlier releases list such hours too.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sealed_objects: Vec<SealedObject>,
     /// When the oldest original that waits to be merged was stored.
@@ -164,7 +166,7 @@ pub struct HourState {
     /// Identifies the retention rules that match no row of what was listed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub checked_rules: Option<u32>,
-    /// Their covers are disjoint.
+    /// The hour's merged objects. Their covers are disjoint.
     #[serde(default, skip_serializing_if = "is_default")]
     pub merged: Vec<Merged>,
     /// The originals that were listed, as far as no cover has them. Earlier releases drop this and the following fields.
@@ -231,8 +233,8 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl HourState {
-    /// Lets readers do without a listing, if the hour was closed at this one, and it found only what is merged, and
-    /// these originals, which stay as they are.
+    /// Seals the hour, so that readers need not list it. It does so only if the hour was closed when `listing` was
+    /// made, and that has only what is merged and the originals that are `staying` as they are.
     pub fn seal(&mut self, hour: Hour, listing: &[Listed], staying: &[&Listed]) {
         let mut covered = staying.len() as u64;
         let mut replacements = Vec::new();
@@ -282,7 +284,7 @@ impl HourState {
         self.listed.objects > 0 || !self.losses.is_empty()
     }
 
-    /// True if it would miss this original.
+    /// True if the hour expects this original, so that its absence would be a loss.
     pub fn knows(&self, path: &ObjectPath) -> bool {
         self.unmerged.contains(path)
             || self.merged.iter().chain(&self.losses.merged).any(|merged| merged.cover.contains(path))
@@ -326,7 +328,7 @@ pub struct Merged {
     pub created_at: i64,
     /// Its size as it was written, in bytes.
     pub size: u64,
-    /// By [`Side::name`].
+    /// Its side objects, by [`Side::name`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub sides: BTreeMap<String, StoredSide>,
     /// Only in manifests from before `sides`.

@@ -126,7 +126,7 @@ pub async fn salvage(storage: &Storage, versions: &Versions, day: Day) -> Result
         for state in manifest.hours.iter_mut() {
             state.unseal();
             state.listed_at = 0;
-            // Beyond whatever the damaged versions had counted.
+            // The new epoch must exceed whatever the damaged versions had counted.
             state.epoch += newest << 16;
         }
     }

@@ -20,7 +20,7 @@ impl Merged {
 }
 
 impl Manifest {
-    /// As it is stored.
+    /// This manifest as it is stored, with its stand-ins.
     pub(super) fn with_stand_ins(&self, table: Table, day: Day) -> Manifest {
         let mut stored = self.clone();
         for (hour, merged) in self.merged_by_hour(day).filter(|(_, merged)| merged.state == State::Replacing) {

@@ -133,7 +133,8 @@ impl HourState {
         lost.retain(|lost| lost.state == State::Copy || !self.hide(lost, &name(lost)));
 
         let replaced = self.replacements().fold(Cover::default(), |all, merged| all.union(&merged.cover));
-        // These hold no rows that anybody needs, and are deleted like any others of their kind.
+        // These objects hold no rows that anybody needs, so their damage is no loss. They are deleted like any others
+        // of their kind.
         let is_void = |object: &mut Listed| {
             self.is_expired || replaced.contains(&object.path) || matches!(Kind::from(&object.path), Kind::Guard(_))
         };

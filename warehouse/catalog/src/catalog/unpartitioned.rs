@@ -24,7 +24,8 @@ impl Manifest {
 }
 
 impl HourState {
-    /// Given a listing with the empty objects, which began after the manifest was read.
+    /// The losses of the unknown partition. The listing must include empty objects, and have begun after the manifest
+    /// was read.
     pub fn unpartitioned_losses(&self, listing: &[Listed]) -> Losses {
         let missing = self.unmerged.without(&listing.iter().map(|object| &object.path).collect());
         let mut losses = Losses { missing, ..Losses::default() };

@@ -39,7 +39,7 @@ struct Daily {
 pub struct Substitute {
     /// Its path has its day, and the hour of its first part.
     pub object: Object,
-    /// If only the rows of these hours may be used.
+    /// If it is set, only the rows of these hours may be used.
     pub hours: Option<Range<Hour>>,
 }
 
@@ -163,7 +163,7 @@ impl TableView {
 }
 
 impl Object {
-    /// What a daily object of this kind repeats of it.
+    /// The file that a daily object of this kind would repeat: this object itself, or one of its side objects.
     pub fn part(&self, kind: DailyKind) -> Option<&ObjectMeta> {
         kind.0.map_or(Some(&self.meta), |side| self.side(side))
     }

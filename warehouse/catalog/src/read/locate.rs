@@ -65,7 +65,7 @@ impl Catalog {
             }
         }
         if !unexplained.is_empty() {
-            // At that time, no seal is trusted.
+            // The view is of the end of time, when every seal is too old to be trusted.
             let view = self.view(storage.clone(), table, hot.cloned(), i64::MAX).await?;
             found.objects.retain(|object| !unexplained.contains(&object.path.partition));
             found.append(view.find(&unexplained).await?);

@@ -133,7 +133,7 @@ pub struct TableView {
     /// The hours that have markers.
     late: BTreeSet<Hour>,
     versions: Versions,
-    /// The manifest of the unknown partition among those.
+    /// The newest manifest of the unknown partition.
     unpartitioned: Arc<Manifest>,
     /// True if an object was missing a moment ago.
     is_distrustful: bool,

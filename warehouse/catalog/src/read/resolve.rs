@@ -10,7 +10,7 @@ use metlog_model::time::Hour;
 use object_store::ObjectMeta;
 use std::collections::BTreeMap;
 
-/// A reader names no more of an hour's losses.
+/// A reader names at most this many of an hour's losses.
 pub(super) const LOSSES_MAX: usize = 16;
 
 /// The rows that a query takes from running listeners rather than from the store: for each listener's name, those of one
@@ -163,7 +163,7 @@ impl Resolver<'_> {
         is_usable: impl Fn(&Merged) -> bool,
     ) -> Result<FoundObjects> {
         let is_original = |object: &Listed| Kind::from(&object.path) == Kind::Original;
-        // A query reads what it can of these.
+        // A query still reads what it can of damaged objects.
         let damaged: Vec<Listed> = listing.iter().filter(|it| state.losses.is_damaged(it)).cloned().collect();
         // Only its rows tell what the replacement of an earlier release replaces, and only a compactor compares those.
         let has_originals = listing.iter().any(is_original);

@@ -29,7 +29,7 @@ pub struct IndexDemands {
 }
 
 impl Catalog {
-    /// Call this before listing the trace index.
+    /// What the trace index must cover to be complete. Call this before listing the index.
     ///
     /// # Errors
     /// If the store fails.
@@ -57,7 +57,7 @@ pub(super) async fn load(manifests: &ManifestCache, storage: &Storage, versions:
 }
 
 impl TableView {
-    /// Views may share their listings only if this is equal.
+    /// The epoch of the table's moves. Views may share their listings only if it is equal.
     pub fn epoch(&self) -> u64 {
         self.unpartitioned.moves.epoch
     }
@@ -91,7 +91,8 @@ impl TableView {
         Err(Error::Conflict)
     }
 
-    /// The result holds only once [`TableView::look_again`] has succeeded.
+    /// The objects and losses of the unknown partition. The result holds only once [`TableView::look_again`] has
+    /// succeeded.
     pub(super) async fn find_unpartitioned(&self) -> Result<FoundObjects> {
         let directory = layout::directory(self.table.name(), Partition::Unknown);
         let mut manifest = Arc::clone(&self.unpartitioned);

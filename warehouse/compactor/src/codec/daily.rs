@@ -29,7 +29,7 @@ pub(crate) fn combine_sides(table: Table, side: Side, parts: Vec<Bytes>, compres
         merged_properties(table, rows, compression_level)?.set_sorting_columns(None).build()
     };
     let mut writer = ArrowWriter::try_new(Vec::new(), schema.clone(), Some(properties))?;
-    // The next rows of each part, and its others.
+    // For each part, the batch that is being written, and its remaining batches.
     let mut cursors: Vec<_> =
         parts.into_iter().map(|(_, rest)| (RecordBatch::new_empty(schema.clone()), rest)).collect();
     loop {

@@ -72,7 +72,7 @@ impl Decoder {
         0..self.footer().num_row_groups()
     }
 
-    /// One that unpacks only the columns that are wanted.
+    /// A decoder of this object that unpacks only the columns that are wanted.
     pub(super) fn only(&self, is_wanted: impl Fn(&str) -> bool) -> Decoder {
         let fields: Fields = self.schema.fields().iter().filter(|field| is_wanted(field.name())).cloned().collect();
         Decoder { schema: Arc::new(Schema::new(fields)), ..self.clone() }

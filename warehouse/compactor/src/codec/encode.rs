@@ -88,7 +88,8 @@ enum File {
 /// Collects rows into row groups, since each is sorted and indexed as a whole.
 struct Groups {
     writer: Writer,
-    /// For spans. The writer sorts messages itself, and metrics come in order.
+    /// The order in which each row group is sorted. Only spans need one: the writer sorts messages itself, and metrics
+    /// come in order.
     order: Option<Order>,
     rows_max: usize,
     batches: Vec<RecordBatch>,
@@ -122,7 +123,7 @@ impl Encoder {
         let sides = Sides::new(table, sides, &properties, compression_level)?;
         let file = if is_joined(table) {
             let config = config(compression_level);
-            // Equally long, because a short last one would compress badly.
+            // Row groups are made equally long, because a short last one would compress badly.
             let rows = (rows as usize).max(1);
             let rows_max = rows.div_ceil(rows.div_ceil(config.row_group_rows));
             File::indexed(table, Writer::indexing(table, &config)?, rows_max)?
@@ -140,7 +141,7 @@ impl Encoder {
         let is_indexed = is_joined(path.table) && path.partition != Partition::Unknown;
         match Kind::from(path) {
             Kind::Original if !is_indexed => Encoder::original(path.table, path.partition, compression_level),
-            // Its own row groups decide where they end.
+            // The row groups of the existing object decide where the new ones end.
             _ if is_indexed => {
                 let rows_max = Config::default().row_group_rows as u64;
                 Encoder::merged(path.table, rows.min(rows_max), &[], compression_level)
@@ -175,7 +176,7 @@ impl Encoder {
         Ok(())
     }
 
-    /// Keeps the rows so far apart from the next ones if that has an index, so that each row group spans little time.
+    /// Ends the row group if the object has an index, so that each row group spans little time.
     pub(super) fn end_group(&mut self) -> Result<()> {
         match &mut self.file {
             File::Plain(_) => Ok(()),

@@ -15,9 +15,9 @@ use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use parquet::file::statistics::Statistics;
 use parquet::schema::types::SchemaDescriptor;
 
-/// A row group is copied if it has this many rows: fewer take more room than they would among others …
+/// A row group is copied unchanged if it has this many rows. Fewer take more room alone than they would among others.
 pub(super) const COPIED_ROWS_MIN: u64 = 50_000;
-/// … or this many bytes, since long rows end a row group early.
+/// A row group is also copied if it has this many bytes, since long rows end a row group early.
 const COPIED_BYTES_MIN: u64 = 2 << 20;
 
 /// True for the tables whose originals have the layout of merged objects, and an index.
@@ -31,11 +31,12 @@ pub(crate) fn lacks_index(footer: &ParquetMetaData) -> bool {
     groups.any(|(group, section)| section.is_none() && group.num_rows() >= ROWS_MIN as i64)
 }
 
-/// Its footer is read again when it is written, because those of thousands of tiny inputs would not fit in memory.
+/// An object to be joined. Its footer is read again when it is written, because the footers of thousands of tiny inputs
+/// would not fit in memory.
 struct Input {
     object: Bytes,
     first_time: Option<i64>,
-    /// For each row group.
+    /// For each row group, true if it is copied unchanged instead of encoded again.
     is_copied: Vec<bool>,
 }
 
@@ -45,7 +46,7 @@ pub(super) struct Joiner {
     reading: Reading,
     leaves: SchemaDescriptor,
     inputs: Vec<Input>,
-    /// According to the inputs' footers.
+    /// The number of rows, according to the inputs' footers.
     rows: u64,
     copied_rows: u64,
 }

@@ -14,9 +14,9 @@ use std::ops::Range;
 
 /// What is left of a damaged object.
 pub(crate) struct Remains {
-    /// With the flipped bits outside its rows set right.
+    /// The object, with the flipped bits outside its rows set right.
     object: Bytes,
-    /// True if that makes it the object that was written.
+    /// True if setting those bits right has made it the object that was written.
     is_restored: bool,
     whole_groups: Vec<usize>,
     pub(crate) whole_rows: u64,

@@ -40,7 +40,7 @@ use sort::Sorter;
 
 /// Each input that is read lazily holds a page of every column, a few MiB in all.
 const LAZY_INPUTS_MAX: usize = 12;
-/// That is more if its rows are so long that a batch has fewer than this.
+/// An input whose rows are so long that a batch has fewer than this many would hold too much to be read lazily.
 const LAZY_BATCH_ROWS_MIN: usize = 16;
 
 /// Selects rows to erase.
@@ -76,10 +76,10 @@ pub(crate) trait Codec: Send + Sync {
 /// When a merger decodes its inputs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reading {
-    /// As each is added.
+    /// Each input is decoded as it is added.
     Eager,
-    /// Only as the copy is written, unless they must be sorted. If one cannot be decoded or is out of order,
-    /// [`Merger::finish`] fails.
+    /// Inputs are decoded only as the copy is written, unless they must be sorted. If one cannot be decoded or is out
+    /// of order, [`Merger::finish`] fails.
     Lazy,
 }
 
@@ -116,7 +116,7 @@ pub(crate) struct Output {
     pub(crate) sides: Vec<(Side, Bytes)>,
 }
 
-/// The real format.
+/// The codec for Parquet, which is used everywhere but in the simulation.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Parquet {
     pub(crate) compression_level: i32,
@@ -227,7 +227,7 @@ struct ParquetMerger {
     sorter: Sorter,
     /// How many more inputs may be read lazily.
     lazy_inputs: usize,
-    /// According to the inputs' footers.
+    /// The number of rows, according to the inputs' footers.
     rows: u64,
     /// The stored size of the inputs.
     bytes: usize,

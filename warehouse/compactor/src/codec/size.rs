@@ -6,12 +6,13 @@ use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 const BATCH_BYTES: u64 = 1 << 20;
 const BATCH_BYTES_MAX: u64 = 4 << 20;
 const BATCH_ROWS_MAX: usize = 2 * 1024;
-/// A number, or the offset and the levels of a text.
+/// The bytes that each value takes: those of a number, or of the offset and the levels of a text.
 const VALUE_BYTES: u64 = 8;
 /// metlog writes no larger row groups, and a damaged footer must not decide the size of an allocation.
 const GROUP_ROWS_MAX: usize = 1 << 20;
 
-/// Arrow's own measures count all that a slice is cut from, and a buffer once for each column that shares it.
+/// The bytes of a batch's rows. Arrow's own measures count all that a slice is cut from, and a buffer once for each
+/// column that shares it.
 pub(super) fn of_batch(rows: &RecordBatch) -> usize {
     rows.columns().iter().map(|column| of_array(column.as_ref())).sum()
 }
@@ -37,7 +38,8 @@ pub(super) fn of_object(footer: &ParquetMetaData) -> u64 {
     footer.row_groups().iter().flat_map(|group| group.columns()).map(of_column).fold(0, u64::saturating_add)
 }
 
-/// A column's "uncompressed" size counts the texts of a dictionary once, so it only stands in where a writer says no more.
+/// The unpacked bytes of a column chunk. Its "uncompressed" size counts the texts of a dictionary once, so that is used
+/// only if the writer has recorded nothing better.
 fn of_column(column: &ColumnChunkMetaData) -> u64 {
     let texts = column.unencoded_byte_array_data_bytes().unwrap_or(column.uncompressed_size());
     column.num_values().unsigned_abs().saturating_mul(VALUE_BYTES).saturating_add(texts.unsigned_abs())

@@ -90,7 +90,7 @@ struct Waiting {
     rows: Run,
     /// How often it has been merged already; `None` if it is an input.
     level: Option<usize>,
-    /// Compressed, and of its largest block.
+    /// The compressed size of the run, and the decoded size of its largest block.
     bytes: usize,
     block_bytes: usize,
 }
@@ -171,7 +171,7 @@ impl Sorter {
         self.runs.iter().map(|run| run.bytes).sum()
     }
 
-    /// The memory that merging the runs takes besides.
+    /// The memory that merging the runs takes, in addition to the compressed rows.
     pub(super) fn open_bytes(&self) -> usize {
         self.runs.iter().map(|run| run.block_bytes).sum()
     }
@@ -229,7 +229,7 @@ impl Merge {
             }
         };
         let (first_run, first_row) = picked[0];
-        // Inputs seldom overlap if they are one listener's.
+        // Inputs seldom overlap if they are from one listener, so the rows often come from a single run.
         let rows = match picked.iter().all(|(run, _)| *run == first_run) {
             true => self.blocks[first_run].slice(first_row, picked.len()),
             false => interleave_record_batch(&self.blocks.iter().collect::<Vec<_>>(), &picked)?,
@@ -264,7 +264,7 @@ struct Cursor {
     keys: Rows,
     row: usize,
     run: usize,
-    /// The average of its block.
+    /// The average size of a row in its block.
     row_bytes: usize,
 }
 

@@ -20,7 +20,7 @@ pub(crate) struct Piece {
     pub(crate) object: Bytes,
 }
 
-/// Each is encoded only when it is taken, since there may be thousands.
+/// The pieces of a split. Each is encoded only when it is taken, since there may be thousands.
 pub(crate) type Pieces = Box<dyn Iterator<Item = Result<Piece>>>;
 
 /// The times of a table's rows, in µs.
@@ -44,9 +44,9 @@ struct Splitter {
     codec: Parquet,
     table: Table,
     days: Vec<i64>,
-    /// Sorted by time.
+    /// The rows to split, sorted by time.
     rows: Run,
-    /// What has not been used of the last batch of those.
+    /// The part of the last batch from `rows` that has not been used yet.
     rest: Option<RecordBatch>,
     /// Collects the rows of other days, until they are given out as the last piece.
     staying: Option<Encoder>,

@@ -16,14 +16,14 @@ const KEY: &str = "catalog/merging.json";
 /// The rate at which originals arrive is their average over this many µs.
 const WINDOW_MICROS: i64 = 10 * 60 * SECOND;
 
-/// The status names no more lost objects.
+/// The status names at most this many lost objects.
 const LOSSES_MAX: usize = 10;
 
 /// The work on the current table.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     started_at: i64,
-    /// Of the originals that it has merged.
+    /// The size of the originals that have been merged.
     pub(super) merged_bytes: u64,
     is_published: bool,
 }
@@ -73,7 +73,8 @@ impl BacklogPublisher<'_> {
         }
     }
 
-    /// At the end of a pass that has `finished` these tables. That also clears what a killed compactor had published.
+    /// Publishes the status at the end of a pass that has `finished` these tables. That also clears what a killed
+    /// compactor had published.
     pub(super) async fn publish_pass(&self, tables: &[Table], finished: &[Table]) {
         let copies = tables.iter().flat_map(|table| self.hours(*table)).flat_map(|(_, state)| &state.merged);
         let duplicate_bytes = copies.filter(|it| it.state == State::Copy).map(|it| it.inputs.bytes).sum();
@@ -97,7 +98,7 @@ impl BacklogPublisher<'_> {
         status.losses = self.outlines.losses().take(LOSSES_MAX).map(|loss| loss.to_string()).collect();
     }
 
-    /// Two servers can undo each other's change, until their next rounds.
+    /// Changes the stored status. Two servers can undo each other's change, until their next rounds.
     async fn publish(&self, change: impl FnOnce(&mut MergeStatus)) {
         let update = async {
             let before = read(&self.context.storage).await?;

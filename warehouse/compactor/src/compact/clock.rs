@@ -12,7 +12,8 @@ use metlog_store::checksum::{decode_json, encode_json};
 use metlog_store::clock::{self, Record, SLACK_MICROS, Uptime};
 use metlog_store::late::COMPACTOR_KEY;
 
-/// A leap of this many µs is logged, and one of that many shows in the status. Each restart makes a small one.
+/// A forward leap of the clock is logged from this many µs on; the next constant says when it shows in the status. Each
+/// restart makes a small leap.
 const LOGGED_MICROS: i64 = HOUR;
 const REPORTED_MICROS: i64 = 24 * HOUR;
 /// The record is stored this often, in µs.
@@ -25,13 +26,13 @@ const UNRECORDED: &str = "clock_";
 pub(crate) struct Clock {
     /// Gives the time before any correction.
     pub(super) read: Box<dyn Fn() -> i64>,
-    /// True for a clock that the caller chose.
+    /// True if the caller chose the clock, which is then not checked.
     pub(crate) is_skipped: bool,
     /// True if the operator vouches for the machine's clock.
     pub(super) is_trusted: bool,
-    /// How far it is ahead of the store's.
+    /// How far this clock is ahead of the store's.
     lead: i64,
-    /// True while merging goes by it all the same.
+    /// True while merging goes by this clock even if it is ahead of the store's.
     merges_ahead: bool,
     /// A time that the store's clock has reached.
     pub(super) reached: i64,
@@ -81,7 +82,7 @@ impl Clock {
         self.store_time().min(self.proven.unwrap_or(i64::MAX))
     }
 
-    /// For the status, if retention is far behind the clock.
+    /// A warning for the status, if retention is far behind the clock.
     pub(super) fn leap_warning(&self, settings: &Settings) -> Option<String> {
         self.describe_leap(settings, REPORTED_MICROS)
     }

@@ -34,7 +34,7 @@ use std::sync::Arc;
 const PREFETCH_BYTES: u64 = 32 << 20;
 /// Copies must not take the last of a disk, which the journal probably shares.
 const FREE_BYTES_MIN: u64 = 512 << 20;
-/// No such object exists. Deleting it shows whether originals could be deleted.
+/// The key of an object that never exists. Deleting it shows whether originals could be deleted.
 const PROBE_KEY: &str = "messages/delete-check";
 
 /// The keys and sizes of objects that could not be decoded, or are too large to copy. Once an object has another size,

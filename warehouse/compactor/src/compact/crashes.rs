@@ -13,7 +13,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Smaller pieces would be no better than the originals.
+/// After crashes, merges are cut into pieces of at least this size. Smaller ones would be no better than the originals.
 const PIECE_BYTES_MIN: u64 = 1 << 20;
 
 /// A complete pass leaves out an hour that has crashed it this often.

@@ -13,12 +13,12 @@ use std::collections::BTreeMap;
 /// How long a superseded manifest and its copies stay, in µs, for queries that are still running.
 pub(super) const GRACE_MICROS: i64 = HOUR;
 
-/// Which unused copies go.
+/// Which of the unused copies are deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Collect {
-    /// Those past the grace, if a manifest is too.
+    /// Those whose grace period is over, provided that a manifest's is over too.
     IfDue,
-    /// Those past the grace, and those that were never committed.
+    /// Those whose grace period is over, and those that were never committed.
     Now,
     /// All of them: their rows must not outlive the originals.
     WithoutGrace,

@@ -18,7 +18,8 @@ const DIRECTORY: &str = "catalog/leases";
 const RENEW_AHEAD_MICROS: i64 = 60 * SECOND;
 /// In a remote store, where a listing is paid for, the leases that are over are deleted in one of this many passes.
 const PASSES_A_CLEANUP: u64 = 12;
-/// Says until when a server counts as alive: for three of its intervals, within these bounds in µs.
+/// The object that says until when a server counts as alive: for three of its intervals, within the bounds in µs that
+/// follow.
 const SERVER_KEY: &str = "catalog/server.json";
 const ALIVE_MICROS: (i64, i64) = (5 * SECOND, 3 * HOUR);
 
@@ -40,7 +41,7 @@ pub(super) struct Lease {
     pub(super) removal_digest: u32,
     /// True from a crash or a failed pass until the next commit. Such a server must not keep the hosts from merging.
     pub(super) is_failing: bool,
-    /// In µs; 0 if this compactor does not take turns.
+    /// The time between passes, in µs; 0 if this compactor does not take turns.
     interval: i64,
     /// For the pass and each table, the start of the last interval that it tried to claim, and who got it.
     last: BTreeMap<Option<Table>, (i64, Holder)>,
@@ -126,7 +127,8 @@ impl Lease {
         Ok(self.table.is_some())
     }
 
-    /// Does without the lease of a table that needs no work. Whoever had it last is then no sign of a busy peer.
+    /// Takes no lease for a table that needs no work, and forgets who had it last, who is no longer a sign of a busy
+    /// peer.
     pub(super) fn skip_table(&mut self, table: Table) {
         self.last.remove(&Some(table));
     }
@@ -184,7 +186,7 @@ impl Lease {
         let directory = table.map_or(DIRECTORY.to_owned(), |table| format!("{DIRECTORY}/{}", table.name()));
         let key = format!("{directory}/{}", start.saturating_add(self.interval));
         let content = Bytes::from_static(if self.role == Role::Server { b"server" } else { b"" });
-        // Looking costs a twelfth of what a rejected write does.
+        // The lease is looked up first, which costs a twelfth of what a rejected write does.
         let holder = match storage.head(&key).await? {
             Some(lease) if lease.size > 0 => Holder::Server,
             None if storage.create(&key, content).await? => Holder::This,
@@ -198,7 +200,7 @@ impl Lease {
 async fn delete_old_leases(storage: &Storage, now: i64) -> Result<()> {
     let is_over = |name: &str| name.parse::<i64>().is_ok_and(|end| end <= now);
     let leases = storage.list(DIRECTORY).await?.into_iter().map(|meta| meta.location);
-    // The interval is taken, so nobody else would do its work.
+    // A failure here must not end the pass: the interval is taken, so nobody else would do its work.
     if let Err(error) = storage.delete(leases.filter(|path| path.filename().is_some_and(is_over)).collect()).await {
         tracing::warn!("warehouse: cannot delete the old leases in {DIRECTORY}: {error}");
     }

@@ -7,15 +7,17 @@ use bytes::Bytes;
 use metlog_store::{EARLIER_ONE_COPY_KEY, ONE_COPY_KEY};
 use std::time::Duration;
 
-/// By then an hour has been merged for the last time, unless rows come late.
+/// The default delay between the end of an hour and the replacement of its originals. By then an hour has been merged
+/// for the last time, unless rows come late.
 const REPLACE_AFTER: Duration = Duration::from_secs(30 * 60);
 
 /// What decides whether originals are replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Replacement {
-    /// [`super::Settings::replace_after`] alone.
+    /// Only [`super::Settings::replace_after`] decides.
     AsSet,
-    /// The warehouse's marker. It holds whether the last attempt to delete succeeded, if there was one.
+    /// The marker of a warehouse that keeps each row once decides. The value says whether the last attempt to delete
+    /// succeeded, if there was one.
     ByDefault(Option<bool>),
     /// The owner has opted out.
     Never,

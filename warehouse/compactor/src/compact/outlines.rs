@@ -63,7 +63,7 @@ impl Outlines {
         self.days.retain(|(of, day), _| *of != table || versions.newest(*day).is_some());
         for day in versions.days() {
             match self.refresh(storage, table, day, &versions).await {
-                // That server rebuilds it.
+                // The server that works on the table rebuilds a damaged manifest.
                 Err(Error::DamagedManifest(_)) => (),
                 other => other?,
             }

@@ -93,7 +93,8 @@ impl Compactor {
         status.tables = self.outlines.measure(&self.context, tables, &empty).await?;
         let total: u64 = status.tables.values().map(|table| table.bytes).sum();
         let cap = match self.context.settings.max_bytes.filter(|max_bytes| total > *max_bytes) {
-            // It would delete history to make room for originals that may go in the next pass.
+            // The size cap waits, since it would delete history to make room for originals that may go in the next
+            // pass.
             Some(_) if self.replacement == Replacement::ByDefault(Some(false)) => {
                 CapPlan::blocked_by(CapObstacle::CannotDelete)
             }

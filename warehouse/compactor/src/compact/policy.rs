@@ -13,9 +13,10 @@ use metlog_model::time::SECOND;
 /// Originals and copies of at least these sizes gain nothing from being merged with others.
 pub(super) const ORIGINAL_BYTES_MAX: u64 = 32 << 20;
 const COPY_BYTES_MAX: u64 = 16 << 20;
-/// An original with a search index is never merged from this size on …
+/// An original with a search index is never merged from this size on.
 pub(super) const STAYING_BYTES_MIN: u64 = 8 << 20;
-/// … and from this fraction of it on, neither alone nor while it could not be replaced. Smaller ones belong in daily objects.
+/// From this fraction of [`STAYING_BYTES_MIN`] on, an indexed original is not merged if it is alone, or while it could
+/// not be replaced. Smaller ones belong in daily objects.
 pub(super) const STAYING_FRACTION: u64 = 8;
 /// Inputs are divided evenly among as few jobs as keep each below about this size.
 pub(super) const JOB_BYTES: u64 = 2 * COPY_BYTES_MAX;
@@ -34,7 +35,7 @@ const PENDING_MICROS_MAX: i64 = 10 * 60 * SECOND;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Candidate {
     pub(super) size: u64,
-    /// In µs.
+    /// When it was stored, in µs.
     pub(super) stored_at: i64,
 }
 
@@ -125,7 +126,7 @@ fn divide(hour: &Situation, copies: &[usize], mut originals: Vec<usize>) -> Vec<
     ends.windows(2).map(job).collect()
 }
 
-/// 0, and where each job ends among inputs of these sizes.
+/// Where to cut inputs of these sizes into jobs: 0, followed by the position at which each job ends.
 fn cuts(sizes: &[u64], job_bytes: u64) -> Vec<usize> {
     let mut ends = vec![0];
     let mut bytes = 0;
@@ -149,7 +150,8 @@ pub(super) fn joins(replacements: &[Candidate], job_bytes: u64) -> Vec<Vec<usize
     ends.windows(2).map(|ends| chosen[ends[0]..ends[1]].to_vec()).filter(|inputs| inputs.len() >= 2).collect()
 }
 
-/// The bytes of originals for a job, after one that made a copy of this size from them; `None` if that tells nothing.
+/// How many bytes of originals the next job should take, after one that made a copy of this size from that many; `None`
+/// if that tells nothing.
 pub(super) fn job_bytes_after(original_bytes: u64, copy_bytes: u64) -> Option<u64> {
     let has_grown = copy_bytes > original_bytes + original_bytes / 2;
     (copy_bytes >= COPY_BYTES_MAX / 2)

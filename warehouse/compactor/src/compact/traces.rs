@@ -108,7 +108,7 @@ pub(super) async fn store_traces(context: &Context, mut entries: Vec<(String, i6
     }
     entries.sort_unstable();
     entries.dedup();
-    // Like those of segments, these numbers must grow: retiring one retires the unused ones below it.
+    // These numbers must grow like those of segments, because retiring one also retires the unused ones below it.
     let number =
         (context.now() / SECOND).unsigned_abs() << 24 | context.generator.borrow_mut().random_range(0..1_u64 << 24);
     let path = IndexPath { listener: REBUILT.to_owned(), level: 0, first: number, last: number };

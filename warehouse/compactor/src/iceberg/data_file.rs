@@ -13,9 +13,9 @@ pub(super) struct DataFile {
     pub(super) size: u64,
     /// Changes when rows are erased from the object.
     e_tag: Option<String>,
-    /// `None` in the unknown partition.
+    /// The hour of its partition; `None` in the unknown partition.
     pub(super) hour: Option<i64>,
-    /// `None` if its footer cannot be decoded.
+    /// The number of its rows; `None` if its footer cannot be decoded.
     pub(super) rows: Option<i64>,
     /// Its first and last time. They must be exact: Spark answers `min` and `max` with them.
     pub(super) times: Option<(i64, i64)>,

@@ -31,7 +31,7 @@ pub(crate) struct ManifestFile {
     pub(super) bytes: u64,
 }
 
-/// `url` is the warehouse's.
+/// Encodes a manifest of these files. `url` is the warehouse's.
 pub(super) fn encode_manifest(url: &str, schema: &TableSchema, files: &[DataFile]) -> Result<Bytes, ArrowError> {
     let bounds = |time: i64| json!([{"key": schema.time_id, "value": hex::encode(time.to_le_bytes())}]);
     let entry = |file: &DataFile| {
@@ -61,7 +61,7 @@ pub(super) fn encode_manifest(url: &str, schema: &TableSchema, files: &[DataFile
     avro::encode(include_str!("manifest_entry.avsc"), &header, &files, &entries)
 }
 
-/// `url` is that of the manifests' directory.
+/// Encodes a manifest list. `url` is that of the manifests' directory.
 pub(super) fn encode_list(url: &str, version: u64, manifests: &[ManifestFile]) -> Result<Bytes, ArrowError> {
     let entry = |manifest: &ManifestFile| {
         let summary = |bound: fn(Hour) -> String| {

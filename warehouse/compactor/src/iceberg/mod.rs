@@ -31,11 +31,11 @@ use std::collections::{BTreeMap, HashMap};
 
 /// Holds the newest version's number, for engines that need no catalog.
 const VERSION_HINT: &str = "version-hint.text";
-/// No more versions are kept, however short the interval between passes.
+/// At most this many versions are kept, however short the interval between passes.
 const VERSIONS_MAX: usize = 100;
 
 impl ManifestFile {
-    /// `None` for the unknown partition.
+    /// The day that this manifest is for; `None` for the unknown partition.
     pub(crate) fn day(&self) -> Option<Day> {
         self.hours.map(|(first, _)| Hour(first).into())
     }

@@ -37,7 +37,8 @@ pub fn needs_text(pattern_of_shape: &str) -> bool {
     pattern_of_shape.contains('0')
 }
 
-/// Remembers the last shape: stored rows are sorted by it, and a failure often repeats its message.
+/// Finds the patterns of texts. It remembers the last shape: stored rows are sorted by it, and a failure often repeats
+/// its message.
 #[derive(Default)]
 struct Finder {
     scanner: Scanner,
@@ -127,7 +128,8 @@ fn remark(rest: &[u8]) -> usize {
     unit.map_or(0, |end| " (".len() + length + end + 1)
 }
 
-/// Other scripts are copied as they are, since some have no spaces between a number and the words around it.
+/// True for an ASCII letter or digit. Other scripts are copied as they are, since some have no spaces between a number
+/// and the words around it.
 fn is_letter_or_digit(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_'
 }
@@ -197,7 +199,7 @@ fn hexadecimal_address(bytes: &[u8]) -> Option<usize> {
     (colons >= 2 && !bytes.get(length).is_some_and(|next| is_letter_or_digit(*next))).then_some(length)
 }
 
-/// Dotted names of classes and settings are not host names, so a port or the last label decides.
+/// True for a host name. Dotted names of classes and settings look alike, so a port or the last label decides.
 fn is_host(word: &[u8], rest: &[u8]) -> bool {
     let has_port = matches!(rest, [b':', b'0'..=b'9', ..]) && !word.iter().any(u8::is_ascii_uppercase);
     let mut labels = word.rsplit(|byte| *byte == b'.');

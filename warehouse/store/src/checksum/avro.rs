@@ -26,7 +26,7 @@ pub fn add_to_avro(file: &[u8]) -> Result<Bytes, Damage> {
 pub fn check_avro(file: &[u8]) -> Result<Integrity, Damage> {
     let header = file.strip_prefix(MAGIC).and_then(|header| header.split_at_checked(ENTRY.len() + 8));
     let (stored, rest) = header.ok_or(Damage::NotAvro)?;
-    // What is nearly this entry is a damaged one.
+    // Bytes that nearly equal the entry are a damaged entry, not a file without a checksum.
     if stored.iter().zip(ENTRY).filter(|(found, expected)| found != expected).count() > 2 {
         return Ok(Integrity::NoChecksum);
     }

@@ -20,7 +20,8 @@ use std::ops::Range;
 
 /// A read is rounded out to whole blocks, and the table takes a 2,048th of the object.
 const BLOCK_BYTES: u64 = 8 << 10;
-/// Names the format. Anything that has half of these bytes is a damaged mark, so another format needs an unlike one.
+/// The bytes that name the format of the checksums. Anything that matches half of them counts as a damaged mark, so
+/// another format needs a very different one.
 const MARK: &[u8; 16] = b"metlog:crc32c:1\0";
 const CHECKSUM_BYTES: u64 = 4;
 const LOCATOR_BYTES: u64 = 8 + CHECKSUM_BYTES + MARK.len() as u64;
@@ -37,7 +38,7 @@ struct Blocks {
     body_size: u64,
     size: u64,
     of_body: Box<[u32]>,
-    /// All that follows the body counts as one more block.
+    /// The checksum of all that follows the body, which counts as one more block.
     of_rest: u32,
 }
 
@@ -118,7 +119,7 @@ impl Checksums {
         }
     }
 
-    /// What it means that a range passes.
+    /// What a range that passes the check is known to be: verified, or merely without a checksum.
     pub fn integrity(&self) -> Integrity {
         if self.0.is_some() { Integrity::Verified } else { Integrity::NoChecksum }
     }

@@ -30,7 +30,7 @@ const DEPTH_MAX: usize = 32;
 struct Field<'b> {
     id: i16,
     kind: u8,
-    /// Still encoded.
+    /// The field's value, still encoded.
     value: &'b [u8],
 }
 
@@ -47,7 +47,7 @@ impl<'b> Footer<'b> {
         (is_complete && input.0.is_empty()).then_some(Footer(fields))
     }
 
-    /// A key without a value has the empty one.
+    /// The footer's key-values. A key without a value gets the empty text.
     pub(super) fn key_values(&self) -> Option<Vec<(String, String)>> {
         let Some(list) = self.0.iter().find(|field| field.id == KEY_VALUES) else { return Some(Vec::new()) };
         let mut input = Input(list.value);

@@ -20,13 +20,13 @@ static PATTERN: LazyLock<Regex> = LazyLock::new(|| Regex::new(SHAPES).expect("a 
 
 /// The parts of a URL as it was typed, which may be invalid because of a character in its password.
 pub(super) struct UrlParts<'u> {
-    /// With `://`.
+    /// The scheme, including `://`.
     scheme: &'u str,
     /// `name:password`.
     pub(super) user: &'u str,
     /// The host and the path.
     pub(super) location: &'u str,
-    /// With the fragment.
+    /// The query, including the fragment.
     pub(super) query: &'u str,
 }
 
@@ -52,7 +52,7 @@ pub fn without_credentials(url: &str) -> String {
     let UrlParts { scheme, user, location, .. } = UrlParts::of(url);
     match scheme {
         "" | "file://" => url.to_owned(),
-        // There, the name is the container.
+        // In Azure's URLs, the part before `@` names the container, and is no credential.
         "az://" | "abfs://" | "abfss://" if !user.is_empty() && !user.contains(':') => {
             format!("{scheme}{user}@{location}")
         }

@@ -17,7 +17,8 @@ pub struct Leaf<'a> {
 /// The strings of one row.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Cell<'a> {
-    /// One more than there are strings. The first corresponds to the start of `bytes`.
+    /// The offsets of the strings, of which there is one more than strings. The first corresponds to the start of
+    /// `bytes`.
     offsets: &'a [i32],
     pub bytes: &'a [u8],
 }

@@ -7,7 +7,7 @@ use parquet::errors::Result;
 use parquet::file::properties::WriterProperties;
 use parquet::schema::types::ColumnDescPtr;
 
-/// Reading any row means decompressing the dictionary.
+/// The largest dictionary. It is kept small because reading any row means decompressing it.
 const DICTIONARY_BYTES_MAX: usize = 2 << 20;
 /// Unless the dictionary is this many times smaller than the plain values, zstd does better with those.
 const DICTIONARY_GAIN_MIN: usize = 4;

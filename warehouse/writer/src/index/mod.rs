@@ -21,7 +21,7 @@ use texts::Texts;
 /// One column of a row group.
 pub struct Column<'a> {
     pub field: &'a Field,
-    /// By batch.
+    /// The column's array in each batch.
     pub arrays: Vec<&'a dyn Array>,
     pub maps: Option<Maps<'a>>,
 }
@@ -78,7 +78,7 @@ impl Index {
         }
     }
 
-    /// The section. The columns' maps must be in the order of the rows by now.
+    /// Builds the row group's section of the index. The columns' maps must be in the order of the rows by now.
     pub fn finish(self, columns: &[Column<'_>], rows: &Rows) -> Result<Vec<u8>> {
         let mut section = Builder::new(rows.len());
         let mut postings = Postings::default();

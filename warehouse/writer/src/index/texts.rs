@@ -10,7 +10,8 @@ use parquet::errors::Result;
 
 /// Shapes are worth sorting by and storing if the distinct ones take at most this fraction of the texts.
 const SHAPES_FRACTION: usize = 8;
-/// The first shapes are all new, so they are given up early only at this much excess.
+/// The first shapes are all new, so collecting them is given up early only once they exceed their fraction by this
+/// much.
 const EXCESS_BYTES_MAX: usize = 1 << 20;
 
 /// Texts as a dictionary and a code for each row.
@@ -55,7 +56,7 @@ impl Coded {
 /// What the index needs of the payloads, with the rows by number.
 pub struct Texts {
     keys: Lists<u64>,
-    /// `None` if they have few rows each.
+    /// The shapes of the texts; `None` if too few rows share each.
     pub shapes: Option<Coded>,
 }
 

@@ -53,9 +53,9 @@ pub struct Reloader {
     /// Locked for a whole reload.
     running: Mutex<Running>,
     pending: Mutex<Pending>,
-    /// Until it starts.
+    /// The handler of SIGHUP, which is kept here until reloading starts.
     hang_ups: Mutex<Option<Signal>>,
-    /// Likewise.
+    /// The local sockets for requests to reload, which are kept here until reloading starts.
     sockets: Mutex<Option<local::Sockets>>,
 }
 

@@ -35,7 +35,7 @@ pub(crate) trait HotSnapshot: Send + Sync {
     fn first_segment(&self) -> u64;
     /// The number of a table's batches.
     fn batches(&self, table: Table) -> usize;
-    /// How many segments are cold.
+    /// How many segments are cold: their rows are no longer in memory, and must be decoded from the journal.
     fn cold(&self) -> usize;
     /// The next rows in memory that a request asks for.
     fn rows(&self, request: Request) -> BoxFuture<'_, Result<HotReply, ArrowError>>;

@@ -171,7 +171,7 @@ fn split(first: Option<Place>, end: usize, cold: usize, parts_max: usize) -> Vec
 #[derive(Debug)]
 pub(crate) struct Columns {
     table: Table,
-    /// After projection.
+    /// The columns of the output, after projection.
     pub(crate) schema: SchemaRef,
     /// Indices into the table's columns followed by the partition columns.
     asked: Vec<usize>,
@@ -221,7 +221,7 @@ impl Columns {
 struct Partition {
     hot: Arc<HotView>,
     columns: Arc<Columns>,
-    /// For all batches.
+    /// The request for the rows of all batches, of which each part reads some.
     request: Request,
     part: Part,
 }

@@ -45,7 +45,7 @@ pub(crate) struct Request {
 #[derive(Debug)]
 pub(crate) struct HotReply {
     pub(crate) rows: RecordBatch,
-    /// Where to go on, unless these are all.
+    /// Where the next request goes on; `None` if no rows are left.
     pub(crate) next: Option<Place>,
 }
 

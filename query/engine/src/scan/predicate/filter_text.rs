@@ -8,7 +8,7 @@ use datafusion::logical_expr::Operator;
 use metlog_model::table::Table;
 use metlog_model::time::{TIMESTAMP_END, TIMESTAMP_MIN, rfc3339};
 
-/// The map of a message.
+/// The column with a message's fields.
 const FIELDS: &str = "fields";
 /// The most filters that are sent with one scan.
 const FILTERS_MAX: usize = 8;

@@ -9,7 +9,7 @@ use datafusion::logical_expr::Operator;
 use metlog_read::hot::pushdown::{Cast, Condition, Number, Operand, Order, Pushdown, TESTS_MAX, Test, TextTest};
 use std::collections::BTreeSet;
 
-/// These bound the request, and the work that it causes in a listener.
+/// This and the following limits bound the request, and the work that it causes in a listener.
 const BYTES_MAX: usize = 64 << 10;
 const DEPTH_MAX: usize = 12;
 

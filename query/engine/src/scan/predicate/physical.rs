@@ -6,7 +6,8 @@ use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, LikeE
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use std::sync::Arc;
 
-/// [`Predicate::Unknown`] for `and`, `or` and `not`, which the caller takes apart itself.
+/// The predicate for a physical expression. It is [`Predicate::Unknown`] for `and`, `or` and `not`, which the caller
+/// takes apart itself.
 pub(crate) fn predicate(expr: &Arc<dyn PhysicalExpr>) -> Predicate {
     logical(expr).map_or(Predicate::Unknown, |expr| Predicate::of(&expr))
 }

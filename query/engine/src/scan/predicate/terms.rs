@@ -41,9 +41,10 @@ pub(crate) enum Lookup {
 /// Some keys of a part of a text.
 #[derive(Debug, Clone)]
 pub(crate) struct TextKeys {
-    /// For an index beside its object.
+    /// The keys to look up in an index that lies beside its object.
     pub(crate) all: Vec<u64>,
-    /// For an index inside its object. It is empty if the part has no ID.
+    /// The keys to look up in an index inside its object, which has only those of IDs. It is empty if the part has no
+    /// ID.
     pub(crate) of_ids: Vec<u64>,
 }
 

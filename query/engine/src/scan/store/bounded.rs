@@ -36,7 +36,7 @@ impl Bounded {
         Bounded { store, survey: Some(survey) }
     }
 
-    /// The timeout applies per step, since there may be many.
+    /// Applies the timeout to each step of a listing instead of the whole, since there may be many objects.
     fn in_steps(&self, listing: BoxStream<'static, Result<ObjectMeta>>) -> BoxStream<'static, Result<ObjectMeta>> {
         let steps = listing.ready_chunks(OBJECTS_A_STEP);
         let steps = stream::try_unfold((steps, Arc::clone(&self.store)), |(mut steps, store)| async move {

@@ -35,7 +35,7 @@ struct State {
     has_old_listing: bool,
     /// The listeners whose unstored rows are missing, and why.
     listeners: BTreeMap<String, String>,
-    /// Why there may be more of them.
+    /// Why discovery failed, so that further listeners may be missing.
     discovery_error: Option<String>,
 }
 
@@ -60,7 +60,7 @@ impl State {
     }
 }
 
-/// A single line, since it goes into a header.
+/// An error as a single line, since it goes into a header.
 fn line(error: &dyn Display) -> String {
     error.to_string().lines().next().unwrap_or_default().chars().take(200).collect()
 }

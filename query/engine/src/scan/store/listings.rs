@@ -41,7 +41,7 @@ pub(crate) struct Listing {
     pub(crate) objects: Vec<Arc<Object>>,
     /// Those of `objects`, and of their side objects, that daily objects repeat.
     pub(crate) daily: Vec<DailyPart>,
-    /// What should be among `objects`.
+    /// The objects that should be among `objects`, and are missing or damaged.
     pub(crate) losses: Vec<Loss>,
     pub(crate) index_demands: Option<Arc<IndexDemands>>,
     /// For a listing of a table, the `TableView::epoch` that it was made in.
@@ -49,7 +49,7 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    /// An empty listing takes room too.
+    /// The size of the listing in the cache. An empty one takes room too.
     fn entries(&self) -> usize {
         1 + self.directories.len() + self.files.len() + self.objects.len()
     }
@@ -81,7 +81,7 @@ impl Progress {
 #[derive(Debug)]
 struct Kept {
     made: Instant,
-    /// At the time of listing.
+    /// The listeners' progress when the listing was made.
     progress: Arc<Progress>,
     listing: Arc<Listing>,
 }

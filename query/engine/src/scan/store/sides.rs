@@ -17,7 +17,7 @@ pub(crate) enum Stage {
     Returning,
 }
 
-/// Shared by all attempts of a query.
+/// The side objects that could not be read. All attempts of a query share this.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct FailedSides(Arc<Mutex<State>>);
 
@@ -46,7 +46,8 @@ impl FailedSides {
         state.stage == Stage::Returning
     }
 
-    /// An attempt ends at its first failure, so there may be more: after any, the last attempt reads only rows.
+    /// True if the query may read this side object. An attempt ends at its first failure, so others may be bad too:
+    /// after any failure, the last attempt reads no side objects.
     pub(crate) fn allows(&self, side: &Path) -> bool {
         let state = self.state();
         state.failed.is_empty() || (state.stage == Stage::Early && !state.failed.contains(side))

@@ -14,7 +14,7 @@ pub(super) fn ending(id: &str) -> u32 {
     id_number(id.get(id.len().saturating_sub(8)..).unwrap_or_default()) as u32
 }
 
-/// Sorted.
+/// The [`ending`]s of all ids in an object, sorted.
 struct Endings(Box<[u32]>);
 
 impl FileMetadata for Endings {

@@ -98,7 +98,7 @@ impl Ladder {
         self.bounds[self.step(value)]
     }
 
-    /// Likewise, and notes that this bucket is needed.
+    /// Returns the bound of the bucket that holds a value, and notes that this bucket is needed.
     pub(super) fn admit(&mut self, value: f64) -> f64 {
         let step = self.step(value);
         self.used.insert(step);

@@ -53,7 +53,7 @@ pub(super) struct Reading<'s> {
     pub(super) has_values: bool,
     /// In milliseconds.
     pub(super) now: i64,
-    /// `statsd.idle_after`, likewise.
+    /// `statsd.idle_after`, in milliseconds.
     pub(super) idle_after: i64,
 }
 

@@ -85,11 +85,11 @@ impl Cells {
 /// Where the rows of a histogram are cut into buckets.
 #[derive(Clone, PartialEq)]
 pub(super) enum Bounds {
-    /// At those of its sender, and at infinity.
+    /// At the bounds that its sender declared, and at infinity.
     Declared(Vec<f64>),
-    /// At those of the [`Ladder`].
+    /// At the bounds of the [`Ladder`].
     Any,
-    /// Likewise, unless newer rows with its name tell which it had.
+    /// At the bounds of the [`Ladder`], unless newer rows with its name tell which bounds its sender declared.
     Lost,
 }
 

@@ -61,7 +61,7 @@ impl Searched {
         Searched { request: request.clone(), table, name, others: "true".to_owned() }
     }
 
-    /// The same with an SQL condition besides the filter and the time range.
+    /// This search, with an SQL condition besides the filter and the time range.
     pub(crate) fn and(self, others: String) -> Searched {
         Searched { others, ..self }
     }

@@ -175,7 +175,7 @@ impl Draft {
         self.finish(request, target)
     }
 
-    /// The same for deleting.
+    /// Deletes the item, and returns where to go next; `None` if the form must be shown again.
     pub(in crate::view) async fn delete(&mut self, request: &RequestContext, library: &Library) -> Option<Redirect> {
         let (name, base) = self.base()?;
         let deleted = library.change(self.kind, name, base, None, &request.rights).await;

@@ -115,7 +115,7 @@ pub(super) fn marks(deploys: &[Deploy]) -> Markup {
     html! { span hidden data-deploys=(for_charts(deploys)) {} }
 }
 
-/// The same for the charts of any other page, of each `service` that is given, or of all.
+/// The deploys that the charts of any other page mark, as JSON: those of each `service` that is given, or of all.
 pub(super) async fn as_json(request: RequestContext) -> Response {
     let services: Vec<&str> = request.all("service").collect();
     let activity = Activity::new(&request, services.first().copied().filter(|_| services.len() == 1));

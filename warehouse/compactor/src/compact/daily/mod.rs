@@ -33,7 +33,7 @@ const STAGE_MICROS: i64 = 30 * SECOND;
 
 /// What a daily object needs.
 enum Change {
-    /// From these merged objects.
+    /// It is built from these merged objects.
     Build(Vec<(Hour, MergedId)>),
     Drop,
 }
@@ -97,7 +97,7 @@ impl DailyBuilder<'_> {
         let (table, day) = key;
         let now = self.context.now();
         let mut changes = Vec::new();
-        // Its daily object may be the last that has the lost rows.
+        // A day with losses is left alone: its daily object may be the last that has the lost rows.
         if manifest.has_losses() {
             return changes;
         }
@@ -132,7 +132,8 @@ impl DailyBuilder<'_> {
                 && !self.skipped.contains(&attempt(key, kind, manifest));
             // If a part has its search index in a side object, that index moves into the daily object.
             let index_size = |merged: &Merged| if kind.0.is_none() { side_size(merged, Side::Search) } else { 0 };
-            // Generous, since one that turns out too large would be dropped and built again by turns.
+            // The estimate is generous, since an object that turns out too large would be dropped and built again by
+            // turns.
             let estimate = 2 * parts.iter().map(|(_, it)| size(it) + index_size(it)).sum::<u64>();
             let bytes = stored.map_or(0, StoredDaily::bytes);
             if is_due && estimate <= room && !self.context.is_low_on_disk() {
@@ -216,7 +217,8 @@ impl DailyBuilder<'_> {
         Ok(())
     }
 
-    /// A merged object, with its version if an erasure could overwrite it. Looking before reading errs on the safe side.
+    /// A merged object, with its version if an erasure could overwrite it. The version is taken before the object is
+    /// read, so a change in between makes the result look stale, never fresh.
     async fn current_version(&self, table: Table, hour: Hour, merged: &Merged) -> Result<(Object, Option<u32>)> {
         let resolver = Resolver { storage: &self.context.storage, table, hot: None };
         if merged.state != State::Replaced {

@@ -24,9 +24,9 @@ use metlog_model::time::{Hour, SECOND};
 use object_store::path::Path;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A round ends after this many µs, which bounds the work that a kill or a conflict wastes …
+/// A round ends after this many µs, which bounds the work that a kill or a conflict wastes.
 const ROUND_MICROS: i64 = 30 * SECOND;
-/// … or when its actions name this many objects, which bounds memory.
+/// A round also ends when its actions name this many objects, which bounds memory.
 const ROUND_OBJECTS_MAX: usize = 50_000;
 /// A round plans no further hour once it has this many jobs.
 const ROUND_JOBS: usize = 64;
@@ -83,7 +83,7 @@ impl<'j> DayJob<'j> {
         }
     }
 
-    /// `exists` tells whether the table has a directory for the day.
+    /// Works on the day. `exists` tells whether the table has a directory for it.
     pub(super) async fn run(mut self, versions: &Versions, exists: bool) -> Result<()> {
         // Boxed, like other large futures, to spare the stack.
         match Box::pin(self.run_rounds(versions, exists)).await {
@@ -167,7 +167,7 @@ impl<'j> DayJob<'j> {
         self.count_committed(&manifest);
         let started = self.compactor.context.now();
         self.compactor.lease.renew(&storage, started).await?;
-        // A fast clock must not hold a day for longer.
+        // A hold that ends too far ahead is ignored: a fast clock must not hold a day for longer.
         let is_held = (started + 1..=started + HOLD_MICROS + CLOCK_LEAD_MICROS).contains(&manifest.held_until);
         if (is_held && !self.ignores_hold) || self.compactor.lease.has_lost_table() {
             queue.clear();

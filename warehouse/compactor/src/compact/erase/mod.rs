@@ -107,8 +107,8 @@ struct Eraser<'a> {
 }
 
 impl Eraser<'_> {
-    /// `before` is the unknown partition's manifest from before the hours were erased. Fails if rows were being moved
-    /// then, or have been since.
+    /// Erases the rows from the unknown partition. `before` is its manifest from before the hours were erased. Fails if
+    /// rows were being moved then, or have been since.
     async fn erase_unpartitioned(&self, before: &Manifest, report: &mut Report) -> Result<()> {
         let Eraser { context, freed, table, filter } = *self;
         let unpartitioned = context.list_unpartitioned(table).await?;

@@ -45,7 +45,7 @@ pub enum CapObstacle {
     CannotDelete,
 }
 
-// Without sizes, so that a server logs it once and not after every pass.
+// The text has no sizes, so that it stays the same, and a server logs it once and not after every pass.
 impl fmt::Display for CapObstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the size cap `warehouse.max_bytes` cannot be met: ")?;
@@ -93,7 +93,7 @@ struct Inventory {
     /// The objects of the unknown partitions and of the trace index, each with the hours that it has rows of.
     unpartitioned: Vec<(Listed, BTreeSet<Hour>)>,
     index: Vec<(ObjectMeta, BTreeSet<Hour>)>,
-    /// The sizes of those that cannot be decoded, by key.
+    /// The sizes of the objects that cannot be decoded, by key.
     unreadable: BTreeMap<String, u64>,
     /// The last day of each table that has no object in the current hour.
     idle: Vec<(Table, Day)>,

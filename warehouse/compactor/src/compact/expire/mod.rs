@@ -37,7 +37,8 @@ pub(super) struct Expirer<'a> {
 }
 
 impl Expirer<'_> {
-    /// How the rows that have expired or are being erased go, if there are any. Their copies leave `manifest`.
+    /// The action that removes an hour's expired or erased rows, if there are any. Their copies are taken out of
+    /// `manifest`.
     pub(super) async fn plan(
         &mut self,
         manifest: &mut Manifest,

@@ -16,7 +16,7 @@ use metlog_model::time::Hour;
 use metlog_store::checksum::{check_json, decode_json, encode_json};
 use object_store::path::Path;
 
-/// Has a [`Cover`] of the partition's objects.
+/// The name of a partition's inventory, which holds a [`Cover`] of its objects.
 const INVENTORY: &str = "objects.json";
 /// Begins the name of an object with a hash of eight bytes for each erased row. The name ends in its checksum.
 const ERASED: &str = "erased-";
@@ -42,7 +42,8 @@ pub(in crate::compact) fn is_damaged(name: &str, content: &[u8]) -> bool {
     }
 }
 
-/// The objects that a partition had, for a manifest that has never listed it.
+/// Reads the inventory: the objects that a partition had. It stands in for a manifest that has never listed the
+/// partition.
 pub(in crate::compact) async fn read_inventory(storage: &Storage, table: Table, partition: Partition) -> Result<Cover> {
     let content = storage.get(&storage.path(&inventory_key(table, partition))).await?;
     Ok(content.and_then(|content| decode_json(&content).ok()).unwrap_or_default())
@@ -115,8 +116,8 @@ pub(in crate::compact) struct DayHistory<'a> {
 }
 
 impl DayHistory<'_> {
-    /// Has the hours that `manifest` has never listed expect the objects in their inventories, and notes
-    /// which inventories are gone.
+    /// Makes each hour that `manifest` has never listed expect the objects in its inventory, and notes which
+    /// inventories are gone.
     pub(in crate::compact) async fn recall_inventories(&self, manifest: &mut Manifest) -> Result<()> {
         let storage = &self.context.storage;
         let stored = storage.list(&self.day.directory(&layout::history(self.table))).await?;

@@ -73,7 +73,8 @@ impl IndexKeeper<'_> {
         UnpartitionedKeeper { context: self.context, freed: self.freed, outlines: self.outlines }
     }
 
-    /// Adds these traces to the index, each for an hour, and has lookups expect them.
+    /// Adds these traces to the index, each for an hour, and records in the catalog that lookups must find the new
+    /// entries.
     pub(in crate::compact) async fn index_traces(&mut self, entries: Vec<(String, i64)>) -> Result<()> {
         let added = store_traces(self.context, entries).await?;
         if !added.is_empty() {
@@ -88,8 +89,9 @@ impl IndexKeeper<'_> {
         Ok(covered_segments(&paths.collect::<Vec<_>>()))
     }
 
-    /// Has the catalog expect what the index covers now, and the `noted` segments with spans. Returns its gaps.
-    /// Unless it is `thorough`, it spares the requests if there is no index: lookups then search all spans anyway.
+    /// Records in the catalog that the index must cover what it covers now, and the `noted` segments with spans.
+    /// Returns its gaps. Unless it is `thorough`, it spares the requests if there is no index: lookups then search all
+    /// spans anyway.
     pub(in crate::compact) async fn survey(&mut self, noted: &Cover, thorough: bool) -> Result<Cover> {
         self.index_health.is_comparison_due = false;
         let mut seen = self.list_indexed_segments().await?;
@@ -156,7 +158,7 @@ impl IndexKeeper<'_> {
         self.unpartitioned().change(Table::Spans, &Cover::default(), record).await
     }
 
-    /// Lets the index do without these segments.
+    /// Records that the index no longer needs to cover these segments.
     pub(in crate::compact) async fn retire(&mut self, segments: &Cover) -> Result<()> {
         let retire = |manifest: &mut Manifest| {
             manifest.indexed.retire(segments);

@@ -40,7 +40,7 @@ impl RowRescuer<'_> {
     ) -> Result<()> {
         let state = manifest.hour(hour);
         match action {
-            // Those that are all there are the ones that were merged.
+            // If all inputs are there unchanged, they are the ones that were merged, and have no rows of their own.
             Action::Replace(listing) => {
                 for merged in state.merged.iter().filter(|it| it.state == State::Replacing && !it.is_intact(listing)) {
                     let originals = merged.inputs_in(listing).filter(|it| Kind::from(&it.path) == Kind::Original);
@@ -81,13 +81,14 @@ impl RowRescuer<'_> {
             merged.replacement_in(listing).map_or_else(|| resolver.copy(hour, merged).meta, |it| it.meta.clone());
         let is_doubled = |input: &Listed| manifest.hour(hour).losses.doubled.contains(&input.path);
         let rows = match rows_of(self.context, self.table, vec![holder.clone()]).await {
-            // The replacement finds that out itself.
+            // A damaged object is left to the replacement, which notices the damage itself.
             Err(Error::Parquet(_)) if merged.state == State::Replacing => return Ok(()),
-            // The next round records the damage, and then these are the last good copies.
+            // The next round records the damage, and then the inputs are the last good copies of the rows.
             rows => self.context.skip_unreadable(&holder, rows, self.report)?.ok_or(Error::Conflict)?,
         };
         let mut rows = with_erased(&self.context.storage, rows, self.table, hour).await?;
-        // These are the very inputs, so the rows that it lacks were erased from it, even if no history tells.
+        // These are the very inputs that were merged, so the rows that the replacement lacks were erased from it, even
+        // if no history tells.
         if holder.size != merged.size && merged.is_intact(listing) {
             return Ok(());
         }
@@ -100,7 +101,7 @@ impl RowRescuer<'_> {
             let (meta, bytes) = downloads.try_next().await?.ok_or(Error::Conflict)?;
             let path = ObjectPath { listener: format!("{KEPT}{:08x}", crc32c::crc32c(&bytes)), ..input.path.clone() };
             let mut rest = self.context.codec.erase(&input.path, bytes.clone(), &rows.repeats());
-            // They may have been kept before, or belong to another replacement.
+            // The rows may have been rescued before, or belong to another replacement.
             if matches!(rest, Ok((_, 1..))) && !std::mem::replace(&mut has_whole_hour, true) {
                 let needs_copy = |it: &Merged| it.state == State::Replacing && it.replacement_in(listing).is_none();
                 let objects = resolver.resolve(manifest, hour, listing, needs_copy)?;

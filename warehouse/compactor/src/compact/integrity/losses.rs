@@ -17,7 +17,7 @@ use object_store::ObjectMeta;
 use object_store::path::Path;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Up to this many originals may stay unmerged, so that nothing else would read them.
+/// An hour with up to this many originals may stay unmerged, so that no merge would notice their damage.
 const FEW_ORIGINALS: usize = 2;
 
 /// Compares listings with manifests, to find the objects that are missing or damaged.
@@ -42,7 +42,8 @@ impl Surveyor<'_> {
             self.check_footers(state, listing, unreadable).await?;
         }
         let mut unknown = state.find_unknown(&self.context.storage, listing).await?;
-        // A replacement of an earlier release has only its rows to tell its inputs by, whenever they return.
+        // A replacement of an earlier release does not name its inputs. If they return, only comparing the rows can
+        // tell them.
         let is_new = |path| !state.unmerged.contains(path) && !state.merged.iter().any(|it| it.cover.contains(path));
         let has_new = state.merged.iter().any(|merged| !merged.knows_originals())
             && listing.iter().any(|object| Kind::from(&object.path) == Kind::Original && is_new(&object.path));

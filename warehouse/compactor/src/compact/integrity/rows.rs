@@ -20,7 +20,7 @@ pub(in crate::compact) struct RowSet(Vec<u64>);
 /// Matches a row as often as a [`RowSet`] has it.
 pub(in crate::compact) struct Repeats<'s> {
     set: &'s RowSet,
-    /// By the position of a hash's first occurrence.
+    /// How often each hash has matched, by the position of its first occurrence in the set.
     matched: RefCell<HashMap<usize, usize>>,
 }
 
@@ -31,7 +31,7 @@ impl RowSet {
         self
     }
 
-    /// A filter for one object.
+    /// A filter that matches the rows of this set. It counts its matches, so each object needs a new one.
     pub(in crate::compact) fn repeats(&self) -> Repeats<'_> {
         Repeats { set: self, matched: RefCell::default() }
     }

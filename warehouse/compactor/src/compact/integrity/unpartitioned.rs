@@ -13,7 +13,7 @@ use object_store::path::Path;
 use std::collections::BTreeSet;
 
 const ATTEMPTS_MAX: usize = 8;
-/// A reader whose version is gone lists them again.
+/// How many versions of the manifest are kept. A reader whose version is gone lists the versions again.
 const VERSIONS_KEPT: usize = 3;
 
 /// The newest manifest of a table's unknown partition. A damaged one is rebuilt.
@@ -34,7 +34,7 @@ pub(in crate::compact) async fn commit_unpartitioned(
 ) -> Result<()> {
     let versions = catalog::commit(storage, table, Day::UNPARTITIONED, manifest).await?;
     let old = versions.all(Day::UNPARTITIONED).rev().skip(VERSIONS_KEPT);
-    // They only take up space.
+    // A failure is ignored, since old versions only take up space.
     let _ = storage.delete(old.map(|(_, meta)| meta.location.clone()).collect()).await;
     Ok(())
 }

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, Copy)]
 enum Input {
-    /// Its position in the hour's listing.
+    /// An original, by its position in the hour's listing.
     Original(usize),
     Copy(MergedId),
 }
@@ -40,7 +40,7 @@ pub(super) struct Merges {
 /// Objects that may be merged with each other.
 #[derive(Default)]
 struct Candidates<'s> {
-    /// Their positions in the listing.
+    /// The originals, by their positions in the listing.
     originals: Vec<usize>,
     copies: Vec<&'s Merged>,
     /// True if the hour has a merged object, and can be sealed once these are merged too.
@@ -161,7 +161,8 @@ impl HourMerger<'_> {
         Ok(jobs.iter().map(pretend).collect())
     }
 
-    /// Enters the copies in `state`, taking a result for each job. Returns true if inputs are left.
+    /// Enters the copies that the jobs have made in `state`, taking a result for each job. Returns true if inputs are
+    /// left.
     pub(super) async fn enter(
         &mut self,
         state: &mut HourState,

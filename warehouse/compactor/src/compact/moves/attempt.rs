@@ -37,7 +37,8 @@ fn staged_key(table: Table, attempt: MergedId, partition: Partition) -> String {
 }
 
 impl Mover<'_> {
-    /// `manifest` was read before the `sources`, so a commit in between, such as an erasure's, makes this fail.
+    /// Carries out one attempt at a move. `manifest` was read before the `sources`, so a commit in between, such as an
+    /// erasure's, makes this fail.
     pub(super) async fn carry_out(
         &mut self,
         table: Table,
@@ -150,7 +151,7 @@ impl Mover<'_> {
     async fn publish_piece(&self, table: Table, planned: &Move, partition: Partition) -> Result<()> {
         let path = planned.id.piece(table, partition);
         let key = path.key();
-        // `None` if it does not exist.
+        // Gives `None` if the piece does not exist.
         let is_sound = async || {
             let content = self.context.storage.get(&self.context.storage.path(&key)).await?;
             Result::Ok(content.map(|content| self.context.codec.check(&content).is_ok()))

@@ -19,7 +19,7 @@ pub(super) type RowsByDay = BTreeMap<i64, u64>;
 
 const YEAR_DAYS: i64 = 366;
 
-/// How many rows of a day that is this many days old it takes to create its partitions.
+/// How many rows a day of this age needs before partitions are created for it.
 fn rows_min(age_days: i64) -> u64 {
     match age_days {
         // Tomorrow may be a sender's mistake about its time zone.

@@ -166,7 +166,7 @@ impl Mover<'_> {
         // After a crash for lack of memory, only a move of one source tells which is to blame.
         let bytes_max = if self.crashes.has_any() { 1 } else { MOVE_BYTES };
         let mut sources = self.read_sources(candidates.clone(), bytes_max, report).await?;
-        // All rows of these were moved, so their damage is no loss.
+        // All rows of these sources were moved, so their damage is no loss.
         let finished = candidates.into_iter().filter(|object| manifest.moves.finished.contains(&object.path));
         let void = finished.filter(|object| report.unreadable.remove(&object.path.key()));
         self.context.storage.delete(void.map(|object| object.meta.location).collect()).await?;
@@ -199,7 +199,7 @@ impl Mover<'_> {
         if guards.is_empty() {
             return Ok(());
         }
-        // They may belong to a move that has begun in between.
+        // The guards may belong to a move that has begun since the manifest was read.
         let versions = Versions::list(&self.context.storage, table).await?;
         if versions.newest(Day::UNPARTITIONED).map_or(0, |(version, _)| version) != manifest.version {
             return Err(Error::Conflict);

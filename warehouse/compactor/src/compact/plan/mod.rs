@@ -70,7 +70,7 @@ impl Planner<'_> {
         });
         let listed = catalog::fingerprint(objects);
         state.checked_rules = state.checked_rules.filter(|_| listed == state.listed);
-        // Nobody is deleting it any more. If a stalled compactor still does, that marks it again.
+        // Nobody is deleting this hour any more. If a stalled compactor still does, it marks the hour as expired again.
         let is_spared = listed == state.listed && self.task.erase.is_none() && !self.task.cutoffs.expires_all(hour);
         state.is_expired &= !objects.is_empty() && !is_spared;
         state.listed = listed;

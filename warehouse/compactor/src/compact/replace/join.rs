@@ -102,7 +102,7 @@ impl Replacer<'_> {
         Ok(results)
     }
 
-    /// The entry for a job's copy, which is sound.
+    /// Reads a job's copy back to check that it is sound, and returns its entry for the manifest.
     async fn read_back(&self, job: &Job, mut done: JobResult, listing: &[Listed]) -> Result<Merged> {
         let hour = Hour(job.hour);
         let cover = job.cover(&done);

@@ -61,7 +61,7 @@ impl Replacer<'_> {
             storage.put(guard, Bytes::from_static(GUARD_TEXT)).await?;
         }
         let target = merged.id.path(self.table, hour).key();
-        // `None` if it does not exist.
+        // Gives `None` if the object is not in the table.
         let check_target = async || match storage.head(&target).await? {
             Some(meta) if meta.size == merged.size => self.checker().is_sound(meta, merged, listing).await.map(Some),
             other => Ok(other.map(|_| false)),
@@ -82,10 +82,10 @@ impl Replacer<'_> {
         Ok(SwapOutcome::Swapped { originals: originals.count() as u64 })
     }
 
-    /// Has the next pass list an hour in which guards are left. After a stall, another server may have finished the
+    /// Makes the next pass list an hour in which guards are left. After a stall, another server may have finished the
     /// replacement and sealed the hour, and this one may have lost its turn.
     async fn announce_guards(&mut self, hour: Hour, merged: &Merged) -> Result<()> {
-        // A name of its own, which no pass has listed yet and is about to delete.
+        // The marker gets a new name, since a pass that has listed an existing one may be about to delete it.
         let path = ObjectPath { segment: self.context.random(), ..merged.id.path(self.table, hour) };
         let Some(marker) = late::key(&path, i64::MAX) else { return Ok(()) };
         self.context.storage.put(&marker, Bytes::new()).await

@@ -24,7 +24,7 @@ use object_store::path::Path;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// For the manifests, the export and the status.
+/// The space that a pass needs to write the manifests, the export and the status.
 const COMMIT_BYTES: u64 = 256 << 10;
 /// A file that is being written is younger than this.
 const WRITE_TIME: Duration = Duration::from_secs(60);
@@ -214,8 +214,8 @@ impl RoomMaker<'_> {
         Ok(())
     }
 
-    /// Deletes garbage without a grace. While that leaves too little room to remove rows, what can be made again goes
-    /// too.
+    /// Deletes garbage without waiting for its grace period. If that leaves too little room to remove rows, it also
+    /// deletes what can be built again.
     async fn delete_spare(&self, room: &mut Room) -> Result<()> {
         self.context.storage.remove_temporary_files(WRITE_TIME);
         let needed = room.rewritten_bytes.map_or(0, |bytes| bytes + COMMIT_BYTES);

@@ -37,7 +37,7 @@ impl FreedNote {
         }
     }
 
-    /// Deletes the note, once all that it names is committed.
+    /// Deletes the note. Call it only when all deletions that the note names are committed.
     pub(super) async fn withdraw(&self, storage: &Storage) -> Result<()> {
         storage.delete(Vec::from_iter((self.written > 0).then(|| storage.path(&self.key)))).await
     }
@@ -54,8 +54,8 @@ pub(super) async fn read_freed(storage: &Storage, freed: &mut BTreeSet<Path>) ->
     Ok(notes)
 }
 
-/// Deletes the notes that a whole pass has seen to. A young note stays: it may be of an erasure that still holds its
-/// days.
+/// Deletes the notes whose deletions a whole pass has committed. A young note stays: it may be of an erasure that still
+/// holds its days.
 pub(super) async fn delete_old_notes(context: &Context, notes: Vec<ObjectMeta>) -> Result<()> {
     let is_old = |note: &ObjectMeta| note.last_modified.timestamp_micros() + GRACE_MICROS <= context.now();
     context.storage.delete(notes.into_iter().filter(is_old).map(|note| note.location).collect()).await

@@ -58,7 +58,7 @@ impl Inspector<'_> {
         (self.context.storage.key(&meta.location).to_owned(), StoredSide::version_of(meta))
     }
 
-    /// Reads those of these objects that it does not know yet.
+    /// Reads the objects among these that have not been read yet.
     pub(super) async fn read(&mut self, mut objects: Vec<ObjectMeta>, format: Format) -> Result<()> {
         let storage = self.context.storage.clone();
         objects.retain(|meta| self.content(meta).is_none());

@@ -26,11 +26,11 @@ const NOT_DELETED: &str = "metlog did not delete it";
 /// What was seen of a partition.
 pub(super) struct Inspection {
     pub(super) problems: Vec<Problem>,
-    /// That of its day, with the hour's state as it should be. The unknown partition has none.
+    /// The manifest of its day, with the hour's state as it should be. The unknown partition has none.
     pub(super) manifest: Option<Manifest>,
     /// The objects that are not damaged.
     pub(super) listing: Vec<Listed>,
-    /// The others, if no manifest has them.
+    /// The damaged objects that no manifest has.
     pub(super) damaged: Vec<Listed>,
 }
 
@@ -157,7 +157,7 @@ impl Inspector<'_> {
         Ok(Inspection { problems, manifest: Some(manifest), listing, damaged: Vec::new() })
     }
 
-    /// Has `state` mark as damaged just those objects that have lost rows. Returns the problems that cost none.
+    /// Marks as damaged in `state` just those objects that have lost rows. Returns the problems that cost no rows.
     fn update_marks(&self, state: &mut HourState, listing: &[Listed]) -> Vec<Problem> {
         let mut problems = Vec::new();
         for object in listing {
@@ -201,7 +201,7 @@ impl Inspector<'_> {
         Ok(listing.iter().filter(|_| !is_running).filter_map(problem).collect())
     }
 
-    /// `all` includes the damaged objects.
+    /// Describes a loss as a problem, with its fix. `all` is the partition's listing, including the damaged objects.
     async fn explain(&mut self, loss: &Loss, manifest: &Manifest, hour: Hour, all: &[Listed]) -> Result<Problem> {
         let state = manifest.hour(hour);
         let key = loss.path.key();

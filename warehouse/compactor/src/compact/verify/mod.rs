@@ -44,7 +44,8 @@ pub struct Scope {
     pub repairs: bool,
     /// Give up the rows of what is still missing or damaged after that.
     pub accepts_losses: bool,
-    /// What is wrong with a file in `saved/`. That and `_owners/` are read unless only some tables are.
+    /// Says what is wrong with a file in `saved/`. That directory and `_owners/` are checked unless the scope has only
+    /// some tables.
     pub damage_of_saved: fn(&[u8]) -> Option<String>,
 }
 
@@ -278,7 +279,7 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    /// `progress` runs from the table's hours that are finished to their number.
+    /// Verifies the hours of a day. `progress` runs from the number of the table's finished hours to the number of all.
     async fn verify_day(&mut self, day: Day, progress: Range<usize>) -> Result<()> {
         let storage = self.compactor.context.storage.clone();
         let mut found = self.inspector().look_at_manifests(day).await?;
@@ -327,7 +328,7 @@ impl Verifier<'_> {
         self.state.contents.clear();
         let problems = self.inspector().look(partition).await?.problems;
         if self.scope.repairs && !problems.is_empty() {
-            // What is put back changes what the rest needs.
+            // Putting an object back changes what the remaining problems need.
             if Box::pin(self.repair(partition)).await? {
                 Box::pin(self.repair(partition)).await?;
             }
@@ -346,7 +347,7 @@ impl Verifier<'_> {
         let job = DayJob::new(self.compactor, &task, self.table, day, BTreeMap::new(), &mut report);
         match Box::pin(job.run(&versions, exists)).await {
             Err(error @ Error::Store(_)) => return Err(error),
-            // The second look shows what it has left undone.
+            // An error is only reported: the second look shows what the pass has left undone.
             outcome => report.errors.extend(outcome.err().map(|error| (self.table, day, error))),
         }
         warn_of(&report);

@@ -89,7 +89,7 @@ impl Verifier<'_> {
         if self.scope.repairs && problems.iter().any(|problem| matches!(problem.fix, Fix::Move)) {
             match self.compactor.mover().move_rows(self.table, Extent::Unfinished, &mut Report::default()).await {
                 Err(error @ Error::Store(_)) => return Err(error),
-                // The second look shows what it has left undone.
+                // An error is only logged: the second look shows what the move has left undone.
                 Err(error) => tracing::warn!("warehouse: cannot finish moving rows of {}: {error}", self.table.name()),
                 Ok(()) => (),
             }
@@ -231,7 +231,7 @@ impl Verifier<'_> {
         // The pass that follows writes it again.
         storage.delete(vec![storage.path(&history::inventory_key(table, hour))]).await?;
         if let Some(root) = &storage.directory {
-            // Fails unless it is empty.
+            // This removes the directory only if it is empty.
             let _ = std::fs::remove_dir(root.join(super::directory(table, partition)));
         }
         Ok(())

@@ -32,7 +32,7 @@ pub(super) struct TraceIndex {
     /// The objects that lookups use.
     objects: Vec<IndexObject>,
     loaded: Range<i64>,
-    /// Of the entries of those hours, sorted.
+    /// The sorted hashes of the entries of the hours that are loaded.
     hashes: Vec<u64>,
 }
 

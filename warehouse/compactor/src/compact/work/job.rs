@@ -133,7 +133,7 @@ impl Worker {
         Worker { preview, ..Worker::new(context, table) }
     }
 
-    /// `random` names the copy. `on_step` hears of each step that may run out of memory.
+    /// Carries out a job. `random` names the copy. `on_step` is called before each step that may run out of memory.
     pub(crate) async fn run(&self, job: &Job, random: u32, on_step: &dyn Fn(Step)) -> Result<JobResult> {
         // Only an eager merger can tell which input is at fault, for an error or for a crash.
         let mut reading = if job.piece_bytes.is_some() { Reading::Eager } else { Reading::Lazy };
@@ -220,7 +220,7 @@ impl Worker {
         Ok(())
     }
 
-    /// An object as a real pass finds it when it merges.
+    /// An input as a real pass would find it when it merges. Only in a dry run does that differ from the stored object.
     pub(crate) fn as_merged(&self, hour: Hour, object: Bytes) -> Result<Bytes> {
         let Some(cutoffs) = self.preview.as_ref().filter(|it| it.rules(hour).is_some()) else { return Ok(object) };
         let path = ObjectPath { table: self.table, partition: hour.into(), listener: EMPTY.into(), segment: 0 };

@@ -3,13 +3,13 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 const MIB: u64 = 1 << 20;
-/// For the process itself, its listings and its manifests.
+/// The memory that is set aside for the process itself, its listings and its manifests.
 const BASE_BYTES: u64 = 64 * MIB;
 /// Sorting, the open row group and the index grow with the unpacked rows, until each reaches its limit.
 const UNPACKED_BYTES_PER_BYTE: u64 = 2;
 const WORKING_BYTES_MAX: u64 = 160 * MIB;
 
-/// The default is for jobs that run one at a time.
+/// The memory that concurrent jobs share. The default has no limit, and is for jobs that run one at a time.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Memory(Option<(Arc<Semaphore>, u32)>);
 
@@ -17,7 +17,8 @@ pub(crate) struct Memory(Option<(Arc<Semaphore>, u32)>);
 pub(super) type Share = Option<OwnedSemaphorePermit>;
 
 impl Memory {
-    /// For jobs whose inputs take up to `input_bytes` together, since those are downloaded before a job waits.
+    /// Shares `memory_bytes` among jobs whose inputs take up to `input_bytes` together. That much is set aside, since
+    /// inputs are downloaded before a job waits.
     pub(super) fn shared(memory_bytes: u64, input_bytes: u64) -> Memory {
         let mebibytes = memory_bytes.saturating_sub(BASE_BYTES).saturating_sub(input_bytes) / MIB;
         let mebibytes = mebibytes.clamp(1, 1 << 24) as u32;

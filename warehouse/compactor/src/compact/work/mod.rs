@@ -138,7 +138,7 @@ impl JobRunner<'_> {
             started.set(started.get() + 1);
             let done = this.run_job(worker, &jobs[at], names[at], threads.as_ref()).await;
             if let Some(offer) = offer.filter(|offer| offer.is_foreign()) {
-                // Also after a failure, so that the planner does not wait.
+                // A result is delivered after a failure too, so that the planner does not wait for it.
                 offer.deliver(at, done.as_ref().unwrap_or(&JobResult::default())).await?;
             }
             done.map(Some)

@@ -20,7 +20,8 @@ use std::time::Duration;
 
 const DIRECTORY: &str = "catalog/jobs";
 const OFFER: &str = "offer";
-/// Servers ignore the offers of other formats. Those of the first had no number, and gave copies without checksums.
+/// The version of the offers' format. Servers ignore offers of other versions. Version 1 had no number, and gave copies
+/// without checksums.
 const FORMAT: u32 = 2;
 
 /// How long a planner waits for the jobs that others have claimed.
@@ -30,13 +31,13 @@ pub(crate) struct Patience {
     pub(crate) pause: Duration,
 }
 
-/// Several times as long as a job takes.
+/// The wait is several times as long as a job takes.
 pub(crate) const PATIENCE: Patience = Patience { polls: 120, pause: Duration::from_millis(250) };
 
 pub(crate) struct Offer {
     storage: Storage,
     name: String,
-    /// If it is another server's: the files that existed when it was found.
+    /// For another server's offer, the files that existed when it was found.
     found: Option<BTreeSet<Path>>,
 }
 
@@ -93,7 +94,7 @@ impl Offer {
 
     /// Withdraws the offer, and fills `results` with those of the jobs that others have claimed.
     pub(super) async fn collect(&self, results: &mut [Option<JobResult>], patience: Patience) -> Result<()> {
-        // If that is forbidden, the deadline ends the offer.
+        // If deleting is forbidden, the offer ends at its deadline.
         let _ = self.storage.delete(vec![self.storage.path(&self.key(OFFER))]).await;
         for _ in 0..patience.polls {
             let files = list(&self.storage).await?;

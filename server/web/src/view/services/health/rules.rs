@@ -196,7 +196,8 @@ fn episodes(symptom: Symptom, tallies: &[Tally], shares: Shares, end: Micros) ->
     episodes
 }
 
-/// The same, if only a change counts: what was so from the start has no better past to be compared with.
+/// The [`episodes`] that begin after the first minute. What was bad from the start has no better past to be compared
+/// with, and so is no change.
 fn changes(symptom: Symptom, tallies: &[Tally], shares: Shares, end: Micros) -> Vec<Episode> {
     let mut episodes = episodes(symptom, tallies, shares, end);
     episodes.retain(|episode| episode.since > tallies[0].at);
