@@ -141,7 +141,7 @@ async fn successor_of_such_a_listener_gets_no_token() {
     assert!(query(&server, ALL).await.1.unwrap().contains("announces itself again"));
     assert!(!has_token(&calls));
 
-    // A server that starts when the listener is gone must behave in the same way.
+    // A server that starts when the listener is gone must not send the token either.
     calls.lock().unwrap().clear();
     complete(&warehouse.server(Config { gone_after: Duration::ZERO, ..own() }), ALL).await;
     assert!(!has_token(&calls));

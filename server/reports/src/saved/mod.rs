@@ -29,10 +29,11 @@ use versions::Versions;
 
 /// Maximum number of reports, and of dashboards.
 pub const ITEMS_MAX: usize = 500;
-/// Maximum number of the items of [`Library::set`], and the days for which each is kept at least.
+/// Maximum number of the items of [`Library::set`].
 const NAMED_MAX: usize = 5_000;
+/// The days for which each item of [`Library::set`] is kept at least.
 const NAMED_DAYS: i64 = 90;
-/// How often that is tried while others write the same version.
+/// How often [`Library::set`] tries while others write the same version.
 const ATTEMPTS: usize = 3;
 /// Maximum size of a report or dashboard.
 pub const TEXT_BYTES_MAX: usize = 64 * 1024;

@@ -79,7 +79,7 @@ impl Marks {
         Some(Marks { checked_every, ..Marks::new(rule, breaches.into_values().map(known), range) })
     }
 
-    /// Says in words when the alert would have fired.
+    /// Says in words what the threshold is, and when the alert would have fired.
     pub(crate) fn note(&self) -> Markup {
         html! { p.note.threshold {
             "Alert when a value " (self.condition) ". "

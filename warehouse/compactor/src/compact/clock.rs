@@ -12,9 +12,9 @@ use metlog_store::checksum::{decode_json, encode_json};
 use metlog_store::clock::{self, Record, SLACK_MICROS, Uptime};
 use metlog_store::late::COMPACTOR_KEY;
 
-/// A forward leap of the clock is logged from this many µs on; the next constant says when it shows in the status. Each
-/// restart makes a small leap.
+/// A forward leap of the clock is logged from this many µs on. Each restart makes a smaller one.
 const LOGGED_MICROS: i64 = HOUR;
+/// A leap shows in the status from this many µs on.
 const REPORTED_MICROS: i64 = 24 * HOUR;
 /// The record is stored this often, in µs.
 const RECORD_MICROS: i64 = 60 * SECOND;

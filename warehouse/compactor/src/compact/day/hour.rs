@@ -57,7 +57,7 @@ impl DayJob<'_> {
         let state = manifest.hour_mut(hour);
         let has_new_piece = listing.objects.iter().any(|it| it.path.listener == MOVED && !state.knows(&it.path));
         if has_new_piece && has_unfinished_piece(&self.compactor.context.storage, self.table, &listing.objects).await? {
-            // The markers are kept, because they must still announce the piece when it begins to count.
+            // The hour's markers must not be deleted: they still have to announce the piece when it begins to count.
             self.markers.remove(&hour);
             return Ok(HourOutcome::Finished);
         }
