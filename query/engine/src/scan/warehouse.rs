@@ -6,8 +6,8 @@ use crate::scan::daily;
 use crate::scan::objects::reader::OpenObject;
 use crate::scan::objects::{Object, ObjectScan, Reading};
 use crate::scan::partition::{Hours, Pruning};
-use crate::scan::store::listings::{Listing, Of, Progress};
-use crate::scan::store::survey::first_surveyed_hour;
+use crate::scan::store::listings::{Listing, Of, Progress, TableEpoch};
+use crate::scan::store::recent_listing::first_recent_hour;
 use crate::scan::store::{Bounded, Gaps, QueryStore};
 use crate::scan::unpartitioned::{self, file_schema};
 use datafusion::catalog::Session;
@@ -76,12 +76,12 @@ impl Warehouse {
         let partitions: Vec<Partition> = hours.into_iter().map(Partition::Hour).chain(unknown).collect();
         let is_missing = |partition: &Partition| self.known(&Of::Partition(table, *partition)).is_none();
         let missing: Vec<Partition> = partitions.iter().copied().filter(is_missing).collect();
-        if !missing.is_empty() && Box::pin(self.resolve_from_survey(table, &missing)).await.is_none() {
+        if !missing.is_empty() && Box::pin(self.resolve_from_recent_listing(table, &missing)).await.is_none() {
             self.resolve_or_skip(table, &missing).await?;
         }
         let seen = self.seen();
         // Listings of earlier queries may be from before rows were moved to their hours.
-        let mut epochs = seen.values().filter_map(|listing| listing.epoch.filter(|(of, _)| *of == table));
+        let mut epochs = seen.values().filter_map(|listing| listing.epoch.filter(|epoch| epoch.table == table));
         if epochs.next().is_some_and(|first| epochs.any(|other| other != first)) {
             return Err(store_error(metlog_catalog::Error::Moved(table)).into());
         }
@@ -130,7 +130,7 @@ impl Warehouse {
         // The catalog is needed next anyway. Its failure is reported then.
         let (listing, view) = join(self.fetch(&of), self.view(table)).await;
         let Some(mut listing) = listing? else { return Ok(self.fall_back(of)) };
-        listing.epoch = view.as_ref().ok().map(|view| (table, view.epoch()));
+        listing.epoch = view.as_ref().ok().map(|view| TableEpoch { table, number: view.epoch() });
         let expected: Vec<String> = match (view, day) {
             (Err(_), _) => Vec::new(),
             (Ok(view), Some(day)) => {
@@ -156,17 +156,17 @@ impl Warehouse {
         self.tables[table].get_or_try_init(view).await
     }
 
-    /// Finds the objects of these partitions in the survey that the server's queries share. `None` if they are not all
-    /// recent, or anything fails: they must then be listed.
-    async fn resolve_from_survey(&self, table: Table, partitions: &[Partition]) -> Option<()> {
-        let first = first_surveyed_hour();
+    /// Finds the objects of these partitions in the recent listing that the server's queries share. `None` if they are
+    /// not all recent, or anything fails: they must then be listed.
+    async fn resolve_from_recent_listing(&self, table: Table, partitions: &[Partition]) -> Option<()> {
+        let first = first_recent_hour();
         let hours: Vec<Hour> = partitions.iter().filter_map(|partition| partition.hour()).collect();
         if hours.len() > FEW_HOURS || hours.iter().any(|hour| *hour < first) {
             return None;
         }
-        let (survey, made) = self.store.survey(table, self.progress.digest?).await?;
-        let store: Arc<dyn ObjectStore> = Arc::new(Bounded::surveyed(Arc::clone(&self.store), survey));
-        // A survey lacks the markers of late objects, so its view is of a time at which no seal is trusted.
+        let (recent, made) = self.store.recent_listing(table, self.progress.digest?).await?;
+        let store: Arc<dyn ObjectStore> = Arc::new(Bounded::with_recent_listing(Arc::clone(&self.store), recent));
+        // A recent listing lacks the markers of late objects, so its view is of a time at which no seal is trusted.
         let view = self.store.shared.catalog.table(store, table, Some(self.progress.hot.clone()), i64::MAX).await;
         self.resolve_in(&view.ok()?, made, table, partitions).await.ok()
     }
@@ -218,7 +218,8 @@ impl Warehouse {
             found.entry(object.path.partition).or_default().objects.push(Arc::new(object));
         }
         for (partition, listing) in found {
-            self.keep(Of::Partition(table, partition), made, Listing { epoch: Some((table, view.epoch())), ..listing });
+            let epoch = Some(TableEpoch { table, number: view.epoch() });
+            self.keep(Of::Partition(table, partition), made, Listing { epoch, ..listing });
         }
         Ok(())
     }

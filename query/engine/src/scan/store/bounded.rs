@@ -1,6 +1,6 @@
 //! A query's store as an [`ObjectStore`], through which the catalog lists objects and reads manifests.
 use super::gaps::Verb;
-use super::survey::Survey;
+use super::recent_listing::RecentListing;
 use super::{QueryStore, failure};
 use async_trait::async_trait;
 use futures::stream::{self, BoxStream};
@@ -22,18 +22,18 @@ const OBJECTS_A_STEP: usize = 1_000;
 pub(crate) struct Bounded {
     store: Arc<QueryStore>,
     /// If set, listings come from this alone, and those that it does not cover fail. A listing of the store would be of
-    /// another time than the survey's, and so break the order on which the catalog's reader relies.
-    survey: Option<Arc<Survey>>,
+    /// another time than the recent listing's, and so break the order on which the catalog's reader relies.
+    recent: Option<Arc<RecentListing>>,
 }
 
 impl Bounded {
     pub(crate) fn new(store: Arc<QueryStore>) -> Bounded {
-        Bounded { store, survey: None }
+        Bounded { store, recent: None }
     }
 
-    /// The store as this survey has listed it. Objects are still read from the store.
-    pub(crate) fn surveyed(store: Arc<QueryStore>, survey: Arc<Survey>) -> Bounded {
-        Bounded { store, survey: Some(survey) }
+    /// The store as this recent listing shows it. Objects are still read from the store.
+    pub(crate) fn with_recent_listing(store: Arc<QueryStore>, recent: Arc<RecentListing>) -> Bounded {
+        Bounded { store, recent: Some(recent) }
     }
 
     /// Applies the timeout to each step of a listing instead of the whole, since there may be many objects.
@@ -61,8 +61,8 @@ fn read_only<T>() -> Result<T> {
     Err(failure("queries are read-only".into()))
 }
 
-fn not_surveyed<T>() -> Result<T> {
-    Err(failure("a survey has no such listing".into()))
+fn not_covered<T>() -> Result<T> {
+    Err(failure("the recent listing does not cover this directory".into()))
 }
 
 #[async_trait]
@@ -85,23 +85,23 @@ impl ObjectStore for Bounded {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        match self.survey.as_ref().map(|survey| survey.list(prefix)) {
+        match self.recent.as_ref().map(|recent| recent.list(prefix)) {
             None => self.in_steps(self.store.shared.inner.list(prefix)),
             Some(Some(objects)) => stream::iter(objects).map(Ok).boxed(),
-            Some(None) => stream::iter([not_surveyed()]).boxed(),
+            Some(None) => stream::iter([not_covered()]).boxed(),
         }
     }
 
     fn list_with_offset(&self, prefix: Option<&Path>, offset: &Path) -> BoxStream<'static, Result<ObjectMeta>> {
-        if self.survey.is_some() {
-            return stream::iter([not_surveyed()]).boxed();
+        if self.recent.is_some() {
+            return stream::iter([not_covered()]).boxed();
         }
         self.in_steps(self.store.shared.inner.list_with_offset(prefix, offset))
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        if self.survey.is_some() {
-            return not_surveyed();
+        if self.recent.is_some() {
+            return not_covered();
         }
         self.store.bounded(Verb::List, 0, self.store.shared.inner.list_with_delimiter(prefix)).await
     }

@@ -2,8 +2,8 @@
 //!
 //! **Invariant.** Nothing here is ever stale: a key names one range of one version of an object, and queries learn of
 //! versions from listings and manifests, never from this cache. It also passes on the requests for
-//! [shared surveys](super::shared_surveys), which have their own keys and rules.
-use super::shared_surveys::{SharedSurveys, SurveyKey};
+//! [shared recent listings](super::shared_listings), which have their own keys and rules.
+use super::shared_listings::{ListingKey, SharedListings};
 use async_trait::async_trait;
 use bytes::Bytes;
 use datafusion::execution::cache::lru_queue::LruQueue;
@@ -39,7 +39,7 @@ pub struct ObjectCache {
     memory_bytes_max: u64,
     budget: Budget,
     disk: Option<Arc<Disk>>,
-    surveys: Mutex<SharedSurveys>,
+    recent_listings: Mutex<SharedListings>,
 }
 
 struct Memory {
@@ -55,7 +55,7 @@ impl ObjectCache {
     /// Keeps the most recently used `bytes_max` in memory, and charges them to `budget`.
     pub fn in_memory(bytes_max: u64, budget: Budget) -> ObjectCache {
         let memory = Mutex::new(Memory { entries: LruQueue::new(), bytes: 0 });
-        ObjectCache { memory, memory_bytes_max: bytes_max, budget, disk: None, surveys: Mutex::default() }
+        ObjectCache { memory, memory_bytes_max: bytes_max, budget, disk: None, recent_listings: Mutex::default() }
     }
 
     /// Also keeps the last `bytes_max` that were fetched in a file of this directory. The file has no name, so no copy
@@ -92,8 +92,8 @@ impl ObjectCache {
 #[async_trait]
 impl RangeCache for ObjectCache {
     async fn get(&self, key: Key) -> Option<Bytes> {
-        if let Some(key) = SurveyKey::parse(&key) {
-            return lock(&self.surveys).answer(key);
+        if let Some(key) = ListingKey::parse(&key) {
+            return lock(&self.recent_listings).answer(key);
         }
         let in_memory = lock(&self.memory).entries.get(&key).map(|(bytes, _)| bytes.clone());
         if in_memory.is_some() {
@@ -106,8 +106,8 @@ impl RangeCache for ObjectCache {
     }
 
     async fn put(&self, key: Key, bytes: Bytes) {
-        if let Some(key) = SurveyKey::parse(&key) {
-            return lock(&self.surveys).deliver(key, &bytes);
+        if let Some(key) = ListingKey::parse(&key) {
+            return lock(&self.recent_listings).deliver(key, &bytes);
         }
         self.keep_in_memory(key, bytes.clone());
         if let Some(disk) = self.disk.clone()

@@ -33,6 +33,13 @@ pub(crate) enum Of {
     IndexDemands,
 }
 
+/// The epoch of a table's moves. Listings of different epochs may show the same rows in different places.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct TableEpoch {
+    pub(crate) table: Table,
+    pub(crate) number: u64,
+}
+
 /// The entries found; which kind depends on [`Of`].
 #[derive(Debug, Default)]
 pub(crate) struct Listing {
@@ -45,7 +52,7 @@ pub(crate) struct Listing {
     pub(crate) losses: Vec<Loss>,
     pub(crate) index_demands: Option<Arc<IndexDemands>>,
     /// For a listing of a table, the `TableView::epoch` that it was made in.
-    pub(crate) epoch: Option<(Table, u64)>,
+    pub(crate) epoch: Option<TableEpoch>,
 }
 
 impl Listing {

@@ -7,10 +7,10 @@ mod key;
 pub(crate) mod listings;
 mod page_cache;
 mod ranges;
-mod shared_surveys;
+pub(crate) mod recent_listing;
+mod shared_listings;
+mod shared_listings_client;
 mod sides;
-pub(crate) mod survey;
-mod survey_client;
 
 pub(crate) use bounded::Bounded;
 pub(crate) use gaps::Gaps;

@@ -1,15 +1,17 @@
-//! A *survey*: all that a reader needs to find a table's objects of the last hours, from two requests to the store.
+//! A *recent listing*: all that a reader needs to find a table's objects of the last hours, from two requests to the
+//! store.
 //!
 //! Most queries want those hours. Finding them one by one takes a listing for each, one for the unknown partition, and
 //! three of the catalog. But the keys of recent hours and of the unknown partition sort after all others of their
 //! table, so one listing from an offset has them all. A second listing then shows that the table's manifests are the
-//! same as at some time before the first, usually at the end of the previous survey.
+//! same as at some time before the first, usually at the end of the previous recent listing.
 //!
 //! **Invariant.** The manifests did not change while the objects were listed. So the catalog's reader, which lists the
-//! manifests before and after the objects, can be given the survey's entries in answer to all of those listings.
+//! manifests before and after the objects, can be given the recent listing's entries in answer to all of those
+//! listings.
 //!
-//! A survey lacks the markers of late objects. They only tell which sealed hours must be listed all the same, so a
-//! reader that trusts no seal does not need them.
+//! A recent listing lacks the markers of late objects. They only tell which sealed hours must be listed all the same,
+//! so a reader that trusts no seal does not need them.
 use super::key::{Key, digest_version};
 use chrono::DateTime;
 use futures::{StreamExt, TryStreamExt};
@@ -22,21 +24,23 @@ use object_store::{ObjectMeta, ObjectStore, Result};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// The hours before the current one that a survey has: enough to compare the last 60 minutes with the 60 before.
+/// The hours before the current one that a recent listing has: enough to compare the last 60 minutes with the 60
+/// before.
 const PAST_HOURS: i64 = 2;
-/// A table with this many recent objects is not surveyed. It is cheaper to list only the hours that a query wants.
+/// A table with this many recent objects gets no recent listing. It is cheaper to list only the hours that a query
+/// wants.
 const OBJECTS_MAX: usize = 2_000;
 /// How often the objects are listed, if the manifests keep changing.
 const ATTEMPTS_MAX: usize = 3;
 
-/// The first hour that a survey made now would have.
-pub(crate) fn first_surveyed_hour() -> Hour {
+/// The first hour that a recent listing made now would have.
+pub(crate) fn first_recent_hour() -> Hour {
     Hour(Hour::of(chrono::Utc::now().timestamp_micros()).0 - PAST_HOURS)
 }
 
 /// The recent objects of one table, and its manifests.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Survey {
+pub(crate) struct RecentListing {
     table_directory: String,
     manifest_directory: String,
     marker_directory: String,
@@ -78,9 +82,10 @@ impl Entry {
     }
 }
 
-impl Survey {
-    /// Surveys a table of the warehouse at `prefix`. `earlier_digest` is that of any survey that has ended, and saves a
-    /// listing. Returns `None` if the table has too many recent objects, or its manifests keep changing.
+impl RecentListing {
+    /// Lists the recent objects of a table of the warehouse at `prefix`. `earlier_digest` is that of any recent listing
+    /// that has ended, and saves a listing. Returns `None` if the table has too many recent objects, or its manifests
+    /// keep changing.
     ///
     /// # Errors
     /// If the store fails.
@@ -89,14 +94,14 @@ impl Survey {
         prefix: &Path,
         table: Table,
         earlier_digest: Option<Key>,
-    ) -> Result<Option<Survey>> {
+    ) -> Result<Option<RecentListing>> {
         let path = |key: &str| Path::from_iter(prefix.parts().chain(Path::from(key).parts()));
         let table_directory = path(table.name());
         let manifest_directory = path(&layout::manifest_directory(table));
-        let offset = path(&layout::directory(table.name(), first_surveyed_hour()));
+        let offset = path(&layout::directory(table.name(), first_recent_hour()));
         let mut digest_before = match earlier_digest {
             Some(digest) => digest,
-            None => list_manifests(store, &manifest_directory).await?.1,
+            None => list_manifests(store, &manifest_directory).await?.digest,
         };
         for _ in 0..ATTEMPTS_MAX {
             let listing = store.list_with_offset(Some(&table_directory), &offset).take(OBJECTS_MAX);
@@ -104,25 +109,25 @@ impl Survey {
             if objects.len() == OBJECTS_MAX {
                 return Ok(None);
             }
-            let (manifests, manifests_digest) = list_manifests(store, &manifest_directory).await?;
-            if manifests_digest == digest_before {
-                return Ok(Some(Survey {
+            let manifests = list_manifests(store, &manifest_directory).await?;
+            if manifests.digest == digest_before {
+                return Ok(Some(RecentListing {
                     table_directory: table_directory.into(),
                     manifest_directory: manifest_directory.into(),
                     marker_directory: path(&late::directory(table)).into(),
                     offset: offset.into(),
                     objects: objects.into_iter().map(Entry::from).collect(),
-                    manifests: manifests.into_iter().map(Entry::from).collect(),
-                    manifests_digest,
+                    manifests: manifests.files.into_iter().map(Entry::from).collect(),
+                    manifests_digest: manifests.digest,
                 }));
             }
-            digest_before = manifests_digest;
+            digest_before = manifests.digest;
         }
         Ok(None)
     }
 
-    /// Everything below a directory, as it was during the survey; nothing for the markers of late objects. `None` if
-    /// the survey does not cover that directory.
+    /// Everything below a directory, as it was when this listing was made; nothing for the markers of late objects.
+    /// `None` if the recent listing does not cover that directory.
     pub(super) fn list(&self, directory: Option<&Path>) -> Option<Vec<ObjectMeta>> {
         let directory = directory?.to_string();
         if directory == self.marker_directory {
@@ -141,13 +146,19 @@ fn is_below(key: &str, directory: &str) -> bool {
     key.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/'))
 }
 
-/// A table's manifests, and a digest that changes with any of them.
-async fn list_manifests(store: &dyn ObjectStore, directory: &Path) -> Result<(Vec<ObjectMeta>, Key)> {
+/// A table's manifests, as they were listed.
+struct Manifests {
+    files: Vec<ObjectMeta>,
+    /// Changes with any of the files.
+    digest: Key,
+}
+
+async fn list_manifests(store: &dyn ObjectStore, directory: &Path) -> Result<Manifests> {
     let mut manifests: Vec<ObjectMeta> = store.list(Some(directory)).try_collect().await?;
     manifests.sort_unstable_by(|a, b| a.location.cmp(&b.location));
     let mut digest = Sha256::new();
     for manifest in &manifests {
         digest_version(&mut digest, manifest);
     }
-    Ok((manifests, digest.finalize().into()))
+    Ok(Manifests { files: manifests, digest: digest.finalize().into() })
 }
