@@ -30,7 +30,14 @@ pub struct Connection {
     write_timeout: Duration,
     stream: Option<TcpStream>,
     /// Written on this connection or an earlier one, and possibly not read.
-    kept: VecDeque<(Instant, Bytes)>,
+    kept: VecDeque<KeptWrite>,
+}
+
+/// The lines of one write, kept to be sent again.
+#[derive(Debug)]
+struct KeptWrite {
+    written_at: Instant,
+    bytes: Bytes,
 }
 
 impl Connection {
@@ -95,7 +102,7 @@ impl Connection {
         stream.set_nodelay(true).map_err(|error| failed(&error))?;
         #[cfg(target_os = "linux")]
         SockRef::from(&stream).set_tcp_user_timeout(Some(self.write_timeout)).map_err(|error| failed(&error))?;
-        let repeated: Vec<u8> = self.kept.iter().flat_map(|(_, bytes)| bytes.iter().copied()).collect();
+        let repeated: Vec<u8> = self.kept.iter().flat_map(|write| write.bytes.iter().copied()).collect();
         if !repeated.is_empty() {
             tracing::info!(bytes = repeated.len(), "graphite: re-sending lines that the last connection may have lost");
             self.write_to(&mut stream, &repeated).await?;
@@ -104,11 +111,11 @@ impl Connection {
     }
 
     fn keep(&mut self, bytes: Bytes, now: Instant) {
-        self.kept.push_back((now, bytes));
-        let mut total: usize = self.kept.iter().map(|(_, bytes)| bytes.len()).sum();
+        self.kept.push_back(KeptWrite { written_at: now, bytes });
+        let mut total: usize = self.kept.iter().map(|write| write.bytes.len()).sum();
         let too_old = |at: &Instant| now.duration_since(*at) > KEPT_FOR;
-        while let Some((at, bytes)) = self.kept.front()
-            && (too_old(at) || total > KEPT_BYTES_MAX)
+        while let Some(KeptWrite { written_at, bytes }) = self.kept.front()
+            && (too_old(written_at) || total > KEPT_BYTES_MAX)
         {
             total -= bytes.len();
             self.kept.pop_front();

@@ -10,6 +10,13 @@ pub fn push_plain(page: &mut Vec<u8>, value: &[u8]) {
     append(page, value);
 }
 
+/// Where a string is in a [`Dictionary`].
+pub struct Lookup {
+    pub index: u32,
+    /// True if this is the string's first lookup for the data page.
+    pub is_new_to_page: bool,
+}
+
 /// Numbers distinct strings in the order in which they are first seen.
 #[derive(Default)]
 pub struct Dictionary {
@@ -50,20 +57,21 @@ impl Dictionary {
         equal(&self.page[entry.start as usize..entry.end as usize], value)
     }
 
-    /// Finds or adds a string. Returns its index, and whether this is its first lookup for the data page.
+    /// Finds or adds a string, for the data page with the number `page`.
     #[inline]
-    pub fn index(&mut self, value: &[u8], page: usize) -> (u32, bool) {
+    pub fn index(&mut self, value: &[u8], page: usize) -> Lookup {
         let mut hasher = self.hasher.build_hasher();
         hasher.write(value);
         let hash = hasher.finish();
         if let Some(&index) = self.table.find(hash, |index| self.has_at(*index, value)) {
-            return (index, std::mem::replace(&mut self.entries[index as usize].page, page) != page);
+            let last_page = std::mem::replace(&mut self.entries[index as usize].page, page);
+            return Lookup { index, is_new_to_page: last_page != page };
         }
         push_plain(&mut self.page, value);
         let index = self.entries.len() as u32;
         let end = self.page.len() as u32;
         self.entries.push(Entry { start: end - value.len() as u32, end, hash, page });
         self.table.insert_unique(hash, index, |index| self.entries[*index as usize].hash);
-        (index, true)
+        Lookup { index, is_new_to_page: true }
     }
 }

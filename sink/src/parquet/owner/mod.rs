@@ -26,7 +26,7 @@ use crate::SinkError;
 use metlog_model::object_path::{LISTENER_BYTES_MAX, ObjectPath, RECOVERED};
 use metlog_model::table::Table;
 use metlog_store::Store;
-use record::Record;
+use record::{FoundRecord, Record};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -74,9 +74,9 @@ impl Owner {
         let found = Record::read(data)?;
         // A copy that brought its warehouse along shares nothing with the original.
         let has_warehouse = registry.folder().zip(data.canonicalize().ok()).is_some_and(|(w, d)| w.starts_with(d));
-        let former_names = found.as_ref().map_or(0, |(record, _)| record.former.len());
+        let former_names = found.as_ref().map_or(0, |found| found.record.former.len());
         let record = match found {
-            Some((record, is_copy)) if !is_copy || has_warehouse => match last_segment {
+            Some(FoundRecord { record, is_copy }) if !is_copy || has_warehouse => match last_segment {
                 Some(last) if registry.is_ahead(&record.name, last, is_copy).await => {
                     let renamed = renamed(&record, &wanted, last, data)?;
                     registry.withdraw(&record.name, &record.id).await;
@@ -85,7 +85,7 @@ impl Owner {
                 _ if is_copy => record.write(data).map(|()| record)?,
                 _ => record,
             },
-            Some((record, _)) => {
+            Some(FoundRecord { record, .. }) => {
                 tracing::warn!("{} is a copy of another data directory, and gets an ID of its own", data.display());
                 record.successor(last_segment)
             }

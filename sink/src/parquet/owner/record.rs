@@ -30,6 +30,14 @@ pub struct Record {
     pub former: Vec<Former>,
 }
 
+/// A record as it was read from a data directory.
+#[derive(Debug)]
+pub struct FoundRecord {
+    pub record: Record,
+    /// True if its file is not the one that was written, but a copy of it.
+    pub is_copy: bool,
+}
+
 /// The name that a data directory shared with a twin.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Former {
@@ -79,8 +87,8 @@ impl Record {
         Record { former, ..Record::new(String::new()) }
     }
 
-    /// The directory's record, and whether its file is a copy. A damaged record counts as none.
-    pub fn read(data: &Path) -> io::Result<Option<(Record, bool)>> {
+    /// Reads the directory's record. A damaged record counts as none.
+    pub fn read(data: &Path) -> io::Result<Option<FoundRecord>> {
         let path = data.join(FILE);
         let bytes = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -90,7 +98,8 @@ impl Record {
             tracing::error!("{} is damaged; the data directory gets a new ID", path.display());
             return Ok(None);
         };
-        Ok(Some((saved.record, saved.file.differs_from(&FileIdentity::new(&fs::metadata(&path)?)))))
+        let is_copy = saved.file.differs_from(&FileIdentity::new(&fs::metadata(&path)?));
+        Ok(Some(FoundRecord { record: saved.record, is_copy }))
     }
 
     /// Changes the file's time. A restore that skips unchanged files then replaces it, and so is recognised as a copy.

@@ -100,9 +100,9 @@ impl Waiting {
         let mut blocks = Vec::new();
         let mut block_bytes = 0;
         for block in rows {
-            let (block, bytes) = compress(&block?)?;
-            block_bytes = block_bytes.max(bytes);
-            blocks.push(block);
+            let block = compress(&block?)?;
+            block_bytes = block_bytes.max(block.decompressed_bytes);
+            blocks.push(block.content);
         }
         let bytes = blocks.iter().map(Vec::len).sum();
         let rows = Box::new(blocks.into_iter().map(|block| Ok(decompress(&block)?)));
@@ -244,14 +244,19 @@ impl Merge {
     }
 }
 
-/// Returns the compressed block, and the size that it has once it is decompressed.
-fn compress(block: &RecordBatch) -> std::result::Result<(Vec<u8>, usize), ArrowError> {
+struct CompressedBlock {
+    content: Vec<u8>,
+    /// The size that it has once it is decompressed.
+    decompressed_bytes: usize,
+}
+
+fn compress(block: &RecordBatch) -> std::result::Result<CompressedBlock, ArrowError> {
     let mut writer = StreamWriter::try_new(Vec::new(), &block.schema())?;
     writer.write(block)?;
     let content = writer.into_inner()?;
     let mut compressed = zstd::bulk::compress(&content, 1)?;
     compressed.shrink_to_fit();
-    Ok((compressed, content.len()))
+    Ok(CompressedBlock { content: compressed, decompressed_bytes: content.len() })
 }
 
 fn decompress(block: &[u8]) -> std::result::Result<RecordBatch, ArrowError> {

@@ -21,7 +21,8 @@ const PASSES_A_CLEANUP: u64 = 12;
 /// The object that says until when a server counts as alive: for three of its intervals, within the bounds in µs that
 /// follow.
 const SERVER_KEY: &str = "catalog/server.json";
-const ALIVE_MICROS: (i64, i64) = (5 * SECOND, 3 * HOUR);
+const ALIVE_MICROS_MIN: i64 = 5 * SECOND;
+const ALIVE_MICROS_MAX: i64 = 3 * HOUR;
 
 /// Where a compactor that takes turns runs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -167,7 +168,7 @@ impl Lease {
     }
 
     async fn announce(&mut self, storage: &Storage, now: i64) -> Result<()> {
-        let life = self.interval.saturating_mul(3).clamp(ALIVE_MICROS.0, ALIVE_MICROS.1);
+        let life = self.interval.saturating_mul(3).clamp(ALIVE_MICROS_MIN, ALIVE_MICROS_MAX);
         if self.role == Role::Server && !self.is_failing && now >= self.announced_at + life / 6 {
             // Looking first keeps many servers within the rate at which stores let one object be rewritten.
             if announcement(storage, now).await?.0 < now + life * 3 / 4 {
@@ -211,5 +212,5 @@ async fn delete_old_leases(storage: &Storage, now: i64) -> Result<()> {
 async fn announcement(storage: &Storage, now: i64) -> Result<(i64, u32)> {
     let content = storage.get(&storage.path(SERVER_KEY)).await?;
     let announced: Option<(i64, u32)> = content.and_then(|text| decode_json(&text).ok());
-    Ok(announced.filter(|(until, _)| *until <= now + ALIVE_MICROS.1 + HOUR).unwrap_or_default())
+    Ok(announced.filter(|(until, _)| *until <= now + ALIVE_MICROS_MAX + HOUR).unwrap_or_default())
 }

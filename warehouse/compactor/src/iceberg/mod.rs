@@ -41,6 +41,14 @@ impl ManifestFile {
     }
 }
 
+/// A version as a listing shows it. These sort by their numbers.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ListedVersion {
+    number: u64,
+    /// In µs.
+    created_at: i64,
+}
+
 /// One version, as far as it can be read.
 #[derive(Debug, Default)]
 struct Version {
@@ -86,8 +94,8 @@ impl Transaction {
             unwritten: Vec::new(),
         };
         transaction.list().await?;
-        if let Some((newest, _)) = transaction.versions().pop() {
-            transaction.base = transaction.load(newest).await?;
+        if let Some(newest) = transaction.versions().pop() {
+            transaction.base = transaction.load(newest.number).await?;
         }
         // Paths are absolute, so the manifests of a warehouse that has moved are useless.
         if transaction.base.metadata["location"] != transaction.location() {
@@ -217,18 +225,18 @@ impl Transaction {
         }
         // After a long stall, the version may have been free only because it was pruned.
         self.list().await?;
-        let is_newest = self.versions().pop().is_some_and(|(newest, _)| newest == version);
+        let is_newest = self.versions().pop().is_some_and(|newest| newest.number == version);
         if is_newest { Ok((version, bytes)) } else { Err(Error::Conflict) }
     }
 
     async fn prune(&self, keep_since: i64) -> Result<()> {
         let versions = self.versions();
-        let in_use_then = versions.iter().rposition(|(_, created_at)| *created_at <= keep_since).unwrap_or(0);
+        let in_use_then = versions.iter().rposition(|version| version.created_at <= keep_since).unwrap_or(0);
         let first_kept = in_use_then.max(versions.len().saturating_sub(VERSIONS_MAX));
         if first_kept == 0 {
             return Ok(());
         }
-        let kept = self.load(versions[first_kept].0).await?;
+        let kept = self.load(versions[first_kept].number).await?;
         let Some(manifests) = &kept.manifests else { return Ok(()) };
         let is_used = |name: &str| {
             metadata::list_name(&kept.metadata) == Some(name) || manifests.iter().any(|manifest| manifest.name == name)
@@ -247,10 +255,12 @@ impl Transaction {
         Ok(())
     }
 
-    /// The numbers of all versions in order, with the times of their creation.
-    fn versions(&self) -> Vec<(u64, i64)> {
+    /// All versions, oldest first.
+    fn versions(&self) -> Vec<ListedVersion> {
         let files = self.files.iter().map(|(name, meta)| (name, meta.last_modified.timestamp_micros()));
-        let mut versions: Vec<_> = files.filter_map(|(name, time)| Some((metadata_version(name)?, time))).collect();
+        let mut versions: Vec<_> = files
+            .filter_map(|(name, created_at)| Some(ListedVersion { number: metadata_version(name)?, created_at }))
+            .collect();
         versions.sort_unstable();
         versions
     }

@@ -78,7 +78,7 @@ fn mask(text: &str, pattern: &mut String) {
             at += if bytes[at..].starts_with(b"</") { 2 } else { 1 };
             continue;
         }
-        let (length, has_variable_shape) = scan(&bytes[at..]);
+        let Word { length, is_variable: has_variable_shape } = scan(&bytes[at..]);
         let (word, rest) = bytes[at..].split_at(length);
         let follows_mask =
             copied > 0 && previous.end <= copied && bytes[copied..at].iter().all(|b| SEPARATORS.contains(b));
@@ -121,7 +121,8 @@ fn copy(text: &str, pattern: &mut String) {
 /// The length of an optional restatement after a variable part, as in `2048 bytes (2 KB)` or `10.0.0.1 (a.example.com)`.
 fn remark(rest: &[u8]) -> usize {
     let Some(inside) = rest.strip_prefix(b" (") else { return 0 };
-    let (length, is_variable) = if starts_word(inside) { scan(inside) } else { (0, true) };
+    let Word { length, is_variable } =
+        if starts_word(inside) { scan(inside) } else { Word { length: 0, is_variable: true } };
     let after = &inside[length..];
     let unit = after.iter().take(8).position(|byte| *byte == b')');
     let unit = unit.filter(|end| is_variable && (*end == 0 || is_unit(after[..*end].trim_ascii_start())));
@@ -144,8 +145,15 @@ fn starts_word(bytes: &[u8]) -> bool {
     }
 }
 
-/// The length of the word that `bytes` start with, and whether it looks like a number, an ID or an address.
-fn scan(bytes: &[u8]) -> (usize, bool) {
+/// A word of a text.
+struct Word {
+    length: usize,
+    /// True if it looks like a number, an ID or an address.
+    is_variable: bool,
+}
+
+/// The word that `bytes` start with.
+fn scan(bytes: &[u8]) -> Word {
     let letters = bytes.iter().take_while(|byte| byte.is_ascii_alphabetic()).count();
     let mut length = letters.max(1);
     let mut has_digit = false;
@@ -173,10 +181,11 @@ fn scan(bytes: &[u8]) -> (usize, bool) {
         let ends_address = |byte: &u8| byte.is_ascii_whitespace() || b"\"'<>()[]{},;".contains(byte);
         let more = &rest[..rest.iter().position(ends_address).unwrap_or(rest.len())];
         // The punctuation of the sentence is not part of the address.
-        return (length + more.iter().rposition(|byte| !b".:".contains(byte)).map_or(0, |last| last + 1), true);
+        let more_length = more.iter().rposition(|byte| !b".:".contains(byte)).map_or(0, |last| last + 1);
+        return Word { length: length + more_length, is_variable: true };
     }
     if let Some(length) = rest.starts_with(b":").then(|| hexadecimal_address(bytes)).flatten() {
-        return (length, true);
+        return Word { length, is_variable: true };
     }
     let is_variable = match has_digit {
         true => !word.ends_with(b"Exception") && !word.ends_with(b"Error"),
@@ -187,7 +196,7 @@ fn scan(bytes: &[u8]) -> (usize, bool) {
                 || (length >= 6 && word.iter().all(u8::is_ascii_hexdigit))
         }
     };
-    (length, is_variable)
+    Word { length, is_variable }
 }
 
 /// The length of the IPv6 or MAC address that `bytes` start with. Some of its groups may have no digit.

@@ -40,17 +40,27 @@ impl DataPage {
     }
 }
 
+struct FinishedPage {
+    page: CompressedPage,
+    /// 0 for the dictionary page.
+    rows: usize,
+}
+
+struct BloomFilter {
+    filter: Sbbf,
+    /// The rate of false positives that it is folded down to in the end.
+    false_positives: f64,
+}
+
 /// The finished pages of a column chunk, and what readers skip them by.
 pub struct Chunk<'a, 'c> {
     column: ColumnDescPtr,
     compression: Compression,
     compressor: &'c mut Compressor,
-    /// Each with its number of rows.
-    pages: Vec<(CompressedPage, usize)>,
+    pages: Vec<FinishedPage>,
     /// The least and greatest string of each page, if the column has statistics.
     bounds: Option<Vec<(&'a [u8], &'a [u8])>>,
-    /// With its false positive rate.
-    bloom_filter: Option<(Sbbf, f64)>,
+    bloom_filter: Option<BloomFilter>,
     encoded: Vec<u8>,
     compressed: Vec<u8>,
 }
@@ -62,7 +72,10 @@ impl<'a, 'c> Chunk<'a, 'c> {
         compressor: &'c mut Compressor,
     ) -> Result<Self, ParquetError> {
         let bloom_filter = match properties.bloom_filter_properties(column.path()) {
-            Some(bloom) => Some((Sbbf::new_with_ndv_fpp(bloom.ndv(), bloom.fpp())?, bloom.fpp())),
+            Some(bloom) => Some(BloomFilter {
+                filter: Sbbf::new_with_ndv_fpp(bloom.ndv(), bloom.fpp())?,
+                false_positives: bloom.fpp(),
+            }),
             None => None,
         };
         Ok(Chunk {
@@ -85,7 +98,7 @@ impl<'a, 'c> Chunk<'a, 'c> {
     /// Must be called at least once for each distinct string of the page being filled.
     #[inline(always)]
     pub fn observe(&mut self, value: &'a [u8]) {
-        if let Some((filter, _)) = &mut self.bloom_filter {
+        if let Some(BloomFilter { filter, .. }) = &mut self.bloom_filter {
             filter.insert(value);
         }
         if let Some(bounds) = &mut self.bounds {
@@ -121,7 +134,10 @@ impl<'a, 'c> Chunk<'a, 'c> {
             rep_level_encoding: Encoding::RLE,
             statistics: None,
         };
-        self.pages.push((CompressedPage::new(data, encoded.len()), std::mem::take(&mut page.rows)));
+        self.pages.push(FinishedPage {
+            page: CompressedPage::new(data, encoded.len()),
+            rows: std::mem::take(&mut page.rows),
+        });
         self.encoded = encoded;
         Ok(())
     }
@@ -133,24 +149,26 @@ impl<'a, 'c> Chunk<'a, 'c> {
 
     /// The chunk's bytes and metadata, given its plain dictionary page and the number of values in that.
     pub fn finish(mut self, dictionary: &[u8], distinct: usize) -> Result<(Bytes, ColumnCloseResult), ParquetError> {
-        let has_dictionary = self.pages.first().is_some_and(|(page, _)| page.encoding() == Encoding::RLE_DICTIONARY);
+        let has_dictionary =
+            self.pages.first().is_some_and(|FinishedPage { page, .. }| page.encoding() == Encoding::RLE_DICTIONARY);
         if has_dictionary {
             let buf = self.compress(dictionary)?;
             let num_values = distinct as u32;
             let page = Page::DictionaryPage { buf, num_values, encoding: Encoding::PLAIN, is_sorted: false };
-            self.pages.insert(0, (CompressedPage::new(page, dictionary.len()), 0));
+            self.pages.insert(0, FinishedPage { page: CompressedPage::new(page, dictionary.len()), rows: 0 });
         }
         let encodings = self.encodings();
         let statistics = self.statistics();
         let column_index = self.column_index()?;
-        let capacity = self.pages.iter().map(|(page, _)| page.compressed_size() + PAGE_HEADER_BYTES).sum();
+        let capacity =
+            self.pages.iter().map(|FinishedPage { page, .. }| page.compressed_size() + PAGE_HEADER_BYTES).sum();
         let mut bytes = TrackedWrite::new(Vec::with_capacity(capacity));
         let mut offsets = OffsetIndexBuilder::new();
         let mut rows_written = 0;
         let mut levels = 0;
         let mut uncompressed = 0;
         let mut data_start = 0;
-        for (page, rows) in self.pages {
+        for FinishedPage { page, rows } in self.pages {
             let written = SerializedPageWriter::new(&mut bytes).write_page(page)?;
             uncompressed += written.uncompressed_size as i64;
             if written.page_type == PageType::DICTIONARY_PAGE {
@@ -175,7 +193,7 @@ impl<'a, 'c> Chunk<'a, 'c> {
         if let Some(statistics) = statistics {
             metadata = metadata.set_statistics(statistics);
         }
-        let bloom_filter = self.bloom_filter.map(|(mut filter, false_positives)| {
+        let bloom_filter = self.bloom_filter.map(|BloomFilter { mut filter, false_positives }| {
             filter.fold_to_target_fpp(false_positives);
             filter
         });
@@ -187,7 +205,8 @@ impl<'a, 'c> Chunk<'a, 'c> {
     }
 
     fn encodings(&self) -> Vec<PageEncodingStats> {
-        let kinds: Vec<_> = self.pages.iter().map(|(page, _)| (page.page_type(), page.encoding())).collect();
+        let kinds: Vec<_> =
+            self.pages.iter().map(|FinishedPage { page, .. }| (page.page_type(), page.encoding())).collect();
         let alike = kinds.chunk_by(PartialEq::eq).map(|alike| (alike[0], alike.len() as i32));
         alike.map(|((page_type, encoding), count)| PageEncodingStats { page_type, encoding, count }).collect()
     }

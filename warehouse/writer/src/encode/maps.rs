@@ -45,7 +45,7 @@ fn leaf<'a>(
     let is_indexed = properties.dictionary_enabled(column.path())
         && distinct_bytes <= DICTIONARY_BYTES_MAX.min(all_bytes / DICTIONARY_GAIN_MIN);
     let mut dictionary = Dictionary::default();
-    let mut index_of = |field: &Field<'a>| dictionary.index(text(field).as_bytes(), 0).0;
+    let mut index_of = |field: &Field<'a>| dictionary.index(text(field).as_bytes(), 0).index;
     let frequent = |field: &Field<'a>| (is_indexed && field.count >= FREQUENT_COUNT).then(|| index_of(field));
     let mut indices: Vec<Option<u32>> = maps.fields.iter().map(frequent).collect();
     let mut chunk = Chunk::new(column, properties, compressor)?;

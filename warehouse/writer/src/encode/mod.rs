@@ -16,7 +16,7 @@ pub use compressor::Compressor;
 pub use leaf::Leaf;
 pub use maps::maps;
 
-use crate::dictionary::{Dictionary, push_plain};
+use crate::dictionary::{Dictionary, Lookup, push_plain};
 use crate::order::Run;
 use bytes::Bytes;
 use chunk::{Chunk, DataPage};
@@ -184,7 +184,7 @@ impl<'a> Encoder<'a, '_> {
     }
 
     fn look_up(&mut self, value: &'a [u8]) -> u32 {
-        let (index, is_new_to_page) = self.dictionary.index(value, self.chunk.pages());
+        let Lookup { index, is_new_to_page } = self.dictionary.index(value, self.chunk.pages());
         if is_new_to_page {
             self.chunk.observe(value);
         }

@@ -40,7 +40,7 @@ impl Coded {
     #[inline]
     pub fn push(&mut self, text: &[u8]) {
         let repeated = self.codes.last().copied().filter(|code| *code > 0 && self.dictionary.has_at(code - 1, text));
-        self.codes.push(repeated.unwrap_or_else(|| self.dictionary.index(text, 0).0 + 1));
+        self.codes.push(repeated.unwrap_or_else(|| self.dictionary.index(text, 0).index + 1));
     }
 
     /// For each row, the rank of its text in the order of bytes.
