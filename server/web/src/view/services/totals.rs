@@ -6,6 +6,7 @@ use crate::part::measure::{Periods, over};
 use crate::part::window;
 use crate::query::{ResultSet, Row, ViewError};
 use crate::request::RequestContext;
+use crate::view::traces::figures::percent_of;
 use metlog_model::table::Table;
 use metlog_reports::range::Range;
 use std::collections::BTreeMap;
@@ -53,7 +54,7 @@ impl Totals {
     }
 
     pub(super) fn error_percent(self) -> Option<f64> {
-        (self.count > 0.0).then(|| 100.0 * self.errors / self.count)
+        percent_of(self.errors, self.count)
     }
 }
 

@@ -15,6 +15,11 @@ pub(in crate::view) fn minute_of(at: Micros) -> Micros {
     at - at.rem_euclid(MINUTE)
 }
 
+/// A part of a count, in per cent; `None` if nothing was counted.
+pub(in crate::view) fn percent_of(part: f64, count: f64) -> Option<f64> {
+    (count > 0.0).then(|| 100.0 * part / count)
+}
+
 /// Requests or calls that took about equally long.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::view) struct Bin {
@@ -61,7 +66,7 @@ impl Figures {
     }
 
     pub(in crate::view) fn error_percent(&self) -> Option<f64> {
-        (self.count > 0.0).then(|| 100.0 * self.errors / self.count)
+        percent_of(self.errors, self.count)
     }
 
     /// How many took longer than this.
