@@ -134,7 +134,7 @@ impl Log {
     fn send(&self, emitter: &Emitter, record: &Record<'_>) {
         let mut payload = InlineText::<PAYLOAD_BYTES_INLINE>::default();
         let _ = write!(payload, "{}", record.args()); // where a `Display` fails, as far as it came
-        let mut found = Found::default();
+        let mut found = RecordKeyValues::default();
         let _ = record.key_values().visit(&mut found);
         let mut source = InlineText::<PAYLOAD_BYTES_INLINE>::default();
         if let Some(file) = record.file() {
@@ -226,11 +226,11 @@ impl Drop for Once {
 
 /// The key-values of a record.
 #[derive(Default)]
-struct Found {
+struct RecordKeyValues {
     fields: Vec<(String, Value<'static>)>,
 }
 
-impl<'kvs> VisitSource<'kvs> for Found {
+impl<'kvs> VisitSource<'kvs> for RecordKeyValues {
     fn visit_pair(&mut self, key: Key<'kvs>, value: kv::Value<'kvs>) -> Result<(), kv::Error> {
         let mut text = Text::default();
         value.visit(&mut text)?;

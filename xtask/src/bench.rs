@@ -1,5 +1,5 @@
 //! `cargo xtask bench`: benchmarks of the whole process, on the release binary.
-use crate::Outcome;
+use crate::TaskResult;
 use crate::arguments::Arguments;
 use crate::command::run;
 use crate::stages::{NOTEBOOK, script};
@@ -46,7 +46,7 @@ pub fn options() -> Vec<&'static str> {
     [&["--binary", "--against", "--turns"][..], &SWITCHES, &SETTINGS, &FILES].concat()
 }
 
-pub fn measure(arguments: &Arguments) -> Outcome {
+pub fn measure(arguments: &Arguments) -> TaskResult {
     if let Some((name, python, file, before)) =
         SCRIPTS.iter().find(|(name, ..)| arguments.names.iter().any(|named| named == name))
     {

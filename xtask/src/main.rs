@@ -19,7 +19,7 @@ use std::process::ExitCode;
 use workspace::{packaged_binaries, release_binary};
 
 /// An error is only ever printed.
-type Outcome = Result<(), String>;
+type TaskResult = Result<(), String>;
 
 const HELP: &str = "\
 cargo xtask test [--binary FILE] [STAGE…]    the stages of CI, or those named, unless they passed with the same inputs
@@ -96,7 +96,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn dispatch(command: &str, words: impl Iterator<Item = String>) -> Outcome {
+fn dispatch(command: &str, words: impl Iterator<Item = String>) -> TaskResult {
     let parse = |known: &[&str]| Arguments::parse(words, known);
     let on_release =
         |arguments: Arguments| arguments.binary_or(release_binary).map(|binary| Context { binary, arguments });
@@ -141,7 +141,7 @@ fn dispatch(command: &str, words: impl Iterator<Item = String>) -> Outcome {
 }
 
 /// Rewrites the generated pages. Only that of the configuration needs no build of metlog.
-fn reference(arguments: &Arguments) -> Outcome {
+fn reference(arguments: &Arguments) -> TaskResult {
     match arguments.names.as_slice() {
         [] => {
             configuration::write()?;

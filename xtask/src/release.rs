@@ -1,5 +1,5 @@
 //! `cargo xtask release`: builds all files of a release, after checking that its parts name one version.
-use crate::Outcome;
+use crate::TaskResult;
 use crate::arguments::Arguments;
 use crate::paths::{read, root};
 use crate::stages::deploy;
@@ -14,7 +14,7 @@ const VERSIONED: [(&str, &str); 3] = [
     ("docker/helm/metlog/Chart.yaml", "appVersion: \""),
 ];
 
-pub fn build(arguments: &Arguments) -> Outcome {
+pub fn build(arguments: &Arguments) -> TaskResult {
     if let Some(name) = arguments.names.first() {
         return Err(format!("unexpected `{name}`: a release has all files; `cargo xtask package` builds single ones"));
     }
@@ -23,7 +23,7 @@ pub fn build(arguments: &Arguments) -> Outcome {
     deploy::release(&arguments.binary_or(packaged_binaries)?, &root().join("dist").join(VERSION))
 }
 
-fn check_versions(version: &str, tag: Option<&str>) -> Outcome {
+fn check_versions(version: &str, tag: Option<&str>) -> TaskResult {
     if let Some(tag) = tag.filter(|tag| tag.strip_prefix('v') != Some(version)) {
         return Err(format!("the tag is {tag}, but the version in Cargo.toml needs v{version}"));
     }

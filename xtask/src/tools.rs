@@ -1,6 +1,6 @@
 //! Installs what stages need besides Rust, into the cache directory. Versions are pinned in `tests/environments`, so that
 //! tests fail because of our changes and not upstream's.
-use crate::Outcome;
+use crate::TaskResult;
 use crate::command::{output, run};
 use crate::paths::{cache, read, root};
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ pub const IP: Tool = Tool::System("ip", "iproute2");
 pub const NFTABLES: Tool = Tool::System("nft", "nftables");
 
 /// Installs whichever of these is missing.
-pub fn install(tools: &[Tool]) -> Outcome {
+pub fn install(tools: &[Tool]) -> TaskResult {
     tools.iter().try_for_each(|tool| tool.install())
 }
 
@@ -70,7 +70,7 @@ impl Tool {
         })
     }
 
-    fn install(self) -> Outcome {
+    fn install(self) -> TaskResult {
         let path = self.path();
         match self {
             Tool::System(program, _) if is_installed(program) => Ok(()),
@@ -134,7 +134,7 @@ impl Tool {
 }
 
 /// Creates a Python environment with the packages of a requirements file.
-fn virtual_environment(directory: &Path, requirements: &Path) -> Outcome {
+fn virtual_environment(directory: &Path, requirements: &Path) -> TaskResult {
     PYTHON.install()?;
     once(directory, &read(requirements)?, || {
         // Debian's `python3` lacks this part of the standard library.
@@ -149,7 +149,7 @@ fn virtual_environment(directory: &Path, requirements: &Path) -> Outcome {
 }
 
 /// Removes `directory` and runs `install`, unless the stamp beside it shows that exactly these `pins` are installed.
-pub fn once(directory: &Path, pins: &str, install: impl FnOnce() -> Outcome) -> Outcome {
+pub fn once(directory: &Path, pins: &str, install: impl FnOnce() -> TaskResult) -> TaskResult {
     let stamp = directory.with_extension("installed");
     if directory.exists() && std::fs::read_to_string(&stamp).is_ok_and(|installed| installed == pins) {
         return Ok(());
@@ -173,7 +173,7 @@ fn is_root() -> bool {
 }
 
 /// Installs a system package for root on Debian; anyone else is told the command.
-fn apt(package: &str) -> Outcome {
+fn apt(package: &str) -> TaskResult {
     let advice = format!("install it with: sudo apt-get install {package}");
     if !is_root() || !is_installed("apt-get") {
         return Err(format!("{package} is missing; {advice}"));

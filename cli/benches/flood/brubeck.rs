@@ -3,7 +3,7 @@
 //! It gets one worker and `recvfrom`: with `multimsg` it parses stale buffers again, and so overcounts.
 use crate::process::{cpu_seconds, free_port, peak_kib};
 use crate::shapes::Shape;
-use crate::{Outcome, SECONDS, connected};
+use crate::{RunResult, SECONDS, connected};
 use serde_json::json;
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Sends for less than a window, and measures until that window is flushed.
-pub fn run(program: &Path, shape: &Shape) -> Outcome {
+pub fn run(program: &Path, shape: &Shape) -> RunResult {
     let folder = tempfile::tempdir().unwrap();
     let carbon = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = free_port();
@@ -41,5 +41,5 @@ pub fn run(program: &Path, shape: &Shape) -> Outcome {
         flushed.iter().filter_map(|line| line.strip_prefix(name)?.split(' ').next()?.parse::<u64>().ok()).sum::<u64>()
     };
     let rejected = total("self.errors ");
-    Outcome { sent, received: total("self.metrics ") + rejected, rejected, dropped, cpu_seconds, peak_mib }
+    RunResult { sent, received: total("self.metrics ") + rejected, rejected, dropped, cpu_seconds, peak_mib }
 }

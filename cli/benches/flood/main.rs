@@ -26,7 +26,7 @@ const SECONDS: u64 = 8;
 const WINDOW: &str = "10s";
 
 /// The result of one run.
-struct Outcome {
+struct RunResult {
     sent: u64,
     received: u64,
     rejected: u64,
@@ -35,7 +35,7 @@ struct Outcome {
     peak_mib: u64,
 }
 
-impl Outcome {
+impl RunResult {
     fn millions(&self) -> f64 {
         self.received as f64 / self.cpu_seconds / 1e6
     }
@@ -47,7 +47,7 @@ fn connected(port: u16) -> UdpSocket {
     socket
 }
 
-fn run(binary: &Path, shape: &Shape) -> Outcome {
+fn run(binary: &Path, shape: &Shape) -> RunResult {
     if binary.ends_with("brubeck") {
         return brubeck::run(binary, shape);
     }
@@ -63,7 +63,7 @@ fn run(binary: &Path, shape: &Shape) -> Outcome {
     let sent = (shape.send)(&socket, Instant::now() + Duration::from_secs(SECONDS));
     let ledger = process.drained();
     let count = |column: &str| ledger[column].as_u64().unwrap();
-    Outcome {
+    RunResult {
         sent,
         received: count("received"),
         rejected: count("rejected"),
@@ -127,10 +127,10 @@ fn median(mut values: Vec<f64>) -> f64 {
     if values.len() % 2 == 1 { values[middle] } else { (values[middle - 1] + values[middle]) / 2.0 }
 }
 
-fn row(name: &str, outcomes: &[Outcome], ratio: &str) {
+fn row(name: &str, outcomes: &[RunResult], ratio: &str) {
     println!(
         "| {name} | {} | {} | {} | {} | {} |{ratio}",
-        range(outcomes.iter().map(Outcome::millions), 2),
+        range(outcomes.iter().map(RunResult::millions), 2),
         range(outcomes.iter().map(|outcome| 100.0 * outcome.received as f64 / outcome.sent as f64), 2),
         outcomes.iter().map(|outcome| outcome.dropped).sum::<u64>(),
         outcomes.iter().map(|outcome| outcome.rejected).sum::<u64>(),

@@ -6,7 +6,8 @@ use std::io::{self, Cursor, Read};
 use std::ops::ControlFlow;
 use std::path::Path;
 
-/// The messages of one source.
+/// Reads the messages of one source. The name is part of the released API, and has nothing to do with a *stream* of
+/// fields that many messages share.
 pub struct Stream {
     lines: Lines,
     joiner: Joiner<()>,

@@ -11,14 +11,14 @@ pub const NOW: i64 = 1_741_064_767_000_000;
 
 /// What a request gave.
 #[derive(Debug, PartialEq)]
-pub struct Outcome<T> {
+pub struct DecodedRequest<T> {
     pub messages: Vec<Message>,
     pub rejected: Vec<(&'static str, u64)>,
     pub response: T,
 }
 
 /// Runs a decoder, and reads its datagrams as a listener does, which must accept each message.
-pub fn decode<T>(read: impl FnOnce(&mut Batch<'_>) -> Result<T, Error>) -> Result<Outcome<T>, Error> {
+pub fn decode<T>(read: impl FnOnce(&mut Batch<'_>) -> Result<T, Error>) -> Result<DecodedRequest<T>, Error> {
     let mut reserve = |_| true;
     let mut batch = Batch::new(NOW, &mut reserve);
     let response = read(&mut batch)?;
@@ -33,7 +33,7 @@ pub fn decode<T>(read: impl FnOnce(&mut Batch<'_>) -> Result<T, Error>) -> Resul
         }
     }
     let rejected = decoded.rejected.iter().map(|rejection| (rejection.reason, rejection.count)).collect();
-    Ok(Outcome { messages, rejected, response })
+    Ok(DecodedRequest { messages, rejected, response })
 }
 
 pub fn fields(message: &Message) -> Vec<(&str, &str)> {

@@ -28,12 +28,12 @@ struct Entered {
 /// A span's fields, and the span around it.
 #[derive(Debug)]
 pub(super) struct Scope {
-    found: Mutex<Found>,
+    found: Mutex<RecordedFields>,
     parent: Option<Arc<Scope>>,
 }
 
 impl Scope {
-    fn found(&self) -> MutexGuard<'_, Found> {
+    fn found(&self) -> MutexGuard<'_, RecordedFields> {
         self.found.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -43,7 +43,7 @@ pub(super) type Scopes = Open<Scope>;
 
 impl Scopes {
     pub(super) fn begin(&self, attributes: &Attributes<'_>, id: &Id) {
-        let mut found = Found::default();
+        let mut found = RecordedFields::default();
         attributes.record(&mut found);
         let parent = self.parent(attributes.parent(), attributes.is_contextual());
         self.insert(id, Scope { found: Mutex::new(found), parent });
@@ -52,7 +52,7 @@ impl Scopes {
     pub(super) fn record(&self, id: &Id, values: &Record<'_>) {
         let Some(scope) = self.get(id) else { return };
         // A value may log while it is formatted, so nothing is locked meanwhile.
-        let mut new = Found::default();
+        let mut new = RecordedFields::default();
         values.record(&mut new);
         let mut found = scope.found();
         for (name, value) in new.fields {
@@ -76,8 +76,8 @@ impl Scopes {
     }
 
     /// An event's fields, followed by those of its spans. Of two with one name, the inner one is kept.
-    pub(super) fn fields_of(&self, event: &Event<'_>) -> Found {
-        let mut found = Found::default();
+    pub(super) fn fields_of(&self, event: &Event<'_>) -> RecordedFields {
+        let mut found = RecordedFields::default();
         event.record(&mut found);
         let innermost = self.parent(event.parent(), event.is_contextual());
         for scope in std::iter::successors(innermost.as_deref(), |scope| scope.parent.as_deref()) {
@@ -107,12 +107,12 @@ impl Scopes {
 
 /// The message and fields of an event or span.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct RecordedFields {
     pub payload: String,
     pub fields: Vec<(Cow<'static, str>, Value<'static>)>,
 }
 
-impl Found {
+impl RecordedFields {
     fn put(&mut self, field: &Field, value: impl Into<Value<'static>>) {
         let value = value.into();
         if field.name() == "message" && self.payload.is_empty() {
@@ -130,7 +130,7 @@ impl Found {
     }
 }
 
-impl Visit for Found {
+impl Visit for RecordedFields {
     fn record_str(&mut self, field: &Field, value: &str) {
         self.put(field, value.to_owned());
     }

@@ -34,7 +34,7 @@ pub struct Fleet {
 }
 
 /// A peer, and its reply if there was one.
-pub(crate) type Outcome = (Arc<Peer>, Option<Reply>);
+pub(crate) type CallOutcome = (Arc<Peer>, Option<Reply>);
 
 impl Fleet {
     /// `own` is the listener of this process, if it has one. Nothing is contacted yet.
@@ -55,12 +55,12 @@ impl Fleet {
     }
 
     /// Calls these peers side by side. Those whose announcements turn out to be deleted are left out.
-    pub(crate) async fn call(&self, peers: Vec<Arc<Peer>>, call: Call, permissions: &Permissions) -> Vec<Outcome> {
+    pub(crate) async fn call(&self, peers: Vec<Arc<Peer>>, call: Call, permissions: &Permissions) -> Vec<CallOutcome> {
         let calls: Vec<_> = peers.into_iter().map(|peer| self.call_one(peer, &call, permissions)).collect();
         join_all(calls).await.into_iter().flatten().collect()
     }
 
-    async fn call_one(&self, peer: Arc<Peer>, call: &Call, permissions: &Permissions) -> Option<Outcome> {
+    async fn call_one(&self, peer: Arc<Peer>, call: &Call, permissions: &Permissions) -> Option<CallOutcome> {
         let was_expected = peer.is_expected();
         let reply = peer.call(call, permissions, self.config()).await;
         if reply.is_some() || !was_expected {

@@ -30,7 +30,7 @@ use documents::{Columns, Document, body, documents, uuid};
 use futures::future::{BoxFuture, join_all};
 use metlog_model::table::Table;
 use metlog_store::secret::redact;
-use post::{Answer, Parcel, Poster};
+use post::{Parcel, PostOutcome, Poster};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use uuid::Uuid;
@@ -129,10 +129,10 @@ impl Http {
             return Ok(Fate::TooLarge);
         }
         let reason = match self.poster.post(&parcel.url, parcel.packed.clone()).await? {
-            Answer::Taken => return Ok(Fate::Written),
-            Answer::TooLarge if can_be_halved => return Ok(Fate::TooLarge),
-            Answer::TooLarge => format!("{}: 413: a single message is too large", redact(&parcel.url)),
-            Answer::Refused(reason) => reason,
+            PostOutcome::Taken => return Ok(Fate::Written),
+            PostOutcome::TooLarge if can_be_halved => return Ok(Fate::TooLarge),
+            PostOutcome::TooLarge => format!("{}: 413: a single message is too large", redact(&parcel.url)),
+            PostOutcome::Refused(reason) => reason,
         };
         tracing::warn!(uuid = %parcel.uuid, reason, "http: a document was permanently refused and is set aside");
         let folder = self.config.set_aside.clone();

@@ -21,7 +21,7 @@ const REFUSAL_CHARS_MAX: usize = 200;
 
 /// The server's response to a document.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Answer {
+pub enum PostOutcome {
     /// It was accepted.
     Taken,
     /// It exceeds the server's size limit.
@@ -96,7 +96,7 @@ impl Poster {
     }
 
     /// Posts a body.
-    pub async fn post(&self, url: &str, body: Bytes) -> Result<Answer, SinkError> {
+    pub async fn post(&self, url: &str, body: Bytes) -> Result<PostOutcome, SinkError> {
         let mut request = self.client.post(url).body(body);
         if self.gzip {
             request = request.header(CONTENT_ENCODING, "gzip");
@@ -135,11 +135,11 @@ impl Poster {
 
 /// What a status means. Only those that blame the document are permanent. Gateways also send 403, 404, 405 and others for
 /// an expired token or during a deployment, so with those the batch waits.
-async fn judge(url: &str, response: Response) -> Result<Answer, SinkError> {
+async fn judge(url: &str, response: Response) -> Result<PostOutcome, SinkError> {
     let status = response.status();
     match status {
-        _ if status.is_success() => Ok(Answer::Taken),
-        StatusCode::PAYLOAD_TOO_LARGE => Ok(Answer::TooLarge),
+        _ if status.is_success() => Ok(PostOutcome::Taken),
+        StatusCode::PAYLOAD_TOO_LARGE => Ok(PostOutcome::TooLarge),
         StatusCode::BAD_REQUEST
         | StatusCode::CONFLICT
         | StatusCode::GONE
@@ -149,7 +149,7 @@ async fn judge(url: &str, response: Response) -> Result<Answer, SinkError> {
             // The text is redacted before it is cut, since cutting could leave a part of a credential.
             let said = redact(&response.text().await.unwrap_or_default());
             let said: String = said.chars().take(REFUSAL_CHARS_MAX).collect();
-            Ok(Answer::Refused(format!("{}: {status}: {said}", redact(url))))
+            Ok(PostOutcome::Refused(format!("{}: {status}: {said}", redact(url))))
         }
         _ => Err(later(url, &response)),
     }

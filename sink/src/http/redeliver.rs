@@ -1,6 +1,6 @@
 //! Posts the documents that were set aside again, under their original UUIDs and with the current configuration.
 use super::config::Config;
-use super::post::{Answer, Poster};
+use super::post::{PostOutcome, Poster};
 use crate::set_aside::{Redelivery, to_redeliver};
 use crate::{Next, SinkError};
 use serde::Deserialize;
@@ -51,9 +51,9 @@ async fn post(
         return Err(error.clone());
     }
     match poster.post(&request.url, request.body.into()).await {
-        Ok(Answer::Taken) => Ok(request.messages),
-        Ok(Answer::TooLarge) => Err(SinkError::set_aside(format!("{}: 413: it is too large", request.url))),
-        Ok(Answer::Refused(reason)) => Err(SinkError::set_aside(reason)),
+        Ok(PostOutcome::Taken) => Ok(request.messages),
+        Ok(PostOutcome::TooLarge) => Err(SinkError::set_aside(format!("{}: 413: it is too large", request.url))),
+        Ok(PostOutcome::Refused(reason)) => Err(SinkError::set_aside(reason)),
         Err(error) => {
             let message = format!("not sent, because another document failed: {error}");
             unavailable.insert(request.route, SinkError { next: Next::Retry(None), message });

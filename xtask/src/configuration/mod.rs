@@ -1,7 +1,7 @@
 //! Writes the manual's reference of the configuration from the documented file, which a test of the daemon keeps complete.
 mod parse;
 
-use crate::Outcome;
+use crate::TaskResult;
 use crate::paths::{read, root};
 use parse::{Group, Table};
 
@@ -33,7 +33,7 @@ const AS_SHOWN: &str = "as shown";
 const TOP_LEVEL: &str = "Top level";
 
 /// Rewrites the page.
-pub fn write() -> Outcome {
+pub fn write() -> TaskResult {
     std::fs::write(root().join(PAGE), page(&read(SOURCE)?)?).map_err(|error| format!("{PAGE}: {error}"))
 }
 

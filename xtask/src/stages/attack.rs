@@ -1,13 +1,13 @@
 //! Replays attacks against a running binary. Each file in `tests/attacks` is one attack.
 use super::{Context, NOTEBOOK};
-use crate::Outcome;
+use crate::TaskResult;
 use crate::command::run;
 use crate::workspace::files;
 
 const DIRECTORY: &str = "tests/attacks";
 
 /// Runs the named attacks, or all, one after another. The kernel may drop no datagram, so they need a quiet machine.
-pub fn test(context: &Context) -> Outcome {
+pub fn test(context: &Context) -> TaskResult {
     let files = files()?;
     let all: Vec<&str> =
         files.iter().filter_map(|file| file.strip_prefix(DIRECTORY).ok()?.to_str()?.strip_suffix(".py")).collect();

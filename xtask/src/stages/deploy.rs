@@ -1,6 +1,6 @@
 //! Builds the packages and archives, and tests everything in `docker/` without a Docker engine.
 use super::{Context, kafka};
-use crate::Outcome;
+use crate::TaskResult;
 use crate::command::run;
 use crate::paths::{cache, target};
 use crate::tools::Tool::{self, System};
@@ -33,7 +33,7 @@ pub const NEEDS: &[Tool] = &[
 ];
 
 /// Writes the packages that are named, or both, into `directory`.
-pub fn package(binary: &Path, directory: &Path, names: &[String]) -> Outcome {
+pub fn package(binary: &Path, directory: &Path, names: &[String]) -> TaskResult {
     if names != ["wheel"] {
         tools::install(&[DEBHELPER])?;
     }
@@ -42,13 +42,13 @@ pub fn package(binary: &Path, directory: &Path, names: &[String]) -> Outcome {
 }
 
 /// Replaces `directory` by one with all files of a release.
-pub fn release(binary: &Path, directory: &Path) -> Outcome {
+pub fn release(binary: &Path, directory: &Path) -> TaskResult {
     tools::install(&[DEBHELPER, PACKAGING, NODE, NPM])?;
     run(PACKAGING.command("python").arg("docker/release.py").args([binary, directory]))
 }
 
 /// Runs all checks, or those named.
-pub fn test(context: &Context) -> Outcome {
+pub fn test(context: &Context) -> TaskResult {
     let cache = cache();
     let arguments = &context.arguments;
     debian(&cache.join("debian.tar"))?;
@@ -68,7 +68,7 @@ fn rust_demo() -> Result<PathBuf, String> {
 }
 
 /// A minimal Debian with systemd: the base of the image's build stage, and the machine on which the package is installed.
-fn debian(archive: &Path) -> Outcome {
+fn debian(archive: &Path) -> TaskResult {
     let arguments = [
         "--quiet",
         "--variant=apt",

@@ -1,6 +1,6 @@
 //! The stages in which other engines read the warehouse. Each runs one file of `tests/engines`.
 use super::{Context, SEAWEEDFS, pytest_command};
-use crate::Outcome;
+use crate::TaskResult;
 use crate::command::run;
 use crate::tools::Tool::{self, Conda, Jars, Python};
 use std::process::Command;
@@ -13,26 +13,26 @@ pub const HIVE_NEEDS: &[Tool] = &[DISTRIBUTED, Jars("hive")];
 pub const TRINO_NEEDS: &[Tool] = &[DISTRIBUTED, Conda("trino", &["trino-server=434"])];
 pub const SPARK_NEEDS: &[Tool] = &[DISTRIBUTED, Jars("spark"), SEAWEEDFS];
 
-pub fn iceberg(context: &Context) -> Outcome {
+pub fn iceberg(context: &Context) -> TaskResult {
     test(context, ICEBERG, "iceberg")
 }
 
-pub fn hive(context: &Context) -> Outcome {
+pub fn hive(context: &Context) -> TaskResult {
     build_java_library().and_then(|()| test(context, DISTRIBUTED, "hive"))
 }
 
-pub fn trino(context: &Context) -> Outcome {
+pub fn trino(context: &Context) -> TaskResult {
     test(context, DISTRIBUTED, "trino")
 }
 
-pub fn spark(context: &Context) -> Outcome {
+pub fn spark(context: &Context) -> TaskResult {
     build_java_library().and_then(|()| test(context, DISTRIBUTED, "spark"))
 }
 
-fn build_java_library() -> Outcome {
+fn build_java_library() -> TaskResult {
     run(Command::new("mvn").args(["-q", "-B", "-f", "clients/java/pom.xml", "package"]))
 }
 
-fn test(context: &Context, python: Tool, name: &str) -> Outcome {
+fn test(context: &Context, python: Tool, name: &str) -> TaskResult {
     run(pytest_command(context, python).arg(format!("tests/engines/test_{name}.py")))
 }

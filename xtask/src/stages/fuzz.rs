@@ -16,7 +16,7 @@ const COVERAGE: &str = r#"["-Cpasses=sancov-module", "-Cllvm-args=-sanitizer-cov
 const INSTRUMENTED: [&str; 4] = ["metlog-schemas-fuzz", "metlog-formats", "metlog-model", "metlog-wire"];
 
 /// Runs the named targets, or all.
-pub fn test(context: &Context) -> crate::Outcome {
+pub fn test(context: &Context) -> crate::TaskResult {
     let seconds = context.arguments.option("--seconds").unwrap_or("10");
     let built = target().join("fuzz");
     // Only our own crates are instrumented, and flags by package are an unstable feature of Cargo.

@@ -1,6 +1,6 @@
 //! The Kafka sink against a real broker.
 use super::Context;
-use crate::Outcome;
+use crate::TaskResult;
 use crate::command::{run, wrap};
 use crate::tools::Tool;
 use crate::workspace::cargo_test;
@@ -10,7 +10,7 @@ const PYTHON: Tool = Tool::Python("kafka");
 pub const NEEDS: &[Tool] = &[BROKER, PYTHON];
 
 /// Runs the usual checks, or those named.
-pub fn test(context: &Context) -> Outcome {
+pub fn test(context: &Context) -> TaskResult {
     let mut script = context.script(PYTHON, "tests/pipeline/kafka_sink.py");
     script.arg(BROKER.path()).args(&context.arguments.names).arg("--");
     run(wrap(&mut script, &cargo_test(&["--test", "peers", "kafka::", "--", "--ignored"])))

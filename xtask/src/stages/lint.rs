@@ -1,6 +1,6 @@
 //! Linters and type checkers for Rust, Python, JavaScript and workflows, and the policy for dependencies.
 use super::page;
-use crate::Outcome;
+use crate::TaskResult;
 use crate::command::{self, at_low_priority, output, output_of_any_status};
 use crate::paths::{cache, read};
 use crate::tools::Tool;
@@ -20,7 +20,7 @@ const EXEMPT: &str = "xtask/lint/exempt.txt";
 const TYPE_CHECKED_WITH_CLIENT: [&str; 1] = ["clients/python/src"];
 const LINTED_WITH_CLIENT: [&str; 3] = ["clients/js/benchmarks", "clients/js/lib", "clients/js/test"];
 
-pub fn check() -> Outcome {
+pub fn check() -> TaskResult {
     let scripts = checked(files()?, &read(EXEMPT)?)?;
     let optional_targets = "metlog-schemas-fuzz/targets,metlog-listener-fuzz/targets,metlog-benches/run";
     let clippy =
@@ -32,12 +32,12 @@ pub fn check() -> Outcome {
 }
 
 /// Licences, sources and duplicate versions.
-pub fn dependencies() -> Outcome {
+pub fn dependencies() -> TaskResult {
     deny(&["bans", "licenses", "sources"])
 }
 
 /// RustSec's advisories.
-pub fn advisories() -> Outcome {
+pub fn advisories() -> TaskResult {
     deny(&["advisories"])
 }
 
@@ -49,17 +49,17 @@ pub fn missing_advisories() -> Option<String> {
     Some(format!("RustSec's database could not be fetched: {}", why.trim()))
 }
 
-fn deny(checks: &[&str]) -> Outcome {
+fn deny(checks: &[&str]) -> TaskResult {
     let check = ["--workspace", "--locked", "check", "--config", "xtask/lint/deny.toml", "--hide-inclusion-graph"];
     command::run(CARGO_DENY.command("cargo-deny").args(check).args(checks))
 }
 
 /// Linters run beside the Rust tests, and must not slow them down.
-fn run(linter: &Command) -> Outcome {
+fn run(linter: &Command) -> TaskResult {
     command::run(&mut at_low_priority(linter))
 }
 
-fn python(scripts: &[PathBuf]) -> Outcome {
+fn python(scripts: &[PathBuf]) -> TaskResult {
     // The Python client has its own configuration.
     let files = outside(with_extension(scripts, &["py", "pyi"]), &["clients/python"]);
     if !files.is_empty() {
@@ -80,7 +80,7 @@ fn python(scripts: &[PathBuf]) -> Outcome {
     })
 }
 
-fn javascript(scripts: &[PathBuf]) -> Outcome {
+fn javascript(scripts: &[PathBuf]) -> TaskResult {
     let files = outside(with_extension(scripts, &["js", "mjs", "cjs"]), &LINTED_WITH_CLIENT);
     if !files.is_empty() {
         let options = ["--config", "xtask/lint/eslint.config.mjs", "--max-warnings", "0"];
@@ -109,7 +109,7 @@ fn type_errors<'a>(report: &'a str, source: &[&Path]) -> Vec<&'a str> {
 }
 
 /// The web UI's scripts have rules of their own, which keep its content policy strict.
-fn web_ui() -> Outcome {
+fn web_ui() -> TaskResult {
     let scripts = ["server/web/assets", "server/web/vendor/editor.js", "server/web/vendor/vendor.mjs", "tests/page"];
     run(NODE
         .command("eslint")
@@ -118,7 +118,7 @@ fn web_ui() -> Outcome {
     page::vendor(true)
 }
 
-fn workflows(files: &[PathBuf]) -> Outcome {
+fn workflows(files: &[PathBuf]) -> TaskResult {
     run(ACTIONLINT.command("actionlint").args(files.iter().filter(|file| file.starts_with(".github/workflows"))))
 }
 

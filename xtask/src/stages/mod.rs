@@ -13,7 +13,7 @@ mod prometheus;
 mod promql;
 mod tracing;
 
-use crate::Outcome;
+use crate::TaskResult;
 use crate::arguments::Arguments;
 use crate::command::{output, run};
 use crate::paths::{cache, root};
@@ -33,7 +33,7 @@ pub struct Stage {
     pub tests_packages: bool,
     /// Why it can check nothing on this machine, if so. It is then reported as skipped.
     pub obstacle: fn() -> Option<String>,
-    pub run: fn(&Context) -> Outcome,
+    pub run: fn(&Context) -> TaskResult,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -117,11 +117,11 @@ const KUBERNETES: Tool = Conda("kubernetes", &["kubernetes-server=1.34.3", "etcd
 const ALERTMANAGER: Tool = Tool::System("prometheus-alertmanager", "prometheus-alertmanager");
 const SEAWEEDFS: Tool = Conda("seaweedfs", &["seaweedfs=4.18"]);
 
-const fn ci(name: &'static str, lane: Lane, needs: &'static [Tool], run: fn(&Context) -> Outcome) -> Stage {
+const fn ci(name: &'static str, lane: Lane, needs: &'static [Tool], run: fn(&Context) -> TaskResult) -> Stage {
     Stage { name, tier: Tier::Ci, lane, needs, tests_packages: false, obstacle: || None, run }
 }
 
-const fn full(name: &'static str, lane: Lane, needs: &'static [Tool], run: fn(&Context) -> Outcome) -> Stage {
+const fn full(name: &'static str, lane: Lane, needs: &'static [Tool], run: fn(&Context) -> TaskResult) -> Stage {
     Stage { tier: Tier::Full, ..ci(name, lane, needs, run) }
 }
 
@@ -171,12 +171,12 @@ pub const STAGES: &[Stage] = &[
     Stage { tests_packages: true, ..full("deploy", Alone, deploy::NEEDS, deploy::test) },
 ];
 
-fn formatting() -> Outcome {
+fn formatting() -> TaskResult {
     output(&mut cargo(&["fmt", "--all", "--check"])).map(drop)
 }
 
 /// The tests with one more table and format than users get; see `xtask/src/tidy/registries.rs`.
-fn toy() -> Outcome {
+fn toy() -> TaskResult {
     let mut test = cargo(&[
         "test",
         "--locked",
@@ -193,31 +193,31 @@ fn toy() -> Outcome {
     run(test.args(["--lib", "--test", "binary", "toy"]))
 }
 
-fn carbon() -> Outcome {
+fn carbon() -> TaskResult {
     run(cargo_test(&["--test", "peers", "carbon::", "--", "--ignored"]).env("METLOG_TEST_VENV", GRAPHITE.path()))
 }
 
-fn flight(context: &Context) -> Outcome {
+fn flight(context: &Context) -> TaskResult {
     let driver = Jars("jdbc").path().join("flight-sql-jdbc-driver-18.3.0.jar");
     run(context.script(NOTEBOOK, "tests/query/flight.py").arg(driver))
 }
 
 /// The commands of the first page and the guides. The stage `hive` runs its own guide.
-fn manual(context: &Context, markers: &str) -> Outcome {
+fn manual(context: &Context, markers: &str) -> TaskResult {
     run(pytest_command(context, PYTEST).args(["-m", markers, "tests/manual"]))
 }
 
-fn openapi(context: &Context) -> Outcome {
+fn openapi(context: &Context) -> TaskResult {
     let python = Python("schemathesis");
     run(context.script(python, "tests/query/openapi.py").arg(python.path().join("bin/schemathesis")))
 }
 
-fn statsd(context: &Context) -> Outcome {
+fn statsd(context: &Context) -> TaskResult {
     run(context.script(GRAPHITE, "tests/graphite/second_opinion.py").arg(Node("statsd").path()))
 }
 
 /// The system tests named `test_*.py` that match a marker expression.
-fn pytest(context: &Context, markers: &str) -> Outcome {
+fn pytest(context: &Context, markers: &str) -> TaskResult {
     let mut pytest = pytest_command(context, PYTEST);
     pytest.args(["-m", markers]).args(&context.arguments.names);
     run(pytest.args(context.arguments.names.is_empty().then_some("tests")))

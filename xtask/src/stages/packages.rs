@@ -9,7 +9,7 @@ const PACKAGES: [&str; 2] = ["metlog-wire", "metlog"];
 
 /// Packages each crate and builds it with all features from the packages alone, as users will; also builds its
 /// documentation.
-pub fn check() -> crate::Outcome {
+pub fn check() -> crate::TaskResult {
     let named: Vec<&str> = PACKAGES.iter().flat_map(|package| ["--package", package]).collect();
     // Cargo serves `metlog-wire` to `metlog` from a registry in the target folder, and caches it by that folder and its
     // version. A new folder each time keeps it from using an earlier run's code.
@@ -25,7 +25,7 @@ pub fn check() -> crate::Outcome {
 }
 
 /// Lints the client for the other systems that applications run on. This needs their standard library, but no linker.
-pub fn check_targets() -> crate::Outcome {
+pub fn check_targets() -> crate::TaskResult {
     ["x86_64-pc-windows-gnu", "aarch64-apple-darwin"].into_iter().try_for_each(|target| {
         run(Command::new("rustup").args(["target", "add", target]))?;
         let mut clippy = cargo(&["clippy", "--locked", "--package", "metlog", "--lib", "--all-features"]);

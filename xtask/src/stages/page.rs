@@ -1,6 +1,6 @@
 //! The web UI: its vendored scripts, and its views in a browser.
 use super::Context;
-use crate::Outcome;
+use crate::TaskResult;
 use crate::command::run;
 use crate::tools::Tool;
 use std::process::Command;
@@ -11,12 +11,12 @@ const HEADLESS_SHELL: Tool = Tool::System("chromium-headless-shell", "chromium-h
 pub const NEEDS: &[Tool] = &[BROWSER, HEADLESS_SHELL];
 
 /// Regenerates or verifies `server/web/assets/vendor` and its table.
-pub fn vendor(is_check: bool) -> Outcome {
+pub fn vendor(is_check: bool) -> TaskResult {
     run(Command::new("node").arg("server/web/vendor/vendor.mjs").args(is_check.then_some("--check")))
 }
 
 /// Tests the named views, or all, and saves screenshots in the directory that `--shots` names.
-pub fn test(context: &Context) -> Outcome {
+pub fn test(context: &Context) -> TaskResult {
     let mut test = Command::new("node");
     test.arg("tests/page/page.mjs").arg(&context.binary).arg(BROWSER.path());
     run(test.args(context.arguments.forward("--shots")).args(&context.arguments.names))

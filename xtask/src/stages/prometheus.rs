@@ -2,7 +2,7 @@
 //! replicas, OTLP and statsd.
 use super::Context;
 use super::promql::MODULE;
-use crate::Outcome;
+use crate::TaskResult;
 use crate::command::{output, run};
 use crate::paths::cache;
 use crate::tools::{GO, Tool, once};
@@ -35,7 +35,7 @@ fn build(name: &str, module: &str, arguments: &[&str]) -> Result<PathBuf, String
     Ok(programs)
 }
 
-pub fn test(context: &Context) -> Outcome {
+pub fn test(context: &Context) -> TaskResult {
     let programs = build("prometheus", MODULE, &["-tags", "remove_all_sd", "./cmd/prometheus", "./cmd/promtool"])?;
     build("statsd_exporter", STATSD_EXPORTER, &["."])?;
     let mut script = context.script(PYTHON, "tests/prometheus/node_exporter.py");

@@ -1,6 +1,6 @@
 //! Other projects' tracing clients against the binary.
 use super::{Context, script};
-use crate::Outcome;
+use crate::TaskResult;
 use crate::command::run;
 use crate::tools::Tool::{self, Node, Python};
 
@@ -8,7 +8,7 @@ pub const OTLP_NEEDS: &[Tool] = &[Python("otlp"), Python("otlp-json"), Node("otl
 pub const TRACERS_NEED: &[Tool] = &[Python("tracers"), Node("tracers")];
 
 /// OpenTelemetry's own exporters, and the APIs that read their spans back.
-pub fn otlp(context: &Context) -> Outcome {
+pub fn otlp(context: &Context) -> TaskResult {
     run(script(Python("otlp"), "tests/tracing/trace_readers.py").arg("--binary").arg(&context.binary))?;
     let mut senders = script(Python("otlp"), "tests/tracing/otlp_senders.py");
     senders.arg("--binary").arg(&context.binary).arg("--node").arg(Node("otlp").path());
@@ -16,6 +16,6 @@ pub fn otlp(context: &Context) -> Outcome {
 }
 
 /// Jaeger, Zipkin and Scribe clients.
-pub fn tracers(context: &Context) -> Outcome {
+pub fn tracers(context: &Context) -> TaskResult {
     run(context.script(Python("tracers"), "tests/tracing/tracers.py").arg(Node("tracers").path()))
 }

@@ -8,7 +8,7 @@ use crate::command::run;
 use crate::paths::cache;
 use crate::stages::{Context, Lane, STAGES, Stage, Tier};
 use crate::workspace::cargo_test;
-use crate::{Outcome, tools};
+use crate::{TaskResult, tools};
 use build::Build;
 use inputs::Tree;
 use record::{Record, Records, Verdict};
@@ -33,7 +33,7 @@ impl Job {
     }
 
     /// Runs the stage unless its tools could not be `installed`, and records the result.
-    fn run(&self, installed: &Outcome) -> Result<Verdict, String> {
+    fn run(&self, installed: &TaskResult) -> Result<Verdict, String> {
         let name = self.stage.name;
         let binary = installed.clone().and_then(|()| match self.build {
             Build::Dist => self.build.compile(),
@@ -63,7 +63,7 @@ impl Job {
 ///
 /// # Errors
 /// The stages that failed or could not run, or a name that no stage has.
-pub fn test(arguments: &Arguments) -> Outcome {
+pub fn test(arguments: &Arguments) -> TaskResult {
     let is_due = |job: &Job| arguments.has("--again") || !job.is_proven();
     let (due, proven): (Vec<Job>, Vec<Job>) = jobs(arguments)?.into_iter().partition(is_due);
     for job in &proven {
@@ -91,7 +91,7 @@ pub fn test(arguments: &Arguments) -> Outcome {
 ///
 /// # Errors
 /// If a stage has not passed.
-pub fn proven(arguments: &Arguments) -> Outcome {
+pub fn proven(arguments: &Arguments) -> TaskResult {
     let jobs = jobs(arguments)?;
     println!("| stage | build | result | seconds |\n|---|---|---|---|");
     for job in &jobs {
@@ -107,14 +107,14 @@ pub fn proven(arguments: &Arguments) -> Outcome {
 }
 
 /// Runs one stage, which interprets the arguments itself. They may select a part of it, so nothing is recorded.
-pub fn run_one(name: &str, arguments: Arguments) -> Outcome {
+pub fn run_one(name: &str, arguments: Arguments) -> TaskResult {
     let stage = find(name)?;
     tools::install(stage.needs)?;
     (stage.run)(&Context { binary: Build::of(stage, &arguments)?.compile()?, arguments })
 }
 
 /// Installs what the named stages need, or all of the tier.
-pub fn install(arguments: &Arguments) -> Outcome {
+pub fn install(arguments: &Arguments) -> TaskResult {
     select(arguments)?.iter().try_for_each(|stage| tools::install(stage.needs))
 }
 
@@ -149,7 +149,7 @@ fn records() -> Records {
 }
 
 /// Builds what the stages share. The packages' build waits for its own stage, which is the last.
-fn compile(jobs: &[Job]) -> Outcome {
+fn compile(jobs: &[Job]) -> TaskResult {
     if jobs.iter().any(|job| job.stage.name == "rust") {
         // This builds the development binary too, whose chain of crates alone leaves cores idle. If it fails, so does
         // the stage.

@@ -1,5 +1,5 @@
 //! The stored results of stages: a file for each stage and fingerprint, with a line such as `passed 312`.
-use crate::Outcome;
+use crate::TaskResult;
 use std::path::PathBuf;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl Records {
         Some(Record { verdict, seconds: seconds.parse().ok()? })
     }
 
-    pub fn put(&self, stage: &str, fingerprint: &str, record: Record) -> Outcome {
+    pub fn put(&self, stage: &str, fingerprint: &str, record: Record) -> TaskResult {
         let directory = self.directory.join(stage);
         let line = format!("{} {}\n", record.verdict.word(), record.seconds);
         std::fs::create_dir_all(&directory)

@@ -1,5 +1,5 @@
 //! Rules about Cargo's view of the workspace: who may depend on whom, a small agent, one set of features, and one Rust version.
-use crate::Outcome;
+use crate::TaskResult;
 use crate::command::output;
 use crate::paths::read;
 use crate::workspace::cargo;
@@ -51,7 +51,7 @@ const AGENT: &str = "metlog-agent";
 /// What the agent must not depend on, even indirectly: the beginnings of package names.
 const NOT_IN_AGENT: [&str; 4] = ["datafusion", "rdkafka", "metlog-engine", "metlog-web"];
 
-pub fn check(breaches: &mut Vec<String>) -> Outcome {
+pub fn check(breaches: &mut Vec<String>) -> TaskResult {
     let direct = ["--workspace", "--all-features", "--edges", "normal,build", "--depth", "1", "--prefix", "depth"];
     imports(&tree(&[&direct[..], &["--no-dedupe"]].concat())?, breaches);
     let with_features =
@@ -113,7 +113,7 @@ fn no_test_features(tree: &str, breaches: &mut Vec<String>) {
 }
 
 /// The pinned toolchain is the declared minimum and the one that builds the images, so that both are tested.
-fn rust_version(breaches: &mut Vec<String>) -> Outcome {
+fn rust_version(breaches: &mut Vec<String>) -> TaskResult {
     let manifest = read("Cargo.toml")?;
     let version =
         manifest.lines().find_map(|line| line.strip_prefix("rust-version = ")).unwrap_or_default().trim_matches('"');

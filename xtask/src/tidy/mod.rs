@@ -5,7 +5,7 @@ mod manifests;
 mod ratchet;
 mod registries;
 
-use crate::Outcome;
+use crate::TaskResult;
 use crate::paths::{read, root};
 use crate::workspace::files;
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ const DIRECTORY_FILES_MAX: usize = 20;
 type Source = (PathBuf, String);
 
 /// Checks all rules and reports every violation.
-pub fn check() -> Outcome {
+pub fn check() -> TaskResult {
     let mut breaches = Vec::new();
     let mut sources = Vec::new();
     for file in files()? {

@@ -149,7 +149,7 @@ pub fn list(
     let mut directories: Vec<&OsStr> = of_logs.chain(more_directories.iter().copied()).map(Path::as_os_str).collect();
     directories.sort_unstable();
     directories.dedup();
-    let mut found = Found { files: BTreeMap::new(), excluded };
+    let mut found = Candidates { files: BTreeMap::new(), excluded };
     let mut targets = HashSet::new();
     let mut indexes = HashMap::new();
     for (index, log) in logs.iter().enumerate() {
@@ -183,12 +183,12 @@ pub fn list(
     Ok(found.files.into_values().collect())
 }
 
-struct Found<'e> {
+struct Candidates<'e> {
     files: BTreeMap<(u64, u64), Candidate>,
     excluded: &'e [PathBuf],
 }
 
-impl Found<'_> {
+impl Candidates<'_> {
     fn add(&mut self, path: &Path) -> Option<&mut Candidate> {
         let is_excluded = self.excluded.iter().any(|excluded| excluded.as_os_str() == path);
         let metadata = path.metadata().ok().filter(|metadata| metadata.is_file() && !is_excluded)?;

@@ -64,24 +64,24 @@ impl Header {
 
 /// A file of the journal.
 #[derive(Debug)]
-pub struct Found {
+pub struct JournalFile {
     pub path: PathBuf,
     pub header: Header,
     /// Set unless it is archived. If it is deleted, its header still tells whether it had unread entries.
     pub open: Option<File>,
 }
 
-impl Found {
-    pub fn of(path: PathBuf, file: File) -> io::Result<Option<Found>> {
+impl JournalFile {
+    pub fn of(path: PathBuf, file: File) -> io::Result<Option<JournalFile>> {
         let Some(mut header) = Header::read(&file)? else { return Ok(None) };
         // After a crash, journald only renames the file, to `system@….journal~`.
         header.is_archived |= path.file_name().is_some_and(|name| name.as_encoded_bytes().contains(&b'@'));
-        Ok(Some(Found { path, header, open: (!header.is_archived).then_some(file) }))
+        Ok(Some(JournalFile { path, header, open: (!header.is_archived).then_some(file) }))
     }
 }
 
 /// The files in a directory, or else those of this host, and the paths that cannot be read.
-pub fn list(directory: Option<&Path>) -> (Vec<Found>, Vec<(PathBuf, io::Error)>) {
+pub fn list(directory: Option<&Path>) -> (Vec<JournalFile>, Vec<(PathBuf, io::Error)>) {
     let mut directories = directory.map_or_else(|| vec![VOLATILE.into(), PERSISTENT.into()], |it| vec![it.to_owned()]);
     let roots = directories.len();
     let mut files = Vec::new();
@@ -94,7 +94,7 @@ pub fn list(directory: Option<&Path>) -> (Vec<Found>, Vec<(PathBuf, io::Error)>)
         }) {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             if name.ends_with(".journal") || name.ends_with(".journal~") {
-                match File::open(&path).and_then(|file| Found::of(path.clone(), file)) {
+                match File::open(&path).and_then(|file| JournalFile::of(path.clone(), file)) {
                     Ok(found) => files.extend(found),
                     Err(error) => errors.push((path, error)),
                 }

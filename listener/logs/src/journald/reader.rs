@@ -1,9 +1,9 @@
 //! Decides which files of the journal to read from where, takes their entries, and notices those that were lost.
-use super::directory::{self, Found, Header, VOLATILE};
+use super::directory::{self, Header, JournalFile, VOLATILE};
 use super::export::Export;
 use super::messages::{Messages, Selection, fill};
 use super::position::{Cursor, Elsewhere, Position, identity};
-use super::streams::Streams;
+use super::writers::Writers;
 use crate::files::{Change, Start};
 use crate::parse::Parsed;
 use crate::record::Record;
@@ -25,7 +25,7 @@ struct Tracked {
     position: Position,
     /// The position as it was last stored.
     stored: String,
-    found: Option<Found>,
+    found: Option<JournalFile>,
     gone_since: Option<Instant>,
     /// It was open when it was deleted, and all that it had was read.
     was_read: bool,
@@ -72,7 +72,7 @@ struct Reading {
 pub struct Journal {
     directory: Option<PathBuf>,
     messages: Messages,
-    streams: Streams,
+    writers: Writers,
     files: BTreeMap<u64, Tracked>,
     /// That of an earlier release, until the files have positions.
     old_cursor: Option<String>,
@@ -114,7 +114,7 @@ impl Journal {
         Journal {
             directory,
             messages: Messages::new(selection),
-            streams: Streams::new(),
+            writers: Writers::new(),
             old_cursor: old_cursor.filter(|_| files.is_empty()).map(str::to_owned),
             files,
             cutoff: None,
@@ -171,9 +171,9 @@ impl Journal {
         // A listing can miss a file that is renamed meanwhile.
         let mut moved = Vec::new();
         for tracked in self.files.values_mut() {
-            let Some(Found { path, open: Some(file), .. }) = tracked.found.take() else { continue };
+            let Some(JournalFile { path, open: Some(file), .. }) = tracked.found.take() else { continue };
             if file.metadata().is_ok_and(|metadata| metadata.nlink() > 0) {
-                moved.extend(Found::of(path, file).ok().flatten());
+                moved.extend(JournalFile::of(path, file).ok().flatten());
             } else {
                 tracked.was_read = Header::read(&file).ok().flatten().is_some_and(|it| !tracked.has_unread(&it));
             }
@@ -199,7 +199,7 @@ impl Journal {
         let mut queue = Vec::new();
         for (key, tracked) in &self.files {
             let is_due = tracked.failure.as_ref().is_none_or(|it| now.duration_since(it.at) >= it.wait);
-            if let Some(Found { path, header, .. }) = &tracked.found
+            if let Some(JournalFile { path, header, .. }) = &tracked.found
                 && is_due
                 && tracked.has_unread(header)
             {
@@ -215,7 +215,7 @@ impl Journal {
     pub fn next_file(&mut self) -> Option<Unread> {
         loop {
             let key = self.queue.pop()?;
-            let Found { path, header, open } = self.files.get(&key)?.found.as_ref()?;
+            let JournalFile { path, header, open } = self.files.get(&key)?.found.as_ref()?;
             let header = *header;
             // The next scan reports why it cannot be opened.
             let Ok(file) = open.as_ref().map_or_else(|| File::open(path), File::try_clone) else { continue };
@@ -253,7 +253,7 @@ impl Journal {
     /// Passes on the messages that these bytes complete. False once all that the scan found in the file has been read.
     /// `now` is in µs since 1970 UTC.
     pub fn feed(&mut self, bytes: &[u8], now: i64, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
-        let Journal { messages, streams, files, scanned_at, reading, losses, .. } = self;
+        let Journal { messages, writers, files, scanned_at, reading, losses, .. } = self;
         let Some(Reading { key, header, export, elsewhere, claimed }) = reading else { return false };
         let Some(tracked) = files.get_mut(key) else { return false };
         if let Some(claimed) = claimed {
@@ -274,7 +274,7 @@ impl Journal {
             }
             let mut record = Record::default();
             fill(&mut record, entry, now);
-            streams.push(entry, record, (*key, number), *scanned_at, &mut |record, kind| {
+            writers.push(entry, record, (*key, number), *scanned_at, &mut |record, kind| {
                 messages.pass(record, kind, each);
             });
         });
@@ -317,7 +317,7 @@ impl Journal {
     /// files are gone.
     pub fn conclude(&mut self, each: &mut dyn FnMut(Parsed<'_>)) {
         let now = self.scanned_at;
-        self.streams.pass_quiet(now, &mut |record, kind| {
+        self.writers.pass_quiet(now, &mut |record, kind| {
             self.messages.pass(record, kind, each);
         });
         // While files cannot be listed, none is known to be gone.
@@ -330,7 +330,7 @@ impl Journal {
         }
         let has_files = self.files.values().any(|tracked| tracked.found.is_some());
         self.files.retain(|key, tracked| {
-            if let Some(Found { header, .. }) = &tracked.found {
+            if let Some(JournalFile { header, .. }) = &tracked.found {
                 tracked.position.is_finished = header.is_archived && !tracked.has_unread(header);
                 return true;
             }
@@ -356,7 +356,7 @@ impl Journal {
 
     /// Passes on the messages that wait for more lines, since a volatile journal may not be there for the next run.
     pub fn finish(&mut self, each: &mut dyn FnMut(Parsed<'_>)) {
-        self.streams.pass_all(&mut |record, kind| {
+        self.writers.pass_all(&mut |record, kind| {
             self.messages.pass(record, kind, each);
         });
     }
@@ -364,7 +364,7 @@ impl Journal {
     /// What has changed since the last call. It must be stored together with the messages that were passed on meanwhile.
     pub fn take_changes(&mut self) -> Vec<Change> {
         let mut held = HashMap::<u64, Vec<u64>>::new();
-        self.streams.origins().for_each(|(key, number)| held.entry(key).or_default().push(number));
+        self.writers.origins().for_each(|(key, number)| held.entry(key).or_default().push(number));
         let mut changes = Vec::from_iter(self.forgotten.drain(..).map(|key| (key, String::new())));
         for (key, tracked) in &mut self.files {
             let mut position = tracked.position.clone();

@@ -1,4 +1,5 @@
-//! Joins the lines that each process or container has printed: a message with its stack trace, and the parts of a long line.
+//! Joins the lines that each process or container has printed: a message with its stack trace, and the parts of a long
+//! line.
 //!
 //! What is held back is never stored, since privacy rules have not seen it. A position lists its entries instead.
 use super::messages::{CONTAINER_FIELDS, Kind};
@@ -11,11 +12,11 @@ use std::time::{Duration, Instant};
 
 /// A message is complete once nothing has continued it for this long.
 const QUIET: Duration = Duration::from_secs(1);
-/// Beyond this much in all, the streams that were continued longest ago are complete.
+/// Beyond this much in all, the writers that were continued longest ago are complete.
 const HELD_BYTES_MAX: usize = 8 << 20;
 /// What an entry takes besides its text, at the least.
 const ENTRY_BYTES: usize = 512;
-/// The fields that tell the streams of services apart.
+/// The fields that tell the processes of services apart.
 const PROCESS_FIELDS: [&str; 5] = ["_BOOT_ID", "_MACHINE_ID", "_STREAM_ID", "_PID", "SYSLOG_IDENTIFIER"];
 
 /// The key of an entry's file, and its number there.
@@ -32,8 +33,9 @@ struct Held {
     bytes: usize,
 }
 
+/// One process, or the standard output or error of one container, with its lines that are held back.
 #[derive(Debug)]
-struct Stream {
+struct Writer {
     kind: Kind,
     joiner: Joiner<u64>,
     lines: VecDeque<Held>,
@@ -43,21 +45,21 @@ struct Stream {
     last: (u64, Instant),
 }
 
-/// The streams that hold something.
+/// The writers that hold something.
 #[derive(Debug)]
-pub struct Streams {
+pub struct Writers {
     /// It leaves the joined lines as they are.
     parser: Parser,
-    streams: HashMap<String, Stream>,
+    writers: HashMap<String, Writer>,
     /// How many entries were taken, and their size since the last check of [`HELD_BYTES_MAX`].
     count: u64,
     new_bytes: usize,
 }
 
-impl Streams {
-    pub fn new() -> Streams {
+impl Writers {
+    pub fn new() -> Writers {
         let options = Options { format: Format::Lines, multiline: Some(Multiline::Auto), ..Options::default() };
-        Streams { parser: Parser::new(options), streams: HashMap::new(), count: 0, new_bytes: 0 }
+        Writers { parser: Parser::new(options), writers: HashMap::new(), count: 0, new_bytes: 0 }
     }
 
     /// Takes an entry and its record, and passes on what is complete then.
@@ -73,12 +75,12 @@ impl Streams {
         let key: String = values.chain(is_stderr.then_some("stderr")).collect();
         self.count += 1;
         let last = (self.count, now);
-        let new = || Stream { kind, joiner: Joiner::new(Path::new("")), lines: VecDeque::new(), partial: None, last };
-        let stream = self.streams.entry(key).or_insert_with(new);
-        stream.last = last;
+        let new = || Writer { kind, joiner: Joiner::new(Path::new("")), lines: VecDeque::new(), partial: None, last };
+        let writer = self.writers.entry(key).or_insert_with(new);
+        writer.last = last;
         let bytes = record.bytes(0) + ENTRY_BYTES;
         self.new_bytes += bytes;
-        let line = match stream.partial.take() {
+        let line = match writer.partial.take() {
             None => Held { record, origins: vec![origin], index: self.count, bytes },
             Some(mut line) => {
                 line.record.payload.push_str(&record.payload);
@@ -91,9 +93,9 @@ impl Streams {
             entry.get("CONTAINER_PARTIAL_MESSAGE") == Some("true") || entry.get("_LINE_BREAK") == Some("line-max");
         // The last part must fit too.
         if is_partial && line.record.payload.len() < LINE_BYTES_MAX / 2 {
-            stream.partial = Some(line);
+            writer.partial = Some(line);
         } else {
-            stream.push(line, &mut self.parser, each);
+            writer.push(line, &mut self.parser, each);
         }
         if self.new_bytes >= HELD_BYTES_MAX / 4 {
             self.make_room(each);
@@ -102,7 +104,7 @@ impl Streams {
 
     /// Passes on the messages that nothing has continued for a while.
     pub fn pass_quiet(&mut self, now: Instant, each: Each<'_>) {
-        self.pass(|stream| now.duration_since(stream.last.1) >= QUIET, each);
+        self.pass(|writer| now.duration_since(writer.last.1) >= QUIET, each);
     }
 
     pub fn pass_all(&mut self, each: Each<'_>) {
@@ -111,13 +113,13 @@ impl Streams {
 
     /// The entries that have not been passed on.
     pub fn origins(&self) -> impl Iterator<Item = Origin> {
-        self.streams.values().flat_map(Stream::held).flat_map(|line| line.origins.iter().copied())
+        self.writers.values().flat_map(Writer::held).flat_map(|line| line.origins.iter().copied())
     }
 
     fn make_room(&mut self, each: Each<'_>) {
         self.new_bytes = 0;
-        let size = |stream: &Stream| (stream.last.0, stream.held().map(|line| line.bytes).sum::<usize>() + ENTRY_BYTES);
-        let mut sizes = Vec::from_iter(self.streams.values().map(size));
+        let size = |writer: &Writer| (writer.last.0, writer.held().map(|line| line.bytes).sum::<usize>() + ENTRY_BYTES);
+        let mut sizes = Vec::from_iter(self.writers.values().map(size));
         sizes.sort_unstable();
         let mut total = 0;
         let overflowing = sizes.iter().rfind(|(_, bytes)| {
@@ -125,23 +127,23 @@ impl Streams {
             total > HELD_BYTES_MAX
         });
         if let Some((last, _)) = overflowing {
-            self.pass(|stream| stream.last.0 <= *last, each);
+            self.pass(|writer| writer.last.0 <= *last, each);
         }
     }
 
-    fn pass(&mut self, is_complete: impl Fn(&Stream) -> bool, each: Each<'_>) {
-        let mut complete = Vec::from_iter(self.streams.extract_if(|_, it| is_complete(it)).map(|(_, stream)| stream));
-        complete.sort_unstable_by_key(|stream| stream.last.0);
-        for mut stream in complete {
-            if let Some(line) = stream.partial.take() {
-                stream.push(line, &mut self.parser, each);
+    fn pass(&mut self, is_complete: impl Fn(&Writer) -> bool, each: Each<'_>) {
+        let mut complete = Vec::from_iter(self.writers.extract_if(|_, it| is_complete(it)).map(|(_, writer)| writer));
+        complete.sort_unstable_by_key(|writer| writer.last.0);
+        for mut writer in complete {
+            if let Some(line) = writer.partial.take() {
+                writer.push(line, &mut self.parser, each);
             }
-            stream.join(&mut self.parser, each, |joiner, output| joiner.flush(Settled::ALL, output));
+            writer.join(&mut self.parser, each, |joiner, output| joiner.flush(Settled::ALL, output));
         }
     }
 }
 
-impl Stream {
+impl Writer {
     fn held(&self) -> impl Iterator<Item = &Held> {
         self.lines.iter().chain(&self.partial)
     }
@@ -165,7 +167,7 @@ impl Stream {
 
     /// Lets the joiner act, and passes on each text that it yields in the record of that text's first line.
     fn join(&mut self, parser: &mut Parser, each: Each<'_>, act: impl FnOnce(&mut Joiner<u64>, &mut Output<'_>)) {
-        let Stream { kind, joiner, lines, .. } = self;
+        let Writer { kind, joiner, lines, .. } = self;
         let mut pass = |parsed: Parsed<'_>| {
             let text = match parsed {
                 Parsed::Text(record) => record.payload.as_str(),

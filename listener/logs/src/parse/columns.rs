@@ -182,7 +182,7 @@ pub fn is_foreign(key: &str) -> bool {
 
 /// What was found, apart from the columns that are set in the record.
 #[derive(Debug, Default)]
-pub struct Found {
+pub struct ColumnValues {
     pub time: Option<Time>,
     pub severity: Option<u8>,
     pub has_message: bool,
@@ -196,9 +196,9 @@ pub fn extract(
     column_of: impl Fn(&str, &Fields) -> Option<(Column, u8)>,
     read_time: impl Fn(&str) -> Option<Time>,
     counts: &mut Counts,
-) -> Found {
+) -> ColumnValues {
     let Line { takes_logger, passed_at, .. } = line;
-    let mut found = Found::default();
+    let mut found = ColumnValues::default();
     let mut ids = [None, None];
     let mut ranks = [u8::MAX; COLUMNS];
     let mut taken = [usize::MAX; COLUMNS];

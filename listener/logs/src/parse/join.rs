@@ -1,7 +1,8 @@
 //! Joins the lines of one file into records: the parts of a container's long line, and a message with its stack trace.
 //!
 //! What is held back is never stored. A reader resumes at the first line that is held, and [`Previous`] says which of
-//! the lines after it were passed on already: a container's two streams are joined separately, and so may overlap.
+//! the lines after it were passed on already: a container's stdout and stderr are joined separately, and so may
+//! overlap.
 mod tables;
 
 use super::compose::{self, Evidence, Prefix};
@@ -13,7 +14,7 @@ use super::{Output, Parsed, Source, Text, table};
 use crate::lines::{Encoding, LINE_BYTES_MAX, Line};
 use std::path::Path;
 
-/// What is held is passed on once this much of the other stream has followed it, to bound what is read again.
+/// What is held is passed on once this much of the other channel has followed it, to bound what is read again.
 const OVERTAKEN_BYTES_MAX: usize = 2 * LINE_BYTES_MAX;
 
 /// The offsets up to which nothing is waited for any longer.
@@ -34,20 +35,21 @@ impl Settled {
 #[derive(Debug)]
 pub struct Joiner<P> {
     pub source: Source,
-    streams: [Stream<P>; 2],
+    channels: [Channel<P>; 2],
     /// The first lines of the file, while they may be above the header of a table.
     titles: Vec<Held<P>>,
     /// Each line comes by itself, so that none is a header or shows the layout of others.
     pub is_single: bool,
 }
 
+/// What is held back of a container's standard output or standard error. Other files use only the first channel.
 #[derive(Debug)]
-struct Stream<P> {
+struct Channel<P> {
     /// A record that more lines may belong to.
     record: Option<(Held<P>, Trace)>,
     /// The parts of the next line, as bytes: a runtime may split a character.
     partial: Option<(Held<P>, Vec<u8>)>,
-    /// The bytes of the other stream since the last line of this one.
+    /// The bytes of the other channel since the last line of this one.
     overtaken: usize,
 }
 
@@ -71,8 +73,8 @@ type Cut = (usize, Option<Envelope>);
 impl<P: Copy> Joiner<P> {
     /// For the log at this path.
     pub fn new(path: &Path) -> Joiner<P> {
-        let streams = [(); 2].map(|()| Stream { record: None, partial: None, overtaken: 0 });
-        Joiner { source: Source::of(path), streams, titles: Vec::new(), is_single: false }
+        let channels = [(); 2].map(|()| Channel { record: None, partial: None, overtaken: 0 });
+        Joiner { source: Source::of(path), channels, titles: Vec::new(), is_single: false }
     }
 
     /// Makes each message carry this path.
@@ -82,8 +84,8 @@ impl<P: Copy> Joiner<P> {
 
     /// The position before the first line that is held, if any is.
     pub fn held_from(&self) -> Option<P> {
-        let records = self.streams.iter().filter_map(|stream| stream.record.as_ref().map(|(held, _)| held));
-        let partials = self.streams.iter().filter_map(|stream| stream.partial.as_ref().map(|(held, _)| held));
+        let records = self.channels.iter().filter_map(|channel| channel.record.as_ref().map(|(held, _)| held));
+        let partials = self.channels.iter().filter_map(|channel| channel.partial.as_ref().map(|(held, _)| held));
         records.chain(partials).chain(self.titles.first()).min_by_key(|held| held.first_end).map(|held| held.start)
     }
 
@@ -103,37 +105,37 @@ impl<P: Copy> Joiner<P> {
         if !is_tabular {
             self.release_titles(output);
         }
-        let other = &mut self.streams[1 - at];
+        let other = &mut self.channels[1 - at];
         other.overtaken += line.text.len() + 1;
         if other.overtaken > OVERTAKEN_BYTES_MAX {
             other.flush(Settled::ALL, &self.source, output);
         }
-        let stream = &mut self.streams[at];
-        if envelope.as_ref().is_some_and(|next| !stream.takes_part(next)) {
-            stream.flush(Settled::ALL, &self.source, output);
+        let channel = &mut self.channels[at];
+        if envelope.as_ref().is_some_and(|next| !channel.takes_part(next)) {
+            channel.flush(Settled::ALL, &self.source, output);
         }
         let Line { text, invalid, is_truncated, .. } = line;
         let text = Text { lines: text, head: None, envelope, prefix, is_truncated, is_lossy: invalid.is_some() };
         let held = Held { text, start, first_end: end, end, traceback: None, doubtful: Vec::new() };
-        stream.overtaken = 0;
-        if !is_partial && stream.partial.is_none() {
-            return if is_tabular { self.push_tabular(held, output) } else { stream.push(held, &self.source, output) };
+        channel.overtaken = 0;
+        if !is_partial && channel.partial.is_none() {
+            return if is_tabular { self.push_tabular(held, output) } else { channel.push(held, &self.source, output) };
         }
         let part = bytes_of(&held.text.lines, invalid);
         let gap_max = held.text.envelope.as_ref().and_then(|envelope| envelope.gap_max);
-        let (first, _) = stream.partial.get_or_insert((held, Vec::new()));
+        let (first, _) = channel.partial.get_or_insert((held, Vec::new()));
         first.end = end;
         first.text.envelope.iter_mut().for_each(|envelope| envelope.gap_max = gap_max);
-        stream.extend_partial(&part, is_truncated);
+        channel.extend_partial(&part, is_truncated);
         if !is_partial {
-            stream.end_partial(&self.source, output);
+            channel.end_partial(&self.source, output);
         }
     }
 
     /// Removes the prefix of `docker compose logs`, unless the file has shown that it is another log.
     fn strip_prefix(&self, line: &mut String, output: &mut Output<'_>) -> Option<Prefix> {
         let previous = &mut *output.previous;
-        let held = self.streams[0].record.as_ref();
+        let held = self.channels[0].record.as_ref();
         let is_dated = previous.dated.is_some() || held.is_some_and(|(held, _)| held.text.head.is_some());
         let evidence = match previous.has_prefixes {
             true => Evidence::Shown,
@@ -148,13 +150,13 @@ impl<P: Copy> Joiner<P> {
         Prefix::strip(line, evidence).inspect(|_| previous.has_prefixes = true)
     }
 
-    /// The streams whose last line is partial.
+    /// The channels whose last line is partial.
     pub fn unfinished(&self) -> Vec<usize> {
-        (0..self.streams.len()).filter(|at| self.streams[*at].partial.is_some()).collect()
+        (0..self.channels.len()).filter(|at| self.channels[*at].partial.is_some()).collect()
     }
 
-    /// Ends a stream's partial line with the lines of the next file, each with its end, and passes it on. Returns where
-    /// its last part ends in that file; `None` if it has none there, or, with nothing changed, not yet.
+    /// Ends a channel's partial line with the lines of the next file, each with its end, and passes it on. Returns
+    /// where its last part ends in that file; `None` if it has none there, or, with nothing changed, not yet.
     pub fn finish(
         &mut self,
         at: usize,
@@ -168,8 +170,8 @@ impl<P: Copy> Joiner<P> {
             let (mut line, end) = next()?;
             let envelope = container::unwrap(&mut line, parser.format, &mut parser.scratch, &mut parser.record.fields)?;
             if envelope.stream == at {
-                if rest.is_empty() && !self.streams[at].takes_part(&envelope) {
-                    self.streams[at].flush(Settled::ALL, &self.source, output);
+                if rest.is_empty() && !self.channels[at].takes_part(&envelope) {
+                    self.channels[at].flush(Settled::ALL, &self.source, output);
                     return None;
                 }
                 is_truncated |= line.is_truncated;
@@ -179,8 +181,8 @@ impl<P: Copy> Joiner<P> {
                 }
             }
         };
-        self.streams[at].extend_partial(&rest, is_truncated);
-        self.streams[at].flush(Settled::ALL, &self.source, output);
+        self.channels[at].extend_partial(&rest, is_truncated);
+        self.channels[at].flush(Settled::ALL, &self.source, output);
         Some(end)
     }
 
@@ -189,15 +191,15 @@ impl<P: Copy> Joiner<P> {
         if self.titles.last().is_some_and(|line| line.end <= settled.records) {
             self.release_titles(output);
         }
-        let first_end = |at: usize| self.streams[at].record.as_ref().map(|(held, _)| held.first_end);
+        let first_end = |at: usize| self.channels[at].record.as_ref().map(|(held, _)| held.first_end);
         let first = usize::from(first_end(1) < first_end(0));
         for at in [first, 1 - first] {
-            self.streams[at].flush(settled, &self.source, output);
+            self.channels[at].flush(settled, &self.source, output);
         }
     }
 }
 
-impl<P> Stream<P> {
+impl<P> Channel<P> {
     fn push(&mut self, mut line: Held<P>, source: &Source, output: &mut Output<'_>) {
         let text = line.text.lines.as_str();
         let parser = &*output.parser;
@@ -208,7 +210,7 @@ impl<P> Stream<P> {
         let opening = Opening { line: text, head: line.text.head.as_ref() };
         let guess = match parser.format {
             _ if parser.pattern.is_some() => Guess::Never,
-            // A container's stream mixes all that its programs print.
+            // A container's output mixes all that its programs print.
             _ if line.text.envelope.is_some() || line.text.prefix.is_some() => Guess::Cautiously,
             Format::Auto if output.previous.shown == Shown::Nothing => Guess::Cautiously,
             Format::Auto => Guess::Always,

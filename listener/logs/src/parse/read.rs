@@ -176,7 +176,7 @@ impl Parser {
     }
 
     /// Moves the record's fields into its columns.
-    fn extract(&mut self, table: Option<&Table>, context: Context) -> columns::Found {
+    fn extract(&mut self, table: Option<&Table>, context: Context) -> columns::ColumnValues {
         let Parser { record, times, counts, keys, more, .. } = self;
         // A runtime's time is better than one without a zone.
         let runtime = context.is_in_container.then_some(context.now);

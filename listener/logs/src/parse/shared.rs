@@ -65,7 +65,7 @@ impl Known {
     }
 }
 
-/// What the last line of each of a container's streams was given.
+/// What the last line of a container's stdout, and that of its stderr, was given.
 #[derive(Debug, Default)]
 pub(super) struct Shared([Option<Known>; STREAMS.len()]);
 

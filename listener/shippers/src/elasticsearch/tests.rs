@@ -1,14 +1,14 @@
 //! Tests that each item has its own result, also in invalid and damaged requests.
 use super::*;
 use crate::Error;
-use crate::testing::{NOW, Outcome, damaged, decode};
+use crate::testing::{DecodedRequest, NOW, damaged, decode};
 use proptest::prelude::*;
 
-fn bulk(body: impl AsRef<[u8]>) -> Result<Outcome<Value>, Error> {
+fn bulk(body: impl AsRef<[u8]>) -> Result<DecodedRequest<Value>, Error> {
     listed(body.as_ref(), Listing::Whole)
 }
 
-fn listed(body: &[u8], listing: Listing) -> Result<Outcome<Value>, Error> {
+fn listed(body: &[u8], listing: Listing) -> Result<DecodedRequest<Value>, Error> {
     decode(|batch| read_bulk(body, "shop", listing, batch).map(|response| serde_json::from_str(&response).unwrap()))
 }
 
@@ -33,7 +33,7 @@ const SAMPLE: &str = r#"{"create":{}}
 #[test]
 fn each_item_has_its_result() {
     for body in [SAMPLE.to_owned(), format!("\u{feff}{}\r\n", SAMPLE.replace('\n', "\r\n"))] {
-        let Outcome { messages, rejected, response } = bulk(body).unwrap();
+        let DecodedRequest { messages, rejected, response } = bulk(body).unwrap();
         let rows =
             Vec::from_iter(messages.iter().map(|it| (it.timestamp, &*it.logger, it.severity.number(), &*it.payload)));
         assert_eq!(rows, [(NOW - 1_000_000, "shop", 4, "one"), (NOW + 3, "a\"é", 6, "two")]);
@@ -66,7 +66,7 @@ fn keys_after_an_action_are_ignored() {
 #[test]
 fn winston_is_told_of_errors_only_if_sending_again_doubles_nothing() {
     let item = |document: &str| format!("{{\"index\":{{}},\"attempts\":0}}\n{document}\n");
-    let Outcome { response, rejected, .. } = bulk(item("{}") + &item("7")).unwrap();
+    let DecodedRequest { response, rejected, .. } = bulk(item("{}") + &item("7")).unwrap();
     assert_eq!((&response["errors"], results(&response)), (&json!(false), vec![("index", 201), ("index", 400)]));
     assert_eq!(rejected, [("not_json", 1)]);
     assert_eq!(bulk(item("7")).unwrap().response["errors"], true);
@@ -84,7 +84,7 @@ fn brief_response_is_short_and_has_a_success_if_there_is_any() {
         (bad.repeat(20_000), 0, true),
         (long_id, 1, false),
     ] {
-        let Outcome { messages, response, .. } = listed(body.as_bytes(), Listing::Brief).unwrap();
+        let DecodedRequest { messages, response, .. } = listed(body.as_bytes(), Listing::Brief).unwrap();
         assert_eq!((messages.len(), &response["errors"]), (accepted, &json!(has_errors)));
         assert_eq!(results(&response).contains(&("create", 201)), accepted > 0);
         assert!(response.to_string().len() < 100_000);
@@ -158,7 +158,7 @@ proptest! {
 
     #[test]
     fn damaged_request_is_refused_or_its_results_match_its_messages(body in damaged(SAMPLE.into())) {
-        if let Ok(Outcome { messages, rejected, response }) = bulk(&body) {
+        if let Ok(DecodedRequest { messages, rejected, response }) = bulk(&body) {
             let count = |wanted| results(&response).iter().filter(|(_, status)| *status == wanted).count();
             prop_assert_eq!(count(201), messages.len());
             prop_assert_eq!(count(400) as u64, rejected.iter().map(|(_, count)| count).sum::<u64>());

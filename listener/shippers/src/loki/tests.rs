@@ -1,6 +1,6 @@
 //! Tests both encodings against each other, and with invalid and damaged requests.
 use super::*;
-use crate::testing::{NOW, Outcome, damaged, decode, fields};
+use crate::testing::{DecodedRequest, NOW, damaged, decode, fields};
 use proptest::prelude::*;
 use prost::Message;
 use serde_json::{Value, json};
@@ -50,11 +50,11 @@ fn encoded(labels: &str, entries: Vec<Entry>) -> Vec<u8> {
     Request { streams: vec![Stream { labels: labels.to_owned(), entries, hash: 7 }] }.encode_to_vec()
 }
 
-fn of_json(body: impl AsRef<[u8]>) -> Result<Outcome<()>, Error> {
+fn of_json(body: impl AsRef<[u8]>) -> Result<DecodedRequest<()>, Error> {
     decode(|batch| read_json(body.as_ref(), batch))
 }
 
-fn of_protobuf(body: &[u8]) -> Result<Outcome<()>, Error> {
+fn of_protobuf(body: &[u8]) -> Result<DecodedRequest<()>, Error> {
     decode(|batch| read_protobuf(body, batch))
 }
 
@@ -103,8 +103,8 @@ fn invalid_entries_are_rejected_and_the_others_accepted() {
 
 #[test]
 fn time_in_another_unit_is_converted_or_rejected() {
-    let time_of = |outcome: Result<Outcome<()>, Error>| {
-        let Outcome { messages, rejected, .. } = outcome.unwrap();
+    let time_of = |outcome: Result<DecodedRequest<()>, Error>| {
+        let DecodedRequest { messages, rejected, .. } = outcome.unwrap();
         assert_eq!(rejected == [(BAD_TIMESTAMP, 1)], messages.is_empty());
         messages.first().map(|message| message.timestamp)
     };

@@ -11,7 +11,7 @@ use metlog_wire::v1::Header;
 
 /// The fields read from a batch.
 #[derive(Default)]
-struct Found<'a> {
+struct BatchFields<'a> {
     service: &'a str,
     uuid: &'a str,
     hostname: &'a str,
@@ -54,8 +54,8 @@ pub(super) fn stub<'a, P: Protocol<'a>>(datagram: &'a [u8]) -> Option<Vec<u8>> {
     Some(writer.bytes)
 }
 
-fn find<'a, P: Protocol<'a>>(mut from: P) -> Result<Option<Found<'a>>> {
-    let mut found = Found::default();
+fn find<'a, P: Protocol<'a>>(mut from: P) -> Result<Option<BatchFields<'a>>> {
+    let mut found = BatchFields::default();
     if from.call()?.name != b"emitBatch" || !matches!(from.field(&mut 0)?, Some((1, FieldType::Struct))) {
         return Ok(None);
     }
@@ -87,7 +87,7 @@ fn find<'a, P: Protocol<'a>>(mut from: P) -> Result<Option<Found<'a>>> {
     Ok(Some(found))
 }
 
-fn find_in_process<'a, P: Protocol<'a>>(from: &mut P, found: &mut Found<'a>) -> Result<()> {
+fn find_in_process<'a, P: Protocol<'a>>(from: &mut P, found: &mut BatchFields<'a>) -> Result<()> {
     let mut last = 0;
     while let Some((id, kind)) = from.field(&mut last)? {
         match (id, kind) {

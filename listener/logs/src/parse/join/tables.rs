@@ -27,7 +27,7 @@ impl<P: Copy> Joiner<P> {
     pub(super) fn push_tabular(&mut self, line: Held<P>, output: &mut Output<'_>) {
         let Some(line) = self.continue_row(line, output) else { return };
         let text = line.text.lines.as_str();
-        let is_first = output.previous.passed == [0, 0] && self.streams[0].record.is_none();
+        let is_first = output.previous.passed == [0, 0] && self.channels[0].record.is_none();
         if let Some(table) = self.table_of(text, is_first, output) {
             let is_text = |line: &str| !(line.starts_with(SEPARATOR_HINT) || table.ignores(line));
             output.parser.more.titles += self.titles.drain(..).filter(|it| is_text(&it.text.lines)).count() as u64;
@@ -40,45 +40,45 @@ impl<P: Copy> Joiner<P> {
         } else if let Some(table) = &self.source.table {
             match table.ignores(text) {
                 true => (),
-                false if table.is_open_after(text, false) => self.streams[0].record = Some((line, Trace::default())),
+                false if table.is_open_after(text, false) => self.channels[0].record = Some((line, Trace::default())),
                 false => line.pass(&self.source, output),
             }
         } else if is_first && self.may_be_title(text) {
             self.titles.push(line);
         } else {
             self.release_titles(output);
-            self.streams[0].push(line, &self.source, output);
+            self.channels[0].push(line, &self.source, output);
         }
     }
 
     /// No header has come, so they are ordinary lines.
     pub(super) fn release_titles(&mut self, output: &mut Output<'_>) {
         for line in self.titles.drain(..) {
-            self.streams[0].push(line, &self.source, output);
+            self.channels[0].push(line, &self.source, output);
         }
     }
 
     /// Adds the line to a row whose quoted cell is still open, or else returns it.
     fn continue_row(&mut self, line: Held<P>, output: &mut Output<'_>) -> Option<Held<P>> {
-        let stream = &mut self.streams[0];
-        let (Some(table), Some((row, _))) = (&self.source.table, &mut stream.record) else { return Some(line) };
+        let channel = &mut self.channels[0];
+        let (Some(table), Some((row, _))) = (&self.source.table, &mut channel.record) else { return Some(line) };
         let text = line.text.lines.as_str();
         if table.is_whole_row(text) || row.text.lines.len() + text.len() >= LINE_BYTES_MAX {
-            stream.pass_record(&self.source, output);
+            channel.pass_record(&self.source, output);
             return Some(line);
         }
         row.text.lines.extend(["\n", text]);
         row.text.is_lossy |= line.text.is_lossy;
         row.end = line.end;
         if !table.is_open_after(text, true) {
-            stream.pass_record(&self.source, output);
+            channel.pass_record(&self.source, output);
         }
         None
     }
 
     /// The table that starts with this line.
     fn table_of(&self, line: &str, is_first: bool, output: &Output<'_>) -> Option<Table> {
-        let is_in_message = self.streams[0].record.as_ref().is_some_and(|(held, _)| held.text.head.is_some());
+        let is_in_message = self.channels[0].record.as_ref().is_some_and(|(held, _)| held.text.head.is_some());
         let is_early = output.previous.dated.is_none() && output.previous.passed[0] <= BEFORE_HEADER_MAX;
         let is_expected = self.source.table.is_some() || (is_early && !is_in_message) || table::is_directive(line);
         let table = is_expected.then(|| Table::of(line))??;

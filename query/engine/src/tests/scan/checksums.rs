@@ -45,14 +45,14 @@ async fn first_with_rows(store: &FakeStore, directory: &str) -> (String, Bytes) 
 
 /// What must happen to a query that reads a damaged object.
 #[derive(Clone, Copy, PartialEq)]
-enum Outcome {
+enum ExpectedOutcome {
     NamesIt,
     ReadsOthers,
 }
 
 /// Flips a bit in the first object with rows below a directory: in a page header, in pages, in the table of checksums, in their
 /// mark, in the footer and in its length.
-async fn damage(store: &Arc<FakeStore>, directory: &str, sql: &str, outcome: Outcome) {
+async fn damage(store: &Arc<FakeStore>, directory: &str, sql: &str, outcome: ExpectedOutcome) {
     let engine = || store.engine(Config::default(), None);
     let (key, intact) = first_with_rows(store, directory).await;
     assert_eq!(check_parquet(&intact), Ok(Integrity::Verified), "{key}");
@@ -67,7 +67,7 @@ async fn damage(store: &Arc<FakeStore>, directory: &str, sql: &str, outcome: Out
     for at in [5, footer / 3, footer - 30, footer - 3, (footer + size) / 2, size - 8] {
         put_bytes(&*store.inner, &key, &flipped(&intact, at)).await;
         let found = rows(&engine(), sql).await;
-        if outcome == Outcome::ReadsOthers {
+        if outcome == ExpectedOutcome::ReadsOthers {
             assert_eq!(found, expected, "byte {at} of {key}");
             continue;
         }
@@ -75,7 +75,11 @@ async fn damage(store: &Arc<FakeStore>, directory: &str, sql: &str, outcome: Out
         assert!(error.kind == ErrorKind::Storage && error.message.contains(&format!("{key} is damaged")), "{error}");
     }
     let (_, partial) = lenient(&engine(), sql).await.unwrap();
-    assert_eq!(partial.map(|reason| reason.contains(&key)), (outcome == Outcome::NamesIt).then_some(true), "{key}");
+    assert_eq!(
+        partial.map(|reason| reason.contains(&key)),
+        (outcome == ExpectedOutcome::NamesIt).then_some(true),
+        "{key}"
+    );
     put_bytes(&*store.inner, &key, &intact).await;
 }
 
@@ -89,22 +93,22 @@ async fn a_flipped_bit_in_any_kind_of_object_changes_no_value() {
     store_segment(&store, "c", 1, vec![(Table::Spans, batch(&spans))]).await;
     let trace = format!("select span_id from spans where trace_id = '{}'", TraceId(3));
     let summaries = "select count(*), sum(spans) from trace_summaries";
-    damage(&store, "messages", MESSAGES, Outcome::NamesIt).await;
-    damage(&store, "spans", &trace, Outcome::NamesIt).await;
-    damage(&store, "trace_index", &trace, Outcome::ReadsOthers).await;
-    damage(&store, "trace_summaries", summaries, Outcome::ReadsOthers).await;
+    damage(&store, "messages", MESSAGES, ExpectedOutcome::NamesIt).await;
+    damage(&store, "spans", &trace, ExpectedOutcome::NamesIt).await;
+    damage(&store, "trace_index", &trace, ExpectedOutcome::ReadsOthers).await;
+    damage(&store, "trace_summaries", summaries, ExpectedOutcome::ReadsOthers).await;
 
     compact(&store, 0, None).await;
     for key in keys(&store, "merged").await.iter().filter(|key| !key.contains("_search/")) {
         assert_eq!(check_parquet(&get(&*store.inner, key).await), Ok(Integrity::Verified), "{key}");
     }
-    damage(&store, "merged/messages", MESSAGES, Outcome::NamesIt).await;
+    damage(&store, "merged/messages", MESSAGES, ExpectedOutcome::NamesIt).await;
     for (directory, sql) in [
         ("merged/trace_summaries", summaries),
         ("merged/metric_hours", "select name, sum(count) from metrics where hour = 0 group by 1"),
         ("merged/metric_series", "select distinct name from metric_series where hour = 0"),
     ] {
-        damage(&store, directory, sql, Outcome::ReadsOthers).await;
+        damage(&store, directory, sql, ExpectedOutcome::ReadsOthers).await;
     }
     let daily = keys(&store, "merged/messages").await.into_iter().find(|key| key.contains(".daily-")).unwrap();
     let intact = get(&*store.inner, &daily).await;
@@ -114,7 +118,7 @@ async fn a_flipped_bit_in_any_kind_of_object_changes_no_value() {
 
     compact(&store, 8, Some(Duration::ZERO)).await;
     assert!(keys(&store, "messages").await[0].contains("metlog.merged"));
-    damage(&store, "messages", MESSAGES, Outcome::NamesIt).await;
+    damage(&store, "messages", MESSAGES, ExpectedOutcome::NamesIt).await;
 }
 
 const PAYLOADS: &str = "select count(payload) as n, max(length(payload)) as longest from messages";

@@ -137,10 +137,10 @@ fn statuses(body: &Value) -> String {
     format!("{}: {}", text(&body["status"]), alerts.join(", "))
 }
 
-type Outcome = Result<Vec<RecordBatch>, String>;
+type QueryOutcome = Result<Vec<RecordBatch>, String>;
 
 /// Alerts over a result that a test changes.
-fn alerts(folder: &std::path::Path, webhook: &str, outcome: &Arc<Mutex<Outcome>>) -> Alerts {
+fn alerts(folder: &std::path::Path, webhook: &str, outcome: &Arc<Mutex<QueryOutcome>>) -> Alerts {
     let outcome = Arc::clone(outcome);
     let run_query: RunQuery = Arc::new(move |sql| {
         assert!(sql.contains("timestamp '"), "{sql}");
@@ -172,7 +172,7 @@ async fn the_webhook_hears_of_begin_and_end() {
     let folder = tempfile::tempdir().unwrap();
     let receiver = Receiver::new().await;
     write_rule(folder.path(), RULE);
-    let outcome: Arc<Mutex<Outcome>> = Arc::new(Mutex::new(Ok(vec![rows(&[("a", 9.0), ("b", 1.0)])])));
+    let outcome: Arc<Mutex<QueryOutcome>> = Arc::new(Mutex::new(Ok(vec![rows(&[("a", 9.0), ("b", 1.0)])])));
     let hook = format!("{}/hook", receiver.url);
     let first = alerts(folder.path(), &hook, &outcome);
     receiver.status.store(503, Ordering::SeqCst);
@@ -214,7 +214,7 @@ async fn a_broken_rule_is_an_alert() {
     let folder = tempfile::tempdir().unwrap();
     let receiver = Receiver::new().await;
     write_rule(folder.path(), RULE);
-    let outcome: Arc<Mutex<Outcome>> = Arc::new(Mutex::new(Ok(vec![rows(&[("a", 9.0)])])));
+    let outcome: Arc<Mutex<QueryOutcome>> = Arc::new(Mutex::new(Ok(vec![rows(&[("a", 9.0)])])));
     let alerts = alerts(folder.path(), &format!("{}/hook", receiver.url), &outcome);
     alerts.evaluate_due(0).await;
     assert!(alerts.tell(0).await);
@@ -253,7 +253,7 @@ async fn a_notification_has_description_threshold_labels_and_the_time_in_questio
     let receiver = Receiver::new().await;
     let more = "window = '5m'\nlabels = { team = 'of {{ $labels.logger }}' }\n";
     write_rule(folder.path(), &format!("answers = '{{{{ $value }}}} errors: https://runbook'\n{RULE}{more}"));
-    let outcome: Arc<Mutex<Outcome>> = Arc::new(Mutex::new(Ok(vec![rows(&[("a", 9.0)])])));
+    let outcome: Arc<Mutex<QueryOutcome>> = Arc::new(Mutex::new(Ok(vec![rows(&[("a", 9.0)])])));
     let alerts = alerts(folder.path(), &format!("{}/hook", receiver.url), &outcome);
     for (now, phase) in [(600 * SECOND, "firing"), (900 * SECOND, "resolved")] {
         alerts.evaluate_due(now).await;
@@ -274,7 +274,7 @@ async fn an_alertmanager_is_told_again() {
     let folder = tempfile::tempdir().unwrap();
     let receiver = Receiver::new().await;
     write_rule(folder.path(), RULE);
-    let outcome: Arc<Mutex<Outcome>> = Arc::new(Mutex::new(Ok(vec![rows(&[("a", 9.0)])])));
+    let outcome: Arc<Mutex<QueryOutcome>> = Arc::new(Mutex::new(Ok(vec![rows(&[("a", 9.0)])])));
     let alerts = alerts(folder.path(), &format!("{}/api/v2/alerts", receiver.url), &outcome);
     alerts.evaluate_due(0).await;
     assert!(alerts.tell(0).await && alerts.tell(SECOND).await);
@@ -292,7 +292,7 @@ async fn an_alertmanager_is_told_again() {
 async fn a_damaged_state_is_set_aside() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("alerts.json"), "{\"rules\": [").unwrap();
-    let outcome: Arc<Mutex<Outcome>> = Arc::new(Mutex::new(Ok(Vec::new())));
+    let outcome: Arc<Mutex<QueryOutcome>> = Arc::new(Mutex::new(Ok(Vec::new())));
     let alerts = alerts(folder.path(), "http://127.0.0.1:1/", &outcome);
     assert!(alerts.seen().is_empty() && folder.path().join("alerts.unreadable").exists());
 }

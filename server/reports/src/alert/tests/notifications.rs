@@ -7,7 +7,7 @@ use tempfile::TempDir;
 struct Scenario {
     folder: TempDir,
     receiver: Receiver,
-    outcome: Arc<Mutex<Outcome>>,
+    outcome: Arc<Mutex<QueryOutcome>>,
     now: i64,
 }
 

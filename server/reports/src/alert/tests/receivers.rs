@@ -32,7 +32,7 @@ impl Server {
         let found = Arc::clone(&breaching);
         let run_query: RunQueryAs = Box::new(move |_, _| {
             let breaches: Vec<(&str, f64)> = found.lock().unwrap().iter().map(|logger| (*logger, 9.0)).collect();
-            let outcome: Outcome = Ok(vec![rows(&breaches)]);
+            let outcome: QueryOutcome = Ok(vec![rows(&breaches)]);
             Box::pin(async move { outcome })
         });
         let config = Config {

@@ -16,7 +16,7 @@ fn start(folder: &std::path::Path, receiver: &Receiver, library: &Library) -> Al
     let run_query: RunQueryAs = Box::new(|_, user| {
         let visible: Vec<(&str, f64)> =
             [("push", 9.0), ("sync", 9.0)].into_iter().filter(|(logger, _)| user.sees_logger(logger)).collect();
-        let outcome: Outcome = Ok(vec![rows(&visible)]);
+        let outcome: QueryOutcome = Ok(vec![rows(&visible)]);
         Box::pin(async move { outcome })
     });
     let config = Config {

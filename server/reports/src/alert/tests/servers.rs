@@ -10,7 +10,7 @@ use tempfile::TempDir;
 struct Servers {
     all: Vec<(Alerts, TempDir)>,
     receiver: Receiver,
-    outcome: Arc<Mutex<Outcome>>,
+    outcome: Arc<Mutex<QueryOutcome>>,
 }
 
 impl Servers {

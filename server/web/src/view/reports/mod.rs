@@ -192,7 +192,7 @@ fn add_result(page: &mut Page, title: &str, report: &Report, request: &RequestCo
 
 /// A report on a dashboard: its chart, and as much of its table as that leaves out.
 pub(super) async fn panel(report: &Report, request: &RequestContext, query: &Statement) -> Result<Markup, ViewError> {
-    let Found { notes, chart, table, left_out, is_marked } = run(report, request, query).await?;
+    let ResultParts { notes, chart, table, left_out, is_marked } = run(report, request, query).await?;
     Ok(html! {
         (notes)
         @match (chart, left_out) {
@@ -207,7 +207,7 @@ pub(super) async fn panel(report: &Report, request: &RequestContext, query: &Sta
 }
 
 /// The parts of a report's result.
-struct Found {
+struct ResultParts {
     notes: Markup,
     chart: Option<Markup>,
     table: Markup,
@@ -218,7 +218,7 @@ struct Found {
 }
 
 /// Runs a report's query, whose own parameters are filled in, with the reader's permissions.
-async fn run(report: &Report, request: &RequestContext, query: &Statement) -> Result<Found, ViewError> {
+async fn run(report: &Report, request: &RequestContext, query: &Statement) -> Result<ResultParts, ViewError> {
     let settings = report.chart.clone().unwrap_or_default();
     let is_over_time = !matches!(settings.kind, ChartKind::None | ChartKind::Bars | ChartKind::Heat);
     let charted = alert::charted(report, query, &request.range).filter(|_| is_over_time);
@@ -233,7 +233,7 @@ async fn run(report: &Report, request: &RequestContext, query: &Statement) -> Re
             false => "Choose a longer time range, or change the parameters.",
         };
         let table = block::empty("No data in this time range.", advice);
-        return Ok(Found { notes, chart: None, table, left_out: None, is_marked: true });
+        return Ok(ResultParts { notes, chart: None, table, left_out: None, is_marked: true });
     }
     let mut origin = Origin::new(request, query);
     origin.rule = charted.as_ref().map(|(_, rule)| rule);
@@ -256,5 +256,5 @@ async fn run(report: &Report, request: &RequestContext, query: &Statement) -> Re
     };
     let table = Table::new(&rows, report.title.clone()).unit(&settings.style.unit, &settings.values).link(link).show();
     let is_marked = drawn.as_ref().is_some_and(|drawn| drawn.is_marked);
-    Ok(Found { notes, chart: drawn.map(|drawn| drawn.markup), table, left_out, is_marked })
+    Ok(ResultParts { notes, chart: drawn.map(|drawn| drawn.markup), table, left_out, is_marked })
 }

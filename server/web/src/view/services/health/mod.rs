@@ -45,7 +45,7 @@ struct Report {
 async fn report(request: RequestContext) -> Result<Arc<Report>, ViewError> {
     let (read, reason) = partial::collect(read::system(&request)).await;
     partial::note(reason.as_deref());
-    let read::Found { mut system, start, deploys } = read?;
+    let read::ObservedSystem { mut system, start, deploys } = read?;
     system.is_partial = reason.is_some();
     let episodes = system.episodes();
     let is_shown = |until: Option<Micros>| until.is_none_or(|until| until >= request.range.start);
@@ -56,13 +56,13 @@ async fn report(request: RequestContext) -> Result<Arc<Report>, ViewError> {
 }
 
 /// A report, and why it is partial.
-type Outcome = (Result<Arc<Report>, ViewError>, Option<String>);
+type ReportOutcome = (Result<Arc<Report>, ViewError>, Option<String>);
 
 /// The queries that the overview's parts share. They run once, when a part first needs them.
 #[derive(Clone)]
 pub(in crate::view) struct Health {
     request: RequestContext,
-    report: Shared<BoxFuture<'static, Outcome>>,
+    report: Shared<BoxFuture<'static, ReportOutcome>>,
 }
 
 impl Health {

@@ -35,7 +35,7 @@ const QUANTILES: [(f64, f64); 4] = [(0.5, 0.75), (0.85, 0.15), (0.95, 0.07), (0.
 const AROUND: Micros = 3 * MINUTE;
 const ONSETS_MAX: usize = 4;
 
-pub(super) struct Found {
+pub(super) struct ObservedSystem {
     /// It has no edges yet.
     pub(super) system: System,
     /// From when rows were read.
@@ -44,7 +44,7 @@ pub(super) struct Found {
     pub(super) deploys: Option<Vec<Deploy>>,
 }
 
-pub(super) async fn system(request: &RequestContext) -> Result<Found, ViewError> {
+pub(super) async fn system(request: &RequestContext) -> Result<ObservedSystem, ViewError> {
     let [range, before] = periods(&request.range);
     let end = range.end.min(request.now);
     let start = (end - (end - before.start).clamp(PAST_MIN, PAST_MAX)).div_euclid(HOUR) * HOUR;
@@ -98,7 +98,7 @@ pub(super) async fn system(request: &RequestContext) -> Result<Found, ViewError>
     let mut deploys = deploys_from(before.start);
     deploys.retain(|deploy| deploy.at >= range.start);
     let system = System { observed: first..end, services, peers, deploys: deploys_from(start), ..System::default() };
-    Ok(Found { system, start, deploys: (before.start >= start).then_some(deploys) })
+    Ok(ObservedSystem { system, start, deploys: (before.start >= start).then_some(deploys) })
 }
 
 /// The rows of the minutes that begin before `end`, each with its minute.

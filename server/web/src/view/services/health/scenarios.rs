@@ -46,13 +46,13 @@ impl Random {
 }
 
 #[derive(Clone, Copy)]
-struct Answer {
+struct SimulatedResponse {
     has_failed: bool,
     ms: f64,
 }
 
 /// Adds a request to its bin, as the query does.
-fn record(minutes: &mut Minutes, at: Micros, Answer { has_failed, ms }: Answer) {
+fn record(minutes: &mut Minutes, at: Micros, SimulatedResponse { has_failed, ms }: SimulatedResponse) {
     let errors = f64::from(u8::from(has_failed));
     let minute = minutes.entry(minute_of(at)).or_default();
     minute.add(&Figures {
@@ -96,12 +96,12 @@ impl Shop<'_> {
         self.faults.iter().filter(|(_, time)| time.contains(&self.at)).map(|(fault, _)| *fault).collect()
     }
 
-    fn serve(&mut self, name: &'static str) -> Answer {
+    fn serve(&mut self, name: &'static str) -> SimulatedResponse {
         let faults = self.faults();
         if faults.contains(&Fault::Dead(name)) || faults.contains(&Fault::Unreachable(name)) {
-            return Answer { has_failed: true, ms: 1.0 };
+            return SimulatedResponse { has_failed: true, ms: 1.0 };
         }
-        let mut own = Answer { has_failed: self.random.chance(0.001), ms: self.random.ms(8.0, 0.5) };
+        let mut own = SimulatedResponse { has_failed: self.random.chance(0.001), ms: self.random.ms(8.0, 0.5) };
         for fault in faults {
             match fault {
                 Fault::Fails(faulty, share) if faulty == name => own.has_failed |= self.random.chance(share),
@@ -118,7 +118,7 @@ impl Shop<'_> {
         for callee in callees {
             let answer = self.serve(callee);
             record(self.called.entry(callee).or_default(), self.at, answer);
-            own = Answer { has_failed: own.has_failed || answer.has_failed, ms: own.ms + answer.ms };
+            own = SimulatedResponse { has_failed: own.has_failed || answer.has_failed, ms: own.ms + answer.ms };
         }
         if name == "api" && self.random.chance(0.5) {
             self.serve("mailer");
@@ -268,7 +268,7 @@ fn timeouts_that_have_not_arrived_yet_are_no_recovery() {
         for (number, at) in (0..end).step_by(SECOND as usize / 2).enumerate() {
             let has_failed = at >= ONSET && number % 2 == 0;
             if !has_failed || at + TIMEOUT < end {
-                record(requests, at, Answer { has_failed, ms: if has_failed { 30_000.0 } else { 20.0 } });
+                record(requests, at, SimulatedResponse { has_failed, ms: if has_failed { 30_000.0 } else { 20.0 } });
             }
         }
         assert_eq!(found(&system), ["{Failing, Slow} api"], "second {}", end / SECOND % 60);
@@ -282,7 +282,11 @@ fn failing_calls_that_are_given_up_have_ended() {
         let mut peer = Peer::default();
         peer.name = "fraud".to_owned();
         for at in (ONSET..ONSET + 5 * MINUTE).step_by(SECOND as usize) {
-            record(peer.callers.entry("api".to_owned()).or_default(), at, Answer { has_failed: true, ms: 1.0 });
+            record(
+                peer.callers.entry("api".to_owned()).or_default(),
+                at,
+                SimulatedResponse { has_failed: true, ms: 1.0 },
+            );
         }
         system.peers.push(peer);
         assert_eq!(found(&system), [expected], "after {after} minutes");
@@ -318,7 +322,11 @@ fn check_calm(rate: impl Fn(Micros) -> f64, failing: f64, ms: impl Fn(&mut Rando
             // Thinning gives a rate that varies, up to 5 a second.
             while at < end {
                 if random.chance(rate(at) / 5.0) {
-                    record(requests, at, Answer { has_failed: random.chance(failing), ms: ms(&mut random, at) });
+                    record(
+                        requests,
+                        at,
+                        SimulatedResponse { has_failed: random.chance(failing), ms: ms(&mut random, at) },
+                    );
                 }
                 at += random.pause(5.0);
             }
