@@ -18,7 +18,7 @@ pub fn millis(text: &str) -> Option<i64> {
     sum(text, |unit| UNITS.iter().find(|(names, _)| names.contains(&unit.trim())).map(|(_, length)| *length))
 }
 
-/// The same by PromQL's rules: no spaces, and each unit at most once, the longest first.
+/// The milliseconds of a duration by PromQL's rules: no spaces, and each unit at most once, the longest first.
 pub fn promql_millis(text: &str) -> Option<i64> {
     let mut remaining = UNITS.iter();
     sum(text, |unit| remaining.find(|(names, _)| names[0] == unit).map(|(_, length)| *length))

@@ -247,7 +247,7 @@ impl Sent {
 pub struct SentPoint<'a> {
     /// As in [`Description`].
     pub metric_type: MetricType,
-    /// Likewise.
+    /// True for a cumulative point, as in [`Description`].
     pub is_cumulative: bool,
     /// One for each of the row's tags.
     pub tags: &'a [TagSource],

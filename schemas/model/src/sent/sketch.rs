@@ -28,7 +28,7 @@ impl TimerTypes {
     pub const MILLISECONDS: TimerTypes = TimerTypes(1);
     /// `h`, which has no unit.
     pub const HISTOGRAM: TimerTypes = TimerTypes(2);
-    /// `d`, likewise.
+    /// `d`, which has no unit.
     pub const DISTRIBUTION: TimerTypes = TimerTypes(4);
 
     /// Those of a sketch.

@@ -20,7 +20,7 @@ pub struct StreamId {
 #[derive(Debug, Default)]
 struct Stream {
     entries: Range<usize>,
-    /// The same indexes, in the order of their keys.
+    /// The indexes in `entries`, in the order of their keys.
     by_key: Vec<u32>,
     /// A Bloom filter of its keys.
     filter: u128,
@@ -28,7 +28,7 @@ struct Stream {
     text_bytes: usize,
 }
 
-/// See the module. The index 0 is for rows without a stream.
+/// The streams of a batch that is being built, and which rows have them. The index 0 is for rows without a stream.
 #[derive(Debug, Default)]
 pub(crate) struct StreamColumn {
     keys: Packed,

@@ -47,7 +47,7 @@ impl TableMap<Vec<RecordBatch>> {
     /// Applies [`expand`] to all batches, one after the other.
     ///
     /// # Errors
-    /// The same.
+    /// If [`expand`] fails for a batch.
     #[doc(hidden)]
     pub fn expand(&mut self) -> Result<(), ArrowError> {
         self.0.iter_mut().flatten().try_for_each(|batch| expand(batch).map(|expanded| *batch = expanded))

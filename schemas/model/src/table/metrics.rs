@@ -265,7 +265,7 @@ impl MetricRows {
         self.push_point(row, quantiles, None);
     }
 
-    /// Likewise, with what else is kept of an OTLP point.
+    /// Appends a row with its sender's quantiles, and with what else is kept of an OTLP point.
     #[doc(hidden)]
     pub fn push_point(&mut self, row: &Row<'_>, quantiles: &[(f64, f64)], point: Option<SentPoint<'_>>) {
         let at_rank = |wanted: f64| quantiles.iter().find(|(rank, _)| *rank == wanted).map(|(_, value)| *value);
@@ -339,7 +339,7 @@ impl MetricRows {
                 self.text_bytes += name.len() + size_of::<f64>();
             }
         }
-        // As above.
+        // This fails only if the key and value counts differ, which they never do.
         let _ = self.percentiles.append(!percentiles.is_empty());
     }
 }
