@@ -129,8 +129,8 @@ fn remark(rest: &[u8]) -> usize {
     unit.map_or(0, |end| " (".len() + length + end + 1)
 }
 
-/// True for an ASCII letter, a digit or `_`. Other scripts are copied as they are, since some have no spaces between a number
-/// and the words around it.
+/// True for an ASCII letter, a digit or `_`. Other scripts are copied as they are, since some have no spaces between a
+/// number and the words around it.
 fn is_letter_or_digit(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_'
 }
