@@ -12,7 +12,7 @@ const ZSTD_LEVEL: i32 = 1;
 /// Values of consecutive rows.
 #[derive(Debug)]
 pub struct Column {
-    /// The distinct values. If they are texts, the first is null.
+    /// The values that the codes refer to. If they are texts, the first is null.
     pub values: ArrayRef,
     /// For each row, a place in `values`.
     pub codes: Vec<u32>,

@@ -90,8 +90,9 @@ struct Waiting {
     rows: Run,
     /// How often it has been merged already; `None` if it is an input.
     level: Option<usize>,
-    /// The compressed size of the run, and the decoded size of its largest block.
+    /// The compressed size of the run.
     bytes: usize,
+    /// The decoded size of its largest block.
     block_bytes: usize,
 }
 

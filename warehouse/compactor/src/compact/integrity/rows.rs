@@ -31,7 +31,7 @@ impl RowSet {
         self
     }
 
-    /// A filter that matches the rows of this set. It counts its matches, so each object needs a new one.
+    /// A filter that matches the rows of this set. It remembers what it has matched, across calls.
     pub(in crate::compact) fn repeats(&self) -> Repeats<'_> {
         Repeats { set: self, matched: RefCell::default() }
     }
