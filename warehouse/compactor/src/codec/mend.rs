@@ -61,8 +61,8 @@ impl Remains {
             return Ok(self.object);
         }
         let decoder = Decoder::open_damaged(path.table.schema(), self.object.clone())?;
-        let (object, _) =
+        let rewritten =
             Parquet::new(compression_level).rewrite(path, &self.object, &decoder, self.whole_groups, None)?;
-        Ok(object)
+        Ok(rewritten.object)
     }
 }

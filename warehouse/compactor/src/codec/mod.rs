@@ -57,8 +57,8 @@ pub(crate) trait Codec: Send + Sync {
     fn merger(&self, table: Table, reading: Reading) -> Result<Box<dyn Merger>>;
     /// The number of matching rows.
     fn count(&self, table: Table, object: Bytes, filter: &dyn RowFilter) -> Result<u64>;
-    /// An object without its matching rows, and the number of rows left.
-    fn erase(&self, path: &ObjectPath, object: Bytes, filter: &dyn RowFilter) -> Result<(Bytes, u64)>;
+    /// An object without its matching rows.
+    fn erase(&self, path: &ObjectPath, object: Bytes, filter: &dyn RowFilter) -> Result<Rewritten>;
     /// The rows of some objects as one piece for each hour of the sorted `days`, and one for all other rows.
     fn split(&self, table: Table, objects: Vec<Bytes>, days: Vec<i64>) -> Result<Pieces>;
     /// These side objects of a merged object.
@@ -71,6 +71,13 @@ pub(crate) trait Codec: Send + Sync {
     fn with_cover(&self, object: Bytes, cover: &Cover) -> Result<Bytes>;
     /// The memory that all rows of an object would take; 0 if it cannot be decoded.
     fn unpacked_bytes(&self, object: &Bytes) -> u64;
+}
+
+/// An object that was written again without some of its rows.
+pub(crate) struct Rewritten {
+    pub(crate) object: Bytes,
+    /// The number of rows that are left.
+    pub(crate) rows: u64,
 }
 
 /// When a merger decodes its inputs.
@@ -138,7 +145,7 @@ impl Parquet {
         }
     }
 
-    /// Writes some row groups of an object again, without the rows that `filter` matches. Also gives the rows left.
+    /// Writes some row groups of an object again, without the rows that `filter` matches.
     fn rewrite(
         &self,
         path: &ObjectPath,
@@ -146,7 +153,7 @@ impl Parquet {
         decoder: &Decoder,
         groups: impl IntoIterator<Item = usize>,
         filter: Option<&dyn RowFilter>,
-    ) -> Result<(Bytes, u64)> {
+    ) -> Result<Rewritten> {
         let mut encoder = Encoder::rewriting(path, decoder.rows(), self.compression_level)?;
         let mut left = 0;
         for group in groups {
@@ -165,7 +172,7 @@ impl Parquet {
         let stored = checksum::key_values(object)?;
         let own = stored.iter().filter(|(key, _)| key.starts_with("metlog.") && key != embedded::KEY);
         let own: Vec<_> = own.map(|(key, value)| (key.as_str(), value.as_str())).collect();
-        Ok((checksum::add_to_parquet(encoder.finish(left)?.object, &own)?, left))
+        Ok(Rewritten { object: checksum::add_to_parquet(encoder.finish(left)?.object, &own)?, rows: left })
     }
 }
 
@@ -185,7 +192,7 @@ impl Codec for Parquet {
         decode(table, object)?.1.map(count).sum()
     }
 
-    fn erase(&self, path: &ObjectPath, object: Bytes, filter: &dyn RowFilter) -> Result<(Bytes, u64)> {
+    fn erase(&self, path: &ObjectPath, object: Bytes, filter: &dyn RowFilter) -> Result<Rewritten> {
         let decoder = Decoder::open(path.table.schema(), object.clone())?;
         self.rewrite(path, &object, &decoder, decoder.groups(), Some(filter))
     }

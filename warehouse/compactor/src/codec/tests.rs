@@ -314,8 +314,8 @@ fn objects_of_a_newer_release_are_rejected_without_spoiling_the_merge() {
 fn erasing_keeps_the_other_rows_in_order() {
     let rows = [(1, "app", "a"), (2, "secret", "b"), (2, "app", "c")];
     let path = ObjectPath { table: Table::Messages, partition: Hour(0).into(), listener: "a".into(), segment: 1 };
-    let (rest, left) = Parquet::new(1).erase(&path, object(&messages(&rows)), &Logger("secret")).unwrap();
-    assert_eq!((read(rest).columns(), left), (messages(&[rows[0], rows[2]]).columns(), 2));
+    let rest = Parquet::new(1).erase(&path, object(&messages(&rows)), &Logger("secret")).unwrap();
+    assert_eq!((read(rest.object).columns(), rest.rows), (messages(&[rows[0], rows[2]]).columns(), 2));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Rows and objects that are cheap to make: an object is a byte, which is 0 unless it is damaged, followed by its rows.
 use super::Bug;
 use crate::catalog::Cover;
-use crate::codec::{Codec, Fit, Merger, Output, Piece, Pieces, Reading, RowFilter};
+use crate::codec::{Codec, Fit, Merger, Output, Piece, Pieces, Reading, Rewritten, RowFilter};
 use crate::error::Result;
 use crate::layout::Side;
 use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, StringArray, TimestampMicrosecondArray, UInt8Array};
@@ -101,12 +101,13 @@ impl Codec for Tiny {
         Ok((decode(&object).count() - without(&object, filter, self.bug).len()) as u64)
     }
 
-    fn erase(&self, _: &ObjectPath, object: Bytes, filter: &dyn RowFilter) -> Result<(Bytes, u64)> {
+    fn erase(&self, _: &ObjectPath, object: Bytes, filter: &dyn RowFilter) -> Result<Rewritten> {
         let mut rest = without(&object, filter, self.bug);
         if self.bug == Some(Bug::ErasesTooMuch) {
             rest.pop();
         }
-        Ok((encode(&rest), if self.bug == Some(Bug::FreesLiveRows) { 0 } else { rest.len() as u64 }))
+        let rows = if self.bug == Some(Bug::FreesLiveRows) { 0 } else { rest.len() as u64 };
+        Ok(Rewritten { object: encode(&rest), rows })
     }
 
     fn split(&self, _: Table, objects: Vec<Bytes>, days: Vec<i64>) -> Result<Pieces> {

@@ -40,7 +40,7 @@ async fn an_erasure_writes_checksums_keeps_key_values_and_refuses_damage() {
     let key = warehouse.keys("messages").await.remove(0);
     let object = add_to_parquet(stored(&warehouse, &key).await, &[("metlog.note", "a")]).unwrap();
     let erase = |object| Parquet::new(1).erase(&ObjectPath::parse(&key).unwrap(), object, &Logger("secret"));
-    let (rest, _) = erase(object.clone()).unwrap();
+    let rest = erase(object.clone()).unwrap().object;
     assert_eq!(check_parquet(&rest), Ok(Integrity::Verified));
     assert!(key_values(&rest).unwrap().contains(&("metlog.note".into(), "a".into())));
     for at in (0..object.len()).step_by(37) {

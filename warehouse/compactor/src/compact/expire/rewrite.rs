@@ -1,5 +1,5 @@
 //! Removes rows from single objects, for an erasure or for retention.
-use crate::codec::RowFilter;
+use crate::codec::{Rewritten, RowFilter};
 use crate::compact::context::{Context, download};
 use crate::compact::report::Report;
 use crate::compact::settings::Mode;
@@ -27,7 +27,7 @@ pub(in crate::compact) fn remaining_rows(
 ) -> Result<Option<RemainingRows>> {
     let count = context.codec.count(listed.path.table, bytes.clone(), filter);
     let Some(erased_rows @ 1..) = context.skip_unreadable(&listed.meta, count, report)? else { return Ok(None) };
-    let (object, rows) = context.codec.erase(&listed.path, bytes, filter)?;
+    let Rewritten { object, rows } = context.codec.erase(&listed.path, bytes, filter)?;
     Ok(Some(RemainingRows { object, rows, erased_rows }))
 }
 

@@ -5,6 +5,7 @@ use super::history::with_erased;
 use super::indexed::IndexKeeper;
 use super::rows::rows_of;
 use crate::catalog::{Manifest, Merged, State};
+use crate::codec::Rewritten;
 use crate::compact::action::Action;
 use crate::compact::context::{Context, download};
 use crate::compact::report::Report;
@@ -102,15 +103,15 @@ impl RowRescuer<'_> {
             let path = ObjectPath { listener: format!("{KEPT}{:08x}", crc32c::crc32c(&bytes)), ..input.path.clone() };
             let mut rest = self.context.codec.erase(&input.path, bytes.clone(), &rows.repeats());
             // The rows may have been rescued before, or belong to another replacement.
-            if matches!(rest, Ok((_, 1..))) && !std::mem::replace(&mut has_whole_hour, true) {
+            if matches!(rest, Ok(Rewritten { rows: 1.., .. })) && !std::mem::replace(&mut has_whole_hour, true) {
                 let needs_copy = |it: &Merged| it.state == State::Replacing && it.replacement_in(listing).is_none();
                 let objects = resolver.resolve(manifest, hour, listing, needs_copy)?;
                 rows = rows_of(self.context, self.table, objects.into_iter().map(|it| it.meta).collect()).await?;
                 rows = with_erased(&self.context.storage, rows, self.table, hour).await?;
                 rest = self.context.codec.erase(&input.path, bytes, &rows.repeats());
             }
-            let (rest, count) = match rest {
-                Ok((_, 0)) | Err(Error::Parquet(_)) => continue,
+            let Rewritten { object: rest, rows: count } = match rest {
+                Ok(Rewritten { rows: 0, .. }) | Err(Error::Parquet(_)) => continue,
                 other => other?,
             };
             tracing::warn!(

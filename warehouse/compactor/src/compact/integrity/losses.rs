@@ -163,7 +163,7 @@ impl Surveyor<'_> {
         for original in originals {
             let (_, bytes) = downloads.try_next().await?.ok_or(Error::Conflict)?;
             let repeats = rows.repeats();
-            let is_within = matches!(self.context.codec.erase(&original.path, bytes, &repeats), Ok((_, 0)));
+            let is_within = self.context.codec.erase(&original.path, bytes, &repeats).is_ok_and(|rest| rest.rows == 0);
             within.extend((is_within && repeats.has_matched()).then_some(&original.path));
         }
         Ok(within.into_iter().collect())

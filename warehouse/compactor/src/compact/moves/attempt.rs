@@ -89,7 +89,7 @@ impl Mover<'_> {
             let repeats = rows.repeats();
             let path = planned.id.piece(table, Partition::Unknown);
             for source in &mut sources {
-                *source = self.context.codec.erase(&path, source.clone(), &repeats)?.0;
+                *source = self.context.codec.erase(&path, source.clone(), &repeats)?.object;
             }
         }
         let mut staged = Staged::default();
@@ -126,8 +126,8 @@ impl Mover<'_> {
         let rows =
             rows_of(self.context, path.table, found.objects.into_iter().map(|object| object.meta).collect()).await?;
         let rows = with_erased(&self.context.storage, rows, path.table, hour).await?;
-        let (rest, count) = self.context.codec.erase(path, piece, &rows.repeats())?;
-        Ok((count > 0).then_some(rest))
+        let rest = self.context.codec.erase(path, piece, &rows.repeats())?;
+        Ok((rest.rows > 0).then_some(rest.object))
     }
 
     /// Puts the staged pieces into the table, and leaves none staged, of this attempt or an earlier one.

@@ -2,7 +2,7 @@
 use super::hour::Inspection;
 use super::{ATTEMPTS_MAX, Problem, Verifier};
 use crate::catalog::{self, Cover, Defect, HourState, Manifest, Merged, State};
-use crate::codec::{Remains, RowFilter};
+use crate::codec::{Remains, Rewritten, RowFilter};
 use crate::compact::integrity::heal::heal_object;
 use crate::compact::integrity::history;
 use crate::compact::integrity::rows::{RowSet, rows_of};
@@ -150,7 +150,7 @@ impl Verifier<'_> {
         }
         let path = MergedId::new(manifest.version, context.random()).path(self.table, hour);
         let kept = rows_of(context, self.table, intact.iter().map(|input| input.meta.clone()).collect()).await?;
-        let (rest, _) = context.codec.erase(&path, object, &kept.repeats())?;
+        let rest = context.codec.erase(&path, object, &kept.repeats())?.object;
         let lost = merged.cover.without(&intact.iter().map(|input| &input.path).collect());
         context.storage.put(&path.key(), context.codec.with_cover(rest, &lost)?).await
     }
@@ -169,7 +169,7 @@ impl Verifier<'_> {
         let others = resolver.resolve(manifest, hour, listing, |_| true)?.into_iter().filter(|it| it.is_merged());
         let others: RowSet = rows_of(&self.compactor.context, self.table, others.map(|it| it.meta).collect()).await?;
         let filter = OtherParts { time: self.table.definition().time, hour, repeats: others.repeats() };
-        let (object, rows) = self.compactor.context.codec.erase(&path, daily, &filter)?;
+        let Rewritten { object, rows } = self.compactor.context.codec.erase(&path, daily, &filter)?;
         if !state.checked.get(&path.key()).map_or(state.losses.merged.len() == 1, |checked| checked.rows == rows) {
             tracing::warn!("warehouse: the rows of {} cannot be told apart in its daily object", path.key());
             return Ok(None);

@@ -224,7 +224,7 @@ impl Worker {
     pub(crate) fn as_merged(&self, hour: Hour, object: Bytes) -> Result<Bytes> {
         let Some(cutoffs) = self.preview.as_ref().filter(|it| it.rules(hour).is_some()) else { return Ok(object) };
         let path = ObjectPath { table: self.table, partition: hour.into(), listener: EMPTY.into(), segment: 0 };
-        Ok(self.codec.erase(&path, object, cutoffs)?.0)
+        Ok(self.codec.erase(&path, object, cutoffs)?.object)
     }
 
     /// Stores side objects, and returns their entries for the manifest.
