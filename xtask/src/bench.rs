@@ -1,5 +1,5 @@
 //! `cargo xtask bench`: benchmarks of the whole process, on the release binary.
-use crate::Outcome;
+use crate::TaskResult;
 use crate::arguments::Arguments;
 use crate::command::run;
 use crate::stages::{NOTEBOOK, script};
@@ -8,7 +8,7 @@ use crate::workspace::{cargo, packaged_binaries, release_binary};
 
 /// Options that are passed on to a script as they are.
 const SETTINGS: [&str; 7] = ["--million", "--megabytes", "--batch", "--hosts", "--hours", "--minutes", "--rate"];
-/// The same for those without a value.
+/// Options without a value that are passed on to a script as they are.
 const SWITCHES: [&str; 2] = ["--lz4", "--split"];
 /// Options that name a peer's program or other input. Scripts run in the workspace, so they get absolute paths.
 const FILES: [&str; 6] = ["--victoria-logs", "--victoria-metrics", "--prometheus", "--fluent-bit", "--rotel", "--logs"];
@@ -46,7 +46,7 @@ pub fn options() -> Vec<&'static str> {
     [&["--binary", "--against", "--turns"][..], &SWITCHES, &SETTINGS, &FILES].concat()
 }
 
-pub fn measure(arguments: &Arguments) -> Outcome {
+pub fn measure(arguments: &Arguments) -> TaskResult {
     if let Some((name, python, file, before)) =
         SCRIPTS.iter().find(|(name, ..)| arguments.names.iter().any(|named| named == name))
     {

@@ -21,7 +21,7 @@ const REFUSAL_CHARS_MAX: usize = 200;
 
 /// The server's response to a document.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Answer {
+pub enum PostOutcome {
     /// It was accepted.
     Taken,
     /// It exceeds the server's size limit.
@@ -88,7 +88,7 @@ impl Poster {
             .user_agent(concat!("metlog/", env!("CARGO_PKG_VERSION")))
             .default_headers(headers)
             .timeout(config.timeout)
-            // Following one would turn the POST into a GET.
+            // Following a redirect would turn the POST into a GET.
             .redirect(redirect::Policy::none())
             .build()
             .map_err(PosterError::Client)?;
@@ -96,7 +96,7 @@ impl Poster {
     }
 
     /// Posts a body.
-    pub async fn post(&self, url: &str, body: Bytes) -> Result<Answer, SinkError> {
+    pub async fn post(&self, url: &str, body: Bytes) -> Result<PostOutcome, SinkError> {
         let mut request = self.client.post(url).body(body);
         if self.gzip {
             request = request.header(CONTENT_ENCODING, "gzip");
@@ -135,21 +135,21 @@ impl Poster {
 
 /// What a status means. Only those that blame the document are permanent. Gateways also send 403, 404, 405 and others for
 /// an expired token or during a deployment, so with those the batch waits.
-async fn judge(url: &str, response: Response) -> Result<Answer, SinkError> {
+async fn judge(url: &str, response: Response) -> Result<PostOutcome, SinkError> {
     let status = response.status();
     match status {
-        _ if status.is_success() => Ok(Answer::Taken),
-        StatusCode::PAYLOAD_TOO_LARGE => Ok(Answer::TooLarge),
+        _ if status.is_success() => Ok(PostOutcome::Taken),
+        StatusCode::PAYLOAD_TOO_LARGE => Ok(PostOutcome::TooLarge),
         StatusCode::BAD_REQUEST
         | StatusCode::CONFLICT
         | StatusCode::GONE
         | StatusCode::URI_TOO_LONG
         | StatusCode::UNPROCESSABLE_ENTITY
         | StatusCode::UNAVAILABLE_FOR_LEGAL_REASONS => {
-            // Before it is cut, which could leave a part of a credential.
+            // The text is redacted before it is cut, since cutting could leave a part of a credential.
             let said = redact(&response.text().await.unwrap_or_default());
             let said: String = said.chars().take(REFUSAL_CHARS_MAX).collect();
-            Ok(Answer::Refused(format!("{}: {status}: {said}", redact(url))))
+            Ok(PostOutcome::Refused(format!("{}: {status}: {said}", redact(url))))
         }
         _ => Err(later(url, &response)),
     }

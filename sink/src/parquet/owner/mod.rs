@@ -26,11 +26,11 @@ use crate::SinkError;
 use metlog_model::object_path::{LISTENER_BYTES_MAX, ObjectPath, RECOVERED};
 use metlog_model::table::Table;
 use metlog_store::Store;
-use record::Record;
+use record::{FoundRecord, Record};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Leaves room for the ID, and for the suffix that the listener may append in turn.
+/// The longest name that leaves room for the ID, and for the suffix that the listener may append in turn.
 const STEM_BYTES_MAX: usize = LISTENER_BYTES_MAX - 1 - record::ID_DIGITS - RECOVERED.len();
 
 /// A data directory's right to the name in its object keys.
@@ -74,9 +74,9 @@ impl Owner {
         let found = Record::read(data)?;
         // A copy that brought its warehouse along shares nothing with the original.
         let has_warehouse = registry.folder().zip(data.canonicalize().ok()).is_some_and(|(w, d)| w.starts_with(d));
-        let former_names = found.as_ref().map_or(0, |(record, _)| record.former.len());
+        let former_names = found.as_ref().map_or(0, |found| found.record.former.len());
         let record = match found {
-            Some((record, is_copy)) if !is_copy || has_warehouse => match last_segment {
+            Some(FoundRecord { record, is_copy }) if !is_copy || has_warehouse => match last_segment {
                 Some(last) if registry.is_ahead(&record.name, last, is_copy).await => {
                     let renamed = renamed(&record, &wanted, last, data)?;
                     registry.withdraw(&record.name, &record.id).await;
@@ -85,7 +85,7 @@ impl Owner {
                 _ if is_copy => record.write(data).map(|()| record)?,
                 _ => record,
             },
-            Some((record, _)) => {
+            Some(FoundRecord { record, .. }) => {
                 tracing::warn!("{} is a copy of another data directory, and gets an ID of its own", data.display());
                 record.successor(last_segment)
             }
@@ -172,7 +172,7 @@ impl Owner {
         self.left_name().is_some()
     }
 
-    /// The name that it has then left to its twin.
+    /// The name that it has left to its twin, if this process has found the directory to be a copy.
     pub(crate) fn left_name(&self) -> Option<&str> {
         self.record.former.get(self.former_names).map(|former| former.name.as_str())
     }
@@ -273,7 +273,7 @@ pub(super) fn unique_name(wanted: &str, id: &str) -> String {
     format!("{}.{id}", &wanted[..wanted.floor_char_boundary(STEM_BYTES_MAX)])
 }
 
-/// Hive, Spark and Trino skip files whose names start with `_` or `.`.
+/// The name in a form that Hive, Spark and Trino do not skip, as they do files whose names start with `_` or `.`.
 pub(super) fn visible_to_hive(name: &str) -> String {
     let prefix = if name.starts_with(['_', '.']) { "listener" } else { "" };
     prefix.chars().chain(name.chars()).take(LISTENER_BYTES_MAX).collect()

@@ -24,9 +24,18 @@ pub struct Record {
     pub name: String,
     /// The warehouse that granted the name. `None` for a name that ends in the ID, or that is not claimed yet.
     pub warehouse: Option<String>,
-    /// Oldest first: one for each time that the directory has turned out to be a copy, or older than the warehouse.
+    /// Its former names, oldest first: one for each time that the directory has turned out to be a copy, or older than
+    /// the warehouse.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<Former>,
+}
+
+/// A record as it was read from a data directory.
+#[derive(Debug)]
+pub struct FoundRecord {
+    pub record: Record,
+    /// True if its file is not the one that was written, but a copy of it.
+    pub is_copy: bool,
 }
 
 /// The name that a data directory shared with a twin.
@@ -56,7 +65,8 @@ impl FileIdentity {
         FileIdentity { inode: metadata.ino(), created: metadata.created().ok() }
     }
 
-    /// Some file systems renumber inodes at each mount and some have no creation time, so one alone is not trusted.
+    /// True if this is another file. Some file systems renumber inodes at each mount and some have no creation time, so
+    /// neither is trusted alone.
     fn differs_from(&self, other: &FileIdentity) -> bool {
         self.inode != other.inode && self.created.zip(other.created).is_some_and(|(this, other)| this != other)
     }
@@ -77,8 +87,8 @@ impl Record {
         Record { former, ..Record::new(String::new()) }
     }
 
-    /// The directory's record, and whether its file is a copy. A damaged record counts as none.
-    pub fn read(data: &Path) -> io::Result<Option<(Record, bool)>> {
+    /// Reads the directory's record. A damaged record counts as none.
+    pub fn read(data: &Path) -> io::Result<Option<FoundRecord>> {
         let path = data.join(FILE);
         let bytes = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -88,7 +98,8 @@ impl Record {
             tracing::error!("{} is damaged; the data directory gets a new ID", path.display());
             return Ok(None);
         };
-        Ok(Some((saved.record, saved.file.differs_from(&FileIdentity::new(&fs::metadata(&path)?)))))
+        let is_copy = saved.file.differs_from(&FileIdentity::new(&fs::metadata(&path)?));
+        Ok(Some(FoundRecord { record: saved.record, is_copy }))
     }
 
     /// Changes the file's time. A restore that skips unchanged files then replaces it, and so is recognised as a copy.

@@ -40,7 +40,7 @@ use sort::Sorter;
 
 /// Each input that is read lazily holds a page of every column, a few MiB in all.
 const LAZY_INPUTS_MAX: usize = 12;
-/// That is more if its rows are so long that a batch has fewer than this.
+/// An input whose rows are so long that a batch has fewer than this many would hold too much to be read lazily.
 const LAZY_BATCH_ROWS_MIN: usize = 16;
 
 /// Selects rows to erase.
@@ -57,8 +57,8 @@ pub(crate) trait Codec: Send + Sync {
     fn merger(&self, table: Table, reading: Reading) -> Result<Box<dyn Merger>>;
     /// The number of matching rows.
     fn count(&self, table: Table, object: Bytes, filter: &dyn RowFilter) -> Result<u64>;
-    /// An object without its matching rows, and the number of rows left.
-    fn erase(&self, path: &ObjectPath, object: Bytes, filter: &dyn RowFilter) -> Result<(Bytes, u64)>;
+    /// An object without its matching rows.
+    fn erase(&self, path: &ObjectPath, object: Bytes, filter: &dyn RowFilter) -> Result<Rewritten>;
     /// The rows of some objects as one piece for each hour of the sorted `days`, and one for all other rows.
     fn split(&self, table: Table, objects: Vec<Bytes>, days: Vec<i64>) -> Result<Pieces>;
     /// These side objects of a merged object.
@@ -73,13 +73,20 @@ pub(crate) trait Codec: Send + Sync {
     fn unpacked_bytes(&self, object: &Bytes) -> u64;
 }
 
+/// An object that was written again without some of its rows.
+pub(crate) struct Rewritten {
+    pub(crate) object: Bytes,
+    /// The number of rows that are left.
+    pub(crate) rows: u64,
+}
+
 /// When a merger decodes its inputs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reading {
-    /// As each is added.
+    /// Each input is decoded as it is added.
     Eager,
-    /// Only as the copy is written, unless they must be sorted. If one cannot be decoded or is out of order,
-    /// [`Merger::finish`] fails.
+    /// Inputs are decoded only as the copy is written, unless they must be sorted. If one cannot be decoded or is out
+    /// of order, [`Merger::finish`] fails.
     Lazy,
 }
 
@@ -116,7 +123,7 @@ pub(crate) struct Output {
     pub(crate) sides: Vec<(Side, Bytes)>,
 }
 
-/// The real format.
+/// The codec for Parquet, which is used everywhere but in the simulation.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Parquet {
     pub(crate) compression_level: i32,
@@ -138,7 +145,7 @@ impl Parquet {
         }
     }
 
-    /// Writes some row groups of an object again, without the rows that `filter` matches. Also gives the rows left.
+    /// Writes some row groups of an object again, without the rows that `filter` matches.
     fn rewrite(
         &self,
         path: &ObjectPath,
@@ -146,7 +153,7 @@ impl Parquet {
         decoder: &Decoder,
         groups: impl IntoIterator<Item = usize>,
         filter: Option<&dyn RowFilter>,
-    ) -> Result<(Bytes, u64)> {
+    ) -> Result<Rewritten> {
         let mut encoder = Encoder::rewriting(path, decoder.rows(), self.compression_level)?;
         let mut left = 0;
         for group in groups {
@@ -165,7 +172,7 @@ impl Parquet {
         let stored = checksum::key_values(object)?;
         let own = stored.iter().filter(|(key, _)| key.starts_with("metlog.") && key != embedded::KEY);
         let own: Vec<_> = own.map(|(key, value)| (key.as_str(), value.as_str())).collect();
-        Ok((checksum::add_to_parquet(encoder.finish(left)?.object, &own)?, left))
+        Ok(Rewritten { object: checksum::add_to_parquet(encoder.finish(left)?.object, &own)?, rows: left })
     }
 }
 
@@ -185,7 +192,7 @@ impl Codec for Parquet {
         decode(table, object)?.1.map(count).sum()
     }
 
-    fn erase(&self, path: &ObjectPath, object: Bytes, filter: &dyn RowFilter) -> Result<(Bytes, u64)> {
+    fn erase(&self, path: &ObjectPath, object: Bytes, filter: &dyn RowFilter) -> Result<Rewritten> {
         let decoder = Decoder::open(path.table.schema(), object.clone())?;
         self.rewrite(path, &object, &decoder, decoder.groups(), Some(filter))
     }
@@ -227,7 +234,7 @@ struct ParquetMerger {
     sorter: Sorter,
     /// How many more inputs may be read lazily.
     lazy_inputs: usize,
-    /// According to the inputs' footers.
+    /// The number of rows, according to the inputs' footers.
     rows: u64,
     /// The stored size of the inputs.
     bytes: usize,

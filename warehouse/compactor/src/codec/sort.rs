@@ -90,8 +90,9 @@ struct Waiting {
     rows: Run,
     /// How often it has been merged already; `None` if it is an input.
     level: Option<usize>,
-    /// Compressed, and of its largest block.
+    /// The compressed size of the run.
     bytes: usize,
+    /// The decoded size of its largest block.
     block_bytes: usize,
 }
 
@@ -100,9 +101,9 @@ impl Waiting {
         let mut blocks = Vec::new();
         let mut block_bytes = 0;
         for block in rows {
-            let (block, bytes) = compress(&block?)?;
-            block_bytes = block_bytes.max(bytes);
-            blocks.push(block);
+            let block = compress(&block?)?;
+            block_bytes = block_bytes.max(block.decompressed_bytes);
+            blocks.push(block.content);
         }
         let bytes = blocks.iter().map(Vec::len).sum();
         let rows = Box::new(blocks.into_iter().map(|block| Ok(decompress(&block)?)));
@@ -171,7 +172,7 @@ impl Sorter {
         self.runs.iter().map(|run| run.bytes).sum()
     }
 
-    /// The memory that merging the runs takes besides.
+    /// The memory that merging the runs takes, in addition to the compressed rows.
     pub(super) fn open_bytes(&self) -> usize {
         self.runs.iter().map(|run| run.block_bytes).sum()
     }
@@ -229,7 +230,7 @@ impl Merge {
             }
         };
         let (first_run, first_row) = picked[0];
-        // Inputs seldom overlap if they are one listener's.
+        // Inputs seldom overlap if they are from one listener, so the rows often come from a single run.
         let rows = match picked.iter().all(|(run, _)| *run == first_run) {
             true => self.blocks[first_run].slice(first_row, picked.len()),
             false => interleave_record_batch(&self.blocks.iter().collect::<Vec<_>>(), &picked)?,
@@ -244,14 +245,19 @@ impl Merge {
     }
 }
 
-/// Returns the compressed block, and the size that it has once it is decompressed.
-fn compress(block: &RecordBatch) -> std::result::Result<(Vec<u8>, usize), ArrowError> {
+struct CompressedBlock {
+    content: Vec<u8>,
+    /// The size that it has once it is decompressed.
+    decompressed_bytes: usize,
+}
+
+fn compress(block: &RecordBatch) -> std::result::Result<CompressedBlock, ArrowError> {
     let mut writer = StreamWriter::try_new(Vec::new(), &block.schema())?;
     writer.write(block)?;
     let content = writer.into_inner()?;
     let mut compressed = zstd::bulk::compress(&content, 1)?;
     compressed.shrink_to_fit();
-    Ok((compressed, content.len()))
+    Ok(CompressedBlock { content: compressed, decompressed_bytes: content.len() })
 }
 
 fn decompress(block: &[u8]) -> std::result::Result<RecordBatch, ArrowError> {
@@ -264,7 +270,7 @@ struct Cursor {
     keys: Rows,
     row: usize,
     run: usize,
-    /// The average of its block.
+    /// The average size of a row in its block.
     row_bytes: usize,
 }
 

@@ -18,9 +18,11 @@ const DIRECTORY: &str = "catalog/leases";
 const RENEW_AHEAD_MICROS: i64 = 60 * SECOND;
 /// In a remote store, where a listing is paid for, the leases that are over are deleted in one of this many passes.
 const PASSES_A_CLEANUP: u64 = 12;
-/// Says until when a server counts as alive: for three of its intervals, within these bounds in µs.
+/// The object that says until when a server counts as alive: for three of its intervals, within the bounds in µs that
+/// follow.
 const SERVER_KEY: &str = "catalog/server.json";
-const ALIVE_MICROS: (i64, i64) = (5 * SECOND, 3 * HOUR);
+const ALIVE_MICROS_MIN: i64 = 5 * SECOND;
+const ALIVE_MICROS_MAX: i64 = 3 * HOUR;
 
 /// Where a compactor that takes turns runs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -40,7 +42,7 @@ pub(super) struct Lease {
     pub(super) removal_digest: u32,
     /// True from a crash or a failed pass until the next commit. Such a server must not keep the hosts from merging.
     pub(super) is_failing: bool,
-    /// In µs; 0 if this compactor does not take turns.
+    /// The time between passes, in µs; 0 if this compactor does not take turns.
     interval: i64,
     /// For the pass and each table, the start of the last interval that it tried to claim, and who got it.
     last: BTreeMap<Option<Table>, (i64, Holder)>,
@@ -126,7 +128,8 @@ impl Lease {
         Ok(self.table.is_some())
     }
 
-    /// Does without the lease of a table that needs no work. Whoever had it last is then no sign of a busy peer.
+    /// Takes no lease for a table that needs no work, and forgets who had it last, who is no longer a sign of a busy
+    /// peer.
     pub(super) fn skip_table(&mut self, table: Table) {
         self.last.remove(&Some(table));
     }
@@ -165,7 +168,7 @@ impl Lease {
     }
 
     async fn announce(&mut self, storage: &Storage, now: i64) -> Result<()> {
-        let life = self.interval.saturating_mul(3).clamp(ALIVE_MICROS.0, ALIVE_MICROS.1);
+        let life = self.interval.saturating_mul(3).clamp(ALIVE_MICROS_MIN, ALIVE_MICROS_MAX);
         if self.role == Role::Server && !self.is_failing && now >= self.announced_at + life / 6 {
             // Looking first keeps many servers within the rate at which stores let one object be rewritten.
             if announcement(storage, now).await?.0 < now + life * 3 / 4 {
@@ -184,7 +187,7 @@ impl Lease {
         let directory = table.map_or(DIRECTORY.to_owned(), |table| format!("{DIRECTORY}/{}", table.name()));
         let key = format!("{directory}/{}", start.saturating_add(self.interval));
         let content = Bytes::from_static(if self.role == Role::Server { b"server" } else { b"" });
-        // Looking costs a twelfth of what a rejected write does.
+        // The lease is looked up first, which costs a twelfth of what a rejected write does.
         let holder = match storage.head(&key).await? {
             Some(lease) if lease.size > 0 => Holder::Server,
             None if storage.create(&key, content).await? => Holder::This,
@@ -198,7 +201,7 @@ impl Lease {
 async fn delete_old_leases(storage: &Storage, now: i64) -> Result<()> {
     let is_over = |name: &str| name.parse::<i64>().is_ok_and(|end| end <= now);
     let leases = storage.list(DIRECTORY).await?.into_iter().map(|meta| meta.location);
-    // The interval is taken, so nobody else would do its work.
+    // A failure here must not end the pass: the interval is taken, so nobody else would do its work.
     if let Err(error) = storage.delete(leases.filter(|path| path.filename().is_some_and(is_over)).collect()).await {
         tracing::warn!("warehouse: cannot delete the old leases in {DIRECTORY}: {error}");
     }
@@ -209,5 +212,5 @@ async fn delete_old_leases(storage: &Storage, now: i64) -> Result<()> {
 async fn announcement(storage: &Storage, now: i64) -> Result<(i64, u32)> {
     let content = storage.get(&storage.path(SERVER_KEY)).await?;
     let announced: Option<(i64, u32)> = content.and_then(|text| decode_json(&text).ok());
-    Ok(announced.filter(|(until, _)| *until <= now + ALIVE_MICROS.1 + HOUR).unwrap_or_default())
+    Ok(announced.filter(|(until, _)| *until <= now + ALIVE_MICROS_MAX + HOUR).unwrap_or_default())
 }

@@ -37,7 +37,8 @@ pub fn needs_text(pattern_of_shape: &str) -> bool {
     pattern_of_shape.contains('0')
 }
 
-/// Remembers the last shape: stored rows are sorted by it, and a failure often repeats its message.
+/// Finds the patterns of texts. It remembers the last shape: stored rows are sorted by it, and a failure often repeats
+/// its message.
 #[derive(Default)]
 struct Finder {
     scanner: Scanner,
@@ -77,7 +78,7 @@ fn mask(text: &str, pattern: &mut String) {
             at += if bytes[at..].starts_with(b"</") { 2 } else { 1 };
             continue;
         }
-        let (length, has_variable_shape) = scan(&bytes[at..]);
+        let Word { length, is_variable: has_variable_shape } = scan(&bytes[at..]);
         let (word, rest) = bytes[at..].split_at(length);
         let follows_mask =
             copied > 0 && previous.end <= copied && bytes[copied..at].iter().all(|b| SEPARATORS.contains(b));
@@ -120,14 +121,16 @@ fn copy(text: &str, pattern: &mut String) {
 /// The length of an optional restatement after a variable part, as in `2048 bytes (2 KB)` or `10.0.0.1 (a.example.com)`.
 fn remark(rest: &[u8]) -> usize {
     let Some(inside) = rest.strip_prefix(b" (") else { return 0 };
-    let (length, is_variable) = if starts_word(inside) { scan(inside) } else { (0, true) };
+    let Word { length, is_variable } =
+        if starts_word(inside) { scan(inside) } else { Word { length: 0, is_variable: true } };
     let after = &inside[length..];
     let unit = after.iter().take(8).position(|byte| *byte == b')');
     let unit = unit.filter(|end| is_variable && (*end == 0 || is_unit(after[..*end].trim_ascii_start())));
     unit.map_or(0, |end| " (".len() + length + end + 1)
 }
 
-/// Other scripts are copied as they are, since some have no spaces between a number and the words around it.
+/// True for an ASCII letter, a digit or `_`. Other scripts are copied as they are, since some have no spaces between a
+/// number and the words around it.
 fn is_letter_or_digit(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_'
 }
@@ -142,8 +145,15 @@ fn starts_word(bytes: &[u8]) -> bool {
     }
 }
 
-/// The length of the word that `bytes` start with, and whether it looks like a number, an ID or an address.
-fn scan(bytes: &[u8]) -> (usize, bool) {
+/// A word of a text.
+struct Word {
+    length: usize,
+    /// True if it looks like a number, an ID or an address.
+    is_variable: bool,
+}
+
+/// The word that `bytes` start with.
+fn scan(bytes: &[u8]) -> Word {
     let letters = bytes.iter().take_while(|byte| byte.is_ascii_alphabetic()).count();
     let mut length = letters.max(1);
     let mut has_digit = false;
@@ -171,10 +181,11 @@ fn scan(bytes: &[u8]) -> (usize, bool) {
         let ends_address = |byte: &u8| byte.is_ascii_whitespace() || b"\"'<>()[]{},;".contains(byte);
         let more = &rest[..rest.iter().position(ends_address).unwrap_or(rest.len())];
         // The punctuation of the sentence is not part of the address.
-        return (length + more.iter().rposition(|byte| !b".:".contains(byte)).map_or(0, |last| last + 1), true);
+        let more_length = more.iter().rposition(|byte| !b".:".contains(byte)).map_or(0, |last| last + 1);
+        return Word { length: length + more_length, is_variable: true };
     }
     if let Some(length) = rest.starts_with(b":").then(|| hexadecimal_address(bytes)).flatten() {
-        return (length, true);
+        return Word { length, is_variable: true };
     }
     let is_variable = match has_digit {
         true => !word.ends_with(b"Exception") && !word.ends_with(b"Error"),
@@ -185,7 +196,7 @@ fn scan(bytes: &[u8]) -> (usize, bool) {
                 || (length >= 6 && word.iter().all(u8::is_ascii_hexdigit))
         }
     };
-    (length, is_variable)
+    Word { length, is_variable }
 }
 
 /// The length of the IPv6 or MAC address that `bytes` start with. Some of its groups may have no digit.
@@ -197,7 +208,7 @@ fn hexadecimal_address(bytes: &[u8]) -> Option<usize> {
     (colons >= 2 && !bytes.get(length).is_some_and(|next| is_letter_or_digit(*next))).then_some(length)
 }
 
-/// Dotted names of classes and settings are not host names, so a port or the last label decides.
+/// True for a host name. Dotted names of classes and settings look alike, so a port or the last label decides.
 fn is_host(word: &[u8], rest: &[u8]) -> bool {
     let has_port = matches!(rest, [b':', b'0'..=b'9', ..]) && !word.iter().any(u8::is_ascii_uppercase);
     let mut labels = word.rsplit(|byte| *byte == b'.');

@@ -7,7 +7,7 @@ use parquet::errors::Result;
 use parquet::file::properties::WriterProperties;
 use parquet::schema::types::ColumnDescPtr;
 
-/// Reading any row means decompressing the dictionary.
+/// The largest dictionary. It is kept small because reading any row means decompressing it.
 const DICTIONARY_BYTES_MAX: usize = 2 << 20;
 /// Unless the dictionary is this many times smaller than the plain values, zstd does better with those.
 const DICTIONARY_GAIN_MIN: usize = 4;
@@ -45,7 +45,7 @@ fn leaf<'a>(
     let is_indexed = properties.dictionary_enabled(column.path())
         && distinct_bytes <= DICTIONARY_BYTES_MAX.min(all_bytes / DICTIONARY_GAIN_MIN);
     let mut dictionary = Dictionary::default();
-    let mut index_of = |field: &Field<'a>| dictionary.index(text(field).as_bytes(), 0).0;
+    let mut index_of = |field: &Field<'a>| dictionary.index(text(field).as_bytes(), 0).index;
     let frequent = |field: &Field<'a>| (is_indexed && field.count >= FREQUENT_COUNT).then(|| index_of(field));
     let mut indices: Vec<Option<u32>> = maps.fields.iter().map(frequent).collect();
     let mut chunk = Chunk::new(column, properties, compressor)?;

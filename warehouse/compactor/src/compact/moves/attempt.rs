@@ -37,7 +37,8 @@ fn staged_key(table: Table, attempt: MergedId, partition: Partition) -> String {
 }
 
 impl Mover<'_> {
-    /// `manifest` was read before the `sources`, so a commit in between, such as an erasure's, makes this fail.
+    /// Carries out one attempt at a move. `manifest` was read before the `sources`, so a commit in between, such as an
+    /// erasure's, makes this fail.
     pub(super) async fn carry_out(
         &mut self,
         table: Table,
@@ -88,7 +89,7 @@ impl Mover<'_> {
             let repeats = rows.repeats();
             let path = planned.id.piece(table, Partition::Unknown);
             for source in &mut sources {
-                *source = self.context.codec.erase(&path, source.clone(), &repeats)?.0;
+                *source = self.context.codec.erase(&path, source.clone(), &repeats)?.object;
             }
         }
         let mut staged = Staged::default();
@@ -125,8 +126,8 @@ impl Mover<'_> {
         let rows =
             rows_of(self.context, path.table, found.objects.into_iter().map(|object| object.meta).collect()).await?;
         let rows = with_erased(&self.context.storage, rows, path.table, hour).await?;
-        let (rest, count) = self.context.codec.erase(path, piece, &rows.repeats())?;
-        Ok((count > 0).then_some(rest))
+        let rest = self.context.codec.erase(path, piece, &rows.repeats())?;
+        Ok((rest.rows > 0).then_some(rest.object))
     }
 
     /// Puts the staged pieces into the table, and leaves none staged, of this attempt or an earlier one.
@@ -150,7 +151,7 @@ impl Mover<'_> {
     async fn publish_piece(&self, table: Table, planned: &Move, partition: Partition) -> Result<()> {
         let path = planned.id.piece(table, partition);
         let key = path.key();
-        // `None` if it does not exist.
+        // Gives `None` if the piece does not exist.
         let is_sound = async || {
             let content = self.context.storage.get(&self.context.storage.path(&key)).await?;
             Result::Ok(content.map(|content| self.context.codec.check(&content).is_ok()))
