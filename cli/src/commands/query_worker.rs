@@ -84,9 +84,10 @@ fn launch(config: &Config) -> Result<Launch, Failure> {
         arguments: vec!["query-worker".into()],
         // The allocator must not commit a gibibyte up front: the worker's memory limit would not see it being used.
         // Blocks above 16 MiB are mapped on their own, or all the sizes that a hash table has outgrown would count.
+        // With little memory nearly all are, so that they stop counting once they are freed, although that is slower.
         environment: vec![
             ("MIMALLOC_ARENA_EAGER_COMMIT".into(), "0".into()),
-            ("MIMALLOC_ARENA_MAX_OBJECT_SIZE".into(), "16384".into()),
+            ("MIMALLOC_ARENA_MAX_OBJECT_SIZE".into(), if is_small { "16KiB" } else { "16MiB" }.into()),
             ("MIMALLOC_PAGE_COMMIT_ON_DEMAND".into(), u8::from(is_small).to_string()),
         ],
         store: serde_json::to_value(store).unwrap_or_default(),

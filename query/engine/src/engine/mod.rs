@@ -13,6 +13,7 @@ use crate::plan::aggregate_cache::AggregateCache;
 use crate::plan::corrections::Corrections;
 use crate::plan::fields::PushDownFields;
 use crate::plan::plan_cache::PlanCache;
+use crate::plan::window_fields::WindowFields;
 use crate::plan::{guards, orderings};
 use crate::scan::hot::{Hot, LocalSource, Source};
 use crate::scan::objects::OnlyStore;
@@ -294,6 +295,7 @@ fn state(runtime: Arc<RuntimeEnv>, memory_bytes: usize) -> SessionStateBuilder {
     let builder = functions::allowed(SessionStateBuilder::new_with_default_features())
         .with_config(config)
         .with_runtime_env(runtime)
+        .with_analyzer_rule(Arc::new(WindowFields))
         .with_analyzer_rule(Arc::new(Corrections))
         .with_physical_optimizer_rules(orderings::rules())
         .with_physical_optimizer_rule(Arc::new(PushDownFields))

@@ -19,4 +19,5 @@ pub(crate) mod rollups;
 pub(crate) mod single_stage;
 pub(crate) mod spilling;
 pub(crate) mod statistics;
+pub(crate) mod window_fields;
 pub(crate) mod window_memory;

@@ -4,7 +4,7 @@
 //! another, newest first and each as long as the rate of matches so far suggests. It stops once `n` rows are newer than
 //! all that is left. The windows cover all time, so where they are cut affects only the cost.
 use crate::scan::forward::forward_scan;
-use crate::scan::partition::{HourWindow, Hours, Pruning};
+use crate::scan::partition::{HourWindow, Hours, Pruning, WantedRows};
 use crate::scan::predicate::{Predicate, terms};
 use crate::scan::snapshot::Sources;
 use crate::scan::time_range::Times;
@@ -145,6 +145,7 @@ impl NewestRows {
     async fn plan(&self, window: HourWindow) -> Result<Plan> {
         let mut state = SessionState::clone(&self.state);
         state.config_mut().set_extension(Arc::new(window));
+        state.config_mut().set_extension(Arc::new(WantedRows(self.limit)));
         state.query_planner().create_physical_plan(&LogicalPlan::Sort(self.sort.clone()), &state).await
     }
 }

@@ -79,6 +79,9 @@ pub(crate) struct HourWindow {
     pub(crate) before: Option<Hour>,
 }
 
+/// As an extension of the session beside a [`HourWindow`], how many of the newest rows are wanted.
+pub(crate) struct WantedRows(pub(crate) usize);
+
 impl HourWindow {
     fn overlaps(self, hours: Hours) -> bool {
         self.from.is_none_or(|from| from <= hours.last) && self.before.is_none_or(|before| hours.first < before)

@@ -5,8 +5,8 @@
 use crate::scan::forward::forward_scan;
 use crate::scan::hot;
 use crate::scan::objects::estimate::{self, Extent, HasJoin};
-use crate::scan::objects::{Object, Reading, TimeBounds, summary_of};
-use crate::scan::partition::{Hours, Pruning};
+use crate::scan::objects::{Object, Reading, TimeBounds, count_pieces, summary_of};
+use crate::scan::partition::{Hours, Pruning, WantedRows};
 use crate::scan::predicate::{Predicate, terms};
 use crate::scan::restricted::{is_of_times, may_be_visible};
 use crate::scan::snapshot::Sources;
@@ -20,12 +20,17 @@ use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::union::UnionExec;
+use futures::future::join_all;
 use metlog_catalog::Side;
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
+use parquet::arrow::arrow_reader::ArrowReaderOptions;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
+
+/// A search for the newest rows puts at most this many large objects in the order of their times.
+const ORDERED_OBJECTS_MAX: usize = 64;
 
 /// A table as one query sees it.
 pub(crate) struct FactTable {
@@ -119,9 +124,18 @@ impl FactTable {
             required: terms::clauses(&predicates).into(),
             times: times.range().map(|(first, last)| TimeBounds { column: time, first, last }),
             newest_first_by: pruning.has_window().then_some(time),
+            newest_rows: state.config().get_extension::<WantedRows>().map_or(0, |wanted| wanted.0),
             has_join: state.config().get_extension::<HasJoin>().is_some(),
             ..Reading::default()
         };
+        if pruning.has_window() {
+            // The names of merged objects do not tell which is the newest, so the scan looks at their footers. One that
+            // cannot be read is reported by the scan.
+            let large = objects.iter().rev().filter(|object| count_pieces(object) > 1).take(ORDERED_OBJECTS_MAX);
+            let mut readers = Vec::from_iter(large.map(|object| warehouse.open(object.meta.clone()).reader()));
+            let without_page_index = ArrowReaderOptions::new();
+            join_all(readers.iter_mut().map(|reader| reader.get_metadata(Some(&without_page_index)))).await;
+        }
         let estimate = reading.has_join.then(|| {
             let hot_batches = hot.map_or(0, |hot| hot.snapshot.batches(self.table));
             let cold_segments = hot.map_or(0, |hot| hot.snapshot.cold());

@@ -8,6 +8,7 @@ use super::reader::{Allowance, OpenObject};
 use super::search::ObjectSearch;
 use super::{Object, ObjectScan};
 use crate::error::{is_missing_object, predicate};
+use crate::scan::footers;
 use crate::scan::store::{Gaps, REQUESTS_MAX};
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
@@ -46,6 +47,12 @@ pub(crate) fn piece_bytes(object: &Object, pieces: &Range<usize>) -> Range<u64> 
     pieces.start as u64 * PIECE_BYTES..object.meta.size.min(pieces.end as u64 * PIECE_BYTES)
 }
 
+/// The latest time in a large object, if its footer is in memory.
+fn last_time(scan: &ObjectScan, object: &Object, time: &str) -> Option<i64> {
+    let footer = (count_pieces(object) > 1).then(|| scan.known_footer(object))??;
+    footer.row_groups().iter().filter_map(|group| footers::bounds(group, time)).map(|(_, last)| last).max()
+}
+
 /// The pieces that no partition of a scan has taken yet.
 pub(super) struct Queue {
     pieces: Mutex<Box<dyn Iterator<Item = Piece> + Send>>,
@@ -60,7 +67,14 @@ impl Queue {
         let scan = scan.clone();
         let last = scan.objects().len().saturating_sub(1);
         let before_last: usize = scan.objects()[..last].iter().map(count_pieces).sum();
-        let pieces = (0..scan.objects().len()).flat_map(move |at| {
+        let mut order = Vec::from_iter(0..scan.objects().len());
+        if let Some(time) = scan.reading.newest_first_by {
+            // Small objects are usually the newest of their hour.
+            let place =
+                |object: &Object| (object.path.partition.hour(), last_time(&scan, object, time).unwrap_or(i64::MAX));
+            order.sort_by_cached_key(|at| place(&scan.objects()[*at]));
+        }
+        let pieces = order.into_iter().flat_map(move |at| {
             let object = Arc::clone(&scan.objects()[at]);
             let index = Arc::default();
             let open = OpenObject::for_scan(Arc::clone(&scan.store), &object);

@@ -96,6 +96,8 @@ pub(crate) struct Reading {
     pub(crate) rows: Arc<BTreeMap<ObjectPath, ParquetAccessPlan>>,
     /// The time column, if the newest rows are wanted: they are read first, so that the others can be skipped.
     pub(crate) newest_first_by: Option<&'static str>,
+    /// How many of them are wanted.
+    pub(crate) newest_rows: usize,
     /// True if the query has a join, whose keys may narrow the scan.
     pub(crate) has_join: bool,
     /// Set if one row may stand for several: see [`search::tally`].

@@ -39,7 +39,7 @@ pub(super) enum Input {
     Text { column: String, fits_shapes: bool, needle: Option<Needle> },
 }
 
-/// The inputs that are at hand, for the rows in a selection's range.
+/// The inputs that are at hand, for the rows in a selection's range. A field that no row has needs no codes.
 pub(super) type Columns = HashMap<Input, Column>;
 
 impl Input {

@@ -212,7 +212,7 @@ impl Reader {
         let Some(keys) = self.map_keys(input.column(), selection).await? else { return Ok(false) };
         for field in self.with_missing_fields(input, columns) {
             if matches!(field, Input::Field { key, .. } if !keys.contains(key)) {
-                let nulls = Column { values: Arc::new(StringArray::new_null(1)), codes: vec![0; selection.bits.len()] };
+                let nulls = Column { values: Arc::new(StringArray::new_null(1)), codes: Vec::new() };
                 columns.insert(field.clone(), nulls);
             }
         }

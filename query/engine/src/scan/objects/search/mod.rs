@@ -78,6 +78,8 @@ struct Condition {
     test: Option<Test>,
     /// True if DataFusion has pushed it into its Parquet reader, which can then apply it while decoding.
     is_pushed_to_parquet: bool,
+    /// True for the filter of a sort by a field. It tightens while the scan runs, so it is tested as it is at the time.
+    is_sort_by_field: bool,
     /// True if it needs [`ObjectSearch::time`].
     uses_time: bool,
     /// True if choosing rows by [`times`] leaves nothing of it to apply. A sort checks its rows itself.
@@ -166,14 +168,25 @@ impl ObjectSearch {
                 0 => times::Window::of(expr, time).is_exact,
                 _ => scan.reading.newest_first_by.is_some(),
             });
-            Condition { expr: Arc::clone(expr), test, is_pushed_to_parquet, uses_time, is_settled_by_time }
+            let is_sort_by_field = snapshot_generation(expr) != 0
+                && !scan.reading.has_join
+                && takes_fields(std::slice::from_ref(expr), &table).unwrap_or(false);
+            Condition {
+                expr: Arc::clone(expr),
+                test,
+                is_sort_by_field,
+                is_pushed_to_parquet,
+                uses_time,
+                is_settled_by_time,
+            }
         };
         let mut conditions: Vec<_> =
             parquet_filters.chain(scan.conditions.iter().map(|expr| (expr, false))).map(condition).collect();
         conditions.sort_by_key(|condition| condition.cost().unwrap_or(u8::MAX));
         let projection: Vec<_> = source.projection().into_iter().flat_map(|columns| columns.expr_iter()).collect();
         let fields = fields_of(&projection, &table)?;
-        let is_helped = |condition: &Condition| condition.cost().is_some_and(|cost| cost > 0);
+        let is_helped =
+            |condition: &Condition| condition.is_sort_by_field || condition.cost().is_some_and(|cost| cost > 0);
         let is_searched = conditions.iter().any(is_helped) || !scan.reading.required.is_empty() || !fields.is_empty();
         // Metrics are sorted by name, whose bounds rule out more than the index does.
         let is_by_name = stored == Some(Table::Metrics)

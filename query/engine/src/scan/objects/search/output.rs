@@ -37,10 +37,10 @@ fn batch(schema: SchemaRef, columns: Vec<ArrayRef>, rows: usize) -> Result<Recor
     Ok(RecordBatch::try_new_with_options(schema, columns, &RecordBatchOptions::new().with_row_count(Some(rows)))?)
 }
 
-/// The values of some rows of a column.
-pub(super) fn values_of(Column { values, codes }: &Column, rows: &[usize]) -> Result<ArrayRef> {
+/// The values of `count` rows of a column. Their places are needed only if it has codes.
+pub(super) fn values_of(Column { values, codes }: &Column, rows: &[usize], count: usize) -> Result<ArrayRef> {
     if values.null_count() == values.len() {
-        return Ok(new_null_array(values.data_type(), rows.len()));
+        return Ok(new_null_array(values.data_type(), count));
     }
     Ok(take(values, &UInt32Array::from_iter_values(rows.iter().map(|row| codes[*row])), None)?)
 }
@@ -102,7 +102,7 @@ impl Output {
         count: usize,
         selected: &mut BooleanBuffer,
     ) -> Result<RecordBatch> {
-        let Some(length) = self.columns.values().next().map(|column| column.codes.len()) else {
+        let Some(length) = self.columns.values().map(|column| column.codes.len()).find(|length| *length > 0) else {
             return self.combine(decoded, &[], count, &[]);
         };
         let first = length - selected.len();
@@ -127,7 +127,7 @@ impl Output {
         for (at, source) in self.sources.iter().enumerate() {
             let (data_type, array) = match source {
                 Source::Decoded(column) => (self.table.field(*column).data_type().clone(), decoded.next().cloned()),
-                Source::Field(input) => (DataType::Utf8, Some(values_of(&self.columns[input], rows)?)),
+                Source::Field(input) => (DataType::Utf8, Some(values_of(&self.columns[input], rows, count)?)),
             };
             fields.push(Field::new(at.to_string(), data_type, true));
             arrays.extend(array);

@@ -1,5 +1,5 @@
 //! Searches one piece, a range of rows at a time.
-use super::condition::{Columns, Expression};
+use super::condition::{Columns, Expression, Test};
 use super::index::Index;
 use super::output::Output;
 use super::selection::{Selection, groups};
@@ -146,7 +146,7 @@ impl Reader {
     pub(super) fn may_read_pages(&self, is_chosen_by_time: bool) -> bool {
         let time = self.partition.scan.reading.times.map(|times| times.column);
         let left = self.search.conditions.iter().filter(|it| !(is_chosen_by_time && it.is_settled_by_time));
-        left.filter(|it| it.is_pushed_to_parquet && it.test.is_none()).all(|condition| {
+        left.filter(|it| it.is_pushed_to_parquet && it.test.is_none() && !it.is_sort_by_field).all(|condition| {
             let Ok(current) = snapshot_physical_expr(Arc::clone(&condition.expr)) else { return false };
             let is_fixed = super::depends_only_on_row(&condition.expr);
             collect_columns(&current).iter().all(|column| is_fixed && Some(column.name()) == time)
@@ -230,6 +230,15 @@ impl Reader {
             }
             let passed = match &condition.test {
                 Some(test) => self.apply(test, &row_range, &selection, &mut columns).await?,
+                None if condition.is_sort_by_field => {
+                    // The sort checks its rows itself, so whatever cannot be tested here is left to it.
+                    let current = snapshot_physical_expr(Arc::clone(&condition.expr))?;
+                    let passed = match Test::of(&current, &self.search.table, &[]) {
+                        Some(test) => self.apply(&test, &row_range, &selection, &mut columns).await?,
+                        None => None,
+                    };
+                    Some(passed.unwrap_or_else(|| selection.bits.clone()))
+                }
                 None => None,
             };
             match passed {
@@ -261,7 +270,7 @@ impl Reader {
         let Some(timed) = self.timed_for_sort(&row_range, &selection).await? else {
             return self.decode(&row_range, selection, parquet_filters, output).await;
         };
-        let rounds = stream::iter(timed.rounds());
+        let rounds = stream::iter(timed.rounds(self.partition.scan.reading.newest_rows));
         let row_range = Arc::new(row_range);
         let decode = move |round| {
             let selection = timed.of_round(round, self.window());

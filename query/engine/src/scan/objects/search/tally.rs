@@ -258,7 +258,7 @@ fn batch(groups: &[Group], labels: &Columns, table: &Schema, totals: Totals, out
     };
     let rows = Vec::from_iter(groups.iter().map(|group| group.row));
     let decoded = |column: usize| match labels.iter().find(|(label, _)| label.column() == table.field(column).name()) {
-        Some((_, label)) => values_of(label, &rows),
+        Some((_, label)) => values_of(label, &rows, rows.len()),
         None => Ok(times(|group| group.earliest)),
     };
     let decoded: Vec<ArrayRef> = output.decoded().map(decoded).collect::<Result<_>>()?;

@@ -18,7 +18,7 @@ use parquet::basic::ConvertedType;
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use std::sync::Arc;
 
-/// The newest rows that are decoded first, which are enough for a page of the web UI.
+/// The least of the newest rows that are decoded first, which are enough for a page of the web UI.
 const NEWEST_ROWS: usize = 256;
 
 /// The first and the last µs that a condition allows.
@@ -112,12 +112,13 @@ impl Timed {
         Selection { first: self.rows.first, bits: bits.finish() }
     }
 
-    /// Windows that divide the rows, newest first. A sort that has seen the first usually wants no other.
-    pub(super) fn rounds(&self) -> Vec<Window> {
+    /// Windows that divide the rows, newest first. A sort for `wanted` rows that has seen the first usually wants no other.
+    pub(super) fn rounds(&self, wanted: usize) -> Vec<Window> {
         let mut times = self.times.clone();
         let mut rounds = Vec::new();
         let mut last = Some(i64::MAX);
-        for rows in [NEWEST_ROWS, 16 * NEWEST_ROWS] {
+        let first_rows = wanted.max(NEWEST_ROWS);
+        for rows in [first_rows, 16 * first_rows] {
             let Some(at) = times.len().checked_sub(rows) else { break };
             let first = *times.select_nth_unstable(at).1;
             rounds.extend(last.map(|last| Window { first, last, is_exact: true }));

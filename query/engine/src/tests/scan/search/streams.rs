@@ -84,6 +84,9 @@ fn searches(seed: u8, count: usize) -> Vec<String> {
             "select pid, fields['node'] as n from messages where ? order by timestamp desc, pid limit 700",
             "select timestamp from messages where ? order by timestamp desc limit 300",
             "select pid from messages where ? order by timestamp, pid limit 50",
+            "select pid, fields from messages where ? order by cast(fields['ms'] as int) desc, fields['trace'], pid limit 40",
+            "select pid, r, n from (select pid, row_number() over (partition by fields['pod'] order by pid) as r, \
+             count(fields['ms']) over (partition by fields['node']) as n from messages where ?) where r < 3 order by pid",
         ]);
         form.replace('?', &format!("{times} and ({condition})"))
     };

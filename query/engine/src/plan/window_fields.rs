@@ -1,0 +1,83 @@
+//! Takes the fields that windows use out of their maps before the rows are sorted.
+//!
+//! For `row_number() over (partition by fields['pod'] …)`, DataFusion would sort, and spill, every row's whole map.
+use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::{Column, DFSchema};
+use datafusion::error::Result;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection, Window, ident};
+use datafusion::optimizer::AnalyzerRule;
+use std::sync::Arc;
+
+#[derive(Debug)]
+pub(crate) struct WindowFields;
+
+impl AnalyzerRule for WindowFields {
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+        // From the top, so that all windows of a `SELECT` are seen together.
+        let rewritten = plan.transform_down_with_subqueries(|node| match &node {
+            LogicalPlan::Window(top) => {
+                Ok(rewrite(top)?.map_or_else(|| Transformed::no(node.clone()), Transformed::yes))
+            }
+            _ => Ok(Transformed::no(node)),
+        });
+        Ok(rewritten?.data)
+    }
+
+    fn name(&self) -> &str {
+        "window_fields"
+    }
+}
+
+/// The windows from `top` down, above a projection that adds their fields; `None` if they use none.
+fn rewrite(top: &Window) -> Result<Option<LogicalPlan>> {
+    let mut windows = vec![top];
+    let mut rows = &top.input;
+    while let LogicalPlan::Window(below) = &**rows {
+        windows.push(below);
+        rows = &below.input;
+    }
+    let mut fields = Vec::new();
+    let mut functions = Vec::new();
+    for window in windows.iter().rev() {
+        let replace = |function: &Expr| {
+            let name = NamePreserver::new_for_projection().save(function);
+            Ok(name.restore(with_columns(function.clone(), rows.schema(), &mut fields)?))
+        };
+        functions.push(window.window_expr.iter().map(replace).collect::<Result<Vec<Expr>>>()?);
+    }
+    if fields.is_empty() {
+        return Ok(None);
+    }
+    let added = fields.into_iter().enumerate().map(|(at, field)| field.alias(column_name(at)));
+    let columns = rows.schema().columns().into_iter().map(Expr::Column).chain(added).collect();
+    let mut plan = LogicalPlan::Projection(Projection::try_new(columns, Arc::clone(rows))?);
+    for functions in functions {
+        plan = LogicalPlan::Window(Window::try_new(functions, Arc::new(plan))?);
+    }
+    let original = top.schema.columns().into_iter().map(Expr::Column).collect();
+    Ok(Some(LogicalPlan::Projection(Projection::try_new(original, Arc::new(plan))?)))
+}
+
+fn column_name(field: usize) -> String {
+    format!("__window_field_{field}")
+}
+
+/// Replaces each `column['key']` of these rows with a column, and adds it to `fields` unless it is there.
+fn with_columns(function: Expr, rows: &DFSchema, fields: &mut Vec<Expr>) -> Result<Expr> {
+    let is_of_rows = |column: &Column| rows.has_column(column);
+    let replaced = function.transform_down(|expr| {
+        let is_field = matches!(&expr, Expr::ScalarFunction(call) if call.name() == "get_field"
+            && matches!(&call.args[..], [Expr::Column(map), Expr::Literal(..)] if is_of_rows(map)));
+        if !is_field {
+            return Ok(Transformed::no(expr));
+        }
+        let at = fields.iter().position(|known| *known == expr).unwrap_or_else(|| {
+            fields.push(expr);
+            fields.len() - 1
+        });
+        Ok(Transformed::new(ident(column_name(at)), true, TreeNodeRecursion::Jump))
+    });
+    Ok(replaced?.data)
+}
