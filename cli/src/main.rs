@@ -21,7 +21,8 @@ fn main() -> ExitCode {
     if let Command::Up(_) | Command::Listen(_) | Command::Serve(_) = arguments.command {
         metlog_listener::inherit_sockets();
     }
-    if let Command::Up(_) | Command::Listen(_) | Command::Open(_) = arguments.command {
+    let reads_files = matches!(&arguments.command, Command::Query(options) if !options.files.from_files.is_empty());
+    if reads_files || matches!(arguments.command, Command::Up(_) | Command::Listen(_) | Command::Open(_)) {
         metlog_daemon::startup::prepare_for_listening();
     } else {
         // A listener leaves reading objects to its child processes.
