@@ -91,7 +91,7 @@ async fn a_sliding_range_reads_only_the_objects_at_its_ends() {
     // The first query only learned where in its first chunk the range begins.
     fixture.ask(BY_LOGGER, 22..501).await;
     let read = fixture.ask(BY_LOGGER, 23..502).await;
-    assert_eq!((read.objects - read.objects_cached, read.rows), (1, 10));
+    assert_eq!((read.objects - read.objects_cached, read.rows), (1, 7), "seconds 23 to 29");
     assert_eq!(fixture.ask(BY_LOGGER, 23..503).await.rows, 0, "the end cuts no object");
     let mut objects = 0;
     for start in (33..233).step_by(10) {

@@ -233,14 +233,13 @@ async fn assert_tags_use_the_index(store: &Arc<FakeStore>, start: u64) {
 #[tokio::test]
 async fn a_sort_by_a_field_decodes_only_the_rows_that_may_still_come_first() {
     let store = FakeStore::new(Arc::default());
-    for segment in 0..12 {
-        let rows = batch_of((0..3_000).map(|row| message(segment * 3_000 + row)));
-        store_segment(&store, "b", segment as u64, vec![(Table::Messages, rows)]).await;
-    }
+    // The row groups of one small object are read one after another.
+    let layout = WriterProperties::builder().set_max_row_group_row_count(Some(2_000)).build();
+    put_as(&*store.inner, &key(Table::Messages, HOUR, "b", 1), &batch_of((0..12_000).map(message)), layout).await;
     let engine = store.engine(Config::default(), None);
     let slowest = "from messages order by cast(fields['ms'] as int) desc nulls last limit 5";
     let (rows, scanned) = scan(&engine, &format!("select * {slowest}")).await;
-    assert!(rows == 5 && scanned.rows < 24_000, "{scanned:?}");
+    assert!(rows == 5 && scanned.rows <= 6_000, "{scanned:?}");
     let times = format!("select fields['ms'] as ms from (select * {slowest})");
     check(ask(&engine, &times).await, serde_json::json!(vec![serde_json::json!({"ms": "399"}); 5]));
 }
