@@ -31,6 +31,9 @@ struct Keys {
 impl ObjectScan {
     /// Replaces the scan's dynamic filters with conditions on the keys that are known by now.
     pub(super) fn with_join_keys(mut self) -> Result<ObjectScan> {
+        if !self.reading.has_join {
+            return Ok(self);
+        }
         let (dynamic, fixed): (Vec<_>, Vec<_>) = self.conditions.into_iter().partition(is_dynamic);
         self.conditions = fixed;
         let table = Arc::clone(self.config.file_source.table_schema().table_schema());

@@ -225,6 +225,14 @@ impl ObjectScan {
         Some(DataSourceExec::from_data_source(scan))
     }
 
+    /// True for the filter that a sort with a limit tightens while it runs, if it takes a field from a map.
+    fn is_sort_by_field(&self, filter: &Arc<dyn PhysicalExpr>) -> bool {
+        let table = self.config.file_source.table_schema().table_schema();
+        !self.reading.has_join
+            && join_keys::is_dynamic(filter)
+            && search::takes_fields(std::slice::from_ref(filter), table).unwrap_or(false)
+    }
+
     /// A copy of this scan with a configuration that DataFusion has changed.
     fn with_config(&self, config: &Arc<dyn DataSource>) -> Result<ObjectScan> {
         let config = config.downcast_ref::<FileScanConfig>().ok_or_else(|| internal_datafusion_err!("not a scan"))?;
@@ -315,15 +323,16 @@ impl DataSource for ObjectScan {
             filters.into_iter().zip(&fallible).map(|(it, can_fail)| if *can_fail { lenient(&it) } else { it });
         let mut pushed = self.config.try_pushdown_filters(offered.collect(), options)?;
         let mut scan = pushed.updated_node.as_ref().map(|config| self.with_config(config)).transpose()?;
-        let takes_join_keys = self.reading.has_join && self.reading.rows.is_empty() && self.config.limit.is_none();
-        let takes_more = self.reading.filters_first && self.reading.rows.is_empty() && self.config.limit.is_none();
+        let takes_conditions = self.reading.rows.is_empty() && self.config.limit.is_none();
+        let takes_more = takes_conditions && self.reading.filters_first;
         for ((filter, can_fail), outcome) in unprojected.into_iter().zip(fallible).zip(&mut pushed.filters) {
             if can_fail || matches!(outcome, PushedDown::No) {
                 *outcome = PushedDown::No;
+                let has_join_keys = self.reading.has_join && !can_fail && join_keys::is_dynamic(&filter);
                 if takes_more && search::depends_only_on_row(&filter) {
                     scan.get_or_insert_with(|| self.clone()).conditions.push(filter);
                     *outcome = PushedDown::Yes;
-                } else if takes_join_keys && !can_fail && join_keys::is_dynamic(&filter) {
+                } else if takes_conditions && (has_join_keys || self.is_sort_by_field(&filter)) {
                     scan.get_or_insert_with(|| self.clone()).conditions.push(filter);
                 }
             }

@@ -168,13 +168,10 @@ impl ObjectSearch {
                 0 => times::Window::of(expr, time).is_exact,
                 _ => scan.reading.newest_first_by.is_some(),
             });
-            let is_sort_by_field = snapshot_generation(expr) != 0
-                && !scan.reading.has_join
-                && takes_fields(std::slice::from_ref(expr), &table).unwrap_or(false);
             Condition {
                 expr: Arc::clone(expr),
                 test,
-                is_sort_by_field,
+                is_sort_by_field: scan.is_sort_by_field(expr),
                 is_pushed_to_parquet,
                 uses_time,
                 is_settled_by_time,
